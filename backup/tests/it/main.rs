@@ -9,6 +9,7 @@ mod directory;
 mod drill;
 mod expiry;
 mod extracts;
+mod filters;
 mod forks;
 mod identity;
 mod inventory;

@@ -12,6 +12,7 @@ use percent_encoding::percent_decode_str;
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::{Arc, Mutex, MutexGuard},
+    time::Duration,
 };
 use tokio::{
     io::{AsyncRead, AsyncWrite},
@@ -41,6 +42,7 @@ pub struct State {
     pub object_reads: usize,
     pub refuses_deletes: bool,
     pub requests: usize,
+    pub latency: Duration,
     /// Use the page size of real servers.
     pub has_long_pages: bool,
     /// The number of writes and deletes after which every request is refused.
@@ -79,6 +81,10 @@ impl Mock {
             async move {
                 let (head, body) = request.into_parts();
                 let body = body.collect().await?.to_bytes();
+                let latency = mock.state().latency;
+                if !latency.is_zero() {
+                    tokio::time::sleep(latency).await;
+                }
                 let response =
                     token(&head, &body).unwrap_or_else(|| mock.state().store(&head, body));
                 Ok::<_, hyper::Error>(response.map(Full::new))
@@ -96,6 +102,21 @@ fn respond(status: u16, body: impl Into<Bytes>) -> Response<Bytes> {
         .header("etag", "\"1\"")
         .header("last-modified", "Wed, 01 Jan 2025 00:00:00 GMT");
     response.body(body).unwrap()
+}
+
+fn respond_with_range(head: &Parts, content: &Bytes) -> Response<Bytes> {
+    let range =
+        header(head, "range").strip_prefix("bytes=").and_then(|range| range.split_once('-'));
+    let Some((first, last)) = range else { return respond(200, content.clone()) };
+    let (first, last) = (first.parse::<usize>().unwrap(), last.parse::<usize>().unwrap());
+    if first >= content.len() {
+        return error(416, "InvalidRange");
+    }
+    let last = last.min(content.len() - 1);
+    let mut response = respond(206, content.slice(first..=last));
+    let range = format!("bytes {first}-{last}/{}", content.len());
+    response.headers_mut().insert("content-range", range.parse().unwrap());
+    response
 }
 
 fn error(status: u16, code: &str) -> Response<Bytes> {
@@ -207,7 +228,7 @@ impl State {
             ("GET", _) if self.archived.contains(key) => error(403, "InvalidObjectState"),
             ("GET" | "HEAD", Some(content)) => {
                 self.object_reads += usize::from(head.method == "GET" && key.contains("/objects/"));
-                let mut response = respond(200, content);
+                let mut response = respond_with_range(head, &content);
                 if self.locks_manifests && key.contains("/backups/") {
                     let (headers, until) = (response.headers_mut(), "2100-01-01T00:00:00Z");
                     headers.insert("x-amz-object-lock-mode", "COMPLIANCE".parse().unwrap());

@@ -45,11 +45,22 @@ impl TryFrom<String> for KeyId {
     }
 }
 
+/// A secret that logs must not show.
+#[derive(Clone)]
+struct Seed([u8; 32]);
+
+impl fmt::Debug for Seed {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Seed")
+    }
+}
+
 /// A key for backups.
 #[derive(Clone, Debug)]
 pub struct BackupKey {
     id: KeyId,
     sealing: Arc<RandomizedNonceKey>,
+    seed: Seed,
 }
 
 impl BackupKey {
@@ -67,7 +78,8 @@ impl BackupKey {
         let sealing = blake3::derive_key("cretoai.io 2026 the objects of a backup", &key);
         let sealing = RandomizedNonceKey::new(&AES_256_GCM, &sealing).map_err(|_| wrong())?;
         let id = KeyId(backup_key_id(&key));
-        Ok(Self { id, sealing: Arc::new(sealing) })
+        let seed = Seed(blake3::derive_key("cretoai.io 2026 the terms of a summary", &key));
+        Ok(Self { id, sealing: Arc::new(sealing), seed })
     }
 
     /// Reads the value of [`OLD_KEYS`].
@@ -85,6 +97,11 @@ impl BackupKey {
     #[must_use]
     pub const fn id(&self) -> KeyId {
         self.id
+    }
+
+    /// The seed with which its summaries hash their terms.
+    pub(crate) const fn summary_seed(&self) -> [u8; 32] {
+        self.seed.0
     }
 
     /// Encrypts in place. `content` is the hash of what the data are made from.

@@ -90,12 +90,11 @@ pub struct Builder {
 }
 
 impl Builder {
-    /// An empty range before this sequence. `seed` must be random.
+    /// An empty range before this sequence. `seed` keys the hashes of its terms.
     #[must_use]
     pub const fn new(start: u64, seed: [u8; 32]) -> Self {
-        let extent = Extent { start, end: start, tip: None, holes: BTreeSet::new(), seed };
         Self {
-            extent,
+            extent: Extent::new(start..start, seed),
             records: BTreeMap::new(),
             filters: Filters::new(FilterSize::BLOCK),
             weight: 0,

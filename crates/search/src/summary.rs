@@ -62,6 +62,20 @@ pub struct Extent {
     pub(crate) seed: [u8; 32],
 }
 
+impl Extent {
+    /// A range without holes, whose terms are hashed with this seed.
+    #[must_use]
+    pub const fn new(records: Range<u64>, seed: [u8; 32]) -> Self {
+        Self { start: records.start, end: records.end, tip: None, holes: BTreeSet::new(), seed }
+    }
+
+    /// The seed with which its terms are hashed.
+    #[must_use]
+    pub const fn seed(&self) -> &[u8; 32] {
+        &self.seed
+    }
+}
+
 /// The index of a range of records.
 pub trait Part {
     /// Its records.
@@ -292,6 +306,16 @@ fn slot(storage: &impl ReadAt, slot: usize) -> io::Result<Vec<u8>> {
     block(storage, borsh::from_slice(&span)?)
 }
 
+/// Takes the next term off a shard. Returns the rest of its hash, the length of its inline list, and
+/// that list or its span.
+fn next_term<'a>(shard: &mut &'a [u8]) -> io::Result<([u8; 3], u8, &'a [u8])> {
+    let (&[fingerprint @ .., length], rest) = shard.split_first_chunk::<4>().ok_or_else(damaged)?;
+    let size = if length == 0 { SPAN_BYTES } else { length.into() };
+    let value;
+    (value, *shard) = rest.split_at_checked(size).ok_or_else(damaged)?;
+    Ok((fingerprint, length, value))
+}
+
 /// A stored summary. Only its extent is in memory.
 pub struct Summary<S> {
     /// Its bytes.
@@ -316,6 +340,24 @@ impl<S: ReadAt> Summary<S> {
         Ok(Self { extent: borsh::from_slice(&slot(&storage, EXTENT)?)?, storage, version })
     }
 
+    /// The hashes of all terms and keys for which [`Part::postings`] finds something.
+    ///
+    /// # Errors
+    /// As [`Part::postings`].
+    pub fn term_hashes(&self) -> io::Result<Vec<u32>> {
+        let mut hashes = Vec::new();
+        for top in 0..=u8::MAX {
+            let shard = slot(&self.storage, top.into())?;
+            let mut rest = &shard[..];
+            while !rest.is_empty() {
+                let ([high, middle, low], ..) = next_term(&mut rest)?;
+                hashes.push(u32::from_be_bytes([top, high, middle, low]));
+            }
+        }
+        hashes.shrink_to_fit();
+        Ok(hashes)
+    }
+
     /// Reads a slot whose content depends on the version.
     fn current_slot(&self, number: usize) -> io::Result<Vec<u8>> {
         if !self.is_current() {
@@ -335,9 +377,8 @@ impl<S: ReadAt> Part for Summary<S> {
         let [shard, wanted @ ..] = hash.to_be_bytes();
         let shard = slot(&self.storage, shard.into())?;
         let mut rest = &shard[..];
-        while let Some((&[fingerprint @ .., length], after)) = rest.split_first_chunk::<4>() {
-            let size = if length == 0 { SPAN_BYTES } else { length.into() };
-            let (value, after) = after.split_at_checked(size).ok_or_else(damaged)?;
+        while !rest.is_empty() {
+            let (fingerprint, length, value) = next_term(&mut rest)?;
             if fingerprint == wanted {
                 let list = if length == 0 {
                     &block(&self.storage, borsh::from_slice(value)?)?
@@ -346,7 +387,6 @@ impl<S: ReadAt> Part for Summary<S> {
                 };
                 return decode_positions(self.extent.start, list, records);
             }
-            rest = after;
         }
         Ok(Vec::new())
     }

@@ -36,7 +36,7 @@ impl<'a> Term<'a> {
         Self(Kind::Topic, name)
     }
 
-    /// The seed is secret and random, so that nobody can choose values that collide.
+    /// With a secret seed, nobody can choose values that collide. A collision only costs a read.
     pub(crate) fn hash(&self, seed: &[u8; 32]) -> u32 {
         let [low, high] = [0, 1].map(|word| u64::from_le_bytes(seed.as_chunks().0[word]));
         SipHasher13::new_with_keys(low & !0xff | self.0 as u64, high).hash(self.1.as_bytes()) as u32

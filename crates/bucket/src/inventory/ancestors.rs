@@ -9,6 +9,7 @@ use crate::{
     BackupError,
     content::Content,
     manifest::{Manifest, Object, owner},
+    source::filter,
     verify::lineage,
 };
 use jiff::{SignedDuration, Timestamp};
@@ -165,7 +166,11 @@ impl Chain {
         let summaries = directory.list("summaries").await?.into_iter().filter(|(name, _)| {
             name.rsplit_once('-').is_some_and(|(_, object)| names.contains(object))
         });
-        let summaries: Vec<Path> = summaries.map(|(_, found)| found.location).collect();
+        // Only the newest chain's filters are read, and these have the terms of expired records.
+        let filters =
+            if due.is_empty() { Vec::new() } else { directory.list(filter::DIRECTORY).await? };
+        let summaries: Vec<Path> =
+            summaries.chain(filters).map(|(_, found)| found.location).collect();
         Ok(summaries.into_iter().chain(due.into_keys()).collect())
     }
 }

@@ -151,6 +151,17 @@ impl Repository {
         written.map(drop).map_err(|error| self.failed("writing", path, &error))
     }
 
+    /// As [`Self::write_raw`], but returns false if a retention policy refuses an overwrite.
+    pub(crate) async fn overwrite(&self, path: &Path, bytes: Vec<u8>) -> Result<bool, BackupError> {
+        match self.write_raw(path, bytes).await {
+            Err(error) if is_immutable(&error) => {
+                warn!(%error, "an object cannot be rewritten");
+                Ok(false)
+            }
+            written => written.map(|()| true),
+        }
+    }
+
     pub(crate) async fn list(
         &self,
         folder: &str,

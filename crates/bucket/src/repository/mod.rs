@@ -9,6 +9,7 @@
 //! PREFIX/CHAIN/continuous/NAME    an increment, compressed and encrypted like an object
 //! PREFIX/CHAIN/clients/NAME       a revision of the client list, likewise
 //! PREFIX/CHAIN/summaries/NAME     the search summary of an object, encrypted with its key
+//! PREFIX/CHAIN/filters/NAME       the merged filter of many summaries, encrypted likewise
 //! PREFIX/CHAIN/held/ID            there while the backup is exempt from retention
 //! PREFIX/CHAIN/unfinished/NAME    the segments that a cluster's unfinished backup has
 //! PREFIX/CHAIN/cutoffs/NAME       the point up to which records have expired; encrypted

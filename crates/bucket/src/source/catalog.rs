@@ -1,5 +1,6 @@
 //! The inventory as a reader uses it: which object holds which records, and their certificates.
 
+use super::filter::{self, Filter};
 use crate::{
     BackupError,
     inventory::{Hole, Inventory, eras_from},
@@ -37,6 +38,8 @@ pub struct Catalog {
     pub problem: Option<String>,
     pub(super) spans: Vec<Span>,
     pub(super) eras: Vec<Era>,
+    /// The merged filters over `spans`, in ascending order and without overlaps.
+    pub(super) filters: Vec<Filter>,
 }
 
 impl Catalog {
@@ -56,7 +59,8 @@ impl Catalog {
         let (chain_id, last, chain_hash) = (head.chain_id, head.sequence, head.chain_hash);
         let expired = is_expired && lost == 0;
         let range = CatalogRange { chain_id, first, last, chain_hash, expired };
-        Ok(Self { range, lineage, holes, problem, spans, eras })
+        let filters = Filter::listed(&repository.list(filter::DIRECTORY).await?, &spans);
+        Ok(Self { range, lineage, holes, problem, spans, eras, filters })
     }
 
     /// The spans that have records from `first` to `last`.

@@ -5,6 +5,7 @@
 
 mod catalog;
 mod error;
+pub(crate) mod filter;
 mod ledger;
 mod object;
 mod record;
@@ -65,13 +66,14 @@ impl Archive {
         self.downloads.load(Ordering::Relaxed)
     }
 
-    /// Lists the markers of verified backups, cutoffs, losses and unreadable objects. A [`Catalog`]
-    /// is current until they change, or an object goes or returns.
+    /// Lists the markers of verified backups, cutoffs, losses and unreadable objects, and the merged
+    /// filters. A [`Catalog`] is current until they change, or an object goes or returns.
     ///
     /// # Errors
     /// [`BackupError::Bucket`].
     pub async fn markers(&self) -> Result<Vec<String>, BackupError> {
-        let listings = try_join_all(MARKER_DIRECTORIES.map(|name| self.repository.list(name)));
+        let directories = MARKER_DIRECTORIES.into_iter().chain([filter::DIRECTORY]);
+        let listings = try_join_all(directories.map(|name| self.repository.list(name)));
         Ok(listings.await?.into_iter().flatten().map(|(name, _)| name).collect())
     }
 }

@@ -3,9 +3,10 @@
 use super::{
     Archive, ReadError,
     catalog::{Catalog, Span},
+    filter::Pages,
     object::Replayed,
     record::ArchivedRecord,
-    summary::{self, Storage},
+    summary::{self, SpanIndex, Storage},
 };
 use crate::BackupError;
 use cretoai_search::{EARLIER_SUMMARY_FORMATS, SUMMARY_FORMAT, Summary};
@@ -33,6 +34,8 @@ const MAX_UNSUMMARIZED: usize = 16;
 const TIMEOUT: Duration = Duration::from_secs(50);
 /// The most summaries that a request reads at a time.
 const FAN_OUT: usize = 32;
+/// The most spans that merged filters judge before their results are passed on.
+const BATCH: usize = 256;
 /// The page number under which a summary that was built here is cached.
 const BUILT: u64 = u64::MAX;
 
@@ -43,6 +46,7 @@ pub struct Scan<'a> {
     pub(super) catalog: &'a Catalog,
     pub(super) valid_until_ms: Option<u64>,
     runtime: &'a Handle,
+    filters: Pages<'a>,
     started: Instant,
     is_cancelled: Arc<AtomicBool>,
     /// Whether the next span of a page has a fault. The page ends before it.
@@ -64,6 +68,7 @@ impl<'a> Scan<'a> {
             catalog,
             valid_until_ms: None,
             runtime,
+            filters: Pages::new(&archive.repository, runtime, &catalog.spans, &catalog.filters),
             started: Instant::now(),
             is_cancelled: Arc::default(),
             is_before_hole: Cell::default(),
@@ -160,11 +165,12 @@ impl<'a> Scan<'a> {
     }
 
     /// Runs `query` on the summary of each span, and passes the results to `visit` in order, until
-    /// that returns something. The reads ahead double, so that an early result costs few.
+    /// that returns something. A merged filter takes the place of a summary where it can. The reads
+    /// ahead double, so that an early result costs few.
     pub(super) fn find_map<T: Send, R>(
         &self,
         spans: impl IntoIterator<Item = &'a Span>,
-        query: impl Fn(&Summary<Storage<'_>>) -> io::Result<T> + Sync,
+        query: impl Fn(&dyn SpanIndex) -> io::Result<T> + Sync,
         mut visit: impl FnMut(&Span, T) -> Result<Option<R>, ReadError>,
     ) -> Result<Option<R>, ReadError> {
         self.try_find_map(spans, query, |span, found| visit(span, found?))
@@ -174,7 +180,7 @@ impl<'a> Scan<'a> {
     pub(super) fn try_find_map<T: Send, R>(
         &self,
         spans: impl IntoIterator<Item = &'a Span>,
-        query: impl Fn(&Summary<Storage<'_>>) -> io::Result<T> + Sync,
+        query: impl Fn(&dyn SpanIndex) -> io::Result<T> + Sync,
         mut visit: impl FnMut(&Span, Result<T, ReadError>) -> Result<Option<R>, ReadError>,
     ) -> Result<Option<R>, ReadError> {
         let (archive, runtime, mut spans, mut width) =
@@ -191,29 +197,53 @@ impl<'a> Scan<'a> {
         };
         loop {
             self.check_deadline()?;
-            let batch: Vec<&Span> = spans.by_ref().take(width).collect();
+            let (mut batch, mut unread) = (Vec::new(), Vec::new());
+            while unread.len() < width
+                && batch.len() < BATCH
+                && let Some(span) = spans.next()
+            {
+                let filtered =
+                    self.filters.index(span).map(|index| query(&index)).filter(|result| {
+                        !result
+                            .as_ref()
+                            .is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock)
+                    });
+                let is_last = filtered
+                    .as_ref()
+                    .is_some_and(|result| result.is_err() || self.is_out_of_time());
+                unread.extend(filtered.is_none().then_some(span));
+                batch.push((span, filtered));
+                if is_last {
+                    break;
+                }
+            }
             if batch.is_empty() {
                 return Ok(None);
             }
             let results: Vec<thread::Result<io::Result<T>>> = thread::scope(|scope| {
                 let spawn = |span| scope.spawn(move || run_stored(span));
-                let threads: Vec<_> = batch.iter().copied().map(spawn).collect();
+                let threads: Vec<_> = unread.iter().copied().map(spawn).collect();
                 threads.into_iter().map(thread::ScopedJoinHandle::join).collect()
             });
-            for (span, result) in batch.into_iter().zip(results) {
-                self.summaries.update(|count| count + 1);
-                let found =
-                    match result.map_err(|_| ReadError::Internal("a query panicked".into()))? {
-                        Ok(found) => Ok(found),
-                        Err(error) => self.rebuild(span, error).and_then(|built| {
-                            run(built).map_err(|error| ReadError::Internal(error.to_string()))
-                        }),
-                    };
+            let mut results = results.into_iter();
+            for (span, filtered) in batch {
+                let result = filtered.or_else(|| {
+                    self.summaries.update(|count| count + 1);
+                    results.next()?.ok()
+                });
+                let result =
+                    result.ok_or_else(|| ReadError::Internal("a query panicked".into()))?;
+                let found = result.or_else(|error| {
+                    run(self.rebuild(span, error)?)
+                        .map_err(|error| ReadError::Internal(error.to_string()))
+                });
                 if let Some(result) = visit(span, found)? {
                     return Ok(Some(result));
                 }
             }
-            width = FAN_OUT.min(2 * width);
+            if unread.len() == width {
+                width = FAN_OUT.min(2 * width);
+            }
         }
     }
 
@@ -227,7 +257,7 @@ impl<'a> Scan<'a> {
             (io::ErrorKind::NotFound | io::ErrorKind::Unsupported, _) => {}
             _ => tracing::warn!(
                 name = summary::name(span),
-                "unreadable summary; delete it to have it rewritten"
+                "damaged summary; delete it to have it rewritten at the next merge"
             ),
         }
         self.unsummarized.update(|count| count + usize::from(span.fault.is_none()));

@@ -166,7 +166,7 @@ impl<'a> Scan<'a> {
             let middle = low.midpoint(high);
             let readable = self.try_find_map(
                 &spans[middle..high],
-                |summary| summary.storage.last_time_ms(),
+                |summary| summary.last_time_ms(),
                 |span, end| match end {
                     Err(error) if error.is_local() => Ok(None),
                     end => {

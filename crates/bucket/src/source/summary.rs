@@ -12,10 +12,11 @@ use super::{
 use crate::{
     BackupError,
     key::{ADDED, BackupKey},
+    repository::Repository,
 };
 use bytes::Bytes;
 use cretoai_ledger::{decided, executed};
-use cretoai_search::{Builder, FilterSize, ReadAt, Reassembly, SUMMARY_FORMAT};
+use cretoai_search::{Builder, FilterSize, Part, ReadAt, Reassembly, SUMMARY_FORMAT, Summary};
 use cretoai_types::{Hash, Height, NodeId, Topic, encode};
 use std::{collections::BTreeSet, io};
 use tokio::runtime::Handle;
@@ -23,8 +24,8 @@ use tokio::runtime::Handle;
 pub(super) const DIRECTORY: &str = "summaries";
 /// The version of what this module adds to a summary: its time, keys and pages.
 const LAYOUT: u8 = 1;
-const PAGE: usize = 4 << 10;
-const SEALED_PAGE: usize = PAGE + ADDED as usize;
+pub(super) const PAGE: usize = 4 << 10;
+pub(super) const SEALED_PAGE: usize = PAGE + ADDED as usize;
 const TIME_BYTES: usize = 8;
 /// Reads up to this size are of the header, which every query needs. Only their pages are cached,
 /// so that one pass over the archive does not evict them.
@@ -57,10 +58,16 @@ pub(super) fn vertex_key(lane: NodeId, height: Height) -> Vec<u8> {
     encode(&(2_u8, lane, height))
 }
 
-/// The summary before it is sealed. The seed depends on every entry, so that no sender can choose
-/// collisions, and all archivers write the same content.
+/// Returns the seed that all summaries with one key share, so that a merged filter can find a term in
+/// all of them. Without a key, a sender can choose terms that collide, which only costs downloads.
+pub(super) fn seed(key: Option<&BackupKey>) -> [u8; 32] {
+    key.map_or([0; 32], BackupKey::summary_seed)
+}
+
+/// The summary before it is sealed. All archivers with one key write the same content.
 pub(super) fn build(catalog: &Catalog, object: &Replayed) -> Result<Vec<u8>, ReadError> {
-    let mut builder = Builder::new(object.span.first, object.span.id().0)
+    let key = object.span.key().map_err(|error| ReadError::of(&object.span, error))?;
+    let mut builder = Builder::new(object.span.first, seed(key))
         .with_filters(FilterSize::of_object(object.stored_bytes()));
     let mut reassembly = Reassembly::default();
     for start in object.chunk_starts() {
@@ -94,10 +101,11 @@ fn checksum(id: Hash, page: &[u8]) -> Vec<u8> {
     blake3::keyed_hash(&id.0, page).as_bytes()[..ADDED as usize].to_vec()
 }
 
-pub(super) fn seal(span: &Span, key: Option<&BackupKey>, plain: &[u8]) -> Result<Vec<u8>, String> {
+/// Seals each page of a summary or a filter, bound to its number and to `id`.
+pub(super) fn seal(id: Hash, key: Option<&BackupKey>, plain: &[u8]) -> Result<Vec<u8>, String> {
     let mut sealed = Vec::new();
     for (content, number) in plain.chunks(PAGE).zip(0..) {
-        let (id, mut page) = (page_id(span.id(), number), content.to_vec());
+        let (id, mut page) = (page_id(id, number), content.to_vec());
         match key {
             Some(key) => key.seal(id, &mut page)?,
             None => page.extend(checksum(id, content)),
@@ -107,12 +115,58 @@ pub(super) fn seal(span: &Span, key: Option<&BackupKey>, plain: &[u8]) -> Result
     Ok(sealed)
 }
 
-fn open(id: Hash, key: Option<&BackupKey>, sealed: &[u8]) -> Option<Bytes> {
+/// Opens consecutive pages, from the one with the number `first`. Returns `None` if one is damaged.
+pub(super) fn open(
+    id: Hash,
+    key: Option<&BackupKey>,
+    first: u64,
+    sealed: &[u8],
+) -> Option<Vec<u8>> {
+    let mut plain = Vec::with_capacity(sealed.len());
+    for (sealed, number) in sealed.chunks(SEALED_PAGE).zip(first..) {
+        plain.extend_from_slice(&open_page(page_id(id, number), key, sealed)?);
+    }
+    Some(plain)
+}
+
+fn open_page(id: Hash, key: Option<&BackupKey>, sealed: &[u8]) -> Option<Bytes> {
     if let Some(key) = key {
         return key.open(id, &mut sealed.to_vec()).ok().map(Bytes::copy_from_slice);
     }
     let (page, sum) = sealed.split_at(sealed.len().checked_sub(ADDED as usize)?);
     (checksum(id, page) == sum).then(|| Bytes::copy_from_slice(page))
+}
+
+/// Reads a whole summary, and returns its term hashes, or `None` if it is missing or damaged.
+pub(super) async fn terms(
+    repository: &Repository,
+    span: &Span,
+) -> Result<Option<Vec<u32>>, BackupError> {
+    let Ok(key) = span.key() else { return Ok(None) };
+    let path = repository.path_in(DIRECTORY, &name(span));
+    let max_bytes = span.segment.object.bytes.saturating_mul(16).saturating_add(1 << 20);
+    let sealed = match repository.read_optional(&path, max_bytes).await {
+        Err(error) if error.is_lost() => None,
+        sealed => sealed?,
+    };
+    let plain = sealed.and_then(|sealed| open(span.id(), key, 0, &sealed));
+    let summary = plain.and_then(|plain| Summary::open(Storage::Built(plain.into())).ok());
+    let summary = summary.filter(|summary| *summary.extent().seed() == seed(key));
+    Ok(summary.and_then(|summary| summary.term_hashes().ok()))
+}
+
+/// What a request can learn about a span without downloading its object.
+pub(super) trait SpanIndex: Part {
+    /// Returns the time of its last record.
+    fn last_time_ms(&self) -> io::Result<u64>;
+}
+
+impl SpanIndex for Summary<Storage<'_>> {
+    fn last_time_ms(&self) -> io::Result<u64> {
+        let mut time = [0; TIME_BYTES];
+        self.storage.read(0, &mut time)?;
+        Ok(u64::from_le_bytes(time))
+    }
 }
 
 /// The bytes of a summary. Reading blocks.
@@ -123,12 +177,6 @@ pub(super) enum Storage<'a> {
 }
 
 impl Storage<'_> {
-    pub(super) fn last_time_ms(&self) -> io::Result<u64> {
-        let mut time = [0; TIME_BYTES];
-        self.read(0, &mut time)?;
-        Ok(u64::from_le_bytes(time))
-    }
-
     fn read(&self, offset: usize, buffer: &mut [u8]) -> io::Result<()> {
         let (bytes, start) = match self {
             Self::Built(bytes) => (bytes.clone(), offset),
@@ -172,12 +220,10 @@ async fn pages(
         }
         sealed => sealed.map_err(io::Error::other)?,
     };
-    let mut plain = Vec::new();
-    for (sealed, number) in sealed.chunks(SEALED_PAGE).zip(numbers) {
-        let page = open(page_id(id, number), key, sealed).ok_or(io::ErrorKind::InvalidData)?;
-        plain.extend_from_slice(&page);
-        if length <= HEADER_READ {
-            archive.pages.insert((cache_key, number), page, PAGE);
+    let plain = open(id, key, numbers.start, &sealed).ok_or(io::ErrorKind::InvalidData)?;
+    if length <= HEADER_READ {
+        for (page, number) in plain.chunks(PAGE).zip(numbers) {
+            archive.pages.insert((cache_key, number), Bytes::copy_from_slice(page), PAGE);
         }
     }
     Ok(plain.into())
