@@ -4,11 +4,14 @@ use crate::{
     record::{Head, RecordData, Selection},
     source::{PageProgress, RecordSource},
 };
+use cretoai_types::Payload;
 use cretoai_verify::extract::{Cursor, Page, RecordHead, Scope, frame};
 use std::{borrow::Cow, ops::ControlFlow};
 
 /// A page ends with the frame that brings it to this size.
 const PAGE_BYTES: usize = 2 << 20;
+/// The payloads that are hashed together, in the lanes of vector instructions.
+const HASH_BATCH: usize = 256;
 
 /// Returns the frames of an extract from a cursor on, or `None` if the source lacks a record.
 ///
@@ -30,15 +33,20 @@ pub fn extract_page<S: RecordSource>(
         let (skipped, mut is_split) = (at.frames - 1, false);
         data.scan(Selection::From(skipped), |vertex| {
             read_bytes += vertex.header.payload_bytes as usize;
-            for payload in vertex.iter().filter(|payload| payload.index >= skipped) {
-                if bytes.len() >= PAGE_BYTES {
-                    is_split = true;
-                    return Ok(ControlFlow::Break(()));
+            let wanted: Vec<_> = vertex.iter().filter(|payload| payload.index >= skipped).collect();
+            for batch in wanted.chunks(HASH_BATCH) {
+                let decoded = batch.iter().map(|payload| payload.decode().map(Cow::into_owned));
+                let decoded = decoded.collect::<Result<Vec<_>, _>>()?;
+                let ids = Payload::ids(&decoded, domain.chain_id);
+                for ((payload, id), decoded) in batch.iter().zip(ids).zip(decoded) {
+                    if bytes.len() >= PAGE_BYTES {
+                        is_split = true;
+                        return Ok(ControlFlow::Break(()));
+                    }
+                    let leaf = payload.leaf_with(id);
+                    bytes.extend(scope.leaf_frame(&leaf, record.proposal.time_ms, || Ok(decoded))?);
+                    at.frames += 1;
                 }
-                let (leaf, time_ms) = (payload.leaf(domain.chain_id), record.proposal.time_ms);
-                let load = || payload.decode().map(Cow::into_owned);
-                bytes.extend(scope.leaf_frame(&leaf, time_ms, load)?);
-                at.frames += 1;
             }
             Ok(ControlFlow::Continue(()))
         })?;

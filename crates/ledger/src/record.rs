@@ -173,11 +173,15 @@ impl<'a, E> PayloadRef<'a, E> {
     /// Returns the Merkle leaf. This hashes the payload unless the source knows its id.
     #[must_use]
     pub fn leaf(&self, chain_id: Hash) -> OutcomeLeaf {
-        let payload = match self.body {
+        self.leaf_with(match self.body {
             Body::Decoded(_, Some(id)) => *id,
             Body::Decoded(payload, None) => payload.id(chain_id),
             Body::Encoded(payload, _) => payload.id(chain_id),
-        };
+        })
+    }
+
+    /// Returns the Merkle leaf for the payload's id.
+    pub(crate) fn leaf_with(&self, payload: Hash) -> OutcomeLeaf {
         let (index, topic, outcome) = (self.index, self.topic().cloned(), self.outcome);
         OutcomeLeaf { index, topic, payload, outcome }
     }

@@ -34,6 +34,7 @@ impl FilterSize {
     }
 }
 
+#[inline]
 fn bits(hash: u64) -> Bucket {
     const SALTS: Bucket = [
         0x47b6_137b,
@@ -45,7 +46,11 @@ fn bits(hash: u64) -> Bucket {
         0x9efc_4947,
         0x5c6b_fb31,
     ];
-    SALTS.map(|salt| 1 << ((hash as u32).wrapping_mul(salt) >> 27))
+    let mut bits = SALTS;
+    for salt in &mut bits {
+        *salt = 1 << ((hash as u32).wrapping_mul(*salt) >> 27);
+    }
+    bits
 }
 
 /// The bucket of a word among `buckets`.
@@ -53,8 +58,9 @@ pub(crate) const fn bucket_of(hash: u64, buckets: usize) -> usize {
     (hash >> 32) as usize & buckets.wrapping_sub(1)
 }
 
+#[inline]
 fn has(bucket: Bucket, bits: Bucket) -> bool {
-    bucket.iter().zip(bits).fold(0, |missing, (lane, bit)| missing | (bit & !lane)) == 0
+    (0..bucket.len()).fold(0, |missing, lane| missing | (bits[lane] & !bucket[lane])) == 0
 }
 
 /// Whether a stored bucket may have a word.
@@ -119,7 +125,7 @@ impl Filters {
             let (bucket, bits) = (bucket_of(hash, buckets.len()), bits(hash));
             let bucket = &mut buckets[bucket];
             added += usize::from(!has(*bucket, bits));
-            bucket.iter_mut().zip(bits).for_each(|(lane, bit)| *lane |= bit);
+            bucket.iter_mut().zip(&bits).for_each(|(lane, bit)| *lane |= bit);
         }
         *words += added;
         added

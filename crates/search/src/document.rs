@@ -4,6 +4,7 @@ use cretoai_entry::json;
 use cretoai_intake::{
     decoded, hec_event,
     otlp::{Encoded, PROTOBUF},
+    profile::NameFilter,
 };
 use std::borrow::Cow;
 
@@ -35,8 +36,8 @@ pub(crate) fn strip_colours(text: &str) -> Option<String> {
 #[derive(Default)]
 pub(crate) struct Document<'a> {
     members: Vec<(Cow<'a, str>, &'a [u8])>,
-    /// The slots of the paths that may have a value.
-    slots: Slots,
+    /// The first steps of the paths that may have a value.
+    pub(crate) names: NameFilter,
     /// Nested keys are joined by dots.
     attributes: Vec<(String, String)>,
     /// The text of an OTLP body or of a HEC event, which may be JSON itself.
@@ -107,29 +108,6 @@ fn descend(value: &[u8], path: &[String], depth: usize, visit: Visit<'_>) -> boo
     }
 }
 
-/// A filter of paths. It rules out most of those in profiles, which every event is asked for.
-struct Slots([bool; 256]);
-
-impl Default for Slots {
-    fn default() -> Self {
-        Self([false; 256])
-    }
-}
-
-/// The slot of short steps. It is always set.
-const UNFILTERED: usize = 0;
-
-/// A slot that a dotted path shares with each name that it can begin with.
-#[inline]
-const fn slot(name: &str) -> usize {
-    match *name.as_bytes() {
-        [a, b, c, ..] if a > b'/' && b != b'.' && c != b'.' => {
-            (a as usize * 49 + b as usize * 7 + c as usize) % 256
-        }
-        _ => UNFILTERED,
-    }
-}
-
 /// The rest of a path after a name, which spans several steps if it contains dots.
 fn after<'p>(mut path: &'p [String], mut name: &str) -> Option<&'p [String]> {
     loop {
@@ -147,7 +125,7 @@ impl<'a> Document<'a> {
         let mut document = Self::default();
         if content_type == PROTOBUF {
             document.add_record(Encoded::Protobuf(event));
-            return document.with_slots();
+            return document.with_names();
         }
         document.members.reserve(USUAL_MEMBERS);
         document.members.extend(json::members(event).take(MAX_VALUES));
@@ -165,19 +143,16 @@ impl<'a> Document<'a> {
         document
             .members
             .splice(..0, inner.into_iter().flatten().flat_map(json::members).take(MAX_VALUES));
-        document.with_slots()
+        document.with_names()
     }
 
-    fn with_slots(mut self) -> Self {
-        let mut slots = Slots::default();
+    fn with_names(mut self) -> Self {
+        let mut names = NameFilter::NO_MEMBERS;
         let body = self.json_body().into_iter().flat_map(|body| json::members(body.as_bytes()));
-        let own = self.members.iter().map(|(name, _)| slot(name));
-        let attributes = self.attributes.iter().map(|(key, _)| slot(key));
-        for slot in own.chain(attributes).chain(body.map(|(name, _)| slot(&name))) {
-            slots.0[slot] = true;
-        }
-        slots.0[UNFILTERED] = true;
-        self.slots = slots;
+        body.for_each(|(name, _)| names.insert(&name));
+        self.members.iter().for_each(|(name, _)| names.insert(name));
+        self.attributes.iter().for_each(|(key, _)| names.insert(key));
+        self.names = names;
         self
     }
 
@@ -249,7 +224,7 @@ impl<'a> Document<'a> {
     /// Passes the values at a path to `visit`, until that returns true.
     #[inline]
     pub(crate) fn any(&self, steps: &[String], visit: Visit<'_>) -> bool {
-        steps.first().is_some_and(|step| self.slots.0[slot(step)]) && self.search(steps, visit)
+        steps.first().is_some_and(|step| self.names.may_contain(step)) && self.search(steps, visit)
     }
 
     /// The keys and values of an OTLP record.

@@ -2,7 +2,7 @@
 
 use crate::{
     Field, Fields, Mapping, Pager, Search,
-    document::{ATTRIBUTES, Document, Leaf, steps},
+    document::{ATTRIBUTES, Document, Leaf},
     language::{Number, Predicate, Test},
     time::{rfc3339, utc_ms},
     words,
@@ -123,7 +123,7 @@ impl Event<'_> {
             Field::Address => self.fields().address.as_deref(),
             Field::Message => self.fields().message.as_deref(),
             Field::Profile => self.fields().profile.as_deref(),
-            Field::Path(path) => {
+            Field::Path(path, _) => {
                 let attribute = || entry.attributes.as_ref()?.get(path.strip_prefix(ATTRIBUTES)?);
                 if self.bytes.and(attribute()).is_some_and(|value| visit(Leaf::Text(value))) {
                     return true;
@@ -135,7 +135,11 @@ impl Event<'_> {
             Some(value) => visit(Leaf::Text(value)),
             None if field.reads_members() => {
                 let parse = || Document::parse(self.content_type(), self.text);
-                self.document.get_or_init(parse).search(&steps(field.name()), visit)
+                let document = self.document.get_or_init(parse);
+                match field {
+                    Field::Path(_, steps) => document.search(steps, visit),
+                    _ => document.search(&[field.name().into()], visit),
+                }
             }
             None => false,
         }

@@ -122,6 +122,12 @@ impl<'a> Scope<'a> {
         Some(captured)
     }
 
+    /// Whether a path may have a value. This quick test rules out most paths.
+    #[inline]
+    const fn may_have(&self, path: &Path) -> bool {
+        self.layer.document.names.intersects(&path.starts) || !self.captured.is_empty()
+    }
+
     /// Passes the values at a path to `visit`, until that returns true.
     fn any(&self, path: &Path, visit: &mut dyn FnMut(Leaf<'_>) -> bool) -> bool {
         let Layer { document, text, program } = self.layer;
@@ -167,7 +173,8 @@ impl<'a> Scope<'a> {
                 pattern.regex().is_ok_and(|regex| regex.is_match(text.as_bytes()))
             }),
         };
-        self.any(path, &mut { fits }) != matches!(test, Test::Exists(false))
+        (self.may_have(path) && self.any(path, &mut { fits }))
+            != matches!(test, Test::Exists(false))
     }
 
     fn holds(&self, condition: &Condition) -> bool {
@@ -179,7 +186,8 @@ impl<'a> Scope<'a> {
     /// Passes the values of an alternative to `visit`, until that returns true.
     fn values(&self, alternative: &Alternative, visit: &mut dyn FnMut(String) -> bool) -> bool {
         let Alternative { when, paths, join, pattern, map, value: constant, .. } = alternative;
-        if !self.holds(when) {
+        let is_absent = !paths.is_empty() && !paths.iter().any(|path| self.may_have(path));
+        if is_absent || !self.holds(when) {
             return false;
         }
         let convert = |mut value: String| {
@@ -191,7 +199,8 @@ impl<'a> Scope<'a> {
             }
             Some(constant.as_ref().map(|text| text.replace("{}", &value)).unwrap_or(value))
         };
-        let found = paths.iter().filter_map(|path| self.first(path));
+        let found =
+            paths.iter().filter(|path| self.may_have(path)).filter_map(|path| self.first(path));
         match join {
             _ if paths.is_empty() => constant.clone().is_some_and(visit),
             Some(separator) => {

@@ -1,7 +1,10 @@
 //! Source profiles: data files that say how to recognize a log source, and where its events have
 //! their fields. `docs/reference/profiles.md` has the format, and `cretoai-search` evaluates it.
 
+mod names;
 mod parse;
+
+pub use names::NameFilter;
 
 use jiff::tz::TimeZone;
 use regex::bytes::{Regex, RegexBuilder};
@@ -69,6 +72,8 @@ pub struct Path {
     pub name: String,
     /// Its steps from the top of the event, and from each of the profile's roots.
     pub steps: Vec<Vec<String>>,
+    /// The first of each of those steps.
+    pub starts: NameFilter,
 }
 
 /// What a condition demands of the values at a path.

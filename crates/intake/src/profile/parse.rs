@@ -97,7 +97,10 @@ impl Parser {
         }
         let own = steps(&name);
         let rooted = self.roots.iter().map(|root| [&root[..], &own].concat());
-        Ok(Path { steps: std::iter::once(own.clone()).chain(rooted).collect(), name })
+        let steps: Vec<Vec<String>> = std::iter::once(own.clone()).chain(rooted).collect();
+        let mut starts = super::NameFilter::EMPTY;
+        steps.iter().flat_map(|steps| steps.first()).for_each(|step| starts.insert(step));
+        Ok(Path { name, steps, starts })
     }
 
     fn paths(&self, value: &Value) -> Parsed<Vec<Path>> {

@@ -190,8 +190,8 @@ pub enum Field {
     Address,
     Message,
     Profile,
-    /// A dotted path or a JSON Pointer in the event.
-    Path(String),
+    /// A dotted path or a JSON Pointer in the event, and its steps.
+    Path(String, Vec<String>),
 }
 
 static BUILT_IN: [(&str, Field); 14] = [
@@ -216,14 +216,18 @@ impl Field {
     #[must_use]
     pub fn named(name: &str) -> Self {
         let built_in = BUILT_IN.iter().find(|(own, _)| *own == name);
-        built_in.map_or_else(|| Self::Path(name.into()), |(_, field)| field.clone())
+        built_in.map_or_else(|| Self::path(name), |(_, field)| field.clone())
+    }
+
+    pub(crate) fn path(text: &str) -> Self {
+        Self::Path(text.into(), crate::document::steps(text))
     }
 
     /// Its name, or its path.
     #[must_use]
     pub fn name(&self) -> &str {
         match self {
-            Self::Path(path) => path,
+            Self::Path(path, _) => path,
             _ => BUILT_IN.iter().find(|(_, own)| own == self).map_or("", |(name, _)| name),
         }
     }
@@ -235,7 +239,10 @@ impl Field {
 
     /// Whether its value may come from a member that no profile knows.
     pub(crate) const fn reads_members(&self) -> bool {
-        matches!(self, Self::Target | Self::Address | Self::Message | Self::Profile | Self::Path(_))
+        matches!(
+            self,
+            Self::Target | Self::Address | Self::Message | Self::Profile | Self::Path(..)
+        )
     }
 }
 

@@ -343,7 +343,7 @@ impl Grammar<'_> {
                 return Ok(Expr::All(tests.map(Expr::Leaf).into()));
             }
             Field::Sha256 => text.to_ascii_lowercase(),
-            Field::Path(_) => text,
+            Field::Path(..) => text,
             _ => clip_subject(&text).to_owned(),
         };
         let predicate = if is_prefix { Predicate::Prefix(text) } else { Predicate::Equals(text) };

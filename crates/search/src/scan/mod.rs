@@ -155,7 +155,7 @@ impl Search {
             (Field::Target, event.target.as_ref()),
             (Field::Address, event.address.as_ref()),
         ];
-        let values = event.values.iter().map(|(path, value)| (Field::Path(path.clone()), value));
+        let values = event.values.iter().map(|(path, value)| (Field::path(path), value));
         let tests = (equal.into_iter().filter_map(|(field, value)| Some((field, value?))))
             .chain(values)
             .map(|(field, value)| Test::Field(field, Predicate::Equals(value.clone())))

@@ -8,7 +8,6 @@ use super::{
 };
 use crate::{
     Field, Fields, Mapping,
-    document::steps,
     event::Event,
     language::{Expr, Predicate, Test},
     pager::PAGE_BYTES,
@@ -53,17 +52,17 @@ impl Leaf {
                 let hashes =
                     required_hashes(text, false, matches!(predicate, Predicate::Prefix(_)));
                 match field {
-                    Field::Path(_) => (hashes, needle(text)),
+                    Field::Path(..) => (hashes, needle(text)),
                     Field::Subject => (Vec::new(), needle(text)),
                     Field::Target | Field::Address if !has_own_profiles => (hashes, None),
                     _ => (Vec::new(), None),
                 }
             }
-            Test::Field(Field::Path(path), _) => {
+            Test::Field(Field::Path(_, steps), _) => {
                 // A number may be the index of an element.
-                let name = steps(path).into_iter().rfind(|step| step.parse::<usize>().is_err());
-                let name = name.filter(|name| name != "attributes").unwrap_or_default();
-                (required_hashes(&name, false, false), needle(&name))
+                let name = steps.iter().rfind(|step| step.parse::<usize>().is_err());
+                let name = name.filter(|name| *name != "attributes").map_or("", String::as_str);
+                (required_hashes(name, false, false), needle(name))
             }
             Test::Field(..) | Test::Object { .. } => (Vec::new(), None),
         };
