@@ -7,7 +7,6 @@ import shutil
 import subprocess
 import threading
 import time
-from base64 import b64encode
 from contextlib import ExitStack, suppress
 from datetime import UTC, datetime
 from hashlib import sha256
@@ -18,10 +17,9 @@ from cretoai.policy import Key
 from cretoai.receipt import genesis_of
 from forger import Signer
 from harness import Programs, request, wait_for
-from witness import Witness
+from witness import OMNIWITNESS, Witness, omniwitness_flags
 
 BINARIES = Path(os.environ["CRETO_BINARIES"])
-OMNIWITNESS = os.environ.get("CRETO_OMNIWITNESS")
 HOST = "127.0.80.1"
 GATEWAY = f"http://{HOST}:8000"
 SIGNERS = [Signer("classical.example", 4), Signer("quantum.example", 6)]
@@ -125,16 +123,10 @@ class Lab:
         return log.text
 
     def spawn_witnesses(self, log: Signer, real: str | None) -> None:
-        known = {"Origin": log.name, "URL": GATEWAY, "PublicKey": log.text, "Feeder": "none"}
-        Path("logs.yaml").write_text(json.dumps({"Logs": [known]}))
         for signer in SIGNERS:
             port = 8010 + signer.kind
             if real:
-                plain = Signer(signer.name, 1) if signer.kind == 4 else signer
-                seed = b64encode(bytes([plain.kind]) + plain.key.private_bytes_raw()).decode()
-                Path(f"{port}.key").write_text(f"PRIVATE+KEY+{plain.name}+{plain.id.hex()}+{seed}")
-                flags = [f"--listen={HOST}:{port}", f"--private_key_path={port}.key"]
-                flags += ["--metrics_listen=", "--additional_logs=logs.yaml"]
+                flags = omniwitness_flags(Path.cwd(), f"{HOST}:{port}", log, signer)
                 self.spawn(signer.name, real, *flags)
             else:
                 mock = self.stack.enter_context(Witness((HOST, port), log.text, SIGNERS))

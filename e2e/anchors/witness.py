@@ -1,14 +1,20 @@
-"""A strict mock of a C2SP witness, which cosigns with Ed25519 and ML-DSA-44."""
+"""A strict mock of a C2SP witness, which cosigns with Ed25519 and ML-DSA-44, and the real one."""
 
+import json
+import os
 import re
 import time
-from base64 import b64decode
+from base64 import b64decode, b64encode
 from hashlib import sha256
 from http.server import BaseHTTPRequestHandler, HTTPServer
-from typing import Protocol
+from pathlib import Path
+from typing import Any, Protocol
 
 from cretoai.policy import Key
+from forger import Signer  # type: ignore
+from harness import request
 
+OMNIWITNESS = os.environ.get("CRETO_OMNIWITNESS")
 HASH = "[A-Za-z0-9+/]{43}="
 NUMBER = "(0|[1-9][0-9]*)"
 REQUEST = f"old {NUMBER}\n((?:{HASH}\n){{0,63}})\n(.+)\n{NUMBER}\n({HASH})\n\n(â€” .+)\n"
@@ -16,6 +22,18 @@ REQUEST = f"old {NUMBER}\n((?:{HASH}\n){{0,63}})\n(.+)\n{NUMBER}\n({HASH})\n\n(â
 
 class Cosigner(Protocol):
     def sign(self, origin: str, size: int, top: bytes, seconds: int) -> str: ...
+
+
+def omniwitness_flags(directory: Path, listen: str, log: Any, signer: Any) -> list[str]:
+    """Writes the files with which omniwitness cosigns a log as `signer`, and returns its flags."""
+    logs, key = directory / "logs.yaml", directory / f"{signer.name}.key"
+    known = {"Origin": log.name, "URL": f"http://{listen}", "PublicKey": log.text, "Feeder": "none"}
+    logs.write_text(json.dumps({"Logs": [known]}))
+    plain = Signer(signer.name, 1) if signer.kind == 4 else signer
+    seed = b64encode(bytes([plain.kind]) + plain.key.private_bytes_raw()).decode()
+    key.write_text(f"PRIVATE+KEY+{plain.name}+{plain.id.hex()}+{seed}")
+    files = [f"--private_key_path={key}", f"--additional_logs={logs}"]
+    return [f"--listen={listen}", "--metrics_listen=", *files]
 
 
 def is_consistent(old: tuple[int, bytes], new: tuple[int, bytes], proof: list[bytes]) -> bool:
@@ -47,6 +65,8 @@ class Witness(HTTPServer):
         self.statuses: set[int] = set()
         self.signed: set[tuple[int, bytes]] = set()
         """Every size and root that the log has signed, accepted or not."""
+        self.upstream: str | None = None
+        """The URL of a real witness. It then gives the response, and this one only takes notes."""
 
     def add_checkpoint(self, body: str) -> tuple[int, str]:
         found = re.fullmatch(REQUEST, body)
@@ -58,6 +78,9 @@ class Witness(HTTPServer):
         if self.log.verify(origin, *new, self.log.signature(found[6]) or b"") is None:
             return 403, ""
         self.signed.add(new)
+        if self.upstream:
+            response = request("POST", f"{self.upstream}/add-checkpoint", {}, body)
+            return response.status, response.body.decode()
         if old > new[0]:
             return 400, ""
         if old != self.head[0]:

@@ -18,15 +18,17 @@ from cretoai.receipt import genesis_of
 from forger import Signer  # type: ignore
 from harness import ROOT, body_of, serving, wait_for
 from network import BucketProxy, Relay
-from witness import Witness
+from witness import OMNIWITNESS, Witness, omniwitness_flags
 
 BINARIES = Path(os.environ["CRETO_BINARIES"]).resolve()
+# The binaries of 0.3 show that the oracle finds their faults. They lack queries and some commands.
+IS_RELEASE_0_3 = b" 0.3." in subprocess.check_output([BINARIES / "cretoai", "--version"])
 # Runs with different networks can share a host.
 NETWORK = os.environ.get("CRETO_NETWORK", "127.0.82")
 NODES = {f"node-{nth}": f"{NETWORK}.{nth + 1}" for nth in range(4)}
 HOST = f"{NETWORK}.9"
-GATEWAY, GATEWAY_STATUS, ARCHIVER, READER, PROXY, S3, WITNESS = (
-    f"http://{HOST}:{port}" for port in range(8000, 8007)
+GATEWAY, GATEWAY_STATUS, ARCHIVER, READER, PROXY, S3, WITNESS, REAL_WITNESS = (
+    f"http://{HOST}:{port}" for port in range(8000, 8008)
 )
 SERVICES = ["gateway", "archiver", "reader", "monitor"]
 # The gateway and the archiver reach each node's ports through relays, which listen this far above.
@@ -81,8 +83,8 @@ class Cluster:
         """Starts the bucket and the network, and ends every process afterwards."""
         with ExitStack() as stack:
             self.proxy = BucketProxy(address(PROXY), address(S3), self.seed)
-            log = Signer(f"cretoai.io/anchors/{self.chain_id}", 1, "log").text
-            self.witness = Witness(address(WITNESS), log, [COSIGNER])
+            log = Signer(f"cretoai.io/anchors/{self.chain_id}", 1, "log")
+            self.witness = Witness(address(WITNESS), log.text, [COSIGNER])
             self.relays = {
                 node: [Relay((host, port + RELAYED), (host, port)) for port in (8080, 9000)]
                 for node, host in NODES.items()
@@ -92,6 +94,10 @@ class Cluster:
                 stack.enter_context(serving(server))
             stack.callback(lambda: self.kill(*self.processes))
             self.start("s3")
+            if OMNIWITNESS:
+                flags = omniwitness_flags(self.directory, listen(REAL_WITNESS), log, COSIGNER)
+                self.spawn("witness", [OMNIWITNESS, *flags], {})
+                self.witness.upstream = REAL_WITNESS
             wait_for("MinIO", lambda: body_of(f"{S3}/minio/health/cluster") is not None)
             yield
 
@@ -172,11 +178,13 @@ class Cluster:
         for name in names:
             program, *arguments = self.command(name)
             path = shutil.which(program) if name == "s3" else BINARIES / program
-            env = self.environment(program) | variables
-            with open(self.directory / f"{name}.log", "ab") as log:
-                self.processes[name] = subprocess.Popen(
-                    [str(path), *arguments], cwd=self.directory, env=env, stdout=log, stderr=log
-                )
+            self.spawn(name, [str(path), *arguments], self.environment(program) | variables)
+
+    def spawn(self, name: str, command: list[str], env: dict[str, str]) -> None:
+        with open(self.directory / f"{name}.log", "ab") as log:
+            self.processes[name] = subprocess.Popen(
+                command, cwd=self.directory, env=env, stdout=log, stderr=log
+            )
 
     def kill(self, *names: str) -> None:
         for process in [self.processes.pop(name) for name in names if name in self.processes]:

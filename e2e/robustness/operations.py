@@ -16,7 +16,7 @@ from random import Random
 from cluster import ARCHIVER, NODES, READER, SERVICES, Cluster, status_of
 from harness import wait_for
 from oracle import Oracle, require
-from traffic import LARGE, Traffic
+from traffic import LAGGING, LARGE, Traffic
 
 
 @dataclass(frozen=True)
@@ -28,6 +28,9 @@ class Run:
 
     def node(self) -> str:
         return self.random.choice(list(NODES))
+
+    def oldest_node(self) -> str:
+        return min(NODES, key=lambda node: self.cluster.node_status(node).get("first", 1))
 
 
 def falsifier(field: str, symbol: bytes) -> Callable[[bytes], bytes]:
@@ -63,6 +66,21 @@ def restart_bucket_clients(cluster: Cluster, **variables: str) -> None:
 
     cluster.restart("archiver", "reader", **variables)
     wait_for("the archiver and the reader", has_started)
+
+
+def restart_gateway(run: Run) -> None:
+    """A running gateway takes up to a minute to learn the nodes' first records."""
+    run.cluster.restart("gateway")
+    run.traffic.write(1)
+
+
+def start_expiry(cluster: Cluster, *flags: str) -> None:
+    """Lets records of more than a day expire, and skips the archiver's wait before that."""
+    cluster.archiver_flags, skip = ["--max-age-days=1", *flags], cluster.directory / "skip"
+    skip.unlink(missing_ok=True)
+    cluster.restart("archiver", SKIP_FILE=str(skip))
+    wait_for("the archiver", lambda: bool(status_of(f"{ARCHIVER}/status").get("sequence")))
+    skip.touch()
 
 
 def restart_and_await_merge(cluster: Cluster) -> None:
@@ -124,10 +142,41 @@ def partition(run: Run) -> Iterator[str]:
 
 
 @operation
+def lagging_node(run: Run) -> Iterator[str]:
+    """A node serves only the first records, which the others may have pruned."""
+    cluster, directory = run.cluster, run.cluster.directory / "chain" / LAGGING
+    if cluster.ancestors:
+        return
+    cluster.kill(LAGGING)
+    current = directory.rename(cluster.directory / "current")
+    shutil.copytree(cluster.directory / "lagging", directory)
+    cluster.start(LAGGING)
+    wait_for("the lagging node", lambda: bool(cluster.node_status(LAGGING)))
+    restart_gateway(run)
+    yield LAGGING
+    cluster.kill(LAGGING)
+    shutil.rmtree(directory)
+    current.rename(directory)
+    cluster.start(LAGGING)
+
+
+@operation
+def unindexed_node(run: Run) -> Iterator[str]:
+    """The node with the oldest records lacks the space for its search index."""
+    cluster, name = run.cluster, run.oldest_node()
+    cluster.configure(name, "storage", reserve_mb=1 << 20)
+    cluster.restart(name)
+    wait_for("the node", lambda: bool(cluster.node_status(name).get("sequence")))
+    restart_gateway(run)
+    yield name
+    cluster.configure(name, "storage", reserve_mb=256)
+    cluster.restart(name)
+
+
+@operation
 def slow_node(run: Run) -> Iterator[str]:
     """A merge must finish although the node with the oldest records is slow to read."""
-    name = min(NODES, key=lambda node: run.cluster.node_status(node).get("first", 1))
-    _, control = run.cluster.relays[name]
+    _, control = run.cluster.relays[run.oldest_node()]
     control.is_slow = True
     run.traffic.write(1, LARGE)
     try:
@@ -211,17 +260,31 @@ def prune(run: Run) -> Iterator[str]:
 
 @operation
 def expiry(run: Run) -> Iterator[str]:
-    cluster, skip = run.cluster, run.cluster.directory / "skip"
-    # A restored chain has too few old objects of its own, and its ancestors count as running.
+    cluster = run.cluster
+    # A restored chain has too few old objects of its own.
     if not run.oracle.may_expire and not cluster.ancestors:
-        run.oracle.may_expire, cluster.archiver_flags = True, ["--max-age-days=1"]
+        run.oracle.may_expire = True
         # The bucket's clock counts too, by the newest manifest.
         cluster.backup(run.node())
-        cluster.restart("archiver", SKIP_FILE=str(skip))
-        wait_for("the archiver", lambda: bool(status_of(f"{ARCHIVER}/status").get("sequence")))
-        skip.touch()
+        start_expiry(cluster)
         wait_for("a cutoff", lambda: bool(cluster.objects("cutoffs")))
     yield "after a day"
+
+
+@operation
+def ancestor_expiry(run: Run) -> Iterator[str]:
+    """An ancestor with a recent backup may still run, so even its expired objects must stay."""
+    cluster, log = run.cluster, run.cluster.directory / "archiver.log"
+    if not cluster.ancestors:
+        yield from restore(run)
+    prefix, start = f"{cluster.prefix}/{cluster.first_chain_id}/objects/", len(log.read_text())
+    before, run.oracle.may_expire = set(cluster.bucket.keys(prefix)), True
+    start_expiry(cluster, "--expire-ancestors")
+    wait_for("an expiry", lambda: "earlier chains" in log.read_text()[start:])
+    require(before <= set(cluster.bucket.keys(prefix)), "an ancestor has lost objects")
+    yield f"chain {cluster.first_chain_id} keeps {len(before)} objects"
+    cluster.archiver_flags.pop()
+    cluster.restart("archiver")
 
 
 @operation

@@ -10,7 +10,7 @@ from http.client import HTTPConnection, HTTPException
 from random import Random
 from typing import Any
 
-from cluster import ARCHIVER, DAY, GATEWAY, READER, Cluster, address, status_of
+from cluster import ARCHIVER, DAY, GATEWAY, IS_RELEASE_0_3, READER, Cluster, address, status_of
 from harness import request, wait_for
 from traffic import TOPICS, Event
 
@@ -64,7 +64,8 @@ class Oracle:
 
     def search(self, topic: str) -> None:
         owed, order = self.owed(topic), self.random.choice(["asc", "desc"])
-        selection = self.random.choice([f"topic={topic}", f"q=topic:{topic}+-absentword"])
+        selections = [f"topic={topic}", f"q=topic:{topic}+-absentword"]
+        selection = selections[0] if IS_RELEASE_0_3 else self.random.choice(selections)
         entries, cursor = [], ""
         while True:
             page = self.get(f"/v1/entries?{selection}&order={order}&limit=200{cursor}")
@@ -94,6 +95,8 @@ class Oracle:
         owed, counted = len(self.owed(topic)), self.get(f"/v1/sources?topic={topic}")
         total = sum(source["entries"] for source in counted["sources"])
         require(total >= owed, f"a count has {total} of {owed} events")
+        if IS_RELEASE_0_3:
+            return
         counted, total = {"next": "0-0"}, 0
         while counted.get("next"):
             counted = self.get(f"/v1/counts?q=topic:{topic}&by=sha256&cursor={counted['next']}")

@@ -20,6 +20,8 @@ from traffic import Traffic, write_history
 DEFAULT_SEEDS = "2:data_object,undelete,manifest,lying_node,restore,new_destination"
 SEEDS = os.environ.get("SEEDS") or DEFAULT_SEEDS
 STEPS = 6
+# The nodes that prune nothing, in a plan with these operations.
+KEEPING = {"lagging_node": 1, "unindexed_node": 2}
 
 
 @pytest.fixture(scope="session")
@@ -37,7 +39,8 @@ def play(cluster, events, plan, note):
     random, traffic = Random(cluster.seed), Traffic(cluster, events)
     oracle = Oracle(cluster, events)
     # With one node that keeps more, the bucket can heal. With two, a weak quorum has old records.
-    keeping = random.sample(list(NODES), random.choice([0, 0, 1, 2]) if not plan else 0)
+    keeping = list(NODES)[: max(KEEPING.get(name, 0) for name in plan)] if plan else []
+    keeping += [] if plan else random.sample(list(NODES), random.choice([0, 0, 1, 2]))
     for node in keeping:
         cluster.configure(node, "storage", retention_mb=1_000)
     cluster.proxy.hides_missing = cluster.seed % 2 == 0

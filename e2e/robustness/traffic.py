@@ -1,6 +1,7 @@
 """Writes events, and records those that the gateway has acknowledged."""
 
 import json
+import shutil
 from base64 import b64encode
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -16,6 +17,8 @@ from harness import request, wait_for
 TOPICS = ["audit", "orders"]
 # A scheduled backup starts a new object once its last one has a mebibyte.
 LARGE = 1_100_000
+# The node of which the directory `lagging` has an early copy.
+LAGGING = "node-3"
 
 
 @dataclass(frozen=True)
@@ -70,6 +73,15 @@ class Traffic:
             thread.join()
 
 
+def save_lagging_copy(cluster: Cluster) -> None:
+    """The copy uses a port that no peer knows, so it neither catches up nor equivocates."""
+    cluster.kill(LAGGING)
+    copy = shutil.copytree(cluster.directory / "chain" / LAGGING, cluster.directory / "lagging")
+    (copy / "node.toml").write_text((copy / "node.toml").read_text().replace("9001", "9003"))
+    cluster.start(LAGGING)
+    cluster.await_nodes("the nodes", lambda status: status.get("ready"))
+
+
 def write_history(cluster: Cluster) -> list[Event]:
     """Leaves a stopped chain whose oldest 256 records are days old, and due for pruning."""
     cluster.seconds_ago = 3 * DAY
@@ -81,6 +93,7 @@ def write_history(cluster: Cluster) -> list[Event]:
         cluster.await_nodes("the nodes", lambda status: status.get("ready"))
         hosts = ",".join(f"{host}:9000" for host in NODES.values())
         cluster.run("cretoai-node", "protocol", "2", "--dir=chain", f"--node={hosts}")
+        save_lagging_copy(cluster)
         for _ in range(4):
             traffic.write(1, LARGE)
             traffic.write(64)
