@@ -8,6 +8,9 @@ when:
 zone: UTC
 timeFormat: ['%m/%d/%Y %I:%M:%S %p', '%m/%d/%Y %H:%M:%S']
 roots: [identity]
+# AKS wraps each Kubernetes event in a record whose operation is always the same.
+unwrap:
+  - {when: {category: [kube-audit, kube-audit-admin]}, path: properties.log}
 actor:
   - - caller
     - Caller

@@ -9,6 +9,8 @@ actor:
   - user
   - [user.name, user.email, user.id]
   - [username, user_name, uname]
+  # Grafana logs an anonymous request as user 0.
+  - {when: {userId: '0', orgId: true}, value: ''}
   - [user_id, userId, userID]
   - principal
 action: [action, event.action, event, operation, verb]

@@ -10,10 +10,15 @@ actor:
       actor.invoked_by]
   - when: [{class_uid: 3002}, {class_name: Authentication}]
     path: [user.name, user.email_addr, user.uid, user.uid_alt]
+  # Windows names the computer's account as the actor of a sign-in that it handles.
+  - {when: {class_uid: 3002, actor.user.name: {pattern: '\$$'}}, value: ''}
   - [actor.user.name, actor.user.email_addr, actor.user.uid, actor.user.uid_alt, actor.user.uuid]
   - [actor.process.user.name, actor.process.user.uid]
   - [actor.invoked_by, actor.app_name, actor.app_uid]
-action: [api.operation, activity_name]
+action:
+  - [api.operation, activity_name]
+  # The ids 0 and 99 mean Unknown and Other.
+  - {when: {activity_id: {pattern: '^(?:[1-9]|[1-8]\d)$'}}, path: type_name, pattern: ': (.+)'}
 outcome: status
 result:
   # The status of a finding is that of its triage.

@@ -8,6 +8,7 @@ action: request.operation
 result:
   - {path: error, pattern: permission denied, value: denied}
   - {path: [error, response.data.error], value: failure}
+  - {path: response.data.http_status_code, map: {'4*': failure, '5*': failure}}
   - {when: {auth.policy_results.allowed: 'false'}, value: denied}
   - {when: {type: response}, value: success}
 target: request.path
