@@ -1,8 +1,8 @@
-# Windows events as JSON: from NXLog, Winlogbeat, Fluent Bit, the OpenTelemetry Collector and
-# converters of EVTX. The action is the event's number, unless the shipper has named it.
+# Windows events as JSON: from NXLog, Winlogbeat, Fluent Bit, the OpenTelemetry Collector,
+# PowerShell and converters of EVTX. The action is the event's number, unless the shipper names it.
 name: windows
 roots: [winlog, winlog.event_data, winlog.user_data, Event.System, Event.EventData,
-  Event.UserData.LogFileCleared, System, EventData, event_data]
+  Event.UserData.LogFileCleared, System, EventData, event_data, event_data.data]
 when:
   - {EventID: true, Channel: true}
   - {EventID: true, SourceName: true}
@@ -11,6 +11,7 @@ when:
   - {event_id: true, channel: true, computer_name: true}
   - {event_id.id: true, channel: true}
   - {winlog.event_id: true}
+  - {Id: true, LogName: true, ProviderName: true}
 empty: ['-', S-1-0-0, NULL SID]
 actor:
   # Winlogbeat has chosen the user already.
@@ -22,26 +23,42 @@ actor:
           4803]
       - event_id: *sign_ins
       - event_id.id: *sign_ins
+      - 'EventID.#text': *sign_ins
+      - {Id: *sign_ins, LogName: Security}
     path: [TargetUserName, TargetUserSid, TargetSid]
+  # Fluent Bit and PowerShell give the values without their names.
+  - when: [{EventID: &sixth [4624, 4625], Channel: Security}, {Id: *sixth, LogName: Security}]
+    path: [StringInserts.5, Properties.5.Value]
+  - when: [{EventID: &second [4634, 4647, 4776, 4800, 4801, 4802, 4803], Channel: Security},
+      {Id: *second, LogName: Security}]
+    path: [StringInserts.1, Properties.1.Value]
+  - when: [{EventID: &first [4768, 4769, 4770, 4771], Channel: Security},
+      {Id: *first, LogName: Security}]
+    path: [StringInserts.0, Properties.0.Value]
   - {when: *signs_in, value: ''}
   - [SubjectUserName, SubjectUserSid]
+  - when: [{Channel: Security}, {LogName: Security}]
+    path: Message
+    pattern: ['^[^\n]*\s+(?:Creator )?Subject ?:\s+Security ID:[^\n]*\s+Account Name:\t+',
+      '([^\s-][^\r\n]*)']
   - {when: {EventID: [4778, 4779]}, path: AccountName}
   - {when: [{Channel: &sysmon Microsoft-Windows-Sysmon/Operational}, {channel: *sysmon}],
     path: User}
   - {when: [{Channel: [*sysmon, Security]}, {channel: [*sysmon, Security]}], value: ''}
   # Elsewhere, the account under which the event was written.
   - {when: {AccountType: true}, path: [AccountName, UserID]}
-action: [event.action, EventID, event_id, event_id.id, 'EventID.#text']
+action: [event.action, EventID, event_id, event_id.id, 'EventID.#text', Id]
 outcome: event.outcome
 result:
   - event.outcome
-  - path: [EventType, keywords, Keywords]
+  - path: [EventType, keywords, Keywords, KeywordsDisplayNames]
     map: {AUDIT_SUCCESS: success, AUDIT_FAILURE: failure, Audit Success: success,
       Audit Failure: failure, '0x8020000000000000': success, '0x8010000000000000': failure}
   - {when: [{EventID: 4625}, {event_id: 4625}], value: failure}
 target:
-  - {when: *signs_in, path: [Hostname, Computer, computer_name, computer]}
-  - [TargetUserName, ObjectName, ServiceName, NewProcessName, TaskName, ShareName]
+  - {when: *signs_in, path: [Hostname, Computer, computer_name, computer, MachineName]}
+  - NewProcessName
+  - [TargetUserName, ObjectName, ServiceName, TaskName, ShareName]
 address: [source.ip, IpAddress, ClientAddress]
 # NXLog writes EventTime in the host's zone, which the event does not name.
 time:
@@ -68,6 +85,7 @@ action: id
 result: {path: keywords, map: {'0x8020000000000000': success, '0x8010000000000000': failure}}
 target:
   - {when: *signs_in, path: Computer}
-  - [TargetUserName, ObjectName, ServiceName, NewProcessName, TaskName, ShareName]
+  - NewProcessName
+  - [TargetUserName, ObjectName, ServiceName, TaskName, ShareName]
 address: [IpAddress, ClientAddress]
 time: time
