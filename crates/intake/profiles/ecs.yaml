@@ -10,7 +10,7 @@ empty: ['-', unset, '4294967295', '?']
 # A shipper that has not parsed the line leaves it in `message`.
 unwrap:
   - when: {event.action: false, action: false, user.name: false, actor: false}
-    path: [event.original, message]
+    path: [event.original, message, json]
 program: [process.name, log.syslog.appname]
 actor:
   - actor

@@ -3,8 +3,8 @@
 name: generic
 zone: UTC
 unwrap:
-  - [$body, line, log, message, msg, MESSAGE, Message, textPayload, _raw]
-  - [jsonPayload, _source, detail, AuditData, auditData, CloudTrailEvent, event]
+  - [$body, line, log, message, msg, MESSAGE, Message, textPayload, _raw, result._raw]
+  - [jsonPayload, _source, detail, AuditData, auditData, CloudTrailEvent, event, log_processed]
   # Beside the name of an event, the data describes its target.
   - {when: {event: false}, path: [data, record]}
 program: [SYSLOG_IDENTIFIER, ident, appname, app_name, program, PROGRAM, syslog.appname]

@@ -21,7 +21,8 @@ time: time
 # The lines of the listener jboss-logging. Newer releases quote the values.
 name: keycloak
 patterns:
-  - ['^(?:(?P<logged>\d{4}-\d\d-\d\d[ T][\d:.,]+(?:Z|[+-][\d:]+)?) )?',
+  - ['^(?:<\d+>1 )?(?:(?P<logged>\d{4}-\d\d-\d\d[ T][\d:.,]+(?:Z|[+-][\d:]+)?) )?',
+    '(?:[^=]*traceId=\w*, parentId=\w*, spanId=\w*, sampled=)?',
     '(?:[^=]*org\.keycloak\.events[^=]*? )?(?P<rest>(?:type|',
     'operationType)="?[A-Z0-9_]+"?, realmId=.*)']
 pairs: '(\w+)=(?:"((?:[^"\\]|\\.)*)"|''([^'']*)''|([^,\s]*))'

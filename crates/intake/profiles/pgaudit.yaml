@@ -42,14 +42,22 @@ time: time
 # A line of stderr or syslog. The user is known if log_line_prefix has %u@%d or user=%u.
 name: pgaudit
 patterns:
-  - ['^(?:(?P<prefix>[^"''\n]*?)LOG: +(?:00000: )?)?AUDIT: (?:SESSION|OBJECT),\d+,\d+,\w+,',
-    '(?P<command>[^,]+),[^,]*,(?P<object>[^,"]*)']
+  - ['^(?:(?P<prefix>[^"''\n]*?)(?:LOG|NOTICE|INFO|WARNING): +(?:00000: )?)?AUDIT: ',
+    '(?:SESSION|OBJECT),\d+,\d+,\w+,(?P<command>[^,]+),[^,]*,(?P<object>[^,"]*)']
+  - {command: login, result: failure,
+    pattern: ['^(?P<prefix>[^"''\n]*?)FATAL:  (?:28\w{3}: )?\w+ authentication failed for user ',
+      '"(?P<user>[^"]*)"']}
 actor:
+  - user
   - {path: prefix, pattern: '\buser=([^\s,\[]+)'}
   - {path: prefix, pattern: '(?:^|[ :])([\w.@-]+)@[\w-]+[ :]'}
 action: command
+result: result
 target: object
 address:
   - {path: prefix, pattern: '\b(?:client|host)=([\w.:-]+)'}
   - {path: prefix, pattern: ':([\d.]+)\(\d+\):'}
-time: {path: prefix, pattern: '^\d{4}-\d\d-\d\d \d\d:\d\d:\d\d(?:\.\d+)? (?:[A-Z]+|[+-]\d+)'}
+time:
+  - {path: prefix, pattern: '\d{4}-\d\d-\d\d \d\d:\d\d:\d\d(?:\.\d+)? (?:[A-Z]+|[+-]\d+)'}
+  # The header of syslog or of a container runtime.
+  - {path: prefix, pattern: '^(?:<\d+>(?:1 )?)?(\d{4}-\S+T\S+|[A-Z][a-z]{2} +\d+ [\d:]{8})'}

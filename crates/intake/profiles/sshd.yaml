@@ -6,7 +6,7 @@ when:
   - {$program: false, $text: {pattern: '^(Accepted|Failed) \S+ for .* ssh2|^pam_\w+\(sshd:'}}
 patterns:
   - {action: login, result: success,
-    pattern: '^Accepted \S+ for (?P<user>\S+) from (?P<from>\S+) port \d+'}
+    pattern: '^Accepted \S+ for (?P<user>.+?) from (?P<from>\S+) port \d+'}
   - {action: login, result: failure,
     pattern: ['^Failed \S+ for (?:(?:invalid|illegal) user )?(?P<user>.*) from ',
       '(?P<from>\S+) port \d+']}
@@ -24,6 +24,8 @@ patterns:
       'Disconnecting: Too many authentication failures for) (?P<user>\S+)']}
   - {action: login, result: denied,
     pattern: '^User (?P<user>\S+) (?:from (?P<from>\S+) )?not allowed because'}
+  - {action: login, result: denied,
+    pattern: '^fatal: Access denied for user (?P<user>.+) by PAM account configuration'}
   - {action: login, result: denied, user: root,
     pattern: '^ROOT LOGIN REFUSED FROM (?P<from>\S+)'}
   - {action: session-open, result: success,
@@ -38,7 +40,14 @@ patterns:
     pattern: '^subsystem request for (?P<target>\S+) by user (?P<user>[^\s,]+)'}
   # One rule of a PAM stack does not decide the login.
   - {action: authenticate,
-    pattern: '^pam_succeed_if\(sshd:\w+\): requirement ".*?" (?:not|was) met by user "(?P<user>.*)"'}
+    pattern: ['^pam_succeed_if\(sshd:\w+\): requirement ".*?" (?:not|was) met by user ',
+      '"(?P<user>.*)"']}
+  - {action: authenticate,
+    pattern: ['^(?:Postponed|Partial) \S+ for (?:invalid user )?(?P<user>.*) from ',
+      '(?P<from>\S+) port \d+']}
+  - {action: authenticate,
+    pattern: ['^pam_\w+\(sshd:auth\): authentication success;.*? rhost=(?P<from>\S*) +user=',
+      '(?P<user>.+)']}
   - {action: connect, pattern: '^Connection from (?P<from>\S+) port \d+'}
 actor: user
 action: action
