@@ -154,7 +154,7 @@ fn change_of_the_shipped_profiles_needs_a_new_version() {
     let text: String = profiles.filter(|line| !line.trim_start().starts_with('#')).collect();
     assert_eq!(
         (FIELDS_VERSION, &cretoai_entry::sha256(text.as_bytes())[..16]),
-        (3, "f313763d724853e3"),
+        (3, "0f7ba823d93d11aa"),
         "if this version is released, raise it, and add its format to EARLIER_SUMMARY_FORMATS"
     );
 }
