@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 from cretoai.audit import audit_receipt
+from forger import bundle
 from write_audits import AUDITS, run
 
 INDEX = json.loads((AUDITS / "index.json").read_text())
@@ -93,3 +94,18 @@ def test_proof_of_another_receipt_is_refused():
     receipt, genesis, proof = (Path(name).read_bytes() for name in names)
     with pytest.raises(ValueError, match="another receipt"):
         audit_receipt(receipt, genesis, proof=proof)
+
+
+@pytest.mark.parametrize("file", ["honest.extract", "plain.receipt", "head.record"])
+def test_damaged_genesis_is_not_blamed_on_the_file(file, tmp_path):
+    genesis = tmp_path / "cut.genesis"
+    genesis.write_bytes(Path("chain.genesis").read_bytes()[:200])
+    code, text = run({"file": file, "genesis": str(genesis)})
+    assert code == 1 and f"{genesis} proves nothing" in text and file not in text
+
+
+def test_zipped_extract_is_to_be_unpacked(tmp_path):
+    file = tmp_path / "mail.zip"
+    file.write_bytes(bundle({"honest.extract": Path("honest.extract").read_bytes()}))
+    code, text = run(INDEX["honest"]["given"] | {"file": str(file)})
+    assert code == 1 and "unpack it first" in text

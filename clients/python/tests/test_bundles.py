@@ -2,13 +2,14 @@
 
 import io
 import json
+import shutil
 from bisect import bisect_right
 from operator import itemgetter
 from pathlib import Path
 
 import pytest
 from builder import Chain
-from cretoai import audit_bundle
+from cretoai import InvalidReceipt, audit_bundle
 from forger import Fork, at, bundle, monitored
 from write_bundles import BUNDLES, SETTINGS, run
 
@@ -33,6 +34,24 @@ def test_strict_check_needs_witnessed_anchors_that_span_the_period(
     monkeypatch.chdir(BUNDLES)
     codes = {"witnesses": 0, "monitors-in-turn": 0, "policy-without-anchors": 3, "log-cut": 3}
     assert {name: run(name, "--strict")[0] for name in codes} == codes
+
+
+@pytest.mark.parametrize("file", ["audit.json", "genesis", "policy", "a.anchors"])
+def test_damaged_directory_is_not_blamed_on_the_bundle(
+    file: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.chdir(tmp_path)
+    shutil.copytree(BUNDLES / "monitor-fills-outage", "own")
+    shutil.copy(BUNDLES / "monitor-fills-outage.zip", "own.zip")
+    Path("own", file).write_text("damaged\n")
+    code, text = run("own")
+    assert code == 1 and "cannot use the directory" in text and file in text
+    assert "own.zip" not in text
+
+
+def test_unpacked_bundle_is_refused_with_advice() -> None:
+    with pytest.raises(InvalidReceipt, match="name the ZIP file itself"):
+        audit_bundle(BUNDLES / "witnesses", BUNDLES / "witnesses")
 
 
 def test_honest_year_with_monitors_that_fail_in_turn_is_witnessed(tmp_path: Path) -> None:

@@ -10,12 +10,13 @@ import shutil
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
-from zipfile import ZIP_STORED
+from zipfile import ZIP_BZIP2, ZIP_STORED
 
 from builder import Chain
 from cretoai.__main__ import main as command
 from forger import LOG, ORIGIN, Fork, Signer, at, bundle, monitored, witnessed
 from write_audits import ONE, TWO, event
+from write_extracts import envelope
 
 BUNDLES = Path(__file__).parents[2] / "vectors" / "bundles"
 SETTINGS = {"version": 1, "topics": ["audit"], "sinceMs": at(10), "untilMs": at(60)}
@@ -145,6 +146,11 @@ def main() -> None:
     case("cut-short", 1, "cut short", whole, bundle(honest)[:-30])
     repacked = {"march/1.extract": true.file(), "__MACOSX/march/._1.extract": b"x", "a.txt": b""}
     case("repacked", 0, good, whole, bundle(repacked, ZIP_STORED))
+    case("bzip2", 1, "compress", whole, bundle(honest, ZIP_BZIP2))
+
+    digests = base.add(30, envelope(b"", '"hmacsha256":"ab"')).add(61)
+    own = {"a.anchors": monitored(digests.seen(*range(2, 63, 5)))}
+    case("digests-only", 0, "of 1 entry is withheld", own, {"1.extract": digests.file()})
 
     busy = base.add(20).add(30, event("export")).add(45, event("logout")).add(61)
     own = {"a.anchors": monitored(busy.seen(*range(2, 63, 5)))}

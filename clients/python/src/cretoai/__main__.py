@@ -14,7 +14,7 @@ from typing import Any
 
 from .anchors import WITNESSED_HEADER
 from .audit import Audit, audit_extract, audit_receipt
-from .bundle import audit_bundle
+from .bundle import InvalidDirectory, audit_bundle
 from .encoding import InvalidReceipt, refuse
 from .epochs import TIMED_MAGIC
 from .evidence import receipt_in
@@ -106,6 +106,16 @@ def read_epochs(path: Path) -> bytes:
     return timed if timed.startswith(TIMED_MAGIC + plain) else plain
 
 
+def read_genesis(path: Path) -> bytes:
+    """Verifies it at once, so that its fault is not reported as one of the file to check."""
+    data = path.read_bytes()
+    try:
+        genesis_of(data)
+    except InvalidReceipt as error:
+        raise ValueError(f"{path} proves nothing: {error}") from error
+    return data
+
+
 def kept_by(data: bytes, restored: list[bytes]) -> str:
     """The newest of the restored chains, which must keep the receipt's record."""
     receipt, geneses = decode(data)[0], {it.chain_id: it for it in map(genesis_of, restored)}
@@ -147,7 +157,7 @@ def check_record(flags: Namespace, data: bytes) -> Result:
     others = "anchors policy strict earlier entries data epochs restored"
     if any(fields(flags, others).values()):
         raise ValueError("a record proof is verified with --genesis and --pin alone")
-    record = verify_record(data, flags.genesis.read_bytes(), pin=flags.pin)
+    record = verify_record(data, read_genesis(flags.genesis), pin=flags.pin)
     hashes = {"chainId": record.chain_id.hex(), "chainHash": record.chain_hash.hex()}
     signed = f"a quorum signed record {record.sequence} of {date(record.time_ms)}"
     text = f"{signed} with chain hash {record.chain_hash.hex()}"
@@ -231,7 +241,7 @@ def check(flags: Namespace) -> Result:
         source: Path | bytes = proof_beside(flags.file) if flags.data else flags.file
     else:
         source = sys.stdin.buffer.read() if str(flags.file) == "-" else flags.file.read_bytes()
-    (data, is_extract), restored = receipt_in(source), [it.read_bytes() for it in flags.restored]
+    (data, is_extract), restored = receipt_in(source), [read_genesis(it) for it in flags.restored]
     if not is_extract and data.startswith(b"PK\3\4"):
         refuse("it is a ZIP file; unpack it first, or give a bundle to `audit check`")
     if not is_extract and (flags.topic, flags.since, flags.until) != (None, None, None):
@@ -240,7 +250,7 @@ def check(flags: Namespace) -> Result:
         return check_record(flags, data)
     chain = kept_by(data, restored) if restored else None
     shared = {
-        "genesis": flags.genesis.read_bytes(),
+        "genesis": read_genesis(flags.genesis),
         "pin": flags.pin,
         "epochs": flags.epochs and read_epochs(flags.epochs),
         "earlier": {str(path): proof_beside(path) for path in flags.earlier},
@@ -266,7 +276,8 @@ def main(arguments: list[str] | None = None) -> int:
     except (OSError, ValueError) as error:
         if isinstance(error, Conflict) and is_json:
             print(json.dumps({"verdict": "conflict", "error": str(error)}), file=out)
-        subject = f"{flags.file} proves nothing: " if isinstance(error, InvalidReceipt) else ""
+        is_invalid = isinstance(error, InvalidReceipt) and not isinstance(error, InvalidDirectory)
+        subject = f"{flags.file} proves nothing: " if is_invalid else ""
         print(f"cretoai: {subject}{error}", file=sys.stderr)
         return 1
     print(json.dumps(statement) if is_json else text, file=out)

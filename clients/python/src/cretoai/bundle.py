@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from functools import partial
 from pathlib import Path, PurePosixPath
 from typing import BinaryIO, cast
-from zipfile import BadZipFile, ZipFile
+from zipfile import ZIP_DEFLATED, ZIP_STORED, BadZipFile, ZipFile
 
 from .anchors import Anchors, read_ranges
 from .audit import Audit, Expected, judge
@@ -63,6 +63,10 @@ def naming(name: str) -> Iterator[None]:
 
 def is_time(value: object) -> bool:
     return type(value) is int and value >= 0
+
+
+class InvalidDirectory(InvalidReceipt):
+    """The fault is in the auditor's directory, and says nothing about the bundle."""
 
 
 class Directory:
@@ -146,8 +150,12 @@ class Bundle:
 
     @contextmanager
     def open(self, name: str) -> Iterator[BinaryIO]:
-        with naming(label(name)), self.archive.open(name) as file:
-            yield cast(BinaryIO, file)
+        with naming(label(name)):
+            # `zipfile` knows further methods, but does not bound the output of one read for them.
+            if self.archive.getinfo(name).compress_type not in (ZIP_STORED, ZIP_DEFLATED):
+                refuse("it is compressed with another method than Deflate")
+            with self.archive.open(name) as file:
+                yield cast(BinaryIO, file)
 
     def chains(self, trusted: Genesis) -> dict[bytes, Genesis]:
         """The trusted chain, and those that the bundle shows to be restored from it."""
@@ -187,7 +195,14 @@ def audit_bundle(
     `on_entry` gets each topic's entries before they are known to be valid. A contradiction raises
     `Conflict`, and any other fault `InvalidReceipt`; a gap only sets the verdict.
     """
-    own = Directory(Path(directory))
+    try:
+        own = Directory(Path(directory))
+    except Conflict:
+        raise
+    except InvalidReceipt as error:
+        raise InvalidDirectory(f"cannot use the directory: {error}") from error
+    if isinstance(bundle, str | os.PathLike) and Path(bundle).is_dir():
+        refuse("it is a directory; name the ZIP file itself")
     try:
         archive = ZipFile(bundle)
     except BadZipFile:
