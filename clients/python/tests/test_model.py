@@ -12,6 +12,8 @@ from cretoai.bundle import UNSPANNED
 from owners import History
 
 HISTORIES = int(os.environ.get("CRETO_HISTORIES", "100"))
+# Rare histories: only the rule for a head that is dated before the period exposes their owners.
+BACKDATED = (189, 515, 519, 733)
 Outcome = tuple[History, Path, str, list]
 
 
@@ -19,7 +21,7 @@ Outcome = tuple[History, Path, str, list]
 def outcomes(tmp_path_factory: pytest.TempPathFactory) -> list[Outcome]:
     """For each seed: the history, its directory, Python's report or conflict, and the audits."""
     found, root = [], tmp_path_factory.mktemp("histories")
-    for seed in range(HISTORIES):
+    for seed in sorted({*range(HISTORIES), *BACKDATED}):
         history, directory = History(seed), root / str(seed)
         history.write(directory)
         try:
@@ -41,7 +43,7 @@ def test_extract_without_a_record_that_was_seen_to_appear_is_not_witnessed(outco
 
 def test_honest_owner_has_gaps_only_for_restores_and_where_nobody_watched(outcomes) -> None:
     witnessed = 0
-    for history, directory, report, audits in outcomes[::2]:
+    for history, directory, report, audits in (it for it in outcomes if it[0].is_honest):
         assert audits, f"{directory}: {report}"
         expected = [UNSPANNED] * history.is_log_unclosed()
         warnings = [text for text in audits[0].warnings if audits[0].entries or "empty" not in text]
