@@ -2,6 +2,7 @@
 
 import json
 import shutil
+import time
 from pathlib import Path
 from zipfile import ZipFile
 
@@ -81,6 +82,19 @@ def test_bundle_without_anchors_needs_no_archiver(lab):
     assert not Path("audit.zip").exists()
     lab.run(*bundle, "--no-anchors")
     assert ZipFile("audit.zip").namelist() == ["1.extract"]
+
+
+def test_default_margin_reaches_the_anchor_of_writes_ten_minutes_after_the_period(lab):
+    lab.init()
+    lab.start()
+    lab.log("first")
+    anchored, until = lab.log("second"), time.time_ns() // 10**6 - 600_000
+    lab.run("cretoai", "monitor", "--once", f"--server={GATEWAY}", "--token=monitor")
+    flags = [f"--server={GATEWAY}", "--token=extract", "--topic=audit", "--wait=0s", "-ojson"]
+    flags += [f"--since={until - 1000}", f"--until={until}"]
+    assert json.loads(lab.run("cretoai", "extract", *flags))["lastSequence"] >= anchored
+    made = json.loads(lab.run("cretoai", "audit", "bundle", "--no-anchors", *flags))
+    assert made["topics"][0]["lastSequence"] >= anchored
 
 
 def test_monitor_whose_clock_went_back_says_so_at_that_poll(lab):

@@ -4,6 +4,7 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
 import { fileURLToPath } from "node:url";
+import { readRanges } from "../src/anchors.js";
 import { InvalidReceipt, auditExtract, auditReceipt, verify, verifyProof } from "../src/index.js";
 import { verifyRecord } from "../src/record-proof.js";
 
@@ -36,6 +37,15 @@ test("a record proof verifies, unless its record or a signature is changed", () 
     changed[offset] ^= 1;
     assert.throws(() => verifyRecord(changed, genesis), InvalidReceipt);
   }
+});
+
+test("a large file of anchors is read in pieces, with progress", async () => {
+  const [header, first] = `${read("honest.anchors")}`.split("\n");
+  const lines = Array.from({ length: 40_000 }, (_, nth) => `${first.replace(/^0/, nth)}\n`);
+  const [file, pieces] = [new Blob([`${header}\n`, lines.join("")]), []];
+  await readRanges(file, [], (bytes) => pieces.push(bytes));
+  assert.equal(pieces.reduce((sum, bytes) => sum + bytes), file.size);
+  assert.ok(Math.max(...pieces) < file.size / 4, `${pieces}`);
 });
 
 const cases = JSON.parse(read("index.json"));

@@ -67,6 +67,11 @@ test("a monitor's record proof", async () => {
   assert.equal(`${lines}\n`, readFileSync(vector("head.txt"), "utf8"));
 });
 
+test("a ZIP file in place of an extract is to be unpacked", async () => {
+  const [line] = await verify({ ...cases.honest.given, file: "../bundles/witnesses.zip" });
+  assert.match(line, /Unpack it/);
+});
+
 async function audit(directory, bundle) {
   await page.evaluate(() => document.forms[0].reset());
   await page.setInputFiles("[name=directory]", directory);
