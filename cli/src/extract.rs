@@ -180,7 +180,13 @@ async fn save(
     for warning in audit.warnings().iter().filter(|it| !undated.contains(it)) {
         eprintln!("cretoai: warning: {warning}");
     }
-    if !chains.is_empty() {
+    if !chains.is_empty() && options.witnessed.is_for_bundle() {
+        eprintln!(
+            "cretoai: the period ends before a restore, so the auditor's directory must have the \
+             genesis of chain {} or of an earlier one",
+            receipt.chain_id
+        );
+    } else if !chains.is_empty() {
         eprintln!(
             "cretoai: warning: the extract ends before a restore; verify it with that chain's \
              genesis (GET /v1/genesis?chain={}), and the newer ones as --restored",

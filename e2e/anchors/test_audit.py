@@ -97,6 +97,20 @@ def test_default_margin_reaches_the_anchor_of_writes_ten_minutes_after_the_perio
     assert made["topics"][0]["lastSequence"] >= anchored
 
 
+def test_watch_after_a_conflict_advises_steps_that_it_supports(lab):
+    lab.init()
+    lab.start()
+    lab.run("cretoai", "audit", "init", "own", "--genesis=chain/genesis", "--topic=audit")
+    watch = "cretoai", "audit", "watch", "own", "--once", f"--server={GATEWAY}", "--token=monitor"
+    Path("own/monitor.anchors.conflict").mkdir()
+    result = lab.attempt(*watch)
+    assert result.returncode == 1
+    lab.run(*watch, "--name=second")
+    shutil.move("own/monitor.anchors.conflict", "away")
+    lab.run(*watch)
+    assert "--name" in result.stderr and "move that directory away" in result.stderr
+
+
 def test_monitor_whose_clock_went_back_says_so_at_that_poll(lab):
     lab.init()
     lab.start()

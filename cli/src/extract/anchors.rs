@@ -81,14 +81,18 @@ impl Source {
         Self { thinning: Some(thinning), ..self.clone() }
     }
 
+    pub(super) const fn is_for_bundle(&self) -> bool {
+        self.thinning.is_some()
+    }
+
     /// Whether a failed download fails the command. A bundle would be incomplete without it.
     pub(super) const fn is_required(&self) -> bool {
-        self.anchor_log.is_some() || self.thinning.is_some()
+        self.anchor_log.is_some() || self.is_for_bundle()
     }
 
     /// Adds the way around a failed download, if the command has one.
     pub(super) fn advise(&self, error: anyhow::Error) -> anyhow::Error {
-        if self.thinning.is_none() {
+        if !self.is_for_bundle() {
             return error;
         }
         error.context("fetching the witnessed anchors (--no-anchors leaves them out)")

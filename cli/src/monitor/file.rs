@@ -24,7 +24,9 @@ impl AnchorFile {
         let conflict = path.with_added_extension("conflict");
         ensure!(
             !conflict.exists(),
-            "conflict: an earlier run kept its proofs in {}; to go on, start another --file",
+            "conflict: an earlier run kept its proofs in {}; if it only reached a wrong server, \
+             move that directory away; otherwise keep it, and start another --file, or another \
+             --name of `audit watch`",
             conflict.display()
         );
         Self::read(path).with_context(|| format!("cannot append to {}", path.display()))
