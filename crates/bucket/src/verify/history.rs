@@ -100,8 +100,8 @@ pub(crate) async fn select(
     }
     Err(BackupError::Settings(format!(
         "{LATEST}: {} has no verified backup{} among {}; check the bucket, prefix and chain ID, or \
-         name an ID from `cretoai-backup list`; `cretoai-backup undelete` recovers deleted \
-         backups in a versioned bucket",
+         name an ID from `cretoai-backup list`; `cretoai-backup verify ID` verifies a new backup, \
+         and `cretoai-backup undelete` recovers deleted ones in a versioned bucket",
         repository.location(),
         if trust.pin.is_some() { " that satisfies the pin" } else { "" },
         backups.len()
