@@ -1,7 +1,7 @@
 # Each target runs a script that documents itself, installs what it needs, and may be run again.
 .DEFAULT_GOAL := help
 .PHONY: $(shell sed -n 's/^\([a-z0-9-]*\):.*\#\#.*/\1/p' $(lastword $(MAKEFILE_LIST)))
-quickstart demo demo-down docker-demo e2e clients compatibility robustness: export CRETO_PROFILE ?= dev
+quickstart demo demo-down docker-demo e2e hosts clients compatibility robustness: export CRETO_PROFILE ?= dev
 TEST_BINARIES := CRETO_ROCKSDB=$${CRETO_ROCKSDB:-prebuilt} scripts/build/binaries
 WITHOUT_RELEASE_SETTINGS := env -u CRETO_IMAGE_REPOSITORY -u COSIGN_KEY -u COSIGN_PRIVATE_KEY -u COSIGN_PASSWORD
 .NOTPARALLEL:
@@ -27,7 +27,7 @@ check: ## the quick loop: format, clippy, unit tests
 test: ## everything that CI runs; needs root
 	@$(WITHOUT_RELEASE_SETTINGS) scripts/check/all
 
-test-release: ## its stages that run binaries or images, on release binaries; checks image sizes
+test-release: ## its stages that run binaries or images, on release binaries, and make hosts; checks image sizes
 	@$(WITHOUT_RELEASE_SETTINGS) CRETO_PROFILE=release CRETO_ROCKSDB=tuned scripts/check/all
 
 build: ## the binaries, in target/release, with the tuned RocksDB
@@ -135,6 +135,9 @@ day-two: ## key rotation, scaling, a lost volume and an upgrade under load; RATE
 
 nat: ## nodes behind NATs, a TURN relay and multicast DNS; needs root (3 min)
 	@$(TEST_BINARIES) && scripts/long/nat
+
+hosts: ## four Nodes with NetworkPolicies: a drain, lost hosts, full volumes, restores; needs root and Go (20 min)
+	@scripts/long/hosts
 
 owners-nat: ## four owners in two clusters, one behind a NAT; needs root (3 min)
 	@scripts/long/owners-nat

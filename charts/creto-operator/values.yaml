@@ -142,6 +142,7 @@ commonLabels: {}
 podLabels: {}
 podAnnotations: {}
 nodeSelector: {}
+# Unless these cover the taints of a lost Node, the operator leaves one after 30 s.
 tolerations: []
 affinity: {}
 # Empty: operator pods are spread across hosts where possible.

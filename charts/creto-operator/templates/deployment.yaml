@@ -98,9 +98,19 @@ spec:
       {{- with .Values.nodeSelector }}
       nodeSelector: {{- toYaml . | nindent 8 }}
       {{- end }}
-      {{- with .Values.tolerations }}
-      tolerations: {{- toYaml . | nindent 8 }}
+      {{- $tolerations := .Values.tolerations | default list }}
+      {{- range $taint := list "node.kubernetes.io/not-ready" "node.kubernetes.io/unreachable" }}
+      {{- $covered := false }}
+      {{- range $tolerations }}
+      {{- if and (has (.key | default "") (list "" $taint)) (has (.effect | default "") (list "" "NoExecute")) }}
+      {{- $covered = true }}
       {{- end }}
+      {{- end }}
+      {{- if not $covered }}
+      {{- $tolerations = append $tolerations (dict "key" $taint "operator" "Exists" "effect" "NoExecute" "tolerationSeconds" 30) }}
+      {{- end }}
+      {{- end }}
+      tolerations: {{- toYaml $tolerations | nindent 8 }}
       {{- with .Values.affinity }}
       affinity: {{- toYaml . | nindent 8 }}
       {{- end }}

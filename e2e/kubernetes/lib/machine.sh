@@ -20,6 +20,7 @@ machine_init() {
     hostname "$node"
     printf 'nameserver %s\nsearch svc.cluster.local cluster.local\n' "$node_ip" >"$run/resolv.conf"
     mount --bind "$run/resolv.conf" /etc/resolv.conf
+    ln -s "$run" /run/creto-cluster
     touch "$run/prepared"
     trap 'exit 0' TERM
     while :; do sleep 3600 & wait $! || true; done
@@ -33,6 +34,8 @@ process_mark() { # PID
     printf '%s %s %s\n' "$1" "${21}" "$(cat /proc/sys/kernel/random/boot_id)"
 }
 is_up() {
+    # A command that `cluster run` started sees the machine as process 1.
+    [ ! /run/creto-cluster -ef "$run" ] || { machine=1 && return; }
     [ -s "$run/machine" ] && machine=$(cut -d' ' -f1 "$run/machine") && [ "$(process_mark "$machine")" = "$(cat "$run/machine")" ]
 }
 

@@ -7,9 +7,9 @@ kubernetes=(etcd kube-apiserver kube-controller-manager kube-scheduler kube-prox
 packages=(busybox-static conntrack containerd containernetworking-plugins ethtool iproute2 iptables openssl procps runc socat buildah)
 busybox=localhost/creto-busybox:local
 
-install_packages() {
+install_packages() { # PACKAGE...
     local missing=() package
-    for package in "${packages[@]}"; do
+    for package; do
         dpkg-query -W -f '${Status}' "$package" 2>/dev/null | grep -q '^install ok installed' || missing+=("$package")
     done
     [ ${#missing[@]} -gt 0 ] || return 0
