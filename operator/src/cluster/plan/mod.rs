@@ -123,6 +123,8 @@ pub struct Plan {
     pub unproven_since: Option<u64>,
     /// Members that are about to take part again.
     pub returning: Vec<String>,
+    /// Whether the container of one of them was restarted, so that it has to be ready for longer.
+    pub returning_restarted: bool,
     /// A returning member has to be ready for this many milliseconds.
     pub min_ready_ms: u64,
     /// Validators that do not run the newest settings yet.
@@ -217,6 +219,7 @@ pub fn plan(view: &View, settings: &Settings, now_ms: u64) -> Plan {
         unseen: true,
         unproven_since: None,
         returning: Vec::new(),
+        returning_restarted: false,
         min_ready_ms: settings.timing.min_ready_ms,
         behind: Vec::new(),
         updated: 0,
@@ -435,6 +438,8 @@ fn with_identity(
     plan.unproven_since = budget.unproven_since();
     plan.updated = if plan.unseen { 0 } else { view.pods.len() - outdated.len() };
     plan.returning = returning(view, &budget);
+    plan.returning_restarted =
+        view.pods.values().any(|pod| pod.restarts > 0 && plan.returning.contains(&pod.name));
     plan.shared_hosts = shared(view, plan.roll.quorum, "on host", |pod| &pod.host);
     plan.shared_zones = shared(view, plan.roll.quorum, "in zone", |pod| &pod.zone);
     let (mut changes, mut membership) = match &identity.born {

@@ -38,7 +38,8 @@ fn wanted_size(view: &View) -> String {
         let total =
             report.used_bytes.saturating_add(report.available_bytes).saturating_add(RESERVE);
         let is_short = report.days_until_full.is_some_and(|days| days <= WARNING_DAYS)
-            || report.available_bytes < size / 100 * 15;
+            || report.available_bytes < size / 100 * 15
+            || report.search_paused;
         has_grown && total > size / 4 * 3 && is_short
     });
     // One faulty node must not run up the bill.

@@ -392,10 +392,12 @@ fn rollout(plan: &Plan) -> (&'static str, Reason, String) {
     }
     if !plan.returning.is_empty() {
         let names = plan.returning.join(", ");
-        let message = format!(
-            "waiting for {names} to participate for at least {} s",
-            plan.min_ready_ms / 1000
-        );
+        let seconds = plan.min_ready_ms / 1000;
+        let mut message = format!("waiting for {names} to participate for at least {seconds} s");
+        if plan.returning_restarted {
+            let minutes = cretoai_roster::budget::LEAST_AFTER_RESTART_MS / 60_000;
+            message += &format!(", or {minutes} min after a restart of the container");
+        }
         return ("True", Reason::RollingOut, message);
     }
     if !plan.behind.is_empty() {

@@ -144,6 +144,26 @@ fn auto_expansion_needs_a_weak_quorum_of_fresh_reports_and_stops_at_the_maximum(
 }
 
 #[test]
+fn auto_expansion_makes_room_for_the_search_index() {
+    let mut world = World::alive(4);
+    world.resource.spec.storage.auto_expand =
+        Some(cretoai_crds::AutoExpand { max_size: "20Gi".into() });
+    for search_paused in [false, true] {
+        let mut view = world.view();
+        let report = cretoai_control::report::StorageStatus {
+            used_bytes: 6 << 30,
+            available_bytes: 3 << 30,
+            search_paused,
+            ..Default::default()
+        };
+        view.storage = (0..4).map(|ordinal| (ordinal, report)).collect();
+        let expanded = Step::ExpandVolume { claim: "data-prod-0".into(), size: "15Gi".into() };
+        let steps = plan(&view, &settings(), world.now_ms).steps;
+        assert_eq!(steps.contains(&expanded), search_paused);
+    }
+}
+
+#[test]
 fn auto_expansion_makes_room_for_four_weeks_of_the_growth_that_a_weak_quorum_reports() {
     let mut world = World::alive(4);
     world.resource.spec.storage.auto_expand =
