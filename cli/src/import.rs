@@ -167,7 +167,10 @@ pub(crate) async fn run(
         let recorded =
             sending.await.context("the import stopped; the same command continues it")?;
         summary["fileEntries"] = recorded.into();
-        text = format!("{new} events and {recorded} entries that describe files are final.");
+        text = match (new, recorded) {
+            (0, 0) => "Nothing is new, so nothing was written.".to_owned(),
+            _ => format!("{new} events and {recorded} entries that describe files are final."),
+        };
     }
     summary["dryRun"] = options.dry_run.into();
     print(format!("{}\n", if json { summary.to_string() } else { text }).as_bytes())
