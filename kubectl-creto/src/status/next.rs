@@ -266,6 +266,8 @@ fn about_reason(seen: &Seen, account: &Account, reason: &str) -> Option<Step> {
             format!("kubectl creto recovery-file {name}{flags}"),
             "saves the keys; if that file exists, it may be the only key to an earlier ledger",
         ),
+        // The condition disappears instead of becoming True, so `kubectl wait` would never return.
+        "RetiringTokenInUse" => Step { command: None, why: rule(kind::TOKENS)?.advice.into() },
         "RolloutBlocked" => Step::new(
             format!(
                 "kubectl annotate creto {name}{flags} --overwrite cretoai.io/accept-disruption={generation}"

@@ -391,6 +391,17 @@ fn no_unhealthy_condition_is_left_out_or_leaves_nothing_to_do() {
 }
 
 #[test]
+fn client_with_a_retiring_token_is_to_be_restarted_before_the_deadline() {
+    let mut seen = whole();
+    add_condition(&mut seen, "TokensCurrent", "False", "RetiringTokenInUse", "shipper");
+    let conditions = &mut seen.cluster.status.as_mut().unwrap().conditions;
+    conditions.last_mut().unwrap().last_transition_time = Time(seen.now);
+    let account = account(&seen);
+    assert!(commands(&account).is_empty(), "{:?}", account.next);
+    assert!(account.next[0].why.starts_with("restart"), "{:?}", account.next);
+}
+
+#[test]
 fn unprocessed_spec_is_something_to_wait_for() {
     let mut seen = whole();
     seen.cluster.metadata.generation = Some(4);
