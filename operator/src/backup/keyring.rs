@@ -41,7 +41,8 @@ pub(crate) async fn update(client: &Client, cluster: &Cluster) -> Result<Vec<Str
         secrets.put(name, None, &[(KEY, &Hash(rand::random()).to_string())]).await?;
     }
     let live = secrets.get_owned(&name).await?;
-    let mut ring: Vec<Hash> = parse(&text(live.as_ref(), OLD_KEYS)).collect();
+    let known = secrets.or_copy(&name, live.as_ref()).await?;
+    let mut ring: Vec<Hash> = parse(&text(known.as_ref(), OLD_KEYS)).collect();
     for name in names {
         let secret = secrets.get(name).await?;
         for key in parse(&[OLD_KEYS, KEY].map(|key| text(secret.as_ref(), key)).join("\n")) {
@@ -53,6 +54,7 @@ pub(crate) async fn update(client: &Client, cluster: &Cluster) -> Result<Vec<Str
     if !ring.is_empty() {
         let lines: Vec<String> = ring.iter().map(Hash::to_string).collect();
         secrets.put(&name, live.as_ref(), &[(OLD_KEYS, &lines.join("\n"))]).await?;
+        secrets.keep_copy(live.as_ref()).await;
     }
     let ring = ring.iter().filter(|_| backup.is_some_and(|it| it.encryption_secret.is_some()));
     Ok(ring.map(|key| format!("{:016x}", backup_key_id(&key.0))).collect())

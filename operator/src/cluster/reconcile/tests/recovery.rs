@@ -190,6 +190,19 @@ async fn deleted_secrets_are_rebuilt_with_the_same_content() {
 }
 
 #[tokio::test]
+async fn deleted_key_ring_is_rebuilt_with_the_earlier_keys() {
+    let setup = Setup::new(Some(false), "0.3.0").await;
+    let with_one_key = setup.secret("prod-backup-keyring").unwrap();
+    setup.delete_secret("prod-backup-key");
+    setup.reconcile().await;
+    let with_two_keys = setup.secret("prod-backup-keyring").unwrap();
+    assert_ne!(with_two_keys, with_one_key);
+    setup.delete_secret("prod-backup-keyring");
+    setup.reconcile().await;
+    assert_eq!(setup.secret("prod-backup-keyring").unwrap(), with_two_keys);
+}
+
+#[tokio::test]
 async fn client_list_that_is_lost_with_its_copy_keeps_published_tokens_valid() {
     let setup = Setup::new(Some(false), "0.3.0").await;
     let labels =
