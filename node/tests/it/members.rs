@@ -17,10 +17,11 @@ use cretoai_control::{archive::ArchiveClient, keys::SecretKey};
 use cretoai_node::init::read_genesis;
 use cretoai_types::Hash;
 use std::{
+    cell::Cell,
     fs,
     net::SocketAddr,
     path::{Path, PathBuf},
-    time::SystemTime,
+    time::{Duration, SystemTime},
 };
 
 struct Chain {
@@ -144,10 +145,22 @@ async fn validators_change_without_a_loss_and_a_backup_restores_into_new_nodes()
         }
         chain.nodes[node] = Some(run(&chain.directory, node));
         let key = chain.key(node).await.to_string();
-        // A repeated command finds its work done.
-        for _ in 0..2 {
-            assert!(chain.members(&["replace", &name, "--key", &key]).await.contains("has 4"));
-        }
+        let is_replaced = Cell::new(false);
+        let replace = async {
+            // A repeated command finds its work done.
+            for _ in 0..2 {
+                assert!(chain.members(&["replace", &name, "--key", &key]).await.contains("has 4"));
+            }
+            is_replaced.set(true);
+        };
+        let load = async {
+            while !is_replaced.get() {
+                let data = format!("payload {} during a replacement", ids.len());
+                ids.push(chain.submit(other, &data).await);
+                tokio::time::sleep(Duration::from_millis(20)).await;
+            }
+        };
+        tokio::join!(replace, load);
         chain.refuses(&["replace", &name, "--key", &old_key], "used before").await;
     }
     for node in 0..4 {
