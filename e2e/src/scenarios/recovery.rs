@@ -45,6 +45,8 @@ const REQUEST: Duration = Duration::from_secs(30);
 /// Without a bound, a slow host queues requests until the intake times out.
 const MAX_IN_FLIGHT: usize = 10;
 const INTAKE: &str = "/v1/intake/audit";
+/// Clients that leave the manifest, one after each restore under GitOps.
+const LEAVERS: [&str; 2] = ["second-leaver", "first-leaver"];
 
 /// The content of a client's Secret.
 #[derive(Clone, PartialEq)]
@@ -199,6 +201,22 @@ fn submitter(name: &str) -> Value {
     json!({ "name": name, "roles": ["submit"] })
 }
 
+/// The list of clients: `first`, and then `leavers`.
+fn client_list(first: &[Value], leavers: &[&str]) -> Value {
+    first.iter().cloned().chain(leavers.iter().copied().map(submitter)).collect()
+}
+
+/// Waits until the gateway rejects the token of `client`.
+async fn revoked(lab: &Lab, cluster: &Cluster, client: &Client) -> Result<()> {
+    until(LIMIT, "the revocation", || async {
+        refresh_gateway(lab, cluster).await?;
+        // A read adds no event while the token still works.
+        let response = client.server()?.get("/v1/records/1", REQUEST).await?;
+        Ok(if response.status == 401 { Ok(()) } else { Err(response.status.to_string()) })
+    })
+    .await
+}
+
 /// Rotates token and certificate and revokes a client, while the shipper follows its Secret.
 /// Returns the number of events.
 async fn rotate(lab: &Lab, cluster: &Cluster, old: &Client) -> Result<usize> {
@@ -233,7 +251,7 @@ async fn rotate(lab: &Lab, cluster: &Cluster, old: &Client) -> Result<usize> {
         }
         anyhow::Ok(())
     };
-    let clients = [shipper(2), submitter("temporary")];
+    let clients = client_list(&[shipper(2), submitter("temporary")], &LEAVERS);
     let api = json!({ "clients": clients, "tls": { "hosts": ["ledger.example"] } });
     cluster.change(&json!({ "api": api })).await?;
     let published = until(LIMIT, "the new token and certificate", || async {
@@ -337,9 +355,9 @@ pub(super) async fn play(lab: &Lab, s3: &S3) -> Result<String> {
     let cluster = Cluster::new(&lab.client, namespace, "prod");
     // A busy host shares its CPUs by request, so these pods ask for as much as the shared cluster's.
     let resources = json!({ "requests": { "cpu": "100m", "memory": "64Mi" } });
+    let clients = client_list(&[shipper(1), submitter("former"), submitter("temporary")], &LEAVERS);
     let api = json!({
-        "replicas": 1, "resources": resources, "tls": { "generate": true },
-        "clients": [shipper(1), submitter("former"), submitter("temporary")],
+        "replicas": 1, "resources": resources, "tls": { "generate": true }, "clients": clients,
     });
     let backup = json!({
         "destination": destination(s3), "continuous": { "maxLagSeconds": 15, "history": {} },
@@ -368,7 +386,8 @@ pub(super) async fn play(lab: &Lab, s3: &S3) -> Result<String> {
     cluster.condition("RecoveryFileCurrent", "False", LIMIT).await?;
 
     let temporary = Client::of(&cluster, "temporary").await?;
-    manifest["api"]["clients"] = json!([shipper(2)]);
+    let mut leavers = LEAVERS.to_vec();
+    manifest["api"]["clients"] = client_list(&[shipper(2)], &leavers);
     manifest["storage"]["records"] = json!({ "maxSizeMb": 500 });
     for wait_for_restore in [None, Some(json!(true)), Some(Value::Null)] {
         if wait_for_restore.is_none() {
@@ -386,6 +405,12 @@ pub(super) async fn play(lab: &Lab, s3: &S3) -> Result<String> {
             backup.insert("waitForRestore".into(), value);
             backup.retain(|_, value| !value.is_null());
             Box::pin(restore_under_gitops(lab, &cluster, &manifest, restore)).await?;
+            let leaver = Client::of(&cluster, leavers.pop().context("no client is left")?).await?;
+            leaver.ship_until(200).await?;
+            events += 1;
+            manifest["api"]["clients"] = client_list(&[shipper(2)], &leavers);
+            cluster.apply(&manifest).await?;
+            revoked(lab, &cluster, &leaver).await?;
         } else {
             program(&mut restore).await?;
             tokio::try_join!(operator.operator(&lab.settings), started(&cluster))?;
@@ -394,15 +419,12 @@ pub(super) async fn play(lab: &Lab, s3: &S3) -> Result<String> {
             // The manifest owns the restored spec, so its first apply revokes this client.
             let applied = cluster.apply(&manifest).await?.spec;
             let clients = applied.api.and_then(|api| api.clients).unwrap_or_default();
-            ensure!(clients.len() == 1, "a client that left the manifest stays: {clients:?}");
+            ensure!(
+                clients.len() == 1 + leavers.len(),
+                "a client that left the manifest stays: {clients:?}"
+            );
             ensure!(applied.bootstrap.is_some(), "the manifest removed the restore request");
-            until(LIMIT, "the revocation", || async {
-                refresh_gateway(lab, &cluster).await?;
-                // A read adds no event while the token still works.
-                let response = temporary.server()?.get("/v1/records/1", REQUEST).await?;
-                Ok(if response.status == 401 { Ok(()) } else { Err(response.status.to_string()) })
-            })
-            .await?;
+            revoked(lab, &cluster, &temporary).await?;
         }
         ensure!(Client::of(&cluster, "shipper").await? == current, "token, URL or CA changed");
         former.ship_until(401).await?;
