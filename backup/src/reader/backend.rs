@@ -59,6 +59,9 @@ impl BucketBackend {
                 let scan = Scan::new(&reader.archive, &catalog, &runtime);
                 read(scan.cancelled_by(is_cancelled)).map_err(|error| {
                     reader.is_stale.fetch_or(error.is_local(), Ordering::Relaxed);
+                    if !matches!(error, ReadError::OutOfRange(_) | ReadError::Lost { .. }) {
+                        reader.errors.fetch_add(1, Ordering::Relaxed);
+                    }
                     api_error(range_of(&catalog), &error)
                 })
             });

@@ -15,7 +15,7 @@ use cretoai_http_api::{ApiError, history::HistoryRange};
 use std::{
     sync::{
         Arc,
-        atomic::{AtomicBool, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::Duration,
 };
@@ -36,6 +36,8 @@ pub struct Reader {
     /// Whether a read has met a lost object since. Another object may have its records.
     is_stale: AtomicBool,
     permits: Arc<Semaphore>,
+    /// The number of reads that have failed or timed out.
+    errors: AtomicU64,
 }
 
 impl Reader {
@@ -48,6 +50,7 @@ impl Reader {
             markers: Mutex::default(),
             is_stale: AtomicBool::new(false),
             permits: Arc::new(Semaphore::new(CONCURRENCY)),
+            errors: AtomicU64::new(0),
         })
     }
 

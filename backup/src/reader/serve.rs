@@ -17,7 +17,7 @@ use cretoai_http_api::{
 };
 use cretoai_serve::{Arriving, Listener};
 use cretoai_types::PublicKey;
-use std::sync::Arc;
+use std::sync::{Arc, atomic::Ordering};
 use tokio::sync::watch;
 
 /// Serves the API until `closing` turns true, only to peers that prove the same `key`.
@@ -88,6 +88,7 @@ async fn metrics(State(reader): State<Arc<Reader>>) -> String {
         ("creto_history_missing_records", "gauge", missing.sum()),
         ("creto_history_ready", "gauge", reader.catalog().is_ok().into()),
         ("creto_history_downloads_total", "counter", reader.archive.downloads()),
+        ("creto_history_errors_total", "counter", reader.errors.load(Ordering::Relaxed)),
         ("creto_history_read_bytes_total", "counter", reader.archive.repository().bytes_read()),
     ]
     .map(|(name, kind, value): (&str, &str, u64)| format!("# TYPE {name} {kind}\n{name} {value}\n"))

@@ -78,11 +78,13 @@ impl Served {
     }
 
     async fn downloads(&self) -> usize {
+        self.metric("creto_history_downloads_total").await
+    }
+
+    async fn metric(&self, name: &str) -> usize {
         let body = self.probes.get("/metrics", TIMEOUT).await.unwrap().body;
         let mut lines = str::from_utf8(&body).unwrap().lines();
-        lines
-            .find_map(|it| it.strip_prefix("creto_history_downloads_total ")?.parse().ok())
-            .unwrap()
+        lines.find_map(|it| it.strip_prefix(name)?.trim().parse().ok()).unwrap()
     }
 
     pub async fn search(&self, query: &str) -> Vec<EntryView> {
@@ -366,4 +368,18 @@ async fn summary_of_the_previous_release_serves_until_it_is_replaced() {
     assert_eq!((reader.sequences("subject=user/3").await, reader.downloads().await), (vec![3], 1));
     assert_eq!(summarize(&repository).await.unwrap(), 5);
     assert_eq!(summaries(&store, &chain).await.len(), 10);
+}
+
+#[tokio::test]
+async fn failed_reads_are_counted() {
+    let chain = chain_of(3);
+    let repository = crate::in_memory(&chain);
+    let id = chain.verified_backup(&repository, "prod").await;
+    let reader = Served::start(&repository).await;
+    let oldest = repository.manifest(&id).await.unwrap().segments[0].object;
+    repository.remove_object(&oldest.name()).await.unwrap();
+    reader.get("records/3").await.success().unwrap();
+    assert_eq!(reader.metric("creto_history_errors_total").await, 0);
+    assert_eq!(reader.code("records/1").await, "history_missing");
+    assert_eq!(reader.metric("creto_history_errors_total").await, 1);
 }
