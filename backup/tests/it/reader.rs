@@ -20,7 +20,12 @@ use cretoai_http_api::history::HistoryRange;
 use cretoai_serve::{Limits, Listener};
 use cretoai_types::{Receipt, VALIDITY_WINDOW_MS};
 use futures::TryStreamExt;
-use object_store::{ObjectStore, ObjectStoreExt, memory::InMemory, path::Path};
+use object_store::{
+    ObjectStore, ObjectStoreExt,
+    memory::InMemory,
+    path::Path,
+    throttle::{ThrottleConfig, ThrottledStore},
+};
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 use tokio::sync::watch;
 
@@ -382,4 +387,46 @@ async fn failed_reads_are_counted() {
     assert_eq!(reader.metric("creto_history_errors_total").await, 0);
     assert_eq!(reader.code("records/1").await, "history_missing");
     assert_eq!(reader.metric("creto_history_errors_total").await, 1);
+}
+
+/// Starts a reader of a backup without summaries. Each later read of the bucket takes `latency`.
+async fn slow_reader(chain: &Chain, latency: Duration) -> Served {
+    let store = Arc::new(ThrottledStore::new(InMemory::new(), ThrottleConfig::default()));
+    let repository = Repository::new(store.clone(), "bucket", "", chain.id, None);
+    chain.verified_backup(&repository, "prod").await;
+    let reader = Served::start(&repository).await;
+    store.config_mut(|config| config.wait_get_per_call = latency);
+    reader
+}
+
+#[tokio::test]
+async fn page_from_a_slow_bucket_ends_before_released_clients_give_up() {
+    let reader = slow_reader(&chain_of(8), Duration::from_secs(1)).await;
+    let page: serde_json::Value = reader.get("records?from=1&limit=8").await.json().unwrap();
+    // Each record takes a second, and clients wait 4 s.
+    let count = page["records"].as_array().unwrap().len();
+    assert!((1..=3).contains(&count), "{count} records");
+    assert_eq!(page["next"], count + 1);
+}
+
+#[tokio::test]
+async fn reader_reads_nothing_while_idle_and_then_only_the_new_manifest() {
+    let chain = chain_of(200);
+    let store = Arc::default();
+    let (writer, repository) = (encrypted(&store, &chain), encrypted(&store, &chain));
+    for _ in 0..4 {
+        chain.verified_backup(&writer, "prod").await;
+    }
+    let reader = Reader::new(repository.clone(), 8 << 20);
+    reader.refresh().await;
+    let cold = repository.bytes_read();
+    reader.refresh().await;
+    assert_eq!(repository.bytes_read(), cold);
+
+    let id = chain.verified_backup(&writer, "other").await;
+    let manifest = writer.manifest(&id).await.unwrap().encode().len() as u64;
+    reader.refresh().await;
+    // Both refreshes read the same certificates, and the first one also read four manifests.
+    let read = repository.bytes_read() - cold;
+    assert!(read > 0 && read + 2 * manifest < cold, "{read} of {cold}, each manifest {manifest}");
 }
