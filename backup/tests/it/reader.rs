@@ -430,3 +430,22 @@ async fn reader_reads_nothing_while_idle_and_then_only_the_new_manifest() {
     let read = repository.bytes_read() - cold;
     assert!(read > 0 && read + 2 * manifest < cold, "{read} of {cold}, each manifest {manifest}");
 }
+
+#[tokio::test]
+async fn lookup_ends_when_its_client_leaves() {
+    let chain = chain_of(16);
+    let reader = slow_reader(&chain, Duration::from_millis(100)).await;
+    let path = format!("payloads/{}", chain.id);
+    let started = async {
+        while reader.downloads().await == 0 {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    tokio::select! {
+        _ = reader.get(&path) => panic!("the lookup has ended by itself"),
+        () = started => {}
+    }
+    tokio::time::sleep(Duration::from_secs(3)).await;
+    let downloads = reader.downloads().await;
+    assert!(downloads < 8, "{downloads} of 16 objects");
+}
