@@ -10,7 +10,7 @@ use cretoai_http_api::{
 };
 use cretoai_ledger::{Receipted, RecordData};
 use cretoai_search::Scanned;
-use cretoai_serve::CancelOnDrop;
+use cretoai_serve::{CancelOnDrop, drop_after_half_close};
 use cretoai_types::{
     Epoch, EpochStep, Hash, Height, NodeId, Proposal, Receipt, Sequence, SignedGenesis, Topic,
 };
@@ -49,6 +49,8 @@ impl BucketBackend {
         read: impl FnOnce(Scan<'_>) -> Result<T, ReadError> + Send + 'static,
     ) -> Answer<'_, T> {
         async move {
+            // A gateway closes its connection only if it no longer waits.
+            drop_after_half_close(Duration::ZERO);
             let (reader, catalog) = (Arc::clone(&self.reader), self.catalog()?);
             let permit = timeout(PERMIT_TIMEOUT, Arc::clone(&reader.permits).acquire_owned()).await;
             let permit = permit.map_err(|_| ApiError::overloaded("too many reads are queued"))?;

@@ -50,6 +50,8 @@ struct HalfClosed {
     service: Option<Waker>,
     /// A part of the last request will never come.
     cut_off: bool,
+    /// How long the newest request may go on after the end, if not until it is answered.
+    grace: Option<Duration>,
 }
 
 impl Exchange {
@@ -80,6 +82,7 @@ impl Exchange {
 
     pub(crate) fn begin(&self) {
         self.whole.store(false, Ordering::Release);
+        self.half_closed().grace = None;
         self.begun.fetch_add(1, Ordering::AcqRel);
     }
 
@@ -150,6 +153,18 @@ impl Exchange {
             service.wake();
         }
         waits
+    }
+
+    /// Limits the time for which the end is kept from hyper during the newest request.
+    pub(crate) fn limit_half_close(&self, grace: Duration) {
+        let mut half_closed = self.half_closed();
+        if half_closed.grace.replace(grace).is_none() {
+            half_closed.reader.iter().for_each(Waker::wake_by_ref);
+        }
+    }
+
+    pub(crate) fn half_close_grace(&self) -> Option<Duration> {
+        self.half_closed().grace
     }
 
     /// Notes that the service waits for more of its request.

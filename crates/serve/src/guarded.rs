@@ -58,6 +58,8 @@ pub(crate) struct Guarded<S: Socket> {
     /// The refusal that goes out instead of hyper's head.
     instead: Option<Bytes>,
     linger: Option<(Pin<Box<Sleep>>, usize)>,
+    /// The end of the grace of a request whose client has closed its direction.
+    abandoned: Option<Pin<Box<Sleep>>>,
     is_http1: bool,
 }
 
@@ -73,6 +75,7 @@ impl<S: Socket> Guarded<S> {
             clean: Some(0),
             instead: None,
             linger: None,
+            abandoned: None,
             is_http1: true,
         }
     }
@@ -187,7 +190,8 @@ impl<S: Socket> AsyncRead for Guarded<S> {
         ready!(Pin::new(&mut self.inner).poll_read(cx, buffer))?;
         if self.is_http1 && buffer.filled().len() == before && self.exchange.half_close(cx.waker())
         {
-            return Poll::Pending;
+            let Some(grace) = self.exchange.half_close_grace() else { return Poll::Pending };
+            ready!(self.abandoned.get_or_insert_with(|| Box::pin(sleep(grace))).as_mut().poll(cx));
         }
         Poll::Ready(Ok(()))
     }

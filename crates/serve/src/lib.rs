@@ -26,7 +26,7 @@ pub mod threads;
 
 pub use body::{Arriving, Leaving};
 pub use budget::{Budget, Charge};
-pub use cancel::CancelOnDrop;
+pub use cancel::{CancelOnDrop, drop_after_half_close};
 pub use common::{PeerCertificate, Watch};
 pub use deadline::timeout_at;
 pub use files::{FilesError, raise_file_limit};

@@ -14,6 +14,9 @@ use serde::de::DeserializeOwned;
 use std::{fmt::Display, sync::Arc, time::Duration};
 use tokio::sync::watch;
 
+/// How long a client that has closed its direction, or has left, keeps the reader busy. A page of
+/// the reader takes less.
+const HALF_CLOSE_GRACE: Duration = Duration::from_secs(3);
 const TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -82,6 +85,7 @@ impl HistoryClient {
         path: &str,
         valid_until_ms: Option<u64>,
     ) -> Result<Answer, ApiError> {
+        cretoai_serve::drop_after_half_close(HALF_CLOSE_GRACE);
         let needed = self.live.first()?.0 - 1;
         let mut request = Request::get(path).header(ACCEPT, "application/json");
         if let Some(time) = valid_until_ms {
