@@ -4,6 +4,7 @@
 use crate::{
     ApiError, TopicGrant,
     epochs::own_genesis,
+    history::HistoryFault,
     openapi::{Binary, Refusal},
     parameters::{LARGEST, bad, bad_path, bad_query, number, period, readable_topic},
     receipts::Form,
@@ -136,8 +137,13 @@ fn passed(until: Option<u64>) -> Option<u64> {
 async fn lineage(api: &Api) -> Result<Vec<Genesis>, ApiError> {
     let mut chains = vec![own_genesis(api)?];
     while let Some(id) = chains.last().and_then(|it| it.origin.as_ref()).map(|it| it.chain_id) {
-        let Some(older) = api.ledger.older_genesis(id).await? else { break };
-        chains.push(older.genesis);
+        match api.ledger.older_genesis(id).await {
+            Ok(Some(older)) => chains.push(older.genesis),
+            Ok(None) => break,
+            // An extract of recent records needs neither this genesis nor the history reader.
+            Err(error) if HistoryFault::of(error.code()).is_some() => break,
+            Err(error) => return Err(error),
+        }
     }
     Ok(chains)
 }

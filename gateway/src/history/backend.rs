@@ -163,10 +163,12 @@ impl ReadBackend for TieredBackend {
             if let Some(genesis) = self.live.older_genesis(chain_id).await? {
                 return Ok(Some(genesis));
             }
-            // An extract of recent records needs neither this genesis nor the reader.
-            let response = self.history.get(&format!("/v1/genesis?chain={chain_id}")).await;
-            let signed =
-                response.ok().and_then(|it| SignedGenesis::decode(&it.octets().ok()?).ok());
+            let response = self.history.get(&format!("/v1/genesis?chain={chain_id}")).await?;
+            if response.problem().is_some_and(|problem| problem.code == "unknown_chain") {
+                return Ok(None);
+            }
+            let signed = SignedGenesis::decode(&response.octets().map_err(unavailable)?);
+            let signed = Some(signed.map_err(unavailable)?);
             Ok(signed.filter(|signed| signed.genesis.chain_id() == chain_id))
         }
         .boxed()
