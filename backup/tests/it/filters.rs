@@ -102,6 +102,31 @@ async fn filter_grows_in_steps_without_the_last_object_and_follows_a_new_key() {
 }
 
 #[tokio::test]
+async fn new_key_reencrypts_the_summaries_without_reading_their_objects() {
+    let (mock, chain) = (Mock::start("access-key").await, chain_of(6));
+    let [old, new] = ["7", "8"].map(|digit| digit.repeat(64));
+    let with_key = |key: &String| {
+        let bucket =
+            Bucket { encryption_key: Some(key.clone()), ..crate::bucket("chains", &mock.url) };
+        bucket.repository(chain.id).unwrap()
+    };
+    chain.verified_backup(&with_key(&old), "prod").await;
+    summarize(&with_key(&old)).await.unwrap();
+    let repository = with_key(&new).with_old_keys(vec![BackupKey::read(&old).unwrap()]);
+    chain.verified_backup(&repository, "prod").await;
+    let manifest =
+        repository.manifest(crate::ids(&repository).await.last().unwrap()).await.unwrap();
+    let archived = |segment: &cretoai_backup::manifest::Segment| {
+        format!("some/team a/{}/objects/{}", chain.id, segment.object.name())
+    };
+    mock.state().archived.extend(manifest.segments.iter().map(archived));
+    assert_eq!(summarize(&repository).await.unwrap(), 6, "no object can be read");
+    mock.state().archived.clear();
+    assert_eq!(Served::start(&with_key(&new)).await.sequences("subject=user/3").await, [3]);
+    assert_eq!(summarize(&with_key(&new)).await.unwrap(), 0);
+}
+
+#[tokio::test]
 async fn damaged_filters_and_summaries_hide_nothing_and_are_rewritten() {
     let (store, chain) = (Arc::default(), chain_of(20));
     let repository = encrypted(&store, &chain);

@@ -45,22 +45,11 @@ impl TryFrom<String> for KeyId {
     }
 }
 
-/// A secret that logs must not show.
-#[derive(Clone)]
-struct Seed([u8; 32]);
-
-impl fmt::Debug for Seed {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Seed")
-    }
-}
-
 /// A key for backups.
 #[derive(Clone, Debug)]
 pub struct BackupKey {
     id: KeyId,
     sealing: Arc<RandomizedNonceKey>,
-    seed: Seed,
 }
 
 impl BackupKey {
@@ -78,8 +67,7 @@ impl BackupKey {
         let sealing = blake3::derive_key("cretoai.io 2026 the objects of a backup", &key);
         let sealing = RandomizedNonceKey::new(&AES_256_GCM, &sealing).map_err(|_| wrong())?;
         let id = KeyId(backup_key_id(&key));
-        let seed = Seed(blake3::derive_key("cretoai.io 2026 the terms of a summary", &key));
-        Ok(Self { id, sealing: Arc::new(sealing), seed })
+        Ok(Self { id, sealing: Arc::new(sealing) })
     }
 
     /// Reads the value of [`OLD_KEYS`].
@@ -97,11 +85,6 @@ impl BackupKey {
     #[must_use]
     pub const fn id(&self) -> KeyId {
         self.id
-    }
-
-    /// The seed with which its summaries hash their terms.
-    pub(crate) const fn summary_seed(&self) -> [u8; 32] {
-        self.seed.0
     }
 
     /// Encrypts in place. `content` is the hash of what the data are made from.

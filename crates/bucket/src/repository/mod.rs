@@ -164,6 +164,10 @@ impl Repository {
         key.is_none_or(|id| self.find_key(id).is_some())
     }
 
+    pub(crate) fn old_keys(&self) -> &[BackupKey] {
+        &self.old_keys
+    }
+
     fn find_key(&self, id: KeyId) -> Option<&BackupKey> {
         self.key.iter().chain(&self.old_keys).find(|key| key.id() == id)
     }

@@ -188,8 +188,7 @@ impl<'a> Pages<'a> {
         let position = self.spans.partition_point(|other| other.first < span.first);
         let filter = self.filters.partition_point(|filter| filter.spans.end <= position);
         self.filters.get(filter).filter(|filter| filter.spans.contains(&position))?;
-        let seed = summary::seed(span.key().ok()?);
-        let extent = Extent::new(span.first..span.segment.last + 1, seed);
+        let extent = Extent::new(span.first..span.segment.last + 1, summary::SEED);
         Some(Filtered { pages: self, filter, extent })
     }
 

@@ -51,7 +51,7 @@ pub async fn summarize(repository: &Repository) -> Result<usize, BackupError> {
     for (position, span) in job.catalog.spans.iter().enumerate().rev() {
         let is_due = (position + count - sample % count) % count < SCRUBBED;
         has_summary[position] = match unused.remove(&summary::name(span)) {
-            None => job.write(span).await?,
+            None => job.reencrypt(span, &unused).await? || job.write(span).await?,
             // The header alone fills a page.
             Some(size) if is_due || size < SEALED_PAGE as u64 => job.terms(span).await?.is_some(),
             Some(_) => true,
@@ -102,6 +102,32 @@ impl Job<'_> {
                 return Ok(false);
             }
         };
+        self.put(span, sealed).await
+    }
+
+    /// Copies the `listed` summary that a span had under an earlier key, which spares a download of
+    /// its object. Returns whether there was one.
+    async fn reencrypt(
+        &self,
+        span: &Span,
+        listed: &BTreeMap<String, u64>,
+    ) -> Result<bool, BackupError> {
+        let Ok(key) = span.key() else { return Ok(false) };
+        for old_key in self.repository.old_keys() {
+            let name = summary::earlier_name(span, old_key);
+            if listed.contains_key(&name)
+                && let Some(plain) =
+                    summary::read(self.repository, span, (&name, Some(old_key))).await?
+            {
+                let sealed =
+                    summary::seal(span.id(), key, &plain).map_err(BackupError::Settings)?;
+                return self.put(span, sealed).await;
+            }
+        }
+        Ok(false)
+    }
+
+    async fn put(&self, span: &Span, sealed: Vec<u8>) -> Result<bool, BackupError> {
         let path = self.repository.path_in(DIRECTORY, &summary::name(span));
         let is_written = self.repository.overwrite(&path, sealed).await?;
         self.written.fetch_add(is_written.into(), Ordering::Relaxed);

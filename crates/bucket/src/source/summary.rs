@@ -12,6 +12,7 @@ use super::{
 use crate::{
     BackupError,
     key::{ADDED, BackupKey},
+    manifest::Object,
     repository::Repository,
 };
 use bytes::Bytes;
@@ -27,6 +28,9 @@ const LAYOUT: u8 = 1;
 pub(super) const PAGE: usize = 4 << 10;
 pub(super) const SEALED_PAGE: usize = PAGE + ADDED as usize;
 const TIME_BYTES: usize = 8;
+/// All summaries share one seed, so that a merged filter can find a term in each of them. A sender
+/// can therefore choose terms that collide, which only costs downloads.
+pub(super) const SEED: [u8; 32] = [0; 32];
 /// Reads up to this size are of the header, which every query needs. Only their pages are cached,
 /// so that one pass over the archive does not evict them.
 const HEADER_READ: usize = 128;
@@ -37,13 +41,23 @@ pub(super) fn name(span: &Span) -> String {
 }
 
 fn name_in(format: &[u8], span: &Span) -> String {
-    let key = span.key().ok().flatten().map(|key| key.id().to_string());
+    name_under(format, span, span.key().ok().flatten(), span.segment.object)
+}
+
+fn name_under(format: &[u8], span: &Span, key: Option<&BackupKey>, object: Object) -> String {
+    let key = key.map(|key| key.id().to_string());
     format!(
         "{}.{LAYOUT}.{:.16}-{}",
         format.escape_ascii(),
         Hash::of_bytes(&encode(&(span.id(), key))).to_string(),
-        span.segment.object.name()
+        object.name()
     )
+}
+
+/// Returns the name that the summary had while its object was encrypted with another key.
+pub(super) fn earlier_name(span: &Span, key: &BackupKey) -> String {
+    let object = Object { key: Some(key.id()), ..span.segment.object };
+    name_under(SUMMARY_FORMAT, span, Some(key), object)
 }
 
 pub(super) fn payload_key(id: Hash) -> Vec<u8> {
@@ -58,16 +72,9 @@ pub(super) fn vertex_key(lane: NodeId, height: Height) -> Vec<u8> {
     encode(&(2_u8, lane, height))
 }
 
-/// Returns the seed that all summaries with one key share, so that a merged filter can find a term in
-/// all of them. Without a key, a sender can choose terms that collide, which only costs downloads.
-pub(super) fn seed(key: Option<&BackupKey>) -> [u8; 32] {
-    key.map_or([0; 32], BackupKey::summary_seed)
-}
-
-/// The summary before it is sealed. All archivers with one key write the same content.
+/// The summary before it is sealed. All archivers write the same content.
 pub(super) fn build(catalog: &Catalog, object: &Replayed) -> Result<Vec<u8>, ReadError> {
-    let key = object.span.key().map_err(|error| ReadError::of(&object.span, error))?;
-    let mut builder = Builder::new(object.span.first, seed(key))
+    let mut builder = Builder::new(object.span.first, SEED)
         .with_filters(FilterSize::of_object(object.stored_bytes()));
     let mut reassembly = Reassembly::default();
     for start in object.chunk_starts() {
@@ -137,22 +144,33 @@ fn open_page(id: Hash, key: Option<&BackupKey>, sealed: &[u8]) -> Option<Bytes> 
     (checksum(id, page) == sum).then(|| Bytes::copy_from_slice(page))
 }
 
-/// Reads a whole summary, and returns its term hashes, or `None` if it is missing or damaged.
+/// Reads and opens a whole summary. Returns `None` if it is missing or damaged.
+pub(super) async fn read(
+    repository: &Repository,
+    span: &Span,
+    (name, key): (&str, Option<&BackupKey>),
+) -> Result<Option<Bytes>, BackupError> {
+    let max_bytes = span.segment.object.bytes.saturating_mul(16).saturating_add(1 << 20);
+    let path = repository.path_in(DIRECTORY, name);
+    let sealed = match repository.read_optional(&path, max_bytes).await {
+        Err(error) if error.is_lost() => None,
+        sealed => sealed?,
+    };
+    let plain = sealed.and_then(|sealed| open(span.id(), key, 0, &sealed)).map(Bytes::from);
+    let is_whole = |plain: &Bytes| {
+        Summary::open(Storage::Built(plain.clone())).is_ok_and(|own| *own.extent().seed() == SEED)
+    };
+    Ok(plain.filter(is_whole))
+}
+
+/// Returns the term hashes of a span's summary, or `None` if that is missing or damaged.
 pub(super) async fn terms(
     repository: &Repository,
     span: &Span,
 ) -> Result<Option<Vec<u32>>, BackupError> {
     let Ok(key) = span.key() else { return Ok(None) };
-    let path = repository.path_in(DIRECTORY, &name(span));
-    let max_bytes = span.segment.object.bytes.saturating_mul(16).saturating_add(1 << 20);
-    let sealed = match repository.read_optional(&path, max_bytes).await {
-        Err(error) if error.is_lost() => None,
-        sealed => sealed?,
-    };
-    let plain = sealed.and_then(|sealed| open(span.id(), key, 0, &sealed));
-    let summary = plain.and_then(|plain| Summary::open(Storage::Built(plain.into())).ok());
-    let summary = summary.filter(|summary| *summary.extent().seed() == seed(key));
-    Ok(summary.and_then(|summary| summary.term_hashes().ok()))
+    let plain = read(repository, span, (&name(span), key)).await?;
+    Ok(plain.and_then(|plain| Summary::open(Storage::Built(plain)).ok()?.term_hashes().ok()))
 }
 
 /// What a request can learn about a span without downloading its object.
