@@ -8,6 +8,16 @@ use std::collections::{BTreeMap, BTreeSet};
 /// Annotation on a CretoCluster: the [`Digests`] of its last recovery file, as JSON.
 pub const ANNOTATION: &str = "cretoai.io/recovery-file";
 
+/// Annotation on a Secret that the operator has rebuilt, and on its copy: the UID of the original.
+pub const ORIGINAL_UID: &str = "cretoai.io/original-uid";
+
+/// Returns the UID that salts the digest of a Secret. It stays the same when the Secret is rebuilt.
+#[must_use]
+pub fn original_uid(secret: &Secret) -> Option<&String> {
+    let metadata = &secret.metadata;
+    metadata.annotations.as_ref().and_then(|all| all.get(ORIGINAL_UID)).or(metadata.uid.as_ref())
+}
+
 /// A digest for `SPEC`, one for `SETTINGS`, and one for each `Secret NAME` and `ConfigMap
 /// NAME`.
 pub type Digests = BTreeMap<String, String>;
@@ -143,10 +153,10 @@ pub fn digests(spec: &CretoClusterSpec, secrets: &[Secret], config_maps: &[Confi
                 json!([data, binary_data]),
             )
         });
-    let secrets = secrets.iter().map(|Secret { metadata, data, .. }| {
+    let secrets = secrets.iter().map(|secret @ Secret { metadata, data, .. }| {
         (
             format!("Secret {}", metadata.name.as_deref().unwrap_or_default()),
-            json!([metadata.uid, data]),
+            json!([original_uid(secret), data]),
         )
     });
     let digest = |mut value: Value| {

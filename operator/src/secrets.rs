@@ -10,6 +10,7 @@ use crate::{
     resources::parts::{metadata, owner},
 };
 use anyhow::{Context, Result, ensure};
+use cretoai_crds::recovery_file::{ORIGINAL_UID, original_uid};
 use k8s_openapi::{ByteString, api::core::v1::Secret};
 use kube::{
     Api, Client, ResourceExt,
@@ -32,12 +33,14 @@ pub(crate) struct Secrets<'a> {
     api: Api<Secret>,
     cluster: &'a Cluster,
     notices: Mutex<Vec<Notice>>,
+    /// The original UID of each Secret that is being rebuilt.
+    originals: Mutex<BTreeMap<String, String>>,
 }
 
 impl<'a> Secrets<'a> {
     pub(crate) fn new(client: &Client, cluster: &'a Cluster) -> Self {
         let api = Api::namespaced(client.clone(), &cluster.names.namespace);
-        Self { api, cluster, notices: Mutex::default() }
+        Self { api, cluster, notices: Mutex::default(), originals: Mutex::default() }
     }
 
     /// The Events about Secrets that were rebuilt or lost.
@@ -73,7 +76,10 @@ impl<'a> Secrets<'a> {
             return Ok(live.cloned());
         }
         let copy = self.get(&format!("{name}-copy")).await?.filter(|copy| self.is_copy(copy));
-        if copy.is_some() {
+        if let Some(copy) = &copy {
+            let uid =
+                copy.annotations().get(ORIGINAL_UID).map(|uid| (name.to_owned(), uid.clone()));
+            self.originals.lock().unwrap_or_else(PoisonError::into_inner).extend(uid);
             let note = format!(
                 "Secret {name} was deleted, and is rebuilt from {name}-copy; to replace its \
                  content, set spec.paused while you delete both"
@@ -88,16 +94,23 @@ impl<'a> Secrets<'a> {
     pub(crate) async fn keep_copy(&self, live: Option<&Secret>) {
         let Some(live) = live.filter(|_| !self.cluster.spec.paused) else { return };
         let (name, names) = (format!("{}-copy", live.name_any()), &self.cluster.names);
+        let uid = original_uid(live);
+        let is_current =
+            |copy: &Secret| copy.data == live.data && copy.annotations().get(ORIGINAL_UID) == uid;
         let written = async {
             match self.api.get_opt(&name).await? {
-                Some(copy) if copy.data == live.data || !self.is_copy(&copy) => Ok(copy),
+                Some(copy) if is_current(&copy) || !self.is_copy(&copy) => Ok(copy),
                 Some(_) => {
-                    let patch = Patch::Merge(json!({ "data": live.data }));
+                    let metadata = json!({ "annotations": { ORIGINAL_UID: uid } });
+                    let patch = Patch::Merge(json!({ "metadata": metadata, "data": live.data }));
                     self.api.patch(&name, &PatchParams::default(), &patch).await
                 }
                 None => {
                     let metadata = metadata(names, &name, names.labels(), owner(self.cluster));
-                    let copy = Secret { metadata, data: live.data.clone(), ..Secret::default() };
+                    let mut copy =
+                        Secret { metadata, data: live.data.clone(), ..Secret::default() };
+                    copy.annotations_mut()
+                        .extend(uid.map(|uid| (ORIGINAL_UID.into(), uid.clone())));
                     self.api.create(&PostParams::default(), &copy).await
                 }
             }
@@ -162,7 +175,9 @@ impl<'a> Secrets<'a> {
             let mut metadata = metadata(names, name, names.retained_labels(), owner(self.cluster));
             (metadata.owner_references, metadata.annotations) =
                 (None, Some(retained_annotations()));
-            let secret = Secret { metadata, data: Some(data), ..Secret::default() };
+            let mut secret = Secret { metadata, data: Some(data), ..Secret::default() };
+            let uid = self.originals.lock().unwrap_or_else(PoisonError::into_inner).remove(name);
+            secret.annotations_mut().extend(uid.map(|uid| (ORIGINAL_UID.into(), uid)));
             self.api.create(&PostParams::default(), &secret).await
         };
         written.map(drop).with_context(|| format!("writing Secret {name}"))

@@ -70,7 +70,7 @@ pub(crate) async fn reconcile(
             Err(error) => Some(failed(error)),
         };
     }
-    let recovery = recovery::check(client, cluster).await.unwrap_or_else(|error| {
+    let recovery = recovery::check(client, &secrets, cluster).await.unwrap_or_else(|error| {
         let reason = if cluster.has_unsaved_key() { "KeyNotSaved" } else { "ReconcileFailed" };
         Some(("Unknown", reason, format!("{error:#}")))
     });

@@ -7,12 +7,16 @@ use cretoai_crds::recovery_file::{References, digests, outdated};
 use kube::{Api, Client};
 
 /// Compares the last recovery file with the cluster, if there is one or the cluster needs one.
-pub(super) async fn check(client: &Client, cluster: &Cluster) -> Result<Option<Finding>> {
+pub(super) async fn check(
+    client: &Client,
+    own: &Secrets<'_>,
+    cluster: &Cluster,
+) -> Result<Option<Finding>> {
     let is_needed = cluster.generates_backup_key()
         || cluster.backs_up_clients()
         || cluster.recovery_file.is_some();
     let Some(backup) = cluster.spec.backup.as_ref().filter(|_| is_needed) else { return Ok(None) };
-    keyring::update(client, cluster).await?;
+    keyring::update(own, cluster).await?;
     let (name, mut secrets) = (&cluster.names.cluster, Vec::new());
     let (references, mut config_maps) = (References::of(name, &cluster.spec), Vec::new());
     for name in references.config_maps {
@@ -21,7 +25,7 @@ pub(super) async fn check(client: &Client, cluster: &Cluster) -> Result<Option<F
         );
     }
     for secret in references.secrets {
-        secrets.extend(Secrets::new(client, cluster).get(&secret).await?);
+        secrets.extend(own.get(&secret).await?);
     }
     let saved = cluster.recovery_file.clone().unwrap_or_default();
     let changed = outdated(&saved, &digests(&cluster.spec, &secrets, &config_maps));

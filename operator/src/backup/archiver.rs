@@ -7,7 +7,9 @@
 use super::{
     access::control_key,
     anchoring,
-    deployments::{INPUTS, TIMEOUT, has_labels, inputs, ip, keep_running, pods, seed, why_no_pod},
+    deployments::{
+        INPUTS, TIMEOUT, has_labels, ip, keep_running, pods, seed_and_inputs, why_no_pod,
+    },
     destinations::{self, SOURCE},
     expiry, history,
     jobs::{Frame, PLACE},
@@ -240,9 +242,8 @@ async fn check(
     };
     let (mut current, mut note) = (None, None);
     let applied = async {
-        let seed = seed(context, frame, name(cluster)).await?;
+        let (seed, inputs) = seed_and_inputs(context, frame, name(cluster), notices).await?;
         let reader = SecretKey::from_seed(&seed)?.public_key().fingerprint();
-        let inputs = inputs(context, frame, &seed).await?;
         current = Some(inputs.to_string());
         let authorized = authorize(context, cluster, &pods, Some(reader)).await;
         let mut refusal = None;

@@ -2,7 +2,10 @@
 
 use super::{access, anchoring, environment::variables, jobs::Frame, keyring, objects::read};
 use crate::{
-    cluster::{apply::api_error, validate::Cluster},
+    cluster::{
+        apply::{Notice, api_error},
+        validate::Cluster,
+    },
     context::Context,
     names::{CLUSTER, label_selector},
     resources::{
@@ -56,10 +59,23 @@ pub(super) fn ip(pod: &Pod) -> Option<IpAddr> {
     status.pod_ip.as_ref()?.parse().ok()
 }
 
+/// Returns the seed in the Secret `name`, and the value of [`INPUTS`].
+pub(super) async fn seed_and_inputs(
+    context: &Context,
+    frame: &Frame<'_>,
+    name: String,
+    notices: &mut Vec<Notice>,
+) -> Result<([u8; 32], Hash)> {
+    let secrets = Secrets::new(&context.client, frame.cluster);
+    let seed = seed(context, &secrets, frame, name).await?;
+    keyring::update(&secrets, frame.cluster).await?;
+    notices.extend(secrets.into_notices());
+    Ok((seed, inputs(context, frame, &seed).await?))
+}
+
 /// The value of [`INPUTS`]. The `salt` keeps it from confirming a guessed password.
-pub(super) async fn inputs(context: &Context, frame: &Frame<'_>, salt: &[u8]) -> Result<Hash> {
+async fn inputs(context: &Context, frame: &Frame<'_>, salt: &[u8]) -> Result<Hash> {
     let (cluster, destination) = (frame.cluster, frame.destination);
-    keyring::update(&context.client, cluster).await?;
     let extra = cluster.spec.backup.as_ref().map_or(&[][..], |backup| &backup.env);
     let variables = variables(&cluster.names, destination, frame.chain_id, extra).into_iter();
     let witnessed =
@@ -88,8 +104,12 @@ pub(super) async fn inputs(context: &Context, frame: &Frame<'_>, salt: &[u8]) ->
 
 /// The seed in the Secret `name`, which is created on first use. A deleted one gets the same seed
 /// again, because kubelets and running pods keep the one that they have.
-pub(super) async fn seed(context: &Context, frame: &Frame<'_>, name: String) -> Result<[u8; 32]> {
-    let secrets = Secrets::new(&context.client, frame.cluster);
+async fn seed(
+    context: &Context,
+    secrets: &Secrets<'_>,
+    frame: &Frame<'_>,
+    name: String,
+) -> Result<[u8; 32]> {
     let live = secrets.get(&name).await?;
     let seed = match secrets.or_copy(&name, live.as_ref()).await? {
         Some(known) => access::seed(&known, frame),

@@ -4,7 +4,9 @@
 //! them. That key opens nothing at the validators.
 
 use super::{
-    deployments::{INPUTS, TIMEOUT, has_labels, inputs, ip, keep_running, pods, seed, why_no_pod},
+    deployments::{
+        INPUTS, TIMEOUT, has_labels, ip, keep_running, pods, seed_and_inputs, why_no_pod,
+    },
     jobs::Frame,
     labels,
     objects::{keep, read},
@@ -176,8 +178,7 @@ async fn apply(
 ) -> Result<Finding> {
     let (cluster, destination) = (frame.cluster, &destination(frame.destination, spec));
     let frame = &Frame { destination, owner: owner(cluster), ..*frame };
-    let inputs =
-        inputs(context, frame, &seed(context, frame, cluster.names.history()).await?).await?;
+    let (_, inputs) = seed_and_inputs(context, frame, cluster.names.history(), notices).await?;
     let mut refusal = None;
     for wanted in objects(frame, spec, inputs) {
         let live = read(&context.client, cluster, &wanted.key).await?;

@@ -8,7 +8,6 @@ use crate::{
 use anyhow::Result;
 use cretoai_control::archiver::backup_key_id;
 use cretoai_types::Hash;
-use kube::Client;
 
 /// The variable, and the key of `encryptionSecret`, with the key that encrypts.
 pub(super) const KEY: &str = "CRETO_BACKUP_KEY";
@@ -24,7 +23,7 @@ fn parse(text: &str) -> impl Iterator<Item = Hash> {
 
 /// Adds the keys in the cluster's encryption Secrets to its ring, after generating one if the spec
 /// asks for that. Returns the IDs of the keys that a new Job gets.
-pub(crate) async fn update(client: &Client, cluster: &Cluster) -> Result<Vec<String>> {
+pub(crate) async fn update(secrets: &Secrets<'_>, cluster: &Cluster) -> Result<Vec<String>> {
     let spec = &cluster.spec;
     let backup = spec.backup.as_ref().map(|backup| &backup.destination);
     let source = spec.bootstrap.as_ref().and_then(|it| it.recovery.destination.as_ref());
@@ -33,7 +32,7 @@ pub(crate) async fn update(client: &Client, cluster: &Cluster) -> Result<Vec<Str
     if names.is_empty() {
         return Ok(Vec::new());
     }
-    let (secrets, name) = (Secrets::new(client, cluster), cluster.names.key_ring());
+    let name = cluster.names.key_ring();
     if let Some(name) = names.first().filter(|_| cluster.generates_backup_key())
         && !cluster.awaits_destination()
         && secrets.get(name).await?.is_none()

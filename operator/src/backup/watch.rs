@@ -119,10 +119,12 @@ async fn refresh(
         }
     }
     let backups = backups.map_err(api_error("listing CretoBackups"))?;
-    let keys = keyring::update(client, cluster).await.unwrap_or_else(|error| {
+    let secrets = crate::secrets::Secrets::new(client, cluster);
+    let keys = keyring::update(&secrets, cluster).await.unwrap_or_else(|error| {
         refusals.push(format!("{error:#}"));
         Vec::new()
     });
+    notices.extend(secrets.into_notices());
     if let Err(error) = first::request(client, cluster, &backups).await {
         refusals.push(format!("creating the first backup: {error}"));
     }

@@ -178,15 +178,27 @@ async fn deleted_secrets_are_rebuilt_with_the_same_content() {
     check_archiver(2).await;
     let names = ["prod-api-seed", "prod-api-ca", "prod-api-clients", "prod-archiver"];
     let before = names.map(|name| setup.secret(name).unwrap());
+    let digests = || {
+        let object = |name| {
+            serde_json::from_value(setup.get(&format!("{SECRETS}/{name}")).unwrap()).unwrap()
+        };
+        let secrets = ["prod-api-seed", "prod-api-ca"].map(object);
+        let spec = serde_json::from_value(json!({ "replicas": 4 })).unwrap();
+        cretoai_crds::recovery_file::digests(&spec, &secrets, &[])
+    };
+    let saved = digests();
     names.iter().for_each(|name| setup.delete_secret(name));
     check_archiver(3).await;
+    assert_eq!(digests(), saved, "the recovery file is outdated");
     for (name, before) in names.into_iter().zip(before) {
         let content = |data: Value| {
             if name == "prod-api-clients" { data["clients.toml"].clone() } else { data }
         };
         assert_eq!(content(setup.secret(name).unwrap()), content(before), "{name}");
     }
-    assert!(events(&setup.server).iter().any(|event| event.starts_with("SecretRebuilt")));
+    let rebuilt =
+        events(&setup.server).into_iter().filter(|event| event.starts_with("SecretRebuilt"));
+    assert_eq!(rebuilt.count(), names.len());
 }
 
 #[tokio::test]
