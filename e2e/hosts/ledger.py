@@ -6,7 +6,7 @@ import subprocess
 import time
 from base64 import b64decode
 from collections.abc import Callable, Iterator
-from contextlib import closing, contextmanager, suppress
+from contextlib import closing, contextmanager
 from http.client import HTTPException, HTTPSConnection
 from threading import Event, Thread
 from typing import Any
@@ -90,14 +90,16 @@ class Client:
         self.tls = ssl.create_default_context(cadata=b64decode(data["ca.crt"]).decode())
 
     def request(self, path: str, body: bytes | None = None, seconds: int = 5) -> tuple[int, bytes]:
-        """Sends a request over a new connection. The status is 0 if no response came."""
+        """Sends a request over a new connection. Without a response, returns 0 and the cause."""
         headers = {"Authorization": f"Bearer {self.token}", "Content-Type": "text/plain"}
         connection = HTTPSConnection(GATEWAY, 8080, timeout=seconds, context=self.tls)
-        with closing(connection), suppress(OSError, HTTPException):
-            connection.request("GET" if body is None else "POST", path, body, headers)
-            response = connection.getresponse()
-            return response.status, response.read()
-        return 0, b""
+        try:
+            with closing(connection):
+                connection.request("GET" if body is None else "POST", path, body, headers)
+                response = connection.getresponse()
+                return response.status, response.read()
+        except (OSError, HTTPException) as error:
+            return 0, repr(error).encode()
 
     def is_admitted(self) -> bool:
         return self.request("/v1/intake/audit", b"probe")[0] == 200

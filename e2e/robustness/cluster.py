@@ -199,20 +199,25 @@ class Cluster:
         self.processes[name].send_signal(signal.SIGSTOP if is_paused else signal.SIGCONT)
 
     def attempt(
-        self, program: str, *arguments: str, **variables: str
+        self, program: str, *arguments: str, kill_after: float = 120, **variables: str
     ) -> subprocess.CompletedProcess[str]:
         command, env = [str(BINARIES / program), *arguments], self.environment(program) | variables
         result = subprocess.CompletedProcess(command, 124, "", "timed out")
         with suppress(subprocess.TimeoutExpired):
             result = subprocess.run(
-                command, cwd=self.directory, env=env, capture_output=True, text=True, timeout=120
+                command,
+                cwd=self.directory,
+                env=env,
+                capture_output=True,
+                text=True,
+                timeout=kill_after,
             )
         with open(self.directory / "commands.log", "a") as log:
             print(program, *arguments, f"-> {result.returncode}\n{result.stderr}", file=log)
         return result
 
     def run(self, program: str, *arguments: str, **variables: str) -> str:
-        result = self.attempt(program, *arguments, **variables)
+        result = self.attempt(program, *arguments, kill_after=120, **variables)
         if result.returncode:
             raise RuntimeError(f"{program} {' '.join(arguments)} failed: {result.stderr[-1500:]}")
         return result.stdout

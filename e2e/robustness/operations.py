@@ -318,8 +318,11 @@ def restore(run: Run) -> Iterator[str]:
     # The command needs the nodes' time and about the bucket's. The leap ends its wait for payloads.
     cluster.seconds_ago = min(cluster.seconds_ago - 60, 0)
     cluster.start(*NODES)
-    flags = "--dir=chain", "--max-size=1"
-    cluster.run("cretoai-backup", "restore", "latest", *flags, SECONDS_AGO=str(cluster.seconds_ago))
+    command = "cretoai-backup", "restore", "latest", "--dir=chain", "--max-size=1"
+    clock = str(cluster.seconds_ago)
+    # The command can be repeated after a kill, and after its success.
+    cluster.attempt(*command, kill_after=run.random.uniform(0.3, 2), SECONDS_AGO=clock)
+    cluster.run(*command, SECONDS_AGO=clock)
     cluster.start("gateway", "monitor")
     restart_and_await_merge(cluster)
     yield f"chain {cluster.chain_id} continues {old}"

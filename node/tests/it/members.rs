@@ -54,6 +54,14 @@ impl Chain {
         if output.status.success() { Ok(text(output.stdout)) } else { Err(text(output.stderr)) }
     }
 
+    async fn interrupt(&self, arguments: &[&str], after: Duration) {
+        let mut command = command();
+        let mut child = command.args(arguments).arg("--dir").arg(&self.directory).spawn().unwrap();
+        tokio::time::sleep(after).await;
+        child.kill().unwrap();
+        child.wait().unwrap();
+    }
+
     async fn members(&self, arguments: &[&str]) -> String {
         self.command(&[&["members"], arguments, &["--timeout=120"]].concat()).await.unwrap()
     }
@@ -147,6 +155,9 @@ async fn validators_change_without_a_loss_and_a_backup_restores_into_new_nodes()
         let key = chain.key(node).await.to_string();
         let is_replaced = Cell::new(false);
         let replace = async {
+            // Each node's first command is killed at another point.
+            let after = Duration::from_millis(100 << node);
+            chain.interrupt(&["members", "replace", &name, "--key", &key], after).await;
             // A repeated command finds its work done.
             for _ in 0..2 {
                 assert!(chain.members(&["replace", &name, "--key", &key]).await.contains("has 4"));
