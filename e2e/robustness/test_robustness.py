@@ -21,7 +21,7 @@ DEFAULT_SEEDS = "2:data_object,undelete,manifest,lying_node,restore,new_destinat
 SEEDS = os.environ.get("SEEDS") or DEFAULT_SEEDS
 STEPS = 6
 # The nodes that prune nothing, in a plan with these operations.
-KEEPING = {"lagging_node": 1, "unindexed_node": 2}
+KEEPING = {"lagging_node": 1, "slow_node": 1, "unindexed_node": 2}
 
 
 @pytest.fixture(scope="session")
