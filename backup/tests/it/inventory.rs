@@ -453,3 +453,14 @@ async fn check_fails_with_the_range_and_verify_reports_it() {
     assert!(!command(&mock, &chain, &["verify", &id]).await.unwrap().contains("missingRecords"));
     command(&mock, &chain, &["check"]).await.unwrap();
 }
+
+#[tokio::test]
+async fn object_that_appears_after_a_403_is_read() {
+    let (mock, chain) = (crate::mock::Mock::start("access-key").await, Chain::new());
+    let repository = crate::bucket("chains", &mock.url).repository(chain.id).unwrap();
+    let (object, _) = repository.put("content".into(), false).await.unwrap();
+    mock.state().early_reads = 1;
+    assert_eq!(repository.get(&object).await.unwrap(), "content");
+    mock.state().early_reads = 2;
+    assert!(!repository.get(&object).await.unwrap_err().is_lost());
+}

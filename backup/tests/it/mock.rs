@@ -35,6 +35,8 @@ pub struct State {
     pub requires_md5: bool,
     /// Respond to a read of a missing object with 403, as Ceph does.
     pub hides_missing: bool,
+    /// The number of reads that find no object, as if it were written just after them.
+    pub early_reads: usize,
     /// Report a lock on manifests, and refuse to set any.
     pub locks_manifests: bool,
     /// The status and code with which overwrites are refused.
@@ -222,6 +224,10 @@ impl State {
                 self.archived.remove(key);
                 self.objects.insert(key.to_owned(), body);
                 respond(200, "")
+            }
+            ("GET", Some(_)) if self.early_reads > 0 => {
+                self.early_reads -= 1;
+                error(403, "AccessDenied")
             }
             ("GET" | "HEAD", None) if self.hides_missing => error(403, "AccessDenied"),
             ("GET" | "HEAD" | "DELETE", None) => error(404, "NoSuchKey"),

@@ -9,7 +9,7 @@ use crate::{
 use bytes::Bytes;
 use futures::TryStreamExt;
 use object_store::{
-    Error, Extensions, GetOptions, ObjectMeta, ObjectStore, ObjectStoreExt, path::Path,
+    Error, Extensions, GetOptions, GetResult, ObjectMeta, ObjectStore, ObjectStoreExt, path::Path,
 };
 use std::sync::atomic::Ordering;
 use tracing::warn;
@@ -32,15 +32,26 @@ impl Repository {
         }
     }
 
-    /// As [`Self::failed`], for a read. Ceph responds with 403 for a missing object if listing is
-    /// limited to a prefix, so a listing decides between a refusal and an absence.
-    pub(super) async fn failed_read(&self, path: &Path, error: &Error) -> BackupError {
-        let failure = self.failed("reading", path, error);
-        let is_refused = matches!(error, Error::PermissionDenied { .. }) && !failure.is_lost();
-        if is_refused && matches!(self.is_listed(path).await, Ok(false)) {
-            return BackupError::Missing(self.shown(path));
+    /// Starts a read. Ceph responds with 403 for a missing object if listing is limited to a prefix,
+    /// so a listing decides between a refusal and an absence.
+    pub(super) async fn get_object(
+        &self,
+        path: &Path,
+        options: GetOptions,
+    ) -> Result<GetResult, Error> {
+        let error = match self.store.get_opts(path, options.clone()).await {
+            Err(error @ Error::PermissionDenied { .. }) => error,
+            result => return result,
+        };
+        if self.failed("reading", path, &error).is_lost() {
+            return Err(error);
         }
-        failure
+        match self.is_listed(path).await {
+            Ok(false) => Err(Error::NotFound { path: path.to_string(), source: error.into() }),
+            // The object may have been written since the first request.
+            Ok(true) => self.store.get_opts(path, options).await,
+            Err(_) => Err(error),
+        }
     }
 
     async fn is_listed(&self, path: &Path) -> Result<bool, Error> {
@@ -99,10 +110,10 @@ impl Repository {
         let mut extensions = Extensions::new();
         extensions.insert(Most(most));
         let options = GetOptions::new().with_extensions(extensions).with_if_none_match(known);
-        let found = match self.store.get_opts(path, options).await {
+        let found = match self.get_object(path, options).await {
             Ok(found) => found,
             Err(Error::NotModified { .. }) => return Ok(None),
-            Err(error) => return Err(self.failed_read(path, &error).await),
+            Err(error) => return Err(self.failed("reading", path, &error)),
         };
         if found.meta.size > most {
             let why = format!("it has {} bytes, and at most {most} were written", found.meta.size);
@@ -125,10 +136,10 @@ impl Repository {
         let start = range.start;
         extensions.insert(Most(range.end - start));
         let options = GetOptions::new().with_range(Some(range)).with_extensions(extensions);
-        let found = match self.store.get_opts(path, options).await {
+        let found = match self.get_object(path, options).await {
             Ok(found) => found,
             Err(error) => {
-                let failure = self.failed_read(path, &error).await;
+                let failure = self.failed("reading", path, &error);
                 // Stores report a range beyond the end in different ways, so the size decides.
                 let is_unknown = matches!(error, Error::Generic { .. }) && !failure.is_lost();
                 if is_unknown

@@ -7,7 +7,9 @@ use crate::{
     manifest::{Manifest, Object},
 };
 use jiff::Timestamp;
-use object_store::{Error, ObjectStore, ObjectStoreExt, PutMode, PutOptions, path::Path};
+use object_store::{
+    Error, GetOptions, ObjectStore, ObjectStoreExt, PutMode, PutOptions, path::Path,
+};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -50,11 +52,8 @@ impl Repository {
     /// The time at which a manifest was written, by the bucket's clock.
     pub async fn published_at(&self, id: &str) -> Result<Timestamp, BackupError> {
         let path = self.manifest_path(id);
-        let found = self.store.head(&path).await;
-        let found = match found {
-            Ok(found) => found,
-            Err(error) => return Err(self.failed_read(&path, &error).await),
-        };
+        let found = self.get_object(&path, GetOptions::new().with_head(true)).await;
+        let found = found.map_err(|error| self.failed("reading", &path, &error))?.meta;
         Ok(Timestamp::from_second(found.last_modified.timestamp()).unwrap_or_default())
     }
 
