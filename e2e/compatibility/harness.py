@@ -32,8 +32,10 @@ class Response:
         return json.loads(self.body)
 
 
-def request(method: str, url: str, headers: dict[str, str], body: str | None = None) -> Response:
-    data = None if body is None else body.encode()
+def request(
+    method: str, url: str, headers: dict[str, str], body: str | bytes | None = None
+) -> Response:
+    data = body.encode() if isinstance(body, str) else body
     opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
     try:
         response = opener.open(urllib.request.Request(url, data, headers, method=method), None, 30)

@@ -9,9 +9,11 @@ from hashlib import sha256
 from http.client import HTTPConnection, HTTPException
 from random import Random
 from typing import Any
+from urllib.parse import urlencode
 
 from cluster import ARCHIVER, DAY, GATEWAY, IS_RELEASE_0_3, READER, Cluster, address, status_of
 from harness import request, wait_for
+from queries import random_query
 from traffic import TOPICS, Event
 
 # The time within which a status must show a fault, and within which a repaired one must be gone.
@@ -62,18 +64,29 @@ class Oracle:
         missing = {(event.id, event.sha256) for event in owed} - set(listed)
         require(not missing, f"{read} omits or alters {len(missing)} of {len(owed)} events")
 
-    def search(self, topic: str) -> None:
-        owed, order = self.owed(topic), self.random.choice(["asc", "desc"])
-        selections = [f"topic={topic}", f"q=topic:{topic}+-absentword"]
-        selection = selections[0] if IS_RELEASE_0_3 else self.random.choice(selections)
-        entries, cursor = [], ""
+    def entries(self, selection: str) -> list[Any]:
+        entries, cursor, order = [], "", self.random.choice(["asc", "desc"])
         while True:
             page = self.get(f"/v1/entries?{selection}&order={order}&limit=200{cursor}")
             require(page["complete"] or self.may_expire, f"a search starts at {page['from']}")
             entries += page["entries"]
             if not page.get("next"):
-                return self.compare("a search", owed, entries)
+                return entries
             cursor = f"&cursor={page['next']}"
+
+    def search(self, topic: str) -> None:
+        if not IS_RELEASE_0_3 and self.random.random() < 0.5:
+            self.query(topic)
+        else:
+            self.compare("a search", self.owed(topic), self.entries(f"topic={topic}"))
+
+    def query(self, topic: str) -> None:
+        owed = self.owed(topic)
+        text, is_match = random_query(self.random, owed)
+        entries = self.entries(urlencode({"q": f"topic:{topic} {text}"}))
+        self.compare(f"the query {text}", list(filter(is_match, owed)), entries)
+        others = {event.id for event in owed if not is_match(event)}
+        require(others.isdisjoint(entry["id"] for entry in entries), f"{text} finds other events")
 
     def period(self, topic: str) -> None:
         owed = self.owed(topic)
@@ -173,7 +186,7 @@ class Oracle:
     def check_recovery(self, is_thorough: bool) -> None:
         """Without a fault, reads must succeed, and all statuses must turn green."""
         reads = [self.search, self.period, self.lookup, self.count]
-        reads += [self.stream, self.extract] if is_thorough else []
+        reads += [self.stream, self.extract, *[self.query] * 4] if is_thorough else []
         deadline = time.monotonic() + RECOVERY_DELAY
         while reason := self.alarm() or self.anchoring() or self.refusal(reads):
             self.check_evidence()

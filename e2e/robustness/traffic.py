@@ -15,6 +15,8 @@ from cluster import DAY, GATEWAY, NODES, Cluster
 from harness import request, wait_for
 
 TOPICS = ["audit", "orders"]
+# Each has a character that no other part of an event has, and most need an escape or a charset.
+WORDS = ["tür", 'say"hi', "c:\\new", "disk full", "café"]
 # A scheduled backup starts a new object once its last one has a mebibyte.
 LARGE = 1_100_000
 # The node of which the directory `lagging` has an early copy.
@@ -27,6 +29,7 @@ class Event:
     topic: str
     sha256: str
     sent_ms: int
+    word: str
 
 
 class Traffic:
@@ -38,17 +41,21 @@ class Traffic:
         """Posts one batch, and returns whether it was acknowledged."""
         topic, sent_ms = self.random.choice(TOPICS), self.cluster.now_ms()
         notes = [b64encode(self.random.randbytes(size)).decode() for _ in range(count)]
-        lines = [json.dumps({"sent": sent_ms, "note": note}) for note in notes]
-        url, kind = f"{GATEWAY}/v1/intake/{topic}?ids=true", "application/x-ndjson"
+        word, is_latin = self.random.choice(WORDS), count == 1 and self.random.random() < 0.25
+        events = [{"sent": sent_ms, "note": note, "word": word} for note in notes]
+        charset = "latin-1" if is_latin else "utf-8"
+        lines = [json.dumps(event, ensure_ascii=not is_latin).encode(charset) for event in events]
+        kind = "application/json; charset=iso-8859-1" if is_latin else "application/x-ndjson"
+        url = f"{GATEWAY}/v1/intake/{topic}?ids=true"
         try:
-            response = request("POST", url, {"Content-Type": kind}, "\n".join(lines))
+            response = request("POST", url, {"Content-Type": kind}, b"\n".join(lines))
         except OSError:
             return False
         if response.status != 200:
             return False
-        digests = [sha256(line.encode()).hexdigest() for line in lines]
+        digests = [sha256(line).hexdigest() for line in lines]
         ids = zip(response.json()["ids"], digests, strict=True)
-        self.acknowledged.extend(Event(id, topic, digest, sent_ms) for id, digest in ids)
+        self.acknowledged.extend(Event(id, topic, digest, sent_ms, word) for id, digest in ids)
         return True
 
     def write(self, records: int, size: int = 8) -> None:
