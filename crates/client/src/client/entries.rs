@@ -38,6 +38,12 @@ struct PageDetails {
     lacking: Vec<Lacking>,
 }
 
+/// The cursor of a page. Skipping the entries costs a fraction of parsing them.
+#[derive(Deserialize)]
+struct PageEnd {
+    next: Option<String>,
+}
+
 /// The request for the next page, which runs while the caller consumes the current one.
 #[derive(Debug)]
 struct Prefetch(JoinHandle<Result<Answer, Error>>);
@@ -172,6 +178,16 @@ impl Entries {
         self.backoff = retry_after(&response.headers).unwrap_or_default();
         // A relative time must not move from page to page.
         query = with_resolved_times(query, &response);
+        let mut prefetch = None;
+        // A caller that has gone past the first page is likely to want all of them.
+        if self.range.is_some()
+            && !self.follows
+            && let Ok(PageEnd { next: Some(next) }) = response.clone().json()
+        {
+            let (client, query) = (self.client.clone(), query.clone().with("cursor", next));
+            prefetch = Some(Prefetch(tokio::spawn(async move { client.page(&query).await })));
+            tokio::task::yield_now().await;
+        }
         let page: EntryPage = match response.clone().json() {
             Err(Error::Refused { code, .. })
                 if query.get("related").is_some()
@@ -190,8 +206,6 @@ impl Entries {
         self.has_connected = true;
         self.is_idle = page.next.is_none();
         self.lacking.extend(details.lacking);
-        // A caller that has gone past the first page is likely to want all of them.
-        let (is_bulk, has_next) = (self.range.is_some() && !self.follows, page.next.is_some());
         self.range.get_or_insert((page.from, page.to));
         self.query = match page.next {
             Some(next) => Some(query.with("cursor", next)),
@@ -200,11 +214,7 @@ impl Entries {
                 self.follows.then(|| query.with("from", page.from.max(page.to.saturating_add(1))))
             }
         };
-        if let Some(query) = self.query.clone().filter(|_| is_bulk && has_next) {
-            let client = self.client.clone();
-            self.prefetch = Some(Prefetch(tokio::spawn(async move { client.page(&query).await })));
-            tokio::task::yield_now().await;
-        }
+        self.prefetch = prefetch;
         self.page = page.entries.into_iter().zip(details.entries).collect();
         Ok(())
     }

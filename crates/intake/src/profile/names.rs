@@ -9,6 +9,7 @@ pub struct NameFilter([u64; 4]);
 /// The bit of short names, and of those that start with punctuation.
 const UNFILTERED: usize = 0;
 
+#[inline]
 const fn bit(name: &str) -> usize {
     match *name.as_bytes() {
         [a, b, c, ..] if a > b'/' && b != b'.' && c != b'.' => {
