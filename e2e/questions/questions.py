@@ -19,7 +19,7 @@ from pathlib import Path
 
 from stores import Command, Creto, Postgres, Store, VictoriaLogs
 
-BATCH, CONNECTIONS, RUNS = 500, 8, 3
+BATCH, CONNECTIONS, RUNS, TURNS = 500, 8, 3, 5
 # By question, the store that is the baseline, and the highest ratio to it.
 BARS = {
     "substring": ("PostgreSQL", 1.0),
@@ -60,6 +60,16 @@ def load(store: Store, batches: list[bytes]) -> float:
         list(pool.map(store.send, [batches[n::CONNECTIONS] for n in range(CONNECTIONS)]))
     store.await_idle()
     return (store.cpu() - before) * 1e6 / (len(batches) * BATCH)
+
+
+def load_in_turn(stores: list[Store], batches: list[bytes]) -> dict[str, float]:
+    """As `load`, by store. The stores take turns, because a host's speed drifts within minutes."""
+    written, size = dict.fromkeys((store.name for store in stores), 0.0), len(batches) // TURNS + 1
+    for start in range(0, len(batches), size):
+        part = batches[start : start + size]
+        for store in stores:
+            written[store.name] += load(store, part) * len(part) / len(batches)
+    return written
 
 
 def ask(store: Store, command: Command) -> tuple[float, float, int]:
@@ -138,12 +148,12 @@ def main() -> None:
             (VictoriaLogs, "VictoriaLogs", options.victoria_logs),
         ]:
             stores += [kind(name, directory, next(hosts), path)] if path else []
-        written = {}
         for store in stores:
             stack.callback(store.stop)
             store.start()
-            written[store.name] = load(store, batches)
-            print(f"{store.name}: {written[store.name]:.1f} µs of CPU per written event")
+        written = load_in_turn(stores, batches)
+        for name, microseconds in written.items():
+            print(f"{name}: {microseconds:.1f} µs of CPU per written event")
         if "old" in written:
             print(f"  against old: {verdict(written['Creto'] / written['old'], 1.15)}")
         compare(stores, event)
