@@ -60,7 +60,8 @@ def until(what: str, is_done: Callable[[], object], seconds: float = 300) -> Non
     deadline = time.monotonic() + seconds
     while not is_done():
         if time.monotonic() > deadline:
-            raise TimeoutError(f"no {what} within {seconds:.0f} s:\n{report()}{kubectl('get', 'pods')}")
+            state = report() + kubectl("get", "pods")
+            raise TimeoutError(f"no {what} within {seconds:.0f} s:\n{state}")
         time.sleep(2)
 
 

@@ -1,4 +1,4 @@
-# shellcheck shell=bash
+# shellcheck shell=bash disable=SC2154 # The script cluster sets the other variables.
 # Worker Nodes. Each has its own containerd, kubelet, kube-proxy and kube-router, in Linux namespaces
 # inside those of the cluster. The first Node routes between them.
 
