@@ -6,6 +6,7 @@ mod commands {
     pub mod extract;
     pub mod inventory;
     pub mod ledgers;
+    pub mod network;
     pub mod restore;
     pub mod serve;
     pub mod source;
@@ -346,6 +347,7 @@ async fn run(command: Command) -> Result<Value> {
             let key = key(&arguments.reader)?;
             let reader = key.public_key().fingerprint();
             let node = ArchiveClient::new(key, arguments.node, arguments.node_key);
+            commands::network::await_policies(&node).await;
             let opened_at = arguments.opened_at.unwrap_or_else(Timestamp::now);
             if arguments.open {
                 node.open(reader).await?;

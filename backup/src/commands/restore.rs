@@ -83,7 +83,11 @@ pub async fn run(arguments: Arguments) -> Result<Value> {
     }
     let key = key(arguments.writer.as_deref().context("--writer is required without --dir")?)?;
     let client = |&(address, node): &_| ArchiveClient::new(key.clone(), address, node);
-    let nodes = async || Ok(arguments.nodes.iter().map(client).collect());
+    let nodes = async || {
+        let nodes: Vec<_> = arguments.nodes.iter().map(client).collect();
+        futures::future::join_all(nodes.iter().map(super::network::await_policies)).await;
+        Ok(nodes)
+    };
     let (restored, newer) = copy(&arguments, nodes).await?;
     let mut result = json!(restored);
     result["newerBackup"] = json!(newer);
