@@ -239,7 +239,10 @@ impl Filter {
         let has_subject = self.subject.is_some()
             || self.subject_prefix.is_some()
             || query.as_ref().is_some_and(|query| query.names_subject());
-        let related = crate::search::boolean("related", self.related.as_deref())?;
+        let related = self.related.as_deref().unwrap_or("false");
+        let related: bool = related
+            .parse()
+            .map_err(|_| bad("related", related, "is no boolean", "send true or false"))?;
         if let Some(text) = self.field.get(MAX_FIELD_FILTERS) {
             return Err(bad("field", text, "is one too many", "send at most 16"));
         }

@@ -5,11 +5,8 @@
 //! it, so one range request tells which spans may have the term. A filter is only a shortcut: where
 //! it is missing or damaged, the summaries are read.
 
-use super::{
-    catalog::Span,
-    summary::{self, PAGE, SEALED_PAGE, SpanIndex},
-};
-use crate::{BackupError, repository::Repository};
+use super::summary::{self, PAGE, SEALED_PAGE, SpanIndex};
+use crate::{BackupError, inventory::Span, repository::Repository};
 use cretoai_entry::Cursor;
 use cretoai_search::{Census, EncodedGroup, Extent, GroupHead, Part, WordMatches};
 use cretoai_types::{Hash, encode};

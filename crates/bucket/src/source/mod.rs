@@ -6,6 +6,7 @@
 mod catalog;
 mod error;
 pub(crate) mod filter;
+mod index;
 mod ledger;
 mod object;
 mod record;

@@ -4,6 +4,7 @@ use super::{
     Archive, ReadError,
     catalog::{Catalog, Span},
     filter::Pages,
+    index,
     object::Replayed,
     record::ArchivedRecord,
     summary::{self, SpanIndex, Storage},
@@ -265,7 +266,7 @@ impl<'a> Scan<'a> {
             return Err(ReadError::Unsummarized(span.to_string()));
         }
         let object = self.object(span.segment.last)?;
-        let built = bytes::Bytes::from(summary::build(self.catalog, &object)?);
+        let built = bytes::Bytes::from(index::build(self.catalog, &object)?);
         self.archive.pages.insert((span.id(), BUILT), built.clone(), built.len());
         Ok(Storage::Built(built))
     }

@@ -3,6 +3,7 @@
 use super::{
     catalog::{Catalog, Span},
     filter::{self, Filter},
+    index,
     object::Replayed,
     summary::{self, DIRECTORY, SEALED_PAGE},
 };
@@ -138,7 +139,7 @@ impl Job<'_> {
         let (content, catalog) = (span.download().await?, Arc::clone(&self.catalog));
         let span = span.clone();
         let sealed = spawn_blocking(move || {
-            let plain = summary::build(&catalog, &Replayed::new(&catalog, &span, &content)?);
+            let plain = index::build(&catalog, &Replayed::new(&catalog, &span, &content)?);
             let plain = plain.map_err(|error| BackupError::Damaged {
                 object: span.to_string(),
                 why: error.to_string(),

@@ -4,22 +4,18 @@
 //! topics and vertices. Pages are sealed one by one with the object's key, so that a lookup reads
 //! two or three ranges. Each is bound to its number and to the span's chain hashes.
 
-use super::{
-    Archive, ReadError,
-    catalog::{Catalog, Span},
-    object::Replayed,
-};
+use super::Archive;
 use crate::{
     BackupError,
+    inventory::Span,
     key::{ADDED, BackupKey},
     manifest::Object,
     repository::Repository,
 };
 use bytes::Bytes;
-use cretoai_ledger::{decided, executed};
-use cretoai_search::{Builder, FilterSize, Part, ReadAt, Reassembly, SUMMARY_FORMAT, Summary};
+use cretoai_search::{Part, ReadAt, SUMMARY_FORMAT, Summary};
 use cretoai_types::{Hash, Height, NodeId, Topic, encode};
-use std::{collections::BTreeSet, io};
+use std::io;
 use tokio::runtime::Handle;
 
 pub(super) const DIRECTORY: &str = "summaries";
@@ -70,33 +66,6 @@ pub(super) fn topic_key(topic: &Topic) -> Vec<u8> {
 
 pub(super) fn vertex_key(lane: NodeId, height: Height) -> Vec<u8> {
     encode(&(2_u8, lane, height))
-}
-
-/// The summary before it is sealed. All archivers write the same content.
-pub(super) fn build(catalog: &Catalog, object: &Replayed) -> Result<Vec<u8>, ReadError> {
-    let mut builder = Builder::new(object.span.first, SEED)
-        .with_filters(FilterSize::of_object(object.stored_bytes()));
-    let mut reassembly = Reassembly::default();
-    for start in object.chunk_starts() {
-        for record in object.chunk(catalog, start)? {
-            let (mut indexed, mut keys) = (builder.record(), BTreeSet::new());
-            executed(&record, None, &mut |payload| {
-                if let Some((entry, event)) = reassembly.parse(payload) {
-                    indexed.add_event(entry, event.as_deref());
-                }
-            })?;
-            for leaf in decided(&record, None)?.outcomes {
-                keys.insert(payload_key(leaf.payload));
-                keys.extend(leaf.topic.as_ref().map(topic_key));
-            }
-            let headers = record.0.vertices.iter().map(|(vertex, _)| &vertex.header);
-            keys.extend(headers.map(|header| vertex_key(header.author, header.height)));
-            keys.iter().for_each(|key| indexed.add_key(key));
-            builder.push(record.sequence(), Some(record.0.chain_hash), indexed);
-        }
-    }
-    let time_ms = object.times.last().copied().unwrap_or_default();
-    Ok([&time_ms.to_le_bytes()[..], &builder.encode()].concat())
 }
 
 fn page_id(span: Hash, number: u64) -> Hash {

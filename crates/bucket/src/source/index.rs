@@ -1,0 +1,38 @@
+//! Builds the summary of an object from its records.
+
+use super::{
+    ReadError,
+    catalog::Catalog,
+    object::Replayed,
+    summary::{SEED, payload_key, topic_key, vertex_key},
+};
+use cretoai_ledger::{decided, executed};
+use cretoai_search::{Builder, FilterSize, Reassembly};
+use std::collections::BTreeSet;
+
+/// The summary before it is sealed. All archivers write the same content.
+pub(super) fn build(catalog: &Catalog, object: &Replayed) -> Result<Vec<u8>, ReadError> {
+    let mut builder = Builder::new(object.span.first, SEED)
+        .with_filters(FilterSize::of_object(object.stored_bytes()));
+    let mut reassembly = Reassembly::default();
+    for start in object.chunk_starts() {
+        for record in object.chunk(catalog, start)? {
+            let (mut indexed, mut keys) = (builder.record(), BTreeSet::new());
+            executed(&record, None, &mut |payload| {
+                if let Some((entry, event)) = reassembly.parse(payload) {
+                    indexed.add_event(entry, event.as_deref());
+                }
+            })?;
+            for leaf in decided(&record, None)?.outcomes {
+                keys.insert(payload_key(leaf.payload));
+                keys.extend(leaf.topic.as_ref().map(topic_key));
+            }
+            let headers = record.0.vertices.iter().map(|(vertex, _)| &vertex.header);
+            keys.extend(headers.map(|header| vertex_key(header.author, header.height)));
+            keys.iter().for_each(|key| indexed.add_key(key));
+            builder.push(record.sequence(), Some(record.0.chain_hash), indexed);
+        }
+    }
+    let time_ms = object.times.last().copied().unwrap_or_default();
+    Ok([&time_ms.to_le_bytes()[..], &builder.encode()].concat())
+}
