@@ -113,8 +113,8 @@ class Client:
         ids, cursor = set(), ""
         while True:
             code, body = self.request(f"/v1/entries?topic=audit&limit=1000{cursor}", seconds=60)
-            page = json.loads(body or "{}")
-            if code != 200 or not page["complete"]:
+            page = json.loads(body) if code == 200 else None
+            if page is None or not page["complete"]:
                 raise RuntimeError(f"a search got {code}: {body[:400]!r}")
             ids |= {str(entry["id"]) for entry in page["entries"]}
             if not page.get("next"):
