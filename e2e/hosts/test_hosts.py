@@ -96,11 +96,11 @@ def test_pods_are_spread():
 
 @pytest.mark.parametrize("namespace", ["default", NAMESPACE])
 def test_foreign_pod_reaches_only_the_gateway_and_metrics(namespace):
-    stranger = "kubectl", f"--namespace={namespace}"
-    run(*stranger, "run", "stranger", "--image=localhost/creto-busybox:local")
+    command = "kubectl", f"--namespace={namespace}"
+    run(*command, "run", "foreign", "--image=localhost/creto-busybox:local")
     try:
-        run(*stranger, "wait", "pod/stranger", "--for=condition=Ready", "--timeout=2m")
-        pod = json.loads(run(*stranger, "get", "pod/stranger", "--output=json"))
+        run(*command, "wait", "pod/foreign", "--for=condition=Ready", "--timeout=2m")
+        pod = json.loads(run(*command, "get", "pod/foreign", "--output=json"))
         public = targets(GATEWAYS, 8080)
         for selector in (VALIDATORS, GATEWAYS, ARCHIVER, READERS):
             public |= targets(selector, 9090)
@@ -113,7 +113,7 @@ def test_foreign_pod_reaches_only_the_gateway_and_metrics(namespace):
         for selector, ports in closed.items():
             assert reachable(pods(selector)[0], ports) == ports, selector
     finally:
-        run(*stranger, "delete", "pod/stranger", "--grace-period=1")
+        run(*command, "delete", "pod/foreign", "--grace-period=1")
 
 
 def test_backup_and_extract_pass_the_policies(writer, tmp_path):

@@ -69,7 +69,7 @@ def restart_bucket_clients(cluster: Cluster, **variables: str) -> None:
 
 
 def restart_gateway(run: Run) -> None:
-    """A running gateway takes up to a minute to learn the nodes' first records."""
+    """A running gateway can serve from a minute-old view of the nodes' first records."""
     run.cluster.restart("gateway")
     run.traffic.write(1)
 

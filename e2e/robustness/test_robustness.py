@@ -39,8 +39,10 @@ def play(cluster, events, plan, note):
     random, traffic = Random(cluster.seed), Traffic(cluster, events)
     oracle = Oracle(cluster, events)
     # With one node that keeps more, the bucket can heal. With two, a weak quorum has old records.
-    keeping = list(NODES)[: max(KEEPING.get(name, 0) for name in plan)] if plan else []
-    keeping += [] if plan else random.sample(list(NODES), random.choice([0, 0, 1, 2]))
+    if plan:
+        keeping = list(NODES)[: max(KEEPING.get(name, 0) for name in plan)]
+    else:
+        keeping = random.sample(list(NODES), random.choice([0, 0, 1, 2]))
     for node in keeping:
         cluster.configure(node, "storage", retention_mb=1_000)
     cluster.proxy.hides_missing = cluster.seed % 2 == 0
