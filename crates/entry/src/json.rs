@@ -190,6 +190,16 @@ pub fn tokens(pointer: &str) -> impl Iterator<Item = String> {
     pointer.split('/').skip(1).map(|token| token.replace("~1", "/").replace("~0", "~"))
 }
 
+/// The steps of a JSON Pointer or a dotted path.
+#[must_use]
+pub fn steps(path: &str) -> Vec<String> {
+    if path.starts_with('/') {
+        tokens(path).collect()
+    } else {
+        path.split('.').map(String::from).collect()
+    }
+}
+
 /// The value at a JSON Pointer.
 #[must_use]
 pub fn pointer<'a>(json: &'a [u8], pointer: &str) -> Option<&'a [u8]> {

@@ -78,15 +78,6 @@ impl<'a> Leaf<'a> {
 /// The start of a path that names an attribute of the entry, as well as a member of its event.
 pub(crate) const ATTRIBUTES: &str = "attributes.";
 
-/// The steps of a JSON Pointer or a dotted path.
-pub(crate) fn steps(path: &str) -> Vec<String> {
-    if path.starts_with('/') {
-        json::tokens(path).collect()
-    } else {
-        path.split('.').map(String::from).collect()
-    }
-}
-
 /// Takes a value, and returns whether that ends the search.
 type Visit<'v> = &'v mut dyn FnMut(Leaf<'_>) -> bool;
 
@@ -214,7 +205,7 @@ impl<'a> Document<'a> {
     /// The strings, numbers and booleans at a JSON Pointer or a dotted path.
     pub(crate) fn values(&self, path: &str) -> Vec<String> {
         let mut found = Vec::new();
-        self.search(&steps(path), &mut |leaf| {
+        self.search(&json::steps(path), &mut |leaf| {
             found.extend(leaf.text().map(String::from));
             false
         });

@@ -2,7 +2,7 @@
 //! here: serde would only say that no variant matched.
 
 use super::{Alternative, Condition, Path, Pattern, Profile, Test, TextRule, Year};
-use cretoai_entry::json;
+use cretoai_entry::json::steps;
 use cretoai_types::Topic;
 use jiff::tz::{TimeZone, TimeZoneDatabase};
 use serde_json::{Map, Value};
@@ -57,14 +57,6 @@ fn year(value: &Value) -> Parsed<Year> {
         "recorded" => Ok(Year::Recorded),
         other => (other.parse().ok().filter(|year| (1970..=9999).contains(year)).map(Year::Fixed))
             .ok_or_else(|| format!("{other:?} is neither a year such as 2026 nor `recorded`")),
-    }
-}
-
-fn steps(path: &str) -> Vec<String> {
-    if path.starts_with('/') {
-        json::tokens(path).collect()
-    } else {
-        path.split('.').map(String::from).collect()
     }
 }
 

@@ -220,7 +220,7 @@ impl Field {
     }
 
     pub(crate) fn path(text: &str) -> Self {
-        Self::Path(text.into(), crate::document::steps(text))
+        Self::Path(text.into(), cretoai_entry::json::steps(text))
     }
 
     /// Its name, or its path.
