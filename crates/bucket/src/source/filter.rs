@@ -5,7 +5,10 @@
 //! it, so one range request tells which spans may have the term. A filter is only a shortcut: where
 //! it is missing or damaged, the summaries are read.
 
-use super::summary::{self, PAGE, SEALED_PAGE, SpanIndex};
+use super::{
+    FAN_OUT,
+    summary::{self, PAGE, SEALED_PAGE, SpanIndex},
+};
 use crate::{BackupError, inventory::Span, repository::Repository};
 use cretoai_entry::Cursor;
 use cretoai_search::{Census, EncodedGroup, Extent, GroupHead, Part, WordMatches};
@@ -30,8 +33,6 @@ const MAX_SPANS: usize = 1_024;
 const MAX_TERMS: usize = 1 << 23;
 /// The last span may take a filter past its limit, but not this far.
 const MAX_PAGES: usize = 4 * MAX_TERMS / TERMS_PER_PAGE;
-/// The most pages that a request reads at a time.
-const FAN_OUT: usize = 32;
 
 pub(super) const fn is_full(spans: usize, terms: usize) -> bool {
     spans >= MAX_SPANS || terms >= MAX_TERMS
@@ -103,6 +104,12 @@ impl Filter {
         filters.sort_by_key(|filter| (filter.spans.start, Reverse(filter.spans.end)));
         filters.dedup_by(|next, kept| next.spans.start < kept.spans.end);
         filters
+    }
+
+    /// Returns the index of the chosen filter that covers the span at a position.
+    pub(super) fn covering(filters: &[Self], position: usize) -> Option<usize> {
+        let index = filters.partition_point(|filter| filter.spans.end <= position);
+        filters.get(index)?.spans.contains(&position).then_some(index)
     }
 
     pub(super) fn is_full(&self) -> bool {
@@ -183,8 +190,7 @@ impl<'a> Pages<'a> {
     /// Returns the index of a span as far as its filter knows it, if it has one.
     pub(super) fn index(&self, span: &Span) -> Option<Filtered<'_>> {
         let position = self.spans.partition_point(|other| other.first < span.first);
-        let filter = self.filters.partition_point(|filter| filter.spans.end <= position);
-        self.filters.get(filter).filter(|filter| filter.spans.contains(&position))?;
+        let filter = Filter::covering(self.filters, position)?;
         let extent = Extent::new(span.first..span.segment.last + 1, summary::SEED);
         Some(Filtered { pages: self, filter, extent })
     }

@@ -31,6 +31,8 @@ use std::sync::{
     atomic::{AtomicU64, Ordering},
 };
 
+/// The most summaries, or pages of filters, that a request reads at a time.
+const FAN_OUT: usize = 32;
 /// The memory for the progress of lookups that a client may repeat.
 const SEARCHED_BYTES: usize = 256 << 10;
 

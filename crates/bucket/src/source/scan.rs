@@ -1,7 +1,7 @@
 //! One request's access to records and summaries, with its limits. Everything here blocks.
 
 use super::{
-    Archive, ReadError,
+    Archive, FAN_OUT, ReadError,
     catalog::{Catalog, Span},
     filter::Pages,
     index,
@@ -33,8 +33,6 @@ const PAGE_TIME: Duration = Duration::from_millis(1_500);
 /// A request without pages fails after so many objects that have no summary, or after this time.
 const MAX_UNSUMMARIZED: usize = 16;
 const TIMEOUT: Duration = Duration::from_secs(50);
-/// The most summaries that a request reads at a time.
-const FAN_OUT: usize = 32;
 /// The most spans that merged filters judge before their results are passed on.
 const BATCH: usize = 256;
 /// The page number under which a summary that was built here is cached.

@@ -25,7 +25,7 @@ use std::{
     },
 };
 use tokio::task::spawn_blocking;
-use tracing::warn;
+use tracing::{info, warn};
 
 /// The size of the sample of summaries that each call reads again, to find damaged ones.
 const SCRUBBED: usize = 32;
@@ -77,6 +77,7 @@ async fn remove(repository: &Repository, directory: &str, unused: Vec<String>) {
             warn!(%error, "unused {directory} were not removed");
             break;
         }
+        info!(directory, name, "removed, because nothing uses it");
     }
 }
 
@@ -170,10 +171,7 @@ impl Job<'_> {
             let damaged = filters.remove(due);
             warn!(name = damaged.name, "rewriting a damaged filter");
         }
-        let filter_of = |position: usize| {
-            let next = filters.partition_point(|filter| filter.spans.end <= position);
-            filters.get(next).filter(|filter| filter.spans.contains(&position))
-        };
+        let filter_of = |position| Filter::covering(&filters, position).map(|at| &filters[at]);
         // A new filter could not replace one that has a span without a summary.
         let is_final = |filter: &Filter| {
             filter.is_full() || has_summary[filter.spans.clone()].contains(&false)
