@@ -10,10 +10,7 @@ use jiff::Timestamp;
 use object_store::{
     Error, GetOptions, ObjectStore, ObjectStoreExt, PutMode, PutOptions, path::Path,
 };
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-};
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The most that a manifest may have.
 pub(super) const MAX_MANIFEST: u64 = 256 << 20;
@@ -70,13 +67,12 @@ impl Repository {
         let cached = self.caches.manifests.get(&path);
         let known = cached.as_ref().map(|(e_tag, _)| e_tag.clone());
         let Some((bytes, e_tag)) = self.read_if_changed(&path, MAX_MANIFEST, known).await? else {
-            let unchanged = cached.map(|(_, manifest)| Manifest::clone(&manifest));
+            let unchanged = cached.map(|(_, manifest)| manifest);
             return unchanged.ok_or_else(|| self.unexpected_not_modified(&path));
         };
         let manifest = self.decoded(&path, id, &bytes)?;
         if let Some(e_tag) = e_tag.filter(|_| self.keeps_manifests) {
-            let size = size_of::<Manifest>() + size_of_val(&*manifest.segments);
-            self.caches.manifests.insert(path, (e_tag, Arc::new(manifest.clone())), size);
+            self.caches.manifests.insert(path, e_tag, &manifest);
         }
         Ok(manifest)
     }
@@ -92,7 +88,9 @@ impl Repository {
             Some(((known, manifest), listed))
                 if known.trim_matches('"') == listed.trim_matches('"') =>
             {
-                Ok(Manifest::clone(&manifest))
+                // Many large manifests in a row would hold up the other futures of this task.
+                tokio::task::yield_now().await;
+                Ok(manifest)
             }
             _ => self.manifest(id).await,
         }

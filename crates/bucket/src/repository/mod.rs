@@ -26,6 +26,7 @@
 mod anchors;
 mod documents;
 mod io;
+mod manifest_cache;
 mod manifests;
 mod markers;
 mod objects;
@@ -44,12 +45,13 @@ use crate::{
     advice::failed,
     cache::Cache,
     key::{BackupKey, KeyId},
-    manifest::{Manifest, Object, Summary},
+    manifest::{Object, Summary},
     s3::S3Api,
     trust::Trust,
 };
 use cretoai_types::Hash;
 use jiff::Timestamp;
+use manifest_cache::ManifestCache;
 use object_store::{ObjectMeta, ObjectStore, path::Path};
 use std::sync::{
     Arc,
@@ -58,7 +60,7 @@ use std::sync::{
 
 /// The directory of increments.
 pub(crate) const INCREMENTS: &str = "continuous";
-/// Enough for eight manifests of 30,000 objects each.
+/// Enough for manifests that name about 200,000 objects together. A new key renames every object.
 const MANIFEST_CACHE_BYTES: usize = 32 << 20;
 const INCREMENT_CACHE_BYTES: usize = 1 << 20;
 
@@ -76,8 +78,7 @@ pub struct Listed {
 /// What a repository and its clones remember, so that they read only what is new.
 #[derive(Debug)]
 pub(crate) struct Caches {
-    /// Manifests with their ETags.
-    manifests: Cache<Path, (String, Arc<Manifest>)>,
+    manifests: ManifestCache,
     /// The chain hashes before an increment and after a sequence in it.
     pub(crate) increments: Cache<(Hash, u64), (Hash, Hash)>,
 }
@@ -122,7 +123,7 @@ impl Repository {
             s3: None,
             bytes_read,
             caches: Arc::new(Caches {
-                manifests: Cache::new(MANIFEST_CACHE_BYTES),
+                manifests: ManifestCache::new(MANIFEST_CACHE_BYTES),
                 increments: Cache::new(INCREMENT_CACHE_BYTES),
             }),
             keeps_manifests: false,
