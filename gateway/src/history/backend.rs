@@ -5,7 +5,7 @@ use super::{
     client::{gap, unavailable},
 };
 use crate::quorum::{
-    backend::{Proved, QuorumBackend},
+    backend::QuorumBackend,
     extracts::{page_path, parse_page},
 };
 use cretoai_client::{
@@ -119,17 +119,7 @@ impl ReadBackend for TieredBackend {
     }
 
     fn receipt(&self, id: Hash) -> Answer<'_, Box<Receipt>> {
-        async move {
-            let searched = match self.live.proof(id).await? {
-                Proved::Receipt(receipt) => return Ok(receipt),
-                Proved::Absent { since } => since,
-            };
-            let path = format!("/v1/receipts/{id}?form=short");
-            let response = self.archived_payload(&path, searched, None).await?;
-            let bytes = response.ok_or_else(|| unknown_payload(self, &id))?.octets();
-            Receipt::decode(&bytes.map_err(unavailable)?).map(Box::new).map_err(unavailable)
-        }
-        .boxed()
+        self.find_receipt(id).boxed()
     }
 
     fn proposal(&self, sequence: Sequence) -> Answer<'_, Option<Proposal>> {

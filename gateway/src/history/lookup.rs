@@ -1,9 +1,41 @@
 //! Lookups by id: at the nodes first, and in the archive only if it may have the payload.
 
 use super::{TieredBackend, backend::has_code, client::unavailable};
+use crate::quorum::backend::{Proved, Searched};
 use cretoai_client::{Answer, api::PayloadStatus};
-use cretoai_http_api::{ApiError, Lookup, ReadBackend};
-use cretoai_types::{Hash, Sequence, VALIDITY_WINDOW_MS};
+use cretoai_http_api::{ApiError, Lookup, ReadBackend, unknown_payload};
+use cretoai_types::{Hash, Outcome, Receipt, Sequence, VALIDITY_WINDOW_MS};
+use futures::future::{Either, select};
+use std::time::Duration;
+use tokio::time::timeout;
+
+/// The time after which a lookup at the nodes is hedged at the reader.
+const HEDGE: Duration = Duration::from_millis(250);
+
+/// Returns the result of `live`, or that of `archived` if the nodes take longer than `delay` or fail
+/// to agree. Both happen if one node holds an old record, one is down, and the rest have pruned it.
+///
+/// `archived` must return only an execution. Nothing else is final, because the payload may have
+/// executed after the archive's end.
+async fn hedged<T>(
+    live: impl Future<Output = Result<T, ApiError>>,
+    delay: Duration,
+    archived: impl Future<Output = Option<T>>,
+) -> Result<T, ApiError> {
+    let (mut live, mut archived) = (Box::pin(live), Box::pin(archived));
+    let result = match timeout(delay, &mut live).await {
+        Ok(result) => result,
+        Err(_) => match select(live, &mut archived).await {
+            Either::Left((result, _)) => result,
+            Either::Right((Some(found), _)) => return Ok(found),
+            Either::Right((None, live)) => return live.await,
+        },
+    };
+    match result {
+        Err(failure) if failure.code() == "no_agreement" => archived.await.ok_or(failure),
+        result => result,
+    }
+}
 
 impl TieredBackend {
     pub(super) async fn find_payload(
@@ -11,30 +43,43 @@ impl TieredBackend {
         id: Hash,
         valid_until_ms: Option<u64>,
     ) -> Result<Option<Lookup>, ApiError> {
-        let searched = self.live.find_payload(id).await?;
+        let (path, chain) = (format!("/v1/payloads/{id}"), &self.live.chain);
+        let archived = async {
+            let found = parse_lookup(self.history.get_within(&path, valid_until_ms).await.ok()?);
+            let Ok(Lookup::Final { place, payload }) = found else { return None };
+            // The id of a payload from before a restore covers the old chain's id.
+            let is_own = payload.id(chain.id) == id || place.sequence <= chain.genesis.opening();
+            let found = Some(Lookup::Final { place, payload });
+            is_own.then_some(Searched { found, has_position: true, since: place.sequence })
+        };
+        // Writers look their retries up by the thousand, just when the nodes are slow.
+        let delay = if valid_until_ms.is_some() { Duration::MAX } else { HEDGE };
+        let searched = hedged(self.live.find_payload(id), delay, archived).await?;
         if searched.found.is_some() {
             return Ok(searched.found);
         }
-        let path = format!("/v1/payloads/{id}");
-        let Some(response) = self.archived_payload(&path, searched.since, valid_until_ms).await?
-        else {
-            return Ok(None);
+        let response = self.archived_payload(&path, searched.since, valid_until_ms).await?;
+        response.map(parse_lookup).transpose()
+    }
+
+    pub(super) async fn find_receipt(&self, id: Hash) -> Result<Box<Receipt>, ApiError> {
+        let path = format!("/v1/receipts/{id}?form=short");
+        let archived = async {
+            let receipt = parse_receipt(self.history.get(&path).await.ok()?).ok()?;
+            let is_own = (receipt.leaf.payload, receipt.leaf.outcome) == (id, Outcome::Executed);
+            is_own.then_some(Proved::Receipt(receipt))
         };
-        if let Some(place) = response.place().filter(|_| !response.status.is_success()) {
-            return Ok(Some(Lookup::Void(place)));
-        }
-        let status: PayloadStatus = response.json().map_err(unavailable)?;
-        let place = status.place().ok_or_else(|| unavailable("it named no position"))?;
-        Ok(Some(
-            status
-                .payload()
-                .map_or(Lookup::Void(place), |payload| Lookup::Final { place, payload }),
-        ))
+        let searched = match hedged(self.live.proof(id), HEDGE, archived).await? {
+            Proved::Receipt(receipt) => return Ok(receipt),
+            Proved::Absent { since } => since,
+        };
+        let response = self.archived_payload(&path, searched, None).await?;
+        parse_receipt(response.ok_or_else(|| unknown_payload(self, &id))?)
     }
 
     /// Asks the reader for a payload that the nodes do not know, unless they have all records in
     /// which it can have executed. Their lookup covered the records from `searched` on.
-    pub(super) async fn archived_payload(
+    async fn archived_payload(
         &self,
         path: &str,
         searched: Sequence,
@@ -56,5 +101,59 @@ impl TieredBackend {
         }
         let response = self.history.get_within(path, valid_until_ms).await?;
         Ok(Some(response).filter(|it| !has_code(it, "unknown_payload")))
+    }
+}
+
+fn parse_lookup(response: Answer) -> Result<Lookup, ApiError> {
+    if let Some(place) = response.place().filter(|_| !response.status.is_success()) {
+        return Ok(Lookup::Void(place));
+    }
+    let status: PayloadStatus = response.json().map_err(unavailable)?;
+    let place = status.place().ok_or_else(|| unavailable("it named no position"))?;
+    Ok(status.payload().map_or(Lookup::Void(place), |payload| Lookup::Final { place, payload }))
+}
+
+fn parse_receipt(response: Answer) -> Result<Box<Receipt>, ApiError> {
+    Receipt::decode(&response.octets().map_err(unavailable)?).map(Box::new).map_err(unavailable)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use axum::http::StatusCode;
+    use tokio::time::{Instant, sleep};
+
+    /// Returns the result or the error's code, and the seconds that it took.
+    async fn race(
+        live: (u64, Result<&'static str, &'static str>),
+        archived: (u64, Option<&'static str>),
+    ) -> (String, u64) {
+        let started = Instant::now();
+        let live = async {
+            sleep(Duration::from_secs(live.0)).await;
+            live.1.map_err(|code| ApiError::new(StatusCode::SERVICE_UNAVAILABLE, code, ""))
+        };
+        let archived = async {
+            sleep(Duration::from_secs(archived.0)).await;
+            archived.1
+        };
+        let result = hedged(live, Duration::from_secs(2), archived).await;
+        (result.map_or_else(|error| error.code().into(), String::from), started.elapsed().as_secs())
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn reader_stands_in_only_for_nodes_that_are_slow_or_disagree() {
+        for (live, archived, result, seconds) in [
+            ((1, Ok("nodes")), (0, Some("reader")), "nodes", 1),
+            ((9, Ok("nodes")), (1, Some("reader")), "reader", 3),
+            ((9, Ok("nodes")), (1, None), "nodes", 9),
+            ((3, Ok("nodes")), (9, Some("reader")), "nodes", 3),
+            ((1, Err("no_agreement")), (1, Some("reader")), "reader", 2),
+            ((3, Err("no_agreement")), (5, Some("reader")), "reader", 7),
+            ((9, Err("no_agreement")), (1, None), "no_agreement", 9),
+            ((1, Err("not_ready")), (0, Some("reader")), "not_ready", 1),
+        ] {
+            assert_eq!(race(live, archived).await, (result.into(), seconds), "{live:?}");
+        }
     }
 }

@@ -69,7 +69,7 @@ pub(crate) struct QuorumBackend {
 pub(crate) struct Searched {
     pub(crate) found: Option<Lookup>,
     /// Whether any node named a position, even an unconfirmed one.
-    pub(super) has_position: bool,
+    pub(crate) has_position: bool,
     /// If nothing was found, the first sequence that the lookup covered at `w` nodes.
     pub(crate) since: Sequence,
 }

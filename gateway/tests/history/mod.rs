@@ -2,7 +2,7 @@
 
 use crate::world::{
     Gateway,
-    Manner::{Honest, Lies, Pruned},
+    Manner::{Dead, Honest, Lies, Pruned},
     PARTIAL, World, gateway, key, server,
 };
 use axum::{
@@ -10,13 +10,16 @@ use axum::{
     http::{Request, Uri},
     response::{IntoResponse, Response},
 };
-use cretoai_client::api::{NodeStatus, RecordPage};
+use cretoai_client::api::{NodeStatus, PayloadStatus, Place, RecordPage};
 use cretoai_control::tls::server_config;
 use cretoai_entry::{EntryPage, EntryView};
-use cretoai_http_api::history::HistoryRange;
+use cretoai_http_api::{ApiError, history::HistoryRange};
 use cretoai_serve::{Limits, Listener, Watch};
-use cretoai_types::{Hash, PublicKey};
-use std::{sync::Arc, time::Duration};
+use cretoai_types::{Hash, Outcome, PublicKey};
+use std::{
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
 use tokio::sync::watch;
 
 const LIMIT: Duration = Duration::from_secs(60);
@@ -46,12 +49,12 @@ async fn start_reader(
     (flag, open)
 }
 
-async fn start_gateway(world: &World, reader: &str, seed: u8) -> Gateway {
+async fn start_gateway(world: &World, reader: &str, seed: u8, followed: usize) -> Gateway {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&file, key(seed).seed()).unwrap();
     let (_, gateway) =
         gateway(world, &[reader, "--history-key", file.path().to_str().unwrap()]).await;
-    crate::follows(&gateway, 4).await;
+    crate::follows(&gateway, followed).await;
     gateway
 }
 
@@ -66,7 +69,7 @@ async fn every_response_must_come_from_an_archive_that_joins_the_live_chain() {
         (header, Json(page.clone())).into_response()
     };
     let (url, _open) = start_reader(respond).await;
-    let start = |seed| start_gateway(&world, &url, seed);
+    let start = |seed| start_gateway(&world, &url, seed, 4);
     let (gateway, with_another_key) = (start(77).await, start(78).await);
 
     let status: NodeStatus =
@@ -120,7 +123,7 @@ async fn with_archive(world: &World, last: u64) -> (Gateway, watch::Sender<bool>
         (header, Json(RecordPage { records, next: last + 1, newest: None })).into_response()
     })
     .await;
-    (start_gateway(world, &flag, 77).await, open)
+    (start_gateway(world, &flag, 77, 4).await, open)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -152,4 +155,51 @@ async fn time_that_nobody_can_resolve_is_an_error() {
         code(&gateway, "/v1/entries?since=1970-01-01T00:00:00.004Z").await,
         (503, "history_gap".into())
     );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn reader_confirms_an_execution_that_only_one_running_node_holds() {
+    let world = World::new([Pruned, Pruned, Honest, Dead]).await;
+    (0..10).for_each(|number| world.decide(number));
+    let (records, receipt) = (world.records(), Arc::new(OnceLock::<Vec<u8>>::new()));
+    let [id, expired, unarchived, forged] =
+        [0, 1, 2, 3].map(|nth| records[nth].payloads[0].id.clone());
+    let place = records[0].place(&records[0].payloads[0]).unwrap();
+    let executed = PayloadStatus::ordered(&id.parse().unwrap(), &place).with(&world.payloads()[0]);
+    let (chain_id, chain_hash) = (world.chain_id(), records[9].chain_hash.parse().unwrap());
+    let range = HistoryRange { chain_id, first: 1, last: 10, chain_hash, expired: false };
+    let (archived, stored) = (executed.clone(), Arc::clone(&receipt));
+    let (late, other) = (expired.clone(), forged.clone());
+    let (flag, _reader) = start_reader(move |uri| {
+        let response = match uri.path().rsplit_once('/').unwrap() {
+            ("/v1/payloads", id) if id == archived.id || id == other => {
+                Json(&archived).into_response()
+            }
+            ("/v1/payloads", id) if id == late => {
+                let place = Place { outcome: Outcome::Expired, ..place };
+                Json(PayloadStatus::ordered(&id.parse().unwrap(), &place)).into_response()
+            }
+            ("/v1/receipts", _) => stored.get().cloned().unwrap().into_response(),
+            _ => ApiError::unknown_payload(&Hash::ZERO).into_response(),
+        };
+        ([(HistoryRange::HEADER, range.to_string())], response).into_response()
+    })
+    .await;
+    let gateway = start_gateway(&world, &flag, 77, 3).await;
+    let server = server(gateway.clients);
+    let get = async |path: &str| server.get_json(&format!("/v1/{path}"), LIMIT).await.unwrap();
+    assert_eq!(get(&format!("payloads/{id}")).await.json::<PayloadStatus>().unwrap(), executed);
+    for other in [expired, unarchived, forged] {
+        assert_eq!(code(&gateway, &format!("/v1/payloads/{other}")).await.1, "no_agreement");
+    }
+
+    // One node's receipt proves itself only until its epoch ends.
+    let path = format!("/v1/receipts/{id}?form=short");
+    let fetch = async || server.get(&path, LIMIT).await.unwrap().octets().unwrap().to_vec();
+    receipt.set(fetch().await).unwrap();
+    world.pass_epochs(1);
+    world.decide(10);
+    let epoch = async || get("status").await.json::<NodeStatus>().unwrap().epoch;
+    crate::until_true("the next epoch", async || epoch().await == 1).await;
+    assert_eq!(Some(&fetch().await), receipt.get());
 }
