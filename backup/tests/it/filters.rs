@@ -10,6 +10,8 @@ use cretoai_backup::{bucket::Bucket, key::BackupKey, reader::summarize, reposito
 use futures::TryStreamExt;
 use object_store::{ObjectStore, ObjectStoreExt, memory::InMemory, path::Path};
 use std::{
+    path::PathBuf,
+    process::Output,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -32,8 +34,9 @@ async fn ranges(store: &InMemory, chain: &Chain) -> Vec<String> {
     filters(store, chain).await.iter().map(range).collect()
 }
 
-/// Counts the requests of a cold reader, its start included, for three kinds of lookup.
-async fn check_requests(objects: u64, latency: Duration) {
+/// Counts the requests of a cold reader, its start included, for three kinds of lookup. With `cli`,
+/// that program repeats each one.
+async fn check_requests(objects: u64, latency: Duration, cli: Option<PathBuf>) {
     let (store, chain) = (Arc::default(), chain_of(objects));
     let repository = encrypted(&store, &chain);
     chain.verified_backup(&repository, "prod").await;
@@ -49,10 +52,17 @@ async fn check_requests(objects: u64, latency: Duration) {
     mock.state().latency = latency;
     let (prefix, encryption_key) = (String::new(), Some("7".repeat(64)));
     let bucket = Bucket { prefix, encryption_key, ..crate::bucket("chains", &mock.url) };
-    for lookup in ["an unknown id", "the oldest id", "a rare subject"] {
+    let cold = async || {
         mock.state().requests = 0;
-        let reader = Served::start(&bucket.repository(chain.id).unwrap()).await;
-        let started = Instant::now();
+        (Served::start(&bucket.repository(chain.id).unwrap()).await, Instant::now())
+    };
+    let report = |lookup: &str, started: Instant| {
+        let requests = mock.state().requests;
+        println!("{lookup}: {requests} requests, {:.1?}", started.elapsed());
+        assert!(requests <= 300, "{lookup}: {requests} requests");
+    };
+    for lookup in ["an unknown id", "the oldest id", "a rare subject"] {
+        let (reader, started) = cold().await;
         match lookup {
             "an unknown id" => {
                 assert_eq!(reader.code(&format!("payloads/{}", chain.id)).await, "unknown_payload");
@@ -62,21 +72,35 @@ async fn check_requests(objects: u64, latency: Duration) {
             }
             _ => assert_eq!(reader.sequences("subject=user/3&order=desc").await, [3]),
         }
-        let requests = mock.state().requests;
-        println!("{lookup}: {requests} requests, {:.1?}", started.elapsed());
-        assert!(requests <= 300, "{lookup}: {requests} requests");
+        report(lookup, started);
+    }
+    let Some(cli) = cli else { return };
+    for (arguments, is_found, expected) in [
+        (format!("get {}", chain.id), false, "has no payload"),
+        (format!("get {oldest}"), true, "event 1"),
+        ("search --subject=user/3".to_owned(), true, "event 3"),
+        ("search --subject=user/3 --newest-first".to_owned(), true, "event 3"),
+    ] {
+        let (reader, started) = cold().await;
+        let mut command = tokio::process::Command::new(&cli);
+        command.env_clear().env("CRETO_SERVER", reader.proxy().await).args(arguments.split(' '));
+        let Output { status, stdout, stderr } = command.output().await.expect("a built CLI");
+        let printed = String::from_utf8_lossy(&[stdout, stderr].concat()).into_owned();
+        assert!(status.success() == is_found && printed.contains(expected), "{printed}");
+        report(&format!("cretoai {arguments}"), started);
     }
 }
 
 #[tokio::test]
 async fn lookup_does_not_read_every_summary() {
-    check_requests(400, Duration::ZERO).await;
+    check_requests(400, Duration::ZERO, None).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "a benchmark"]
+#[ignore = "a benchmark, which needs the built CLI"]
 async fn requests_among_twenty_thousand_objects() {
-    check_requests(20_000, Duration::from_millis(100)).await;
+    let cli = PathBuf::from(env!("CARGO_BIN_EXE_cretoai-backup")).with_file_name("cretoai");
+    check_requests(20_000, Duration::from_millis(100), Some(cli)).await;
 }
 
 #[tokio::test]

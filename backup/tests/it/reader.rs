@@ -67,6 +67,19 @@ impl Served {
         self.api.get(&format!("/v1/{path}"), TIMEOUT).await.unwrap()
     }
 
+    /// Returns the URL of a proxy to the API, which stands in for a gateway.
+    pub async fn proxy(&self) -> String {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let (url, api) = (format!("http://{}", listener.local_addr().unwrap()), self.api.clone());
+        let router = axum::Router::new().fallback(async move |head: http::request::Parts| {
+            let request = http::Request::from_parts(head, bytes::Bytes::new());
+            let Answer { status, headers, body, .. } = api.call(request, TIMEOUT).await.unwrap();
+            (status, headers, body)
+        });
+        tokio::spawn(axum::serve(listener, router).into_future());
+        url
+    }
+
     pub async fn range(&self) -> HistoryRange {
         let response = self.get("status").await.success().unwrap();
         HistoryRange::parse(response.header(HistoryRange::HEADER).unwrap()).unwrap()
