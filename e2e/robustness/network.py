@@ -14,8 +14,9 @@ from threading import Thread
 from typing import Any
 
 Address = tuple[str, int]
-# A slow link passes this many bytes of each response at once, which a node's status fits into.
-BURST = 48_000
+# A slow link passes this many bytes of each response at once. A node's certificates and snapshot
+# must fit, or the archiver would skip the node before it asks for records.
+BURST = 256_000
 LISTED_OBJECT = re.compile(rb"(/objects/[^<]*</Key><LastModified>)([^<]*)")
 HOP_BY_HOP = {"connection", "content-length", "transfer-encoding"}
 

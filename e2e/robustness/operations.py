@@ -47,6 +47,9 @@ LIES = {
     "has other events": falsifier("(?:id|sha256)", b"a"),
 }
 
+# The archiver writes a filter once so many objects lie before the last one.
+FILTERED_OBJECTS = 16
+
 Operation = Callable[[Run], Iterator[str]]
 OPERATIONS: dict[str, Operation] = {}
 
@@ -89,10 +92,20 @@ def restart_and_await_merge(cluster: Cluster) -> None:
     wait_for("a merge", lambda: bool(set(cluster.objects("verified")) - before))
 
 
-def oldest_objects(cluster: Cluster) -> list[str]:
+def summarize(cluster: Cluster) -> None:
+    """Restarts the archiver, and waits until it has written the summaries and filters."""
+    cluster.kill("archiver")
+    log = cluster.directory / "archiver.log"
+    start = len(log.read_text())
+    cluster.start("archiver")
+    wait_for("the summaries", lambda: "summaries are up to date" in log.read_text()[start:])
+
+
+def data_objects(cluster: Cluster) -> list[str]:
+    """Returns the keys of the newest backup's records, oldest first."""
     segments = json.loads(cluster.bucket.get(cluster.objects("backups")[-1]))["segments"]
     directory = f"{cluster.prefix}/{cluster.chain_id}/objects"
-    return [f"{directory}/{segment['hash']}.{segment['key']}" for segment in segments[:3]]
+    return [f"{directory}/{segment['hash']}.{segment['key']}" for segment in segments]
 
 
 def spoil(run: Run, key: str) -> Iterator[str]:
@@ -208,7 +221,7 @@ def bucket_errors(run: Run) -> Iterator[str]:
 @operation
 def data_object(run: Run) -> Iterator[str]:
     """Spoils one of the oldest objects, whose records some nodes have pruned."""
-    yield from spoil(run, run.random.choice(oldest_objects(run.cluster)))
+    yield from spoil(run, run.random.choice(data_objects(run.cluster)[:3]))
 
 
 @operation
@@ -229,6 +242,34 @@ def small_object(run: Run) -> Iterator[str]:
     directory = run.random.choice(["summaries", "verified", "inventory"])
     if keys := cluster.objects(directory):
         yield from spoil(run, run.random.choice(keys))
+
+
+@operation
+def merged_filter(run: Run) -> Iterator[str]:
+    """Grows the archive until it has a filter, and zeroes that. No read may fail for it."""
+    cluster, latency = run.cluster, run.cluster.proxy.latency
+    cluster.proxy.latency = 0
+    for _ in range(2 * FILTERED_OBJECTS):
+        run.traffic.write(1, LARGE)
+        cluster.backup(run.node())
+        if len(data_objects(cluster)) > FILTERED_OBJECTS:
+            break
+    cluster.proxy.latency = latency
+    summarize(cluster)
+    require(keys := cluster.objects("filters"), "the archiver has written no filter")
+    cluster.restart("reader")
+    run.oracle.check_recovery(is_thorough=False)
+    # The archiver would rewrite the filter before the oracle looks.
+    cluster.kill("archiver")
+    for key in keys:
+        cluster.bucket.put(key, bytes(len(cluster.bucket.get(key))))
+    cluster.restart("reader")
+    wait_for("reads", lambda: not run.oracle.refusal([run.oracle.search, run.oracle.lookup]))
+    yield f"{len(data_objects(cluster))} objects"
+    summarize(cluster)
+    # Filters under an old key are neither used nor rewritten.
+    contents = map(cluster.bucket.get, cluster.objects("filters"))
+    require(any(map(any, contents)), "the archiver has not rewritten the filter")
 
 
 @operation
@@ -346,7 +387,7 @@ def undelete(run: Run) -> Iterator[str]:
 def accepted_loss(run: Run) -> Iterator[str]:
     """Gives up the second object. Its events return with it, because nothing was deleted."""
     cluster = run.cluster
-    if len(oldest := oldest_objects(cluster)) < 3:
+    if len(oldest := data_objects(cluster)) < 3:
         return
     key = oldest[1]
     content = cluster.bucket.get(key)

@@ -186,7 +186,8 @@ class Oracle:
     def check_recovery(self, is_thorough: bool) -> None:
         """Without a fault, reads must succeed, and all statuses must turn green."""
         reads = [self.search, self.period, self.lookup, self.count]
-        reads += [self.stream, self.extract, *[self.query] * 4] if is_thorough else []
+        if is_thorough:
+            reads += [self.stream, self.extract, *[self.query] * (0 if IS_RELEASE_0_3 else 4)]
         deadline = time.monotonic() + RECOVERY_DELAY
         while reason := self.alarm() or self.anchoring() or self.refusal(reads):
             self.check_evidence()

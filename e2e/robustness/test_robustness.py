@@ -20,6 +20,8 @@ from traffic import Traffic, write_history
 DEFAULT_SEEDS = "2:data_object,undelete,manifest,lying_node,restore,new_destination"
 SEEDS = os.environ.get("SEEDS") or DEFAULT_SEEDS
 STEPS = 6
+# One operation takes as long as all others of a seed together, so it is rare.
+WEIGHTS = [0.25 if name == "merged_filter" else 1 for name in OPERATIONS]
 # The nodes that prune nothing, in a plan with these operations.
 KEEPING = {"lagging_node": 1, "slow_node": 1, "unindexed_node": 2}
 
@@ -54,7 +56,7 @@ def play(cluster, events, plan, note):
             "pruning", lambda: all(cluster.node_status(n).get("first", 1) > 1 for n in pruning)
         )
         oracle.check_recovery(is_thorough=False)
-        for name in plan or random.choices(list(OPERATIONS), k=STEPS):
+        for name in plan or random.choices(list(OPERATIONS), WEIGHTS, k=STEPS):
             for description in OPERATIONS[name](Run(cluster, traffic, oracle, random)):
                 note(f"{name}: {description}")
                 note(f"  {oracle.check_during_fault()}")
@@ -83,7 +85,8 @@ def test_every_acknowledged_event_stays_readable(history, case):
     try:
         with cluster.running():
             play(cluster, events, plan.split(",") if plan else [], note)
-    except Exception:
+    except Exception as error:
+        note(f"failed: {error!r}")
         saved = ROOT / "target/robustness" / seed
         shutil.rmtree(saved, ignore_errors=True)
         saved.mkdir(parents=True)

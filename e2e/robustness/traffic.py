@@ -19,6 +19,8 @@ TOPICS = ["audit", "orders"]
 WORDS = ["tür", 'say"hi', "c:\\new", "disk full", "café"]
 # A scheduled backup starts a new object once its last one has a mebibyte.
 LARGE = 1_100_000
+# The seconds between two requests.
+PAUSES = [1, 2, 0.3]
 # The node of which the directory `lagging` has an early copy.
 LAGGING = "node-3"
 
@@ -64,11 +66,11 @@ class Traffic:
 
     @contextmanager
     def flowing(self) -> Iterator[None]:
-        """Sends one request at a time, a few times a second."""
+        """Sends one request at a time, with the seed's pause in between."""
         stop = Flag()
 
         def flow() -> None:
-            while not stop.wait(0.3):
+            while not stop.wait(PAUSES[self.cluster.seed % len(PAUSES)]):
                 self.send(self.random.choice([1, 1, 5]))
 
         thread = Thread(target=flow)
