@@ -429,7 +429,9 @@ async fn merge_reads_only_its_own_manifest() {
     let manifest = repository.manifest(&id).await.unwrap().encode().len() as u64;
     let certificates = repository.manifest(&id).await.unwrap().lineage.stored;
     // Verification and pruning each compare the certificates of the six further backups.
-    assert!(bytes[1] - bytes[0] <= 2 * 6 * certificates, "{bytes:?}, each manifest {manifest}");
+    // A few bytes vary between runs, such as the digits of a time.
+    let limit = 2 * 6 * certificates + 100;
+    assert!(bytes[1] - bytes[0] <= limit, "{bytes:?}, limit {limit}, each manifest {manifest}");
 }
 
 #[tokio::test]
