@@ -56,8 +56,12 @@ impl TieredBackend {
         };
         let range = match self.history.current_range().await {
             Ok(range) if from >= range.first => range,
-            Err(error) if failure.code() == "pruned" => return Err(error),
-            _ => return Err(failure),
+            _ if failure.code() != "pruned" => return Err(failure),
+            Ok(_) => {
+                self.history.note_refusal(from);
+                return Err(self.pruned_error("from", self.first()?));
+            }
+            Err(error) => return Err(error),
         };
         let result = read(Sequence(range.last + 1)).await;
         result.map_err(|error| if error.code() == "pruned" { gap(range) } else { error })
@@ -204,7 +208,8 @@ impl ReadBackend for TieredBackend {
                 return Ok(from);
             }
             let path = format!("/v1/records?from={from}&time={time_ms}&limit=1");
-            let page: RecordPage = self.history.json(&path).await?;
+            let page = self.history.json::<RecordPage>(&path).await;
+            let page = page.inspect_err(|_| self.history.note_refusal(from.0))?;
             if let Some(record) = page.records.first() {
                 return Ok(Sequence(record.sequence));
             }
@@ -241,9 +246,8 @@ impl ReadBackend for TieredBackend {
         .boxed()
     }
 
-    /// Until the reader has responded, no record counts as pruned.
     fn first(&self) -> Result<Sequence, ApiError> {
-        Ok(self.live.first()?.min(Sequence(self.history.range().map_or(1, |range| range.first))))
+        Ok(self.history.first())
     }
 
     fn pruned_error(&self, field: &'static str, first: Sequence) -> ApiError {
@@ -264,7 +268,7 @@ impl ReadBackend for TieredBackend {
 
     fn status(&self) -> NodeStatus {
         let status = self.live.status();
-        let first = self.history.range().map_or(status.first, |it| it.first.min(status.first));
+        let first = self.history.range().map_or(status.first, |_| self.history.first().0);
         NodeStatus { first, ..status }
     }
 

@@ -15,8 +15,9 @@ use cretoai_control::tls::server_config;
 use cretoai_entry::{EntryPage, EntryView};
 use cretoai_http_api::{ApiError, history::HistoryRange};
 use cretoai_serve::{Limits, Listener, Watch};
-use cretoai_types::{Hash, Outcome, PublicKey};
+use cretoai_types::{Hash, Outcome, Proposal, PublicKey, Sequence, View, encode};
 use std::{
+    ops::RangeInclusive,
     sync::{Arc, OnceLock},
     time::Duration,
 };
@@ -102,17 +103,27 @@ async fn uneven_world() -> World {
     world
 }
 
-/// Starts a gateway whose reader has the records up to `last`, with one entry each.
-async fn with_archive(world: &World, last: u64) -> (Gateway, watch::Sender<bool>) {
+/// Starts a gateway whose reader has these records, with one entry each. Earlier ones have expired.
+async fn with_archive(world: &World, held: RangeInclusive<u64>) -> (Gateway, watch::Sender<bool>) {
+    let (first, last) = held.into_inner();
     let (chain_id, records) = (world.chain_id(), world.records()[..last as usize].to_vec());
     let chain_hash = records.last().unwrap().chain_hash.parse().unwrap();
-    let range = HistoryRange { chain_id, first: 1, last, chain_hash, expired: false };
+    let range = HistoryRange { chain_id, first, last, chain_hash, expired: first > 1 };
     let (flag, open) = start_reader(move |uri| {
         let number =
             |name| uri.query()?.split('&').find_map(|pair| pair.strip_prefix(name)?.parse().ok());
         let (from, to) =
-            (number("from=").max(number("time=")).unwrap_or(1), number("to=").unwrap_or(last));
+            (number("from=").max(number("time=")).unwrap_or(first), number("to=").unwrap_or(last));
         let header = [(HistoryRange::HEADER, range.to_string())];
+        if number("from=").is_some_and(|from| from < first) {
+            return (header, range.refusal("from")).into_response();
+        }
+        if let Some(record) = uri.path().strip_suffix("/proposal") {
+            let time_ms = record.rsplit_once('/').unwrap().1.parse().unwrap();
+            let (sequence, prev, origin_view) = (Sequence(time_ms), Hash::ZERO, View(0));
+            let proposal = Proposal { sequence, prev, time_ms, origin_view, cut: Vec::new() };
+            return (header, encode(&proposal)).into_response();
+        }
         if uri.path() == "/v1/entries" {
             let entries =
                 (from..=to).map(|sequence| EntryView { sequence, ..Default::default() }).collect();
@@ -129,7 +140,7 @@ async fn with_archive(world: &World, last: u64) -> (Gateway, watch::Sender<bool>
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn reader_serves_the_times_and_records_that_too_few_nodes_can() {
     let world = uneven_world().await;
-    let (gateway, _reader) = with_archive(&world, 8).await;
+    let (gateway, _reader) = with_archive(&world, 1..=8).await;
     let get = async |path: &str| server(gateway.clients).get(path, LIMIT).await.unwrap();
     for (query, first) in [
         ("since=1970-01-01T00:00:00.003Z", 3),
@@ -148,9 +159,30 @@ async fn reader_serves_the_times_and_records_that_too_few_nodes_can() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn search_starts_at_the_cutoff_if_nodes_claim_older_records_and_refuse_them() {
+    let world = uneven_world().await;
+    for (query, first, complete) in [
+        ("", 3, false),
+        ("since=1970-01-01T00:00:00.002Z", 3, false),
+        ("since=1970-01-01T00:00:00.004Z", 4, true),
+    ] {
+        // Each query is its gateway's first, so that it meets the refusal itself.
+        let (gateway, _reader) = with_archive(&world, 3..=8).await;
+        let (server, path) = (server(gateway.clients), format!("/v1/entries?{query}"));
+        let page: EntryPage = server.get(&path, LIMIT).await.unwrap().json().unwrap();
+        let found: Vec<u64> = page.entries.iter().map(|entry| entry.sequence).collect();
+        assert_eq!((found, page.complete), ((first..=10).collect(), complete), "{query}");
+    }
+    let (gateway, _reader) = with_archive(&world, 3..=8).await;
+    assert_eq!(code(&gateway, "/v1/entries?from=2").await, (410, "records_expired".into()));
+    let status = server(gateway.clients).get("/v1/status", LIMIT).await.unwrap();
+    assert_eq!(status.json::<NodeStatus>().unwrap().first, 3);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn time_that_nobody_can_resolve_is_an_error() {
     let world = uneven_world().await;
-    let (gateway, _reader) = with_archive(&world, 2).await;
+    let (gateway, _reader) = with_archive(&world, 1..=2).await;
     assert_eq!(
         code(&gateway, "/v1/entries?since=1970-01-01T00:00:00.004Z").await,
         (503, "history_gap".into())
