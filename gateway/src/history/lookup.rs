@@ -1,16 +1,13 @@
 //! Lookups by id: at the nodes first, and in the archive only if it may have the payload.
 
 use super::{TieredBackend, backend::has_code, client::unavailable};
-use crate::quorum::backend::{Proved, Searched};
+use crate::quorum::backend::{NEXT, Proved};
 use cretoai_client::{Answer, api::PayloadStatus};
 use cretoai_http_api::{ApiError, Lookup, ReadBackend, unknown_payload};
 use cretoai_types::{Hash, Outcome, Receipt, Sequence, VALIDITY_WINDOW_MS};
-use futures::future::{Either, select};
+use futures::future::{Either, TryFutureExt, select};
 use std::time::Duration;
 use tokio::time::timeout;
-
-/// The time after which a lookup at the nodes is hedged at the reader.
-const HEDGE: Duration = Duration::from_millis(250);
 
 /// Returns the result of `live`, or that of `archived` if the nodes take longer than `delay` or fail
 /// to agree. Both happen if one node holds an old record, one is down, and the rest have pruned it.
@@ -47,18 +44,17 @@ impl TieredBackend {
         let archived = async {
             let found = parse_lookup(self.history.get_within(&path, valid_until_ms).await.ok()?);
             let Ok(Lookup::Final { place, payload }) = found else { return None };
-            // The id of a payload from before a restore covers the old chain's id.
-            let is_own = payload.id(chain.id) == id || place.sequence <= chain.genesis.opening();
-            let found = Some(Lookup::Final { place, payload });
-            is_own.then_some(Searched { found, has_position: true, since: place.sequence })
+            chain.check_id(&payload, id, place.sequence)?;
+            Some(Ok(Lookup::Final { place, payload }))
         };
+        let live = self.live.find_payload(id).map_ok(|it| it.found.ok_or(it.since));
         // Writers look their retries up by the thousand, just when the nodes are slow.
-        let delay = if valid_until_ms.is_some() { Duration::MAX } else { HEDGE };
-        let searched = hedged(self.live.find_payload(id), delay, archived).await?;
-        if searched.found.is_some() {
-            return Ok(searched.found);
-        }
-        let response = self.archived_payload(&path, searched.since, valid_until_ms).await?;
+        let delay = if valid_until_ms.is_some() { Duration::MAX } else { NEXT };
+        let searched = match hedged(live, delay, archived).await? {
+            Ok(found) => return Ok(Some(found)),
+            Err(since) => since,
+        };
+        let response = self.archived_payload(&path, searched, valid_until_ms).await?;
         response.map(parse_lookup).transpose()
     }
 
@@ -69,7 +65,7 @@ impl TieredBackend {
             let is_own = (receipt.leaf.payload, receipt.leaf.outcome) == (id, Outcome::Executed);
             is_own.then_some(Proved::Receipt(receipt))
         };
-        let searched = match hedged(self.live.proof(id), HEDGE, archived).await? {
+        let searched = match hedged(self.live.proof(id), NEXT, archived).await? {
             Proved::Receipt(receipt) => return Ok(receipt),
             Proved::Absent { since } => since,
         };

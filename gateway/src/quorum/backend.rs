@@ -45,7 +45,7 @@ use std::{
 use tokio::{sync::watch, time::sleep};
 
 /// How long a node may take before the next one gets the same request.
-pub(super) const NEXT: Duration = Duration::from_millis(250);
+pub(crate) const NEXT: Duration = Duration::from_millis(250);
 /// How long a node may take for anything but a submission.
 pub(super) const READ: Duration = Duration::from_secs(3);
 /// How long submissions go on once the gateway stops. Those that wait for no outcome have ended by

@@ -17,7 +17,7 @@ use crate::metrics::Metrics;
 use cretoai_client::api::{NodeStatus, OutcomeWord, Place, RecordPage, RecordView};
 use cretoai_http_api::PAGE_PAYLOADS;
 use cretoai_types::{
-    Epoch, EpochChain, EpochStep, Genesis, Hash, Member, NodeId, Sequence, Topic, believed,
+    Epoch, EpochChain, EpochStep, Genesis, Hash, Member, NodeId, Payload, Sequence, Topic, believed,
 };
 use futures::future::join_all;
 use std::{
@@ -215,6 +215,13 @@ impl Chain {
     /// The first sequence whose record `w` nodes still keep. Earlier ones cannot be read.
     pub(crate) fn first(&self) -> Sequence {
         Sequence(self.first.load(Ordering::Relaxed).max(1))
+    }
+
+    /// Returns the id of a payload in this chain, unless it shows that the payload is not `id`.
+    ///
+    /// A payload from before a restore always passes, because its id covers the old chain's id.
+    pub(crate) fn check_id(&self, payload: &Payload, id: Hash, at: Sequence) -> Option<Hash> {
+        Some(payload.id(self.id)).filter(|own| *own == id || at <= self.genesis.opening())
     }
 
     /// The first sequence that one node keeps.

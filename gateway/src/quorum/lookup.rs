@@ -51,12 +51,8 @@ impl QuorumBackend {
                     return Some(Known::Void(place));
                 }
                 let payload = told.payload()?;
-                let own = payload.id(self.chain.id);
-                // A payload from before a restore keeps its id, which covers the old chain's id.
-                // Its bytes are accepted if `w` nodes return the same ones.
-                if own != id && place.sequence > self.chain.genesis.opening() {
-                    return None;
-                }
+                // Bytes from before a restore are accepted if `w` nodes return the same ones.
+                let own = self.chain.check_id(&payload, id, place.sequence)?;
                 given.lock().unwrap_or_else(PoisonError::into_inner).insert(own, payload);
                 Some(Known::Executed(place, own))
             }
