@@ -240,9 +240,13 @@ def test_released_backup_tool_reads_backups_in_its_own_protocol(
 
 
 @pytest.mark.parametrize("release", ["23c1703a", "c3529222"])
-def test_mixed_nodes_gateways_and_archivers_lose_nothing(programs, released, saved, tmp_path):
+def test_mixed_nodes_gateways_and_archivers_lose_nothing(
+    programs, release, released, saved, tmp_path
+):
     chain, genesis = saved / "chain", saved / "chain/genesis"
     count = len(json.loads((saved / "entries.json").read_text()))
+    # A gateway prefers to serve `contains` by scans, which only nodes of 0.4 know. 0.2 lacks both.
+    filters = [""] if release == "23c1703a" else ["", "&contains="]
 
     def check(front, back):
         with front.gateway(chain) as server, audit_trail.archiver(back, place, chain):
@@ -253,8 +257,7 @@ def test_mixed_nodes_gateways_and_archivers_lose_nothing(programs, released, sav
             assert len(rows) == count
 
             def is_searchable():
-                # Only nodes of 0.4 know the scans by which a gateway prefers to serve the second.
-                paths = (f"{server}/v1/entries?topic=audit{more}" for more in ("", "&contains="))
+                paths = (f"{server}/v1/entries?topic=audit{more}" for more in filters)
                 pages = [request("GET", path, {}).json().get("entries", []) for path in paths]
                 ids = {row["id"] for row in rows}
                 return all({entry["id"] for entry in page} == ids for page in pages)
