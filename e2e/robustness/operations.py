@@ -12,11 +12,12 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from random import Random
+from typing import Any
 
 from cluster import ARCHIVER, NODES, READER, SERVICES, Cluster, status_of
 from harness import wait_for
 from oracle import Oracle, require
-from traffic import LAGGING, LARGE, Traffic
+from traffic import LAGGING, LARGE, OLD_RECORDS, Traffic
 
 
 @dataclass(frozen=True)
@@ -92,20 +93,28 @@ def restart_and_await_merge(cluster: Cluster) -> None:
     wait_for("a merge", lambda: bool(set(cluster.objects("verified")) - before))
 
 
-def summarize(cluster: Cluster) -> None:
-    """Restarts the archiver, and waits until it has written the summaries and filters."""
+def restart_until_logged(cluster: Cluster, restart: Callable[[], None], message: str) -> None:
+    """Stops the archiver, calls `restart`, and waits until the new archiver logs `message`."""
     cluster.kill("archiver")
     log = cluster.directory / "archiver.log"
     start = len(log.read_text())
-    cluster.start("archiver")
-    wait_for("the summaries", lambda: "summaries are up to date" in log.read_text()[start:])
+    restart()
+    wait_for(f"the archiver to log '{message}'", lambda: message in log.read_text()[start:])
+
+
+def summarize(cluster: Cluster) -> None:
+    """Restarts the archiver, and waits until it has written the summaries and filters."""
+    restart_until_logged(cluster, lambda: cluster.start("archiver"), "summaries are up to date")
+
+
+def newest_segments(cluster: Cluster) -> list[dict[str, Any]]:
+    return list(json.loads(cluster.bucket.get(cluster.objects("backups")[-1]))["segments"])
 
 
 def data_objects(cluster: Cluster) -> list[str]:
     """Returns the keys of the newest backup's records, oldest first."""
-    segments = json.loads(cluster.bucket.get(cluster.objects("backups")[-1]))["segments"]
     directory = f"{cluster.prefix}/{cluster.chain_id}/objects"
-    return [f"{directory}/{segment['hash']}.{segment['key']}" for segment in segments]
+    return [f"{directory}/{it['hash']}.{it['key']}" for it in newest_segments(cluster)]
 
 
 def spoil(run: Run, key: str) -> Iterator[str]:
@@ -307,21 +316,25 @@ def expiry(run: Run) -> Iterator[str]:
         run.oracle.may_expire = True
         # The bucket's clock counts too, by the newest manifest.
         cluster.backup(run.node())
+        old_objects = sum(segment["last"] <= OLD_RECORDS for segment in newest_segments(cluster))
         start_expiry(cluster)
-        wait_for("a cutoff", lambda: bool(cluster.objects("cutoffs")))
+        # Only whole objects expire, and one more stays. A repair may have merged all old ones.
+        if old_objects >= 2:
+            wait_for("a cutoff", lambda: bool(cluster.objects("cutoffs")))
     yield "after a day"
 
 
 @operation
 def ancestor_expiry(run: Run) -> Iterator[str]:
     """An ancestor with a recent backup may still run, so even its expired objects must stay."""
-    cluster, log = run.cluster, run.cluster.directory / "archiver.log"
+    cluster = run.cluster
     if not cluster.ancestors:
         yield from restore(run)
-    prefix, start = f"{cluster.prefix}/{cluster.first_chain_id}/objects/", len(log.read_text())
+    prefix = f"{cluster.prefix}/{cluster.first_chain_id}/objects/"
     before, run.oracle.may_expire = set(cluster.bucket.keys(prefix)), True
-    start_expiry(cluster, "--expire-ancestors")
-    wait_for("an expiry", lambda: "earlier chains" in log.read_text()[start:])
+    restart_until_logged(
+        cluster, lambda: start_expiry(cluster, "--expire-ancestors"), "earlier chains"
+    )
     require(before <= set(cluster.bucket.keys(prefix)), "an ancestor has lost objects")
     yield f"chain {cluster.first_chain_id} keeps {len(before)} objects"
     cluster.archiver_flags.pop()
@@ -350,6 +363,7 @@ def restore(run: Run) -> Iterator[str]:
     """Loses all nodes once the archive has caught up. The new ones get only the newest records."""
     cluster, old = run.cluster, run.cluster.chain_id
     cluster.kill("gateway", "monitor")
+    cluster.await_nodes("the nodes", lambda status: "sequence" in status)
     end = max(cluster.node_status(node)["sequence"] for node in NODES)
     wait_for("the archive", lambda: (status_of(f"{ARCHIVER}/status").get("sequence") or 0) >= end)
     cluster.kill(*NODES, *SERVICES)
@@ -359,7 +373,8 @@ def restore(run: Run) -> Iterator[str]:
     # The command needs the nodes' time and about the bucket's. The leap ends its wait for payloads.
     cluster.seconds_ago = min(cluster.seconds_ago - 60, 0)
     cluster.start(*NODES)
-    command = "cretoai-backup", "restore", "latest", "--dir=chain", "--max-size=1"
+    flags = f"--chain-id={old}", "--dir=chain", "--max-size=1"
+    command = "cretoai-backup", "restore", "latest", *flags
     clock = str(cluster.seconds_ago)
     # The command can be repeated after a kill, and after its success.
     cluster.attempt(*command, kill_after=run.random.uniform(0.3, 2), SECONDS_AGO=clock)

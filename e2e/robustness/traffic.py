@@ -23,6 +23,8 @@ LARGE = 1_100_000
 PAUSES = [1, 2, 0.3]
 # The node of which the directory `lagging` has an early copy.
 LAGGING = "node-3"
+# The records at the start of the history that are days old.
+OLD_RECORDS = 256
 
 
 @dataclass(frozen=True)
@@ -92,7 +94,7 @@ def save_lagging_copy(cluster: Cluster) -> None:
 
 
 def write_history(cluster: Cluster) -> list[Event]:
-    """Leaves a stopped chain whose oldest 256 records are days old, and due for pruning."""
+    """Leaves a stopped chain whose first OLD_RECORDS records are days old, and due for pruning."""
     cluster.seconds_ago = 3 * DAY
     cluster.initialize()
     traffic = Traffic(cluster, [])
