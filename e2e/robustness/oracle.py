@@ -118,7 +118,7 @@ class Oracle:
 
     def stream(self, topic: str) -> None:
         owed, entries = self.owed(topic), []
-        first = self.get("/v1/status")["first"] if self.may_expire else 1
+        first = self.get("/v1/entries?limit=1")["from"] if self.may_expire else 1
         deadline, name = time.monotonic() + 20, ""
         try:
             with closing(HTTPConnection(*address(GATEWAY), timeout=10)) as connection:

@@ -395,19 +395,15 @@ pub async fn run_until(
         }
         None => None,
     };
-    let tiered = history.clone().map(|history| TieredBackend { live: backend.clone(), history });
     let open = move |request: &Extensions| {
         let live = Arc::new(backend.for_client(request.get().copied()));
         let reads: Arc<dyn ReadBackend> = match history.clone() {
-            Some(history) => Arc::new(TieredBackend { live: Arc::clone(&live), history }),
+            Some(history) => Arc::new(TieredBackend::new(Arc::clone(&live), history)),
             None => live.clone(),
         };
         Backends { reads, writes: live }
     };
-    let mut api = api_router(open, arguments.wait_ms, description);
-    if let Some(tiered) = tiered {
-        api = api.within(move |api, request| tiered.clone().retry_from_first(api, request));
-    }
+    let api = api_router(open, arguments.wait_ms, description);
     let api = api.within(move |api, request| guard(Arc::clone(&state), api, request));
     let probes = Arc::new(Probes {
         chain: Arc::clone(&chain),

@@ -6,7 +6,7 @@ use crate::{
     openapi::Refusal,
     parameters::{LARGEST, number, period, sequence},
     request::{Api, Shared},
-    search::{Period, with_resolved_times},
+    search::{Period, retry_from_first, with_resolved_times},
 };
 use axum::{Extension, http::Uri, response::Response};
 use cretoai_entry::Counts;
@@ -133,13 +133,7 @@ async fn count_entries(
     let top = top.map(|text| number("top", &text, 1..=Counts::MAX_TOP as u64)).transpose()?;
     let ends = [("since", range.since.as_deref()), ("until", range.until.as_deref())];
     let (period, grouping) = (period(ends, now_ms)?, grouping(counted)?);
-    let mut counts = match count(&api, search.clone(), period, &grouping).await {
-        // Retention advanced during the count.
-        Err(error) if error.is_before_first() => {
-            count(&api, search.clone(), period, &grouping).await
-        }
-        counts => counts,
-    }?;
+    let mut counts = retry_from_first(|| count(&api, search.clone(), period, &grouping)).await?;
     counts.keep_top(top.unwrap_or(DEFAULT_TOP) as usize);
     Ok(with_resolved_times(api.json(caller, &counts)?, &search, period))
 }

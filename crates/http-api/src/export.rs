@@ -10,7 +10,7 @@ use crate::{
     openapi::Refusal,
     parameters::{LARGEST, period, sequence},
     request::{Api, Shared, of},
-    search::{MAX_LIMIT, Period, is_descending},
+    search::{MAX_LIMIT, Period, is_descending, retry_from_first},
     streams::Place,
 };
 use axum::{
@@ -97,11 +97,16 @@ async fn export_entries(
     let name = layout.format.as_deref().unwrap_or("jsonl");
     let format = name.parse().map_err(|fix| bad("format", name, "is unknown", fix))?;
     let ends = [("since", range.since.as_deref()), ("until", range.until.as_deref())];
-    let complete = api.resolve(&mut search, period(ends, now_ms)?).await?;
+    let period = period(ends, now_ms)?;
     let place = api.streams.take(of(caller));
     let place = place
         .ok_or_else(|| ApiError::overloaded("this server has reached its limit of streams"))?;
-    let first = api.locate(&search).await?;
+    let (first, search, complete) = retry_from_first(|| async {
+        let mut search = search.clone();
+        let complete = api.resolve(&mut search, period).await?;
+        Ok((api.locate(&search).await?, search, complete))
+    })
+    .await?;
     let table = Table::new(format, &layout.column);
     let (start, rights) = (Bytes::from(table.header()), rights.map(|Extension(rights)| rights));
     let (api, pending) = (api.detached(), VecDeque::new());

@@ -228,12 +228,19 @@ async fn search_entries(
         search.limit = number("limit", &limit, 1..=MAX_LIMIT)? as usize;
     }
     let period = period([("since", since.as_deref()), ("until", until.as_deref())], now_ms)?;
-    let page = match api.page(search.clone(), period).await {
-        // Retention advanced during the search.
-        Err(error) if error.is_before_first() => api.page(search.clone(), period).await,
-        page => page,
-    };
-    Ok(with_resolved_times(api.json(caller, &page?)?, &search, period))
+    let page = retry_from_first(|| api.page(search.clone(), period)).await?;
+    Ok(with_resolved_times(api.json(caller, &page)?, &search, period))
+}
+
+/// Repeats a read once if it reached before the first record. That record may have advanced, by
+/// retention or because a gateway's nodes hold less than they claim.
+pub(crate) async fn retry_from_first<T, F: Future<Output = Result<T, ApiError>>>(
+    read: impl Fn() -> F,
+) -> Result<T, ApiError> {
+    match read().await {
+        Err(error) if error.is_before_first() => read().await,
+        result => result,
+    }
 }
 
 /// Adds the header `X-Creto-Times`.

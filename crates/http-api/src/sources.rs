@@ -6,7 +6,7 @@ use crate::{
     openapi::Refusal,
     parameters::{LARGEST, number, period, sequence},
     request::{Api, Shared, unix_ms},
-    search::FUTURE_WARNING,
+    search::{FUTURE_WARNING, retry_from_first},
 };
 use axum::{Extension, http::Uri, response::Response};
 use cretoai_entry::{ExpectedSender, SourceList};
@@ -33,7 +33,6 @@ pub async fn sender_state(
     let newest = *ledger.newest()?.borrow();
     let mut search = Search {
         sender: Some(sender.into()),
-        from: ledger.first()?.0,
         to: newest.ok_or_else(|| ApiError::not_ready("this server is stopping"))?.0,
         descending: true,
         limit: 1,
@@ -42,7 +41,11 @@ pub async fn sender_state(
     if let Some(grant) = rights {
         grant.restrict(&mut search);
     }
-    let last = if search.is_empty() { None } else { ledger.search(search).await?.entries.pop() };
+    let last = retry_from_first(|| async {
+        let search = Search { from: ledger.first()?.0, ..search.clone() };
+        Ok(if search.is_empty() { None } else { ledger.search(search).await?.entries.pop() })
+    })
+    .await?;
     let last_ms = last.map(|entry| entry.time_ms);
     let silent = last_ms.is_none_or(|last_ms| now_ms.saturating_sub(last_ms) > interval_ms);
     Ok(ExpectedSender { sender: sender.into(), interval_ms, last_ms, silent })
@@ -126,11 +129,7 @@ async fn list_sources(
     let period = period([("since", since.as_deref()), ("until", until.as_deref())], unix_ms())?;
     let interval = interval.map(|text| number("interval", &text, 1_000..=LARGEST)).transpose()?;
     let attempt = || count(&api, search.clone(), period, interval.and_then(NonZeroU64::new));
-    let mut list = match attempt().await {
-        // Retention advanced meanwhile.
-        Err(error) if error.is_before_first() => attempt().await,
-        list => list,
-    }?;
+    let mut list = retry_from_first(attempt).await?;
     for (sender, interval_ms) in rules.expected_intervals.iter() {
         if search.sender.as_ref().is_some_and(|wanted| wanted != sender) {
             continue;

@@ -23,13 +23,19 @@ use cretoai_types::{
 };
 use cretoai_verify::extract::{Cursor, Page, Scope};
 use futures::FutureExt;
-use std::{num::NonZeroU64, sync::Arc};
+use std::{
+    num::NonZeroU64,
+    sync::{Arc, OnceLock},
+};
 use tokio::sync::watch;
 
+/// The nodes and the reader, as one request uses them.
 #[derive(Clone)]
 pub(crate) struct TieredBackend {
-    pub(crate) live: Arc<QuorumBackend>,
-    pub(crate) history: Arc<HistoryClient>,
+    pub(super) live: Arc<QuorumBackend>,
+    pub(super) history: Arc<HistoryClient>,
+    /// The first record that can be served, once the nodes have refused older ones that they claim.
+    corrected_first: OnceLock<Sequence>,
 }
 
 pub(super) fn has_code(response: &cretoai_client::Answer, code: &str) -> bool {
@@ -37,6 +43,21 @@ pub(super) fn has_code(response: &cretoai_client::Answer, code: &str) -> bool {
 }
 
 impl TieredBackend {
+    pub(crate) const fn new(live: Arc<QuorumBackend>, history: Arc<HistoryClient>) -> Self {
+        Self { live, history, corrected_first: OnceLock::new() }
+    }
+
+    /// Advances [`Self::first`] after the nodes have refused a read from `from` on, if the archive
+    /// starts later too. Other requests still try the nodes, because the cause may be this client.
+    fn correct_first(&self, from: u64) {
+        if let Some(range) = self.history.range().filter(|range| from < range.first)
+            && from >= self.live.chain.first().0
+        {
+            let first = || self.live.chain.first_of_quorum().min(Sequence(range.first));
+            self.corrected_first.get_or_init(first);
+        }
+    }
+
     /// Calls `read` with the first sequence to ask the nodes for. `from` is its oldest record.
     ///
     /// The nodes' first sequence is only their claim: one that lags or has no index may be among
@@ -58,8 +79,13 @@ impl TieredBackend {
             Ok(range) if from >= range.first => range,
             _ if failure.code() != "pruned" => return Err(failure),
             Ok(_) => {
-                self.history.note_refusal(from);
-                return Err(self.pruned_error("from", self.first()?));
+                self.correct_first(from);
+                let first = self.first()?;
+                return Err(if from < first.0 {
+                    self.pruned_error("from", first)
+                } else {
+                    failure
+                });
             }
             Err(error) => return Err(error),
         };
@@ -209,7 +235,7 @@ impl ReadBackend for TieredBackend {
             }
             let path = format!("/v1/records?from={from}&time={time_ms}&limit=1");
             let page = self.history.json::<RecordPage>(&path).await;
-            let page = page.inspect_err(|_| self.history.note_refusal(from.0))?;
+            let page = page.inspect_err(|_| self.correct_first(from.0))?;
             if let Some(record) = page.records.first() {
                 return Ok(Sequence(record.sequence));
             }
@@ -246,8 +272,11 @@ impl ReadBackend for TieredBackend {
         .boxed()
     }
 
+    /// Until the reader has responded, no record counts as pruned.
     fn first(&self) -> Result<Sequence, ApiError> {
-        Ok(self.history.first())
+        let archived = Sequence(self.history.range().map_or(1, |range| range.first));
+        let claimed = self.live.first()?.min(archived);
+        Ok(self.corrected_first.get().map_or(claimed, |first| claimed.max(*first)))
     }
 
     fn pruned_error(&self, field: &'static str, first: Sequence) -> ApiError {
@@ -268,7 +297,7 @@ impl ReadBackend for TieredBackend {
 
     fn status(&self) -> NodeStatus {
         let status = self.live.status();
-        let first = self.history.range().map_or(status.first, |_| self.history.first().0);
+        let first = self.history.range().map_or(status.first, |it| it.first.min(status.first));
         NodeStatus { first, ..status }
     }
 

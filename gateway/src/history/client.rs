@@ -12,7 +12,7 @@ use hyper::{Request, header::ACCEPT};
 use prometheus::IntGauge;
 use serde::de::DeserializeOwned;
 use std::{fmt::Display, sync::Arc, time::Duration};
-use tokio::{sync::watch, time::Instant};
+use tokio::sync::watch;
 
 /// How long a client that has closed its direction, or has left, keeps the reader busy. A page of
 /// the reader takes less.
@@ -27,8 +27,6 @@ pub(crate) struct HistoryClient {
     joined: watch::Sender<Option<HistoryRange>>,
     /// The accepted losses of that archive.
     lost: watch::Sender<LostRanges>,
-    /// When the nodes last refused a record that they claim and that is older than the archive.
-    refused_at: watch::Sender<Option<Instant>>,
 }
 
 pub(super) fn unavailable(why: impl Display) -> ApiError {
@@ -39,30 +37,11 @@ impl HistoryClient {
     /// Both sides prove the same `key`.
     pub(crate) fn new(url: &str, key: &SecretKey, live: Arc<QuorumBackend>) -> Result<Self, Error> {
         let server = Server::known(url, key, Expect::Key(key.public_key().clone()))?;
-        let (joined, lost, refused_at) = Default::default();
-        Ok(Self { server, live, joined, lost, refused_at })
+        Ok(Self { server, live, joined: watch::Sender::new(None), lost: watch::Sender::default() })
     }
 
     pub(super) fn range(&self) -> Option<HistoryRange> {
         *self.joined.borrow()
-    }
-
-    /// The first record that the nodes or the reader can serve. Until the reader has responded, no
-    /// record counts as pruned.
-    ///
-    /// Nodes may claim older records than the archive has and still refuse them, for example if one
-    /// of the two that hold them lags. After such a refusal their claim is ignored for a while.
-    pub(super) fn first(&self) -> Sequence {
-        let archived = Sequence(self.range().map_or(1, |range| range.first));
-        let is_refuted = self.refused_at.borrow().is_some_and(|at| at.elapsed() < POLL_INTERVAL);
-        if is_refuted { archived } else { archived.min(self.live.chain.first()) }
-    }
-
-    /// Notes that the nodes have refused a read from `from` on as pruned.
-    pub(super) fn note_refusal(&self, from: u64) {
-        if self.range().is_some_and(|it| (self.live.chain.first().0..it.first).contains(&from)) {
-            self.refused_at.send_replace(Some(Instant::now()));
-        }
     }
 
     pub(super) fn lost(&self) -> LostRanges {

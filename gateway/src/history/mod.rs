@@ -6,7 +6,6 @@
 mod backend;
 mod client;
 mod lookup;
-mod retry;
 mod scan;
 mod search;
 

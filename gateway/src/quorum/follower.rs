@@ -217,6 +217,14 @@ impl Chain {
         Sequence(self.first.load(Ordering::Relaxed).max(1))
     }
 
+    /// The first sequence that `w` nodes keep even if `f` others claim too much.
+    pub(crate) fn first_of_quorum(&self) -> Sequence {
+        let members = self.members();
+        let mut firsts: Vec<u64> = members.nodes.iter().map(|it| self.first_of(it.id)).collect();
+        firsts.sort_unstable();
+        Sequence(firsts.into_iter().take(2 * members.w() - 1).max().unwrap_or(1))
+    }
+
     /// Returns the id of a payload in this chain, unless it shows that the payload is not `id`.
     ///
     /// A payload from before a restore always passes, because its id covers the old chain's id.

@@ -7,7 +7,7 @@ use crate::world::{
 };
 use axum::{
     Json,
-    http::{Request, Uri},
+    http::{Request, StatusCode, Uri},
     response::{IntoResponse, Response},
 };
 use cretoai_client::api::{NodeStatus, PayloadStatus, Place, RecordPage};
@@ -124,6 +124,10 @@ async fn with_archive(world: &World, held: RangeInclusive<u64>) -> (Gateway, wat
             let proposal = Proposal { sequence, prev, time_ms, origin_view, cut: Vec::new() };
             return (header, encode(&proposal)).into_response();
         }
+        if uri.path() == "/v1/scan" {
+            let unknown = ApiError::new(StatusCode::NOT_FOUND, "no_such_path", "as in 0.3");
+            return (header, unknown).into_response();
+        }
         if uri.path() == "/v1/entries" {
             let entries =
                 (from..=to).map(|sequence| EntryView { sequence, ..Default::default() }).collect();
@@ -159,24 +163,30 @@ async fn reader_serves_the_times_and_records_that_too_few_nodes_can() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn search_starts_at_the_cutoff_if_nodes_claim_older_records_and_refuse_them() {
+async fn reads_start_at_what_can_be_served_if_nodes_claim_older_records_and_refuse_them() {
     let world = uneven_world().await;
-    for (query, first, complete) in [
-        ("", 3, false),
-        ("since=1970-01-01T00:00:00.002Z", 3, false),
-        ("since=1970-01-01T00:00:00.004Z", 4, true),
+    for (cutoff, query, first, complete) in [
+        (3, "", 3, false),
+        (3, "since=1970-01-01T00:00:00.002Z", 3, false),
+        (3, "since=1970-01-01T00:00:00.004Z", 4, true),
+        // The liar must not hide what the three honest nodes have.
+        (8, "", PARTIAL, false),
+        (8, "since=1970-01-01T00:00:00.002Z", PARTIAL, false),
     ] {
-        // Each query is its gateway's first, so that it meets the refusal itself.
-        let (gateway, _reader) = with_archive(&world, 3..=8).await;
-        let (server, path) = (server(gateway.clients), format!("/v1/entries?{query}"));
-        let page: EntryPage = server.get(&path, LIMIT).await.unwrap().json().unwrap();
+        let (gateway, _reader) = with_archive(&world, cutoff..=8).await;
+        let get = async |path: String| server(gateway.clients).get(&path, LIMIT).await.unwrap();
+        let page: EntryPage = get(format!("/v1/entries?{query}")).await.json().unwrap();
         let found: Vec<u64> = page.entries.iter().map(|entry| entry.sequence).collect();
-        assert_eq!((found, page.complete), ((first..=10).collect(), complete), "{query}");
+        assert_eq!((found, page.complete), ((first..=10).collect(), complete), "{cutoff} {query}");
+        let export = get(format!("/v1/export?{query}")).await;
+        let export = export.success().unwrap();
+        assert_eq!(export.header("x-creto-complete"), Some(&*complete.to_string()));
+        assert_eq!(String::from_utf8_lossy(&export.body).lines().count(), page.entries.len());
+
+        // The refusal affects no other request.
+        assert_eq!(code(&gateway, "/v1/entries?from=2").await, (410, "records_expired".into()));
+        assert_eq!(get("/v1/status".into()).await.json::<NodeStatus>().unwrap().first, 1);
     }
-    let (gateway, _reader) = with_archive(&world, 3..=8).await;
-    assert_eq!(code(&gateway, "/v1/entries?from=2").await, (410, "records_expired".into()));
-    let status = server(gateway.clients).get("/v1/status", LIMIT).await.unwrap();
-    assert_eq!(status.json::<NodeStatus>().unwrap().first, 3);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
