@@ -169,7 +169,7 @@ async fn reads_start_at_what_can_be_served_if_nodes_claim_older_records_and_refu
         (3, "", 3, false),
         (3, "since=1970-01-01T00:00:00.002Z", 3, false),
         (3, "since=1970-01-01T00:00:00.004Z", 4, true),
-        // The liar must not hide what the three honest nodes have.
+        // The Byzantine node must not hide what the three honest nodes have.
         (8, "", PARTIAL, false),
         (8, "since=1970-01-01T00:00:00.002Z", PARTIAL, false),
     ] {
