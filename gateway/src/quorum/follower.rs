@@ -217,12 +217,12 @@ impl Chain {
         Sequence(self.first.load(Ordering::Relaxed).max(1))
     }
 
-    /// The first sequence that `w` nodes keep even if `f` others claim too much.
+    /// The first sequence that `w` nodes keep even if `f` others claim records that they lack. No `f`
+    /// nodes can advance it past the first sequences of all others.
     pub(crate) fn first_of_quorum(&self) -> Sequence {
-        let members = self.members();
-        let mut firsts: Vec<u64> = members.nodes.iter().map(|it| self.first_of(it.id)).collect();
-        firsts.sort_unstable();
-        Sequence(firsts.into_iter().take(2 * members.w() - 1).max().unwrap_or(1))
+        let validators = &self.members().validators;
+        let claims = validators.members.iter().map(|member| self.first_of(member.id));
+        Sequence(believed(claims, validators.quorum().f + 1).unwrap_or(1))
     }
 
     /// Returns the id of a payload in this chain, unless it shows that the payload is not `id`.
@@ -582,19 +582,39 @@ mod tests {
     use super::*;
     use cretoai_types::{AdminPolicy, GenesisMember, PublicKey, Signature};
 
-    #[tokio::test]
-    async fn a_gateway_that_lacks_addresses_names_the_first_one_and_the_argument() {
+    /// A chain of `n` validators, of which the first `known` have an address.
+    fn chain(n: u8, known: u8) -> Arc<Chain> {
         let key = PublicKey::from_slice(&[0; PublicKey::SIZE]).unwrap();
         let member = |id: u8| {
             let (name, proof) = (format!("prod-{id}"), Signature::from([0; Signature::SIZE]));
             GenesisMember { name, key: key.clone(), proof }
         };
-        let members = (0..4).map(member).collect();
+        let members = (0..n).map(member).collect();
         let genesis = Genesis::new("chain", AdminPolicy::one(key.clone()), members, 1);
-        let named = [("prod-0".to_owned(), "http://10.0.0.7:8080".to_owned())].into();
-        let addresses = Addresses { named, ..Addresses::default() };
-        let chain = Chain::new(genesis, addresses, Arc::new(Metrics::new().unwrap())).unwrap();
-        let told = chain.hindrance().unwrap();
+        let named = (0..known).map(|id| (format!("prod-{id}"), format!("http://127.0.0.1:1{id}")));
+        let addresses = Addresses { named: named.collect(), ..Addresses::default() };
+        Chain::new(genesis, addresses, Arc::new(Metrics::new().unwrap())).unwrap()
+    }
+
+    #[tokio::test]
+    async fn a_gateway_that_lacks_addresses_names_the_first_one_and_the_argument() {
+        let told = chain(4, 1).hindrance().unwrap();
         assert!(told.contains("--node prod-1=http"), "{told}");
+    }
+
+    #[tokio::test]
+    async fn byzantine_nodes_cannot_advance_the_first_record_past_the_honest_ones() {
+        for (n, claims, first) in [
+            (3, &[1, 2, 3][..], 3),
+            (4, &[1, 2, 3, 99], 3),
+            (4, &[2, 3, 99], 3),
+            (5, &[1, 2, 3, 4, 99], 4),
+            (6, &[1, 2, 3, 4, 5, 99], 5),
+            (7, &[1, 2, 3, 4, 5, 99, 99], 5),
+        ] {
+            let chain = chain(n, claims.len().try_into().unwrap());
+            chain.firsts.lock().unwrap().extend((0..).map(NodeId).zip(claims.iter().copied()));
+            assert_eq!(chain.first_of_quorum(), Sequence(first), "{n} {claims:?}");
+        }
     }
 }
