@@ -170,16 +170,21 @@ def test_volumes_grow_before_they_are_full():
 
     def free_bytes():
         volumes = [volume["spec"]["local"]["path"] for volume in get("pv")["items"]]
-        return min(usage.f_bavail * usage.f_frsize for usage in map(os.statvfs, volumes))
+        return sorted(usage.f_bavail * usage.f_frsize for usage in map(os.statvfs, volumes))
+
+    def has_grown():
+        # The operator acts once two nodes report less than 15 %. Volumes fill unevenly, and a flush
+        # frees space again, so every poll refills them. Random bytes do not compress.
+        while sizes() == {"512Mi"} and free_bytes()[1] - reserve > (512 << 20) * 0.13:
+            code, body = shipper.request("/v1/intake/audit", b64encode(os.urandom(700_000)), 60)
+            assert code == 200, body
+        assert min(free_bytes()) > reserve, "a volume is full"
+        return sizes() == {"1Gi"}
 
     shipper, reserve = Client("shipper"), 256 << 20
-    assert sizes() == {"512Mi"} and free_bytes() < 512 << 20
-    # The operator acts below 15 % at the latest. Random bytes do not compress.
-    while sizes() == {"512Mi"} and free_bytes() - reserve > (512 << 20) * 0.13:
-        code, body = shipper.request("/v1/intake/audit", b64encode(os.urandom(700_000)), 60)
-        assert code == 200, body
-    until("larger volumes", lambda: sizes() == {"1Gi"})
-    assert free_bytes() > 512 << 20
+    assert sizes() == {"512Mi"} and max(free_bytes()) < 512 << 20
+    until("larger volumes", has_grown)
+    assert min(free_bytes()) > 512 << 20
 
 
 def check_restore(manifest, writer, directory, client):
