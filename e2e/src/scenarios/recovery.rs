@@ -14,7 +14,7 @@ use crate::{
     s3::{ACCESS_KEY, S3, SECRET_KEY},
 };
 use anyhow::{Context, Result, ensure};
-use cretoai_client::{Credentials, Server};
+use cretoai_client::{Credentials, Options, Server};
 use cretoai_crds::{CretoCluster, Destination};
 use futures::TryStreamExt;
 use k8s_openapi::{
@@ -42,6 +42,9 @@ use tokio::{
 
 const LIMIT: Duration = Duration::from_secs(180);
 const REQUEST: Duration = Duration::from_secs(30);
+/// These requests are never retried, so TCP needs time to retransmit a lost SYN. The client's
+/// default of 1 s is meant for failover, and ends just before the first retransmission.
+const CONNECT: Duration = Duration::from_secs(5);
 /// Without a bound, a slow host queues requests until the intake times out.
 const MAX_IN_FLIGHT: usize = 10;
 const INTAKE: &str = "/v1/intake/audit";
@@ -77,7 +80,8 @@ impl Client {
             token: Some(self.token.clone()),
             authorities: Some(self.ca.clone().into()),
         };
-        Ok(Server::new(&self.url, &credentials)?)
+        let options = Options::new(credentials).connect_timeout(CONNECT);
+        Ok(Server::with_options(&self.url, &options)?)
     }
 
     /// Sends one event over a new connection, and says how the response differs from `expected`.
