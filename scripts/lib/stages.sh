@@ -8,7 +8,7 @@
 no_tests() { echo 0 0; }
 nextest_tests() { sed -n 's/.*Summary \[.*\] *\([0-9/]*\) tests\{0,1\} run: \([0-9]*\) passed.*/\1 \2/p' "$1" | tail -1 | awk '{split($1, run, "/"); print $2, run[1] - $2; found=1} END {if (!found) print 0, 1}'; }
 doc_tests() { sed -n 's/^test result: .* \([0-9]*\) passed; \([0-9]*\) failed;.*/\1 \2/p' "$1" | awk '{p+=$1; f+=$2} END {print p+0, f+0}'; }
-pytest_tests() { tail -1 "$1" | awk '{for (i = 2; i <= NF; i++) if ($i ~ /^passed/) p += $(i-1); else if ($i ~ /^(failed|error)/) f += $(i-1)} END {print p+0, (p+f ? f+0 : 1)}'; }
+pytest_tests() { grep -E '^[0-9]+ [a-z]+.* in [0-9.]+s' "$1" | tail -1 | awk '{for (i = 2; i <= NF; i++) if ($i ~ /^passed/) p += $(i-1); else if ($i ~ /^(failed|error)/) f += $(i-1)} END {print p+0, (p+f ? f+0 : 1)}'; }
 scenarios() { sed -n 's/^\([0-9]*\) passed, \([0-9]*\) failed$/\1 \2/p' "$1" | tail -1 | awk '{print; found=1} END {if (!found) print 0, 1}'; }
 suites() { awk '/^[0-9]+ passed, [0-9]+ failed$/ {p += $1; f += $3} END {print p+0, (p+f ? f+0 : 1)}' "$1"; }
 
