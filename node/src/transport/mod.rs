@@ -351,6 +351,11 @@ impl Transport {
     ) -> Result<Arc<Self>, TransportError> {
         let (threads, within) = Threads::start().map_err(TransportError::Threads)?;
         let _within = within.enter();
+        // A series that starts at 0 lets Prometheus see its first increase.
+        for class in Class::ALL {
+            metrics.dropped_frames.with_label_values(&[class.label()]).inc_by(0);
+            metrics.sent_bytes.with_label_values(&[class.label()]).inc_by(0);
+        }
         let peers = Arc::new(Peers::new(key.public_key().clone(), members));
         let admit = Arc::clone(&peers);
         let shared = Arc::new(Shared {

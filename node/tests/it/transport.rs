@@ -217,6 +217,20 @@ async fn three_members_exchange_frames_of_all_classes_and_sizes() {
     }
 }
 
+/// Prometheus's `rate` misses the first increase of a series that does not start at 0.
+#[tokio::test]
+async fn frame_counters_are_exported_before_the_first_frame() {
+    let node = start_among(0, &ports::<1>(), &members(1), &[]).await;
+    let scrape = String::from_utf8(node.metrics.render().unwrap()).unwrap();
+    for name in ["cretoai_dropped_frames_total", "cretoai_sent_frame_bytes_total"] {
+        for class in ["vote", "data", "bulk"] {
+            let series = format!("{name}{{class=\"{class}\"}} 0");
+            assert!(scrape.lines().any(|line| line == series), "{series} is missing");
+        }
+    }
+    node.transport.shutdown().await;
+}
+
 /// The engine's timeouts follow this measurement.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_connection_s_round_trip_is_measured_and_handed_over() {
