@@ -9,6 +9,7 @@ use cretoai_crds::{
 use kube_cel::Validator;
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::{Value, json};
+use std::sync::LazyLock;
 
 fn schema() -> Value {
     let crd = serde_json::to_value(crd().unwrap()).unwrap();
@@ -28,7 +29,9 @@ fn cluster(name: &str, spec: Value) -> Value {
 }
 
 fn refusal(new: &Value, old: Option<&Value>) -> Option<String> {
-    Validator::new().validate(&schema(), new, old).err().map(|errors| format!("{errors}"))
+    // Generating the schema takes far longer than a validation.
+    static SCHEMA: LazyLock<Value> = LazyLock::new(schema);
+    Validator::new().validate(&SCHEMA, new, old).err().map(|errors| format!("{errors}"))
 }
 
 #[track_caller]
