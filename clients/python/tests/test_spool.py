@@ -257,7 +257,8 @@ def test_bad_arguments_and_a_damaged_file_are_refused(intake: Intake, tmp_path: 
 def test_only_the_owner_can_read_the_events(tmp_path: Path) -> None:
     with closing(Spool(tmp_path, "orders", 100)) as spool:
         spool.append(b"1")
-        assert {file.stat().st_mode & 0o777 for file in tmp_path.iterdir()} == {0o600}
+        files = filter(Path.is_file, tmp_path.iterdir())
+        assert {file.stat().st_mode & 0o777 for file in files} == {0o600}
 
 
 def test_deleted_spool_accepts_no_event(tmp_path: Path) -> None:

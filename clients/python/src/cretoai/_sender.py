@@ -8,7 +8,7 @@ import sqlite3
 import threading
 import time
 from collections.abc import Callable
-from contextlib import closing
+from contextlib import closing, suppress
 from multiprocessing.util import Finalize
 
 import httpx
@@ -16,6 +16,7 @@ import httpx
 from ._calls import CONNECT, LONGEST_WAIT, SLOW, VALID, Request
 from ._clock import refuses_validity
 from ._events import topic_path
+from ._lease import RENEW_INTERVAL
 from ._notices import Throttle, notify
 from ._reentry import muted
 from ._responses import Refused, Unreachable, document
@@ -61,6 +62,17 @@ class Sender(threading.Thread):
         # While another process holds the lock: the oldest id, and when this one first saw it.
         self._blocked: tuple[int, float] | None = None
 
+    def start(self) -> None:
+        """Also starts a thread that renews the lease, because a request can outlast that."""
+        threading.Thread(target=self._keep_lease, name="cretoai-lease", daemon=True).start()
+        super().start()
+
+    def _keep_lease(self) -> None:
+        while not self._stopping.wait(RENEW_INTERVAL):
+            # The next use of the spool reports the failure.
+            with suppress(OSError):
+                self._spool.lease.renew()
+
     def run(self) -> None:
         """Delivers until `stop`."""
         failures, pause = Throttle(), POLL_INTERVAL
@@ -88,7 +100,7 @@ class Sender(threading.Thread):
             if not self._wait(timeout) and reports_rest:
                 pending, *_ = self._spool.counts()
                 notify(f"{pending} records stay in {path} for another process to send")
-        except sqlite3.Error as error:
+        except (OSError, sqlite3.Error) as error:
             # An exception would keep `logging.shutdown` from flushing the other handlers.
             notify(f"cannot flush the spool {path}: {error}")
 

@@ -1,4 +1,4 @@
-"""A bounded queue of one topic's events in SQLite, which processes share.
+"""A bounded queue of one topic's events in SQLite, which the processes of one host share.
 
 An event is deleted only when it is final. The oldest events form the batch, whose key and validity
 are on disk before it is sent, so any process can repeat the same request without adding copies.
@@ -15,6 +15,7 @@ from pathlib import Path
 
 from ._arguments import random_key
 from ._database import Database, is_busy
+from ._lease import Lease, LeaseHeld
 
 VERSION = 1
 SCHEMA = (
@@ -55,19 +56,22 @@ class Spool:
         name = f"{re.sub('[^A-Za-z0-9]', '_', topic)}-{digest}.sqlite"
         self.path = Path(directory).expanduser().absolute() / name
         self.topic, self.max_bytes = topic, max_bytes
-        self._database = Database(self.path)
         try:
-            self._open()
+            self.path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+            self.lease = Lease(self.path)
+            self.lease.acquire()
+            self._database = Database(self.path, lease=self.lease)
+            with closing(self):
+                self._open()
+        except LeaseHeld:
+            raise
         except (OSError, sqlite3.Error) as error:
             raise OSError(
                 f"cannot use the spool {self.path}: {error}; name a writable directory on a local "
                 "disk, and move a damaged file away"
             ) from error
-        finally:
-            self.close()
 
     def _open(self) -> None:
-        self.path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
         self._database.create()
         self._database.use_wal()
         with self._database.transaction() as connection:

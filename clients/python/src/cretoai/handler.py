@@ -81,7 +81,7 @@ class LedgerHandler(logging.Handler):
     With `spool`, a directory that processes may share, a call returns once the record is queued
     there, and a thread delivers batches. `flush`, `close` and the exit wait up to `flush_timeout`
     seconds for it; a later process sends the rest. The topic's rule finds the subject, by default
-    in `subject`.
+    in `subject`. While another host uses the spool, the constructor raises `OSError`.
 
     Without `spool`, a call returns once the record is final, and `subject` overrides that rule.
     """
