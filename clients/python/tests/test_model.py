@@ -1,4 +1,7 @@
-"""Audits of seeded histories against a model. `CRETO_HISTORIES` sets their number."""
+"""Audits of seeded histories against a model.
+
+`CRETO_SEED` is the first seed, and `CRETO_HISTORIES` their number.
+"""
 
 import json
 import os
@@ -12,6 +15,9 @@ from cretoai.bundle import UNSPANNED
 from owners import History
 
 HISTORIES = int(os.environ.get("CRETO_HISTORIES", "100"))
+SEED = int(os.environ.get("CRETO_SEED", "0"))
+# These histories reach every verdict, whatever the other seeds do.
+EACH_VERDICT = range(10)
 # Rare histories: only the rule for a head that is dated before the period exposes their owners.
 BACKDATED = (189, 515, 519, 733)
 Outcome = tuple[History, Path, str, list]
@@ -21,7 +27,7 @@ Outcome = tuple[History, Path, str, list]
 def outcomes(tmp_path_factory: pytest.TempPathFactory) -> list[Outcome]:
     """For each seed: the history, its directory, Python's report or conflict, and the audits."""
     found, root = [], tmp_path_factory.mktemp("histories")
-    for seed in sorted({*range(HISTORIES), *BACKDATED}):
+    for seed in sorted({*range(SEED, SEED + HISTORIES), *EACH_VERDICT, *BACKDATED}):
         history, directory = History(seed), root / str(seed)
         history.write(directory)
         try:

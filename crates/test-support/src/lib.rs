@@ -7,3 +7,6 @@ pub mod objects;
 pub mod own_process;
 #[cfg(feature = "poll")]
 pub mod poll;
+mod seeds;
+
+pub use seeds::{Seeds, seeds};

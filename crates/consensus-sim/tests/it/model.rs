@@ -2,11 +2,14 @@
 
 use cretoai_consensus_model::accept::{Accepted, accept};
 use cretoai_consensus_sim::{scenario::Scenario, steps::Steps, world::World};
+use cretoai_test_support::seeds;
 
 #[test]
-fn the_model_allows_what_honest_nodes_sign_under_all_faults() {
+fn the_model_allows_what_honest_nodes_sign_under_all_faults_explored() {
     let mut all = Accepted::default();
-    for seed in 0..40 {
+    let seeds = seeds(8, 40);
+    let min_steps = 50 * seeds.len();
+    for seed in seeds {
         let mut world = World::new(Scenario::of_seed(seed));
         world.steps = Some(Steps::default());
         world.run().unwrap_or_else(|broken| panic!("seed {seed}: {broken}"));
@@ -16,5 +19,5 @@ fn the_model_allows_what_honest_nodes_sign_under_all_faults() {
         all.beyond += accepted.beyond;
     }
     println!("{} steps are allowed, and {} signatures are beyond the model", all.steps, all.beyond);
-    assert!(all.steps > 2_000, "only {} steps were judged", all.steps);
+    assert!(all.steps > min_steps, "only {} steps were judged", all.steps);
 }

@@ -4,6 +4,7 @@ use cretoai_consensus::engine::LONGEST_PACE;
 use cretoai_consensus_sim::{
     machine::BEGINNING_MS, scenario::Scenario, scenes, seeds, world::World,
 };
+use cretoai_test_support::seeds;
 use cretoai_types::{NodeId, Parameters, Payload, Sequence, View};
 
 fn payload(number: u8) -> Payload {
@@ -16,11 +17,11 @@ fn payload(number: u8) -> Payload {
 }
 
 #[test]
-fn every_seed_keeps_every_rule_under_all_faults() {
-    let summary = seeds::run(0, 120, 1);
-    summary.print();
-    assert!(summary.failed.is_empty(), "{:?}", summary.failed);
-    assert_eq!(summary.passed, 120);
+fn every_seed_keeps_every_rule_under_all_faults_explored() {
+    for seed in seeds(8, 120) {
+        let summary = seeds::run(seed, 1, 1);
+        assert_eq!(summary.passed, 1, "{:?}", summary.failed);
+    }
 }
 
 #[test]

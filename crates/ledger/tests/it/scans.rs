@@ -65,11 +65,9 @@ fn assert_counts(counts: &Counts, by: &Field, matches: &[&(Cursor, Event)], text
     assert_eq!(histogram, tally(events().map(Event::time_ms)), "{text}");
 }
 
-/// `CRETO_SEEDS` runs more histories.
 #[test]
-fn seeded_queries_equal_the_model_and_end_their_pages_alike_with_any_index() {
-    let seeds = std::env::var("CRETO_SEEDS").map_or(2, |seeds| seeds.parse().unwrap());
-    for seed in 0..seeds {
+fn queries_equal_the_model_and_end_their_pages_alike_with_any_index_explored() {
+    for seed in cretoai_test_support::seeds(1, 4) {
         let rng = &mut StdRng::seed_from_u64(seed);
         let history = History::random(rng, 150, 1);
         let events: Vec<Event> = history.events.iter().map(|(_, event)| event.clone()).collect();

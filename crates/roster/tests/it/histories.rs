@@ -663,16 +663,16 @@ fn live_through(seed: u64) -> Result<(), Failure> {
     Err(format!("{:?} of {n} are never replaced: {denial:?}", world.outdated()))
 }
 
-fn histories(seeds: std::ops::Range<u64>) {
+fn histories(seeds: impl Iterator<Item = u64>) {
     plant(None);
-    let failed = |seed: u64| live_through(seed).err().map(|failure| format!("{seed}: {failure}"));
-    let failures: Vec<String> = seeds.filter_map(failed).take(10).collect();
-    assert!(failures.is_empty(), "histories that fail:\n{}", failures.join("\n"));
+    for seed in seeds {
+        live_through(seed).unwrap_or_else(|failure| panic!("history {seed}: {failure}"));
+    }
 }
 
 #[test]
-fn our_own_steps_leave_a_quorum_of_trusted_voters_and_come_to_an_end() {
-    histories(0..600);
+fn own_steps_leave_a_quorum_of_trusted_voters_and_end_explored() {
+    histories(cretoai_test_support::seeds(30, 600));
 }
 
 #[test]

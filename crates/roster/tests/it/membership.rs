@@ -320,11 +320,11 @@ fn live_through(seed: u64) -> Result<(), Failure> {
 }
 
 #[test]
-fn every_order_leaves_a_quorum_and_all_come_to_an_end() {
+fn every_order_leaves_a_quorum_and_ends_explored() {
     plant(None);
-    let failed = |seed: u64| live_through(seed).err().map(|failure| format!("{seed}: {failure}"));
-    let failures: Vec<String> = (0..1_500).filter_map(failed).take(10).collect();
-    assert!(failures.is_empty(), "histories that fail:\n{}", failures.join("\n"));
+    for seed in cretoai_test_support::seeds(40, 1_500) {
+        live_through(seed).unwrap_or_else(|failure| panic!("history {seed}: {failure}"));
+    }
 }
 
 #[test]

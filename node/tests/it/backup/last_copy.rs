@@ -205,7 +205,7 @@ async fn restorable(repository: &Repository) -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_record_stays_on_the_node_or_readable_in_the_bucket() {
+async fn every_record_stays_on_the_node_or_readable_in_the_bucket_explored() {
     let genesis = Genesis { protocol: 2, ..genesis(&[[1; 32]], WALL) };
     let (chain_id, directories) = (genesis.chain_id(), stages(&genesis));
     let whole = copy(&directories[2].path().join("db"));
@@ -216,7 +216,7 @@ async fn every_record_stays_on_the_node_or_readable_in_the_bucket() {
     let (s3, budget) = (S3::start().await, Arc::new(AtomicI64::default()));
     let endpoint = Some(proxy(s3.address, Arc::clone(&budget)).await);
     let flaky = Bucket { endpoint, retry: Duration::ZERO, ..s3.bucket() };
-    for seed in 0..std::env::var("LAST_COPY_SEEDS").map_or(4, |count| count.parse().unwrap()) {
+    for seed in cretoai_test_support::seeds(1, 4) {
         println!("seed {seed}");
         let ring = |bucket: Bucket, oldest: u8, key: u8| {
             let old = (oldest..key).map(|key| BackupKey::read(&format!("{key:064}")).unwrap());

@@ -1,8 +1,8 @@
 //! Four validators on real stores lose power together, at any fsync of a recorded run. Its
 //! second half runs protocol 2, and seals, merges and heals segments.
 //!
-//! `CRETO_POWER_LOSS_STATES` sets the number of seeded states (default 50). The thread schedule of
-//! RocksDB's flushes and compactions differs between runs, so each run records different fsyncs.
+//! Each seed picks one state. The thread schedule of RocksDB's flushes and compactions differs
+//! between runs, so each run records different fsyncs.
 
 mod disk;
 
@@ -32,7 +32,7 @@ const OPTIONS: StorageOptions =
 const SEALING: Sealing = Sealing { records: 1, age_ms: 0, segment_bytes: 300_000, reserve: 0 };
 
 #[test]
-fn power_loss_at_any_fsync_loses_no_validator_and_no_final_payload() {
+fn power_loss_at_any_fsync_loses_no_validator_and_no_payload_explored() {
     if let Some(recording) = env::var_os(RECORDING) {
         return record_and_recover(Path::new(&recording));
     }
@@ -45,7 +45,7 @@ fn power_loss_at_any_fsync_loses_no_validator_and_no_final_payload() {
         Command::new("cc").args(["-shared", "-fPIC", "-o"]).args([&library, &source]).status();
     assert!(built.unwrap().success());
     ["live", "inodes"].iter().for_each(|name| fs::create_dir(root.join(name)).unwrap());
-    let name = "power_loss::power_loss_at_any_fsync_loses_no_validator_and_no_final_payload";
+    let name = "power_loss::power_loss_at_any_fsync_loses_no_validator_and_no_payload_explored";
     let status = Command::new(env::current_exe().unwrap())
         .args(["--exact", name, "--nocapture"])
         .env("LD_PRELOAD", library)
@@ -171,9 +171,10 @@ fn record_and_recover(recording: &Path) {
     by_kind.insert("registered", registered.copied().collect());
     let kinds = ["log", "MANIFEST", "directory", "log", "MANIFEST", "vertices", "sst"];
     let kinds = [kinds.as_slice(), &["tmp", "segments", "registered"]].concat();
-    let states = env::var("CRETO_POWER_LOSS_STATES").map_or(50, |text| text.parse().unwrap());
-    let mut torn = 0;
-    for (seed, kind) in (0..states).zip(kinds.iter().cycle()) {
+    let seeds = cretoai_test_support::seeds(kinds.len() as u64, 50);
+    let (states, mut torn) = (seeds.len(), 0);
+    for seed in seeds {
+        let kind = kinds[seed as usize % kinds.len()];
         let mut rng = StdRng::seed_from_u64(seed);
         let index = by_kind[kind][rng.random_range(0..by_kind[kind].len())];
         println!("seed {seed}: during fsync {index} of {} ({kind})", syncs.len());
@@ -189,7 +190,7 @@ fn record_and_recover(recording: &Path) {
         torn += recover(directory, recording, &published[..before], &cluster);
     }
     println!("{states} states recovered, with {torn} torn tails");
-    assert!(torn as u64 >= states / 4, "only {torn} torn tails");
+    assert!(torn >= states / 4, "only {torn} torn tails");
 }
 
 /// Checks one state. Returns the number of torn tails in it.

@@ -1,7 +1,7 @@
 //! Random histories: whatever happens, there is one genesis, and our own steps leave a quorum.
 
 use super::*;
-use proptest::prelude::*;
+use cretoai_test_support::seeds;
 use rand::{Rng, SeedableRng, rngs::StdRng};
 
 /// A life with crashes after every step, faults, template changes, recreations, and other numbers
@@ -113,7 +113,7 @@ macro_rules! whatever_happens {
     ($($name:ident: $replicas:literal),*) => {$(
         #[test]
         fn $name() {
-            for seed in 0..4 {
+            for seed in seeds(1, 6) {
                 live_through(10 * $replicas + seed, $replicas);
             }
         }
@@ -121,21 +121,10 @@ macro_rules! whatever_happens {
 }
 
 whatever_happens! {
-    one_validator_has_one_genesis_whatever_happens: 1,
-    three_validators_have_one_genesis_whatever_happens: 3,
-    four_validators_keep_their_quorum_whatever_happens: 4,
-    five_validators_keep_their_quorum_whatever_happens: 5,
-    six_validators_keep_their_quorum_whatever_happens: 6,
-    seven_validators_keep_their_quorum_whatever_happens: 7
-}
-
-proptest! {
-    #![proptest_config(ProptestConfig::with_cases(12))]
-    #[test]
-    fn a_random_life(
-        seed in any::<u64>(),
-        replicas in prop::sample::select(vec![1_usize, 3, 4, 5, 7]),
-    ) {
-        live_through(seed, replicas);
-    }
+    one_validator_has_one_genesis_explored: 1,
+    three_validators_have_one_genesis_explored: 3,
+    four_validators_keep_their_quorum_explored: 4,
+    five_validators_keep_their_quorum_explored: 5,
+    six_validators_keep_their_quorum_explored: 6,
+    seven_validators_keep_their_quorum_explored: 7
 }
