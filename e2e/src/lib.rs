@@ -49,9 +49,6 @@ enum Command {
     DayTwo(scenarios::day_two::Arguments),
     /// The operator with hundreds of clusters at rest.
     Fleet(fleet::Arguments),
-    /// Tries to get into a node without being a member. It runs as a pod in the scenarios.
-    #[command(hide = true)]
-    Stranger(stranger::Arguments),
 }
 
 /// Runs the command line.
@@ -90,6 +87,5 @@ async fn run(command: Command) -> anyhow::Result<bool> {
         Command::Soak(arguments) => scenarios::soak::run(&arguments).await,
         Command::DayTwo(arguments) => scenarios::day_two::run(&arguments).await,
         Command::Fleet(arguments) => fleet::run(&arguments).await.map(|()| true),
-        Command::Stranger(arguments) => stranger::run(&arguments).await.map(|()| true),
     }
 }

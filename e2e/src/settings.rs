@@ -54,8 +54,6 @@ pub struct Settings {
     pub old_node_image: Option<Image>,
     /// Image of the operator.
     pub operator_image: Image,
-    /// Image of this very binary.
-    pub e2e_image: Option<Image>,
     /// Image of the gateway.
     pub gateway_image: Option<Image>,
     /// Image of a node that attacks.
@@ -128,7 +126,6 @@ impl Settings {
             node_image: needed("CRETO_NODE_IMAGE")?,
             old_node_image: image("CRETO_OLD_NODE_IMAGE")?,
             operator_image: needed("CRETO_OPERATOR_IMAGE")?,
-            e2e_image: image("CRETO_E2E_IMAGE")?,
             gateway_image: image("CRETO_API_IMAGE")?,
             byzantine_image: image("CRETO_BYZANTINE_IMAGE")?,
             node_binary: path("CRETO_NODE_BINARY", "target/release/cretoai-node"),

@@ -30,7 +30,7 @@ take_down_cluster() { if local_cluster; then e2e/kubernetes/cluster down; fi; }
 
 # Runs a command with all that it needs to work on the cluster:
 #   KUBECONFIG, CRETO_KUBECTL, CRETO_HELM, CRETO_CHARTS, CRETO_SAMPLES, CRETO_NODE_BINARY, CRETO_NODE_IMAGE, CRETO_OPERATOR_IMAGE,
-#   CRETO_E2E_IMAGE, CRETO_API_IMAGE, CRETO_OLD_NODE_IMAGE and CRETO_BYZANTINE_IMAGE (where they were made),
+#   CRETO_API_IMAGE, CRETO_OLD_NODE_IMAGE and CRETO_BYZANTINE_IMAGE (where they were made),
 #   CRETO_REACH = direct: addresses of pods and Services, and names NAME.NAMESPACE.svc.cluster.local, are reached from the command;
 #                 forward: only the API server is, so a port has to be forwarded.
 on_cluster() { # COMMAND...

@@ -28,16 +28,13 @@ mod objects;
 mod operator;
 mod owners;
 mod partition;
-mod payloads;
 mod plugin;
 mod prometheus;
 mod protocol;
 mod recovery;
-mod refusals;
 mod schedule;
 pub mod soak;
 mod standby;
-mod strangers;
 mod traffic;
 mod uptime;
 
@@ -107,25 +104,6 @@ const ALL: &[Scenario] = &[
         play: |lab| birth::tested(lab).boxed_local(),
     },
     Scenario {
-        name: "payloads",
-        about: "1,000 payloads of 1 B to 128 KiB from 4 clients: final, equal and in one order on \
-            all nodes",
-        limit: Duration::from_secs(300),
-        play: |lab| payloads::thousand(lab).boxed_local(),
-    },
-    Scenario {
-        name: "latency",
-        about: "100 payloads/s of 512 B through the Service; memory of nodes and operator",
-        limit: Duration::from_secs(300),
-        play: |lab| payloads::latency(lab).boxed_local(),
-    },
-    Scenario {
-        name: "client",
-        about: "cretoai, as people type it: submit, tail, get, receipt, verify",
-        limit: Duration::from_secs(300),
-        play: |lab| client::typed(lab).boxed_local(),
-    },
-    Scenario {
         name: "plugin",
         about: "kubectl creto on live nodes: status, rotate, restart, logs, verify, and a report \
             without secrets",
@@ -147,24 +125,11 @@ const ALL: &[Scenario] = &[
         play: |lab| gateway::through(lab).boxed_local(),
     },
     Scenario {
-        name: "stranger",
-        about: "a pod that is no member, and one with a stolen public key: refused and counted",
-        limit: Duration::from_secs(300),
-        play: |lab| strangers::refused(lab).boxed_local(),
-    },
-    Scenario {
         name: "input",
         about: "bad CretoClusters are refused with field and fix; edits by hand stay during a pause, \
             and are put back after it",
         limit: Duration::from_secs(300),
         play: |lab| input::refused(lab).boxed_local(),
-    },
-    Scenario {
-        name: "refusals",
-        about: "bad payloads, and a flood beyond capacity: refused, bounded, nothing accepted is \
-            lost",
-        limit: Duration::from_secs(300),
-        play: |lab| refusals::bounded(lab).boxed_local(),
     },
     Scenario {
         name: "follower",

@@ -18,18 +18,18 @@ impl Lane {
     }
 }
 
-/// Phases run in order, and the lanes of a phase run concurrently. A scenario runs alone if it
-/// floods the host, or if its assertions need spare CPU time.
+/// Phases run in order, and the lanes of a phase run concurrently. A scenario runs alone if its
+/// assertions need spare CPU time.
 pub const PHASES: &[&[Lane]] = &[
-    &[Lane::Shared(&["install", "helm-test", "payloads", "latency"])],
+    &[Lane::Shared(&["install", "helm-test"])],
     // `plugin` and `mistake` precede every kill: a restarted container delays key rotations and
     // rollouts by ten minutes.
     &[
-        Lane::Shared(&["client", "plugin", "mistake", "stranger", "input", "standby"]),
+        Lane::Shared(&["plugin", "mistake", "input", "standby"]),
         Lane::Standalone(&["archiving"]),
         Lane::OwnOperator(&["backup", "machine"]),
     ],
-    &[Lane::Shared(&["gateway", "refusals"])],
+    &[Lane::Shared(&["gateway"])],
     &[
         Lane::Shared(&["follower", "leader", "partition", "two-nodes"]),
         Lane::Standalone(&["owners"]),

@@ -214,7 +214,11 @@ pub(crate) async fn all_ready(
 }
 
 /// Waits until all nodes are at one sequence, and returns it with its chain hash.
-async fn agreed(client: &ControlClient, all: &[Addresses], keys: &[PublicKey]) -> (u64, String) {
+pub(crate) async fn agreed(
+    client: &ControlClient,
+    all: &[Addresses],
+    keys: &[PublicKey],
+) -> (u64, String) {
     until("agreement", async || {
         let mut places = vec![];
         for (own, key) in all.iter().zip(keys) {

@@ -6,6 +6,8 @@ mod backfill;
 #[cfg(feature = "external-tools")]
 mod backup;
 mod catch_up;
+#[cfg(feature = "external-tools")]
+mod cli;
 mod cluster;
 mod config;
 mod conformance;
@@ -20,6 +22,7 @@ mod http_outcomes;
 mod init;
 mod intake;
 mod largest;
+mod load;
 mod members;
 mod memory;
 mod migration;

@@ -570,6 +570,16 @@ async fn stays_out(to: SocketAddr, config: rustls::ClientConfig) {
     }
 }
 
+/// A client that presents `victim` and signs with another private key.
+pub(crate) fn impersonating(victim: &PublicKey, alpn: &[u8]) -> rustls::ClientConfig {
+    let mut config = tls::client_config(&key(99), Expect::Any, alpn).unwrap();
+    let own = config.client_auth_cert_resolver.resolve(&[], &[SignatureScheme::ML_DSA_87]).unwrap();
+    let stolen = CertificateDer::from(tls::subject_public_key_info(victim));
+    config.client_auth_cert_resolver =
+        Arc::new(Impostor(Arc::new(CertifiedKey::new(vec![stolen], own.key.clone()))));
+    config
+}
+
 #[derive(Debug)]
 struct Impostor(Arc<CertifiedKey>);
 
@@ -595,14 +605,7 @@ async fn strangers_thieves_and_classical_clients_stay_out_and_are_counted() {
     stays_out(target, tls::client_config(&key(99), server(), ALPN).unwrap()).await;
     eventually("the stranger is counted", || node.refused("unknown_key") == 1).await;
 
-    // Shows member 1's public key, signs with another private key.
-    let thief = tls::client_config(&key(99), server(), ALPN).unwrap();
-    let own = thief.client_auth_cert_resolver.resolve(&[], &[SignatureScheme::ML_DSA_87]).unwrap();
-    let stolen = CertificateDer::from(tls::subject_public_key_info(key(1).public_key()));
-    let mut thief = tls::client_config(&key(99), server(), ALPN).unwrap();
-    thief.client_auth_cert_resolver =
-        Arc::new(Impostor(Arc::new(CertifiedKey::new(vec![stolen], own.key.clone()))));
-    stays_out(target, thief).await;
+    stays_out(target, impersonating(key(1).public_key(), ALPN)).await;
     eventually("the thief is counted", || node.refused("bad_signature") == 1).await;
 
     stays_out(target, tls::client_config(&key(1), server(), b"other/1").unwrap()).await;

@@ -1,6 +1,10 @@
 //! Port 9000: attestation, the genesis, and orders of the admin.
 
 use super::*;
+use crate::transport::impersonating;
+use cretoai_control::api::CONTROL_ALPN;
+use cretoai_test_support::poll::until_true;
+use std::io::{Read, Write};
 
 fn genesis(admin: &SecretKey, members: &[(&str, &SecretKey)], created_ms: u64) -> SignedGenesis {
     let members = members
@@ -160,4 +164,16 @@ async fn the_control_port_admits_only_the_control_key_and_counts_the_others() {
     let plain = get(ports.control, "/v1/status", "").await;
     assert_ne!(plain.status, 200);
     assert_eq!(refused("handshake"), 1);
+
+    let thief = impersonating(key(200).public_key(), CONTROL_ALPN);
+    let mut thief = rustls::StreamOwned::new(
+        rustls::ClientConnection::new(Arc::new(thief), ports.control.ip().into()).unwrap(),
+        std::net::TcpStream::connect(ports.control).unwrap(),
+    );
+    let request = move || {
+        thief.write_all(b"GET /v1/status HTTP/1.1\r\nHost: localhost\r\n\r\n")?;
+        thief.read_exact(&mut [0])
+    };
+    tokio::task::spawn_blocking(request).await.unwrap().unwrap_err();
+    until_true("the thief is counted", async || refused("bad_signature") == 1).await;
 }

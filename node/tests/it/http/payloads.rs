@@ -128,7 +128,7 @@ async fn bad_payloads_are_refused_each_with_its_status_and_nothing_is_taken_in()
          Content-Length: 10\r\n{OCTETS}\r\nhalf"
     );
     let answer = raw(to, head.as_bytes(), true).await;
-    assert!(answer.status == 400 || answer.head.is_empty(), "{}", answer.head);
+    assert_eq!(answer.status, 400, "{}", answer.head);
     assert!(ledger.taken.lock().unwrap().is_empty(), "a refused payload was taken in");
     assert_eq!(ports.server.metrics.payloads_accepted.get(), 0);
 
