@@ -3,7 +3,7 @@
 .PHONY: $(shell sed -n 's/^\([a-z0-9-]*\):.*\#\#.*/\1/p' $(lastword $(MAKEFILE_LIST)))
 quickstart demo demo-down docker-demo e2e hosts clients compatibility robustness: export CRETO_PROFILE ?= dev
 TEST_BINARIES := CRETO_ROCKSDB=$${CRETO_ROCKSDB:-prebuilt} scripts/build/binaries
-WITHOUT_RELEASE_SETTINGS := env -u CRETO_IMAGE_REPOSITORY -u COSIGN_KEY -u COSIGN_PRIVATE_KEY -u COSIGN_PASSWORD
+TESTS := env -u CRETO_IMAGE_REPOSITORY -u COSIGN_KEY -u COSIGN_PRIVATE_KEY -u COSIGN_PASSWORD scripts/check/tests
 .NOTPARALLEL:
 
 help: ## this list
@@ -24,11 +24,16 @@ demo-down: ## remove what the demo left running
 check: ## the quick loop: format, clippy, unit tests
 	@scripts/check/quick
 
-test: ## everything that CI runs; needs root
-	@$(WITHOUT_RELEASE_SETTINGS) scripts/check/all
+test: ## the first tier: every crate, both clients, a real chain, backups and released data; needs no root
+	@$(TESTS) first
 
+test-all: ## make test, then the second tier: lints, all seeds, browser, Docker, Kubernetes; needs root and Go
+	@$(TESTS) prepare && $(MAKE) --no-print-directory test && $(TESTS) second
+
+test-release: export CRETO_PROFILE := release
+test-release: export CRETO_ROCKSDB := tuned
 test-release: ## its stages that run binaries or images, on release binaries, and make hosts; checks image sizes
-	@$(WITHOUT_RELEASE_SETTINGS) CRETO_PROFILE=release CRETO_ROCKSDB=tuned scripts/check/all
+	@$(TESTS) prepare && $(TESTS) first && $(TESTS) second
 
 build: ## the binaries, in target/release, with the tuned RocksDB
 	@scripts/build/binaries
@@ -48,7 +53,10 @@ docker-demo: ## config/compose.yaml with NODES=3 or 4; nodes are killed and part
 docker-demo-down: ## remove it, with its volumes
 	@scripts/demo/docker down
 
-##@ Parts of make test
+##@ Parts of make test-all
+
+suite: ## one suite of either tier; NAME=rust, clients, released, slow, lint, simulator, browser, robustness, packages, docker or kubernetes
+	@$(TESTS) $(NAME)
 
 lint: ## all static checks: Rust, Python, shell, licences, charts, alerts, docs
 	@scripts/check/lint
@@ -56,7 +64,7 @@ lint: ## all static checks: Rust, Python, shell, licences, charts, alerts, docs
 e2e: ## the scenarios on Kubernetes; CRETO_KEEP=1 leaves the cluster up
 	@scripts/check/e2e
 
-clients: ## the Python and JavaScript clients, the web page and the HTTP API against a real chain (2 min)
+clients: ## the Python and JavaScript clients, the web page and the HTTP API against a real chain (5 min)
 	@$(TEST_BINARIES) && scripts/check/clients
 
 compatibility: ## stores, backups, receipts and interfaces of released commits still work (1 min)
@@ -78,7 +86,7 @@ model: ## model-check the protocol (8 min)
 
 last-copy: ## pruning under outages, restarts and key changes in seeded orders; COUNT=200
 	@scripts/build/tools weed
-	@LAST_COPY_SEEDS=$(or $(COUNT),200) scripts/cargo test -p cretoai-node --features external-tools --test it last_copy
+	@CRETO_SEEDS=$(or $(COUNT),200) scripts/cargo test -p cretoai-node --features external-tools --test it last_copy
 
 histories: ## the operator's disruption rules in random histories; COUNT=100000 MINUTES=20
 	@scripts/long/histories $(or $(COUNT),100000) $(or $(MINUTES),20)
@@ -103,7 +111,7 @@ keycloak: ## OIDC rules and the explorer's sign-in against a real Keycloak; need
 
 power-loss: ## nodes start from STATES=1000 torn-write states of real stores (10 min)
 	@scripts/build/tools cargo-nextest
-	@CRETO_POWER_LOSS_STATES=$(or $(STATES),1000) scripts/cargo nextest run --profile kills -p cretoai-node power_loss::
+	@CRETO_SEEDS=$(or $(STATES),1000) scripts/cargo nextest run --profile kills -p cretoai-node power_loss::
 
 applications: ## gunicorn with the spool, and slog with the Collector, while the gateway is down (3 min)
 	@$(TEST_BINARIES) && scripts/long/applications
@@ -176,5 +184,5 @@ images: ## optimised images, without tests; pushes to CRETO_IMAGE_REPOSITORY and
 plugin: ## kubectl creto with a krew manifest, in target/krew
 	@scripts/build/binaries shipped && scripts/release/plugin
 
-release: test test-release ## signed images, charts, archives and SBOMs in target/dist; pushed to CRETO_IMAGE_REPOSITORY if set
+release: test-all test-release ## signed images, charts, archives and SBOMs in target/dist; pushed to CRETO_IMAGE_REPOSITORY if set
 	@scripts/release/release

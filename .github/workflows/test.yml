@@ -1,5 +1,6 @@
-# Every change: `make test`, as on a developer's machine. Once a week `make audit`, because new
-# vulnerabilities become known without a change. See "Untested" in docs/concepts/limitations.md.
+# Every change: `make test`, and a job for each suite of the second tier.
+# Once a week `make audit`, because new vulnerabilities become known without a change.
+# See "Untested" in docs/concepts/limitations.md.
 name: test
 on:
   push: { branches: [main] }
@@ -12,16 +13,39 @@ jobs:
   test:
     if: github.event_name != 'schedule'
     runs-on: ubuntu-24.04
-    timeout-minutes: 240
+    timeout-minutes: 120
+    # As a new contributor runs it: without root or micromamba.
+    steps:
+      - uses: actions/checkout@v4
+      - uses: actions/cache@v4
+        with:
+          path: ~/.cache/creto
+          key: first-tier-${{ runner.arch }}-${{ github.run_id }}
+          restore-keys: first-tier-${{ runner.arch }}-
+      - run: rustup default 1.95 && sudo apt-get update -qq && sudo apt-get install -y libclang-dev
+      - run: make test
+      - if: always()
+        uses: actions/upload-artifact@v4
+        with: { name: test, path: target/test }
+
+  suite:
+    if: github.event_name != 'schedule'
+    name: ${{ matrix.suite }}
+    strategy:
+      fail-fast: false
+      matrix:
+        suite: [slow, lint, simulator, browser, robustness, packages, docker, kubernetes]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 180
     # The images are made of Debian's packages, and the local Kubernetes needs namespaces of its own.
     container: { image: "docker.io/library/rust:1.95-bookworm", options: --privileged }
     steps:
       - uses: actions/checkout@v4
       - uses: ./.github/actions/setup
-      - run: make test
-      - if: failure()
+      - run: make suite NAME=${{ matrix.suite }}
+      - if: always()
         uses: actions/upload-artifact@v4
-        with: { name: logs, path: target/test }
+        with: { name: "${{ matrix.suite }}", path: target/test }
 
   audit:
     runs-on: ubuntu-24.04

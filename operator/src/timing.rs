@@ -45,7 +45,7 @@ impl Timing {
         check_backups: Duration::from_secs(60),
     };
 
-    /// The values of `make test`. Shorter intervals would take CPU time from the nodes.
+    /// The values of `make test-all`. Shorter intervals would take CPU time from the nodes.
     pub const TEST: Self = Self {
         min_ready_ms: 5_000,
         reconcile_changing: Duration::from_secs(1),

@@ -12,9 +12,9 @@ check() { # DESCRIPTION COMMAND...
     status=$?
     set -e
     if [ $status = 0 ]; then
-        passed=$((passed + 1)) && say "ok      $1 ($(as_duration $((SECONDS - started))))"
+        passed=$((passed + 1)) && say "ok      $1 ($((SECONDS - started)) s)"
     else
-        failed=$((failed + 1)) && say "FAILED  $1:" && tail -60 "$log" >&2
+        failed=$((failed + 1)) && say "FAILED  $1 ($((SECONDS - started)) s):" && tail -60 "$log" >&2
     fi
     rm -f "$log"
 }

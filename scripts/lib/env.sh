@@ -48,6 +48,30 @@ esac
 workspace_version() { sed -n '/^\[workspace.package\]/,/^\[/s/^version = "\(.*\)"/\1/p' Cargo.toml; }
 system_python() { if [ -x /usr/bin/python3 ]; then echo /usr/bin/python3; else command -v python3; fi; }
 
+# Prints a Python that is new enough for the tests and can create virtual environments, or fails.
+venv_python() {
+    local python
+    for python in "$(system_python)" python3; do
+        if "$python" -c 'import ensurepip, sys; sys.exit(sys.version_info < (3, 11))' 2>/dev/null; then
+            command -v "$python" && return
+        fi
+    done
+    return 1
+}
+
+# Prints a seed that changes whenever a file below the paths does.
+source_seed() { # PATH...
+    local hash
+    hash=$(find "$@" -type f ! -path '*/__pycache__/*' -print0 | sort -z | xargs -0 cat | sha256sum)
+    echo $((16#${hash:0:8}))
+}
+
+# Prints the nextest filterset of the Rust tests that `make test` leaves out.
+second_tier_filter() { grep -vE '^(#|$)' .config/second-tier.txt | sed 's/.*/(&)/' | paste -sd '|'; }
+
+# SeaweedFS needs Go where there is no package of it. s3s-fs needs only cargo.
+install_s3_server() { scripts/build/tools --prebuilt weed || scripts/build/tools s3s-fs; }
+
 # The compiler cache only saves time: where it does not run, the build goes on without it.
 started_cache=no
 use_compiler_cache() {
@@ -112,19 +136,23 @@ use_node() {
 
 # Puts a virtual environment with the packages of scripts/requirements/NAME.txt first on PATH.
 use_python_packages() { # NAME
-    local list=scripts/requirements/$1.txt directory
+    local list=scripts/requirements/$1.txt directory python
     directory=$CRETO_LOCAL/$1/$(sha256sum <"$list" | cut -c1-16)
     export PIP_DISABLE_PIP_VERSION_CHECK=1
+    # Suites that run at the same time share the environment.
+    mkdir -p "$CRETO_LOCAL/$1" && exec 7>"$directory.lock" && flock 7
     if [ ! -e "$directory/complete" ]; then
         say "tools: installing the Python packages of $list"
-        "$(system_python)" -c 'import ensurepip' 2>/dev/null || require_packages python3-venv
+        venv_python >/dev/null || require_packages python3-venv
+        python=$(venv_python) || die "the tests need Python 3.11 or later"
         rm -rf "$directory"
-        "$(system_python)" -m venv "$directory"
+        "$python" -m venv "$directory"
         "$directory/bin/pip" install -q --no-deps --require-hashes --only-binary :all: -r "$list" ||
             die "pip could not install the packages of $list"
         sync -f "$directory"
         touch "$directory/complete"
     fi
+    exec 7>&-
     PATH=$directory/bin:$PATH
 }
 

@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# Runs, times and counts the stages of scripts/check/all. Source it after env.sh, with $logs set to a
+# Runs, times and counts the stages of scripts/check/tests. Source it after env.sh, with $logs set to a
 # directory. Results go to a file there, so stages may run in several processes at once.
 
 : "${logs:?}"
@@ -30,10 +30,14 @@ record() { # NAME ELAPSED CPU HOST-CPU PASSED FAILED RESULT
     printf '%s\t%s\t%s\t%s\t%s\t%s\t%s\n' "$@" >>"$logs/results.tsv"
 }
 
-# Runs a stage with its output shown and kept.
+not_tested() { record "$1" 0 0 0 0 0 "NOT TESTED: $2"; } # NAME REASON
+
+# Runs a stage with its output shown and kept. Test runners write their JUnit reports to files whose
+# names start with $CRETO_JUNIT.
 stage() { # NAME COUNT-FUNCTION COMMAND...
     local name=$1 count=$2 log=$logs/${1// /-}.log TIMEFORMAT='%0R %1U %1S'
     local code pulse host elapsed user system good bad result=ok
+    local -x CRETO_JUNIT=${log%.log} PYTEST_ADDOPTS="${PYTEST_ADDOPTS-} --junitxml='${log%.log}.pytest.xml'"
     shift 2
     heading "$name (after $(as_duration $SECONDS))"
     : >"$log"
@@ -45,6 +49,7 @@ stage() { # NAME COUNT-FUNCTION COMMAND...
     wait "$pulse" 2>/dev/null
     read -r elapsed user system < <(tail -1 "$log.time")
     read -r good bad < <("$count" "$log")
+    junit_of_scenarios "$name" "$log"
     # A stage that fails without a failed test, such as a build or a lint, counts as one failure.
     [ "$code" = 0 ] || [ "$bad" != 0 ] || bad=1
     [ "$bad" = 0 ] || result="FAILED (exit $code; ${log#"$PWD"/})"
@@ -52,16 +57,34 @@ stage() { # NAME COUNT-FUNCTION COMMAND...
     [ "$bad" = 0 ]
 }
 
+# Writes a JUnit report of the result lines that checks.sh and the Kubernetes scenarios print.
+junit_of_scenarios() { # NAME LOG
+    awk -v suite="$1" -v report="${2%.log}.scenarios.xml" '
+        function add(name, seconds) {
+            gsub(/&/, "\\&amp;", name); gsub(/</, "\\&lt;", name); gsub(/"/, "\\&quot;", name)
+            cases = cases sprintf("<testcase classname=\"%s\" name=\"%s\" time=\"%s\">%s</testcase>\n",
+                suite, name, seconds, $1 == "ok" ? "" : "<failure/>")
+        }
+        /^(ok|FAIL) +[a-z-]+ +[0-9.]+ s / { add($2, $3); next }
+        /^(ok      |FAILED  ).* \([0-9]+ s\):?$/ {
+            name = substr($0, 9); sub(/ \([0-9]+ s\):?$/, "", name); add(name, substr($(NF - 1), 2))
+        }
+        END { if (cases) printf "<testsuite name=\"%s\">\n%s</testsuite>\n", suite, cases >report }' "$2"
+}
+
 # A stage whose result does not depend on the profile of the binaries.
 source_stage() { [ "${profile:?}" != dev ] || stage "$@"; }
 
 declare -A lanes=()
 
-# Runs a command, which calls `stage`, beside the caller and in a session of its own.
-start_lane() { # NAME COMMAND...
+# Runs suites beside the caller and in a session of their own. The lane is named after the first.
+start_lane() { # [--idle] SUITE...
+    local name=$1
+    [ "$name" != --idle ] || name=$2
     # A background job would ignore SIGINT, with which tests stop their chains.
-    setsid env --default-signal=INT,QUIT SECONDS=$SECONDS "${@:2}" >"$logs/$1.lane" 2>&1 </dev/null &
-    lanes[$1]=$!
+    setsid env --default-signal=INT,QUIT SECONDS=$SECONDS scripts/check/lane "$logs" "$@" \
+        >"$logs/$name.lane" 2>&1 </dev/null &
+    lanes[$name]=$!
 }
 
 # Shows a lane's output until it ends. A lane that dies has skipped stages, so that is a failure.
@@ -77,21 +100,19 @@ stop_lanes() {
     for pid in "${lanes[@]}"; do kill -- "-$pid" 2>/dev/null; done
 }
 
-# Reads the result lines of nextest and of the Kubernetes scenarios.
 slowest_tests() {
-    heading "the 20 slowest tests"
-    sed -nE 's/^ *(PASS|LEAK|FAIL|TIMEOUT) \[ *([0-9.]+)s\] (\([^)]*\) )?/\2 /p' "$logs"/*.log | slowest 20
-    heading "the 5 slowest scenarios"
-    sed -nE 's/^(ok|FAIL) +([a-z-]+) +([0-9.]+) s .*/\3 \2/p' "$logs"/*.log | slowest 5
+    heading "the 20 slowest tests, from the JUnit reports in ${logs#"$PWD"/}"
+    cat "$logs"/*.xml 2>/dev/null | grep -oE '<testcase [^>]*' |
+        sed -E 's/.* name="([^"]*)".* time="([^"]*)".*/\2 \1/' | sort -rn |
+        awk 'NR <= 20 {time = $1; $1 = ""; printf "%7.1f s %s\n", time, $0}'
 }
-slowest() { sort -u | sort -rn | awk -v count="$1" 'NR <= count {printf "%7.1f s  %s %s\n", $1, $2, $3}'; }
 
 # Prints the table of stages, the causes of failures, and "N passed, N failed".
-summary() {
+summary() { # TITLE
     local passed failed
-    heading "make test took $(as_duration $SECONDS)"
+    heading "$1 took $(as_duration $SECONDS)"
     awk -F '\t' 'function time(s) {return sprintf("%d:%02d", s / 60, s % 60)}
-        BEGIN {row = "%-18s %8s %7s %9s %7s %7s  %s\n"; printf row, "stage", "elapsed", "CPU", "host CPU", "passed", "failed", "result"}
+        BEGIN {row = "%-22s %8s %7s %9s %7s %7s  %s\n"; printf row, "stage", "elapsed", "CPU", "host CPU", "passed", "failed", "result"}
         {printf row, $1, time($2), time($3), time($4), $5, $6, $7}' "$logs/results.tsv"
     read -r passed failed < <(awk -F '\t' '{p += $5; f += $6} END {print p+0, f+0}' "$logs/results.tsv")
     if [ "$failed" != 0 ]; then

@@ -10,8 +10,10 @@ runs:
     - uses: actions/cache@v4
       with:
         path: ~/.cache/creto
-        key: creto-${{ runner.arch }}-${{ github.run_id }}
-        restore-keys: creto-${{ runner.arch }}-
+        key: creto-${{ runner.arch }}-${{ github.job }}-${{ strategy.job-index }}-${{ github.run_id }}
+        restore-keys: |
+          creto-${{ runner.arch }}-${{ github.job }}-${{ strategy.job-index }}-
+          creto-${{ runner.arch }}-
     # The container's user does not own the clone, which git refuses otherwise.
     - run: |
         git config --global --add safe.directory "$GITHUB_WORKSPACE"
