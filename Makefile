@@ -103,8 +103,8 @@ install-test: ## cargo install from git with and without --locked, and a project
 cross-check: ## type-check the CLI for Windows and macOS, and the node for macOS
 	@scripts/long/cross-check
 
-rollback: ## build 0.1, 0.2 and 0.3; each takes turns with this commit on one chain (up to 1 h after make build)
-	@scripts/long/released rollback
+rollback: ## build RELEASE=0.4, the previous one; it takes turns with this commit on one chain
+	@scripts/long/released rollback $(RELEASE)
 
 keycloak: ## OIDC rules and the explorer's sign-in against a real Keycloak; needs Java 17, Maven, Node.js and Chromium (3 min)
 	@$(TEST_BINARIES) && scripts/long/keycloak
