@@ -15,17 +15,19 @@ program: [process.name, log.syslog.appname]
 actor:
   - actor
   - [actor.name, actor.email, actor.id]
+  - user
   - [user.name, user.username, user.email, user.id]
-  - [user, username, userName]
+  - [username, userName]
+  - [user_id, userId, enduser.id, principal]
+  - accessKey
   - [user.audit.name, user.audit.id]
   - [client.user.name, client.user.email, client.user.id]
   - [source.user.name, source.user.email, source.user.id]
-  - [user_id, userId, enduser.id, principal]
-action: [action, event.action, eventName, event.name, verb, operation]
-outcome: [outcome, event.outcome, result, status]
+action: [action, event.action, eventName, event.name, verb, operation, api.name, type]
+outcome: [outcome, event.outcome, result, status, api.status]
 result:
   - {when: {event.type: denied}, value: denied}
   - [outcome, event.outcome, result]
 target: [user.target.name, file.path, url.path, auditd.summary.object.primary]
 address: [source.ip, client.ip, source.address]
-time: '@timestamp'
+time: [requestReceivedTimestamp, eventTime, '@timestamp']

@@ -10,7 +10,7 @@ when:
   - {'@timestamp': true, org: true, action: {pattern: '^[a-z_]+\.[a-z0-9_.]+$'}, actor: true,
     actor.id: false, actor.name: false, actor.email: false}
 # `user` is the account that was acted on.
-actor: [[actor, actor_id]]
+actor: [[actor, actor_id], {when: [{user: true}, {user_id: true}], value: ''}]
 action: action
 outcome: [outcome, result, status]
 result:

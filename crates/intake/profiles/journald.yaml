@@ -16,6 +16,9 @@ actor:
     value: ''
   - _AUDIT_LOGINUID
   - _UID
-action: _AUDIT_TYPE_NAME
+action:
+  - _AUDIT_TYPE_NAME
+  # `type` is a shipper's label, and a message in JSON names its own actor and action.
+  - {when: [{type: true, action: false}, {MESSAGE: {pattern: '^\{'}}], value: ''}
 time: [_SOURCE_REALTIME_TIMESTAMP, __REALTIME_TIMESTAMP]
 message: MESSAGE

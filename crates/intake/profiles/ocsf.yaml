@@ -15,10 +15,13 @@ actor:
   - [actor.user.name, actor.user.email_addr, actor.user.uid, actor.user.uid_alt, actor.user.uuid]
   - [actor.process.user.name, actor.process.user.uid]
   - [actor.invoked_by, actor.app_name, actor.app_uid]
+  - {when: {user: true}, value: ''}
 action:
   - [api.operation, activity_name]
   # The ids 0 and 99 mean Unknown and Other.
   - {when: {activity_id: {pattern: '^(?:[1-9]|[1-8]\d)$'}}, path: type_name, pattern: ': (.+)'}
+  # `action` is the verdict of a security control.
+  - {when: [{action: true}, {type: true}], value: ''}
 outcome: status
 result:
   # The status of a finding is that of its triage.

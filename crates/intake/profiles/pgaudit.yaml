@@ -15,6 +15,8 @@ action:
   - audit.command
   - {path: message, pattern: '^AUDIT: (?:SESSION|OBJECT),\d+,\d+,\w+,([^,]+),'}
   - {path: message, pattern: '^connection authorized|authentication failed for user', value: login}
+  # `type` is a shipper's label.
+  - {when: {type: true, action: false}, value: ''}
 result:
   - path: [state_code, sql_state_code]
     map: {'42501': denied, '28*': failure}

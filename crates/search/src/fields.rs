@@ -11,8 +11,9 @@ use std::sync::Arc;
 
 /// The version of the shipped profiles and of their evaluation.
 ///
-/// Summaries store derived fields, and a gateway compares the pages of its nodes, so summaries and
-/// queries carry this number. Raise it with any change that gives an event other fields.
+/// A gateway compares the pages of its nodes, so queries carry this number, and a server refuses
+/// another. Raising it stops queries during an upgrade, so a correction for few events raises only
+/// the version in [`crate::SUMMARY_FORMAT`]. Of two releases, one always has a weak quorum.
 pub const FIELDS_VERSION: u8 = 3;
 
 /// The attributes in which an entry whose event is in parts carries the fields that the intake

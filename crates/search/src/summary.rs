@@ -14,7 +14,7 @@
 //! term takes two reads, whatever the number of entries.
 
 use crate::{
-    Census, EncodedGroup, FIELDS_VERSION, GroupHead, WordMatches,
+    Census, EncodedGroup, GroupHead, WordMatches,
     bloom::{BUCKET_BYTES, Filters, Reach, bucket_of, stored_has},
     sources::{Count, Origin},
 };
@@ -28,8 +28,11 @@ use std::{
     ops::{Range, RangeInclusive},
 };
 
+/// The version of the derived fields in a summary. Raise it with any change that gives an event
+/// other fields, so that stored summaries are rebuilt.
+const VERSION: u8 = 4;
 /// Seven letters name the encoding, and a digit the version of the fields.
-const MAGIC: &[u8; 8] = &[b'C', b'R', b'E', b'T', b'O', b'S', b'I', b'0' + FIELDS_VERSION];
+const MAGIC: &[u8; 8] = &[b'C', b'R', b'E', b'T', b'O', b'S', b'I', b'0' + VERSION];
 /// The first version in this encoding, that of 0.3.
 const FIRST_VERSION: u8 = 2;
 const SPAN_BYTES: usize = 12;
@@ -46,7 +49,7 @@ const INLINE_BYTES: usize = 64;
 /// Names the encoding and the terms of a summary, in ASCII letters and digits.
 pub const SUMMARY_FORMAT: &[u8] = MAGIC;
 /// The formats of earlier releases that can be opened, the newest first.
-pub const EARLIER_SUMMARY_FORMATS: &[&[u8]] = &[b"CRETOSI2"];
+pub const EARLIER_SUMMARY_FORMATS: &[&[u8]] = &[b"CRETOSI3", b"CRETOSI2"];
 
 /// The records that a part of an index covers.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
@@ -93,7 +96,7 @@ pub trait Part {
     /// As [`Self::postings`].
     fn count(&self, records: &RangeInclusive<u64>, census: &mut Census<'_>) -> io::Result<()>;
 
-    /// Whether its derived fields are those of [`FIELDS_VERSION`]. Its other terms hold either way.
+    /// Whether its derived fields are those of this release. Its other terms hold either way.
     fn is_current(&self) -> bool;
 
     /// The topics of its entries.
@@ -392,7 +395,7 @@ impl<S: ReadAt> Part for Summary<S> {
     }
 
     fn is_current(&self) -> bool {
-        self.version == FIELDS_VERSION
+        self.version == VERSION
     }
 
     fn topics(&self) -> io::Result<BTreeSet<String>> {

@@ -33,13 +33,29 @@ pub const SHIPPED_PROFILES: &[(&str, &str)] = files!(
     "pgaudit" "journald" "ecs" "syslog" "auditd" "sshd" "sudo" "logfmt" "generic"
 );
 
+/// The text of the alternatives that end the actor, action and outcome of shipped profiles.
+pub const FALLBACK_PROFILE: &str = include_str!("../../profiles/fallback.yaml");
+
+fn with_fallback(mut profile: Profile) -> Profile {
+    // The first has a fixed schema, and the second has these names already.
+    let is_complete = ["kubernetes", "generic"].contains(&profile.name.as_str());
+    if !is_complete && profile.patterns.is_empty() {
+        for fallback in Profile::from_yaml(FALLBACK_PROFILE).into_iter().flatten() {
+            profile.actor.extend(fallback.actor);
+            profile.action.extend(fallback.action);
+            profile.outcome.extend(fallback.outcome);
+        }
+    }
+    profile
+}
+
 /// The shipped profiles, in the order in which they are tried. The last recognizes every event.
 #[must_use]
 pub fn shipped_profiles() -> &'static [Profile] {
     // A test checks that every file is valid.
     static ALL: LazyLock<Vec<Profile>> = LazyLock::new(|| {
         let files = SHIPPED_PROFILES.iter().flat_map(|(_, text)| Profile::from_yaml(text));
-        files.flatten().collect()
+        files.flatten().map(with_fallback).collect()
     });
     &ALL
 }

@@ -4,8 +4,8 @@
 //! by `PROFILE | ACTORS | ACTION | RESULT | TARGET | ADDRESS | TIME`. A star marks the `actor` if
 //! it is not the first identifier, and `as` names an `outcome` that differs from the result.
 
-use cretoai_intake::profile::{Profile, SHIPPED_PROFILES};
-use cretoai_search::{FIELDS_VERSION, Fields, Mapping};
+use cretoai_intake::profile::{FALLBACK_PROFILE, Profile, SHIPPED_PROFILES};
+use cretoai_search::{Fields, Mapping, SUMMARY_FORMAT};
 use serde_json::json;
 use std::sync::Arc;
 
@@ -150,11 +150,12 @@ fn own_profile_supplies_the_zone_and_year_of_a_shipped_one() {
 
 #[test]
 fn change_of_the_shipped_profiles_needs_a_new_version() {
-    let profiles = SHIPPED_PROFILES.iter().flat_map(|(_, text)| text.lines());
+    let profiles = SHIPPED_PROFILES.iter().map(|(_, text)| *text).chain([FALLBACK_PROFILE]);
+    let profiles = profiles.flat_map(str::lines);
     let text: String = profiles.filter(|line| !line.trim_start().starts_with('#')).collect();
     assert_eq!(
-        (FIELDS_VERSION, &cretoai_entry::sha256(text.as_bytes())[..16]),
-        (3, "0f7ba823d93d11aa"),
+        (SUMMARY_FORMAT, &cretoai_entry::sha256(text.as_bytes())[..16]),
+        (&b"CRETOSI4"[..], "65d7a03dfaf03c5c"),
         "if this version is released, raise it, and add its format to EARLIER_SUMMARY_FORMATS"
     );
 }
