@@ -15,6 +15,8 @@ pub(crate) enum Command {
     /// Makes the auditor's directory, before the period.
     Init(directory::Init),
     /// Runs a monitor that keeps its anchors in that directory.
+    ///
+    /// With --once, it also exits with 3 if a clock is off.
     Watch(Watch),
     /// Notes a test event that the auditor is about to cause, and that the bundle must have.
     Expect(directory::Expect),
@@ -64,6 +66,7 @@ pub(crate) async fn run(
                 pin: None,
                 max_delay: Settings::read(directory)?.max_delay(),
                 polling: polling.clone(),
+                fails_on_clock_skew: true,
             };
             monitor::run(&connection.client(home)?, &options, json).await
         }

@@ -47,12 +47,14 @@ pub(crate) struct Options {
     pub(crate) max_delay: Duration,
     #[command(flatten)]
     pub(crate) polling: Polling,
+    /// Whether `--once` fails if a clock is off, although it has stored its anchor.
+    #[arg(skip)]
+    pub(crate) fails_on_clock_skew: bool,
 }
 
 #[derive(clap::Args, Clone)]
 pub(crate) struct Polling {
-    /// Takes one anchor and exits, as for cron: with 1 on a conflict, and 3 if there is no anchor
-    /// or a clock is off.
+    /// Takes one anchor and exits, as for cron: with 1 on a conflict, and 3 if there is no anchor.
     #[arg(long, conflicts_with_all = ["interval", "metrics"])]
     once: bool,
     /// The time between anchors.
@@ -173,7 +175,7 @@ pub(crate) async fn run(client: &Client, options: &Options, json: bool) -> Resul
                 print(describe(anchor, "anchored", json).as_bytes())?;
                 if let Some(why) = clocks::doubt(previous, line, delay_ms) {
                     let error = anyhow!(why).context(Incomplete("this anchor may leave a gap"));
-                    if once {
+                    if once && options.fails_on_clock_skew {
                         return Err(error);
                     }
                     metrics.doubted();

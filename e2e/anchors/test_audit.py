@@ -121,5 +121,5 @@ def test_monitor_whose_clock_went_back_says_so_at_that_poll(lab):
     index, seen, anchor = line.split(" ", 2)
     Path("chain.anchors").write_text(f"{header}\n{index} {int(seen) + 600_000} {anchor}\n")
     result = lab.attempt(*once)
-    assert result.returncode == 3 and "clock went back" in result.stderr
+    assert result.returncode == 0 and "clock went back" in result.stderr
     lab.run(*once)
