@@ -34,7 +34,7 @@ use k8s_openapi::{
 };
 use kube::{ResourceExt, api::Patch};
 use serde_json::json;
-use std::path::Path;
+use std::{io::IsTerminal, path::Path};
 
 /// The file's chain and those that restores of the same cluster have made of it, the newest last.
 /// Also returns the chains that only claim to be among them.
@@ -142,7 +142,8 @@ async fn clients(
     Ok(Some(list.encode(&seed)))
 }
 
-/// The questions to confirm before newer chains of the same name are left out.
+/// The questions to confirm before newer chains of the same name are left out. A script that rolls
+/// back has accepted the loss of newer records, so an unreadable chain only gets a warning there.
 fn questions(wanted: &Restore, later: &LaterChains, is_copy: bool) -> Vec<String> {
     let accepts_all = wanted.rolls_back() && wanted.clients_from_file;
     let unreadable = later.unreadable.iter().filter(|_| !accepts_all).map(|chain| {
@@ -152,6 +153,12 @@ fn questions(wanted: &Restore, later: &LaterChains, is_copy: bool) -> Vec<String
              revocations are left out."
         )
     });
+    let mut unreadable: Vec<String> = unreadable.collect();
+    if wanted.rolls_back() && !std::io::stdin().is_terminal() {
+        for warning in std::mem::take(&mut unreadable) {
+            eprintln!("warning: {warning}");
+        }
+    }
     let unrelated = later.unrelated.iter().filter(|_| !wanted.rolls_back() && !is_copy);
     let unrelated = unrelated.map(|chain| {
         format!(
@@ -159,7 +166,7 @@ fn questions(wanted: &Restore, later: &LaterChains, is_copy: bool) -> Vec<String
              It stays in the bucket, and its records are left out."
         )
     });
-    unreadable.chain(unrelated).collect()
+    unreadable.into_iter().chain(unrelated).collect()
 }
 
 /// The resource for a namespace that has none. Each volume needs `needed` bytes.
