@@ -144,7 +144,8 @@ async fn flood_is_refused_with_429_in_bounded_memory_and_loses_nothing_accepted(
     };
     let accepted: Vec<_> =
         join_all((0..CONNECTIONS).map(flood)).await.into_iter().flatten().collect();
-    assert!(refusals.get() > 0, "{} payloads were accepted, and none refused", accepted.len());
+    println!("{} payloads were accepted, and {} refused", accepted.len(), refusals.get());
+    assert!(refusals.get() > 0, "the flood did not reach the limit");
 
     for payload in &accepted {
         let content = until("an accepted payload", async || read(node, payload).await).await;
