@@ -2,7 +2,10 @@
 
 use crate::{
     print,
-    search::output::{printable, time},
+    search::{
+        output::{printable, time},
+        warn_of_unevaluated,
+    },
     source::{Doubt, Flags, Reader, Settings, list},
 };
 use anyhow::{Context, Result, anyhow};
@@ -42,7 +45,7 @@ pub(crate) fn table_head() -> String {
 pub(crate) fn table_row(fields: &Fields) -> String {
     let (time, actors) = (fields.time_ms.map(time), fields.actor_ids.join(", "));
     let cells = [
-        fields.profile.as_deref(),
+        fields.profile.as_deref().or(fields.is_unevaluated.then_some("(unevaluated)")),
         time.as_deref(),
         fields.actor.as_ref().map(|_| actors.as_str()),
         fields.action.as_deref(),
@@ -63,11 +66,14 @@ pub(crate) fn time_note(text: &str) -> String {
 
 fn json_line(fields: &Fields) -> String {
     let Fields { profile, actor, actor_ids, action, outcome, result, target, address, .. } = fields;
-    let line = json!({
+    let mut line = json!({
         "profile": profile, "actor": actor, "actorIds": actor_ids, "action": action,
         "outcome": outcome, "result": result, "target": target, "address": address,
         "eventTime": fields.time_ms.map(time),
     });
+    if fields.is_unevaluated {
+        line["unevaluated"] = true.into();
+    }
     format!("{line}\n")
 }
 
@@ -82,17 +88,19 @@ pub(crate) fn run(options: &Options, json: bool) -> Result<()> {
     let settings =
         Settings::new(&options.flags, options.topic.as_deref(), Doubt::value_variants())?;
     let inputs = list(&options.paths, &options.flags.exclude)?;
-    let (mut head, mut unread) = ((!json).then(table_head), None);
+    let (mut head, mut unread, mut unevaluated) = ((!json).then(table_head), None, 0);
     for input in inputs {
         let mut show = |event: &[u8]| {
             let fields = settings.fields(event);
             let line = if json { json_line(&fields) } else { table_row(&fields) };
+            unevaluated += u64::from(fields.is_unevaluated);
             unread = unread.take().or(fields.unread_time);
             print((head.take().unwrap_or_default() + &line).as_bytes())
         };
         let read = Reader::open(&input, &settings).and_then(|reader| reader.read(&mut show));
         read.context(input.name)?;
     }
+    warn_of_unevaluated(unevaluated, "shown without fields");
     if let Some(text) = unread {
         eprintln!("cretoai: {}", time_note(&text));
     }

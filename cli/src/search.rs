@@ -8,7 +8,7 @@ pub(crate) mod sources;
 use crate::print;
 use anyhow::{Result, anyhow, ensure};
 use clap::{ArgGroup, Args, builder::NonEmptyStringValueParser};
-use cretoai_client::{Client, Entries, Error, Lacking, Query};
+use cretoai_client::{Client, Entries, EntryDetails, EntryView, Error, Lacking, Query};
 use cretoai_control::clock::unix_ms;
 use cretoai_entry::Cursor;
 use cretoai_search::{Table, TableFormat};
@@ -197,6 +197,13 @@ fn warn_of_lacking(all: &[Lacking]) {
     }
 }
 
+/// Names the number of events on which a source profile exceeded its budget, and the effect.
+pub(crate) fn warn_of_unevaluated(count: u64, effect: &str) {
+    if count > 0 {
+        eprintln!("cretoai: events too costly for a source profile, {effect}: {count}");
+    }
+}
+
 struct Printer {
     /// The form for programs, if one is wanted.
     lines: Option<Table>,
@@ -206,6 +213,10 @@ struct Printer {
     last: Option<Cursor>,
     warned: Option<String>,
     has_named_lacking: bool,
+    /// The number of unevaluated events that have been reported as left out.
+    left_out: u64,
+    /// The number of printed entries whose fields are unknown.
+    without_fields: u64,
     /// Absent while it follows new entries.
     progress: Option<Progress>,
     buffer: Vec<u8>,
@@ -223,6 +234,8 @@ impl Printer {
             last: None,
             warned: None,
             has_named_lacking: false,
+            left_out: 0,
+            without_fields: 0,
             progress: None,
         })
     }
@@ -254,7 +267,27 @@ impl Printer {
         if result.is_ok() || self.printed > 0 {
             self.flush()?;
         }
+        self.report_unevaluated(entries);
         result
+    }
+
+    fn report_unevaluated(&mut self, entries: &Entries) {
+        let reported = std::mem::replace(&mut self.left_out, entries.unevaluated());
+        warn_of_unevaluated(self.left_out - reported, "left out");
+        warn_of_unevaluated(std::mem::take(&mut self.without_fields), "shown without fields");
+    }
+
+    /// Writes the line for programs. It may be many times as large as its event.
+    fn write_line(&mut self, entry: &EntryView, details: &EntryDetails) -> Result<()> {
+        let (event, mut column) = (entry.event(), 0);
+        while let Some(lines) = &self.lines
+            && let Some(next) =
+                lines.write_part(&mut self.buffer, entry, details, event.as_deref(), column)
+        {
+            column = next;
+            self.flush()?;
+        }
+        Ok(())
     }
 
     async fn fill(&mut self, entries: &mut Entries) -> Result<()> {
@@ -269,8 +302,13 @@ impl Printer {
             let entry = entries.next().await?;
             self.warn(entries);
             let Some(mut entry) = entry else { break };
-            if let Some(lines) = &self.lines {
-                lines.write(&mut self.buffer, &entry, entries.details());
+            self.without_fields += u64::from(entries.details().unevaluated);
+            // Following has no end at which to report a total.
+            if self.progress.is_none() {
+                self.report_unevaluated(entries);
+            }
+            if self.lines.is_some() {
+                self.write_line(&entry, entries.details())?;
             } else {
                 // People get the most readable identifier.
                 entry.actor = entries.details().actor_ids.first().cloned().or(entry.actor);

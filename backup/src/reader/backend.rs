@@ -5,8 +5,8 @@ use cretoai_bucket::source::{Catalog, ReadError, Scan};
 use cretoai_client::api::{NodeStatus, RecordPage, VertexView};
 use cretoai_entry::SourceList;
 use cretoai_http_api::{
-    Answer, ApiError, EPOCHS_BYTES, Found, Located, Lookup, ReadBackend, Search, epoch_page,
-    unknown_payload,
+    Answer, ApiError, EPOCHS_BYTES, Found, Located, Lookup, ReadBackend, Search, cancel_on_drop,
+    epoch_page, unknown_payload,
 };
 use cretoai_ledger::{Receipted, RecordData};
 use cretoai_search::Scanned;
@@ -74,16 +74,32 @@ impl BucketBackend {
 }
 
 impl ReadBackend for BucketBackend {
-    fn search(&self, search: Search) -> Answer<'_, Found> {
-        self.read(move |scan| cretoai_ledger::search(&scan, &search))
+    fn search(&self, mut search: Search) -> Answer<'_, Found> {
+        async move {
+            let _cancel = cancel_on_drop(&mut search);
+            self.read(move |scan| cretoai_ledger::search(&scan, &search)).await
+        }
+        .boxed()
     }
 
-    fn scan(&self, request: cretoai_search::Scan) -> Answer<'_, Scanned> {
-        self.read(move |scan| cretoai_ledger::scan(&scan, &request))
+    fn scan(&self, mut request: cretoai_search::Scan) -> Answer<'_, Scanned> {
+        async move {
+            let _cancel = cancel_on_drop(&mut request.search);
+            self.read(move |scan| cretoai_ledger::scan(&scan, &request)).await
+        }
+        .boxed()
     }
 
-    fn sources(&self, search: Search, interval_ms: Option<NonZeroU64>) -> Answer<'_, SourceList> {
-        self.read(move |scan| cretoai_ledger::count_sources(&scan, &search, interval_ms))
+    fn sources(
+        &self,
+        mut search: Search,
+        interval_ms: Option<NonZeroU64>,
+    ) -> Answer<'_, SourceList> {
+        async move {
+            let _cancel = cancel_on_drop(&mut search);
+            self.read(move |scan| cretoai_ledger::count_sources(&scan, &search, interval_ms)).await
+        }
+        .boxed()
     }
 
     fn lookup(&self, id: Hash, valid_until_ms: Option<u64>) -> Answer<'_, Located> {

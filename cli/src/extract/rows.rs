@@ -42,6 +42,8 @@ const COLUMNS: [&str; 14] = [
 
 const FIELD_COLUMNS: [&str; 7] =
     ["actor", "action", "outcome", "eventTime", "result", "target", "address"];
+/// Marks a row whose fields are unknown. It may lie in any period.
+const UNEVALUATED: &str = "unevaluated";
 
 #[derive(Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum Format {
@@ -126,6 +128,8 @@ pub(super) struct Rows<W> {
     period: Option<Range<u64>>,
     outside: u64,
     untimed: u64,
+    /// The number of events on which a profile exceeded its budget.
+    unevaluated: u64,
     /// Parts that no entry has claimed, oldest first, and the size of their data.
     parts: VecDeque<(Extracted, Part)>,
     bytes: usize,
@@ -157,6 +161,7 @@ impl<W: Write> Rows<W> {
             period: None,
             outside: 0,
             untimed: 0,
+            unevaluated: 0,
             parts: VecDeque::new(),
             bytes: 0,
             fragments: 0,
@@ -203,6 +208,7 @@ impl<W: Write> Rows<W> {
         while !self.parts.is_empty() {
             self.write_oldest_part()?;
         }
+        crate::search::warn_of_unevaluated(self.unevaluated, "written without fields");
         Ok(self.fragments)
     }
 
@@ -264,7 +270,7 @@ impl<W: Write> Rows<W> {
 
     /// The derived columns, and the event time.
     fn fields(
-        &self,
+        &mut self,
         payload: &Extracted,
         event: Option<&[u8]>,
         metadata: &Metadata,
@@ -277,8 +283,13 @@ impl<W: Write> Rows<W> {
             attributes: Some(metadata.attributes.clone()),
             ..EntryView::default()
         };
-        let Fields { actor, action, outcome, time_ms, result, target, address, .. } =
-            Fields::of_entry(&view, event, Mapping { rules, profiles: &self.profiles });
+        let Fields {
+            actor, action, outcome, time_ms, result, target, address, is_unevaluated, ..
+        } = Fields::of_entry(&view, event, Mapping { rules, profiles: &self.profiles });
+        if is_unevaluated {
+            self.unevaluated += 1;
+            return ([(UNEVALUATED, "true".into())].into(), None);
+        }
         let (time, result) = (time_ms.map(super::date), result.map(String::from));
         let named =
             FIELD_COLUMNS.into_iter().zip([actor, action, outcome, time, result, target, address]);
@@ -308,6 +319,7 @@ impl<W: Write> Rows<W> {
 
     fn write(&mut self, row: &Row) -> io::Result<()> {
         if let Some(period) = &self.period
+            && !row.fields.contains_key(UNEVALUATED)
             && !row.event_time_ms.is_some_and(|time| period.contains(&time))
         {
             *if row.event_time_ms.is_some() { &mut self.outside } else { &mut self.untimed } += 1;

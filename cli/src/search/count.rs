@@ -4,7 +4,7 @@ use super::{
     Selection, explain,
     output::{printable, time},
     progress::Progress,
-    warn_of_lacking,
+    warn_of_lacking, warn_of_unevaluated,
 };
 use crate::print;
 use anyhow::Result;
@@ -75,6 +75,7 @@ pub(crate) async fn run(client: &Client, options: &Options, json: bool) -> Resul
     if let Some(warning) = &counts.warning {
         eprintln!("cretoai: the result may be incomplete: {}", printable(warning));
     }
+    warn_of_unevaluated(counts.unevaluated, "not counted");
     if !counts.complete {
         eprintln!("cretoai: the server lacks some records of this period; they are not counted");
     }

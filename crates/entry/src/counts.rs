@@ -68,6 +68,9 @@ pub struct Counts {
     pub histogram: Vec<Interval>,
     /// The matches that a histogram by event time leaves out, because they name none.
     pub untimed: u64,
+    /// The events that no other number includes, because a profile exceeded its budget on them.
+    #[serde(skip_serializing_if = "is_zero", default)]
+    pub unevaluated: u64,
     /// The filtered fields that some topics lack.
     #[serde(skip_serializing_if = "Vec::is_empty", default)]
     pub lacking: Vec<Lacking>,
@@ -85,6 +88,10 @@ pub struct Counts {
     pub warning: Option<String>,
 }
 
+const fn is_zero(count: &u64) -> bool {
+    *count == 0
+}
+
 impl Counts {
     /// The most values of a field that a response has.
     pub const MAX_TOP: usize = 10_000;
@@ -94,6 +101,7 @@ impl Counts {
         let are_both_counted = self.total > 0 && other.total > 0;
         self.total += other.total;
         self.untimed += other.untimed;
+        self.unevaluated += other.unevaluated;
         self.fields.resize_with(self.fields.len().max(other.fields.len()), FieldCounts::default);
         for (own, other) in self.fields.iter_mut().zip(other.fields) {
             // A value that one side has left out may be listed by the other.

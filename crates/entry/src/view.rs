@@ -141,6 +141,9 @@ pub struct EntryDetails {
     /// The source profile that recognized the event.
     #[serde(skip_serializing_if = "Option::is_none", default)]
     pub profile: Option<String>,
+    /// True if the derived fields are unknown, because a profile exceeded its budget on the event.
+    #[serde(skip_serializing_if = "std::ops::Not::not", default)]
+    pub unevaluated: bool,
 }
 
 /// A payload at the position where it executed.

@@ -204,7 +204,13 @@ pub(crate) async fn store(
                 let entry = spawn_blocking(move || {
                     let mapping = Mapping { rules: &rules.fields, profiles: &rules.profiles };
                     let (topic, content_type) = (topic.as_str(), &metadata.content_type);
-                    let fields = Fields::of_event(topic, content_type, &data, recorded_ms, mapping);
+                    let of = |mapping| {
+                        Fields::of_event(topic, content_type, &data, recorded_ms, mapping)
+                    };
+                    let mut fields = of(mapping);
+                    if fields.is_unevaluated {
+                        fields = of(Mapping { profiles: &[], ..mapping });
+                    }
                     metadata.attributes.extend(fields.into_attributes());
                     metadata.in_parts(&data, &ids)
                 });

@@ -2,7 +2,9 @@
 
 use crate::{
     ApiError, TopicGrant,
+    cancel::end_with_caller,
     filter::{Filter, bad},
+    matches::UNEVALUATED_WARNING,
     openapi::Refusal,
     parameters::{LARGEST, number, period, sequence},
     request::{Api, Shared},
@@ -84,6 +86,7 @@ async fn count(
     counts.warning = match scanned.unreadable {
         Some(sequence) if !may_skip => return Err(api.ledger.unreadable_error(sequence)),
         Some(sequence) => Some(format!("damaged records were skipped, first {sequence}")),
+        None if counts.unevaluated > 0 => Some(UNEVALUATED_WARNING.into()),
         None => api.advice(&search, period, is_held, counts.total == 0),
     };
     (counts.from, counts.to, counts.lacking) = (search.from, search.to, lacking);
@@ -116,6 +119,7 @@ async fn count_entries(
     caller: Option<Extension<Caller>>,
     rights: Option<Extension<TopicGrant>>,
 ) -> Result<Response, ApiError> {
+    end_with_caller();
     let (mut range, mut counted, mut top) =
         (Period::default(), GroupingParameters::default(), None);
     let mut single = [

@@ -42,6 +42,7 @@ pub(crate) fn documented() -> OpenApiRouter<Arc<Shared>> {
 /// An event `entry` has an `EntryView` as its data and a cursor as its id, so a client that
 /// reconnects with `Last-Event-ID` gets every entry once. Without `from` or a cursor, the stream
 /// begins with the next decision. An event `end` gives the reason why the server ends the stream.
+/// An event `unevaluated` has the `count` of events on which a profile exceeded its budget.
 #[utoipa::path(
     get,
     path = "/v1/stream/entries",
@@ -179,7 +180,11 @@ impl Follower {
         if is_other_version && !std::mem::replace(&mut self.has_warned, true) {
             events += &format!(": {OLDER_WARNING}\n");
         }
-        for described in &self.api.describe(&self.search, found.entries).await {
+        if found.unevaluated > 0 {
+            let data = serde_json::json!({ "count": found.unevaluated });
+            events += &format!("event: unevaluated\ndata: {data}\n\n");
+        }
+        for described in &self.api.describe(&self.search, found.entries).await? {
             let data =
                 serde_json::to_string(described).map_err(|e| ApiError::internal(e.to_string()))?;
             events += &format!("id: {}\nevent: entry\ndata: {data}\n\n", described.entry.cursor());

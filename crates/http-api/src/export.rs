@@ -1,9 +1,11 @@
 //! Exports: all matches of a search as one stream of JSON Lines or CSV.
 //!
 //! Invariant: an export that lacks a match does not end like a complete one. Its response is aborted.
+//! Load never causes that: an export reserves its memory before the response begins.
 
 use crate::{
     ApiError, Rights, TopicGrant,
+    cancel::end_with_caller,
     counts::check_names,
     filter::{Filter, bad},
     matches::{Described, Matches},
@@ -23,7 +25,7 @@ use cretoai_client::api::Problem;
 use cretoai_control::api::encode_base64;
 use cretoai_entry::Cursor;
 use cretoai_search::{Search, Table, TableFormat};
-use cretoai_serve::Caller;
+use cretoai_serve::{Caller, Charge};
 use futures::{StreamExt, TryStreamExt, stream};
 use std::{collections::VecDeque, io, sync::Arc, time::Duration};
 use tokio::{task::JoinHandle, time::sleep};
@@ -31,8 +33,10 @@ use utoipa::IntoParams;
 use utoipa_axum::{router::OpenApiRouter, routes};
 
 const MAX_COLUMNS: usize = 64;
-/// A chunk of the body ends with the line that brings it to this size.
+/// A chunk of the body ends with the part of a line that brings it to this size.
 const CHUNK_BYTES: usize = 1 << 20;
+/// The most that a large event is charged, because the largest exceeds one caller's share.
+const LARGE_EVENT_BYTES: usize = 4 * CHUNK_BYTES;
 /// How often a page is requested again while the ledger is unavailable.
 const RETRIES: usize = 5;
 const BACKOFF: Duration = Duration::from_secs(1);
@@ -79,6 +83,7 @@ async fn export_entries(
     topics: Option<Extension<TopicGrant>>,
     rights: Option<Extension<Rights>>,
 ) -> Result<Response, ApiError> {
+    end_with_caller();
     let (mut range, mut layout) = (Period::default(), Layout::default());
     let mut single = [
         ("since", &mut range.since),
@@ -101,17 +106,36 @@ async fn export_entries(
     let place = api.streams.take(of(caller));
     let place = place
         .ok_or_else(|| ApiError::overloaded("this server has reached its limit of streams"))?;
+    let mut reserved = api.exporting.charge(place.caller);
+    if !reserved.grow(CHUNK_BYTES) {
+        return Err(ApiError::overloaded("this server has reached its limit of exports"));
+    }
     let (first, search, complete) = retry_from_first(|| async {
         let mut search = search.clone();
         let complete = api.resolve(&mut search, period).await?;
         Ok((api.locate(&search).await?, search, complete))
     })
     .await?;
-    let table = Table::new(format, &layout.column);
-    let (start, rights) = (Bytes::from(table.header()), rights.map(|Extension(rights)| rights));
-    let (api, pending) = (api.detached(), VecDeque::new());
-    let mut export = Export { api, search, table, rights, place, pending, next: None };
+    let table = Arc::new(Table::new(format, &layout.column));
+    let (header, rights) = (Bytes::from(table.header()), rights.map(|Extension(rights)| rights));
+    let (api, pending, line, next) = (api.detached(), VecDeque::new(), None, None);
+    let mut export = Export {
+        api,
+        search,
+        table,
+        rights,
+        place,
+        _reserved: reserved,
+        has_responded: false,
+        pending,
+        line,
+        next,
+    };
     export.take(first).await?;
+    // A failure in the first chunk still gets a status.
+    let start = if export.pending.is_empty() { None } else { export.chunk().await? };
+    export.has_responded = true;
+    let start = stream::iter([header].into_iter().chain(start).map(Ok));
     let chunks = stream::try_unfold(export, |mut export| async move {
         Ok(export.chunk().await?.map(|chunk| (chunk, export)))
     });
@@ -129,7 +153,7 @@ async fn export_entries(
         (HeaderName::from_static("x-accel-buffering"), "no"),
         (HeaderName::from_static("x-creto-complete"), if complete { "true" } else { "false" }),
     ];
-    Ok((head, Body::from_stream(stream::iter([Ok(start)]).chain(chunks))).into_response())
+    Ok((head, Body::from_stream(start.chain(chunks))).into_response())
 }
 
 /// The request for the next page, which ends when the client leaves.
@@ -158,14 +182,36 @@ impl Drop for Prefetch {
     }
 }
 
+/// A line that is being written.
+struct Line {
+    described: Described,
+    event: Option<Vec<u8>>,
+    /// The column with which it continues.
+    column: usize,
+    /// The charge of an event in parts. Its chunks share it.
+    charge: Option<Arc<Charge>>,
+}
+
+impl Line {
+    /// Appends its next part, and returns itself unless that was the last.
+    fn write(self, table: &Table, out: &mut Vec<u8>) -> Option<Self> {
+        let Described { entry, details } = &self.described;
+        let column = table.write_part(out, entry, details, self.event.as_deref(), self.column)?;
+        Some(Self { column, ..self })
+    }
+}
+
 struct Export {
     api: Api,
     search: Search,
-    table: Table,
+    table: Arc<Table>,
     rights: Option<Rights>,
     place: Place,
+    _reserved: Charge,
+    has_responded: bool,
     /// The entries of the current page that have no line yet.
     pending: VecDeque<Described>,
+    line: Option<Line>,
     next: Option<Prefetch>,
 }
 
@@ -175,11 +221,41 @@ impl Export {
         if let Some(sequence) = page.found.unreadable {
             return Err(self.api.ledger.unreadable_error(sequence));
         }
+        if page.found.unevaluated > 0 {
+            let count = page.found.unevaluated;
+            let detail =
+                format!("a source profile exceeded its budget on {count} events that may match");
+            return Err(ApiError::new(StatusCode::BAD_REQUEST, "bad_parameter", detail)
+                .field("profile")
+                .fix(
+                    "simplify the profile, or use GET /v1/entries, which leaves such events out",
+                ));
+        }
         self.next = page.found.next.map(|cursor| Prefetch::start(&self.api, &self.search, cursor));
         // The runtime would otherwise start that task only after this thread's work.
         tokio::task::yield_now().await;
-        self.pending = self.api.describe(&self.search, page.found.entries).await.into();
+        self.pending = self.api.describe(&self.search, page.found.entries).await?.into();
         Ok(())
+    }
+
+    /// Begins the line of an entry. A large event waits until the server has room for it.
+    async fn begin(&self, mut described: Described) -> Result<Line, ApiError> {
+        let entry = &mut described.entry;
+        let Some(size) = entry.parts.and(entry.size) else {
+            return Ok(Line { event: entry.event(), described, column: 0, charge: None });
+        };
+        let mut charge = self.api.answering.charge(self.place.caller);
+        while !charge.grow(LARGE_EVENT_BYTES.min(size as usize)) {
+            if !self.has_responded {
+                return Err(ApiError::overloaded("this server holds too many unread responses"));
+            }
+            sleep(BACKOFF).await;
+        }
+        let event = self.api.assemble(entry).await.ok_or_else(|| {
+            ApiError::not_ready(&format!("a part of entry {} cannot be read", entry.id))
+        })?;
+        entry.data = self.table.has_entry().then(|| encode_base64(&event));
+        Ok(Line { described, event: Some(event), column: 0, charge: Some(Arc::new(charge)) })
     }
 
     /// The next lines, or `None` after the last.
@@ -188,7 +264,7 @@ impl Export {
             if self.place.is_lost() || self.rights.as_ref().is_some_and(|Rights(hold)| !hold()) {
                 return Err(ApiError::not_ready("the export has lost its place or its rights"));
             }
-            if !self.pending.is_empty() {
+            if self.line.is_some() || !self.pending.is_empty() {
                 break;
             }
             let Some(mut next) = self.next.take() else { return Ok(None) };
@@ -196,23 +272,39 @@ impl Export {
                 (&mut next.0).await.map_err(|error| ApiError::internal(error.to_string()))?;
             self.take(page?).await?;
         }
-        let mut lines = Vec::new();
-        while lines.len() < CHUNK_BYTES
-            && let Some(Described { mut entry, details }) = self.pending.pop_front()
-        {
-            if entry.parts.is_some() {
-                let event = self.api.assemble(&entry).await.ok_or_else(|| {
-                    ApiError::not_ready(&format!("a part of entry {} cannot be read", entry.id))
-                })?;
-                entry.data = Some(encode_base64(&event));
+        let mut chunk = Chunk::default();
+        while chunk.lines.len() < CHUNK_BYTES && chunk.charge.is_none() {
+            let line = match self.line.take() {
+                Some(line) => line,
+                None => match self.pending.pop_front() {
+                    Some(described) => self.begin(described).await?,
+                    None => break,
+                },
+            };
+            chunk.charge.clone_from(&line.charge);
+            if line.charge.is_some() {
+                let table = Arc::clone(&self.table);
+                let write = move || (line.write(&table, &mut chunk.lines), chunk);
+                (self.line, chunk) = self.api.evaluate(write).await?;
+            } else {
+                self.line = line.write(&self.table, &mut chunk.lines);
+                // Columns may read much and write little.
+                tokio::task::consume_budget().await;
             }
-            self.table.write(&mut lines, &entry, &details);
         }
-        let mut charge = self.api.answering.charge(self.place.caller);
-        // The line of the largest event exceeds one caller's share.
-        if !charge.grow(lines.len().min(4 * CHUNK_BYTES)) {
-            return Err(ApiError::overloaded("this server holds too many unread responses"));
-        }
-        Ok(Some(charge.hold(lines)))
+        Ok(Some(Bytes::from_owner(chunk)))
+    }
+}
+
+/// Lines, with the charge of the large event among them.
+#[derive(Default)]
+struct Chunk {
+    lines: Vec<u8>,
+    charge: Option<Arc<Charge>>,
+}
+
+impl AsRef<[u8]> for Chunk {
+    fn as_ref(&self) -> &[u8] {
+        &self.lines
     }
 }

@@ -3,6 +3,7 @@
 
 use crate::{
     ApiError, TopicGrant,
+    cancel::end_with_caller,
     epochs::own_genesis,
     history::HistoryFault,
     openapi::{Binary, Refusal},
@@ -97,6 +98,7 @@ async fn extract(
     caller: Option<Extension<Caller>>,
     topics: Option<Extension<TopicGrant>>,
 ) -> Result<Response, ApiError> {
+    end_with_caller();
     let (Path(name), Query(query)) = (topic.map_err(bad_path)?, query.map_err(bad_query)?);
     check_spelling(&uri, EXTRACT)?;
     let topic = readable_topic(Some(&name), topics.as_deref())?;

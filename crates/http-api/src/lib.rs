@@ -11,6 +11,7 @@ mod anchor_log;
 mod anchors;
 mod batch;
 mod caching;
+mod cancel;
 mod capacity;
 mod commit;
 mod compat;
@@ -55,6 +56,7 @@ mod streams;
 mod submit;
 mod writer;
 
+pub use cancel::cancel_on_drop;
 pub use commit::not_final;
 /// The former name of [`ApiBackend`].
 pub use compat::ApiBackend as Ledger;

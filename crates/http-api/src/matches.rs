@@ -4,17 +4,21 @@ use crate::{
     ApiError, Lookup,
     request::{Api, unix_ms},
 };
-use cretoai_entry::{Assembler, Content, EntryDetails, EntryView, Stored, read};
-use cretoai_search::{Fields, Found, Mapping, Search};
+use cretoai_entry::{Content, EntryDetails, EntryView, MAX_EVENT_BYTES, Stored, read, sha256};
+use cretoai_search::{Cancellation, Fields, Found, Mapping, Search};
+use cretoai_serve::CancelOnDrop;
 use cretoai_types::{Hash, Outcome};
 use futures::{StreamExt, stream};
 use serde::Serialize;
-use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, atomic::Ordering::Relaxed};
+use tokio::task::spawn_blocking;
 
 /// The most bytes of large events that one page reads for their fields. Further events show the
 /// fields that they were stored with.
 const ASSEMBLED_BYTES: u64 = 32 << 20;
 const PART_READS: usize = 8;
+/// The most entries whose fields one turn of a thread derives.
+const BATCH: usize = 64;
 /// From this limit on, a page is cheaper by a scan, whose nodes derive no fields.
 const LISTING_LIMIT: usize = 500;
 /// How long searches do without scans after the backend has refused one.
@@ -22,6 +26,9 @@ const SCAN_BACKOFF_MS: u64 = 10_000;
 
 pub(crate) const OLDER_WARNING: &str = "some nodes or the history reader run another release, so \
     the filters matched by its source profiles; finish the upgrade";
+
+pub(crate) const UNEVALUATED_WARNING: &str = "a source profile exceeded its budget on some events, \
+    which are left out; try it on them with `cretoai fields`";
 
 /// An entry with all its derived fields.
 #[derive(Serialize)]
@@ -96,24 +103,58 @@ impl Api {
     }
 
     /// Derives the fields of the matches of a search.
-    pub(crate) async fn describe(&self, search: &Search, views: Vec<EntryView>) -> Vec<Described> {
+    pub(crate) async fn describe(
+        &self,
+        search: &Search,
+        views: Vec<EntryView>,
+    ) -> Result<Vec<Described>, ApiError> {
         let own = self.rules();
-        let rules = [&own.fields[..], &search.event.rules].concat();
-        let profiles = [&search.event.profiles[..], &own.profiles].concat();
+        let rules: Arc<[_]> = [&own.fields[..], &search.event.rules].concat().into();
+        // The search may have the server's profiles already, and they share one budget.
+        let further = own.profiles.iter().filter(|own| !search.event.profiles.contains(own));
+        let profiles: Arc<[_]> = search.event.profiles.iter().chain(further).cloned().collect();
         let (mut entries, mut budget) = (Vec::with_capacity(views.len()), ASSEMBLED_BYTES);
-        for mut entry in views {
-            let event = match entry.parts.and(entry.size) {
-                Some(size) if size <= budget => {
-                    budget -= size;
-                    self.assemble(&entry).await
-                }
-                _ => entry.event(),
+        let (cancel, mut views) = (CancelOnDrop::default(), views.into_iter());
+        while views.len() > 0 {
+            let (mut batch, mut is_large) = (Vec::new(), false);
+            while batch.len() < BATCH
+                && !is_large
+                && let Some(entry) = views.next()
+            {
+                let event = match entry.parts.and(entry.size) {
+                    Some(size) if size <= budget => {
+                        (budget, is_large) = (budget - size, true);
+                        self.assemble(&entry).await
+                    }
+                    _ => entry.event(),
+                };
+                batch.push((entry, event));
+            }
+            let is_costly = is_large || !profiles.is_empty();
+            let (rules, profiles) = (Arc::clone(&rules), Arc::clone(&profiles));
+            let cancellation = Cancellation::from(cancel.flag());
+            let derive = move || -> Vec<Described> {
+                let mapping = Mapping { rules: &rules, profiles: &profiles };
+                let described = |(mut entry, event): (EntryView, Option<Vec<u8>>)| {
+                    let fields =
+                        Fields::of_entry_until(&entry, event.as_deref(), mapping, &cancellation);
+                    Described { details: fields.assign_to(&mut entry), entry }
+                };
+                batch.into_iter().map(described).collect()
             };
-            let mapping = Mapping { rules: &rules, profiles: &profiles };
-            let details = Fields::of_entry(&entry, event.as_deref(), mapping).assign_to(&mut entry);
-            entries.push(Described { entry, details });
+            entries.extend(if is_costly { self.evaluate(derive).await? } else { derive() });
         }
-        entries
+        Ok(entries)
+    }
+
+    /// Runs work that would delay the other tasks of the runtime, such as a node's transport.
+    pub(crate) async fn evaluate<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, ApiError> {
+        let permit = Arc::clone(&self.evaluators).acquire_owned().await;
+        let done = spawn_blocking(move || (work(), permit).0).await;
+        done.map_err(|error| ApiError::internal(error.to_string()))
     }
 
     /// The event of an entry in parts, if all of them can be read now.
@@ -124,13 +165,16 @@ impl Api {
         let Content::Parts { size, ids } = &entry.content else { return None };
         let reads = stream::iter(ids.clone()).map(|id| self.stored_in(&view.topic, id));
         let mut parts = reads.buffered(PART_READS).boxed();
-        let (mut assembler, mut left) = (Assembler::default(), *size);
-        for id in ids {
-            let Stored::Part(part) = parts.next().await?? else { return None };
-            left = left.checked_sub(part.data.len())?;
-            assembler.add(*id, part);
+        let mut event = Vec::with_capacity(MAX_EVENT_BYTES.min(*size));
+        while let Some(part) = parts.next().await {
+            match part? {
+                Stored::Part(part) if event.len() + part.data.len() <= *size => {
+                    event.extend(part.data)
+                }
+                _ => return None,
+            }
         }
-        assembler.event(&entry).ok()?
+        (event.len() == *size && sha256(&event) == entry.digest).then_some(event)
     }
 
     /// An executed payload of a topic. The caller may have no right to read others.

@@ -148,13 +148,19 @@ fn describe_node(document: &mut Written) {
     }
 }
 
-/// Adds the fields for which the Rust type `EntryView` has no place to its schema.
+/// Adds the fields for which the Rust types `EntryView` and `EntryPage` have no place.
 fn describe_entry(document: &mut Written) {
     let schemas = &mut document.components.get_or_insert_default().schemas;
     if let Some(RefOr::T(Schema::Object(entry))) = schemas.get_mut("EntryView")
         && let RefOr::T(Schema::Object(details)) = EntryDetails::schema()
     {
         entry.properties.extend(details.properties);
+    }
+    if let Some(RefOr::T(Schema::Object(page))) = schemas.get_mut("EntryPage") {
+        let count = ObjectBuilder::new().schema_type(Type::Integer).minimum(Some(1)).description(Some(
+            "The events that may match but are left out, because a profile exceeded its budget.",
+        ));
+        page.properties.insert("unevaluated".to_owned(), count.into());
     }
 }
 

@@ -21,6 +21,7 @@ use std::{
     sync::{Arc, atomic::AtomicU64},
     time::Duration,
 };
+use tokio::sync::Semaphore;
 
 /// The longest that a request waits for an outcome.
 const MAX_WAIT_MS: u64 = 60_000;
@@ -31,6 +32,10 @@ const RECEIVING: usize = 64 << 20;
 const WAITING: usize = 256 << 20;
 /// Bytes of answers that their readers have not read yet. The largest answer has room.
 const ANSWERING: usize = LARGEST_ANSWER;
+/// Bytes that exports reserve for their chunks. Slow exports thus delay no other read.
+const EXPORTING: usize = 64 << 20;
+/// The number of requests that derive costly fields at a time.
+const EVALUATORS: usize = 4;
 
 /// Returns the backends for a request with these extensions. A history reader has none for writes.
 pub(crate) type OpenBackends =
@@ -116,6 +121,8 @@ pub(crate) struct Shared {
     pub(crate) receiving: Arc<Budget>,
     pub(crate) waiting: Arc<Budget>,
     pub(crate) answering: Arc<Budget>,
+    pub(crate) exporting: Arc<Budget>,
+    pub(crate) evaluators: Arc<Semaphore>,
     pub(crate) streams: Arc<Streams>,
     pub(crate) intake: Capacity,
     /// From this epoch on, the epochs alone are known to exceed the size limit of a receipt.
@@ -136,6 +143,8 @@ impl Shared {
             receiving: Budget::new(RECEIVING),
             waiting: Budget::new(WAITING),
             answering: Budget::new(ANSWERING),
+            exporting: Budget::new(EXPORTING),
+            evaluators: Arc::new(Semaphore::new(EVALUATORS)),
             streams: Arc::default(),
             intake: Capacity::default(),
             oversized_epoch: AtomicU64::new(u64::MAX),

@@ -5,6 +5,7 @@
 
 use crate::{
     ApiError, TopicGrant,
+    cancel::end_with_caller,
     counts::{GroupingParameters, grouping},
     filter::{Filter, bad},
     openapi::Refusal,
@@ -14,7 +15,7 @@ use crate::{
 };
 use axum::{Extension, http::Uri, response::Response};
 use cretoai_entry::{Counts, EntryView, Lacking};
-use cretoai_search::{Found, Goal, Grouping, Scan, Scanned, Search};
+use cretoai_search::{Found, Goal, Grouping, Scan, Scanned, Search, footprint};
 use cretoai_serve::Caller;
 use cretoai_types::Sequence;
 use serde::{Deserialize, Serialize};
@@ -30,22 +31,30 @@ use utoipa_axum::{router::OpenApiRouter, routes};
 const FIRST_BUDGET: u64 = 1 << 15;
 const MIN_BUDGET: u64 = 1 << 12;
 const MAX_BUDGET: u64 = 1 << 19;
+/// An own profile may make each entry far more costly, so its first and its least budget are so
+/// many times smaller.
+const PROFILE_COST: u64 = 32;
 /// The time that a page should take, and the most by which its budget grows.
 const PAGE_TIME: Duration = Duration::from_millis(300);
 const MAX_GROWTH: f64 = 4.0;
 /// A search starts no further page after this time, or after the shorter one if it has a match.
 const SEARCH_TIME: Duration = Duration::from_secs(1);
 const MATCH_TIME: Duration = Duration::from_millis(400);
+/// Nor does it with so many bytes of events.
+const SEARCH_BYTES: usize = 2 << 20;
 /// A search then abandons a later page. Released clients wait 4 s.
 const SEARCH_DEADLINE: Duration = Duration::from_secs(3);
-/// A count starts no further page after this time, or with so many intervals.
+/// A count starts no further page after this time, or with so many intervals or bytes of values.
 const COUNT_TIME: Duration = Duration::from_millis(2_500);
 const MAX_INTERVALS: usize = 10_000;
+const MAX_VALUE_BYTES: usize = 12 << 20;
 /// The values of a field that a count keeps between its pages.
 const KEPT_VALUES: usize = 2 * Counts::MAX_TOP;
 /// The newest entries by which a topic is said to lack a field, and the time to examine them.
 const SAMPLE_BUDGET: u64 = 1 << 16;
 const SAMPLE_TIME: Duration = Duration::from_secs(2);
+/// The most topics that are named for one field.
+const MAX_LACKING: usize = 1_000;
 
 pub(crate) fn documented() -> OpenApiRouter<Arc<Shared>> {
     OpenApiRouter::new().routes(routes!(scan_page))
@@ -120,6 +129,7 @@ async fn scan_page(
     caller: Option<Extension<Caller>>,
     rights: Option<Extension<TopicGrant>>,
 ) -> Result<Response, ApiError> {
+    end_with_caller();
     let (mut paging, mut counted) = (Paging::default(), GroupingParameters::default());
     let mut single = [
         ("to", &mut paging.to),
@@ -164,10 +174,15 @@ async fn scan_page(
     api.json(caller, &ScanPage { entries, counts, fields })
 }
 
+/// A budget for ordinary entries, as one for those of a search.
+const fn scaled(budget: u64, search: &Search) -> u64 {
+    if search.event.profiles.is_empty() { budget } else { budget / PROFILE_COST }
+}
+
 /// The budget after a page that took some time.
-fn next_budget(budget: u64, elapsed: Duration) -> u64 {
+fn next_budget(Scan { search, budget, .. }: &Scan, elapsed: Duration) -> u64 {
     let factor = PAGE_TIME.div_duration_f64(elapsed).min(MAX_GROWTH);
-    ((budget as f64 * factor) as u64).clamp(MIN_BUDGET, MAX_BUDGET)
+    ((*budget as f64 * factor) as u64).clamp(scaled(MIN_BUDGET, search), MAX_BUDGET)
 }
 
 impl Api {
@@ -180,15 +195,23 @@ impl Api {
 
     /// The first page of a listing, if its matches are dense enough to fill it.
     pub(crate) async fn scan_dense(&self, search: &Search) -> Result<Option<Found>, ApiError> {
-        let scan = Scan { search: search.clone(), goal: Goal::Entries, budget: FIRST_BUDGET };
-        let Scanned { entries, next, unreadable, .. } = self.scan(&scan).await?;
+        let scan = Scan {
+            search: search.clone(),
+            goal: Goal::Entries,
+            budget: scaled(FIRST_BUDGET, search),
+        };
+        let Scanned { entries, next, unreadable, counts, .. } = self.scan(&scan).await?;
         let is_full = next.is_none() || next == entries.last().map(EntryView::cursor);
-        Ok(is_full.then_some(Found { entries, next, unreadable }))
+        Ok(is_full.then_some(Found { entries, next, unreadable, unevaluated: counts.unevaluated }))
     }
 
     /// Scans until a page is full, or for about a second.
     pub(crate) async fn scan_entries(&self, search: &Search) -> Result<Found, ApiError> {
-        let mut scan = Scan { search: search.clone(), goal: Goal::Entries, budget: FIRST_BUDGET };
+        let mut scan = Scan {
+            search: search.clone(),
+            goal: Goal::Entries,
+            budget: scaled(FIRST_BUDGET, search),
+        };
         let (started, mut found) = (Instant::now(), Found::default());
         loop {
             let (page_started, has_matches) = (Instant::now(), !found.entries.is_empty());
@@ -206,15 +229,17 @@ impl Api {
             };
             let is_full = page.next == page.entries.last().map(EntryView::cursor);
             found.entries.extend(page.entries);
+            found.unevaluated += page.counts.unevaluated;
+            let bytes: usize = found.entries.iter().flat_map(|it| &it.data).map(String::len).sum();
             (found.next, found.unreadable) = (page.next, found.unreadable.or(page.unreadable));
             scan.search.limit = search.limit.saturating_sub(found.entries.len());
             let time = if found.entries.is_empty() { SEARCH_TIME } else { MATCH_TIME };
             let is_over = is_full || scan.search.limit == 0 || started.elapsed() >= time;
-            if found.next.is_none() || is_over {
+            if found.next.is_none() || is_over || bytes >= SEARCH_BYTES {
                 return Ok(found);
             }
             scan.search.cursor = found.next;
-            scan.budget = next_budget(scan.budget, page_started.elapsed());
+            scan.budget = next_budget(&scan, page_started.elapsed());
         }
     }
 
@@ -225,7 +250,7 @@ impl Api {
         grouping: &Grouping,
     ) -> Result<Scanned, ApiError> {
         let goal = Goal::Counts(grouping.clone());
-        let mut scan = Scan { search: search.clone(), goal, budget: FIRST_BUDGET };
+        let mut scan = Scan { search: search.clone(), goal, budget: scaled(FIRST_BUDGET, search) };
         let (started, mut sum) = (Instant::now(), Scanned::default());
         sum.counts = grouping.zero();
         loop {
@@ -238,8 +263,12 @@ impl Api {
                 return Ok(sum);
             }
             sum.counts.keep_top(KEPT_VALUES);
+            let values = sum.counts.fields.iter().flat_map(|field| &field.values);
+            if values.map(|one| footprint(&one.value)).sum::<usize>() >= MAX_VALUE_BYTES {
+                return Ok(sum);
+            }
             scan.search.cursor = sum.next;
-            scan.budget = next_budget(scan.budget, page_started.elapsed());
+            scan.budget = next_budget(&scan, page_started.elapsed());
         }
     }
 
@@ -263,7 +292,7 @@ impl Api {
             let without = page.fields.iter().filter(|(_, names)| !names.contains(field.name()));
             let mut lacking = Lacking::default();
             lacking.field = field.to_string();
-            lacking.topics.extend(without.map(|(topic, _)| topic.clone()));
+            lacking.topics.extend(without.take(MAX_LACKING).map(|(topic, _)| topic.clone()));
             lacking.sampled = page.next.is_some() || page.unreadable.is_some();
             Some(lacking).filter(|lacking| !lacking.topics.is_empty())
         };
@@ -277,7 +306,8 @@ mod tests {
 
     #[test]
     fn budget_follows_the_time_of_the_last_page_within_bounds() {
-        let after = |budget, ms| next_budget(budget, Duration::from_millis(ms));
+        let scan = |budget| Scan { search: Search::default(), goal: Goal::Entries, budget };
+        let after = |budget, ms| next_budget(&scan(budget), Duration::from_millis(ms));
         assert_eq!([after(10_000, 0), after(10_000, 150)], [40_000, 20_000]);
         assert_eq!([after(MAX_BUDGET, 1), after(10_000, 60_000)], [MAX_BUDGET, MIN_BUDGET]);
     }

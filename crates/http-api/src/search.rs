@@ -5,8 +5,9 @@
 
 use crate::{
     ApiError, TopicGrant,
+    cancel::end_with_caller,
     filter::{Filter, bad, hidden_topic},
-    matches::{Described, Matches, OLDER_WARNING},
+    matches::{Described, Matches, OLDER_WARNING, UNEVALUATED_WARNING},
     openapi::Refusal,
     parameters::{LARGEST, number, period, sequence},
     request::{Api, Shared, unix_ms},
@@ -20,7 +21,7 @@ use cretoai_types::Sequence;
 use cretoai_verify::time::parse_at;
 use futures::future::join;
 use serde::Serialize;
-use std::sync::Arc;
+use std::{num::NonZeroU64, sync::Arc};
 use utoipa::IntoParams;
 use utoipa_axum::{router::OpenApiRouter, routes};
 
@@ -73,6 +74,8 @@ struct Page {
     warning: Option<String>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     lacking: Vec<Lacking>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    unevaluated: Option<NonZeroU64>,
 }
 
 pub(crate) fn is_descending(order: Option<&str>) -> Result<bool, ApiError> {
@@ -173,17 +176,19 @@ impl Api {
         let warning = match found.unreadable {
             Some(sequence) if !may_skip => return Err(self.ledger.unreadable_error(sequence)),
             Some(sequence) => Some(format!("damaged records were skipped, first {sequence}")),
+            None if found.unevaluated > 0 => Some(UNEVALUATED_WARNING.into()),
             None if is_other_version => Some(OLDER_WARNING.into()),
             None => self.advice(&search, period, is_held, found.entries.is_empty()),
         };
         Ok(Page {
-            entries: self.describe(&search, found.entries).await,
+            entries: self.describe(&search, found.entries).await?,
             next: found.next.map(|cursor| cursor.to_string()),
             from: search.from,
             to: search.to,
             complete: is_held && found.unreadable.is_none(),
             warning,
             lacking,
+            unevaluated: NonZeroU64::new(found.unevaluated),
         })
     }
 }
@@ -208,6 +213,7 @@ async fn search_entries(
     caller: Option<Extension<Caller>>,
     rights: Option<Extension<TopicGrant>>,
 ) -> Result<Response, ApiError> {
+    end_with_caller();
     let Period { mut since, mut until, mut to } = Period::default();
     let Paging { mut order, mut limit, mut skip_parts } = Paging::default();
     let mut paging = [

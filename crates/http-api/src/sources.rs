@@ -2,6 +2,7 @@
 
 use crate::{
     ApiError, ReadBackend, Search, TopicGrant,
+    cancel::end_with_caller,
     filter::{Filter, bad},
     openapi::Refusal,
     parameters::{LARGEST, number, period, sequence},
@@ -97,6 +98,7 @@ async fn list_sources(
     caller: Option<Extension<Caller>>,
     rights: Option<Extension<TopicGrant>>,
 ) -> Result<Response, ApiError> {
+    end_with_caller();
     let [mut since, mut until, mut to, mut interval] = [const { None }; 4];
     let mut others = [
         ("since", &mut since),

@@ -8,16 +8,21 @@ use axum::{
 };
 use cretoai_client::api::{EvidenceList, NodeStatus, RecordPage, VertexView};
 use cretoai_control::api::encode_base64;
-use cretoai_entry::{ANONYMOUS, Metadata};
+use cretoai_entry::{ANONYMOUS, EntryView, Metadata};
 use cretoai_http_api::{
-    Answer, ApiBackend, ApiError, AuthenticatedGateway, Description, Lookup, Progress, RELAYED,
-    Submitted, Topics, router,
+    Answer, ApiBackend, ApiError, AuthenticatedGateway, Description, Found, Lookup, Progress,
+    RELAYED, Search, Submitted, Topics, cancel_on_drop, router,
 };
+use cretoai_search::Cancellation;
+use cretoai_serve::{Arriving, Limits, Listener, Watch};
 use cretoai_types::{
     Epoch, EpochStep, Hash, Height, MAX_PAYLOAD_DATA, NodeId, Payload, Proposal, Receipt, Sequence,
     Topic, View,
 };
-use futures::{FutureExt, future::ready};
+use futures::{
+    FutureExt,
+    future::{pending, ready},
+};
 use http_body_util::BodyExt;
 use serde_json::{Value, json};
 use std::{
@@ -28,7 +33,12 @@ use std::{
     },
     time::Duration,
 };
-use tokio::sync::watch;
+use tokio::{
+    io::AsyncWriteExt,
+    net::TcpStream,
+    sync::{mpsc, watch},
+    time::{sleep, timeout},
+};
 
 const NOW: u64 = 1_767_225_600_000;
 const UNTIL: (&str, &str) = ("valid-until", "1767225620000");
@@ -48,6 +58,10 @@ struct Backend {
     accepts_relays: bool,
     /// Whether every time is refused as pruned, as by the nodes of a gateway that hold the least.
     refuses_times: bool,
+    /// The result of every search. Without one, searches are refused.
+    found: Option<Found>,
+    /// If set, searches never end. Each sends its cancellation.
+    searches: Option<mpsc::UnboundedSender<Cancellation>>,
 }
 
 fn ok<'a, T: Send + 'a>(value: T) -> Answer<'a, T> {
@@ -75,6 +89,14 @@ impl ApiBackend for Backend {
     fn receipt(&self, id: Hash) -> Answer<'_, Box<Receipt>> {
         let receipt = self.receipt.as_ref().map(|(receipt, _)| Box::new(receipt.clone()));
         ready(receipt.ok_or_else(|| self.unknown_payload(&id))).boxed()
+    }
+    fn search(&self, mut search: Search) -> Answer<'_, Found> {
+        if let Some(searches) = &self.searches {
+            let cancel = cancel_on_drop(&mut search);
+            searches.send(search.cancellation).unwrap();
+            return pending().map(move |()| Err(ApiError::internal(format!("{cancel:?}")))).boxed();
+        }
+        ready(self.found.clone().ok_or_else(|| ApiError::not_ready("it has no index"))).boxed()
     }
     fn records(&self, from: Sequence, _: usize, _: Option<Topic>) -> Answer<'_, RecordPage> {
         ok(RecordPage { records: Vec::new(), next: from.0, newest: None })
@@ -445,5 +467,81 @@ async fn refused_time_gives_an_empty_page_only_if_it_precedes_the_first_record()
         let request = Request::get(format!("/v1/{path}?until={until}")).body(Body::empty());
         let reply = api.send(request.unwrap()).await;
         assert_eq!(reply.status, status, "{path} until {until}: {}", reply.text);
+    }
+}
+
+fn finding(entries: Vec<EntryView>, unevaluated: u64) -> Api {
+    let found = Some(Found { entries, unevaluated, ..Found::default() });
+    Api(Arc::new(Backend { found, newest: Some(Sequence(1)), ..Backend::default() }))
+}
+
+#[tokio::test]
+async fn seventeenth_unread_export_is_refused_with_a_status_and_delays_no_search() {
+    let entry = EntryView { data: Some(encode_base64(&[b'x'; 100_000])), ..EntryView::default() };
+    let description = Description { title: "", tokens: false, rates: false };
+    let router = router(finding(vec![entry; 6], 0).0, 0, description);
+    let get = |path| router.answer(Request::get(path).body(Body::empty()).unwrap());
+    let mut unread = Vec::new();
+    for _ in 0..16 {
+        let (head, mut body) = get("/v1/export").await.into_parts();
+        assert_eq!(head.status, 200);
+        // The header line and the first chunk, as a connection's buffer holds them.
+        let frames = [body.frame().await, body.frame().await].map(|it| it.unwrap().unwrap());
+        unread.push((frames, body));
+    }
+    let refused = get("/v1/export").await;
+    assert_eq!(refused.status(), 503);
+    assert!(refused.headers().contains_key("retry-after"));
+    assert_eq!(get("/v1/entries").await.status(), 200);
+    let (_, body) = unread.pop().unwrap();
+    assert!(!body.collect().await.unwrap().to_bytes().is_empty());
+    assert_eq!(get("/v1/export").await.status(), 200);
+}
+
+#[tokio::test]
+async fn export_whose_first_event_cannot_be_read_is_refused_with_a_status() {
+    let entry = EntryView { parts: Some(2), size: Some(200_000), ..EntryView::default() };
+    finding(vec![entry], 0).get("/v1/export").await.assert_error(503, "cannot be read");
+}
+
+#[tokio::test]
+async fn unevaluated_events_are_counted_in_a_page_and_fail_an_export() {
+    let page = finding(Vec::new(), 2).get("/v1/entries").await.json;
+    assert_eq!(page["unevaluated"], 2);
+    assert!(page["warning"].as_str().unwrap().contains("budget"));
+    finding(Vec::new(), 2).get("/v1/export").await.assert_error(400, "budget on 2 events");
+    // A gateway compares this page with those of earlier releases.
+    let ordinary = json!({ "entries": [], "from": 1, "to": 1, "complete": true });
+    assert_eq!(finding(Vec::new(), 0).get("/v1/entries").await.json, ordinary);
+}
+
+#[tokio::test]
+async fn search_is_cancelled_after_its_client_closes_the_connection() {
+    struct Unwatched;
+    impl Watch for Unwatched {
+        fn refused(&self, _: &'static str) {}
+    }
+    let (sender, mut searches) = mpsc::unbounded_channel();
+    let backend =
+        Backend { searches: Some(sender), newest: Some(Sequence(1)), ..Backend::default() };
+    let description = Description { title: "", tokens: false, rates: false };
+    let router = router(Arc::new(backend), 0, description);
+    let listener = Listener::bind(([127, 0, 0, 1], 0).into(), "api", Limits::new(8)).await.unwrap();
+    let (address, (_open, closing)) = (listener.local_addr().unwrap(), watch::channel(false));
+    let service = move |request: Request<Arriving>| router.answer(request.map(Body::new));
+    tokio::spawn(async move { listener.serve(service, Arc::new(Unwatched), closing).await });
+    for path in ["/v1/entries", "/v1/export"] {
+        let mut client = TcpStream::connect(address).await.unwrap();
+        let request = format!("GET {path} HTTP/1.1\r\nHost: localhost\r\n\r\n");
+        client.write_all(request.as_bytes()).await.unwrap();
+        let cancellation = searches.recv().await.unwrap();
+        assert!(!cancellation.is_set());
+        drop(client);
+        let cancelled = async {
+            while !cancellation.is_set() {
+                sleep(Duration::from_millis(10)).await;
+            }
+        };
+        timeout(Duration::from_secs(20), cancelled).await.unwrap();
     }
 }

@@ -29,6 +29,10 @@ pub trait EntryScan: EntryIndex {
     }
 }
 
+fn flow(pager: &ScanPager<'_>) -> ControlFlow<()> {
+    if pager.is_ended() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+}
+
 /// Returns one page of a scan.
 ///
 /// # Errors
@@ -48,36 +52,44 @@ pub fn scan<I: EntryScan<Error: Send>>(index: &I, scan: &Scan) -> Result<Scanned
         |Coverage { records, .. }, plan| {
             let afforded = pager.afford(&plan, &records);
             let (is_last, records) = (afforded.is_some(), afforded.unwrap_or(records));
-            let overlaps = |task: &&Task| {
-                task.records().start() <= records.end() && records.start() <= task.records().end()
-            };
-            index.run_tasks(
-                &plan.tasks[..plan.tasks.iter().take_while(overlaps).count()],
-                |task, read| scanner.run(&plan, task, &records, read),
-                |task, results| {
-                    for mut result in results {
-                        let mut failure = result.error.take_if(|_| !I::SKIPS_UNREADABLE);
-                        pager.add(result, |id| index.payload(id).map_err(|e| failure = Some(e)));
-                        if let Some(error) = failure.filter(|_| !I::SKIPS_UNREADABLE) {
-                            return Err(error);
+            // A task pauses if it has counted many values. Its rest then runs with the later tasks.
+            let mut left = Some(records.clone());
+            while let Some(records) = left.take() {
+                let overlaps = |task: &Task| {
+                    task.records().start() <= records.end()
+                        && records.start() <= task.records().end()
+                };
+                let tasks = &plan.tasks[plan.tasks.iter().position(overlaps).unwrap_or(0)..];
+                index.run_tasks(
+                    &tasks[..tasks.iter().take_while(|task| overlaps(task)).count()],
+                    |task, read| scanner.run(&plan, task, &records, read),
+                    |task, results| {
+                        for mut result in results {
+                            let mut failure = result.error.take_if(|_| !I::SKIPS_UNREADABLE);
+                            let rest = result.rest.take();
+                            pager
+                                .add(result, |id| index.payload(id).map_err(|e| failure = Some(e)));
+                            if let Some(error) = failure.filter(|_| !I::SKIPS_UNREADABLE) {
+                                return Err(error);
+                            }
+                            if pager.is_ended() || rest.is_some() {
+                                left = rest.filter(|_| !pager.is_ended());
+                                return Ok(ControlFlow::Break(()));
+                            }
                         }
-                        if pager.is_ended() {
-                            return Ok(ControlFlow::Break(()));
+                        let last = search.last_of(&task.records());
+                        if records.contains(&last) && index.is_late() && may_end_after(last) {
+                            pager.end_after(last);
                         }
-                    }
-                    let last = search.last_of(&task.records());
-                    if records.contains(&last) && index.is_late() && may_end_after(last) {
-                        pager.end_after(last);
-                        return Ok(ControlFlow::Break(()));
-                    }
-                    Ok(ControlFlow::Continue(()))
-                },
-            )?;
+                        Ok(flow(&pager))
+                    },
+                )?;
+            }
             let last = search.last_of(&records);
             if is_last || may_end_after(last) {
                 pager.end_after(last);
             }
-            Ok(if pager.is_ended() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
+            Ok(flow(&pager))
         },
     )?;
     Ok(pager.finish())

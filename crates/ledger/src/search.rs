@@ -140,6 +140,10 @@ pub fn search<I: EntryIndex>(index: &I, search: &Search) -> Result<Found, I::Err
         descending,
         |summary, records| planner.candidates(summary, records),
         |Coverage { records, holes }, positions| {
+            if search.cancellation.is_set() {
+                pager.found.unreadable.get_or_insert(*records.start());
+                return Ok(ControlFlow::Break(()));
+            }
             let flow = fill(index, &mut pager, &group(&positions, &holes, descending), descending)?;
             let end = end_of(&records);
             let is_midway = search.cursor != Some(end) && end != end_of(&planner.records());
@@ -172,6 +176,10 @@ pub fn count_sources<I: EntryIndex>(
             Ok(census.finish())
         },
         |Coverage { holes, .. }, counted| {
+            if search.cancellation.is_set() {
+                complete = false;
+                return Ok(ControlFlow::Break(()));
+            }
             total.merge(counted);
             for sequence in holes {
                 match index.entries(&Candidates { sequence, indexes: None }) {

@@ -2,9 +2,11 @@
 
 use crate::{
     Fields,
+    budget::{Budget, footprint},
     scope::{Layer, Scope},
     time::Reader,
 };
+use cretoai_entry::clip_subject;
 use cretoai_intake::{
     canonical_object,
     profile::{Clock, Profile, shipped_profiles},
@@ -16,6 +18,13 @@ use std::{
 
 /// How many wrappers may be around an event.
 const MAX_WRAPPERS: usize = 4;
+/// The steps of trying all profiles on the content of a wrapper, and of parsing one of its bytes.
+const LAYER_STEPS: usize = 32 << 10;
+const LAYER_BYTE_STEPS: usize = 16;
+/// The steps of trying a format on a time, beside those of reading both.
+const FORMAT_STEPS: usize = 512;
+/// The footprint of an actor's identifiers by an own profile. A page holds those of 1,000 events.
+const MAX_ACTOR_BYTES: usize = 4 << 10;
 /// The shipped profiles that go by common names, and know no source.
 const GENERIC: [&str; 2] = ["generic", "logfmt"];
 
@@ -95,7 +104,7 @@ impl Derived {
 }
 
 /// The derivation of one event.
-#[derive(Clone, Copy, Default)]
+#[derive(Clone, Copy)]
 pub(crate) struct Derivation<'a> {
     pub(crate) topic: &'a str,
     /// The server's own profiles.
@@ -107,6 +116,10 @@ pub(crate) struct Derivation<'a> {
     pub(crate) clock: Option<&'a Clock>,
     /// The number of wrappers that have been opened.
     pub(crate) depth: usize,
+    /// The budget of the own profiles.
+    pub(crate) budget: &'a Budget<'a>,
+    /// That of the shipped ones. They share `budget` in what an own profile has unwrapped.
+    pub(crate) shipped_budget: &'a Budget<'a>,
 }
 
 impl Derivation<'_> {
@@ -117,13 +130,17 @@ impl Derivation<'_> {
     /// An own profile decides the fields that it defines. The shipped ones supply the others.
     fn derive(self, layer: &Layer<'_>) -> Derived {
         let mut own = self.own.iter().filter(|profile| profile.applies_to(self.topic));
-        let Some(scope) = own.find_map(|profile| Scope::recognize(profile, layer)) else {
+        let Some(scope) = own.find_map(|profile| Scope::recognize(profile, layer, self.budget))
+        else {
             return self.shipped(layer);
         };
         let profile = scope.profile;
         let this = Derivation { clock: Some(&profile.clock), ..self };
-        let mut derived = this.unwrapped(&scope).unwrap_or_else(|| this.shipped(layer));
+        let inside = Derivation { shipped_budget: self.budget, ..this };
+        let mut derived = inside.unwrapped(&scope).unwrap_or_else(|| this.shipped(layer));
         let (own, fields) = (this.read(&scope, false), &mut derived.fields);
+        let actor_bytes: usize = own.actor_ids.iter().map(|id| footprint(clip_subject(id))).sum();
+        self.budget.require(actor_bytes <= MAX_ACTOR_BYTES);
         let mut is_defined = false;
         // The same profile may have found its values inside a wrapper.
         let mut decides = |is_absent: bool, has_value: bool| {
@@ -158,12 +175,13 @@ impl Derivation<'_> {
 
     fn shipped(self, layer: &Layer<'_>) -> Derived {
         let all = shipped_profiles();
-        let recognized = all.iter().find_map(|profile| Scope::recognize(profile, layer));
+        let recognized =
+            all.iter().find_map(|profile| Scope::recognize(profile, layer, self.shipped_budget));
         let Some((scope, generic)) = recognized.zip(all.last()) else { return Derived::default() };
         let is_generic = GENERIC.contains(&scope.profile.name.as_str());
         let mut fields = self.read(&scope, is_generic);
         if !is_generic {
-            self.complete(&mut fields, &Scope::assume(generic, layer));
+            self.complete(&mut fields, &Scope::assume(generic, layer, self.shipped_budget));
         }
         let may_wrap = fields.actor.is_none() || (fields.action.is_none() && !is_generic);
         let outer = Derived { fields, is_generic, is_own: false };
@@ -198,6 +216,12 @@ impl Derivation<'_> {
         let program = scope.value(&scope.profile.program);
         let (inside, mut found) = (Self { depth: self.depth + 1, ..self }, None);
         scope.unwrap(&mut |content| {
+            let (budget, steps) =
+                (self.shipped_budget, LAYER_STEPS + LAYER_BYTE_STEPS * content.len());
+            if self.budget.is_exceeded() || !budget.spend(steps) || !budget.allocate(content.len())
+            {
+                return true;
+            }
             let inner = inside.derive(&Layer::new("", content, program.as_deref()));
             let ends = inner.names_deed();
             if ends || (found.is_none() && inner.fields.time_ms.is_some()) {
@@ -216,6 +240,9 @@ impl Derivation<'_> {
         let zone = if is_generic { stated.or(known) } else { known.or(stated) };
         let formats = if own.formats.is_empty() { &clock.formats } else { &own.formats };
         let time_ms = scope.find(&scope.profile.time, |alternative, text| {
+            let steps = |format: &String| FORMAT_STEPS + format.len() + text.len();
+            let stated = self.clock.iter().flat_map(|clock| &clock.formats);
+            self.budget.spend(stated.map(steps).sum()).then_some(())?;
             let zone = alternative.zone.as_ref().or(zone);
             let reader = Reader { zone, year: own.year, formats, recorded_ms: self.recorded_ms };
             let time_ms = reader.parse_ms(&text);

@@ -1,5 +1,6 @@
 //! The named values in an event.
 
+use crate::budget::Budget;
 use cretoai_entry::json;
 use cretoai_intake::{
     decoded, hec_event,
@@ -48,6 +49,10 @@ pub(crate) struct Document<'a> {
 const MAX_DEPTH: usize = 16;
 const MAX_KEY_BYTES: usize = 512;
 const MAX_VALUES: usize = 4_096;
+/// The digits of the largest index of an element.
+const MAX_INDEX_BYTES: usize = 20;
+/// The steps of comparing a name, or of passing on a value.
+pub(crate) const ITEM_STEPS: usize = 8;
 const USUAL_MEMBERS: usize = 24;
 
 /// A value in an event.
@@ -82,18 +87,27 @@ pub(crate) const ATTRIBUTES: &str = "attributes.";
 type Visit<'v> = &'v mut dyn FnMut(Leaf<'_>) -> bool;
 
 /// Visits the values at a path. An array stands for each of its elements, unless the path has an
-/// index.
-fn descend(value: &[u8], path: &[String], depth: usize, visit: Visit<'_>) -> bool {
-    match (value.first(), path.split_first()) {
+/// index. The search also ends with the budget.
+fn descend(
+    value: &[u8],
+    path: &[String],
+    depth: usize,
+    budget: &Budget<'_>,
+    visit: Visit<'_>,
+) -> bool {
+    let index = |step: &String| (step.len() <= MAX_INDEX_BYTES).then(|| step.parse().ok())?;
+    match (value.first(), path.first()) {
         _ if depth > MAX_DEPTH => false,
-        (Some(b'['), step) => match step.and_then(|(first, _)| first.parse::<usize>().ok()) {
+        _ if !budget.spend(ITEM_STEPS + value.len()) => true,
+        (Some(b'['), step) => match step.and_then(index) {
             Some(index) => json::elements(value)
                 .nth(index)
-                .is_some_and(|element| descend(element, &path[1..], depth + 1, visit)),
-            None => json::elements(value).any(|element| descend(element, path, depth + 1, visit)),
+                .is_some_and(|element| descend(element, &path[1..], depth + 1, budget, visit)),
+            None => json::elements(value)
+                .any(|element| descend(element, path, depth + 1, budget, visit)),
         },
         (_, Some(_)) => json::members(value).any(|(name, value)| {
-            after(path, &name).is_some_and(|rest| descend(value, rest, depth + 1, visit))
+            after(path, &name).is_some_and(|rest| descend(value, rest, depth + 1, budget, visit))
         }),
         (_, None) => visit(Leaf::Json(value)),
     }
@@ -202,20 +216,26 @@ impl<'a> Document<'a> {
         }
     }
 
-    /// The strings, numbers and booleans at a JSON Pointer or a dotted path.
-    pub(crate) fn values(&self, path: &str) -> Vec<String> {
-        let mut found = Vec::new();
-        self.search(&json::steps(path), &mut |leaf| {
-            found.extend(leaf.text().map(String::from));
-            false
+    /// The first string, number or boolean at a JSON Pointer or a dotted path that is wanted.
+    pub(crate) fn find(
+        &self,
+        path: &str,
+        budget: &Budget<'_>,
+        is_wanted: impl Fn(&str) -> bool,
+    ) -> Option<String> {
+        let mut found = None;
+        self.search(&json::steps(path), budget, &mut |leaf| {
+            found = leaf.text().filter(|text| is_wanted(text)).map(String::from);
+            found.is_some()
         });
         found
     }
 
     /// Passes the values at a path to `visit`, until that returns true.
     #[inline]
-    pub(crate) fn any(&self, steps: &[String], visit: Visit<'_>) -> bool {
-        steps.first().is_some_and(|step| self.names.may_contain(step)) && self.search(steps, visit)
+    pub(crate) fn any(&self, steps: &[String], budget: &Budget<'_>, visit: Visit<'_>) -> bool {
+        steps.first().is_some_and(|step| self.names.may_contain(step))
+            && self.search(steps, budget, visit)
     }
 
     /// The keys and values of an OTLP record.
@@ -224,14 +244,19 @@ impl<'a> Document<'a> {
     }
 
     /// As [`Self::any`], without its shortcut for absent paths.
-    pub(crate) fn search(&self, steps: &[String], visit: Visit<'_>) -> bool {
+    pub(crate) fn search(&self, steps: &[String], budget: &Budget<'_>, visit: Visit<'_>) -> bool {
+        if !budget.spend(ITEM_STEPS * (self.members.len() + self.attributes.len())) {
+            return true;
+        }
         let initial = steps.first().and_then(|step| step.bytes().next());
         let mut own = self.attributes.iter().filter(|(key, _)| after(steps, key) == Some(&[]));
         own.any(|(_, value)| visit(Leaf::Text(value)))
-            || self.json_body().is_some_and(|body| descend(body.as_bytes(), steps, 0, visit))
+            || self
+                .json_body()
+                .is_some_and(|body| descend(body.as_bytes(), steps, 0, budget, visit))
             || self.members.iter().any(|(name, value)| {
                 (initial.is_none() || name.bytes().next() == initial)
-                    && after(steps, name).is_some_and(|rest| descend(value, rest, 0, visit))
+                    && after(steps, name).is_some_and(|rest| descend(value, rest, 0, budget, visit))
             })
     }
 

@@ -2,6 +2,7 @@
 
 use crate::{
     Field, Fields, Mapping, Pager, Search,
+    budget::{Budget, Cancellation},
     document::{ATTRIBUTES, Document, Leaf},
     language::{Number, Predicate, Test},
     time::{rfc3339, utc_ms},
@@ -18,6 +19,7 @@ pub(crate) struct Event<'a> {
     /// The same in UTF-8, or else empty.
     text: &'a [u8],
     mapping: Mapping<'a>,
+    cancellation: &'a Cancellation,
     document: OnceCell<Document<'a>>,
     pub(crate) fields: OnceCell<Fields>,
     phrase_text: OnceCell<String>,
@@ -51,12 +53,13 @@ impl Event<'_> {
         entry: &EntryView,
         bytes: Option<&[u8]>,
         mapping: Mapping<'_>,
+        cancellation: &Cancellation,
         inspect: impl FnOnce(&Event<'_>) -> T,
     ) -> T {
         let content_type = entry.content_type.as_deref().unwrap_or_default();
         let text = &decoded(content_type, bytes.unwrap_or_default());
         let (document, fields, phrase_text) = Default::default();
-        inspect(&Event { entry, bytes, text, mapping, document, fields, phrase_text })
+        inspect(&Event { entry, bytes, text, mapping, cancellation, document, fields, phrase_text })
     }
 
     fn content_type(&self) -> &str {
@@ -64,11 +67,21 @@ impl Event<'_> {
     }
 
     pub(crate) fn fields(&self) -> &Fields {
-        self.fields.get_or_init(|| Fields::of_entry(self.entry, self.bytes, self.mapping))
+        self.fields.get_or_init(|| {
+            Fields::of_entry_until(self.entry, self.bytes, self.mapping, self.cancellation)
+        })
     }
 
-    pub(crate) fn passes(&self, test: &Test) -> bool {
-        match test {
+    /// Whether the field is a derived one, and a profile has exceeded its budget.
+    pub(crate) fn is_unknown(&self, field: &Field) -> bool {
+        field.is_derived() && self.fields().is_unevaluated
+    }
+
+    /// Returns `None` if the result is unknown. It never is for a test that an index can decide.
+    pub(crate) fn passes(&self, test: &Test) -> Option<bool> {
+        Some(match test {
+            _ if self.cancellation.is_set() => return None,
+            Test::Field(field, _) if self.is_unknown(field) => return None,
             Test::Phrase(phrase) => phrase.is_in(
                 self.phrase_text.get_or_init(|| words::phrase_text(self.content_type(), self.text)),
             ),
@@ -79,6 +92,7 @@ impl Event<'_> {
                 let slot =
                     if *is_prefix { &mut search.event.subject_prefix } else { &mut search.subject };
                 *slot = Some(subject.clone());
+                search.cancellation = self.cancellation.clone();
                 Pager::new(&search).accepts(self.entry, self.bytes)
             }
             Test::Field(Field::RecordTime, predicate) => {
@@ -92,7 +106,7 @@ impl Event<'_> {
                 Some(text) => predicate.fits(&text),
                 None => *predicate == Predicate::Exists && value.object().is_some(),
             }),
-        }
+        })
     }
 
     /// Passes the values of a field to `visit`, until that returns true. An actor has one value, the
@@ -136,9 +150,10 @@ impl Event<'_> {
             None if field.reads_members() => {
                 let parse = || Document::parse(self.content_type(), self.text);
                 let document = self.document.get_or_init(parse);
+                let budget = &Budget::unlimited(self.cancellation);
                 match field {
-                    Field::Path(_, steps) => document.search(steps, visit),
-                    _ => document.search(&[field.name().into()], visit),
+                    Field::Path(_, steps) => document.search(steps, budget, visit),
+                    _ => document.search(&[field.name().into()], budget, visit),
                 }
             }
             None => false,

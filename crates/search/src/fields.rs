@@ -1,11 +1,12 @@
 //! Who did what, with which outcome, and when.
 
 use crate::{
+    budget::{Budget, Cancellation},
     derive::{Derivation, result_of},
     scope::Layer,
     time::utc_ms,
 };
-use cretoai_entry::{EntryDetails, EntryView, clip_subject};
+use cretoai_entry::{EntryDetails, EntryView, MAX_SUBJECT_BYTES, clip_subject};
 use cretoai_intake::{Field, FieldRule, decoded, profile::Profile};
 use std::sync::Arc;
 
@@ -53,10 +54,22 @@ pub struct Fields {
     pub unread_time: Option<String>,
     /// The name of the profile that recognized the event.
     pub profile: Option<String>,
+    /// Whether a profile that is not shipped exceeded its budget. All fields are then unknown.
+    pub is_unevaluated: bool,
     /// The Kubernetes object or collection. It does not depend on [`FIELDS_VERSION`].
     pub(crate) object: Option<String>,
     /// Unlike the others, it is not cut.
     pub(crate) message: Option<String>,
+}
+
+/// An event, and what its derivation has to know about it.
+#[derive(Clone, Copy, Default)]
+struct Input<'a> {
+    topic: &'a str,
+    content_type: &'a str,
+    event: &'a [u8],
+    recorded_ms: u64,
+    is_for_index: bool,
 }
 
 impl Fields {
@@ -69,22 +82,30 @@ impl Fields {
         recorded_ms: u64,
         mapping: Mapping<'_>,
     ) -> Self {
-        let own = mapping.profiles;
-        let derivation = Derivation { topic, own, recorded_ms, ..Derivation::default() };
-        Self::derived(derivation, content_type, event, mapping.rules)
+        let input = Input { topic, content_type, event, recorded_ms, is_for_index: false };
+        Self::derived(input, mapping, &Cancellation::default())
     }
 
-    fn derived(
-        derivation: Derivation<'_>,
-        content_type: &str,
-        event: &[u8],
-        rules: &[FieldRule],
-    ) -> Self {
+    fn derived(input: Input<'_>, mapping: Mapping<'_>, cancellation: &Cancellation) -> Self {
+        let Input { topic, content_type, event, recorded_ms, is_for_index } = input;
         let text = decoded(content_type, event);
         let layer = Layer::new(content_type, &text, None);
-        let mut fields = derivation.fields(&layer);
-        for rule in rules.iter().filter(|rule| rule.topic.as_str() == derivation.topic) {
-            let Some(value) = layer.first(&rule.pointer) else { continue };
+        let budget = &Budget::for_event(text.len(), cancellation);
+        let shipped_budget = &Budget::unlimited(cancellation);
+        let (own, clock, depth) = (mapping.profiles, None, 0);
+        let mut fields = Derivation {
+            topic,
+            own,
+            recorded_ms,
+            is_for_index,
+            clock,
+            depth,
+            budget,
+            shipped_budget,
+        }
+        .fields(&layer);
+        for rule in mapping.rules.iter().filter(|rule| rule.topic.as_str() == topic) {
+            let Some(value) = layer.first(&rule.pointer, shipped_budget) else { continue };
             match rule.field {
                 Field::Actor => {
                     (fields.actor_ids, fields.actor) = (vec![value.clone()], Some(value))
@@ -96,6 +117,9 @@ impl Fields {
                 Field::Time => (fields.time_ms, fields.unread_time) = (utc_ms(&value), Some(value)),
             }
         }
+        if budget.is_exceeded() || shipped_budget.is_exceeded() {
+            return Self { is_unevaluated: true, ..Self::default() };
+        }
         fields.unread_time.take_if(|_| fields.time_ms.is_some());
         fields.clipped()
     }
@@ -104,7 +128,10 @@ impl Fields {
         let Self { actor, actor_ids, action, outcome, target, address, object, .. } = &mut self;
         let texts = [actor, action, outcome, target, address, object];
         for text in texts.into_iter().flatten().chain(actor_ids) {
-            text.truncate(clip_subject(text).len());
+            if text.len() > MAX_SUBJECT_BYTES {
+                // Truncating would keep the memory.
+                *text = clip_subject(text).to_owned();
+            }
         }
         self
     }
@@ -112,8 +139,8 @@ impl Fields {
     /// As [`Self::of_entry`] by the shipped profiles, but with only the fields that are indexed.
     pub(crate) fn indexed(entry: &EntryView, event: Option<&[u8]>) -> Self {
         let content_type = entry.content_type.as_deref().unwrap_or("");
-        let derivation = Derivation { is_for_index: true, ..Derivation::default() };
-        let own = |event| Self::derived(derivation, content_type, event, &[]);
+        let input = |event| Input { content_type, event, is_for_index: true, ..Input::default() };
+        let own = |event| Self::derived(input(event), Mapping::default(), &Cancellation::default());
         Self::with_attributes(event.map(own), entry)
     }
 
@@ -126,9 +153,22 @@ impl Fields {
     /// As [`Self::of`], for a caller that has decoded or reassembled the event.
     #[must_use]
     pub fn of_entry(entry: &EntryView, event: Option<&[u8]>, mapping: Mapping<'_>) -> Self {
+        Self::of_entry_until(entry, event, mapping, &Cancellation::default())
+    }
+
+    /// As [`Self::of_entry`]. After a cancellation, the fields are unevaluated.
+    #[must_use]
+    pub fn of_entry_until(
+        entry: &EntryView,
+        event: Option<&[u8]>,
+        mapping: Mapping<'_>,
+        cancellation: &Cancellation,
+    ) -> Self {
+        let (topic, recorded_ms) = (entry.topic.as_str(), entry.time_ms);
         let content_type = entry.content_type.as_deref().unwrap_or("");
-        let own = |event| Self::of_event(&entry.topic, content_type, event, entry.time_ms, mapping);
-        Self::with_attributes(event.map(own), entry)
+        let input = |event| Input { topic, content_type, event, recorded_ms, is_for_index: false };
+        let own = event.map(|event| Self::derived(input(event), mapping, cancellation));
+        Self::with_attributes(own, entry)
     }
 
     fn with_attributes(of_event: Option<Self>, entry: &EntryView) -> Self {
@@ -147,6 +187,9 @@ impl Fields {
                 ..Self::default()
             }
         });
+        if fields.is_unevaluated {
+            return fields;
+        }
         // A CloudEvent in binary mode, or the parameters of HEC.
         fields.action = fields.action.or_else(|| attribute("type"));
         fields.time_ms = fields.time_ms.or_else(|| utc_ms(&attribute("time")?));
@@ -173,7 +216,7 @@ impl Fields {
         let mut details = EntryDetails::default();
         (details.actor_ids, details.result) = (self.actor_ids, self.result.map(String::from));
         (details.target, details.address) = (self.target, self.address);
-        details.profile = self.profile;
+        (details.profile, details.unevaluated) = (self.profile, self.is_unevaluated);
         details
     }
 }

@@ -7,6 +7,7 @@
 //! A [`Query`] and a count need a [`Scan`], whose pages are larger and equally deterministic.
 
 mod bloom;
+mod budget;
 mod builder;
 mod derive;
 mod document;
@@ -29,6 +30,7 @@ mod time;
 mod words;
 
 pub use bloom::{FilterSize, WordMatches};
+pub use budget::{Cancellation, footprint};
 pub use builder::{Builder, IndexedRecord};
 pub use document::readable;
 pub use fields::{FIELDS_VERSION, Fields, Mapping};

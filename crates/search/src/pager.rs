@@ -5,7 +5,7 @@ use crate::{
     EventFilter, Fields, Mapping, Part, Search,
     terms::{Clause, Term, clauses, remapped, terms},
 };
-use cretoai_entry::{Assembler, Content, Cursor, EntryView, Stored, read};
+use cretoai_entry::{Content, Cursor, EntryView, MAX_EVENT_BYTES, Stored, read, sha256};
 use cretoai_intake::Field;
 use cretoai_types::{Hash, Payload};
 use std::{convert::Infallible, io, ops::RangeInclusive};
@@ -28,6 +28,8 @@ pub struct Found {
     pub next: Option<Cursor>,
     /// The first record that was skipped because it is damaged.
     pub unreadable: Option<u64>,
+    /// The events up to `next` that may match, but on which a profile exceeded its budget.
+    pub unevaluated: u64,
 }
 
 /// A page that is being filled.
@@ -40,6 +42,8 @@ pub struct Pager<'a> {
     bytes: usize,
     rejected: usize,
     scanned_bytes: usize,
+    /// The unevaluated events up to the last match. A full page ends there.
+    unevaluated_before: u64,
     /// The page so far. It is full once it has a `next`.
     pub found: Found,
 }
@@ -57,6 +61,7 @@ impl<'a> Pager<'a> {
             bytes: 0,
             rejected: 0,
             scanned_bytes: 0,
+            unevaluated_before: 0,
             found: Found::default(),
         }
     }
@@ -142,7 +147,7 @@ impl<'a> Pager<'a> {
             return;
         }
         let (filter, at) = (&self.search.event, entry.cursor());
-        let mut unreadable = None;
+        let (cancellation, mut unreadable) = (&self.search.cancellation, None);
         let mut read_parts = || {
             assemble(&entry, &mut lookup).unwrap_or_else(|_| {
                 unreadable = Some(at.sequence);
@@ -152,19 +157,28 @@ impl<'a> Pager<'a> {
         let is_assembled = entry.parts.is_some() && filter.reads_fields();
         let mut event = if is_assembled { read_parts() } else { entry.event() };
         let fields = if self.reads_events {
-            Fields::of_entry(&entry, event.as_deref(), Mapping::default())
+            Fields::of_entry_until(&entry, event.as_deref(), Mapping::default(), cancellation)
         } else {
             Fields::default()
         };
         let is_indexed = self.is_named(&entry, event.as_deref(), &fields);
-        let mut is_match = is_indexed && filter.matches_fields(&entry, event.as_deref(), fields);
+        let mut verdict = if is_indexed {
+            filter.matches_fields(&entry, event.as_deref(), fields, cancellation)
+        } else {
+            Some(false)
+        };
         let is_skipped = self.search.skip_parts && entry.parts.is_some();
-        let reads_content = is_match && filter.reads_content() && !is_skipped;
+        let reads_content = verdict != Some(false) && filter.reads_content() && !is_skipped;
         if reads_content {
             if entry.parts.is_some() && !is_assembled {
                 event = read_parts();
             }
-            is_match = event.is_some_and(|event| filter.matches_content(&entry, &event));
+            if !event.is_some_and(|event| filter.matches_content(&entry, &event, cancellation)) {
+                verdict = Some(false);
+            }
+        }
+        if cancellation.is_set() {
+            (self.found.next, unreadable) = (Some(at), Some(at.sequence));
         }
         self.found.unreadable = self.found.unreadable.or(unreadable);
         if !is_indexed {
@@ -175,9 +189,10 @@ impl<'a> Pager<'a> {
             self.scanned_bytes += entry.size.unwrap_or(0) as usize / 3 * 4;
         }
         let size = entry.data.as_ref().map_or(0, String::len);
-        if is_match {
+        if verdict == Some(true) {
             self.push(entry, size);
         } else {
+            self.found.unevaluated += u64::from(verdict.is_none());
             self.rejected += 1;
             self.scanned_bytes += size;
         }
@@ -188,9 +203,10 @@ impl<'a> Pager<'a> {
 
     /// Whether an entry passes all filters but the query and those on its content.
     pub(crate) fn accepts(&self, entry: &EntryView, event: Option<&[u8]>) -> bool {
-        let fields = Fields::of_entry(entry, event, Mapping::default());
+        let cancellation = &self.search.cancellation;
+        let fields = Fields::of_entry_until(entry, event, Mapping::default(), cancellation);
         self.is_named(entry, event, &fields)
-            && self.search.event.matches_fields(entry, event, fields)
+            && self.search.event.matches_fields(entry, event, fields, cancellation) == Some(true)
     }
 
     /// Whether every index names the entry as a candidate. No other entry may affect the page.
@@ -226,7 +242,9 @@ impl<'a> Pager<'a> {
             || (self.bytes >= PAGE_BYTES && in_record() % GROUP == 0)
         {
             self.found.next = entries.last().map(EntryView::cursor);
+            self.found.unevaluated = self.unevaluated_before;
         } else {
+            self.unevaluated_before = self.found.unevaluated;
             self.bytes += size;
             entries.push(entry);
         }
@@ -248,17 +266,16 @@ pub fn assemble<E>(
     let Ok(id) = view.id.parse() else { return Ok(None) };
     let Some(Stored::Entry(entry)) = stored(id)? else { return Ok(None) };
     let Content::Parts { size, ids } = &entry.content else { return Ok(None) };
-    let (mut assembler, mut left) = (Assembler::default(), *size);
+    let mut event = Vec::with_capacity(MAX_EVENT_BYTES.min(*size));
     for id in ids {
         match stored(*id)? {
-            Some(Stored::Part(part)) if part.data.len() <= left => {
-                left -= part.data.len();
-                assembler.add(*id, part);
+            Some(Stored::Part(part)) if event.len() + part.data.len() <= *size => {
+                event.extend(part.data)
             }
             _ => return Ok(None),
         }
     }
-    Ok(assembler.event(&entry).ok().flatten())
+    Ok((event.len() == *size && sha256(&event) == entry.digest).then_some(event))
 }
 
 #[cfg(test)]
@@ -292,7 +309,7 @@ mod tests {
                     if id == parts[2] { last.clone() } else { Ok(stored.get(&id).cloned()) }
                 });
             }
-            let Found { entries, next, unreadable } = pager.found;
+            let Found { entries, next, unreadable, .. } = pager.found;
             (entries.len(), next.map(|at| at.sequence), unreadable)
         };
         let text = |text: &str| EventFilter { contains: Some(text.into()), ..Default::default() };

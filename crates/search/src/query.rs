@@ -2,6 +2,7 @@
 
 use crate::{
     FIELDS_VERSION, Fields, Mapping, Query,
+    budget::{Budget, Cancellation},
     document::{ATTRIBUTES, Document},
     words,
 };
@@ -42,6 +43,8 @@ pub struct Search {
     pub descending: bool,
     /// The most entries.
     pub limit: usize,
+    /// Ends its evaluation on this server.
+    pub cancellation: Cancellation,
 }
 
 /// Filters on what an event says.
@@ -117,17 +120,23 @@ impl EventFilter {
         (self.reads_fields() || names_attribute) && !self.accepts_any_version
     }
 
-    /// `fields` are the entry's by the shipped profiles.
+    /// `fields` are the entry's by the shipped profiles. Returns `None` if an own one exceeds its
+    /// budget.
     pub(crate) fn matches_fields(
         &self,
         entry: &EntryView,
         event: Option<&[u8]>,
         mut fields: Fields,
-    ) -> bool {
+        cancellation: &Cancellation,
+    ) -> Option<bool> {
         if !self.rules.is_empty() || !self.profiles.is_empty() {
             let mapping = Mapping { rules: &self.rules, profiles: &self.profiles };
-            fields = Fields::of_entry(entry, event, mapping);
+            fields = Fields::of_entry_until(entry, event, mapping, cancellation);
         }
+        (!fields.is_unevaluated).then(|| self.accepts(entry, &fields))
+    }
+
+    fn accepts(&self, entry: &EntryView, fields: &Fields) -> bool {
         let is =
             |wanted: &Option<String>, value: &Option<String>| wanted.is_none() || wanted == value;
         let deletes_collection =
@@ -156,14 +165,21 @@ impl EventFilter {
         !self.values.is_empty() || self.contains.is_some()
     }
 
-    pub(crate) fn matches_content(&self, entry: &EntryView, event: &[u8]) -> bool {
+    pub(crate) fn matches_content(
+        &self,
+        entry: &EntryView,
+        event: &[u8],
+        cancellation: &Cancellation,
+    ) -> bool {
         let content_type = entry.content_type.as_deref().unwrap_or_default();
         let text = decoded(content_type, event);
         let document = Document::parse(content_type, &text);
         let contains = |wanted: String| words::contains(&text, &wanted);
         let attribute = |path: &str| entry.attributes.as_ref()?.get(path.strip_prefix(ATTRIBUTES)?);
+        let budget = &Budget::unlimited(cancellation);
         let has_value = |(path, value): &(String, String)| {
-            attribute(path) == Some(value) || document.values(path).contains(value)
+            attribute(path) == Some(value)
+                || document.find(path, budget, |own| own == value).is_some()
         };
         self.values.iter().all(has_value)
             && self.contains.as_deref().map(str::to_lowercase).is_none_or(contains)
@@ -276,11 +292,7 @@ mod tests {
                 EventFilter { related, subject_prefix: Some(prefix.into()), ..Default::default() };
             let entry = EntryView { subject: Some("prod/secrets".into()), ..Default::default() };
             let fields = Fields { action: Some(action.into()), ..Fields::default() };
-            assert_eq!(
-                filter.matches_fields(&entry, None, fields),
-                expected,
-                "{filter:?} {action}"
-            );
+            assert_eq!(filter.accepts(&entry, &fields), expected, "{filter:?} {action}");
         }
     }
 
@@ -294,7 +306,11 @@ mod tests {
             ("error[0m: disk", false),
             ("error: \x1b[1disk\x1b[", false),
         ] {
-            let found = filter.matches_content(&EntryView::default(), event.as_bytes());
+            let found = filter.matches_content(
+                &EntryView::default(),
+                event.as_bytes(),
+                &Cancellation::default(),
+            );
             assert_eq!(found, expected, "{event:?}");
         }
     }

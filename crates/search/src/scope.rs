@@ -1,12 +1,16 @@
 //! An event as one profile sees it: its values, and those that the profile's patterns capture.
 
-use crate::document::{Document, Leaf, strip_colours};
-use cretoai_intake::profile::{Alternative, Condition, Path, Pattern, Profile, Test};
-use std::borrow::Cow;
+use crate::{
+    budget::{Budget, MAX_TEXT_BYTES},
+    document::{Document, ITEM_STEPS, Leaf, strip_colours},
+};
+use cretoai_intake::profile::{Alternative, Compiled, Condition, Path, Pattern, Profile, Test};
+use std::{borrow::Cow, ops::Range};
 
-/// Patterns see only the start of a text, which bounds their cost.
-const MAX_TEXT_BYTES: usize = 16 << 10;
 const MAX_PAIRS: usize = 256;
+/// The search for a further pair may read all remaining text, but seldom does. It is charged this
+/// fraction.
+const PAIR_DISCOUNT: usize = 8;
 
 /// An event, or what a wrapper holds.
 pub(crate) struct Layer<'a> {
@@ -29,41 +33,17 @@ impl<'a> Layer<'a> {
     }
 
     /// The first value at a path that is not empty.
-    pub(crate) fn first(&self, path: &str) -> Option<String> {
-        self.document.values(path).into_iter().find(|value| !value.is_empty())
+    pub(crate) fn first(&self, path: &str, budget: &Budget<'_>) -> Option<String> {
+        self.document.find(path, budget, |value| !value.is_empty())
     }
 }
 
 pub(crate) struct Scope<'a> {
     pub(crate) profile: &'a Profile,
     layer: &'a Layer<'a>,
+    budget: &'a Budget<'a>,
     /// The first of a name counts.
     captured: Vec<(String, String)>,
-}
-
-fn lossy(bytes: &[u8]) -> String {
-    String::from_utf8_lossy(bytes).into_owned()
-}
-
-/// The first group that takes part in a match, or else all of the match.
-fn extract(pattern: &Pattern, text: &str) -> Option<String> {
-    let groups = pattern.regex().ok()?.captures(text.as_bytes())?;
-    let found = groups.iter().skip(1).flatten().next().or_else(|| groups.get(0))?;
-    Some(lossy(found.as_bytes()))
-}
-
-fn pairs(pattern: &Pattern, text: &str) -> Vec<(String, String)> {
-    let matches =
-        pattern.regex().into_iter().flat_map(|regex| regex.captures_iter(text.as_bytes()));
-    let pairs = matches.take(MAX_PAIRS).filter_map(|groups| {
-        let mut parts = groups.iter().skip(1).flatten();
-        let (name, mut value) = (lossy(parts.next()?.as_bytes()), lossy(parts.next()?.as_bytes()));
-        if value.contains('\\') && groups.get(0)?.as_bytes().ends_with(b"\"") {
-            value = value.replace("\\\"", "\"").replace("\\\\", "\\");
-        }
-        Some((name, value))
-    });
-    pairs.collect()
 }
 
 fn mapped<'m>(map: &'m [(String, String)], value: &str) -> Option<&'m str> {
@@ -78,22 +58,74 @@ fn mapped<'m>(map: &'m [(String, String)], value: &str) -> Option<&'m str> {
 
 impl<'a> Scope<'a> {
     /// The event without a test of whether the profile fits it.
-    pub(crate) const fn assume(profile: &'a Profile, layer: &'a Layer<'a>) -> Self {
-        Self { profile, layer, captured: Vec::new() }
+    pub(crate) const fn assume(
+        profile: &'a Profile,
+        layer: &'a Layer<'a>,
+        budget: &'a Budget<'a>,
+    ) -> Self {
+        Self { profile, layer, budget, captured: Vec::new() }
     }
 
     /// The event, if the profile recognizes it.
-    pub(crate) fn recognize(profile: &'a Profile, layer: &'a Layer<'a>) -> Option<Self> {
+    pub(crate) fn recognize(
+        profile: &'a Profile,
+        layer: &'a Layer<'a>,
+        budget: &'a Budget<'a>,
+    ) -> Option<Self> {
         let reads_text = !profile.patterns.is_empty() || profile.pairs.is_some();
         if reads_text && profile.from.is_empty() && layer.text.is_none() {
             return None;
         }
-        let scope = Self::assume(profile, layer);
+        let scope = Self::assume(profile, layer, budget);
         if !scope.holds(&profile.when) {
             return None;
         }
         let captured = if reads_text { scope.capture()? } else { Vec::new() };
         Some(Self { captured, ..scope })
+    }
+
+    /// A pattern, if the budget allows a search of the text with it.
+    fn afford<'p>(&self, pattern: &'p Pattern, text: &str) -> Option<&'p Compiled> {
+        let steps = |own: &Compiled| own.steps_per_byte.saturating_mul(text.len() + 1);
+        pattern.compiled().ok().filter(|own| self.budget.search(steps(own)))
+    }
+
+    fn is_match(&self, pattern: &Pattern, text: &str) -> bool {
+        self.afford(pattern, text).is_some_and(|own| own.regex.is_match(text))
+    }
+
+    /// A part of a text. A match may begin and end inside a character.
+    fn copy(&self, text: &str, range: Range<usize>) -> Option<String> {
+        let part = String::from_utf8_lossy(&text.as_bytes()[range]);
+        self.budget.allocate(part.len()).then(|| part.into_owned())
+    }
+
+    /// The first group that takes part in a match, or else all of the match.
+    fn extract(&self, pattern: &Pattern, text: &str) -> Option<String> {
+        let regex = &self.afford(pattern, text)?.regex;
+        let mut groups = regex.create_captures();
+        regex.captures(text, &mut groups);
+        let found = groups.iter().skip(1).flatten().next().or_else(|| groups.get_group(0))?;
+        self.copy(text, found.range())
+    }
+
+    fn pairs(&self, pattern: &Pattern, text: &str) -> Option<Vec<(String, String)>> {
+        let Compiled { regex, steps_per_byte, .. } = self.afford(pattern, text)?;
+        let mut pairs = Vec::new();
+        for groups in regex.captures_iter(text).take(MAX_PAIRS) {
+            let (whole, mut parts) = (groups.get_group(0)?, groups.iter().skip(1).flatten());
+            if let Some((name, value)) = parts.next().zip(parts.next()) {
+                let mut value = self.copy(text, value.range())?;
+                if value.contains('\\') && text.as_bytes()[whole.range()].ends_with(b"\"") {
+                    value = value.replace("\\\"", "\"").replace("\\\\", "\\");
+                }
+                pairs.push((self.copy(text, name.range())?, value));
+            }
+            if !self.budget.spend(steps_per_byte * (text.len() - whole.end) / PAIR_DISCOUNT) {
+                return None;
+            }
+        }
+        Some(pairs)
     }
 
     fn capture(&self) -> Option<Vec<(String, String)>> {
@@ -103,20 +135,22 @@ impl<'a> Scope<'a> {
         let text = &text[..text.floor_char_boundary(MAX_TEXT_BYTES)];
         let mut captured = Vec::new();
         if !patterns.is_empty() {
-            let (regex, constants) = patterns.iter().find_map(|(pattern, constants)| {
-                let regex = pattern.regex().ok()?;
-                regex.is_match(text.as_bytes()).then_some((regex, constants))
-            })?;
+            let (pattern, constants) = patterns.iter().find(|(own, _)| self.is_match(own, text))?;
             captured.clone_from(constants);
-            if regex.captures_len() > 1 {
-                let groups = regex.captures(text.as_bytes())?;
-                let named = |name: &str| Some((name.into(), lossy(groups.name(name)?.as_bytes())));
-                captured.extend(regex.capture_names().flatten().filter_map(named));
+            if pattern.compiled().ok()?.regex.captures_len() > 1 {
+                let regex = &self.afford(pattern, text)?.regex;
+                let mut groups = regex.create_captures();
+                regex.captures(text, &mut groups);
+                let names = regex.group_info().all_names().map(|(.., name)| name);
+                let named = names.zip(groups.iter()).filter_map(|(name, group)| {
+                    Some((name?.to_owned(), self.copy(text, group?.range())?))
+                });
+                captured.extend(named);
             }
         }
         if let Some(pattern) = &self.profile.pairs {
             let rest = captured.iter().find(|(name, _)| name == "rest");
-            let found = pairs(pattern, rest.map_or(text, |(_, rest)| rest));
+            let found = self.pairs(pattern, rest.map_or(text, |(_, rest)| rest))?;
             captured.extend(found);
         }
         Some(captured)
@@ -131,6 +165,9 @@ impl<'a> Scope<'a> {
     /// Passes the values at a path to `visit`, until that returns true.
     fn any(&self, path: &Path, visit: &mut dyn FnMut(Leaf<'_>) -> bool) -> bool {
         let Layer { document, text, program } = self.layer;
+        if !self.budget.spend(ITEM_STEPS * (path.steps.len() + self.captured.len())) {
+            return true;
+        }
         if path.name.starts_with('$') {
             let special = match path.name.as_str() {
                 "$text" => Some(text.as_deref()),
@@ -144,20 +181,23 @@ impl<'a> Scope<'a> {
         }
         match self.captured.iter().find(|(name, _)| *name == path.name) {
             Some((_, value)) => visit(Leaf::Text(value)),
-            None => path.steps.iter().any(|steps| document.any(steps, visit)),
+            None => path.steps.iter().any(|steps| document.any(steps, self.budget, visit)),
         }
     }
 
     /// The text of a value, unless it is empty, a placeholder or an object.
     fn text<'l>(&self, leaf: Leaf<'l>) -> Option<Cow<'l, str>> {
         let is_placeholder = |text: &str| self.profile.empty.iter().any(|empty| empty == text);
-        leaf.text().filter(|text| !text.is_empty() && !is_placeholder(text))
+        let steps = |text: &str| text.len() + ITEM_STEPS * self.profile.empty.len();
+        let text = leaf.text().filter(|text| self.budget.spend(steps(text)));
+        text.filter(|text| !text.is_empty() && !is_placeholder(text))
     }
 
     fn first(&self, path: &Path) -> Option<String> {
         let mut found = None;
         self.any(path, &mut |leaf| {
-            found = self.text(leaf).map(Cow::into_owned);
+            let text = self.text(leaf).filter(|text| self.budget.allocate(text.len()));
+            found = text.map(Cow::into_owned);
             found.is_some()
         });
         found
@@ -166,12 +206,13 @@ impl<'a> Scope<'a> {
     fn passes(&self, path: &Path, test: &Test) -> bool {
         let fits = |leaf: Leaf<'_>| match test {
             Test::Exists(_) => leaf.object().is_some() || self.text(leaf).is_some(),
-            Test::OneOf(values) => {
-                self.text(leaf).is_some_and(|text| values.iter().any(|value| *value == text))
-            }
-            Test::Matches(pattern) => self.text(leaf).is_some_and(|text| {
-                pattern.regex().is_ok_and(|regex| regex.is_match(text.as_bytes()))
+            Test::OneOf(values) => self.text(leaf).is_some_and(|text| {
+                self.budget.spend(ITEM_STEPS * values.len())
+                    && values.iter().any(|value| *value == text)
             }),
+            Test::Matches(pattern) => {
+                self.text(leaf).is_some_and(|text| self.is_match(pattern, &text))
+            }
         };
         (self.may_have(path) && self.any(path, &mut { fits }))
             != matches!(test, Test::Exists(false))
@@ -192,12 +233,16 @@ impl<'a> Scope<'a> {
         }
         let convert = |mut value: String| {
             if let Some(pattern) = pattern {
-                value = extract(pattern, &value).filter(|value| !value.is_empty())?;
+                value = self.extract(pattern, &value).filter(|value| !value.is_empty())?;
             }
             if !map.is_empty() {
-                value = mapped(map, &value)?.to_owned();
+                self.budget.spend(ITEM_STEPS * map.len()).then_some(())?;
+                let replacement = mapped(map, &value)?;
+                value = self.budget.allocate(replacement.len()).then(|| replacement.to_owned())?;
             }
-            Some(constant.as_ref().map(|text| text.replace("{}", &value)).unwrap_or(value))
+            let Some(text) = constant else { return Some(value) };
+            let bytes = text.len() + text.matches("{}").count() * value.len();
+            self.budget.allocate(bytes).then(|| text.replace("{}", &value))
         };
         let found =
             paths.iter().filter(|path| self.may_have(path)).filter_map(|path| self.first(path));
@@ -205,7 +250,10 @@ impl<'a> Scope<'a> {
             _ if paths.is_empty() => constant.clone().is_some_and(visit),
             Some(separator) => {
                 let parts: Vec<String> = found.collect();
-                !parts.is_empty() && convert(parts.join(separator)).is_some_and(visit)
+                let bytes = parts.iter().map(|part| part.len() + separator.len()).sum();
+                !parts.is_empty()
+                    && self.budget.allocate(bytes)
+                    && convert(parts.join(separator)).is_some_and(visit)
             }
             None => found.filter_map(convert).any(visit),
         }
@@ -244,7 +292,8 @@ impl<'a> Scope<'a> {
                 continue;
             }
             let ends = self.values(alternative, &mut |value| {
-                let ends = value.is_empty();
+                let ends =
+                    value.is_empty() || !self.budget.spend(all.len() * (ITEM_STEPS + value.len()));
                 if !ends && !all.contains(&value) {
                     all.push(value);
                 }

@@ -37,7 +37,8 @@ pub fn escape(text: &str) -> String {
         }
         body.push_str(piece);
     }
-    format!("{guard}{body}")
+    body.insert_str(0, guard);
+    body
 }
 
 /// Cuts a cell that is too long for Excel, and marks it.
@@ -50,5 +51,9 @@ pub fn cut(text: &mut String) {
 /// Puts a cell in quotes, as RFC 4180 does.
 #[must_use]
 pub fn quote(text: &str) -> String {
-    format!("\"{}\"", text.replace('"', "\"\""))
+    let mut quoted = String::with_capacity(text.len() + text.matches('"').count() + 2);
+    quoted.push('"');
+    text.split('"').for_each(|piece| quoted.extend([piece, "\"\""]));
+    quoted.pop();
+    quoted
 }

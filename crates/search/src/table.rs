@@ -1,7 +1,7 @@
 //! Entries as lines of JSON or CSV, for exports and for the command line.
 
 use crate::{
-    Field, Fields, Mapping,
+    Cancellation, Field, Fields, Mapping,
     derive::result_of,
     document::{Leaf, readable},
     event::Event,
@@ -15,6 +15,10 @@ use std::borrow::Cow;
 
 /// A spreadsheet rounds longer numbers, so those are escaped like text.
 const EXACT_DIGITS: usize = 15;
+/// A part of a line has as many cells as copies of its event fit into this size, and at least one.
+const PART_BYTES: usize = 1 << 20;
+/// Stands for a derived field if a profile has exceeded its budget.
+const UNEVALUATED: &str = "(unevaluated)";
 const CSV_COLUMNS: &str =
     "recordTime topic sender actor action target result address eventTime subject id cursor event";
 
@@ -110,54 +114,82 @@ impl Table {
             // Excel reads UTF-8 only after a byte order mark.
             TableFormat::Csv | TableFormat::CsvExcel => "\u{feff}".into(),
         };
-        self.write_cells(&mut out, self.columns.iter().map(|column| (column.name().into(), false)));
+        for (number, column) in self.columns.iter().enumerate() {
+            self.write_cell(&mut out, number, Some((column.name().into(), false)));
+        }
         out
     }
 
-    fn write_cells<'a>(&self, out: &mut Vec<u8>, cells: impl Iterator<Item = Value<'a>>) {
-        for (number, (text, is_json)) in cells.enumerate() {
-            let is_number = is_json && text.len() <= EXACT_DIGITS && text.parse::<f64>().is_ok();
-            let mut text = text.into_owned();
-            if self.format != TableFormat::CsvExact && !is_number {
-                text = spreadsheet::escape(&text);
-            }
-            if self.format == TableFormat::CsvExcel {
-                spreadsheet::cut(&mut text);
-            }
-            out.extend((number > 0).then_some(b','));
-            out.extend(spreadsheet::quote(&text).bytes());
+    /// Whether a line has the whole entry, and so needs its `data`.
+    #[must_use]
+    pub const fn has_entry(&self) -> bool {
+        self.columns.is_empty()
+    }
+
+    /// Appends a value with the punctuation around it.
+    fn write_cell(&self, out: &mut Vec<u8>, number: usize, value: Option<Value<'_>>) {
+        let is_last = number + 1 == self.columns.len();
+        if self.format == TableFormat::JsonLines {
+            out.push(if number == 0 { b'{' } else { b',' });
+            write_json(out, self.columns[number].name());
+            out.push(b':');
+            write_value(out, &value.unwrap_or(("null".into(), true)));
+            return out.extend(if is_last { "}\n" } else { "" }.bytes());
         }
-        out.extend(b"\r\n");
+        let (mut text, is_json) = value.unwrap_or_default();
+        let is_number = is_json && text.len() <= EXACT_DIGITS && text.parse::<f64>().is_ok();
+        if self.format != TableFormat::CsvExact && !is_number {
+            text = spreadsheet::escape(&text).into();
+        }
+        if self.format == TableFormat::CsvExcel {
+            spreadsheet::cut(text.to_mut());
+        }
+        text = spreadsheet::quote(&text).into();
+        out.extend((number > 0).then_some(b','));
+        out.extend(text.bytes().chain(if is_last { "\r\n" } else { "" }.bytes()));
     }
 
     /// Appends the line of an entry whose derived fields are assigned, and whose `data` is complete.
     pub fn write(&self, out: &mut Vec<u8>, entry: &EntryView, details: &EntryDetails) {
-        let bytes = entry.event();
-        if self.columns.is_empty() {
-            return write_entry(out, entry, details, bytes.as_deref());
+        let (bytes, mut next) = (entry.event(), Some(0));
+        while let Some(column) = next {
+            next = self.write_part(out, entry, details, bytes.as_deref(), column);
         }
-        Event::with(entry, bytes.as_deref(), Mapping::default(), |event| {
+    }
+
+    /// Appends a part of a line, because each column may repeat a large event. `bytes` is that
+    /// event. Returns the column with which the line continues.
+    #[must_use]
+    pub fn write_part(
+        &self,
+        out: &mut Vec<u8>,
+        entry: &EntryView,
+        details: &EntryDetails,
+        bytes: Option<&[u8]>,
+        first: usize,
+    ) -> Option<usize> {
+        if self.has_entry() {
+            write_entry(out, entry, details, bytes);
+            return None;
+        }
+        let count = (PART_BYTES / bytes.map_or(1, |bytes| bytes.len().max(1))).max(1);
+        let end = self.columns.len().min(first + count);
+        Event::with(entry, bytes, Mapping::default(), &Cancellation::default(), |event| {
             let mut fields = assigned_fields(entry, details);
             // The server has cut a long message.
             if let Some(start) =
                 fields.message.as_ref().filter(|text| text.len() + 4 > MAX_SUBJECT_BYTES)
+                && self.columns[first..end].contains(&Field::Message)
             {
                 let whole = Fields::of_entry(entry, event.bytes, Mapping::default()).message;
                 fields.message = whole.filter(|text| text.starts_with(start)).or(fields.message);
             }
             event.fields.get_or_init(|| fields);
-            let values = self.columns.iter().map(|column| value(event, column));
-            if self.format != TableFormat::JsonLines {
-                return self.write_cells(out, values.map(Option::unwrap_or_default));
+            for number in first..end {
+                self.write_cell(out, number, value(event, &self.columns[number]));
             }
-            for (number, (column, value)) in self.columns.iter().zip(values).enumerate() {
-                out.push(if number == 0 { b'{' } else { b',' });
-                write_json(out, column.name());
-                out.push(b':');
-                write_value(out, &value.unwrap_or(("null".into(), true)));
-            }
-            out.extend(b"}\n");
         });
+        (end < self.columns.len()).then_some(end)
     }
 }
 
@@ -198,6 +230,7 @@ fn assigned_fields(entry: &EntryView, details: &EntryDetails) -> Fields {
         time_ms: entry.event_time_ms,
         profile: details.profile.clone(),
         message: entry.message.clone(),
+        is_unevaluated: details.unevaluated,
         ..Fields::default()
     }
 }
@@ -215,26 +248,31 @@ fn value<'a>(event: &'a Event<'_>, column: &Field) -> Option<Value<'a>> {
                 .bytes
                 .map(|bytes| event_value(entry, bytes).unwrap_or_else(|| lenient(bytes)));
         }
+        _ if event.is_unknown(column) => return Some((UNEVALUATED.into(), false)),
         _ => {}
     }
-    let mut values: Vec<Value<'a>> = Vec::new();
+    let (mut first, mut array) = (None::<Value<'a>>, Vec::new());
     event.any(column, &mut |leaf| {
-        values.extend(match leaf {
+        let value = match leaf {
             Leaf::Json(raw @ [first, ..]) if *first != b'"' && *first != b'n' => {
-                Some((String::from_utf8_lossy(raw).into_owned().into(), json::is_valid(raw)))
+                Some((String::from_utf8_lossy(raw), json::is_valid(raw)))
             }
-            _ => leaf.text().map(|text| (text.into_owned().into(), false)),
-        });
+            _ => leaf.text().map(|text| (text, false)),
+        };
+        let Some((text, is_json)) = value else { return false };
+        if first.is_none() && array.is_empty() {
+            first = Some((text.into_owned().into(), is_json));
+            return false;
+        }
+        for value in first.take().into_iter().chain([(text, is_json)]) {
+            array.push(if array.is_empty() { b'[' } else { b',' });
+            write_value(&mut array, &value);
+        }
         false
     });
-    if values.len() < 2 {
-        return values.pop();
-    }
-    let mut array = Vec::new();
-    for value in &values {
-        array.push(if array.is_empty() { b'[' } else { b',' });
-        write_value(&mut array, value);
+    if array.is_empty() {
+        return first;
     }
     array.push(b']');
-    Some((String::from_utf8_lossy(&array).into_owned().into(), true))
+    Some((String::from_utf8(array).ok()?.into(), true))
 }

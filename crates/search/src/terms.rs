@@ -4,6 +4,7 @@ use crate::{EventFilter, Fields, Search};
 use cretoai_entry::EntryView;
 use cretoai_intake::{Field, canonical_object};
 use siphasher::sip::SipHasher13;
+use std::collections::BTreeSet;
 
 /// Summaries depend on the order of the variants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -85,12 +86,13 @@ pub(crate) struct Clause<'a> {
 /// of the shipped profiles are indexed, so these are scanned.
 pub(crate) fn remapped(filter: &EventFilter, field: Field) -> Vec<Term<'_>> {
     let ruled = filter.rules.iter().filter(|rule| rule.field == field);
-    let mut terms: Vec<_> = ruled.map(|rule| Term::topic(rule.topic.as_str())).collect();
-    for profile in &filter.profiles {
-        terms.extend(profile.topics.iter().map(|name| Term::topic(name)));
-        terms.extend(profile.topics.is_empty().then_some(Term::ANY));
+    if filter.profiles.iter().any(|profile| profile.topics.is_empty()) {
+        return vec![Term::ANY];
     }
-    terms
+    let profiled = filter.profiles.iter().flat_map(|profile| &profile.topics).map(String::as_str);
+    // Each term costs a read of its postings, so none is repeated.
+    let topics: BTreeSet<&str> = ruled.map(|rule| rule.topic.as_str()).chain(profiled).collect();
+    topics.into_iter().map(Term::topic).collect()
 }
 
 /// A match has a term of each clause. Clauses that are likely to be rare come first.

@@ -38,18 +38,33 @@ pub(crate) fn lowercase(text: &str) -> String {
 }
 
 impl Phrase {
-    /// `text` is in lower case.
+    pub(crate) fn new(text: &str, is_prefix: bool) -> Self {
+        let text = lowercase(text);
+        let bytes = text.as_bytes();
+        let period = (1..=bytes.len()).find(|shift| bytes.starts_with(&bytes[*shift..]));
+        Self { period: period.unwrap_or(0), text, is_prefix }
+    }
+
+    /// `text` is in lower case. This takes linear time, also if occurrences overlap.
     pub(crate) fn is_in(&self, text: &str) -> bool {
         let opens_word = self.text.starts_with(is_word);
         let closes_word = self.text.ends_with(is_word) && !self.is_prefix;
-        let mut from = 0;
-        while let Some(start) = text[from..].find(&self.text).map(|offset| from + offset) {
+        let continuation = &self.text.as_bytes()[self.text.len() - self.period..];
+        let mut next = text.find(&self.text);
+        while let Some(start) = next {
+            let rest = &text[start + self.text.len()..];
             let splits_word = (opens_word && text[..start].ends_with(is_word))
-                || (closes_word && text[start + self.text.len()..].starts_with(is_word));
+                || (closes_word && rest.starts_with(is_word));
             if !splits_word {
                 return true;
             }
-            from = text.ceil_char_boundary(start + 1);
+            // Any other occurrence is at least half the phrase away.
+            next = if rest.as_bytes().starts_with(continuation) {
+                Some(start + self.period)
+            } else {
+                let from = text.ceil_char_boundary(start + 1);
+                text[from..].find(&self.text).map(|offset| from + offset)
+            };
         }
         false
     }
@@ -192,5 +207,35 @@ fn each_word(text: &str, mut visit: impl FnMut(u64, usize)) {
             visit(mix(previous.0.rotate_left(1) ^ hash), 2 * PAIRED_BYTES + 1);
         }
         previous = (hash, if is_short && folded[at] == DOT { at + 1 } else { usize::MAX });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn phrase_is_found_among_overlapping_occurrences() {
+        let text = |bits: u32, length| -> String {
+            (0..length).map(|at| if bits >> at & 1 == 1 { 'ä' } else { ' ' }).collect()
+        };
+        for wanted in (1..6).flat_map(|length| (0..1 << length).map(move |bits| text(bits, length)))
+        {
+            for text in (0..1 << 10).map(|bits| text(bits, 10)) {
+                let is_at = |(start, _)| {
+                    let (before, rest) = text.split_at(start);
+                    let joins =
+                        |left: &str, right: &str| left.ends_with('ä') && right.starts_with('ä');
+                    let after = rest.strip_prefix(&wanted);
+                    after.is_some_and(|after| !joins(before, &wanted) && !joins(&wanted, after))
+                };
+                let expected = text.char_indices().any(is_at);
+                assert_eq!(
+                    Phrase::new(&wanted, false).is_in(&text),
+                    expected,
+                    "{wanted:?} {text:?}"
+                );
+            }
+        }
     }
 }

@@ -155,9 +155,11 @@ impl Exchange {
         waits
     }
 
-    /// Limits the time for which the end is kept from hyper during the newest request.
+    /// Limits the time for which the end is kept from hyper during the newest request. The
+    /// shortest limit counts.
     pub(crate) fn limit_half_close(&self, grace: Duration) {
         let mut half_closed = self.half_closed();
+        let grace = half_closed.grace.map_or(grace, |earlier| earlier.min(grace));
         if half_closed.grace.replace(grace).is_none() {
             half_closed.reader.iter().for_each(Waker::wake_by_ref);
         }

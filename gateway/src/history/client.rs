@@ -14,9 +14,8 @@ use serde::de::DeserializeOwned;
 use std::{fmt::Display, sync::Arc, time::Duration};
 use tokio::sync::watch;
 
-/// How long a client that has closed its direction, or has left, keeps the reader busy. A page of
-/// the reader takes less.
-const HALF_CLOSE_GRACE: Duration = Duration::from_secs(3);
+/// How long a client that has closed its direction, or has left, keeps the reader busy.
+const HALF_CLOSE_GRACE: Duration = Duration::from_millis(1_500);
 const TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_secs(10);
 

@@ -6,7 +6,7 @@ use super::{
     search::{Part, split},
 };
 use crate::quorum::search::scan_path;
-use cretoai_http_api::{ApiError, ReadBackend, ScanPage};
+use cretoai_http_api::{ApiError, ReadBackend, ScanPage, cancel_on_drop};
 use cretoai_search::{RecordMatches, Scan, ScanPager, Scanned, Scanner, Search};
 use tokio::{runtime::Handle, task::spawn_blocking};
 
@@ -38,7 +38,7 @@ impl TieredBackend {
 
     /// Nodes may have pruned the parts of an entry that they still hold, each at its own time. So
     /// the content of such events is checked here, where both tiers can be read.
-    async fn scan_live(&self, scan: Scan) -> Result<Scanned, ApiError> {
+    async fn scan_live(&self, mut scan: Scan) -> Result<Scanned, ApiError> {
         if scan.search.skip_parts || !scan.reads_content() {
             return self.live.scan(scan).await;
         }
@@ -48,6 +48,7 @@ impl TieredBackend {
             return Ok(page);
         }
         let (backend, runtime) = (self.clone(), Handle::current());
+        let _cancel = cancel_on_drop(&mut scan.search);
         let checked = spawn_blocking(move || {
             let scanner = Scanner::new(&scan);
             let (mut pager, mut failure) = (ScanPager::new(&scanner), None);

@@ -1,9 +1,10 @@
 //! Searches and counts whose range crosses the nodes' first record.
 
 use super::{TieredBackend, client::unavailable};
-use crate::quorum::search::{entries_path, other_release, sources_path};
+use crate::quorum::search::{entries_path, entry_page, other_release, sources_path};
+use cretoai_client::Answer;
 use cretoai_entry::{EntryPage, EntryView, SourceList};
-use cretoai_http_api::{ApiError, Lookup, ReadBackend, history::LostRanges};
+use cretoai_http_api::{ApiError, Lookup, ReadBackend, cancel_on_drop, history::LostRanges};
 use cretoai_search::{Census, Fields, Found, Pager, Search};
 use cretoai_types::{Hash, Outcome, Payload};
 use serde::de::DeserializeOwned;
@@ -48,8 +49,13 @@ impl TieredBackend {
         boundary: u64,
     ) -> Result<Found, ApiError> {
         let (mut entries, mut lost) = (Vec::<EntryView>::new(), None);
+        let (mut unevaluated, mut passed) = (0, None);
         for part in split(search, boundary, &self.history.lost()) {
             let next = entries.last().map(EntryView::cursor);
+            // A page that ends here has counted the unevaluated events up to the last part's end.
+            let next = next.map(|last| if unevaluated > 0 { passed.unwrap_or(last) } else { last });
+            let (Part::Archived(own) | Part::Lost(own) | Part::Live(own)) = &part;
+            let end = own.end_of(own.last());
             let limit = search.limit.saturating_sub(entries.len());
             let page_end = || Ok(Found { next, ..Found::default() });
             let found = match part {
@@ -74,16 +80,18 @@ impl TieredBackend {
                 found => found?,
             };
             entries.append(&mut found.entries);
+            (unevaluated, passed) = (unevaluated + found.unevaluated, Some(end));
             if found.next.is_some() {
-                return Ok(Found { entries, unreadable: lost.or(found.unreadable), ..found });
+                let unreadable = lost.or(found.unreadable);
+                return Ok(Found { entries, next: found.next, unreadable, unevaluated });
             }
         }
-        Ok(Found { entries, unreadable: lost, ..Found::default() })
+        Ok(Found { entries, next: None, unreadable: lost, unevaluated })
     }
 
     /// Nodes may have pruned the parts of an entry that they still hold, each at its own time. So
     /// the content of such events is matched here, where both tiers can be read.
-    async fn find_live(&self, search: Search) -> Result<Found, ApiError> {
+    async fn find_live(&self, mut search: Search) -> Result<Found, ApiError> {
         if search.skip_parts || !search.event.reads_content() {
             return self.live.search(search).await;
         }
@@ -92,12 +100,14 @@ impl TieredBackend {
             return Ok(candidates);
         }
         let (backend, runtime) = (self.clone(), Handle::current());
+        let _cancel = cancel_on_drop(&mut search);
         let matched = spawn_blocking(move || {
             let mut pager = Pager::new(&search);
             for entry in candidates.entries {
                 pager.try_offer(entry, |id| runtime.block_on(backend.executed(id)))?;
             }
-            Ok(Found { next: pager.found.next.or(candidates.next), ..pager.found })
+            let unevaluated = pager.found.unevaluated + candidates.unevaluated;
+            Ok(Found { next: pager.found.next.or(candidates.next), unevaluated, ..pager.found })
         });
         matched.await.map_err(|error| ApiError::internal(error.to_string()))?
     }
@@ -112,6 +122,10 @@ impl TieredBackend {
     }
 
     pub(super) async fn ask_reader<T: DeserializeOwned>(&self, path: &str) -> Result<T, ApiError> {
+        self.reader_response(path).await?.json().map_err(unavailable)
+    }
+
+    async fn reader_response(&self, path: &str) -> Result<Answer, ApiError> {
         let response = self.history.get(path).await?;
         if response
             .problem()
@@ -119,18 +133,19 @@ impl TieredBackend {
         {
             return Err(other_release("the release of the history reader lacks this query"));
         }
-        response.json().map_err(unavailable)
+        Ok(response)
     }
 
     async fn find_archived(&self, search: &Search) -> Result<Found, ApiError> {
-        let EntryPage { mut entries, next, complete, to, .. } =
-            self.ask_reader(&entries_path(search)).await?;
+        let response = self.reader_response(&entries_path(search)).await?;
+        let (EntryPage { mut entries, next, complete, to, .. }, unevaluated) =
+            entry_page(response).map_err(unavailable)?;
         if !complete || to != search.to {
             return Err(unavailable("it searched only a part of the range"));
         }
         entries.iter_mut().for_each(|entry| drop(Fields::default().assign_to(entry)));
         let next = next.as_deref().map(str::parse).transpose().map_err(unavailable)?;
-        Ok(Found { entries, next, unreadable: None })
+        Ok(Found { entries, next, unreadable: None, unevaluated })
     }
 
     pub(super) async fn count_sources(

@@ -7,7 +7,7 @@ use cretoai_client::{Answer, encoded};
 use cretoai_entry::{EntryPage, SourceList};
 use cretoai_http_api::{ApiError, ScanPage};
 use cretoai_search::{Fields, Found, Scan, Scanned, Search};
-use serde::de::DeserializeOwned;
+use serde::{Deserialize, de::DeserializeOwned};
 use std::{
     num::NonZeroU64,
     sync::atomic::{AtomicBool, Ordering::Relaxed},
@@ -51,19 +51,31 @@ fn json<T: DeserializeOwned>(response: Answer) -> Option<T> {
     response.json().ok()
 }
 
+/// A page of a search, and its number of unevaluated events. Servers before 0.5 name none.
+pub(crate) fn entry_page(response: Answer) -> Result<(EntryPage, u64), cretoai_client::Error> {
+    #[derive(Deserialize)]
+    struct Count {
+        #[serde(default)]
+        unevaluated: u64,
+    }
+    Ok((response.clone().json()?, response.json::<Count>()?.unevaluated))
+}
+
 impl QuorumBackend {
     pub(super) async fn find_entries(&self, search: Search) -> Result<Found, ApiError> {
-        let covering = |mut page: EntryPage, _| {
+        let covering = |(mut page, unevaluated): (EntryPage, u64), _| {
             // Nodes of 0.2 derive no fields, and no node has this gateway's rules.
             page.entries.iter_mut().for_each(|entry| drop(Fields::default().assign_to(entry)));
             page.warning = None;
-            (page.complete && (page.from, page.to) == (search.from, search.to)).then_some(page)
+            (page.complete && (page.from, page.to) == (search.from, search.to))
+                .then_some((page, unevaluated))
         };
         let path = entries_path(&search);
-        let EntryPage { entries, next, .. } =
-            self.read_if_supported(&path, Timeouts::LOOKUP, json, covering).await?;
+        let decode = |response| entry_page(response).ok();
+        let (EntryPage { entries, next, .. }, unevaluated) =
+            self.read_if_supported(&path, Timeouts::LOOKUP, decode, covering).await?;
         let next = next.as_deref().map(str::parse).transpose().map_err(ApiError::internal)?;
-        Ok(Found { entries, next, unreadable: None })
+        Ok(Found { entries, next, unreadable: None, unevaluated })
     }
 
     pub(super) async fn count_sources(

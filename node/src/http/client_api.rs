@@ -12,12 +12,12 @@ use cretoai_control::report::NodeReport;
 use cretoai_entry::SourceList;
 use cretoai_http_api::{
     Answer, Backends, Description, EPOCHS_BYTES, Found, IntakeMetrics, Layered, Located, Progress,
-    ReadBackend, Search, Submitted, WriteBackend, api_router, unknown_payload,
+    ReadBackend, Search, Submitted, WriteBackend, api_router, cancel_on_drop, unknown_payload,
 };
 use cretoai_intake::Rules;
 use cretoai_ledger::{Receipted, RecordPager};
 use cretoai_search::{Scan, Scanned};
-use cretoai_serve::{Caller, CancelOnDrop, timeout_at};
+use cretoai_serve::{Caller, timeout_at};
 use cretoai_types::{
     Epoch, EpochStep, Hash, Height, NodeId, Payload, Proposal, Receipt, Sequence, SignedGenesis,
     Topic,
@@ -265,26 +265,32 @@ impl WriteBackend for LocalBackend {
 }
 
 impl ReadBackend for LocalBackend {
-    fn search(&self, search: Search) -> Answer<'_, Found> {
+    fn search(&self, mut search: Search) -> Answer<'_, Found> {
         async move {
+            let _cancel = cancel_on_drop(&mut search);
             let index = self.index_for(&search).await?;
             self.read(move |ledger| Ok(index.search(&ledger, &search))).await?
         }
         .boxed()
     }
 
-    fn scan(&self, scan: Scan) -> Answer<'_, Scanned> {
+    fn scan(&self, mut scan: Scan) -> Answer<'_, Scanned> {
         async move {
-            let (index, cancel) = (self.index_for(&scan.search).await?, CancelOnDrop::default());
-            let is_cancelled = cancel.flag();
+            let _cancel = cancel_on_drop(&mut scan.search);
+            let index = self.index_for(&scan.search).await?;
             let own = Self { permits: Arc::clone(&self.scan_permits), ..self.clone() };
-            own.read(move |ledger| Ok(index.scan(ledger, &scan, &is_cancelled))).await?
+            own.read(move |ledger| Ok(index.scan(ledger, &scan))).await?
         }
         .boxed()
     }
 
-    fn sources(&self, search: Search, interval_ms: Option<NonZeroU64>) -> Answer<'_, SourceList> {
+    fn sources(
+        &self,
+        mut search: Search,
+        interval_ms: Option<NonZeroU64>,
+    ) -> Answer<'_, SourceList> {
         async move {
+            let _cancel = cancel_on_drop(&mut search);
             let index = self.index_for(&search).await?;
             self.read(move |ledger| Ok(index.sources(&ledger, &search, interval_ms))).await?
         }

@@ -11,7 +11,6 @@ use std::{
     io,
     num::NonZeroU64,
     ops::{ControlFlow, Range, RangeInclusive},
-    sync::atomic::AtomicBool,
     time::{Duration, Instant},
 };
 
@@ -27,8 +26,6 @@ pub(super) struct Indexed<'a, S> {
     pub(super) deadline: Option<Instant>,
     /// The number of threads that read records.
     pub(super) threads: usize,
-    /// Set once the client of a scan has gone.
-    pub(super) is_cancelled: Option<&'a AtomicBool>,
 }
 
 impl<S: Source> EntryIndex for Indexed<'_, S> {
@@ -107,10 +104,7 @@ impl SearchIndex {
             let scans = search.event.reads_fields()
                 && self.outdated().is_some_and(|(_, end)| search.from < end);
             let deadline = scans.then(|| Instant::now() + MAX_SCAN);
-            cretoai_ledger::search(
-                &Indexed { index: self, source, deadline, threads: 2, is_cancelled: None },
-                search,
-            )
+            cretoai_ledger::search(&Indexed { index: self, source, deadline, threads: 2 }, search)
         } else {
             Err(self.behind())
         };
@@ -125,7 +119,7 @@ impl SearchIndex {
         interval_ms: Option<NonZeroU64>,
     ) -> Result<SourceList, ApiError> {
         let counted = count_sources(
-            &Indexed { index: self, source, deadline: None, threads: 2, is_cancelled: None },
+            &Indexed { index: self, source, deadline: None, threads: 2 },
             search,
             interval_ms,
         );

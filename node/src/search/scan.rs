@@ -10,15 +10,7 @@ use cretoai_http_api::ApiError;
 use cretoai_ledger::EntryScan;
 use cretoai_search::{Goal, ReadRecord, Scan, Scanned, Task};
 use cretoai_types::Sequence;
-use std::{
-    num::NonZeroUsize,
-    ops::ControlFlow,
-    sync::{
-        LazyLock,
-        atomic::{AtomicBool, Ordering::Relaxed},
-    },
-    thread::available_parallelism,
-};
+use std::{num::NonZeroUsize, ops::ControlFlow, sync::LazyLock, thread::available_parallelism};
 
 /// A scan gets a third of the CPU time of a thread of consensus. With less, the pages of a busy node
 /// would time out.
@@ -51,34 +43,24 @@ impl EntryScan for Indexed<'_, &dyn NodeHandle> {
                 Ok(())
             })
         };
-        let flow = read_ahead(tasks, self.threads, run, |task, result| {
-            if self.is_cancelled.is_some_and(|flag| flag.load(Relaxed)) {
-                return ControlFlow::Break(Err(ApiError::not_ready("the client has gone")));
-            }
-            match consume(task, result) {
+        let flow =
+            read_ahead(tasks, self.threads, run, |task, result| match consume(task, result) {
                 Ok(ControlFlow::Continue(())) => ControlFlow::Continue(()),
                 ended => ControlFlow::Break(ended.map(drop)),
-            }
-        });
+            });
         flow.break_value().unwrap_or(Ok(()))
     }
 }
 
 impl SearchIndex {
-    /// Returns one page of a scan, or fails soon after `is_cancelled` is set. Blocks.
-    pub(crate) fn scan(
-        &self,
-        source: &dyn NodeHandle,
-        scan: &Scan,
-        is_cancelled: &AtomicBool,
-    ) -> Result<Scanned, ApiError> {
+    /// Returns one page of a scan. Blocks.
+    pub(crate) fn scan(&self, source: &dyn NodeHandle, scan: &Scan) -> Result<Scanned, ApiError> {
         let indexed = Indexed {
             index: self,
             source: &source,
             deadline: None,
             // A task that ran ahead would add fields from beyond the end of the page.
             threads: if scan.goal == Goal::Fields { 1 } else { *THREADS },
-            is_cancelled: Some(is_cancelled),
         };
         let page = if scan.search.to < self.coverage.borrow().end {
             run_nicer("creto-scan", NICE, || cretoai_ledger::scan(&indexed, scan))

@@ -36,6 +36,8 @@ struct PageDetails {
     entries: Vec<EntryDetails>,
     #[serde(default)]
     lacking: Vec<Lacking>,
+    #[serde(default)]
+    unevaluated: u64,
 }
 
 /// The cursor of a page. Skipping the entries costs a fraction of parsing them.
@@ -70,6 +72,7 @@ pub struct Entries {
     details: EntryDetails,
     warning: Option<String>,
     lacking: Vec<Lacking>,
+    unevaluated: u64,
     /// The first and the last sequence, once a page has named them.
     range: Option<(u64, u64)>,
     prefetch: Option<Prefetch>,
@@ -128,6 +131,13 @@ impl Entries {
     #[must_use]
     pub fn lacking(&self) -> &[Lacking] {
         &self.lacking
+    }
+
+    /// The events in the pages so far that may match but are left out, because a source profile
+    /// exceeded its budget on them.
+    #[must_use]
+    pub const fn unevaluated(&self) -> u64 {
+        self.unevaluated
     }
 
     /// The share of the records that the pages so far cover, from 0 to 1.
@@ -206,6 +216,7 @@ impl Entries {
         self.has_connected = true;
         self.is_idle = page.next.is_none();
         self.lacking.extend(details.lacking);
+        self.unevaluated = self.unevaluated.saturating_add(details.unevaluated);
         self.range.get_or_insert((page.from, page.to));
         self.query = match page.next {
             Some(next) => Some(query.with("cursor", next)),
@@ -246,6 +257,7 @@ impl Client {
             details: EntryDetails::default(),
             warning: None,
             lacking: Vec::new(),
+            unevaluated: 0,
             range: None,
             prefetch: None,
         }

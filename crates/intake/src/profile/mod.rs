@@ -3,22 +3,23 @@
 
 mod names;
 mod parse;
+mod pattern;
 
 pub use names::NameFilter;
+pub use pattern::{Compiled, Pattern};
 
 use jiff::tz::TimeZone;
-use regex::bytes::{Regex, RegexBuilder};
+use pattern::MAX_OWN_SIZE;
 use serde_json::Value;
 use std::{
     fmt,
-    sync::{Arc, LazyLock, OnceLock},
+    sync::{Arc, LazyLock},
 };
 
 /// A search carries a server's own profiles in its query, and a request's head has 32 KiB.
 const MAX_OWN_BYTES: usize = 8 << 10;
 /// Any reader may send profiles, so the work of compiling them is bounded.
 const MAX_OWN_PATTERNS: usize = 64;
-const MAX_COMPILED_BYTES: usize = 256 << 10;
 
 macro_rules! files {
     ($($name:literal)*) => {
@@ -54,31 +55,10 @@ fn with_fallback(mut profile: Profile) -> Profile {
 pub fn shipped_profiles() -> &'static [Profile] {
     // A test checks that every file is valid.
     static ALL: LazyLock<Vec<Profile>> = LazyLock::new(|| {
-        let files = SHIPPED_PROFILES.iter().flat_map(|(_, text)| Profile::from_yaml(text));
+        let files = SHIPPED_PROFILES.iter().flat_map(|(_, text)| Profile::read_yaml(text, true));
         files.flatten().map(with_fallback).collect()
     });
     &ALL
-}
-
-/// A regular expression that runs in linear time. It is compiled at its first use.
-#[derive(Debug)]
-pub struct Pattern {
-    text: String,
-    compiled: OnceLock<Result<Regex, regex::Error>>,
-}
-
-impl Pattern {
-    /// The compiled expression. Its classes are ASCII, so no version of Unicode changes a result.
-    ///
-    /// # Errors
-    /// It is invalid or too large. [`Profile::check_all`] rules that out.
-    pub fn regex(&self) -> Result<&Regex, &regex::Error> {
-        let compile = || {
-            let mut builder = RegexBuilder::new(&self.text);
-            builder.unicode(false).dot_matches_new_line(true).size_limit(MAX_COMPILED_BYTES).build()
-        };
-        self.compiled.get_or_init(compile).as_ref()
-    }
 }
 
 /// A place in an event.
@@ -218,12 +198,17 @@ impl Profile {
     /// # Errors
     /// A message that names the profile, the key and the fix.
     pub fn from_yaml(text: &str) -> Result<Vec<Self>, String> {
+        Self::read_yaml(text, false)
+    }
+
+    fn read_yaml(text: &str, is_shipped: bool) -> Result<Vec<Self>, String> {
         let options = serde_saphyr::options! { strict_booleans: true };
         let text = text.strip_prefix('\u{feff}').unwrap_or(text);
         let documents: Vec<Value> = serde_saphyr::from_multiple_with_options(text, options)
             .map_err(|error| format!("it is not valid YAML: {error}"))?;
         let values = documents.iter().filter(|document| !document.is_null()).flat_map(parse::list);
-        let profiles = values.map(parse::profile).collect::<Result<Vec<_>, _>>()?;
+        let profiles = values.map(|value| parse::profile(value, is_shipped));
+        let profiles = profiles.collect::<Result<Vec<_>, _>>()?;
         if profiles.is_empty() { Err("it holds no profile".into()) } else { Ok(profiles) }
     }
 
@@ -232,7 +217,8 @@ impl Profile {
     /// # Errors
     /// As [`Self::from_yaml`].
     pub fn from_json(text: &str) -> Result<Self, String> {
-        parse::profile(&serde_json::from_str(text).map_err(|error| format!("not JSON: {error}"))?)
+        let value = serde_json::from_str(text).map_err(|error| format!("not JSON: {error}"))?;
+        parse::profile(&value, false)
     }
 
     /// Reads the profiles of some files, and checks them together.
@@ -267,14 +253,19 @@ impl Profile {
                  may have {MAX_OWN_BYTES} and {MAX_OWN_PATTERNS}"
             ));
         }
-        profiles.iter().try_for_each(|profile| profile.compile())
-    }
-
-    fn compile(&self) -> Result<(), String> {
-        match self.all_patterns.iter().find_map(|pattern| pattern.regex().err()) {
-            Some(error) => Err(format!("profile {}: {error}", self.name)),
-            None => Ok(()),
+        let mut size = 0;
+        for profile in profiles {
+            for pattern in &profile.all_patterns {
+                let failed = |why| format!("profile {}: {why}", profile.name);
+                size += pattern.compiled().map_err(failed)?.size;
+                if size > MAX_OWN_SIZE {
+                    return Err(failed(
+                        "the patterns are too large together; use fewer groups and repetitions",
+                    ));
+                }
+            }
         }
+        Ok(())
     }
 
     /// Whether it is tried on the events of a topic.
@@ -295,7 +286,7 @@ mod tests {
         for (name, text) in SHIPPED_PROFILES {
             for profile in Profile::from_yaml(text).map_err(|why| format!("{name}: {why}")).unwrap()
             {
-                profile.compile().unwrap();
+                profile.all_patterns.iter().for_each(|own| assert!(own.compiled().is_ok()));
                 assert_eq!(profile.name, *name);
                 assert_eq!(Profile::from_json(&profile.to_string()).unwrap(), profile);
             }
@@ -309,7 +300,15 @@ mod tests {
             Profile::check_all(&profiles.collect::<Vec<_>>())
         };
         let long = format!("name: a\nactor: {}", "x".repeat(MAX_OWN_BYTES));
+        let patterns = |text: &str, count| {
+            format!("name: a\npatterns: [{}]", format!("'{text}',").repeat(count))
+        };
         for (text, expected) in [
+            (&*patterns("a{1,2000}", 64), "too large together"),
+            (&patterns(&"(a?)".repeat(1_000), 1), "too large"),
+            (&patterns("((a{999}){999}){999}", 1), "too large"),
+            (&patterns(&format!("(?iu){}", "\\p{Any}".repeat(65)), 1), "Unicode"),
+            (&format!("name: a\nroots: a{}", ".a".repeat(99)), "roots"),
             ("", "no profile"),
             ("actor: user", "name"),
             ("name: a\nacter: user", "acter"),

@@ -6,12 +6,15 @@ use cretoai_entry::json::steps;
 use cretoai_types::Topic;
 use jiff::tz::{TimeZone, TimeZoneDatabase};
 use serde_json::{Map, Value};
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 const KEYS: &str = "name, topics, events, columns, when, roots, empty, from, patterns, pairs, \
     unwrap, program, zone, year, timeFormat, actor, action, outcome, result, target, address, \
     time or message";
+/// Every path has a copy of all roots.
 const MAX_ROOTS: usize = 12;
+const MAX_ROOT_STEPS: usize = 48;
+const MAX_ROOT_BYTES: usize = 1_024;
 /// The pairs of logfmt.
 const PAIRS: &str = r#"([\w.@/-]+)=(?:"((?:[^"\\]|\\.)*)"|(\S*))"#;
 
@@ -78,6 +81,7 @@ fn check_results(alternatives: &[Alternative]) -> Parsed<()> {
 
 #[derive(Default)]
 struct Parser {
+    is_shipped: bool,
     roots: Vec<Vec<String>>,
     patterns: Vec<Arc<Pattern>>,
 }
@@ -101,7 +105,7 @@ impl Parser {
 
     /// A long pattern may be written as a list of pieces.
     fn pattern(&mut self, value: &Value) -> Parsed<Arc<Pattern>> {
-        let pattern = Arc::new(Pattern { text: texts(value)?.concat(), compiled: OnceLock::new() });
+        let pattern = Arc::new(Pattern::new(texts(value)?.concat(), self.is_shipped));
         self.patterns.push(Arc::clone(&pattern));
         Ok(pattern)
     }
@@ -218,7 +222,7 @@ impl Parser {
     }
 }
 
-pub(super) fn profile(value: &Value) -> Parsed<Profile> {
+pub(super) fn profile(value: &Value, is_shipped: bool) -> Parsed<Profile> {
     let keys = mapping(value)?;
     let name = keys.get("name").and_then(|name| text(name).ok()).filter(|name| !name.is_empty());
     let name = name.ok_or("a profile has no name; add one such as `name: billing`")?;
@@ -228,7 +232,13 @@ pub(super) fn profile(value: &Value) -> Parsed<Profile> {
     if roots.len() > MAX_ROOTS {
         return Err(failed("roots", format!("name at most {MAX_ROOTS}")));
     }
-    let mut parser = Parser { roots, ..Parser::default() };
+    let root_steps = || roots.iter().flatten().map(String::len);
+    if root_steps().count() > MAX_ROOT_STEPS || root_steps().sum::<usize>() > MAX_ROOT_BYTES {
+        let limit =
+            format!("together they may have {MAX_ROOT_STEPS} steps and {MAX_ROOT_BYTES} bytes");
+        return Err(failed("roots", limit));
+    }
+    let mut parser = Parser { is_shipped, roots, ..Parser::default() };
     let mut profile = Profile { name: name.clone(), json: value.to_string(), ..Profile::default() };
     for (key, value) in keys {
         parser.set(&mut profile, key, value).map_err(|why| failed(key, why))?;

@@ -128,6 +128,8 @@ pub(crate) struct Phrase {
     pub(crate) text: String,
     /// Whether the last word may go on.
     pub(crate) is_prefix: bool,
+    /// The least distance between two occurrences, in bytes.
+    pub(crate) period: usize,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -235,6 +237,11 @@ impl Field {
     /// Whether the entry has its value without the event.
     pub(crate) const fn is_of_entry(&self) -> bool {
         matches!(self, Self::Topic | Self::Sender | Self::Subject | Self::Sha256 | Self::RecordTime)
+    }
+
+    /// Whether profiles decide its value.
+    pub(crate) const fn is_derived(&self) -> bool {
+        !self.is_of_entry() && !matches!(self, Self::Path(..))
     }
 
     /// Whether its value may come from a member that no profile knows.

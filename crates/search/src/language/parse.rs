@@ -3,7 +3,6 @@
 //! Invariant: syntax that Lucene or Kibana would read differently is an error, never a word.
 
 use super::{Expr, Field, Number, Phrase, Predicate, Test};
-use crate::words::lowercase;
 use cretoai_entry::clip_subject;
 use nom::{
     Err, IResult, Parser,
@@ -309,7 +308,7 @@ impl Grammar<'_> {
 
     fn term(self, literal: Literal) -> Result<Expr<Test>, &'static str> {
         let (is_wildcard, Literal { text, is_prefix }) = (literal.is_wildcard(), literal);
-        let phrase = Phrase { text: lowercase(&text), is_prefix };
+        let phrase = Phrase::new(&text, is_prefix);
         let field = match self.field {
             None if is_wildcard => return Ok(Expr::All(Vec::new())),
             None | Some("contains" | "_exists_") if text.is_empty() => {

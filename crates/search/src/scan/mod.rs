@@ -67,7 +67,7 @@ pub struct Scanned {
     /// The matches. With [`Search::skip_parts`] also the unchecked events in parts, which a count
     /// then leaves out.
     pub entries: Vec<EntryView>,
-    /// For [`Goal::Counts`], the total, the values and the histogram.
+    /// For [`Goal::Counts`], the total, the values and the histogram. For any goal, `unevaluated`.
     pub counts: Counts,
     /// For [`Goal::Fields`], the names of the fields by topic.
     pub fields: BTreeMap<String, BTreeSet<String>>,

@@ -2,12 +2,14 @@
 
 use super::{Goal, Plan, RecordMatches, Scanned, Scanner, tally::Tally};
 use crate::{assemble, event::Event, pager::PAGE_BYTES};
-use cretoai_entry::EntryView;
+use cretoai_entry::{Cursor, EntryView};
 use cretoai_types::{Hash, Payload};
 use std::ops::RangeInclusive;
 
-/// The page of a count ends with the record that brings it to so many values and intervals.
+/// The page of a count ends with the record that brings it to so many values and intervals, or its
+/// values to this footprint.
 const PAGE_VALUES: usize = 20_000;
+const PAGE_VALUE_BYTES: usize = 6 << 20;
 
 /// A page that is being filled, record by record.
 pub struct ScanPager<'a> {
@@ -15,6 +17,7 @@ pub struct ScanPager<'a> {
     spent: u64,
     bytes: usize,
     tally: Tally,
+    unevaluated: Vec<Cursor>,
     is_ended: bool,
     scanned: Scanned,
 }
@@ -23,14 +26,14 @@ impl<'a> ScanPager<'a> {
     /// An empty page.
     #[must_use]
     pub fn new(scanner: &'a Scanner<'a>) -> Self {
-        let (tally, scanned) = Default::default();
-        Self { scanner, spent: 0, bytes: 0, tally, is_ended: false, scanned }
+        let (tally, unevaluated, scanned) = Default::default();
+        Self { scanner, spent: 0, bytes: 0, tally, unevaluated, is_ended: false, scanned }
     }
 
     /// Whether the page takes no further record.
     #[must_use]
-    pub const fn is_ended(&self) -> bool {
-        self.is_ended
+    pub fn is_ended(&self) -> bool {
+        self.is_ended || self.scanner.scan.search.cancellation.is_set()
     }
 
     /// Charges a record to the budget. Returns whether that is used up.
@@ -73,7 +76,8 @@ impl<'a> ScanPager<'a> {
     ) {
         let (sequence, weight) = (record.sequence, record.weight);
         self.add_entries(record, lookup);
-        if self.spend(sequence, weight) || self.tally.len() >= PAGE_VALUES {
+        let is_full = self.tally.len() >= PAGE_VALUES || self.tally.bytes() >= PAGE_VALUE_BYTES;
+        if self.spend(sequence, weight) || is_full {
             self.end_after(sequence);
         }
     }
@@ -81,46 +85,44 @@ impl<'a> ScanPager<'a> {
     /// As [`Self::add`], for a part of a record. Only a full page ends by it.
     pub fn add_entries<E, L>(
         &mut self,
-        record: RecordMatches<E>,
+        mut record: RecordMatches<E>,
         mut lookup: impl FnMut(Hash) -> Result<Option<Payload>, L>,
     ) {
-        let RecordMatches { sequence, entries, tally, error, .. } = record;
-        let mut is_unreadable = error.is_some();
-        self.tally.merge(tally);
-        for entry in entries {
-            if self.is_ended {
+        let mut is_unreadable = record.error.is_some();
+        for entry in std::mem::take(&mut record.entries) {
+            if self.is_ended() {
                 break;
             }
             if entry.parts.is_none() {
                 self.push(entry);
             } else {
-                is_unreadable |= self.add_in_parts(entry, &mut lookup).is_err();
+                is_unreadable |= self.add_in_parts(entry, &mut record, &mut lookup).is_err();
             }
         }
+        self.tally.add_record(record.tally, PAGE_VALUE_BYTES);
+        self.unevaluated.extend(record.unevaluated);
         if is_unreadable {
-            self.scanned.unreadable.get_or_insert(sequence);
+            self.scanned.unreadable.get_or_insert(record.sequence);
         }
     }
 
-    fn add_in_parts<L>(
+    fn add_in_parts<E, L>(
         &mut self,
         entry: EntryView,
+        record: &mut RecordMatches<E>,
         lookup: impl FnMut(Hash) -> Result<Option<Payload>, L>,
     ) -> Result<(), L> {
         let (scanner, scan) = (self.scanner, self.scanner.scan);
-        let is_deferred = scan.search.skip_parts;
+        let (is_deferred, cancellation) = (scan.search.skip_parts, &scan.search.cancellation);
         let bytes =
             if scanner.needs_event(!is_deferred) { assemble(&entry, lookup)? } else { None };
-        let is_listed = Event::with(&entry, bytes.as_deref(), scanner.mapping(), |event| {
-            match (scanner.judge(event, !is_deferred), &scan.goal) {
-                (Some(false), _) => false,
-                (_, Goal::Counts(grouping)) if !is_deferred => {
-                    self.tally.add_event(grouping, event);
-                    false
+        let is_listed =
+            Event::with(&entry, bytes.as_deref(), scanner.mapping(), cancellation, |event| {
+                match scanner.judge(event, !is_deferred) {
+                    verdict if is_deferred => verdict != Some(false),
+                    verdict => record.add_event(&scan.goal, event, verdict),
                 }
-                _ => true,
-            }
-        });
+            });
         if is_listed {
             self.push(entry);
         }
@@ -145,6 +147,15 @@ impl<'a> ScanPager<'a> {
             Goal::Entries => {}
             Goal::Counts(grouping) => self.scanned.counts = self.tally.finish(grouping),
             Goal::Fields => self.scanned.fields = self.scanner.fields_by_topic(),
+        }
+        let (search, next) = (&self.scanner.scan.search, self.scanned.next);
+        // A full page ends with its last match, and the next one counts what follows.
+        let is_in_page = |at: &&Cursor| {
+            next.is_none_or(|next| if search.descending { **at >= next } else { **at <= next })
+        };
+        self.scanned.counts.unevaluated = self.unevaluated.iter().filter(is_in_page).count() as u64;
+        if search.cancellation.is_set() {
+            self.scanned.unreadable.get_or_insert(search.from);
         }
         self.scanned
     }

@@ -14,7 +14,7 @@ use crate::{
     rows::{Kind, Row, RowGroup, weight},
     words::required_hashes,
 };
-use cretoai_entry::{EntryView, ExecutedPayload};
+use cretoai_entry::{Cursor, EntryView, ExecutedPayload};
 use memchr::memmem::Finder;
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -24,6 +24,8 @@ use std::{
 
 /// The most entries that are read at a time, so that a full page ends the reads of a large record.
 const READ_ENTRIES: usize = 2_048;
+/// A task pauses after the record that brings its counted values to this footprint.
+const TASK_BYTES: usize = 2 << 20;
 
 /// Passes the executed payloads of a record to a function, in order: those at some sorted indexes,
 /// or all that have a topic.
@@ -113,6 +115,10 @@ pub struct RecordMatches<E> {
     /// The matches of a search, and the unchecked events in parts. In the order of the scan.
     pub(super) entries: Vec<EntryView>,
     pub(super) tally: Tally,
+    /// The events that may match or count, but on which a profile exceeded its budget.
+    pub(super) unevaluated: Vec<Cursor>,
+    /// The records that its task has left for a further run.
+    pub rest: Option<RangeInclusive<u64>>,
     /// Why it could not be read.
     pub error: Option<E>,
 }
@@ -121,7 +127,26 @@ impl<E> RecordMatches<E> {
     /// Entries in parts that a node has returned unchecked.
     #[must_use]
     pub fn unchecked(sequence: u64, entries: Vec<EntryView>) -> Self {
-        Self { sequence, weight: 0, entries, tally: Tally::default(), error: None }
+        let (tally, unevaluated) = Default::default();
+        Self { sequence, weight: 0, entries, tally, unevaluated, rest: None, error: None }
+    }
+
+    /// Counts an event according to its verdict. Returns whether the page has to list it.
+    pub(super) fn add_event(
+        &mut self,
+        goal: &Goal,
+        event: &Event<'_>,
+        verdict: Option<bool>,
+    ) -> bool {
+        match (verdict, goal) {
+            (Some(false), _) => {}
+            (Some(true), Goal::Entries | Goal::Fields) => return true,
+            (Some(true), Goal::Counts(grouping)) if grouping.is_known_for(event) => {
+                self.tally.add_event(grouping, event);
+            }
+            _ => self.unevaluated.push(event.entry.cursor()),
+        }
+        false
     }
 }
 
@@ -198,15 +223,16 @@ impl<'a> Scanner<'a> {
             || matches!(&self.scan.goal, Goal::Counts(grouping) if is_counted(grouping))
     }
 
-    /// Whether an event matches. Without `reads_content`, tests of its content are unknown.
+    /// Whether an event matches. Without `reads_content`, tests of its content are unknown. So are
+    /// those of derived fields if a profile exceeds its budget.
     pub(super) fn judge(&self, event: &Event<'_>, reads_content: bool) -> Option<bool> {
         let passes = |leaf: &Leaf| {
-            (reads_content || !leaf.test.reads_content()).then(|| event.passes(&leaf.test))
+            (reads_content || !leaf.test.reads_content()).then(|| event.passes(&leaf.test))?
         };
         let verdict = self.expr.eval(&passes);
         let filter = &self.scan.search.event;
         let differs = |wanted: &Option<String>, value: fn(&Fields) -> &Option<String>| {
-            wanted.is_some() && wanted != value(event.fields())
+            wanted.is_some() && !event.fields().is_unevaluated && wanted != value(event.fields())
         };
         let is_excluded = || {
             differs(&filter.target, |own| &own.target)
@@ -269,7 +295,7 @@ impl<'a> Scanner<'a> {
     }
 
     /// Runs a task of a plan within some records. The results are in the order of the scan, and end
-    /// early only if they overfill a page.
+    /// early only if they overfill a page, name a [rest](RecordMatches::rest), or are cancelled.
     pub fn run<E>(
         &self,
         plan: &Plan,
@@ -304,9 +330,10 @@ impl<E> Worker<'_, E> {
         }
     }
 
-    /// Whether it has a match that no page can hold after the others.
-    const fn is_full(&self) -> bool {
-        self.matches > self.scanner.scan.search.limit || self.bytes >= PAGE_BYTES
+    /// Whether it has a match that no page can hold after the others, or its caller has left.
+    fn is_done(&self) -> bool {
+        let search = &self.scanner.scan.search;
+        self.matches > search.limit || self.bytes >= PAGE_BYTES || search.cancellation.is_set()
     }
 
     fn note_matches(&mut self, entries: &[EntryView]) {
@@ -345,9 +372,15 @@ impl<E> Worker<'_, E> {
             group.rows.chunk_by(|one, next| one.at.sequence == next.at.sequence).collect();
         by_record.retain(|rows| records.contains(&rows[0].at.sequence));
         self.order(&mut by_record);
-        let mut results = Vec::new();
+        let (mut results, mut counted_bytes) = (Vec::<RecordMatches<E>>::new(), 0);
         for rows in by_record {
-            let mut result = RecordMatches::unchecked(rows[0].at.sequence, Vec::new());
+            let sequence = rows[0].at.sequence;
+            if let Some(last) = results.last_mut().filter(|_| counted_bytes >= TASK_BYTES) {
+                let (first, end) = records.clone().into_inner();
+                last.rest = Some(if search.descending { first..=sequence } else { sequence..=end });
+                break;
+            }
+            let mut result = RecordMatches::unchecked(sequence, Vec::new());
             // The rows whose payloads are needed, each with whether it is known to match.
             let (mut wanted, mut has_counted) = (Vec::new(), false);
             for row in rows.iter().filter(|row| search.is_ahead(row.at)) {
@@ -368,9 +401,11 @@ impl<E> Worker<'_, E> {
             }
             if has_counted || !wanted.is_empty() {
                 result.error = self.read_rows(group, &wanted, &mut result).err();
+                result.tally.trim_record();
+                counted_bytes += result.tally.bytes();
                 results.push(result);
             }
-            if self.is_full() {
+            if self.is_done() {
                 break;
             }
         }
@@ -404,7 +439,7 @@ impl<E> Worker<'_, E> {
         result: &mut RecordMatches<E>,
     ) -> Result<(), E> {
         let Scan { search, goal, .. } = self.scanner.scan;
-        while !wanted.is_empty() && !self.is_full() {
+        while !wanted.is_empty() && !self.is_done() {
             let is_listing =
                 *goal == Goal::Entries && wanted.iter().all(|(.., is_match)| *is_match);
             let room = if is_listing { search.limit + 1 - self.matches } else { READ_ENTRIES };
@@ -467,21 +502,21 @@ impl<E> Worker<'_, E> {
         result: &mut RecordMatches<E>,
     ) {
         let (scanner, is_in_parts) = (self.scanner, entry.parts.is_some());
-        let is_listed = Event::with(&entry, bytes.as_deref(), scanner.mapping(), |event| {
+        let (mapping, cancellation) = (scanner.mapping(), &scanner.scan.search.cancellation);
+        let is_listed = Event::with(&entry, bytes.as_deref(), mapping, cancellation, |event| {
             match &scanner.scan.goal {
-                // An event in parts is not read for this, and may have any field.
+                // An event in parts is not read for this. Like an unevaluated one, it may have any
+                // field.
                 Goal::Fields => {
                     scanner.probe(&entry.topic, |probe| {
-                        Some(is_in_parts || event.passes(&probe.test))
+                        Some(is_in_parts || event.passes(&probe.test) != Some(false))
                     });
                     false
                 }
                 _ if is_in_parts => true,
-                _ if !is_match && scanner.judge(event, true) != Some(true) => false,
-                Goal::Entries => true,
-                Goal::Counts(grouping) => {
-                    result.tally.add_event(grouping, event);
-                    false
+                goal => {
+                    let verdict = if is_match { Some(true) } else { scanner.judge(event, true) };
+                    result.add_event(goal, event, verdict)
                 }
             }
         });

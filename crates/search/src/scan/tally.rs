@@ -1,8 +1,11 @@
-//! Exact counts of matches.
+//! Counts of matches. They are exact unless an event or a record has too many values.
+//!
+//! Invariant: the result does not depend on the order in which the events of a record are added.
 
 use super::Grouping;
 use crate::{
     Field,
+    budget::footprint,
     event::Event,
     rows::{Row, RowGroup},
 };
@@ -12,22 +15,23 @@ use std::collections::{BTreeMap, HashMap};
 
 /// The most values of one field that are counted in one event.
 const MAX_ENTRY_VALUES: usize = 1_000;
+/// The footprint of the values that are counted in one record. The longest are left out first.
+const RECORD_BYTES: usize = 4 << 20;
 
 #[derive(Default)]
 struct Values {
     counts: HashMap<String, u64, RandomState>,
     missing: u64,
+    /// The occurrences of values that were left out.
+    other: u64,
     is_truncated: bool,
 }
 
-impl Values {
-    fn add(&mut self, value: Option<&str>) {
-        let Some(value) = value else { return self.missing += 1 };
-        match self.counts.get_mut(value) {
-            Some(count) => *count += 1,
-            None => drop(self.counts.insert(value.into(), 1)),
-        }
-    }
+/// Orders the values of all fields by their length, their text and their field.
+type Rank<'a> = (usize, &'a str, usize);
+
+const fn rank(value: &str, field: usize) -> Rank<'_> {
+    (value.len(), value, field)
 }
 
 #[derive(Default)]
@@ -37,6 +41,10 @@ pub(super) struct Tally {
     /// One for each field of the grouping, once there is a match.
     fields: Vec<Values>,
     histogram: BTreeMap<u64, u64>,
+    /// The footprint of all values.
+    bytes: usize,
+    /// The value of the lowest rank that was left out, and its field.
+    cutoff: Option<(String, usize)>,
 }
 
 impl Grouping {
@@ -50,6 +58,12 @@ impl Grouping {
     pub(super) fn is_in_rows(&self) -> bool {
         use Field::{Action, Actor, Outcome, Result, Sender, Topic};
         self.by.iter().all(|by| matches!(by, Topic | Sender | Actor | Action | Outcome | Result))
+    }
+
+    /// Whether an event has been evaluated for all that it needs.
+    pub(super) fn is_known_for(&self, event: &Event<'_>) -> bool {
+        let time = self.is_by_event_time.then_some(&Field::EventTime);
+        !self.by.iter().chain(time).any(|field| event.is_unknown(field))
     }
 
     pub(super) fn reads_derived_fields(&self) -> bool {
@@ -71,22 +85,74 @@ impl Tally {
         }
     }
 
+    fn count(&mut self, field: usize, value: &str, count: u64) {
+        let (values, cutoff) = (&mut self.fields[field], self.cutoff.as_ref());
+        if let Some(sum) = values.counts.get_mut(value) {
+            *sum += count;
+        } else if cutoff.is_some_and(|(text, own)| rank(value, field) >= rank(text, *own)) {
+            values.other += count;
+        } else {
+            self.bytes += footprint(value);
+            values.counts.insert(value.into(), count);
+        }
+    }
+
+    /// Keeps the values of the lowest ranks that fit. Their counts stay exact.
+    fn trim(&mut self, most_bytes: usize) {
+        if self.bytes <= most_bytes {
+            return;
+        }
+        let fields = self.fields.iter().enumerate();
+        let mut ranks: Vec<Rank<'_>> = fields
+            .flat_map(|(at, own)| own.counts.keys().map(move |value| rank(value, at)))
+            .collect();
+        ranks.sort_unstable();
+        let mut bytes = 0;
+        let first = ranks.into_iter().find(|(_, value, _)| {
+            bytes += footprint(value);
+            bytes > most_bytes
+        });
+        let Some((text, own)) = first.map(|(_, text, own)| (text.to_owned(), own)) else { return };
+        self.bytes = bytes - footprint(&text);
+        for (field, Values { counts, other, .. }) in self.fields.iter_mut().enumerate() {
+            let left_out = counts.extract_if(|value, _| rank(value, field) >= rank(&text, own));
+            *other += left_out.map(|(_, count)| count).sum::<u64>();
+            counts.shrink_to_fit();
+        }
+        self.cutoff = Some((text, own));
+    }
+
+    pub(super) fn trim_record(&mut self) {
+        self.trim(RECORD_BYTES);
+    }
+
+    /// Counts a value of a record. The slack makes trimming rare.
+    fn count_in_record(&mut self, field: usize, value: &str) {
+        self.count(field, value, 1);
+        if self.bytes > RECORD_BYTES + RECORD_BYTES / 2 {
+            self.trim_record();
+        }
+    }
+
     /// Counts a match by its row. The grouping must be [`Grouping::is_in_rows`].
     pub(super) fn add_row(&mut self, grouping: &Grouping, group: &RowGroup, row: &Row) {
         self.add(
             grouping,
             if grouping.is_by_event_time { row.event_ms } else { Some(row.time_ms) },
         );
-        for (field, values) in grouping.by.iter().zip(&mut self.fields) {
-            values.add(group.value(row, field));
+        for (at, field) in grouping.by.iter().enumerate() {
+            match group.value(row, field) {
+                Some(value) => self.count_in_record(at, value),
+                None => self.fields[at].missing += 1,
+            }
         }
     }
 
     pub(super) fn add_event(&mut self, grouping: &Grouping, event: &Event<'_>) {
         let is_own = grouping.is_by_event_time;
         self.add(grouping, if is_own { event.fields().time_ms } else { Some(event.entry.time_ms) });
-        for (field, values) in grouping.by.iter().zip(&mut self.fields) {
-            let mut own = Vec::new();
+        for (at, field) in grouping.by.iter().enumerate() {
+            let (values, mut own) = (&mut self.fields[at], Vec::new());
             values.is_truncated |= event.any(field, &mut |value| {
                 own.extend(value.text().map(|text| clip_subject(&text).to_owned()));
                 own.len() >= MAX_ENTRY_VALUES
@@ -94,24 +160,32 @@ impl Tally {
             own.sort_unstable();
             own.dedup();
             values.missing += u64::from(own.is_empty());
-            own.into_iter().for_each(|value| *values.counts.entry(value).or_default() += 1);
+            own.iter().for_each(|value| self.count_in_record(at, value));
         }
     }
 
-    pub(super) fn merge(&mut self, other: Self) {
+    /// Adds the tally of a record to that of a page, which should end at `page_bytes`.
+    pub(super) fn add_record(&mut self, mut other: Self, page_bytes: usize) {
+        other.trim_record();
         self.total += other.total;
         self.untimed += other.untimed;
         self.fields.resize_with(self.fields.len().max(other.fields.len()), Values::default);
-        for (own, other) in self.fields.iter_mut().zip(other.fields) {
+        for (at, other) in other.fields.into_iter().enumerate() {
+            let own = &mut self.fields[at];
             own.missing += other.missing;
+            own.other += other.other;
             own.is_truncated |= other.is_truncated;
-            for (value, count) in other.counts {
-                *own.counts.entry(value).or_default() += count;
-            }
+            other.counts.iter().for_each(|(value, count)| self.count(at, value, *count));
         }
+        self.trim(page_bytes + RECORD_BYTES);
         for (start_ms, count) in other.histogram {
             *self.histogram.entry(start_ms).or_default() += count;
         }
+    }
+
+    /// The footprint of its values.
+    pub(super) const fn bytes(&self) -> usize {
+        self.bytes
     }
 
     /// The number of distinct values and intervals.
@@ -123,12 +197,12 @@ impl Tally {
         self.fields.resize_with(grouping.by.len(), Values::default);
         let mut counts = Counts::default();
         (counts.total, counts.untimed) = (self.total, self.untimed);
-        for (name, Values { counts: values, missing, is_truncated }) in
+        for (name, Values { counts: values, missing, other, is_truncated }) in
             grouping.by.iter().zip(self.fields)
         {
             let mut field = FieldCounts::default();
             (field.field, field.missing) = (name.to_string(), missing);
-            field.approximate = is_truncated;
+            (field.other, field.approximate) = (other, is_truncated || other > 0);
             field
                 .values
                 .extend(values.into_iter().map(|(value, count)| ValueCount { value, count }));

@@ -159,3 +159,16 @@ fn change_of_the_shipped_profiles_needs_a_new_version() {
         "if this version is released, raise it, and add its format to EARLIER_SUMMARY_FORMATS"
     );
 }
+
+#[test]
+fn copy_of_a_shipped_profile_stays_within_its_budget() {
+    for (name, text) in SHIPPED_PROFILES {
+        let profiles: Vec<_> =
+            Profile::from_yaml(text).unwrap().into_iter().map(Arc::new).collect();
+        let mapping = Mapping { rules: &[], profiles: &profiles };
+        for (event, _) in samples() {
+            let fields = Fields::of_event("audit", "", event.as_bytes(), NOON_MS, mapping);
+            assert!(!fields.is_unevaluated, "{name}: {event}");
+        }
+    }
+}

@@ -11,7 +11,7 @@ use cretoai_backup::{
     reader::{Reader, serve::serve, summarize},
     repository::Repository,
 };
-use cretoai_client::{Answer, Credentials, Server, api::PayloadStatus};
+use cretoai_client::{Answer, Credentials, Server, api::PayloadStatus, encoded};
 use cretoai_control::{
     archive::ArchiveClient,
     keys::{MlDsa87, SecretKey},
@@ -21,7 +21,7 @@ use cretoai_serve::{Limits, Listener};
 use cretoai_store_harness::{Cluster, archive_of, decide};
 use cretoai_types::{Genesis, Payload, Receipt, SignedGenesis};
 use cretoai_verify::{Options, extract::Cursor};
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::{cell::Cell, net::SocketAddr, path::Path, time::Duration};
 use tokio::sync::{oneshot, watch};
 
@@ -214,6 +214,20 @@ impl Client {
                 "{query}"
             );
             seen.push((query.into(), found.into()));
+        }
+        // These identifiers exceed the budget on every event.
+        let id = |n: u32| json!({ "value": n, "also": n > 0 });
+        let profile = json!({ "name": "p", "actor": (0..70).map(id).collect::<Vec<_>>() });
+        let costly = format!("topic=rare&profile={}", encoded(&profile.to_string()));
+        for route in ["entries?actor=1", "entries?q=NOT+actor:1", "counts?by=actor"] {
+            let (mut unevaluated, mut cursor) = (0, Some(String::new()));
+            while let Some(at) = cursor {
+                let page = self.json(&format!("/v1/{route}&{costly}{at}")).await;
+                assert!(page["entries"] == json!([]) || page["total"] == 0, "{route}: {page}");
+                unevaluated += page["unevaluated"].as_u64().unwrap_or(0);
+                cursor = page["next"].as_str().map(|next| format!("&cursor={next}"));
+            }
+            assert_eq!(unevaluated, 44, "{route}");
         }
         let export = self.get("/v1/export?topic=files&format=csv&column=topic&column=event").await;
         assert!(export.body.ends_with(b"hay needle\"\r\n") && export.body.len() > 120_000);
