@@ -13,10 +13,12 @@ from harness import API, HOST, Programs, background, request, wait_for
 NDJSON = {"Content-Type": "application/x-ndjson"}
 # The last event is stored in parts.
 SIZES = [0, 10, 50_000]
+# The indexes of 0.4 lack its action.
+ECS_LOGIN = '{"ecs":{"version":"8.11"},"type":"login"}'
 
 
-def log(events: list[str], server: str = API) -> None:
-    response = request("POST", f"{server}/v1/intake/audit", NDJSON, "\n".join(events))
+def log(events: list[str], server: str = API, topic: str = "audit") -> None:
+    response = request("POST", f"{server}/v1/intake/{topic}", NDJSON, "\n".join(events))
     if response.status != 200:
         raise RuntimeError(f"the intake responded {response.status}: {response.body!r}")
 
@@ -54,8 +56,8 @@ def archived(programs: Programs, place: list[str], genesis: Path) -> list[Any]:
 
 
 @contextmanager
-def archiver(programs: Programs, place: list[str], chain: Path) -> Iterator[None]:
-    nodes = [f"--node={HOST}:{9000 + 100 * node}" for node in range(4)]
+def archiver(programs: Programs, place: list[str], chain: Path, size: int = 4) -> Iterator[None]:
+    nodes = [f"--node={HOST}:{9000 + 100 * node}" for node in range(size)]
     reader = f"--reader={chain}/control/control.key"
     program = programs.directory / "cretoai-backup"
     with background([program, "archive", *place, *nodes, reader, "--max-lag=2s"]):

@@ -5,6 +5,12 @@ from pathlib import Path
 import pytest
 from harness import RELEASED, Programs
 from history import opened
+from releases import since
+
+
+def pytest_configure(config):
+    config.addinivalue_line("markers", "rustdoc: reads the output of rustdoc in CRETO_RUSTDOC")
+    config.addinivalue_line("markers", "javascript: needs Node.js and the client's packages")
 
 
 @pytest.fixture
@@ -12,7 +18,7 @@ def programs(tmp_path):
     return Programs(Path(os.environ["CRETO_BINARIES"]), tmp_path / "home")
 
 
-@pytest.fixture(params=["ccc1d406", "23c1703a", "c3529222"])
+@pytest.fixture(params=since("0.1"))
 def release(request):
     return request.param
 

@@ -62,6 +62,14 @@ def wait_for(what: str, condition: Callable[[], bool]) -> None:
         time.sleep(0.2)
 
 
+def preloadable(source: str, scratch: Path) -> Path:
+    """Compiles a C file of this directory for LD_PRELOAD."""
+    library = scratch / f"{source}.so"
+    command = ["cc", "-shared", "-fPIC", str(Path(__file__).with_name(source)), "-o", str(library)]
+    subprocess.run(command, check=True)
+    return library
+
+
 @contextmanager
 def background(command: list[str | Path], env: dict[str, str] | None = None) -> Iterator[None]:
     process = subprocess.Popen(command, env=env, stdout=subprocess.DEVNULL)
@@ -96,13 +104,18 @@ class Programs:
     def attempt(self, program: str, *arguments: object) -> subprocess.CompletedProcess[str]:
         command = [str(self.directory / program), *map(str, arguments)]
         env = {**os.environ, "CRETO_HOME": str(self.home), "CRETO_SERVER": API}
-        return subprocess.run(command, env=env, capture_output=True, text=True, timeout=120)
+        return subprocess.run(
+            command, env=env, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=120
+        )
 
     def run(self, program: str, *arguments: object) -> str:
         result = self.attempt(program, *arguments)
         if result.returncode:
             raise RuntimeError(f"{program} {arguments} failed: {result.stderr}")
         return result.stdout
+
+    def has(self, program: str, command: str) -> bool:
+        return not self.attempt(program, command, "--help").returncode
 
     @contextmanager
     def chain(self, directory: Path) -> Iterator[None]:

@@ -3,7 +3,7 @@
 import json
 import os
 from collections.abc import Iterator
-from contextlib import AbstractContextManager, contextmanager
+from contextlib import AbstractContextManager, chdir, contextmanager
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from hashlib import sha256
@@ -69,10 +69,13 @@ class History:
 
     def audits(self, build: Programs, file: Path) -> list[Any]:
         """The reports on an extract against the monitor's anchors and against the witness's."""
-        command = ["cretoai", "-ojson", "verify", str(file), f"--genesis={self.chain}/genesis"]
-        sources = f"--anchors={self.directory}/monitor.anchors", f"--policy={self.directory}/policy"
+        # A report names its files, so their paths are relative.
+        command = ["cretoai", "-ojson", "verify", os.path.relpath(file, self.directory)]
         # The records are backdated, and a fixture is opened years later.
-        return [json.loads(build.run(*command, flag, "--max-delay=876000h")) for flag in sources]
+        command += ["--genesis=chain/genesis", "--max-delay=876000h"]
+        with chdir(self.directory):
+            sources = "--anchors=monitor.anchors", "--policy=policy"
+            return [json.loads(build.run(*command, flag)) for flag in sources]
 
 
 @contextmanager

@@ -175,18 +175,26 @@ def javascript(package: Path) -> Iterator[str]:
     yield from (f"javascript {name}" for name in names)
 
 
-def interfaces(source: Path, binaries: Path, rustdoc: Path) -> set[str]:
-    """`source` needs the dependencies of its JavaScript client installed."""
+def rust_crates(rustdoc: Path) -> set[str]:
+    return {line for crate in CLIENT_CRATES + SERVER_CRATES for line in rust(rustdoc, crate)}
+
+
+def others(source: Path, binaries: Path) -> set[str]:
+    """All but those of Rust and JavaScript."""
     screens = (screen for program in PROGRAMS for screen in help_screens(binaries, [program]))
     return {
         *(line for screen in screens for line in command_line(*screen)),
         *http_api(source),
         *kubernetes(source),
         *metrics(source),
-        *(line for crate in CLIENT_CRATES + SERVER_CRATES for line in rust(rustdoc, crate)),
         *python(source),
-        *javascript(source / "clients/typescript"),
     }
+
+
+def interfaces(source: Path, binaries: Path, rustdoc: Path) -> set[str]:
+    """`source` needs the dependencies of its JavaScript client installed."""
+    package = source / "clients/typescript"
+    return {*others(source, binaries), *rust_crates(rustdoc), *javascript(package)}
 
 
 if __name__ == "__main__":

@@ -1,7 +1,8 @@
 """Records what a release stores and responds: a stopped chain, a backup, receipts and requests.
 
-Usage: record.py BINARIES ARCHIVE.tar.xz
+Usage: record.py SOURCE BINARIES COMMIT
 
+It writes released/COMMIT.tar.xz, and the exit codes and derived fields to released/COMMIT.jsonl.
 The keys in the archive are made for it and protect nothing.
 """
 
@@ -15,8 +16,13 @@ from pathlib import Path
 from typing import Any
 
 import audit_trail
+import derived_fields
+import directory_bucket
+import exit_codes
 import record_history
-from harness import API, HOST, Programs, request, wait_for
+import senders
+from harness import API, HOST, RELEASED, Programs, request, wait_for
+from history import opened
 
 OCTETS = {"Content-Type": "application/octet-stream"}
 JSON = {"Content-Type": "application/json"}
@@ -61,7 +67,9 @@ def record_requests(programs: Programs, saved: Path, scratch: Path) -> None:
     exchanges += [exchange(path, {}, None, stable=True) for path in reads]
     (saved / "requests.json").write_text(json.dumps(exchanges, indent=1))
     scrape = request("GET", f"http://{HOST}:9090/metrics", {}).body.decode()
-    (saved / "metrics.txt").write_text("\n".join(re.findall(r"^# TYPE .*", scrape, re.MULTILINE)))
+    # That counter appears only if a connection happens to be refused.
+    types = re.findall(r"^# TYPE (?!cretoai_refused_connections_total).*", scrape, re.MULTILINE)
+    (saved / "metrics.txt").write_text("\n".join(types))
 
 
 def chain_protocol() -> int | None:
@@ -97,24 +105,43 @@ def anonymous(member: tarfile.TarInfo) -> tarfile.TarInfo | None:
     return None if Path(member.name).name.startswith("LOG") else member
 
 
-def main(binaries: Path, archive: Path) -> None:
+def record_behaviour(programs: Programs, saved: Path, scratch: Path, file: Path) -> None:
+    with opened(programs, saved / "history", scratch) as history:
+        codes = exit_codes.observe(programs, history)
+    fields = derived_fields.derive(programs, derived_fields.samples())
+    rows = [{"command": name, "values": {"exit": code}} for name, code in codes.items()]
+    rows += [{"event": event, "values": values} for event, values in fields.items()]
+    file.write_text("".join(json.dumps(row, separators=(",", ":")) + "\n" for row in rows))
+
+
+def main(source: Path, binaries: Path, commit: str) -> None:
     with tempfile.TemporaryDirectory() as directory:
         scratch = Path(directory)
         saved, programs = scratch / "saved", Programs(binaries.resolve(), scratch / "home")
+        is_0_4_or_later = programs.has("cretoai", "import")
         programs.run("cretoai-node", "init", "--host", HOST, "--data-dir", "/data", saved / "chain")
         with programs.chain(saved / "chain"):
             wait_for("the raise", lambda: chain_protocol() != 1)
             is_raised = chain_protocol() is not None
+            if is_0_4_or_later:
+                audit_trail.log([audit_trail.ECS_LOGIN], topic="ecs")
+                senders.record(programs, source.resolve(), saved / "senders")
             record_requests(programs, saved, scratch)
         if is_raised:
             seal(programs, saved / "chain/node-0/node.toml")
-        if not programs.attempt("cretoai-backup", "serve", "--help").returncode:
+        if programs.has("cretoai-backup", "serve"):
             record_history.record(programs.directory, saved / "history", scratch)
             for config in saved.glob("history/chain/*/node.toml"):
                 seal(programs, config)
-        with tarfile.open(archive, "w:xz") as output:
+        if is_0_4_or_later:
+            derived_fields.record_profiles(programs, saved)
+            directory_bucket.record(programs, saved / "directory", saved / "history", scratch)
+        with tarfile.open(RELEASED / f"{commit}.tar.xz", "w:xz", preset=9) as output:
             output.add(saved, ".", filter=anonymous)
+        if is_0_4_or_later:
+            (scratch / "behaviour").mkdir()
+            record_behaviour(programs, saved, scratch / "behaviour", RELEASED / f"{commit}.jsonl")
 
 
 if __name__ == "__main__":
-    main(Path(sys.argv[1]), Path(sys.argv[2]))
+    main(Path(sys.argv[1]), Path(sys.argv[2]), sys.argv[3])

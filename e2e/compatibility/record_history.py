@@ -4,14 +4,14 @@ a monitor's files, the CLI's directory and a recovery file."""
 import json
 import os
 import shutil
-import subprocess
 from base64 import b64encode
 from pathlib import Path
 from unittest.mock import patch
 
 import audit_trail
+import auditor
 import recovery_file
-from harness import API, HOST, Programs, request, wait_for
+from harness import API, HOST, Programs, preloadable, request, wait_for
 from history import CLUSTER, GATEWAY, History, opened
 
 SETTINGS = "[storage]\nretention_mb = 1\nrequire_archived = true\nseal_records = 64\n"
@@ -38,7 +38,9 @@ def write_old_records(programs: Programs, history: History) -> list[str]:
     wait_for("the raise", lambda: request("GET", f"{API}/v1/status", {}).json()["epoch"] > 0)
     audit_trail.log([json.dumps({"expires": b64encode(os.urandom(1_100_000)).decode()})])
     first = backup(programs, history)
-    log(OLD_RECORDS)
+    log(OLD_RECORDS // 2)
+    audit_trail.log([audit_trail.ECS_LOGIN], topic="ecs")
+    log(OLD_RECORDS // 2)
     extract = programs.home.with_suffix(".extract")
     programs.run("cretoai", "extract", "--topic=audit", "--file", extract)
     rows = audit_trail.entries(programs, extract, history.chain / "genesis")
@@ -70,6 +72,8 @@ def expire(programs: Programs, history: History, clock: Path, backups: list[str]
 
 def record_reads(programs: Programs, history: History) -> None:
     directory = history.directory
+    if programs.has("cretoai", "audit"):
+        auditor.record(programs, history)
     history.monitor(programs)
     log(2)
     rows = history.extract(programs, directory / "audit.extract")
@@ -83,9 +87,8 @@ def record_reads(programs: Programs, history: History) -> None:
 
 
 def record(binaries: Path, directory: Path, scratch: Path) -> None:
-    programs, clock = Programs(binaries, scratch / "history-home"), scratch / "clock.so"
-    source, chain = Path(__file__).with_name("clock.c"), directory / "chain"
-    subprocess.run(["cc", "-shared", "-fPIC", source, "-o", clock], check=True)
+    programs, chain = Programs(binaries, scratch / "history-home"), directory / "chain"
+    clock = preloadable("clock.c", scratch)
     past = {"LD_PRELOAD": str(clock), "DAYS_AGO": "3"}
     with patch.dict(os.environ, past):
         programs.run("cretoai-node", "init", "--host", HOST, "--data-dir", "/data", chain)
@@ -108,3 +111,5 @@ def record(binaries: Path, directory: Path, scratch: Path) -> None:
     # The archiver would delete the expired object only after a day.
     max(directory.glob("bucket/*/objects/*"), key=lambda file: file.stat().st_size).unlink()
     shutil.copytree(programs.home, directory / "home")
+    remembered = directory / "home/verified.jsonl"
+    remembered.write_text(remembered.read_text().replace(str(scratch), "/data"))

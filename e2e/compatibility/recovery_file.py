@@ -2,6 +2,7 @@
 
 import json
 import os
+import subprocess
 from base64 import b64encode
 from http.server import BaseHTTPRequestHandler, HTTPServer
 from typing import Any
@@ -40,7 +41,9 @@ class Handler(BaseHTTPRequestHandler):
     do_POST = do_PATCH = do_GET
 
 
-def run_plugin(programs: Programs, objects: dict[str, Any], *arguments: str) -> None:
+def attempt_plugin(
+    programs: Programs, objects: dict[str, Any], *arguments: str
+) -> subprocess.CompletedProcess[str]:
     server, config = ApiServer((HOST, 0), Handler), programs.home.with_suffix(".kubeconfig")
     server.objects = objects
     cluster = {"name": "mock", "cluster": {"server": f"http://{HOST}:{server.server_port}"}}
@@ -50,7 +53,13 @@ def run_plugin(programs: Programs, objects: dict[str, Any], *arguments: str) -> 
     # With an empty environment, the bucket's credentials and key can only come from the file.
     with serving(server), patch.dict(os.environ, clear=True):
         os.environ["CRETO_RECOVERY_PASSPHRASE"] = "this fixture protects nothing"
-        programs.run("kubectl-creto", "--kubeconfig", config, *arguments)
+        return programs.attempt("kubectl-creto", "--kubeconfig", config, *arguments)
+
+
+def run_plugin(programs: Programs, objects: dict[str, Any], *arguments: str) -> None:
+    result = attempt_plugin(programs, objects, *arguments)
+    if result.returncode:
+        raise RuntimeError(f"kubectl-creto {arguments} failed: {result.stderr}")
 
 
 def secrets() -> dict[str, Any]:

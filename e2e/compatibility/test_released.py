@@ -5,15 +5,20 @@ import json
 import os
 import re
 import shutil
-import subprocess
-import sys
 from pathlib import Path
 
 import audit_trail
+import auditor
+import derived_fields
+import directory_bucket
+import interfaces
 import pytest
 import recovery_file
+import senders
+from cretoai import audit_bundle
 from harness import API, HOST, RELEASED, ROOT, body_of, request, wait_for
 from history import ARCHIVER, GATEWAY, METRICS, READER
+from releases import since
 
 
 def differences(old, new, stable, path="$"):
@@ -42,12 +47,29 @@ def test_differences_finds_a_missing_field_a_new_type_and_a_new_value():
     assert list(differences(old, {**old, "a": [{"b": 2}]}, stable=True))
 
 
-def test_no_interface_disappeared_and_no_exhaustive_type_grew(programs):
-    script = Path(__file__).with_name("interfaces.py")
-    command = [sys.executable, script, ROOT, programs.directory, os.environ["CRETO_RUSTDOC"]]
-    current = set(subprocess.check_output(command, text=True).splitlines())
-    released = {line for file in RELEASED.glob("*.txt") for line in file.read_text().splitlines()}
-    assert sorted(released - current) == []
+def released_interfaces(language):
+    """Those of Rust or JavaScript, or with None all others."""
+    lines = {line for file in RELEASED.glob("*.txt") for line in file.read_text().splitlines()}
+    languages = {"rust": "rust", "javascript": "javascript"}
+    selected = {line for line in lines if languages.get(line.partition(" ")[0]) == language}
+    assert selected
+    return selected
+
+
+def test_no_command_route_field_metric_or_python_name_disappeared(programs):
+    assert sorted(released_interfaces(None) - interfaces.others(ROOT, programs.directory)) == []
+
+
+@pytest.mark.rustdoc
+def test_no_rust_item_disappeared_and_no_exhaustive_type_grew():
+    current = interfaces.rust_crates(Path(os.environ["CRETO_RUSTDOC"]))
+    assert sorted(released_interfaces("rust") - current) == []
+
+
+@pytest.mark.javascript
+def test_no_javascript_name_disappeared():
+    current = set(interfaces.javascript(ROOT / "clients/typescript"))
+    assert sorted(released_interfaces("javascript") - current) == []
 
 
 def test_stored_chain_verifies_and_responds_as_before(programs, saved):
@@ -97,7 +119,7 @@ def test_stored_backup_imports_and_replays(programs, saved, tmp_path):
     assert verified["sequence"] == backup["sequence"]
 
 
-@pytest.mark.parametrize("release", ["23c1703a", "c3529222"])
+@pytest.mark.parametrize("release", since("0.2"))
 def test_stored_proofs_extracts_and_archive_give_the_same_results(programs, saved, tmp_path):
     reports = json.loads((saved / "reports.json").read_text())
     assert len(reports) == 7
@@ -136,8 +158,15 @@ def served_metrics():
     return set(re.findall(r"^\w+", text, re.MULTILINE))
 
 
-@pytest.mark.parametrize("release", ["c3529222"])
-def test_encrypted_history_is_restored_served_and_continued(programs, history, tmp_path):
+def finds_ecs_login(server, start=0):
+    """Whether a search finds the event whose action the stored summaries of 0.4 lack."""
+    url = f"{server}/v1/entries?topic=ecs&action=login&since={start}"
+    wait_for("the search index", lambda: body_of(url) is not None)
+    return len(request("GET", url, {}).json()["entries"]) == 1
+
+
+@pytest.mark.parametrize("release", since("0.3"))
+def test_encrypted_history_is_restored_served_and_continued(programs, release, history, tmp_path):
     directory, extract = history.directory, tmp_path / "new.extract"
     old = json.loads((directory / "results.json").read_text())
     for kind in ("*/summaries", "*/cutoffs", "anchors"):
@@ -163,6 +192,7 @@ def test_encrypted_history_is_restored_served_and_continued(programs, history, t
             # The sentences of an error may change.
             response = {"code": response["code"]} if "code" in response else response
             assert list(differences(response, new, stable=True)) == [], path
+        assert finds_ecs_login(GATEWAY, old["rows"][0]["time"]) == (release in since("0.4"))
         with history.archiver(programs):
             audit_trail.log(['{"subject": "new"}'])
             rows = history.extract(programs, extract)
@@ -174,3 +204,40 @@ def test_encrypted_history_is_restored_served_and_continued(programs, history, t
     assert [audit["verdict"] for audit in history.audits(programs, extract)] == ["witnessed"] * 2
     first_leaf = (directory / "audit.extract.anchors").read_text().splitlines()[:3]
     assert (tmp_path / "new.extract.anchors").read_text().splitlines()[:3] == first_leaf
+
+
+@pytest.mark.parametrize("release", since("0.4"))
+def test_stored_audit_gives_the_same_report(programs, saved):
+    directory = saved / "history"
+    old = json.loads((directory / "audit-report.json").read_text())
+    assert old["verdict"] == "witnessed"
+    assert list(differences(old, auditor.report(programs, directory), stable=True)) == []
+    audits = audit_bundle(directory / "auditor", directory / "audit.zip").audits
+    assert [audit.verdict for audit in audits] == ["witnessed"]
+
+
+@pytest.mark.parametrize("release", since("0.4"))
+def test_stored_profiles_derive_the_same_fields(programs, saved):
+    old = json.loads((saved / "profiles.json").read_text())
+    assert {fields["profile"] for fields in old.values()} == {"billing", "door", "sshd"}
+    assert derived_fields.derive(programs, list(old), f"--profile={saved}/profiles.yaml") == old
+
+
+@pytest.mark.parametrize("release", since("0.4"))
+def test_stored_journal_spool_and_index_are_continued(programs, saved):
+    assert list(saved.glob("chain/node-0/search-index/*.summary"))
+    with programs.chain(saved / "chain"):
+        assert finds_ecs_login(API)
+        senders.append_and_import(programs, saved / "senders", ["later"])
+        senders.log_and_flush(ROOT, API, saved / "senders", 90, ["later"])
+        for topic, old in [("imported", senders.IMPORTED), ("spooled", senders.SPOOLED)]:
+            assert senders.subjects(topic) == sorted([*old, "later"])
+
+
+@pytest.mark.parametrize("release", since("0.4"))
+def test_directory_bucket_with_every_kind_of_object_reads_as_before(programs, saved):
+    bucket = saved / "directory/bucket"
+    assert directory_bucket.missing_kinds(bucket) == []
+    old = json.loads((saved / "directory/results.json").read_text())
+    new = directory_bucket.read(programs, bucket, old["chains"])
+    assert list(differences(old["results"], new, stable=True)) == []

@@ -13,6 +13,7 @@ import audit_trail
 import pytest
 from harness import API, HOST, ROOT, Programs, background, request, wait_for
 from history import GATEWAY
+from releases import since
 
 OCTETS = {"Content-Type": "application/octet-stream"}
 NODES = range(4)
@@ -171,6 +172,7 @@ def test_upgrade_rollback_and_upgrade_lose_nothing(programs, released, saved, tm
                 released.run("cretoai", "verify", receipt, "--genesis", saved / "chain/genesis")
 
 
+@pytest.mark.javascript
 @pytest.mark.parametrize("release", ["ccc1d406"])
 def test_rolling_upgrade_rollback_raise_and_conversion_lose_nothing(
     programs, released, verify_as_released, saved, tmp_path
@@ -212,6 +214,7 @@ def test_rolling_upgrade_rollback_raise_and_conversion_lose_nothing(
     programs.run("cretoai-node", "db", "verify", "--config", nodes.config(0))
 
 
+@pytest.mark.javascript
 def test_released_verifiers_accept_receipts_of_a_new_chain(programs, verify_as_released, tmp_path):
     chain = tmp_path / "chain"
     programs.run("cretoai-node", "init", "--host", HOST, chain)
@@ -239,7 +242,7 @@ def test_released_backup_tool_reads_backups_in_its_own_protocol(
             writer.run("cretoai-backup", "verify", *place, backup)
 
 
-@pytest.mark.parametrize("release", ["23c1703a", "c3529222"])
+@pytest.mark.parametrize("release", since("0.2"))
 def test_mixed_nodes_gateways_and_archivers_lose_nothing(
     programs, release, released, saved, tmp_path
 ):
@@ -247,6 +250,8 @@ def test_mixed_nodes_gateways_and_archivers_lose_nothing(
     count = len(json.loads((saved / "entries.json").read_text()))
     # A gateway prefers to serve `contains` by scans, which only nodes of 0.4 know. 0.2 lacks both.
     filters = [""] if release == "23c1703a" else ["", "&contains="]
+    # A query has no fallback, and must work on any mix of the releases that know it.
+    filters += ["&q=NOT%20actor:nobody"] if release in since("0.4") else []
 
     def check(front, back):
         with front.gateway(chain) as server, audit_trail.archiver(back, place, chain):
@@ -285,7 +290,7 @@ def test_mixed_nodes_gateways_and_archivers_lose_nothing(
         released.run("cretoai-node", "db", "verify", "--config", nodes.config(node))
 
 
-@pytest.mark.parametrize("release", ["c3529222"])
+@pytest.mark.parametrize("release", since("0.3"))
 def test_mixed_readers_serve_the_pruned_history(programs, released, history, tmp_path):
     """Each step of an upgrade and a rollback has another mix of gateway, reader and archiver."""
     rows = json.loads((history.directory / "results.json").read_text())["rows"]

@@ -1,0 +1,66 @@
+"""The results that deliberately differ from those of a release, by its commit.
+
+Any other difference fails, and so does an entry that matches none. An empty field may gain a value.
+"""
+
+from dataclasses import dataclass
+
+
+@dataclass(frozen=True)
+class Correction:
+    """The value that a field now has, in the one command or event that contains `text`."""
+
+    text: str
+    field: str
+    value: object
+
+    def explains(self, subject: str, field: str, value: object) -> bool:
+        return self.text in subject and (field, value) == (self.field, self.value)
+
+
+EXIT_CODES = {
+    # As in 0.3: the anchor is stored, and a script that rolls back is asked nothing.
+    "78b17372": [
+        Correction("monitor whose clock went back", "exit", 0),
+        Correction("restore --roll-back beside an unreadable chain", "exit", 0),
+    ],
+}
+
+NOON = "2024-03-01T12:00:00.000Z"
+FIELDS = {
+    "c3529222": [
+        # A failed sign-in to AWS has no error code.
+        Correction('"CredentialVerification":"Failure"', "outcome", "failure"),
+        Correction('"ConsoleLogin":"Failure"', "outcome", "failure"),
+        # A placeholder is no actor.
+        Correction("HIDDEN_DUE_TO_SECURITY_REASONS", "actor", None),
+        Correction('"type_name":"Authentication: Logon"', "actor", None),
+        # The user was acted on.
+        Correction('"action":"org.remove_member"', "actor", None),
+        Correction('"class_uid":3001,"activity_name"', "actor", "admin-1"),
+        Correction('"class_uid":3001,"action"', "actor", None),
+        Correction('"actor_id":"admin-1"', "actor", "admin-1"),
+        Correction('"actor":{"kind":"robot"}', "actor", None),
+        # The time was that of the delivery.
+        Correction("AWS API Call via CloudTrail", "eventTime", NOON),
+        Correction('"sourcetype":"devops"', "eventTime", NOON),
+        # The kind of a record, a verdict or a shipper's label is no action.
+        Correction('"display_name":"oidc-ada"', "action", "read"),
+        Correction('"operation":"delete","path":"secret/db"', "action", "delete"),
+        Correction("auth/userpass/login/ada", "action", "update"),
+        Correction("kv/data/db", "action", "read"),
+        Correction('"type":"finding"', "action", "Create"),
+        Correction('"action":"Allowed"', "action", None),
+        Correction('"type":"syslog"', "action", "login"),
+        Correction('"type":"journal"', "action", "export"),
+        Correction('"type":"postgres"', "action", None),
+        # A log level is no outcome.
+        Correction('"status":"info"', "outcome", "failure"),
+    ],
+    # An ECS event has the values of 0.3.
+    "78b17372": [
+        Correction('"user_id":"u-1"', "actor", "u-1"),
+        Correction('"user_id":"u-1"', "actorIds", ["u-1"]),
+        Correction('"user_id":"u-1"', "eventTime", NOON),
+    ],
+}
