@@ -127,3 +127,27 @@ fn every_version_makes_the_same_objects() {
     let golden = include_str!("golden.txt");
     assert!(lines == golden, "golden.txt would be:\n{lines}");
 }
+
+/// A cluster with the features of 0.4, whose nodes run that release.
+fn of_release_0_4() -> Value {
+    let mut spec = full();
+    spec["image"] = json!("registry.example/node:0.4.0");
+    spec["api"] = api();
+    spec["storage"]["records"] = json!({ "maxAgeHours": 720, "requireArchived": true });
+    spec["backup"]["continuous"] = json!({});
+    spec["backup"]["waitForRestore"] = json!(true);
+    spec["monitoring"]["traces"] = json!({ "endpoint": "http://collector:4318" });
+    spec
+}
+
+/// Unlike those of `golden.txt`, these hashes never change: another one restarts every node.
+#[test]
+fn pod_templates_of_nodes_are_those_of_release_0_4() {
+    let hashes = [plain(), full(), of_release_0_4()].map(|spec| {
+        let set = objects(spec).into_values().find(|it| it["kind"] == "StatefulSet").unwrap();
+        let template = &set["spec"]["template"];
+        assert!(template.is_object());
+        format!("{:.16}", Hash::of_bytes(template.to_string().as_bytes()).to_string())
+    });
+    assert_eq!(hashes, ["e87bc5e23d7a51c4", "709ae0e261e603f2", "9ad80e9c0e5d4adc"]);
+}
