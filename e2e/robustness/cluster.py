@@ -64,6 +64,7 @@ class Cluster:
         self.archiver_flags: list[str] = []
         self.ancestors: list[str] = []
         """The chains that the running one continues, oldest first."""
+        self.paused: set[str] = set()
 
     def initialize(self) -> None:
         clock = ROOT / "e2e/compatibility/clock.c"
@@ -113,6 +114,11 @@ class Cluster:
     def first_chain_id(self) -> str:
         """The chain that started the anchor log."""
         return self.ancestors[0] if self.ancestors else self.chain_id
+
+    def geneses(self) -> list[bytes]:
+        """Returns the genesis of the running chain and of each ancestor."""
+        files = self.directory / "chain/genesis", *self.directory.glob("*.genesis")
+        return [file.read_bytes() for file in files]
 
     def now_ms(self) -> int:
         """Returns the time on the nodes' clocks."""
@@ -197,6 +203,10 @@ class Cluster:
 
     def pause(self, name: str, is_paused: bool) -> None:
         self.processes[name].send_signal(signal.SIGSTOP if is_paused else signal.SIGCONT)
+        (self.paused.add if is_paused else self.paused.discard)(name)
+
+    def is_running(self, name: str) -> bool:
+        return name in self.processes and name not in self.paused
 
     def attempt(
         self, program: str, *arguments: str, kill_after: float = 120, **variables: str

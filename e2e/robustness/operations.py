@@ -1,7 +1,7 @@
 """The faults and operations that a seed picks from.
 
 Each is a generator. It starts the fault, yields a description while the oracle looks, and then
-ends it as an administrator would.
+ends it as an administrator would. A read may keep failing only for what it declares in `faults`.
 """
 
 import json
@@ -15,8 +15,10 @@ from random import Random
 from typing import Any
 
 from cluster import ARCHIVER, NODES, READER, SERVICES, Cluster, status_of
+from faults import ALL, Faults, Records
 from harness import wait_for
-from oracle import Oracle, require
+from model import require
+from oracle import Oracle
 from traffic import LAGGING, LARGE, OLD_RECORDS, Traffic
 
 
@@ -26,6 +28,15 @@ class Run:
     traffic: Traffic
     oracle: Oracle
     random: Random
+
+    @property
+    def faults(self) -> Faults:
+        return self.oracle.faults
+
+    def age_objects(self) -> None:
+        """Lets pruning skip the time that it gives readers to learn of a new backup."""
+        self.faults.has_deletions = True
+        self.cluster.proxy.age_objects()
 
     def node(self) -> str:
         return self.random.choice(list(NODES))
@@ -111,14 +122,19 @@ def newest_segments(cluster: Cluster) -> list[dict[str, Any]]:
     return list(json.loads(cluster.bucket.get(cluster.objects("backups")[-1]))["segments"])
 
 
-def data_objects(cluster: Cluster) -> list[str]:
-    """Returns the keys of the newest backup's records, oldest first."""
+def data_objects(cluster: Cluster) -> list[tuple[str, Records]]:
+    """Returns the keys and records of the newest backup's objects, oldest first."""
     directory = f"{cluster.prefix}/{cluster.chain_id}/objects"
-    return [f"{directory}/{it['hash']}.{it['key']}" for it in newest_segments(cluster)]
+    segments = newest_segments(cluster)
+    ends = [0, *(segment["last"] for segment in segments)]
+    return [
+        (f"{directory}/{it['hash']}.{it['key']}", Records(previous + 1, it["last"]))
+        for previous, it in zip(ends, segments, strict=False)
+    ]
 
 
-def spoil(run: Run, key: str) -> Iterator[str]:
-    """Deletes, truncates or alters an object, and later puts it back."""
+def spoil(run: Run, key: str, *harmed: Records) -> Iterator[str]:
+    """Deletes, truncates or alters an object that these records need, and later puts it back."""
     cluster, how = run.cluster, run.random.choice(["deleted", "truncated", "altered"])
     content = cluster.bucket.get(key)
     middle = len(content) // 2
@@ -132,7 +148,8 @@ def spoil(run: Run, key: str) -> Iterator[str]:
     # Scheduled backups re-read the objects, and caches would hide the fault.
     cluster.attempt("cretoai-backup", "verify", "latest")
     restart_bucket_clients(cluster)
-    yield f"{key} {how}"
+    with run.faults.damage(*harmed):
+        yield f"{key} {how}"
     cluster.bucket.put(key, content)
 
 
@@ -140,7 +157,8 @@ def spoil(run: Run, key: str) -> Iterator[str]:
 def kill(run: Run) -> Iterator[str]:
     name = run.random.choice([*NODES, *SERVICES])
     run.cluster.kill(name)
-    yield name
+    with run.faults.outage(name):
+        yield name
     run.cluster.start(name)
 
 
@@ -214,7 +232,7 @@ def lying_node(run: Run) -> Iterator[str]:
     api, _ = run.cluster.relays[name]
     api.falsify, api.falsified = lambda data: LIES[lies[0]](LIES[lies[1]](data)), 0
     wait_for("a false response", lambda: api.falsified > 0)
-    run.oracle.check_recovery(is_thorough=False)
+    run.oracle.check_recovery()
     yield f"{name} says that it {' and '.join(lies)}"
     api.falsify = None
 
@@ -223,14 +241,15 @@ def lying_node(run: Run) -> Iterator[str]:
 def bucket_errors(run: Run) -> Iterator[str]:
     run.cluster.proxy.error_rate = run.random.choice([0.1, 1.0])
     run.cluster.restart("reader")
-    yield f"{run.cluster.proxy.error_rate:.0%} of the requests"
+    with run.faults.outage("bucket"):
+        yield f"{run.cluster.proxy.error_rate:.0%} of the requests"
     run.cluster.proxy.error_rate = 0
 
 
 @operation
 def data_object(run: Run) -> Iterator[str]:
     """Spoils one of the oldest objects, whose records some nodes have pruned."""
-    yield from spoil(run, run.random.choice(data_objects(run.cluster)[:3]))
+    yield from spoil(run, *run.random.choice(data_objects(run.cluster)[:3]))
 
 
 @operation
@@ -241,8 +260,8 @@ def manifest(run: Run) -> Iterator[str]:
     *older, newest = cluster.objects("backups")
     for key in older:
         cluster.attempt("cretoai-backup", "delete", key.rpartition("/")[2].removesuffix(".json"))
-    cluster.proxy.age_objects()
-    yield from spoil(run, newest)
+    run.age_objects()
+    yield from spoil(run, newest, ALL)
 
 
 @operation
@@ -250,7 +269,7 @@ def small_object(run: Run) -> Iterator[str]:
     cluster = run.cluster
     directory = run.random.choice(["summaries", "verified", "inventory"])
     if keys := cluster.objects(directory):
-        yield from spoil(run, run.random.choice(keys))
+        yield from spoil(run, run.random.choice(keys), ALL)
 
 
 @operation
@@ -267,13 +286,12 @@ def merged_filter(run: Run) -> Iterator[str]:
     summarize(cluster)
     require(keys := cluster.objects("filters"), "the archiver has written no filter")
     cluster.restart("reader")
-    run.oracle.check_recovery(is_thorough=False)
+    run.oracle.check_recovery()
     # The archiver would rewrite the filter before the oracle looks.
     cluster.kill("archiver")
     for key in keys:
         cluster.bucket.put(key, bytes(len(cluster.bucket.get(key))))
     cluster.restart("reader")
-    wait_for("reads", lambda: not run.oracle.refusal([run.oracle.search, run.oracle.lookup]))
     yield f"{len(data_objects(cluster))} objects"
     summarize(cluster)
     # Filters under an old key are neither used nor rewritten.
@@ -293,7 +311,7 @@ def anchor(run: Run) -> Iterator[str]:
 @operation
 def backup(run: Run) -> Iterator[str]:
     name = run.node()
-    run.cluster.proxy.age_objects()
+    run.age_objects()
     run.cluster.backup(name, "--prune", "--keep=1", "--reread-within=168h")
     yield name
 
@@ -312,8 +330,8 @@ def prune(run: Run) -> Iterator[str]:
 def expiry(run: Run) -> Iterator[str]:
     cluster = run.cluster
     # A restored chain has too few old objects of its own.
-    if not run.oracle.may_expire and not cluster.ancestors:
-        run.oracle.may_expire = True
+    if not run.oracle.model.expiry_ms and not cluster.ancestors:
+        run.oracle.allow_expiry()
         # The bucket's clock counts too, by the newest manifest.
         cluster.backup(run.node())
         old_objects = sum(segment["last"] <= OLD_RECORDS for segment in newest_segments(cluster))
@@ -331,7 +349,8 @@ def ancestor_expiry(run: Run) -> Iterator[str]:
     if not cluster.ancestors:
         yield from restore(run)
     prefix = f"{cluster.prefix}/{cluster.first_chain_id}/objects/"
-    before, run.oracle.may_expire = set(cluster.bucket.keys(prefix)), True
+    before = set(cluster.bucket.keys(prefix))
+    run.oracle.allow_expiry()
     restart_until_logged(
         cluster, lambda: start_expiry(cluster, "--expire-ancestors"), "earlier chains"
     )
@@ -354,7 +373,8 @@ def new_destination(run: Run) -> Iterator[str]:
     cluster, old = run.cluster, run.cluster.prefix
     cluster.prefix = f"after-{old}"
     restart_bucket_clients(cluster, CRETO_FROM_PREFIX=old)
-    yield cluster.prefix
+    with run.faults.damage(ALL):
+        yield cluster.prefix
     wait_for("the history", lambda: bool(status_of(f"{ARCHIVER}/status").get("historyReceived")))
 
 
@@ -367,6 +387,7 @@ def restore(run: Run) -> Iterator[str]:
     end = max(cluster.node_status(node)["sequence"] for node in NODES)
     wait_for("the archive", lambda: (status_of(f"{ARCHIVER}/status").get("sequence") or 0) >= end)
     cluster.kill(*NODES, *SERVICES)
+    shutil.copy(cluster.directory / "chain/genesis", cluster.directory / f"{old}.genesis")
     shutil.rmtree(cluster.directory / "chain")
     cluster.ancestors.append(old)
     cluster.initialize_nodes("--restore")
@@ -393,7 +414,8 @@ def undelete(run: Run) -> Iterator[str]:
     time.sleep(1)
     cluster.bucket.delete(*cluster.bucket.keys(f"{cluster.prefix}/"))
     restart_and_await_merge(cluster)
-    yield "all objects deleted"
+    with run.faults.damage(ALL):
+        yield "all objects deleted"
     removed = json.loads(cluster.run("cretoai-backup", "undelete", f"--since={since}"))
     require(removed["deleteMarkersRemoved"], "undelete found nothing")
 
@@ -404,14 +426,15 @@ def accepted_loss(run: Run) -> Iterator[str]:
     cluster = run.cluster
     if len(oldest := data_objects(cluster)) < 3:
         return
-    key = oldest[1]
+    key, records = oldest[1]
     content = cluster.bucket.get(key)
     cluster.bucket.delete(key)
     restart_bucket_clients(cluster)
     checked = cluster.attempt("cretoai-backup", "check", "--quick")
-    if hole := re.search(r'"first": (\d+),\s+"last": (\d+)', checked.stderr):
-        cluster.run("cretoai-backup", "accept-loss", f"{hole[1]}-{hole[2]}")
-        run.oracle.check_accepted_loss(int(hole[1]))
+    with run.faults.damage(records):
+        if hole := re.search(r'"first": (\d+),\s+"last": (\d+)', checked.stderr):
+            cluster.run("cretoai-backup", "accept-loss", f"{hole[1]}-{hole[2]}")
+            run.oracle.check_accepted_loss(int(hole[1]))
     cluster.bucket.put(key, content)
     cluster.restart("reader")
     yield f"{key} is back"

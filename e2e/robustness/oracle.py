@@ -1,166 +1,87 @@
-"""Judges responses and statuses by the acknowledged events alone. It shares no code with the
-product, except that `cretoai verify` checks the proofs of extracts."""
+"""Judges a running cluster: its reads by the model, and its statuses by the reads. It shares no
+code with the product, except for the verifiers of extracts and receipts."""
 
 import json
 import time
-from collections.abc import Callable, Iterable
+from collections.abc import Generator, Iterable
 from contextlib import closing, suppress
-from hashlib import sha256
-from http.client import HTTPConnection, HTTPException
+from http.client import HTTPConnection
 from random import Random
 from typing import Any
-from urllib.parse import urlencode
 
-from cluster import ARCHIVER, DAY, GATEWAY, IS_RELEASE_0_3, READER, Cluster, address, status_of
-from harness import request, wait_for
-from queries import random_query
-from traffic import TOPICS, Event
+from cluster import (
+    ARCHIVER,
+    DAY,
+    GATEWAY,
+    IS_RELEASE_0_3,
+    NODES,
+    READER,
+    Cluster,
+    address,
+    status_of,
+)
+from cretoai import InvalidReceipt, Receipt, verify
+from faults import Faults, Refusal
+from harness import Response, request, wait_for
+from model import TOPICS, Model, Violation, require
+from reads import Reads, refusal_of
 
 # The time within which a status must show a fault, and within which a repaired one must be gone.
 # The archiver states 10 s for its inventory, and the reader 15 s. The rest is for a busy host.
 STATUS_DELAY, RECOVERY_DELAY = 45, 120
+STREAM_SECONDS = 60
 
 
-class Violation(AssertionError):
-    """The product broke a promise."""
+class RunningLedger:
+    def __init__(self, cluster: Cluster) -> None:
+        self.cluster = cluster
 
+    def get(self, path: str) -> Response:
+        return request("GET", GATEWAY + path, {})
 
-class Refusal(Exception):
-    """A read failed, and said so."""
+    def stream(self, path: str) -> Generator[bytes, None, None]:
+        deadline = time.monotonic() + STREAM_SECONDS
+        with closing(HTTPConnection(*address(GATEWAY), timeout=30)) as connection:
+            connection.request("GET", path)
+            if (response := connection.getresponse()).status != 200:
+                raise refusal_of(path, Response(response.status, "", response.read()))
+            while (line := response.readline()).endswith(b"\n") and time.monotonic() < deadline:
+                yield line
 
+    def extract(self, topic: str, since_ms: int) -> list[Any]:
+        flags = [f"--topic={topic}", "--file=extract", *([f"--since={since_ms}"] * bool(since_ms))]
+        made = self.cluster.attempt("cretoai", "extract", *flags)
+        require("conflict" not in made.stderr, f"an honest extract: {made.stderr}")
+        if made.returncode:
+            raise Refusal("an extract", "no_response", made.stderr[-400:])
+        flags = ["extract", "--genesis=chain/genesis", "--entries=-"]
+        return list(map(json.loads, self.cluster.run("cretoai", "verify", *flags).splitlines()))
 
-def require(condition: object, message: str) -> None:
-    if not condition:
-        raise Violation(message)
+    def verify(self, receipt: bytes) -> Receipt:
+        reasons = []
+        for genesis in self.cluster.geneses():
+            try:
+                return verify(receipt, genesis)
+            except InvalidReceipt as error:
+                reasons.append(str(error))
+        raise Violation(f"a receipt is invalid: {reasons}")
+
+    def last_pruned(self) -> int:
+        running = [node for node in NODES if self.cluster.is_running(node)]
+        return max(int(self.cluster.node_status(node).get("first", 1)) for node in running) - 1
 
 
 class Oracle:
-    def __init__(self, cluster: Cluster, acknowledged: list[Event]) -> None:
-        self.cluster, self.acknowledged, self.random = cluster, acknowledged, Random(cluster.seed)
-        self.may_expire = False
-        """Whether an administrator has allowed events of more than a day to expire."""
+    def __init__(self, cluster: Cluster, model: Model) -> None:
+        self.cluster, self.model, self.faults = cluster, model, Faults()
+        self.random = Random(cluster.seed)
+        self.reads = Reads(RunningLedger(cluster), model, self.faults, self.random)
+        self.reads.has_queries = not IS_RELEASE_0_3
 
-    def owed(self, topic: str) -> list[Event]:
-        oldest_ms = self.cluster.now_ms() - DAY * 1000 if self.may_expire else 0
-        events = list(self.acknowledged)
-        return [event for event in events if event.topic == topic and event.sent_ms > oldest_ms]
-
-    def get(self, path: str) -> Any:
-        return json.loads(self.download(path))
-
-    def download(self, path: str) -> bytes:
-        try:
-            response = request("GET", GATEWAY + path, {})
-        except (OSError, HTTPException) as error:
-            raise Refusal(f"{path}: {error}") from error
-        if response.status == 200:
-            return response.body
-        problem = f"{path}: {response.status} {response.body.decode()[-330:]}"
-        raise Refusal(problem) if response.status in (429, 503) else Violation(problem)
-
-    def compare(self, read: str, owed: list[Event], entries: Iterable[Any]) -> None:
-        listed = [(entry["id"], entry["sha256"]) for entry in entries]
-        require(len(set(listed)) == len(listed), f"{read} repeats an event")
-        missing = {(event.id, event.sha256) for event in owed} - set(listed)
-        require(not missing, f"{read} omits or alters {len(missing)} of {len(owed)} events")
-
-    def entries(self, selection: str) -> list[Any]:
-        entries, cursor, order = [], "", self.random.choice(["asc", "desc"])
-        while True:
-            page = self.get(f"/v1/entries?{selection}&order={order}&limit=200{cursor}")
-            require(page["complete"] or self.may_expire, f"a search starts at {page['from']}")
-            entries += page["entries"]
-            if not page.get("next"):
-                return entries
-            cursor = f"&cursor={page['next']}"
-
-    def search(self, topic: str) -> None:
-        if not IS_RELEASE_0_3 and self.random.random() < 0.5:
-            self.query(topic)
-        else:
-            self.compare("a search", self.owed(topic), self.entries(f"topic={topic}"))
-
-    def query(self, topic: str) -> None:
-        owed = self.owed(topic)
-        text, is_match = random_query(self.random, owed)
-        entries = self.entries(urlencode({"q": f"topic:{topic} {text}"}))
-        self.compare(f"the query {text}", list(filter(is_match, owed)), entries)
-        others = {event.id for event in owed if not is_match(event)}
-        require(others.isdisjoint(entry["id"] for entry in entries), f"{text} finds other events")
-
-    def period(self, topic: str) -> None:
-        owed = self.owed(topic)
-        until_ms = self.random.choice(owed).sent_ms + 60_000
-        # An event is decided within its validity, and the nodes' clocks agree.
-        earlier = [event for event in owed if event.sent_ms < until_ms - 59_000][:100]
-        since = f"&since={owed[0].sent_ms - 5_000}" if self.may_expire else ""
-        page = self.get(f"/v1/entries?topic={topic}&until={until_ms}{since}&limit=1000")
-        if not page.get("next"):
-            self.compare("a search of a period", earlier, page["entries"])
-
-    def lookup(self, topic: str) -> None:
-        owed = self.owed(topic)
-        for event in (owed[0], *self.random.choices(owed, k=3)):
-            digest = sha256(self.download(f"/v1/entries/{event.id}")).hexdigest()
-            require(digest == event.sha256, f"event {event.id} has other bytes")
-
-    def count(self, topic: str) -> None:
-        owed, counted = len(self.owed(topic)), self.get(f"/v1/sources?topic={topic}")
-        total = sum(source["entries"] for source in counted["sources"])
-        require(total >= owed, f"a count has {total} of {owed} events")
-        if IS_RELEASE_0_3:
-            return
-        counted, total = {"next": "0-0"}, 0
-        while counted.get("next"):
-            counted = self.get(f"/v1/counts?q=topic:{topic}&by=sha256&cursor={counted['next']}")
-            total += counted["total"]
-        require(total >= owed, f"a count of a query has {total} of {owed} events")
-
-    def stream(self, topic: str) -> None:
-        owed, entries = self.owed(topic), []
-        first = self.get("/v1/entries?limit=1")["from"] if self.may_expire else 1
-        deadline, name = time.monotonic() + 20, ""
-        try:
-            with closing(HTTPConnection(*address(GATEWAY), timeout=10)) as connection:
-                connection.request("GET", f"/v1/stream/entries?topic={topic}&from={first}")
-                response = connection.getresponse()
-                require(response.status in (200, 429, 503), f"a stream got {response.status}")
-                for line in response:
-                    field, _, value = line.decode().strip().partition(": ")
-                    name = value if field == "event" else name
-                    require(name != "end" or "pruned" not in value, f"a stream ends: {value}")
-                    if (field, name) == ("data", "entry"):
-                        entries.append(json.loads(value))
-                        if entries[-1]["id"] == owed[-1].id:
-                            return self.compare("a stream", owed, entries)
-                    if time.monotonic() > deadline:
-                        break
-        except (OSError, HTTPException, ValueError) as error:
-            raise Refusal(f"a stream broke: {error}") from error
-        raise Refusal("a stream ended or stalled")
-
-    def extract(self, topic: str) -> None:
-        owed, cluster = self.owed(topic), self.cluster
-        since = [f"--since={owed[0].sent_ms - 5_000}"] if self.may_expire else []
-        made = cluster.attempt("cretoai", "extract", f"--topic={topic}", "--file=extract", *since)
-        require("conflict" not in made.stderr, f"an honest extract: {made.stderr}")
-        if made.returncode:
-            raise Refusal(f"an extract: {made.stderr[-400:]}")
-        rows = cluster.run("cretoai", "verify", "extract", "--genesis=chain/genesis", "--entries=-")
-        # The proof binds each id to its bytes.
-        proved = {json.loads(row)["id"] for row in rows.splitlines()}
-        missing = [event for event in owed if event.id not in proved]
-        require(not missing, f"an extract omits {len(missing)} of {len(owed)} events")
-
-    def refusal(self, reads: Iterable[Callable[[str], None]]) -> str | None:
-        """Runs reads of a random topic, and returns the first reason that one gave for failing."""
-        topic, reasons = self.random.choice(TOPICS), []
-        for read in reads:
-            try:
-                read(topic)
-            except Refusal as refusal:
-                reasons.append(str(refusal))
-        return reasons[0] if reasons else None
+    def allow_expiry(self) -> None:
+        """An administrator lets events of more than a day expire."""
+        self.model.expiry_ms = self.cluster.now_ms() - DAY * 1000
+        self.faults.has_deletions = True
 
     def alarm(self) -> str | None:
         """Returns what keeps the conditions of archive and history from being True."""
@@ -174,25 +95,32 @@ class Oracle:
         return None if status_of(f"{GATEWAY}/v1/status").get("ready") else "no gateway"
 
     def check_during_fault(self) -> str:
-        """Reads must be right or fail by name, and a status must show it if they keep failing."""
+        """Reads must be right or have an excuse, and a status must show it if they keep failing."""
         deadline = time.monotonic() + STATUS_DELAY
-        while reason := self.refusal([self.search, self.period, self.lookup, self.count]):
+        while reason := self.reads.quick(self.random.choice(TOPICS)):
             if alarm := self.alarm():
                 return f"{reason} | {alarm}"
             require(time.monotonic() < deadline, f"all is green, although {reason}")
             time.sleep(1)
         return "all reads succeed"
 
-    def check_recovery(self, is_thorough: bool) -> None:
-        """Without a fault, reads must succeed, and all statuses must turn green."""
-        reads = [self.search, self.period, self.lookup, self.count]
-        if is_thorough:
-            reads += [self.stream, self.extract, *[self.query] * (0 if IS_RELEASE_0_3 else 4)]
+    def check_recovery(self, topics: Iterable[str] = ()) -> None:
+        """Without a fault, all statuses must turn green, and reads must succeed."""
         deadline = time.monotonic() + RECOVERY_DELAY
-        while reason := self.alarm() or self.anchoring() or self.refusal(reads):
+        while reason := self.alarm() or self.anchoring():
             self.check_evidence()
             require(time.monotonic() < deadline, f"the fault is gone, but {reason}")
             time.sleep(1)
+        for topic in topics or [self.random.choice(TOPICS)]:
+            require(not (reason := self.reads.quick(topic)), f"the fault is gone, but {reason}")
+        self.check_evidence()
+
+    def check_everything(self) -> None:
+        """Also runs the slow reads. Their proofs confirm what all earlier responses said."""
+        self.check_recovery(TOPICS)
+        for topic in TOPICS:
+            for read in (self.reads.stream, self.reads.extract, self.reads.query):
+                read(topic)
         self.check_evidence()
 
     def anchoring(self) -> str | None:
@@ -213,7 +141,7 @@ class Oracle:
 
         def is_settled() -> bool:
             with suppress(Refusal):
-                logged = self.get("/v1/entries?topic=creto.loss")["entries"]
+                logged = self.reads.get("/v1/entries?topic=creto.loss")["entries"]
                 return bool(logged) and not self.alarm()
             return False
 
@@ -222,8 +150,8 @@ class Oracle:
         # Nodes that keep more still serve the record.
         if record.status != 200:
             require(record.json()["code"] == "records_lost", f"a lost record: {record.body!r}")
-            require(not self.get("/v1/sources")["complete"], "a count hides an accepted loss")
-            page = self.get("/v1/entries?topic=creto.loss")
+            require(not self.reads.get("/v1/sources")["complete"], "a count hides a loss")
+            page = self.reads.get("/v1/entries?topic=creto.loss")
             require(not page["complete"], "a search hides an accepted loss")
 
     def check_backup(self) -> None:

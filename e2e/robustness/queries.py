@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from random import Random
 
-from traffic import WORDS, Event
+from model import WORDS, Event
 
 Query = tuple[str, Callable[[Event], bool]]
 

@@ -7,16 +7,19 @@ its own operations if a colon follows: SEEDS="7 8:new_key,undelete".
 import os
 import shutil
 import time
+from copy import deepcopy
 from random import Random
 
 import pytest
 from cluster import NODES, SERVICES, Cluster
 from harness import ROOT, wait_for
+from model import TOPICS
 from operations import OPERATIONS, Run
 from oracle import Oracle
 from traffic import Traffic, write_history
 
-# One seed, because each start and final check costs as much as two operations.
+# One seed, because each start and final check costs as much as two operations. It names its
+# operations, and any other number may take the place of 2.
 DEFAULT_SEEDS = "2:data_object,undelete,manifest,lying_node,restore,new_destination"
 SEEDS = os.environ.get("SEEDS") or DEFAULT_SEEDS
 STEPS = 6
@@ -28,18 +31,18 @@ KEEPING = {"lagging_node": 1, "slow_node": 1, "unindexed_node": 2}
 
 @pytest.fixture(scope="session")
 def history(tmp_path_factory):
-    """A stopped cluster and its events. Every seed starts from a copy, at the same path."""
+    """A stopped cluster and its model. Every seed starts from a copy, at the same path."""
     root = tmp_path_factory.mktemp("robustness")
     (root / "run").mkdir()
     cluster = Cluster(root / "run", 0)
-    events = write_history(cluster)
+    model = write_history(cluster)
     (root / "run").rename(root / "template")
-    return root, events, cluster.seconds_ago
+    return root, model, cluster.seconds_ago
 
 
-def play(cluster, events, plan, note):
-    random, traffic = Random(cluster.seed), Traffic(cluster, events)
-    oracle = Oracle(cluster, events)
+def play(cluster, model, plan, note):
+    random, traffic = Random(cluster.seed), Traffic(cluster, model)
+    oracle = Oracle(cluster, model)
     # With one node that keeps more, the bucket can heal. With two, a weak quorum has old records.
     if plan:
         keeping = list(NODES)[: max(KEEPING.get(name, 0) for name in plan)]
@@ -55,26 +58,26 @@ def play(cluster, events, plan, note):
         wait_for(
             "pruning", lambda: all(cluster.node_status(n).get("first", 1) > 1 for n in pruning)
         )
-        oracle.check_recovery(is_thorough=False)
+        oracle.check_recovery(TOPICS)
         for name in plan or random.choices(list(OPERATIONS), WEIGHTS, k=STEPS):
             for description in OPERATIONS[name](Run(cluster, traffic, oracle, random)):
                 note(f"{name}: {description}")
                 note(f"  {oracle.check_during_fault()}")
-            oracle.check_recovery(is_thorough=False)
+            oracle.check_recovery()
             note("  recovered")
     oracle.check_backup()
     cluster.restart("reader")
-    oracle.check_recovery(is_thorough=True)
-    note(f"all {len(events)} events are there")
+    oracle.check_everything()
+    note(f"all {len(model.ids)} events are there")
 
 
 @pytest.mark.parametrize("case", SEEDS.split())
 def test_every_acknowledged_event_stays_readable(history, case):
-    root, events, seconds_ago = history
+    root, model, seconds_ago = history
     seed, _, plan = case.partition(":")
     shutil.rmtree(root / "run", ignore_errors=True)
     cluster = Cluster(shutil.copytree(root / "template", root / "run"), int(seed))
-    cluster.seconds_ago, events, started = seconds_ago - 300, list(events), time.monotonic()
+    cluster.seconds_ago, model, started = seconds_ago - 300, deepcopy(model), time.monotonic()
 
     def note(text):
         line = f"{time.monotonic() - started:5.0f} s  {text}"
@@ -84,7 +87,7 @@ def test_every_acknowledged_event_stays_readable(history, case):
 
     try:
         with cluster.running():
-            play(cluster, events, plan.split(",") if plan else [], note)
+            play(cluster, model, plan.split(",") if plan else [], note)
     except Exception as error:
         note(f"failed: {error!r}")
         saved = ROOT / "target/robustness" / seed
@@ -92,6 +95,7 @@ def test_every_acknowledged_event_stays_readable(history, case):
         saved.mkdir(parents=True)
         for log in cluster.directory.glob("*.log"):
             shutil.copy(log, saved)
+        events = [(it, model.ids.get(it), model.positions.get(it)) for it in model.sent.values()]
         (saved / "events.log").write_text("".join(f"{event}\n" for event in events))
-        print(f"history and logs: {saved}\nreplay: make robustness SEEDS={case}")
+        error.add_note(f"history and logs: {saved}\nreplay: make robustness SEEDS={case}")
         raise

@@ -1,22 +1,20 @@
-"""Writes events, and records those that the gateway has acknowledged."""
+"""Writes events, and tells the model of each request and acknowledgement."""
 
 import json
 import shutil
 from base64 import b64encode
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
-from dataclasses import dataclass
 from hashlib import sha256
+from http.client import HTTPException
 from random import Random
 from threading import Event as Flag
-from threading import Thread
 
 from cluster import DAY, GATEWAY, NODES, Cluster
 from harness import request, wait_for
+from model import TOPICS, WORDS, Event, Model
 
-TOPICS = ["audit", "orders"]
-# Each has a character that no other part of an event has, and most need an escape or a charset.
-WORDS = ["tür", 'say"hi', "c:\\new", "disk full", "café"]
 # A scheduled backup starts a new object once its last one has a mebibyte.
 LARGE = 1_100_000
 # The seconds between two requests.
@@ -27,18 +25,9 @@ LAGGING = "node-3"
 OLD_RECORDS = 256
 
 
-@dataclass(frozen=True)
-class Event:
-    id: str
-    topic: str
-    sha256: str
-    sent_ms: int
-    word: str
-
-
 class Traffic:
-    def __init__(self, cluster: Cluster, acknowledged: list[Event]) -> None:
-        self.cluster, self.acknowledged = cluster, acknowledged
+    def __init__(self, cluster: Cluster, model: Model) -> None:
+        self.cluster, self.model = cluster, model
         self.random = Random(cluster.seed)
 
     def send(self, count: int = 1, size: int = 8) -> bool:
@@ -51,15 +40,20 @@ class Traffic:
         lines = [json.dumps(event, ensure_ascii=not is_latin).encode(charset) for event in events]
         kind = "application/json; charset=iso-8859-1" if is_latin else "application/x-ndjson"
         url = f"{GATEWAY}/v1/intake/{topic}?ids=true"
+        stored_as = kind if is_latin else "application/json"
+        sent = [
+            Event(topic, sha256(line).hexdigest(), len(line), stored_as, sent_ms, word)
+            for line in lines
+        ]
+        self.model.sent.update({event.sha256: event for event in sent})
         try:
             response = request("POST", url, {"Content-Type": kind}, b"\n".join(lines))
-        except OSError:
+        except (OSError, HTTPException):
             return False
         if response.status != 200:
             return False
-        digests = [sha256(line).hexdigest() for line in lines]
-        ids = zip(response.json()["ids"], digests, strict=True)
-        self.acknowledged.extend(Event(id, topic, digest, sent_ms, word) for id, digest in ids)
+        for event, id in zip(sent, response.json()["ids"], strict=True):
+            self.model.identify(event, id)
         return True
 
     def write(self, records: int, size: int = 8) -> None:
@@ -75,13 +69,13 @@ class Traffic:
             while not stop.wait(PAUSES[self.cluster.seed % len(PAUSES)]):
                 self.send(self.random.choice([1, 1, 5]))
 
-        thread = Thread(target=flow)
-        thread.start()
-        try:
-            yield
-        finally:
-            stop.set()
-            thread.join()
+        with ThreadPoolExecutor(1) as pool:
+            flowing = pool.submit(flow)
+            try:
+                yield
+            finally:
+                stop.set()
+        flowing.result()
 
 
 def save_lagging_copy(cluster: Cluster) -> None:
@@ -93,11 +87,11 @@ def save_lagging_copy(cluster: Cluster) -> None:
     cluster.await_nodes("the nodes", lambda status: status.get("ready"))
 
 
-def write_history(cluster: Cluster) -> list[Event]:
+def write_history(cluster: Cluster) -> Model:
     """Leaves a stopped chain whose first OLD_RECORDS records are days old, and due for pruning."""
     cluster.seconds_ago = 3 * DAY
     cluster.initialize()
-    traffic = Traffic(cluster, [])
+    traffic = Traffic(cluster, Model())
     with cluster.running():
         cluster.bucket.create()
         cluster.start(*NODES, "gateway")
@@ -111,4 +105,4 @@ def write_history(cluster: Cluster) -> list[Event]:
             cluster.backup("node-0", "--prune", "--keep=1", "--reread-within=168h")
         cluster.advance_clocks(3 * DAY - 7_200)
         traffic.write(66)
-    return traffic.acknowledged
+    return traffic.model
