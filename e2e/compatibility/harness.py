@@ -33,12 +33,17 @@ class Response:
 
 
 def request(
-    method: str, url: str, headers: dict[str, str], body: str | bytes | None = None
+    method: str,
+    url: str,
+    headers: dict[str, str],
+    body: str | bytes | None = None,
+    timeout: float = 30,
 ) -> Response:
     data = body.encode() if isinstance(body, str) else body
     opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
     try:
-        response = opener.open(urllib.request.Request(url, data, headers, method=method), None, 30)
+        prepared = urllib.request.Request(url, data, headers, method=method)
+        response = opener.open(prepared, None, timeout)
     except urllib.error.HTTPError as error:
         response = error
     with response:

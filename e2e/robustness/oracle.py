@@ -24,12 +24,11 @@ from cretoai import InvalidReceipt, Receipt, verify
 from faults import Faults, Refusal
 from harness import Response, request, wait_for
 from model import TOPICS, Model, Violation, require
-from reads import Reads, refusal_of
+from reads import PATIENCE, Reads, refusal_of
 
 # The time within which a status must show a fault, and within which a repaired one must be gone.
 # The archiver states 10 s for its inventory, and the reader 15 s. The rest is for a busy host.
 STATUS_DELAY, RECOVERY_DELAY = 45, 120
-STREAM_SECONDS = 60
 
 
 class RunningLedger:
@@ -37,11 +36,11 @@ class RunningLedger:
         self.cluster = cluster
 
     def get(self, path: str) -> Response:
-        return request("GET", GATEWAY + path, {})
+        return request("GET", GATEWAY + path, {}, timeout=PATIENCE)
 
     def stream(self, path: str) -> Generator[bytes, None, None]:
-        deadline = time.monotonic() + STREAM_SECONDS
-        with closing(HTTPConnection(*address(GATEWAY), timeout=30)) as connection:
+        deadline = time.monotonic() + PATIENCE
+        with closing(HTTPConnection(*address(GATEWAY), timeout=PATIENCE)) as connection:
             connection.request("GET", path)
             if (response := connection.getresponse()).status != 200:
                 raise refusal_of(path, Response(response.status, "", response.read()))
