@@ -70,7 +70,7 @@ clients: ## the Python and JavaScript clients, the web page and the HTTP API aga
 compatibility: ## stores, backups, receipts and interfaces of released commits still work (1 min)
 	@$(TEST_BINARIES) && scripts/check/lint rustdoc && scripts/check/compatibility
 
-robustness: ## seeded faults of nodes and bucket lose no acknowledged event; SEEDS="1 2" (1 min each)
+robustness: ## seeded faults of nodes and bucket lose no acknowledged event; SEEDS="1 2" (4 min each)
 	@$(TEST_BINARIES) && SEEDS="$(SEEDS)" scripts/check/robustness -s
 
 sim: ## the simulator with faults and Byzantine nodes; SEEDS=3000 SEED_BASE=0 (1 min)
