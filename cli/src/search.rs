@@ -282,7 +282,7 @@ impl Printer {
         let (event, mut column) = (entry.event(), 0);
         while let Some(lines) = &self.lines
             && let Some(next) =
-                lines.write_part(&mut self.buffer, entry, details, event.as_deref(), column)
+                lines.write_part(&mut self.buffer, entry, details, event.as_deref(), column)?
         {
             column = next;
             self.flush()?;

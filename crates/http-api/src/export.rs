@@ -8,6 +8,7 @@ use crate::{
     cancel::end_with_caller,
     counts::check_names,
     filter::{Filter, bad},
+    large_line::LargeLine,
     matches::{Described, Matches},
     openapi::Refusal,
     parameters::{LARGEST, period, sequence},
@@ -22,7 +23,6 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use cretoai_client::api::Problem;
-use cretoai_control::api::encode_base64;
 use cretoai_entry::Cursor;
 use cretoai_search::{Search, Table, TableFormat};
 use cretoai_serve::{Caller, Charge};
@@ -118,7 +118,7 @@ async fn export_entries(
     .await?;
     let table = Arc::new(Table::new(format, &layout.column));
     let (header, rights) = (Bytes::from(table.header()), rights.map(|Extension(rights)| rights));
-    let (api, pending, line, next) = (api.detached(), VecDeque::new(), None, None);
+    let (api, pending, large, next) = (api.detached(), VecDeque::new(), None, None);
     let mut export = Export {
         api,
         search,
@@ -128,7 +128,8 @@ async fn export_entries(
         _reserved: reserved,
         has_responded: false,
         pending,
-        line,
+        column: 0,
+        large,
         next,
     };
     export.take(first).await?;
@@ -182,25 +183,6 @@ impl Drop for Prefetch {
     }
 }
 
-/// A line that is being written.
-struct Line {
-    described: Described,
-    event: Option<Vec<u8>>,
-    /// The column with which it continues.
-    column: usize,
-    /// The charge of an event in parts. Its chunks share it.
-    charge: Option<Arc<Charge>>,
-}
-
-impl Line {
-    /// Appends its next part, and returns itself unless that was the last.
-    fn write(self, table: &Table, out: &mut Vec<u8>) -> Option<Self> {
-        let Described { entry, details } = &self.described;
-        let column = table.write_part(out, entry, details, self.event.as_deref(), self.column)?;
-        Some(Self { column, ..self })
-    }
-}
-
 struct Export {
     api: Api,
     search: Search,
@@ -211,7 +193,9 @@ struct Export {
     has_responded: bool,
     /// The entries of the current page that have no line yet.
     pending: VecDeque<Described>,
-    line: Option<Line>,
+    /// The column with which the first one's line continues.
+    column: usize,
+    large: Option<LargeLine>,
     next: Option<Prefetch>,
 }
 
@@ -238,12 +222,9 @@ impl Export {
         Ok(())
     }
 
-    /// Begins the line of an entry. A large event waits until the server has room for it.
-    async fn begin(&self, mut described: Described) -> Result<Line, ApiError> {
-        let entry = &mut described.entry;
-        let Some(size) = entry.parts.and(entry.size) else {
-            return Ok(Line { event: entry.event(), described, column: 0, charge: None });
-        };
+    /// Begins the line of an event in parts. It waits until the server has room for that.
+    async fn begin_large(&self, described: Described) -> Result<LargeLine, ApiError> {
+        let (entry, size) = (&described.entry, described.entry.size.unwrap_or(0));
         let mut charge = self.api.answering.charge(self.place.caller);
         while !charge.grow(LARGE_EVENT_BYTES.min(size as usize)) {
             if !self.has_responded {
@@ -254,8 +235,7 @@ impl Export {
         let event = self.api.assemble(entry).await.ok_or_else(|| {
             ApiError::not_ready(&format!("a part of entry {} cannot be read", entry.id))
         })?;
-        entry.data = self.table.has_entry().then(|| encode_base64(&event));
-        Ok(Line { described, event: Some(event), column: 0, charge: Some(Arc::new(charge)) })
+        Ok(LargeLine::start(Arc::clone(&self.table), described, event, charge))
     }
 
     /// The next lines, or `None` after the last.
@@ -264,7 +244,13 @@ impl Export {
             if self.place.is_lost() || self.rights.as_ref().is_some_and(|Rights(hold)| !hold()) {
                 return Err(ApiError::not_ready("the export has lost its place or its rights"));
             }
-            if self.line.is_some() || !self.pending.is_empty() {
+            if let Some(large) = &mut self.large {
+                match large.next().await? {
+                    None => self.large = None,
+                    piece => return Ok(piece),
+                }
+            }
+            if !self.pending.is_empty() {
                 break;
             }
             let Some(mut next) = self.next.take() else { return Ok(None) };
@@ -272,39 +258,26 @@ impl Export {
                 (&mut next.0).await.map_err(|error| ApiError::internal(error.to_string()))?;
             self.take(page?).await?;
         }
-        let mut chunk = Chunk::default();
-        while chunk.lines.len() < CHUNK_BYTES && chunk.charge.is_none() {
-            let line = match self.line.take() {
-                Some(line) => line,
-                None => match self.pending.pop_front() {
-                    Some(described) => self.begin(described).await?,
-                    None => break,
-                },
-            };
-            chunk.charge.clone_from(&line.charge);
-            if line.charge.is_some() {
-                let table = Arc::clone(&self.table);
-                let write = move || (line.write(&table, &mut chunk.lines), chunk);
-                (self.line, chunk) = self.api.evaluate(write).await?;
-            } else {
-                self.line = line.write(&self.table, &mut chunk.lines);
-                // Columns may read much and write little.
-                tokio::task::consume_budget().await;
+        let mut lines = Vec::new();
+        while lines.len() < CHUNK_BYTES
+            && let Some(described) = self.pending.pop_front()
+        {
+            let Described { entry, details } = &described;
+            if entry.parts.is_some() {
+                self.large = Some(self.begin_large(described).await?);
+                break;
             }
+            let event = entry.event();
+            let next =
+                self.table.write_part(&mut lines, entry, details, event.as_deref(), self.column);
+            let next = next.map_err(|error| ApiError::internal(error.to_string()))?;
+            self.column = next.unwrap_or(0);
+            if next.is_some() {
+                self.pending.push_front(described);
+            }
+            // Columns may read much and write little.
+            tokio::task::consume_budget().await;
         }
-        Ok(Some(Bytes::from_owner(chunk)))
-    }
-}
-
-/// Lines, with the charge of the large event among them.
-#[derive(Default)]
-struct Chunk {
-    lines: Vec<u8>,
-    charge: Option<Arc<Charge>>,
-}
-
-impl AsRef<[u8]> for Chunk {
-    fn as_ref(&self) -> &[u8] {
-        &self.lines
+        Ok(Some(lines.into()))
     }
 }

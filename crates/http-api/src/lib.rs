@@ -29,6 +29,7 @@ pub mod history;
 mod hosts;
 mod intake;
 mod json;
+mod large_line;
 mod layer;
 mod ledger;
 mod lookup;

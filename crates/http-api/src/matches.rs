@@ -148,7 +148,7 @@ impl Api {
     }
 
     /// Runs work that would delay the other tasks of the runtime, such as a node's transport.
-    pub(crate) async fn evaluate<T: Send + 'static>(
+    async fn evaluate<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, ApiError> {

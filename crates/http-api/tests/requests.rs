@@ -545,3 +545,13 @@ async fn search_is_cancelled_after_its_client_closes_the_connection() {
         timeout(Duration::from_secs(20), cancelled).await.unwrap();
     }
 }
+
+#[tokio::test]
+async fn export_continues_a_long_line_in_the_next_chunk() {
+    let event = "x".repeat(100_000);
+    let entry = EntryView { data: Some(encode_base64(event.as_bytes())), ..EntryView::default() };
+    let path = format!("/v1/export?format=csv-exact{}", "&column=event".repeat(25));
+    let line = |cell: &str| vec![format!("\"{cell}\""); 25].join(",") + "\r\n";
+    let text = finding(vec![entry; 2], 0).get(&path).await.text;
+    assert!(text == line("event") + &line(&event).repeat(2));
+}

@@ -29,7 +29,7 @@ pub fn escape(text: &str) -> String {
     let guard = if is_formula || is_value { "'" } else { "" };
     // Where the locale's separator is not a comma, a spreadsheet ignores the quotes, and starts a
     // cell after each of these.
-    let mut body = String::new();
+    let mut body = String::with_capacity(guard.len() + text.len());
     for piece in text.split_inclusive([';', '\t', '\r', '\n']) {
         let start = piece.trim_start_matches(|c: char| c == '"' || c.is_whitespace());
         if !body.is_empty() && (piece.starts_with('\'') || start.starts_with(FORMULA)) {
@@ -51,9 +51,5 @@ pub fn cut(text: &mut String) {
 /// Puts a cell in quotes, as RFC 4180 does.
 #[must_use]
 pub fn quote(text: &str) -> String {
-    let mut quoted = String::with_capacity(text.len() + text.matches('"').count() + 2);
-    quoted.push('"');
-    text.split('"').for_each(|piece| quoted.extend([piece, "\"\""]));
-    quoted.pop();
-    quoted
+    format!("\"{}\"", text.replace('"', "\"\""))
 }

@@ -11,7 +11,11 @@ use crate::{
 use cretoai_entry::{EntryDetails, EntryView, MAX_SUBJECT_BYTES, is_json, json};
 use cretoai_intake::{decoded, otlp_to_json};
 use serde::Serialize;
-use std::borrow::Cow;
+use serde_json::ser::{Formatter, Serializer};
+use std::{
+    borrow::Cow,
+    io::{self, Write},
+};
 
 /// A spreadsheet rounds longer numbers, so those are escaped like text.
 const EXACT_DIGITS: usize = 15;
@@ -69,19 +73,31 @@ fn event_value<'a>(entry: &EntryView, event: &'a [u8]) -> Option<Value<'a>> {
     Some((text, is_json))
 }
 
-fn write_json(out: &mut Vec<u8>, value: &(impl Serialize + ?Sized)) {
-    // Strings and numbers always serialize.
-    serde_json::to_writer(out, value).unwrap_or_default();
+fn write_value(out: &mut impl Write, (text, is_json): &Value<'_>) -> io::Result<()> {
+    if !is_json {
+        return Ok(serde_json::to_writer(out, text)?);
+    }
+    // In valid JSON, line breaks occur only between tokens.
+    let mut start = 0;
+    for end in memchr::memchr2_iter(b'\r', b'\n', text.as_bytes()) {
+        write!(out, "{} ", &text[start..end])?;
+        start = end + 1;
+    }
+    out.write_all(text[start..].as_bytes())
 }
 
-fn write_value(out: &mut Vec<u8>, (text, is_json): &Value<'_>) {
-    if *is_json {
-        // In valid JSON, line breaks occur only between tokens.
-        out.extend(
-            text.bytes().map(|byte| if matches!(byte, b'\r' | b'\n') { b' ' } else { byte }),
-        );
-    } else {
-        write_json(out, text);
+/// Leaves the outermost object open for a further member. It counts the depth.
+struct Unclosed(usize);
+
+impl Formatter for Unclosed {
+    fn begin_object<W: Write + ?Sized>(&mut self, out: &mut W) -> io::Result<()> {
+        self.0 += 1;
+        out.write_all(b"{")
+    }
+
+    fn end_object<W: Write + ?Sized>(&mut self, out: &mut W) -> io::Result<()> {
+        self.0 -= 1;
+        out.write_all(if self.0 == 0 { b"" } else { b"}" })
     }
 }
 
@@ -115,7 +131,9 @@ impl Table {
             TableFormat::Csv | TableFormat::CsvExcel => "\u{feff}".into(),
         };
         for (number, column) in self.columns.iter().enumerate() {
-            self.write_cell(&mut out, number, Some((column.name().into(), false)));
+            // Writing to memory cannot fail.
+            self.write_cell(&mut out, number, Some((column.name().into(), false)))
+                .unwrap_or_default();
         }
         out
     }
@@ -127,14 +145,19 @@ impl Table {
     }
 
     /// Appends a value with the punctuation around it.
-    fn write_cell(&self, out: &mut Vec<u8>, number: usize, value: Option<Value<'_>>) {
+    fn write_cell(
+        &self,
+        out: &mut impl Write,
+        number: usize,
+        value: Option<Value<'_>>,
+    ) -> io::Result<()> {
         let is_last = number + 1 == self.columns.len();
         if self.format == TableFormat::JsonLines {
-            out.push(if number == 0 { b'{' } else { b',' });
-            write_json(out, self.columns[number].name());
-            out.push(b':');
-            write_value(out, &value.unwrap_or(("null".into(), true)));
-            return out.extend(if is_last { "}\n" } else { "" }.bytes());
+            out.write_all(if number == 0 { b"{" } else { b"," })?;
+            write_value(out, &(self.columns[number].name().into(), false))?;
+            out.write_all(b":")?;
+            write_value(out, &value.unwrap_or(("null".into(), true)))?;
+            return out.write_all(if is_last { b"}\n" } else { b"" });
         }
         let (mut text, is_json) = value.unwrap_or_default();
         let is_number = is_json && text.len() <= EXACT_DIGITS && text.parse::<f64>().is_ok();
@@ -144,33 +167,40 @@ impl Table {
         if self.format == TableFormat::CsvExcel {
             spreadsheet::cut(text.to_mut());
         }
-        text = spreadsheet::quote(&text).into();
-        out.extend((number > 0).then_some(b','));
-        out.extend(text.bytes().chain(if is_last { "\r\n" } else { "" }.bytes()));
+        out.write_all(if number == 0 { b"\"" } else { b",\"" })?;
+        // As `spreadsheet::quote`, without a copy.
+        for piece in text.split_inclusive('"') {
+            out.write_all(piece.as_bytes())?;
+            out.write_all(if piece.ends_with('"') { b"\"" } else { b"" })?;
+        }
+        out.write_all(if is_last { b"\"\r\n" } else { b"\"" })
     }
 
     /// Appends the line of an entry whose derived fields are assigned, and whose `data` is complete.
     pub fn write(&self, out: &mut Vec<u8>, entry: &EntryView, details: &EntryDetails) {
         let (bytes, mut next) = (entry.event(), Some(0));
         while let Some(column) = next {
-            next = self.write_part(out, entry, details, bytes.as_deref(), column);
+            // Writing to memory cannot fail.
+            next =
+                self.write_part(out, entry, details, bytes.as_deref(), column).unwrap_or_default();
         }
     }
 
     /// Appends a part of a line, because each column may repeat a large event. `bytes` is that
     /// event. Returns the column with which the line continues.
-    #[must_use]
+    ///
+    /// # Errors
+    /// That of `out`.
     pub fn write_part(
         &self,
-        out: &mut Vec<u8>,
+        out: &mut impl Write,
         entry: &EntryView,
         details: &EntryDetails,
         bytes: Option<&[u8]>,
         first: usize,
-    ) -> Option<usize> {
+    ) -> io::Result<Option<usize>> {
         if self.has_entry() {
-            write_entry(out, entry, details, bytes);
-            return None;
+            return write_entry(out, entry, details, bytes).map(|()| None);
         }
         let count = (PART_BYTES / bytes.map_or(1, |bytes| bytes.len().max(1))).max(1);
         let end = self.columns.len().min(first + count);
@@ -185,15 +215,20 @@ impl Table {
                 fields.message = whole.filter(|text| text.starts_with(start)).or(fields.message);
             }
             event.fields.get_or_init(|| fields);
-            for number in first..end {
-                self.write_cell(out, number, value(event, &self.columns[number]));
-            }
-        });
-        (end < self.columns.len()).then_some(end)
+            (first..end).try_for_each(|number| {
+                self.write_cell(out, number, value(event, &self.columns[number]))
+            })
+        })?;
+        Ok((end < self.columns.len()).then_some(end))
     }
 }
 
-fn write_entry(out: &mut Vec<u8>, entry: &EntryView, details: &EntryDetails, bytes: Option<&[u8]>) {
+fn write_entry(
+    out: &mut impl Write,
+    entry: &EntryView,
+    details: &EntryDetails,
+    bytes: Option<&[u8]>,
+) -> io::Result<()> {
     #[derive(Serialize)]
     struct Line<'a> {
         time: String,
@@ -202,14 +237,13 @@ fn write_entry(out: &mut Vec<u8>, entry: &EntryView, details: &EntryDetails, byt
         #[serde(flatten)]
         details: &'a EntryDetails,
     }
-    write_json(out, &Line { time: rfc3339(entry.time_ms), entry, details });
-    if let Some(event) = bytes.and_then(|bytes| event_value(entry, bytes)) {
-        out.pop();
-        out.extend(b",\"event\":");
-        write_value(out, &if event.1 { (event.0.trim().into(), true) } else { event.clone() });
-        out.push(b'}');
+    let line = Line { time: rfc3339(entry.time_ms), entry, details };
+    line.serialize(&mut Serializer::with_formatter(&mut *out, Unclosed(0)))?;
+    if let Some((text, is_json)) = bytes.and_then(|bytes| event_value(entry, bytes)) {
+        out.write_all(b",\"event\":")?;
+        write_value(out, &(if is_json { text.trim() } else { &text }.into(), is_json))?;
     }
-    out.push(b'\n');
+    out.write_all(b"}\n")
 }
 
 /// The fields that the server derived, by its own profiles.
@@ -266,7 +300,8 @@ fn value<'a>(event: &'a Event<'_>, column: &Field) -> Option<Value<'a>> {
         }
         for value in first.take().into_iter().chain([(text, is_json)]) {
             array.push(if array.is_empty() { b'[' } else { b',' });
-            write_value(&mut array, &value);
+            // Writing to memory cannot fail.
+            write_value(&mut array, &value).unwrap_or_default();
         }
         false
     });

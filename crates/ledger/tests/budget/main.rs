@@ -87,7 +87,7 @@ fn totals(pages: &[Scanned]) -> [u64; 2] {
 fn costly_profiles_stay_within_memory_explored() {
     let _alone = alone();
     fields(b"compiles the shipped patterns", &[]);
-    for seed in seeds(150, 3_000) {
+    for seed in seeds(400, 10_000) {
         let rng = &mut StdRng::seed_from_u64(seed);
         let event = costly::event(rng, 2_000);
         let profiles = within(32 * MIB, || costly::accepted_profile(rng));
@@ -105,7 +105,7 @@ fn costly_profiles_stay_within_memory_explored() {
 #[test]
 fn each_event_matches_a_query_or_its_negation_or_is_unevaluated_explored() {
     let _alone = alone();
-    for seed in seeds(8, 200) {
+    for seed in seeds(60, 2_000) {
         let rng = &mut StdRng::seed_from_u64(seed);
         let events: Vec<_> = (0..12).map(|_| costly::event(rng, 200)).collect();
         let exceeding = |profiles: &[_]| {
@@ -270,7 +270,7 @@ fn line_that_repeats_a_large_event_is_written_in_parts() {
         let mut part = Vec::new();
         let write =
             || table.write_part(&mut part, &entry, &details, Some(event.as_bytes()), column);
-        next = within(6 * MIB, write);
+        next = within(6 * MIB, write).unwrap();
         written += part.len();
     }
     assert_eq!(written, 16 * (event.len() - 1) + "}\n".len());
