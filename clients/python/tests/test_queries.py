@@ -101,6 +101,16 @@ def test_count_adds_up_its_parts_and_is_approximate_if_one_omits_values(other: i
     assert (counts.histogram, counts.lacking) == ({datetime.fromtimestamp(1, UTC): 8}, {"b": ["t"]})
 
 
+def test_count_adds_up_unevaluated_events_and_warns_with_their_number() -> None:
+    def respond(request: httpx.Request) -> httpx.Response:
+        if "cursor" not in request.url.params:
+            return part({}, 0, [], next="57-1", unevaluated=2, warning="too costly")
+        return part({}, 0, [], unevaluated=3, warning="too costly")
+
+    with pytest.warns(IncompleteResult, match=r"too costly \(unevaluated: [23]\)"):
+        assert client(respond).count().unevaluated == 5
+
+
 def test_export_retries_only_until_it_has_begun_and_then_fails_loudly() -> None:
     def body() -> Iterator[bytes]:
         yield b"id\r\n"

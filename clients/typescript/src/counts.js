@@ -19,6 +19,8 @@
  * @property {FieldCounts[]} fields Those of `by`, in its order.
  * @property {{ startMs: number, count: number }[]} histogram Oldest first, without empty intervals.
  * @property {number} untimed The matches without an event time, if the histogram is by event time.
+ * @property {number} [unevaluated] The events that no other number includes, because a profile
+ *   exceeded its budget on them. Absent if there are none.
  * @property {{ field: string, topics: string[] }[]} lacking For each field that the filters name,
  *   the searched topics in which no entry has it.
  * @property {boolean} complete False if records of the period are pruned or damaged.
@@ -90,7 +92,9 @@ export function addUp(parts, top) {
   const lacking = (parts[0]?.lacking ?? []).map(({ field, topics }) => {
     return { field, topics: topics.filter((topic) => alwaysLacks(field, topic)) };
   });
+  const unevaluated = sum(parts.map((part) => part.unevaluated ?? 0));
   return {
+    ...(unevaluated > 0 && { unevaluated }),
     total: sum(parts.map((part) => part.total)),
     fields,
     histogram: starts.sort(([a], [b]) => a - b).map(([startMs, count]) => ({ startMs, count })),

@@ -134,9 +134,10 @@ const fieldNames = (option, value) => [value].flat().map((name) => text(option, 
 /**
  * Why a page or a count may lack entries, if it may.
  *
- * @param {{ warning?: string, complete: boolean, from: number }} page
+ * @param {{ warning?: string, complete: boolean, from: number, unevaluated?: number }} page
  */
-function incompleteness({ warning, complete, from }) {
+function incompleteness({ warning, complete, from, unevaluated }) {
+  if (unevaluated) return `${warning} (unevaluated: ${unevaluated})`;
   return warning || (complete ? undefined : `the server holds no records before ${from}`);
 }
 
@@ -273,7 +274,7 @@ export class Events {
         return { warning: "before 0.3, servers match only the exact subject", ...(await get()) };
       });
       const warning = incompleteness(page);
-      if (warning && !warned.has(page.warning)) {
+      if (warning && (page.unevaluated || !warned.has(page.warning))) {
         onWarning(warning);
         warned.add(page.warning);
       }
@@ -309,8 +310,10 @@ export class Events {
       parts.push(part);
       [query.cursor, query.to] = [part.next, part.to];
     } while (query.cursor);
+    const counts = addUp(parts, top);
+    for (const part of parts) part.unevaluated &&= counts.unevaluated;
     for (const warning of new Set(parts.map(incompleteness))) if (warning) onWarning(warning);
-    return addUp(parts, top);
+    return counts;
   }
 
   /**

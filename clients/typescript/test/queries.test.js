@@ -84,6 +84,13 @@ for (const other of [0, 2]) {
   });
 }
 
+test("a count adds up unevaluated events, and warns with their number", async () => {
+  const [parts, warnings] = [[{ unevaluated: 2, next: "5" }, { unevaluated: 2 }], []];
+  const ledger = mock(() => part({}, 0, [], { warning: "too costly", ...parts.shift() }));
+  const counts = await ledger.count({ onWarning: (message) => warnings.push(message) });
+  assert.deepEqual([counts.unevaluated, warnings], [4, ["too costly (unevaluated: 4)"]]);
+});
+
 test("an export retries only until it has begun, and then fails loudly", async () => {
   const [chunks, warnings] = [[Uint8Array.of(1)], []];
   const pull = (stream) => (chunks[0] ? stream.enqueue(chunks.pop()) : stream.error(new Error()));

@@ -526,6 +526,7 @@ export interface paths {
          * @description An event `entry` has an `EntryView` as its data and a cursor as its id, so a client that
          *     reconnects with `Last-Event-ID` gets every entry once. Without `from` or a cursor, the stream
          *     begins with the next decision. An event `end` gives the reason why the server ends the stream.
+         *     An event `unevaluated` has the `count` of events on which a profile exceeded its budget.
          */
         get: operations["follow_entries"];
         put?: never;
@@ -705,6 +706,11 @@ export interface components {
             total: number;
             /**
              * Format: int64
+             * @description The events that no other number includes, because a profile exceeded its budget on them.
+             */
+            unevaluated?: number;
+            /**
+             * Format: int64
              * @description The matches that a histogram by event time leaves out, because they name none.
              */
             untimed: number;
@@ -734,6 +740,8 @@ export interface components {
              * @description The last sequence that the search covers.
              */
             to: number;
+            /** @description The events that may match but are left out, because a profile exceeded its budget. */
+            unevaluated?: number;
             /** @description Why the page may lack entries that the caller expects. */
             warning?: string | null;
         };
@@ -807,6 +815,8 @@ export interface components {
             timeMs: number;
             /** @description Its topic. */
             topic: string;
+            /** @description True if the derived fields are unknown, because a profile exceeded its budget on the event. */
+            unevaluated?: boolean;
         };
         /** @description One proof that a validator broke a rule. It verifies without anything else. */
         EvidenceItem: {

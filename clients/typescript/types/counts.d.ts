@@ -56,6 +56,11 @@ export type Counts = {
      */
     untimed: number;
     /**
+     * The events that no other number includes, because a profile
+     * exceeded its budget on them. Absent if there are none.
+     */
+    unevaluated?: number | undefined;
+    /**
      * For each field that the filters name,
      * the searched topics in which no entry has it.
      */

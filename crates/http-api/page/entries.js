@@ -76,6 +76,9 @@ async function load(path, from) {
     ids && clockOf(view) === "event" && "The rows are in the order in which they were recorded.",
     page.next && page.entries.length < PAGE_SIZE && "The search paused here; Older continues it.",
     page.warning && `Note: ${page.warning}.`,
+    page.unevaluated && `Events left out for that reason: ${page.unevaluated}.`,
+    page.entries.some((entry) => entry.unevaluated) &&
+      "Some rows have no fields, because a source profile exceeded its budget on them.",
     page.complete === false && "This server lacks some records of this period.",
   ];
   showMessage("entries-note", notes.filter(Boolean).join(" "));

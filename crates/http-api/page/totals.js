@@ -55,6 +55,7 @@ function added(before, part) {
     histogram: histogram.sort((a, b) => a.startMs - b.startMs),
     total: before.total + part.total,
     untimed: before.untimed + part.untimed,
+    unevaluated: (before.unevaluated ?? 0) + (part.unevaluated ?? 0),
     complete: before.complete && part.complete,
     warning: before.warning ?? part.warning,
     next: part.next,
@@ -74,14 +75,16 @@ export function showLacking(lacking = []) {
 }
 
 function show(failure) {
-  const { total, next, untimed, complete, warning } = counts ?? {};
+  const { total, next, untimed, unevaluated, complete, warning } = counts ?? {};
   const number = counts && count(total, "event");
   const state = failure ? "Not counted" : "Counting…";
-  at("total").textContent = counts ? `${next || !complete ? "At least " : ""}${number}` : state;
+  const isPartial = next || !complete || unevaluated;
+  at("total").textContent = counts ? `${isPartial ? "At least " : ""}${number}` : state;
   const notes = [
     failure && `Counting failed: ${failure.message}.`,
     next && `The counts and the histogram are partial${running ? "; counting goes on" : ""}.`,
     complete === false && "Records that this server lacks are not counted.",
+    unevaluated && `The counts omit ${count(unevaluated, "event")} too costly for a profile.`,
     untimed && `The histogram omits ${count(untimed, "event")} without an event time.`,
     warning && !at("entries-note").textContent.includes(warning) && `Note: ${warning}.`,
   ];

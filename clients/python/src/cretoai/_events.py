@@ -112,7 +112,8 @@ def warn_if_incomplete(page: dict[str, Any]) -> None:
     """Warns the caller of a public method whose call got this page or count."""
     if page.get("warning") or not page["complete"]:
         pruned = f"the server holds no records before {page['from']}"
-        warnings.warn(page.get("warning") or pruned, IncompleteResult, stacklevel=5)
+        count = f" (unevaluated: {page['unevaluated']})" if page.get("unevaluated") else ""
+        warnings.warn((page.get("warning") or pruned) + count, IncompleteResult, stacklevel=5)
 
 
 @contextmanager

@@ -200,6 +200,10 @@ class EntryView(TypedDict):
     """
     Its topic.
     """
+    unevaluated: NotRequired[bool]
+    """
+    True if the derived fields are unknown, because a profile exceeded its budget on the event.
+    """
 
 
 class EvidenceItem(TypedDict):
@@ -719,6 +723,7 @@ EntryPage = TypedDict(
         "from": int,
         "next": NotRequired[str | None],
         "to": int,
+        "unevaluated": NotRequired[int],
         "warning": NotRequired[str | None],
     },
 )
@@ -1010,6 +1015,7 @@ Counts = TypedDict(
         "next": NotRequired[str | None],
         "to": int,
         "total": int,
+        "unevaluated": NotRequired[int],
         "untimed": int,
         "warning": NotRequired[str | None],
     },

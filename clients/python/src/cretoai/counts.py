@@ -38,6 +38,8 @@ class Counts:
     """For each field that the filters name, the searched topics in which no entry has it."""
     complete: bool
     """False if records of the period are pruned or damaged."""
+    unevaluated: int = 0
+    """The events that no other number includes, because a profile exceeded its budget on them."""
 
 
 def requested_top(top: int) -> int:
@@ -88,4 +90,5 @@ def add_up(parts: Sequence[Part], top: int) -> Counts:
         untimed=sum(part.get("untimed") or 0 for part in parts),
         lacking={name: topics for name, topics in lacking.items() if topics},
         complete=all(part["complete"] for part in parts),
+        unevaluated=sum(part.get("unevaluated") or 0 for part in parts),
     )
