@@ -36,6 +36,8 @@ suite-released() {
 
 suite-slow() {
     [ "$profile" = dev ] || return 0
+    # npm installs Azurite.
+    use_node
     stage "servers" no_tests scripts/build/tools azurite-blob cargo-nextest minio turnserver weed
     build_byzantine_node
     stage "slow rust" nextest_tests nextest 2 "$(second_tier_filter) | test(/_explored$/)"
