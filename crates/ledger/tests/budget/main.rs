@@ -112,7 +112,9 @@ fn each_event_matches_a_query_or_its_negation_or_is_unevaluated_explored() {
             events.iter().filter(|event| fields(event, profiles).is_unevaluated).count() as u64
         };
         // Its budget suffices for short values only.
-        let template = json!({ "name": "costly", "actor": { "path": vec!["a"; 100], "join": "", "value": "{}".repeat(rng.random_range(100..2_000)) } });
+        let value = "{}".repeat(rng.random_range(100..2_000));
+        let actor = json!({ "path": vec!["a"; 100], "join": "", "value": value });
+        let template = json!({ "name": "costly", "actor": actor });
         let profiles =
             if rng.random() { profiles(&template) } else { costly::accepted_profile(rng) };
         let [index, other] = [1, 5].map(|span| Index::new(&events, 3, span));
@@ -180,10 +182,7 @@ fn each_costly_construct_exceeds_the_budget() {
         (json!({ "from": "a", "patterns": wide }), &text),
         (json!({ "from": "a", "pairs": "(.)(?:.*[yz]{30}|())" }), &text),
         (json!({ "when": { "a": vec![0; 3_000] } }), &list),
-        (
-            json!({ "actor": "a", "empty": (0..1_500).map(|number| number % 2).collect::<Vec<_>>() }),
-            &list,
-        ),
+        (json!({ "actor": "a", "empty": vec![1; 3_000] }), &list),
         (json!({ "actor": vec!["a.b"; 1_000] }), &list),
         (times, &json!({ "a": "x" })),
     ] {
