@@ -318,8 +318,9 @@ impl<W: Write> Rows<W> {
     }
 
     fn write(&mut self, row: &Row) -> io::Result<()> {
+        let is_unevaluated = row.fields.contains_key(UNEVALUATED);
         if let Some(period) = &self.period
-            && !row.fields.contains_key(UNEVALUATED)
+            && !is_unevaluated
             && !row.event_time_ms.is_some_and(|time| period.contains(&time))
         {
             *if row.event_time_ms.is_some() { &mut self.outside } else { &mut self.untimed } += 1;
@@ -331,6 +332,7 @@ impl<W: Write> Rows<W> {
         }
         let fields = serde_json::to_value(row)?;
         let cells = self.columns.clone().into_iter().map(|column| match &fields[column] {
+            _ if is_unevaluated && FIELD_COLUMNS.contains(&column) => self.cell("(unevaluated)"),
             Value::Null => String::new(),
             Value::Number(number) => number.to_string(),
             Value::String(text) => self.cell(text),
@@ -401,6 +403,18 @@ mod tests {
         }
         assert_eq!(serde_json::from_slice::<Value>(&rows.out).unwrap()["index"], 1);
         assert_eq!((rows.outside, rows.untimed), (1, 1));
+    }
+
+    #[test]
+    fn unevaluated_row_is_marked_in_its_field_columns() {
+        let profile = Profile::from_yaml("{name: a, patterns: '.*x.{900}z'}").unwrap().remove(0);
+        let mut rows = Rows::new(Vec::new(), Format::Csv, Some(Vec::new()))
+            .unwrap()
+            .selecting(vec![Arc::new(profile)], Some(0..1));
+        let (sequence, data) = (Sequence(1), vec![b'x'; 2_000]);
+        rows.add(Extracted { sequence, index: 0, time_ms: 0, id: Hash::ZERO, data }).unwrap();
+        let end = ",\"(unevaluated)\"".repeat(FIELD_COLUMNS.len()) + "\r\n";
+        assert!(rows.out.ends_with(end.as_bytes()));
     }
 
     #[test]
