@@ -269,7 +269,12 @@ impl ReadBackend for LocalBackend {
         async move {
             let _cancel = cancel_on_drop(&mut search);
             let index = self.index_for(&search).await?;
-            self.read(move |ledger| Ok(index.search(&ledger, &search))).await?
+            if search.event.profiles.is_empty() {
+                return self.read(move |ledger| Ok(index.search(&ledger, &search))).await?;
+            }
+            // Profiles make a page as costly as one of a scan.
+            let own = Self { permits: Arc::clone(&self.scan_permits), ..self.clone() };
+            own.read(move |ledger| Ok(index.search_nicer(ledger, &search))).await?
         }
         .boxed()
     }

@@ -8,7 +8,7 @@ use super::{
 use crate::{runtime::handle::NodeHandle, storage::run_nicer};
 use cretoai_http_api::ApiError;
 use cretoai_ledger::EntryScan;
-use cretoai_search::{Goal, ReadRecord, Scan, Scanned, Task};
+use cretoai_search::{Found, Goal, ReadRecord, Scan, Scanned, Search, Task};
 use cretoai_types::Sequence;
 use std::{num::NonZeroUsize, ops::ControlFlow, sync::LazyLock, thread::available_parallelism};
 
@@ -52,7 +52,21 @@ impl EntryScan for Indexed<'_, &dyn NodeHandle> {
     }
 }
 
+fn nicer<T: Send>(work: impl FnOnce() -> T + Send) -> Result<T, ApiError> {
+    run_nicer("creto-scan", NICE, work)
+        .map_err(|error| ApiError::overloaded(&format!("no thread for a scan: {error}")))
+}
+
 impl SearchIndex {
+    /// As [`Self::search`], at the priority of a scan.
+    pub(crate) fn search_nicer(
+        &self,
+        source: &dyn NodeHandle,
+        search: &Search,
+    ) -> Result<Found, ApiError> {
+        nicer(|| self.search(&source, search))?
+    }
+
     /// Returns one page of a scan. Blocks.
     pub(crate) fn scan(&self, source: &dyn NodeHandle, scan: &Scan) -> Result<Scanned, ApiError> {
         let indexed = Indexed {
@@ -63,8 +77,7 @@ impl SearchIndex {
             threads: if scan.goal == Goal::Fields { 1 } else { *THREADS },
         };
         let page = if scan.search.to < self.coverage.borrow().end {
-            run_nicer("creto-scan", NICE, || cretoai_ledger::scan(&indexed, scan))
-                .map_err(|error| ApiError::overloaded(&format!("no thread for a scan: {error}")))?
+            nicer(|| cretoai_ledger::scan(&indexed, scan))?
         } else {
             Err(self.behind())
         };
