@@ -95,21 +95,36 @@ impl TieredBackend {
         if search.skip_parts || !search.event.reads_content() {
             return self.live.search(search).await;
         }
-        let candidates = self.live.search(Search { skip_parts: true, ..search.clone() }).await?;
+        let unchecked = Search { skip_parts: true, ..search.clone() };
+        let candidates = self.live.search(unchecked.clone()).await?;
         if candidates.entries.iter().all(|entry| entry.parts.is_none()) {
             return Ok(candidates);
         }
+        let cursors: Vec<_> = candidates.entries.iter().map(EntryView::cursor).collect();
+        let Found { entries, next, mut unevaluated, .. } = candidates;
         let (backend, runtime) = (self.clone(), Handle::current());
         let _cancel = cancel_on_drop(&mut search);
         let matched = spawn_blocking(move || {
             let mut pager = Pager::new(&search);
-            for entry in candidates.entries {
+            for entry in entries {
                 pager.try_offer(entry, |id| runtime.block_on(backend.executed(id)))?;
             }
-            let unevaluated = pager.found.unevaluated + candidates.unevaluated;
-            Ok(Found { next: pager.found.next.or(candidates.next), unevaluated, ..pager.found })
+            Ok::<_, ApiError>(pager.found)
         });
-        matched.await.map_err(|error| ApiError::internal(error.to_string()))?
+        let mut found = matched.await.map_err(|error| ApiError::internal(error.to_string()))??;
+        // The nodes have counted up to the end of their page, so this one must end with theirs.
+        if unevaluated > 0
+            && let Some(last) = cursors.iter().position(|at| Some(*at) == found.next)
+        {
+            if last + 1 == cursors.len() {
+                found.next = None;
+            } else {
+                let shorter = Search { limit: last + 1, ..unchecked };
+                unevaluated = self.live.search(shorter).await?.unevaluated;
+            }
+        }
+        let unevaluated = unevaluated + found.unevaluated;
+        Ok(Found { next: found.next.or(next), unevaluated, ..found })
     }
 
     pub(super) async fn executed(&self, id: Hash) -> Result<Option<Payload>, ApiError> {
