@@ -69,8 +69,12 @@ source_seed() { # PATH...
 # Prints the nextest filterset of the Rust tests that `make test` leaves out.
 second_tier_filter() { grep -vE '^(#|$)' .config/second-tier.txt | sed 's/.*/(&)/' | paste -sd '|'; }
 
-# SeaweedFS needs Go where there is no package of it. s3s-fs needs only cargo.
-install_s3_server() { scripts/build/tools --prebuilt weed || scripts/build/tools s3s-fs; }
+# Without a package, SeaweedFS would need Go, so moto takes its place.
+install_s3_server() (
+    ! scripts/build/tools --prebuilt weed || exit 0
+    use_python_packages s3
+    mkdir -p "$CRETO_LOCAL/bin" && ln -sfn "$(command -v moto_server)" "$CRETO_LOCAL/bin/"
+)
 
 # The compiler cache only saves time: where it does not run, the build goes on without it.
 started_cache=no

@@ -102,7 +102,7 @@ from_source() { # PROGRAM SOURCE
     IFS=: read -r kind name package <<<"$2"
     directory=$packages_directory/source/$1-${name##*@}
     case $kind in
-        cargo) command=("$CARGO" install --locked --root "$directory" ${package:+--features "$package"} "$name") ;;
+        cargo) command=("$CARGO" install --locked --root "$directory" "$name") ;;
         go) command=(build_go "$directory/bin/$1" "$name" "$package") ;;
         npm) command=(install_npm "$directory" "$name") ;;
         *) return 1 ;;

@@ -10,9 +10,16 @@ test_build=(--workspace --features external-tools --color never ${CI:+--locked})
 
 suite-rust() {
     [ "$profile" = dev ] || return 0
-    stage "test tools" no_tests install_rust_test_tools &&
+    local excluded install=install_s3_server
+    excluded=$(second_tier_filter)
+    if ! scripts/build/tools --prebuilt weed && ! has_python; then
+        not_tested "backups to an S3 server" "$NO_PYTHON"
+        excluded+=" | (package(cretoai-node) & test(/^backup::/))" install=true
+    fi
+    stage "S3 server" no_tests "$install" &&
+        stage "nextest" no_tests scripts/build/tools cargo-nextest &&
         stage "build tests" no_tests "$CARGO" nextest run --no-run "${test_build[@]}" &&
-        stage "rust" nextest_tests nextest 1 "not ($(second_tier_filter))"
+        stage "rust" nextest_tests nextest 1 "not ($excluded)"
     stage "generated CRDs" no_tests "$out/$built/crdgen" --check
 }
 
@@ -90,8 +97,6 @@ NO_NODE="Node.js 20.19 or later is missing"
 NO_PYTHON="Python 3.11 or later with its venv module is missing"
 has_node() { scripts/build/tools --prebuilt node; }
 has_python() { venv_python >/dev/null; }
-
-install_rust_test_tools() { scripts/build/tools cargo-nextest && install_s3_server; }
 
 build_byzantine_node() {
     [ -n "${has_byzantine_node-}" ] || stage "build byzantine" no_tests scripts/build/binaries byzantine
