@@ -145,16 +145,54 @@ pub fn member<'a>(json: &'a [u8], name: &str) -> Option<&'a [u8]> {
 #[must_use]
 pub fn scalar(json: &[u8]) -> Option<Cow<'_, str>> {
     match json {
-        [b'"', text @ .., b'"'] if text.contains(&b'\\') => Some(
-            serde_json::from_str(&String::from_utf8_lossy(json))
-                .map_or_else(|_| String::from_utf8_lossy(text), Cow::Owned),
-        ),
+        [b'"', text @ .., b'"'] if text.contains(&b'\\') => {
+            let text = String::from_utf8_lossy(text);
+            Some(unescape(&text).map_or(text, Cow::Owned))
+        }
         [b'"', text @ .., b'"'] => {
             Some(str::from_utf8(text).map_or_else(|_| String::from_utf8_lossy(text), Cow::Borrowed))
         }
         [b'-' | b'0'..=b'9', ..] => Some(String::from_utf8_lossy(json)),
         _ => None,
     }
+}
+
+/// The character of the `\u` escape or the surrogate pair that starts a text, and their length.
+fn unicode_escape(text: &str) -> Option<(char, usize)> {
+    let unit = |at: usize| {
+        let mut digits = text.get(at..at + 6)?.strip_prefix("\\u")?.chars();
+        digits.try_fold(0, |unit: u16, digit| Some((unit << 4) | digit.to_digit(16)? as u16))
+    };
+    let character = char::decode_utf16([0, 6].into_iter().map_while(unit)).next()?.ok()?;
+    Some((character, 6 * character.len_utf16()))
+}
+
+/// The text between the quotes of a valid string. `serde_json` would hold two copies of it.
+fn unescape(mut rest: &str) -> Option<String> {
+    if rest.bytes().any(|byte| byte < b' ') {
+        return None;
+    }
+    let mut text = String::with_capacity(rest.len());
+    while let Some(at) = quote_or_escape(rest.as_bytes()) {
+        let (character, length) = match rest.as_bytes().get(at..at + 2)? {
+            [b'\\', byte @ (b'"' | b'\\' | b'/')] => (char::from(*byte), 2),
+            b"\\b" => ('\u{8}', 2),
+            b"\\f" => ('\u{c}', 2),
+            b"\\n" => ('\n', 2),
+            b"\\r" => ('\r', 2),
+            b"\\t" => ('\t', 2),
+            _ => unicode_escape(&rest[at..])?,
+        };
+        text.push_str(&rest[..at]);
+        text.push(character);
+        rest = &rest[at + length..];
+    }
+    text.push_str(rest);
+    // Shrinking may copy the text.
+    if text.len() < text.capacity() / 2 {
+        text.shrink_to_fit();
+    }
+    Some(text)
 }
 
 /// The texts of all strings, names included.

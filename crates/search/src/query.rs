@@ -126,22 +126,33 @@ impl EventFilter {
         &self,
         entry: &EntryView,
         event: Option<&[u8]>,
-        mut fields: Fields,
+        fields: Fields,
         cancellation: &Cancellation,
     ) -> Option<bool> {
-        if !self.rules.is_empty() || !self.profiles.is_empty() {
-            let mapping = Mapping { rules: &self.rules, profiles: &self.profiles };
-            fields = Fields::of_entry_until(entry, event, mapping, cancellation);
+        let mapping = Mapping { rules: &self.rules, profiles: &self.profiles };
+        let own = (!self.rules.is_empty() || !self.profiles.is_empty())
+            .then(|| Fields::of_entry_until(entry, event, mapping, cancellation));
+        let own = own.as_ref().unwrap_or(&fields);
+        if own.is_unevaluated {
+            // As in a scan, the shipped profiles can still rule the subject out.
+            return (!self.has_prefix(entry, &fields)).then_some(false);
         }
-        (!fields.is_unevaluated).then(|| self.accepts(entry, &fields))
+        Some(self.accepts(entry, own))
+    }
+
+    fn has_prefix(&self, entry: &EntryView, fields: &Fields) -> bool {
+        let deletes_collection =
+            self.related && fields.action.as_deref() == Some("deletecollection");
+        self.subject_prefix.as_deref().is_none_or(|prefix| {
+            let collection = prefix.rsplit_once('/').filter(|_| deletes_collection).map(|it| it.0);
+            let mut subjects = entry.subject.iter().chain(&fields.object);
+            subjects.any(|it| it.starts_with(prefix) || collection == Some(it))
+        })
     }
 
     fn accepts(&self, entry: &EntryView, fields: &Fields) -> bool {
         let is =
             |wanted: &Option<String>, value: &Option<String>| wanted.is_none() || wanted == value;
-        let deletes_collection =
-            self.related && fields.action.as_deref() == Some("deletecollection");
-        let mut subjects = entry.subject.iter().chain(&fields.object);
         self.actor.as_ref().is_none_or(|actor| fields.actor_ids.contains(actor))
             && (is(&self.action, &fields.action)
                 || self.related_action().is_some_and(|it| fields.action.as_deref() == Some(it)))
@@ -152,11 +163,7 @@ impl EventFilter {
             && self
                 .period()
                 .is_none_or(|all| fields.time_ms.is_some_and(|time| all.contains(&time)))
-            && self.subject_prefix.as_deref().is_none_or(|prefix| {
-                let collection =
-                    prefix.rsplit_once('/').filter(|_| deletes_collection).map(|it| it.0);
-                subjects.any(|it| it.starts_with(prefix) || collection == Some(it))
-            })
+            && self.has_prefix(entry, fields)
     }
 
     /// Whether a filter needs the event itself.

@@ -137,8 +137,9 @@ impl<'a> Scope<'a> {
         if !patterns.is_empty() {
             let (pattern, constants) = patterns.iter().find(|(own, _)| self.is_match(own, text))?;
             captured.clone_from(constants);
-            if pattern.compiled().ok()?.regex.captures_len() > 1 {
-                let regex = &self.afford(pattern, text)?.regex;
+            let regex = &pattern.compiled().ok()?.regex;
+            // The search is charged already, but its caller may have left.
+            if regex.captures_len() > 1 && self.budget.spend(0) {
                 let mut groups = regex.create_captures();
                 regex.captures(text, &mut groups);
                 let names = regex.group_info().all_names().map(|(.., name)| name);

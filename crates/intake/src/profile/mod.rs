@@ -221,6 +221,23 @@ impl Profile {
         parse::profile(&value, false)
     }
 
+    /// Reads the profiles of a request. Their size is checked before their paths are expanded.
+    ///
+    /// # Errors
+    /// A message that names the limit or the mistake.
+    pub fn from_request(texts: &[String]) -> Result<Vec<Arc<Self>>, String> {
+        let values = texts.iter().map(|text| serde_json::from_str(text));
+        let values: Vec<serde_json::Value> =
+            values.collect::<Result<_, _>>().map_err(|error| format!("not JSON: {error}"))?;
+        let bytes: usize = values.iter().map(|value| value.to_string().len()).sum();
+        if bytes > MAX_OWN_BYTES {
+            return Err(format!(
+                "the profiles have {bytes} bytes as JSON; together they may have {MAX_OWN_BYTES}"
+            ));
+        }
+        values.iter().map(|value| parse::profile(value, false).map(Arc::new)).collect()
+    }
+
     /// Reads the profiles of some files, and checks them together.
     ///
     /// # Errors

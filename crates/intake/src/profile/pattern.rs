@@ -4,7 +4,7 @@
 //! the state of its caches.
 
 use regex_automata::{meta::Regex, util::syntax};
-use regex_syntax::hir::{Class, Hir, HirKind};
+use regex_syntax::hir::{Class, ClassBytes, ClassBytesRange, Hir, HirKind, Look};
 use std::sync::OnceLock;
 
 const MAX_COMPILED_BYTES: usize = 256 << 10;
@@ -12,6 +12,8 @@ const MAX_COMPILED_BYTES: usize = 256 << 10;
 const OWN_CACHE_BYTES: usize = 64 << 10;
 /// The steps of one state for one byte, if a text defeats those tables.
 const OWN_STATE_STEPS: usize = 8;
+/// A table gives up unless each of its entries serves so many bytes.
+const BYTES_PER_CACHE_ENTRY: usize = 10;
 /// The limit on the sum of [`Compiled::size`] over the profiles of a server and a request.
 pub(super) const MAX_OWN_SIZE: usize = 1 << 17;
 /// The size of a class after `(?u)`. Folding its case takes milliseconds.
@@ -36,11 +38,32 @@ pub struct Compiled {
     pub(super) size: usize,
 }
 
-/// The states of an expression, and how many of them can be active at a time.
-fn states(hir: &Hir) -> [usize; 2] {
-    let sum = |parts: &[Hir]| {
-        parts.iter().map(states).fold([0, 0], |[all, active], own| [all + own[0], active + own[1]])
+/// Whether the byte before the end of a match is never one of a class.
+fn ends_outside(hir: &Hir, class: &ClassBytes) -> bool {
+    let is_disjoint = |mut last: ClassBytes| {
+        last.intersect(class);
+        last.ranges().is_empty()
     };
+    match hir.kind() {
+        HirKind::Look(Look::Start) => true,
+        HirKind::Literal(literal) => {
+            let last = literal.0.last().map(|byte| ClassBytesRange::new(*byte, *byte));
+            is_disjoint(ClassBytes::new(last))
+        }
+        HirKind::Class(Class::Bytes(last)) => is_disjoint(last.clone()),
+        HirKind::Repetition(repetition) => {
+            repetition.min > 0 && ends_outside(&repetition.sub, class)
+        }
+        HirKind::Capture(group) => ends_outside(&group.sub, class),
+        HirKind::Concat(parts) => parts.last().is_some_and(|last| ends_outside(last, class)),
+        _ => false,
+    }
+}
+
+/// The states of an expression that directly follows `before`, and how many of them are charged as
+/// active at a time.
+fn states(hir: &Hir, before: Option<&Hir>) -> [usize; 2] {
+    let add = |sum: [usize; 2], own: [usize; 2]| [sum[0] + own[0], sum[1] + own[1]];
     match hir.kind() {
         HirKind::Empty | HirKind::Look(_) => [1, 1],
         HirKind::Literal(literal) => {
@@ -53,10 +76,24 @@ fn states(hir: &Hir) -> [usize; 2] {
             let copies = repetition.max.unwrap_or(repetition.min).max(1) as usize;
             // The cap keeps nested repetitions from overflowing.
             let repeated = |count: usize| (count + 1).saturating_mul(copies).min(2 * MAX_OWN_SIZE);
-            states(&repetition.sub).map(repeated)
+            let [all, active] = states(&repetition.sub, None).map(repeated);
+            // After a delimiter, as in ` \S{1,256}`, one copy is active at a time. More may be in
+            // the backward search for the start of a match, but that runs only on a table.
+            let is_delimited = matches!(repetition.sub.kind(), HirKind::Class(Class::Bytes(class))
+                if before.is_some_and(|before| ends_outside(before, class)));
+            [
+                all,
+                if is_delimited { active.min(4 + active / BYTES_PER_CACHE_ENTRY) } else { active },
+            ]
         }
-        HirKind::Capture(group) => states(&group.sub).map(|count| count + 2),
-        HirKind::Concat(parts) | HirKind::Alternation(parts) => sum(parts),
+        HirKind::Capture(group) => states(&group.sub, before).map(|count| count + 2),
+        HirKind::Concat(parts) => {
+            let preceding = std::iter::once(before).chain(parts.iter().map(Some));
+            parts.iter().zip(preceding).map(|(part, before)| states(part, before)).fold([0, 0], add)
+        }
+        HirKind::Alternation(parts) => {
+            parts.iter().map(|part| states(part, before)).fold([0, 0], add)
+        }
     }
 }
 
@@ -69,7 +106,9 @@ fn unicode_classes(text: &str) -> usize {
     if !text.split('?').skip(1).any(sets_flag) {
         return 0;
     }
-    ["[", "\\p", "\\P", "\\w", "\\W"].iter().map(|start| text.matches(start).count()).sum()
+    // Each operand of a set operation is folded like a class of its own.
+    let starts = ["[", "&&", "--", "~~", "\\p", "\\P", "\\w", "\\W"];
+    starts.iter().map(|start| text.matches(start).count()).sum()
 }
 
 impl Pattern {
@@ -93,7 +132,8 @@ impl Pattern {
         }
         let syntax = syntax::Config::new().unicode(false).utf8(false).dot_matches_new_line(true);
         let hir = syntax::parse_with(&self.text, &syntax).map_err(|error| error.to_string())?;
-        let ([all, active], groups) = (states(&hir), hir.properties().explicit_captures_len());
+        let ([all, active], groups) =
+            (states(&hir, None), hir.properties().explicit_captures_len());
         let size = (all * (1 + groups)).max(unicode_size);
         if size > MAX_OWN_SIZE {
             return Err(too_large());

@@ -5,7 +5,7 @@
 mod costly;
 mod index;
 
-use cretoai_entry::{Counts, EntryDetails, EntryView, MAX_EVENT_BYTES};
+use cretoai_entry::{Counts, EntryDetails, EntryView, MAX_EVENT_BYTES, json::scalar};
 use cretoai_intake::profile::Profile;
 use cretoai_ledger::{scan, search};
 use cretoai_search::{
@@ -158,6 +158,10 @@ fn filters_count_each_unevaluated_event_once_in_any_order() {
             }
         }
         assert_eq!(sum, (3, 6));
+
+        (request.cursor, request.event.subject_prefix) = (None, Some("absent/".into()));
+        let Ok(page) = search(&index, &request);
+        assert_eq!(totals(&pages(&index, request, &Goal::Entries)), [0, page.unevaluated]);
     }
 }
 
@@ -180,6 +184,8 @@ fn each_costly_construct_exceeds_the_budget() {
         (json!({ "actor": { "path": "a", "pattern": wide } }), &text),
         (json!({ "when": { "a": { "pattern": wide } } }), &text),
         (json!({ "from": "a", "patterns": wide }), &text),
+        (json!({ "from": "a", "patterns": "^.* ?[xy]{900}z" }), &text),
+        (json!({ "from": "a", "patterns": "^(?:[xy]{1,900})+z" }), &text),
         (json!({ "from": "a", "pairs": "(.)(?:.*[yz]{30}|())" }), &text),
         (json!({ "when": { "a": vec![0; 3_000] } }), &list),
         (json!({ "actor": "a", "empty": vec![1; 3_000] }), &list),
@@ -192,6 +198,68 @@ fn each_costly_construct_exceeds_the_budget() {
             within(12 * MIB, || fields(event.as_bytes(), &profiles)).is_unevaluated,
             "{profile}"
         );
+    }
+}
+
+#[test]
+fn ordinary_patterns_evaluate_ordinary_lines() {
+    let _alone = alone();
+    let cases = [
+        (r"^(?P<user>\S{1,256}) (?P<message>.*)", "ada "),
+        (r"^\S+\s+(?P<host>[\w.-]{1,255}) (?P<user>\w{1,64}): (?P<message>.*)$", "12:00 db ada: "),
+        (
+            r#"user="(?P<user>[^"]{1,512})" path="(?P<path>[^"]{0,1024})""#,
+            r#"user="ada" path="/" "#,
+        ),
+        (
+            r#"^(?P<ip>\d{1,3}(?:\.\d{1,3}){3}) - (?P<user>\S+) \[[^\]]{1,64}\] "(GET|POST) (.*)"#,
+            r#"10.0.0.1 - ada [01/Mar/2026:12:00:00 +0000] "GET /"#,
+        ),
+        (
+            r"(?i)request [0-9a-f]{8}(?:-[0-9a-f]{4}){3} by (?P<user>\w+)",
+            "Request 0123abcd-0000-1111-2222 by ada ",
+        ),
+    ];
+    // A line is also charged for the patterns before its own.
+    let other = r"^audit (?P<id>\S{1,256}) (?P<rest>.*)";
+    for (pattern, start) in cases {
+        for patterns in [json!(pattern), json!([other, other, pattern])] {
+            let own = profiles(&json!({ "name": "app", "patterns": patterns, "actor": "user" }));
+            for size in [200, 1_000, 8_000] {
+                let line = format!("{start:x<size$}");
+                let actor = fields(line.as_bytes(), &own).actor;
+                assert_eq!(actor.as_deref(), Some("ada"), "{patterns} on {size} bytes");
+            }
+        }
+    }
+}
+
+#[test]
+fn operands_of_unicode_classes_count_as_classes() {
+    let _alone = alone();
+    for operator in ["&&", "--", "~~"] {
+        let pattern = format!("(?iu)[{}]", ["!-\u{10ffff}"; 65].join(operator));
+        let profile = Profile::from_json(&json!({ "name": "p", "patterns": pattern }).to_string());
+        let refusal = Profile::check_all(&[Arc::new(profile.unwrap())]).unwrap_err();
+        assert!(refusal.contains("Unicode"), "{refusal}");
+    }
+}
+
+#[test]
+fn escaped_string_is_copied_once_and_read_as_by_serde() {
+    let _alone = alone();
+    let large = json!("x".repeat(MIB) + "\n").to_string();
+    within(MIB + MIB / 2, || scalar(large.as_bytes()));
+
+    let pieces = r#"\ \\ \" " \/ \b \f \n \r \t \x \u \u00e9 \u+0e9 \uD83D \ude00 \u0000 0a é"#;
+    let pieces: Vec<_> = pieces.split(' ').chain(["\n", ""]).collect();
+    for first in &pieces {
+        for (second, third) in pieces.iter().flat_map(|a| pieces.iter().map(move |b| (a, b))) {
+            let text = format!("{first}{second}{third}");
+            let quoted = format!("\"{text}\"");
+            let expected: String = serde_json::from_str(&quoted).unwrap_or(text);
+            assert_eq!(scalar(quoted.as_bytes()).unwrap(), expected, "{quoted}");
+        }
     }
 }
 
