@@ -8,7 +8,7 @@ use crate::{
 };
 use axum::{
     extract::Query,
-    http::{StatusCode, Uri},
+    http::{HeaderMap, StatusCode, Uri},
 };
 use cretoai_entry::{Cursor, clip_subject};
 use cretoai_intake::{Field, FieldRule, Rules, profile::Profile};
@@ -18,6 +18,8 @@ use cretoai_verify::time::parse_at;
 use std::{collections::BTreeSet, sync::Arc};
 use utoipa::IntoParams;
 
+/// The header by which a gateway says that it passes the number of unevaluated events on.
+pub const ACCEPT_UNEVALUATED: &str = "x-creto-accept-unevaluated";
 const DEFAULT_LIMIT: usize = 100;
 /// Each is evaluated for every entry of a scan.
 const MAX_FIELD_FILTERS: usize = 16;
@@ -187,6 +189,12 @@ impl Filter {
         Ok(filter)
     }
 
+    /// Whether the request is that of a gateway of 0.4, which would show a page with unevaluated
+    /// events as complete.
+    pub(crate) fn hides_unevaluated(&self, headers: &HeaderMap) -> bool {
+        self.fields_version.is_some() && !headers.contains_key(ACCEPT_UNEVALUATED)
+    }
+
     pub(crate) fn for_scan(self) -> Self {
         Self { is_for_scan: true, ..self }
     }
@@ -216,8 +224,7 @@ impl Filter {
                 .field("profile")
                 .fix("try the profile with `cretoai fields`")
         };
-        let parsed = self.profile.iter().map(|text| Profile::from_json(text).map(Arc::new));
-        let mut profiles = parsed.collect::<Result<Vec<_>, _>>().map_err(refusal)?;
+        let mut profiles = Profile::from_request(&self.profile).map_err(refusal)?;
         profiles.extend(rules.profiles.iter().cloned());
         Profile::check_all(&profiles).map_err(refusal)?;
         Ok(profiles)

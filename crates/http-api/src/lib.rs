@@ -65,6 +65,7 @@ pub use compat::{ApiBackend, check_sender, internal_router, router};
 pub use cretoai_ledger::{PAGE_PAYLOADS, ordered_payload};
 pub use cretoai_search::{Found, Search};
 pub use error::ApiError;
+pub use filter::ACCEPT_UNEVALUATED;
 pub use grant::TopicGrant;
 pub use hosts::Hosts;
 pub use layer::Layered;

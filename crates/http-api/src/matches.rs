@@ -4,6 +4,7 @@ use crate::{
     ApiError, Lookup,
     request::{Api, unix_ms},
 };
+use axum::http::StatusCode;
 use cretoai_entry::{Content, EntryDetails, EntryView, MAX_EVENT_BYTES, Stored, read, sha256};
 use cretoai_search::{Cancellation, Fields, Found, Mapping, Search};
 use cretoai_serve::CancelOnDrop;
@@ -19,6 +20,8 @@ const ASSEMBLED_BYTES: u64 = 32 << 20;
 const PART_READS: usize = 8;
 /// The most entries whose fields one turn of a thread derives.
 const BATCH: usize = 64;
+/// A turn also ends with so many bytes of events, with which the budget of profiles grows.
+const BATCH_BYTES: usize = 16 << 10;
 /// From this limit on, a page is cheaper by a scan, whose nodes derive no fields.
 const LISTING_LIMIT: usize = 500;
 /// How long searches do without scans after the backend has refused one.
@@ -29,6 +32,15 @@ pub(crate) const OLDER_WARNING: &str = "some nodes or the history reader run ano
 
 pub(crate) const UNEVALUATED_WARNING: &str = "a source profile exceeded its budget on some events, \
     which are left out; try it on them with `cretoai fields`";
+
+/// The refusal of a page whose caller would hide its unevaluated events. After `bad_query`, a
+/// gateway would try another request.
+pub(crate) fn unevaluated_error(count: u64) -> ApiError {
+    let detail = format!("a source profile exceeded its budget on {count} events");
+    ApiError::new(StatusCode::BAD_REQUEST, "bad_parameter", detail)
+        .field("profile")
+        .fix("upgrade the gateway, or leave out fieldsVersion")
+}
 
 /// An entry with all its derived fields.
 #[derive(Serialize)]
@@ -116,8 +128,9 @@ impl Api {
         let (mut entries, mut budget) = (Vec::with_capacity(views.len()), ASSEMBLED_BYTES);
         let (cancel, mut views) = (CancelOnDrop::default(), views.into_iter());
         while views.len() > 0 {
-            let (mut batch, mut is_large) = (Vec::new(), false);
+            let (mut batch, mut bytes, mut is_large) = (Vec::new(), 0, false);
             while batch.len() < BATCH
+                && bytes < BATCH_BYTES
                 && !is_large
                 && let Some(entry) = views.next()
             {
@@ -128,6 +141,7 @@ impl Api {
                     }
                     _ => entry.event(),
                 };
+                bytes += event.as_ref().map_or(0, Vec::len);
                 batch.push((entry, event));
             }
             let is_costly = is_large || !profiles.is_empty();
@@ -147,7 +161,7 @@ impl Api {
         Ok(entries)
     }
 
-    /// Runs work that would delay the other tasks of the runtime, such as a node's transport.
+    /// Runs work that would delay the other tasks of the runtime.
     async fn evaluate<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> T + Send + 'static,

@@ -8,12 +8,17 @@ use crate::{
     cancel::end_with_caller,
     counts::{GroupingParameters, grouping},
     filter::{Filter, bad},
+    matches::unevaluated_error,
     openapi::Refusal,
     parameters::{LARGEST, number, sequence},
     request::{Api, Shared},
     search::{MAX_LIMIT, boolean, is_descending},
 };
-use axum::{Extension, http::Uri, response::Response};
+use axum::{
+    Extension,
+    http::{HeaderMap, Uri},
+    response::Response,
+};
 use cretoai_entry::{Counts, EntryView, Lacking};
 use cretoai_search::{Found, Goal, Grouping, Scan, Scanned, Search, footprint};
 use cretoai_serve::Caller;
@@ -126,6 +131,7 @@ struct Paging {
 async fn scan_page(
     api: Api,
     uri: Uri,
+    headers: HeaderMap,
     caller: Option<Extension<Caller>>,
     rights: Option<Extension<TopicGrant>>,
 ) -> Result<Response, ApiError> {
@@ -142,6 +148,7 @@ async fn scan_page(
         ("time", &mut counted.time),
     ];
     let filter = Filter::parse_with(&uri, &mut single, Some(("by", &mut counted.by)))?;
+    let hides_unevaluated = filter.hides_unevaluated(&headers);
     let mut search = filter.for_scan().search(rights.as_deref(), &api.rules())?;
     let to = sequence("to", paging.to.as_deref())?;
     search.to = to.map_or(LARGEST, |to| to.0);
@@ -168,6 +175,9 @@ async fn scan_page(
     let Scanned { entries, mut counts, fields, next, unreadable } = api.scan(&scan).await?;
     if let Some(sequence) = unreadable {
         return Err(api.ledger.unreadable_error(sequence));
+    }
+    if hides_unevaluated && counts.unevaluated > 0 {
+        return Err(unevaluated_error(counts.unevaluated));
     }
     (counts.from, counts.to, counts.complete) = (scan.search.from, scan.search.to, complete);
     counts.next = next.map(|cursor| cursor.to_string());

@@ -7,12 +7,16 @@ use crate::{
     ApiError, TopicGrant,
     cancel::end_with_caller,
     filter::{Filter, bad, hidden_topic},
-    matches::{Described, Matches, OLDER_WARNING, UNEVALUATED_WARNING},
+    matches::{Described, Matches, OLDER_WARNING, UNEVALUATED_WARNING, unevaluated_error},
     openapi::Refusal,
     parameters::{LARGEST, number, period, sequence},
     request::{Api, Shared, unix_ms},
 };
-use axum::{Extension, http::Uri, response::Response};
+use axum::{
+    Extension,
+    http::{HeaderMap, Uri},
+    response::Response,
+};
 use cretoai_entry::{EntryPage, Lacking};
 use cretoai_intake::Rules;
 use cretoai_search::Search;
@@ -210,6 +214,7 @@ impl Api {
 async fn search_entries(
     api: Api,
     uri: Uri,
+    headers: HeaderMap,
     caller: Option<Extension<Caller>>,
     rights: Option<Extension<TopicGrant>>,
 ) -> Result<Response, ApiError> {
@@ -225,7 +230,7 @@ async fn search_entries(
         ("skipParts", &mut skip_parts),
     ];
     let filter = Filter::parse(&uri, &mut paging)?;
-    let now_ms = filter.now_ms()?;
+    let (now_ms, hides_unevaluated) = (filter.now_ms()?, filter.hides_unevaluated(&headers));
     let mut search = filter.search(rights.as_deref(), &api.rules())?;
     search.to = sequence("to", to.as_deref())?.map_or(LARGEST, |to| to.0);
     search.descending = is_descending(order.as_deref())?;
@@ -235,6 +240,9 @@ async fn search_entries(
     }
     let period = period([("since", since.as_deref()), ("until", until.as_deref())], now_ms)?;
     let page = retry_from_first(|| api.page(search.clone(), period)).await?;
+    if let Some(count) = page.unevaluated.filter(|_| hides_unevaluated) {
+        return Err(unevaluated_error(count.get()));
+    }
     Ok(with_resolved_times(api.json(caller, &page)?, &search, period))
 }
 

@@ -10,8 +10,8 @@ use cretoai_client::api::{EvidenceList, NodeStatus, RecordPage, VertexView};
 use cretoai_control::api::encode_base64;
 use cretoai_entry::{ANONYMOUS, EntryView, Metadata};
 use cretoai_http_api::{
-    Answer, ApiBackend, ApiError, AuthenticatedGateway, Description, Found, Lookup, Progress,
-    RELAYED, Search, Submitted, Topics, cancel_on_drop, router,
+    ACCEPT_UNEVALUATED, Answer, ApiBackend, ApiError, AuthenticatedGateway, Description, Found,
+    Lookup, Progress, RELAYED, Search, Submitted, Topics, cancel_on_drop, router,
 };
 use cretoai_search::Cancellation;
 use cretoai_serve::{Arriving, Limits, Listener, Watch};
@@ -513,6 +513,24 @@ async fn unevaluated_events_are_counted_in_a_page_and_fail_an_export() {
     // A gateway compares this page with those of earlier releases.
     let ordinary = json!({ "entries": [], "from": 1, "to": 1, "complete": true });
     assert_eq!(finding(Vec::new(), 0).get("/v1/entries").await.json, ordinary);
+}
+
+#[tokio::test]
+async fn unevaluated_events_are_refused_to_a_gateway_that_would_hide_them() {
+    let path = "/v1/entries?actor=ada&fieldsVersion=3";
+    let refusal = finding(Vec::new(), 2).get(path).await;
+    refusal.assert_error(400, "budget on 2 events");
+    assert!(refusal.text.contains("bad_parameter"), "{}", refusal.text);
+    assert_eq!(finding(Vec::new(), 0).get(path).await.status, 200);
+    let marked = Request::get(path).header(ACCEPT_UNEVALUATED, "true").body(Body::empty());
+    assert_eq!(finding(Vec::new(), 2).send(marked.unwrap()).await.json["unevaluated"], 2);
+}
+
+#[tokio::test]
+async fn size_of_profiles_is_checked_before_their_content() {
+    let profile = format!("profile=%7B%22unknown%22:%22{}%22%7D", "x".repeat(5_000));
+    let reply = finding(Vec::new(), 0).get(&format!("/v1/entries?{profile}&{profile}")).await;
+    reply.assert_error(400, "10028 bytes");
 }
 
 #[tokio::test]

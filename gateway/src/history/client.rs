@@ -4,7 +4,7 @@ use crate::quorum::backend::QuorumBackend;
 use cretoai_client::{Answer, Error, Server};
 use cretoai_control::{keys::SecretKey, tls::Expect};
 use cretoai_http_api::{
-    ApiError, ReadBackend,
+    ACCEPT_UNEVALUATED, ApiError, ReadBackend,
     history::{HistoryFault, HistoryRange, LostRanges},
 };
 use cretoai_types::Sequence;
@@ -86,7 +86,9 @@ impl HistoryClient {
     ) -> Result<Answer, ApiError> {
         cretoai_serve::drop_after_half_close(HALF_CLOSE_GRACE);
         let needed = self.live.first()?.0 - 1;
-        let mut request = Request::get(path).header(ACCEPT, "application/json");
+        let mut request = Request::get(path)
+            .header(ACCEPT, "application/json")
+            .header(ACCEPT_UNEVALUATED, "true");
         if let Some(time) = valid_until_ms {
             request = request.header(HistoryRange::VALID_UNTIL, time);
         }

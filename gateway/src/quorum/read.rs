@@ -4,13 +4,14 @@ use super::{
     backend::{NEXT, QuorumBackend, READ},
     pages::within,
 };
-use axum::http::StatusCode;
+use axum::http::{Request, StatusCode};
+use bytes::Bytes;
 use cretoai_client::{
     Answer, agree,
     api::{Problem, RecordPage, RecordView},
     encoded,
 };
-use cretoai_http_api::ApiError;
+use cretoai_http_api::{ACCEPT_UNEVALUATED, ApiError};
 use cretoai_types::{Epoch, Height, NodeId, Sequence, Topic, Validators};
 use serde::de::DeserializeOwned;
 use std::{
@@ -86,7 +87,9 @@ impl QuorumBackend {
                 let (node, part, refusals) = (nodes.get(nth), &part, &refusals);
                 let (abstained, parse) = (&abstained, &parse);
                 async move {
-                    let answer = node?.server.get(path, timeouts.response).await.ok()?;
+                    let request = Request::get(path).header(ACCEPT_UNEVALUATED, "true");
+                    let request = request.body(Bytes::new());
+                    let answer = node?.server.call(request.ok()?, timeouts.response).await.ok()?;
                     if let Some(problem) = answer.problem().filter(|told| told.code == "pruned") {
                         refusals.lock().unwrap_or_else(PoisonError::into_inner).push(problem);
                     }
