@@ -348,7 +348,7 @@ async fn run(command: Command) -> Result<Value> {
             let reader = key.public_key().fingerprint();
             let node = ArchiveClient::new(key, arguments.node, arguments.node_key);
             commands::network::await_policies(&node).await;
-            let opened_at = arguments.opened_at.unwrap_or_else(Timestamp::now);
+            let opened_at = arguments.opened_at.unwrap_or_else(|| repository.now());
             if arguments.open {
                 node.open(reader).await?;
             }

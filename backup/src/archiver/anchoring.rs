@@ -7,7 +7,6 @@ use anyhow::{Context, Result, anyhow, ensure};
 use cretoai_types::{Hash, Outcome, Proposal};
 use cretoai_verify::anchor::Anchor;
 use futures::TryStreamExt;
-use jiff::Timestamp;
 use std::{pin::pin, time::Duration};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
@@ -59,7 +58,7 @@ impl Archiver {
             _ => self.newest_anchor(&timeline).await?,
         };
         *cached = Some((timeline.manifest.chain_hash, anchor));
-        anchorer.anchor(anchor, Timestamp::now().as_millisecond().try_into()?).await
+        anchorer.anchor(anchor, self.repository.now().as_millisecond().try_into()?).await
     }
 
     /// The newest record that executed a payload. Only such a record can end an extract.

@@ -43,7 +43,7 @@ impl Archiver {
     pub async fn run_expiry(&self, max_age: Duration, delay: Duration) {
         let mut resumed = self.load_wait(max_age).await;
         loop {
-            let fresh = Wait { max_age, before: Timestamp::now(), waited: Duration::ZERO };
+            let fresh = Wait { max_age, before: self.repository.now(), waited: Duration::ZERO };
             let mut wait = resumed.take().unwrap_or(fresh);
             while wait.waited < delay {
                 let started = Instant::now();
@@ -53,7 +53,7 @@ impl Archiver {
                 sleep((delay / SAVES).min(delay - wait.waited)).await;
                 wait.waited += started.elapsed();
             }
-            let result = self.expire(max_age, wait.before.min(Timestamp::now())).await;
+            let result = self.expire(max_age, wait.before.min(self.repository.now())).await;
             let warning = result.err().map(|error| format!("expiry failed: {error:#}"));
             warning.iter().for_each(|warning| warn!("{warning}"));
             self.state().expiry_warning = warning;

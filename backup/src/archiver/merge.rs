@@ -9,8 +9,9 @@ use crate::{
     verify::{Reread, verify_with},
 };
 use futures::future::join_all;
-use jiff::{SignedDuration, Timestamp};
-use std::time::{Duration, Instant};
+use jiff::SignedDuration;
+use std::time::Duration;
+use tokio::time::Instant;
 use tracing::warn;
 
 const SWEEP_INTERVAL: Duration = Duration::from_hours(24);
@@ -44,7 +45,7 @@ impl Archiver {
     /// # Errors
     /// The bucket failed, or no node delivered a valid archive.
     pub async fn merge(&self) -> Result<(), BackupError> {
-        let (opened_at, repository) = (Timestamp::now(), &self.repository);
+        let (opened_at, repository) = (self.repository.now(), &self.repository);
         let epoch = self.state().timeline.as_ref().map_or(0, |it| it.lineage.next_epoch().0);
         let (target, repair) = (self.merge_target(), self.state().inventory.repair);
         let (heads, count, mut error) = self.heads(epoch).await;

@@ -38,11 +38,11 @@ use live::{Frozen, fetch_certified, head};
 use std::{
     collections::BTreeSet,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::{Duration, Instant},
+    time::Duration,
 };
 use tokio::{
     sync::Notify,
-    time::{MissedTickBehavior, interval, timeout},
+    time::{Instant, MissedTickBehavior, interval, timeout},
 };
 use tracing::{info, warn};
 
@@ -278,7 +278,7 @@ impl Archiver {
         let is_due = base.is_some_and(|base| {
             base.key != self.repository.key_id()
                 || state.has_expired_segments
-                || Timestamp::now().duration_since(base.made_at) >= MERGE_AGE
+                || self.repository.now().duration_since(base.made_at) >= MERGE_AGE
                 || (is_blocked && state.sequence > Some(base.sequence))
         });
         let is_due = is_due && state.merged_at.is_none_or(|at| at.elapsed() >= MERGE_INTERVAL);
@@ -303,7 +303,7 @@ impl Archiver {
             self.state().client_list = None;
         }
         let Some(mut timeline) = self.timeline().await? else { return Ok(false) };
-        let (started, time) = (Instant::now(), Timestamp::now());
+        let (started, time) = (Instant::now(), self.repository.now());
         let result = self.catch_up(&mut timeline, time).await;
         let mut state = self.state();
         state.sequence = Some(timeline.manifest.sequence);

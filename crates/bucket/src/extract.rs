@@ -124,7 +124,7 @@ pub async fn extract_with_margin(
     path: &Path,
 ) -> Result<Extracted, BackupError> {
     // If chain time is ahead, the entries of a future period are yet to come.
-    let now_ms = jiff::Timestamp::now().as_millisecond().unsigned_abs();
+    let now_ms = repository.now().as_millisecond().unsigned_abs();
     scope.until_ms.take_if(|until| *until > now_ms);
     let failed = |source| BackupError::File { path: path.display().to_string(), source };
     if path.exists() {

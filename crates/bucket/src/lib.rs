@@ -28,6 +28,7 @@ mod advice;
 pub mod bucket;
 mod cache;
 mod client_list;
+pub mod clock;
 pub mod content;
 pub mod create;
 pub mod cutoff;

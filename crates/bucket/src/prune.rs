@@ -216,7 +216,7 @@ pub async fn prune_tracked(
     verified: Option<&str>,
     tracked: Tracked<'_>,
 ) -> Pruned {
-    prune_at(repository, retention, verified, tracked, Timestamp::now()).await
+    prune_at(repository, retention, verified, tracked, repository.now()).await
 }
 
 /// [`prune_tracked`], with the ages that backups and objects have at `now`.

@@ -129,7 +129,7 @@ pub(crate) async fn known(
         let newest = backups.iter().filter(may_be_ours).rfind(is_of_kind);
         newest.filter(|newest| !newest.verified).is_some_and(|newest| {
             let age =
-                newest.manifest.as_ref().map(|it| Timestamp::now().duration_since(it.made_at));
+                newest.manifest.as_ref().map(|it| repository.now().duration_since(it.made_at));
             // A backup of ours that began after that wait has read the objects back already.
             let is_checked = newest.manifest.as_ref().is_ok_and(|it| {
                 checked_at.is_some_and(|at| at.duration_since(it.made_at) > VERIFYING)
@@ -216,7 +216,7 @@ pub(crate) async fn known(
 async fn unfinished(repository: &Repository) -> Result<Vec<Manifest>, BackupError> {
     let mut unfinished = Vec::new();
     for (name, found) in repository.notes().await? {
-        if age(&found, Timestamp::now()) >= RESUMED {
+        if age(&found, repository.now()) >= RESUMED {
             continue;
         }
         match repository.noted(&name).await {

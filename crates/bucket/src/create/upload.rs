@@ -11,11 +11,11 @@ use crate::{
 use cretoai_archive::{Lineage, Replay};
 use cretoai_control::{client::ControlError, keys::MlDsa87};
 use cretoai_types::{Hash, Sequence};
-use std::{
-    sync::Arc,
-    time::{Duration, Instant},
+use std::{sync::Arc, time::Duration};
+use tokio::{
+    task::{JoinSet, spawn_blocking},
+    time::Instant,
 };
-use tokio::task::{JoinSet, spawn_blocking};
 use tracing::{info, warn};
 
 /// The least time between two notes about the segments of an unfinished backup.

@@ -12,7 +12,7 @@ use crate::{
     source::filter,
     verify::lineage,
 };
-use jiff::{SignedDuration, Timestamp};
+use jiff::SignedDuration;
 use object_store::path::Path;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -50,7 +50,7 @@ impl Inventory {
         if let Some(problem) = self.problem() {
             return refuse(problem);
         }
-        let (mut ancestors, now) = (self.chain_ids(), Timestamp::now());
+        let (mut ancestors, now) = (self.chain_ids(), self.repository().now());
         ancestors.pop();
         for chain in self.repository().all_chains().await? {
             if chain == self.head.chain_id {

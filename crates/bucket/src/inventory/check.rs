@@ -129,7 +129,7 @@ impl Inventory {
         if older.is_empty() {
             return Ok((self, 0));
         }
-        let (repository, now) = (self.repository(), Timestamp::now());
+        let (repository, now) = (self.repository(), self.repository().now());
         let cursors = repository.document_names(CURSORS).await?;
         let mut since = now.checked_sub(reread.period).unwrap_or(Timestamp::MIN);
         if let Some((name, object)) = cursors.first().filter(|_| reread.period.as_secs() > 0) {

@@ -12,7 +12,6 @@ use crate::{
 };
 use cretoai_control::archiver::{Cutoff, Loss};
 use cretoai_types::Hash;
-use jiff::Timestamp;
 use std::{collections::BTreeSet, ops::RangeInclusive, sync::Arc};
 
 pub(super) const MARKERS: &str = "inventory";
@@ -211,7 +210,7 @@ pub async fn accept_loss(
     while let Some(hole) = run.next() {
         if hole.last == last {
             let chain_id = inventory.head.chain_id.to_string();
-            let accepted_ms = Timestamp::now().as_millisecond().unsigned_abs();
+            let accepted_ms = repository.now().as_millisecond().unsigned_abs();
             let loss = Loss { chain_id, first, last, accepted_ms };
             repository.put_document(LOSSES, first, &loss).await?;
             return Ok(loss);

@@ -12,7 +12,6 @@ use bytes::Bytes;
 use cretoai_archive::{Lineage, Replay};
 use cretoai_control::keys::MlDsa87;
 use cretoai_types::{Hash, Snapshot, decode, encode};
-use jiff::Timestamp;
 use std::{collections::BTreeSet, sync::Arc};
 use tracing::warn;
 
@@ -95,7 +94,7 @@ pub async fn rebuild(
             chain_id,
             cluster: cluster.clone(),
             node: String::new(),
-            made_at: Timestamp::now(),
+            made_at: repository.now(),
             sequence: end.sequence,
             chain_hash: end.chain_hash,
             lineage: object,

@@ -20,7 +20,7 @@ impl Repository {
     }
 
     pub(crate) async fn mark(&self, path: &Path) -> Result<(), BackupError> {
-        let written = self.store.put(path, Timestamp::now().to_string().into()).await;
+        let written = self.store.put(path, self.now().to_string().into()).await;
         written.map(drop).map_err(|error| self.failed("writing", path, &error))
     }
 
@@ -29,7 +29,7 @@ impl Repository {
     /// # Errors
     /// Those of [`Self::manifest`].
     pub async fn mark_verified(&self, id: &str) -> Result<(), BackupError> {
-        self.mark_reread(id, Timestamp::now()).await
+        self.mark_reread(id, self.now()).await
     }
 
     /// Marks a backup as verified, with all re-reads done that were due up to `cursor`.

@@ -44,6 +44,7 @@ use crate::{
     BackupError,
     advice::failed,
     cache::Cache,
+    clock::{Clock, SystemClock},
     key::{BackupKey, KeyId},
     manifest::{Object, Summary},
     s3::S3Api,
@@ -89,6 +90,7 @@ pub struct Repository {
     store: Arc<dyn ObjectStore>,
     root: Path,
     bucket: String,
+    clock: Arc<dyn Clock>,
     key: Option<BackupKey>,
     trust: Trust,
     old_keys: Vec<BackupKey>,
@@ -117,6 +119,7 @@ impl Repository {
             store,
             root,
             bucket: bucket.to_owned(),
+            clock: Arc::new(SystemClock),
             key,
             trust,
             old_keys: Vec::new(),
@@ -129,6 +132,18 @@ impl Repository {
             keeps_manifests: false,
             first_increment: None,
         }
+    }
+
+    /// Replaces the system's clock.
+    #[must_use]
+    pub fn with_clock(self, clock: Arc<dyn Clock>) -> Self {
+        Self { clock, ..self }
+    }
+
+    /// The wall time of this program, which may differ from the bucket's.
+    #[must_use]
+    pub fn now(&self) -> Timestamp {
+        self.clock.now()
     }
 
     /// Caches manifests, for a long-running process that lists the backups repeatedly.

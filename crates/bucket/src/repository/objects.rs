@@ -42,7 +42,7 @@ impl Repository {
         let object = self.describe(&content);
         let path = self.object(&object.name());
         let existing = match self.store.head(&path).await {
-            Ok(found) if is_fresh(&found) && !doubt => {
+            Ok(found) if is_fresh(&found, self.now()) && !doubt => {
                 return Ok((Object { stored: found.size, ..object }, false));
             }
             Ok(found) => Some(Object { stored: found.size, ..object }),
@@ -214,6 +214,6 @@ fn stored_limit(size: Option<u64>) -> u64 {
 }
 
 /// Whether no pruning takes the object soon.
-fn is_fresh(found: &ObjectMeta) -> bool {
-    age(found, Timestamp::now()) < FRESH_SECONDS
+fn is_fresh(found: &ObjectMeta, now: Timestamp) -> bool {
+    age(found, now) < FRESH_SECONDS
 }

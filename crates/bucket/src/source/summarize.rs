@@ -13,7 +13,6 @@ use crate::{
     repository::{Repository, age},
 };
 use futures::{StreamExt, stream};
-use jiff::Timestamp;
 use object_store::ObjectMeta;
 use std::{
     collections::BTreeMap,
@@ -209,7 +208,7 @@ impl Job<'_> {
         self.repository.decrypts(key)
             && (first.is_some_and(|first| first < self.catalog.range.first)
                 || Filter::parse(name, &self.catalog.spans).is_some()
-                || age(found, Timestamp::now()) >= FOREIGN_SECONDS)
+                || age(found, self.repository.now()) >= FOREIGN_SECONDS)
     }
 
     /// Writes the filters of a run of spans, and returns them.

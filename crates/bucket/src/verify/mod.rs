@@ -216,7 +216,8 @@ async fn resume(
     index: usize,
 ) -> Result<(Verified, Timestamp), BackupError> {
     let resumed = progress::load(repository, manifest, index).await?;
-    let started_at = resumed.as_ref().map_or_else(Timestamp::now, |resumed| resumed.started_at);
+    let started_at =
+        resumed.as_ref().map_or_else(|| repository.now(), |resumed| resumed.started_at);
     let mut progress = Progress::new(repository, index, resumed.as_ref());
     let verified = async {
         let until = resumed.map_or(index, |resumed| resumed.until);
@@ -333,7 +334,7 @@ pub async fn verify_with(
 ) -> Result<Verified, BackupError> {
     let manifest = repository.manifest(id).await?;
     expect(id, &manifest, expected)?;
-    let (backups, now) = (repository.backups().await?, Timestamp::now());
+    let (backups, now) = (repository.backups().await?, repository.now());
     let verified = async {
         history::check(repository, id, &manifest, &backups).await?;
         history::check_increments(repository, id, &manifest, &backups).await?;
@@ -400,7 +401,7 @@ async fn incremental(
         manifest.segments.split_at(shared.min(manifest.segments.len().saturating_sub(1)));
     let (present, suspect) = by_presence(repository, old).await?;
     let since = cursor.map_or(base.made_at, |cursor| cursor.min(base.made_at));
-    let share = reread.share(&present, since, Timestamp::now());
+    let share = reread.share(&present, since, repository.now());
     info!(new = new.len(), old = old.len(), reread = share.due.len(), "verifying incrementally");
     // Reading checks the content against its hash, and that content was replayed before.
     let due = [suspect, share.due].concat();

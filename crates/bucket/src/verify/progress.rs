@@ -60,7 +60,7 @@ pub(crate) async fn load(
         if let Some(replayed) = repository.document::<Replayed>(DIRECTORY, name, object).await?
             && (replayed.from..replayed.until).contains(&index)
             && replayed.until < manifest.segments.len()
-            && Timestamp::now().duration_since(replayed.saved_at).abs() < MAX_AGE
+            && repository.now().duration_since(replayed.saved_at).abs() < MAX_AGE
             && digest(manifest, replayed.until).is_some_and(|own| own == replayed.digest)
         {
             return Ok(Some(replayed));
@@ -85,7 +85,7 @@ impl<'a> Progress<'a> {
         Self {
             repository,
             from: resumed.map_or(from, |resumed| resumed.from),
-            started_at: resumed.map_or_else(Timestamp::now, |resumed| resumed.started_at),
+            started_at: resumed.map_or_else(|| repository.now(), |resumed| resumed.started_at),
             saved_at: Instant::now(),
             is_stored: resumed.is_some(),
         }
@@ -99,7 +99,7 @@ impl<'a> Progress<'a> {
             return;
         }
         let Some(digest) = digest(manifest, until) else { return };
-        let replayed = Replayed { from, until, digest, started_at, saved_at: Timestamp::now() };
+        let replayed = Replayed { from, until, digest, started_at, saved_at: repository.now() };
         let saved = async {
             let previous = documents(repository).await?;
             repository.replace_documents(DIRECTORY, until as u64, &replayed, &previous).await

@@ -1,0 +1,23 @@
+//! The wall clock by which backups and objects age, expire and are scheduled.
+//!
+//! A [`Repository`](crate::repository::Repository) carries it. Waits and timeouts use Tokio's
+//! monotonic clock, which tests can pause.
+
+use jiff::Timestamp;
+use std::fmt::Debug;
+
+/// A source of wall time. It may jump in either direction.
+pub trait Clock: Debug + Send + Sync {
+    /// Returns the current time.
+    fn now(&self) -> Timestamp;
+}
+
+/// The clock of the operating system.
+#[derive(Debug)]
+pub(crate) struct SystemClock;
+
+impl Clock for SystemClock {
+    fn now(&self) -> Timestamp {
+        Timestamp::now()
+    }
+}
