@@ -6,12 +6,14 @@
 //! | [`archiver`] | uploads certified records continuously, and merges them into backups |
 //! | [`anchors`] | keeps the log of anchors that witnesses cosign |
 //! | [`bootstrap`] | starts a restored chain on nodes that have no operator |
+//! | [`jobs`] | the steps of `create`, `verify`, `check` and `copy` |
 //! | [`reader`] | serves archived records to a gateway |
 //! | [`request`] | asks the operator for a backup |
 
 pub mod anchors;
 pub mod archiver;
 pub mod bootstrap;
+pub mod jobs;
 pub mod reader;
 pub mod request;
 

@@ -16,20 +16,21 @@ mod commands {
 use anyhow::{Context, Result, bail};
 use clap::{Args, Parser, Subcommand};
 use cretoai_backup::{
-    archiver::{Addresses, watermark},
+    archiver::Addresses,
     bucket::Bucket,
-    create::{self, Subject},
+    create::Subject,
     environment::Environment,
     file,
     history::{Trust, resolve},
     increment::continued_to,
+    jobs::{self, Verification},
     point::parse_timestamp,
     prune::{Retention, Tracked, prune_tracked},
     repository::Repository,
     request::{SERVICE_ACCOUNT, request},
-    verify::{Reread, verify_with},
+    verify::Reread,
 };
-use cretoai_control::{archive::ArchiveClient, archiver::WatermarkSource, keys::SecretKey};
+use cretoai_control::{archive::ArchiveClient, keys::SecretKey};
 use cretoai_serve::{logging, threads};
 use cretoai_types::{EpochPin, Hash};
 use jiff::{SignedDuration, Timestamp};
@@ -358,10 +359,8 @@ async fn run(command: Command) -> Result<Value> {
                 node: arguments.node_name,
                 opened_at,
             };
-            if arguments.require_archived {
-                repository.require_whole_ledger().await?;
-            }
-            let created = create::create(&node, &repository, subject).await;
+            let created =
+                jobs::create(&node, &repository, subject, arguments.require_archived).await;
             if let Err(error) = node.close().await {
                 tracing::warn!(%error, "the node's archive stays open for ten minutes");
             }
@@ -393,27 +392,12 @@ async fn run(command: Command) -> Result<Value> {
             let (repository, id) = place.find(&id).await?;
             let limit = reread_limit.map(|mib| mib.saturating_mul(1 << 20));
             let reread = Reread { period: reread_within.unwrap_or_default(), limit };
-            let verified = verify_with(&repository, &id, chain_hash, reread, base.as_deref());
-            let mut result = json!(verified.await?);
-            commands::inventory::add_to_verification(&repository, reread, &mut result).await;
-            if let Some(reader) = reader {
-                let nodes = Addresses { hosts: nodes, key: key(&reader)? };
-                let backup = repository.manifest(&id).await?.summary();
-                for (node, response) in
-                    watermark::publish(&nodes, WatermarkSource::Backup, Some(&backup)).await
-                {
-                    result["nodes"][node] =
-                        response.map_or_else(|error| json!({ "error": error }), |it| json!(it));
-                }
-            }
-            if prunes {
-                // The backup is verified, even if the bucket lets nobody remove the old ones.
-                let tracked = Tracked { listed: &listed, held: &held };
-                let pruned = prune_tracked(&repository, keep.retention(), Some(&id), tracked).await;
-                result["pruned"] = json!(pruned);
-            }
-            result["bytesRead"] = json!(repository.bytes_read());
-            result
+            let prune =
+                prunes.then(|| (keep.retention(), Tracked { listed: &listed, held: &held }));
+            let options = Verification { chain_hash, reread, base: base.as_deref(), prune };
+            let connect =
+                || reader.map(|file| Ok(Addresses { hosts: nodes, key: key(&file)? })).transpose();
+            jobs::verify(&repository, &id, options, connect).await?
         }
         Command::Inventory(command) => commands::inventory::run(command).await?,
         Command::Restore(arguments) => commands::restore::run(arguments).await?,

@@ -210,6 +210,8 @@ impl Archiver {
             ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
             loop {
                 tokio::select! {
+                    // A fixed order keeps simulated runs reproducible.
+                    biased;
                     _ = ticks.tick() => {}
                     () = self.merged.notified() => {}
                 }

@@ -3,13 +3,13 @@
 
 use super::{source::Source, witnesses::optional_anchor_key};
 use crate::Place;
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
 use clap::Subcommand;
 use cretoai_backup::{
     anchors,
-    inventory::{Inventory, accept_loss, copy, rebuild},
+    inventory::{Inventory, accept_loss, rebuild},
+    jobs::{self, Report},
     repository::Repository,
-    verify::Reread,
 };
 use cretoai_verify::extract::parse_time;
 use serde_json::{Value, json};
@@ -19,9 +19,6 @@ use std::{
     path::{Path, PathBuf},
 };
 use tempfile::NamedTempFile;
-
-/// The longest description of a hole in a result. Kubernetes keeps 4096 bytes of a Job's.
-const MAX_PROBLEM: usize = 300;
 
 #[derive(Subcommand)]
 pub enum Command {
@@ -103,11 +100,7 @@ pub async fn run(command: Command) -> Result<Value> {
             json!(accept_loss(&place.open()?, records).await?)
         }
         Command::Copy { place, source } => {
-            let copied = copy(&source.open(&place)?, &place.open()?).await?;
-            if let Some(hole) = copied.holes.iter().find(|hole| !hole.accepted) {
-                bail!("all else was copied, but in the source, {hole}\n{:#}", json!(copied));
-            }
-            json!(copied)
+            json!(jobs::copy(&source.open(&place)?, &place.open()?).await?)
         }
         Command::Anchors { place, since, until, file } => {
             export_anchors(&place.open()?, (since.unwrap_or(0), until), &file).await?
@@ -116,16 +109,9 @@ pub async fn run(command: Command) -> Result<Value> {
 }
 
 async fn check(repository: &Repository, is_quick: bool) -> Result<Value> {
-    let mut inventory = Inventory::open(repository).await?;
-    if !is_quick {
-        inventory = inventory.replay_all().await?;
-    }
-    let logs = anchors::check(repository, &inventory.chain_ids()).await?;
-    let mut problems = inventory.problems().await?;
-    problems
-        .extend(logs.iter().filter(|log| !log.is_replaced).filter_map(|log| log.problem.clone()));
-    let mut report = json!(inventory.report());
-    report["anchorLogs"] = json!(logs);
+    let Report { checked, anchor_logs, problems } = jobs::check(repository, is_quick).await?;
+    let mut report = json!(checked);
+    report["anchorLogs"] = json!(anchor_logs);
     ensure!(problems.is_empty(), "the ledger is incomplete: {}\n{report:#}", problems.join("; "));
     Ok(report)
 }
@@ -153,24 +139,4 @@ async fn export_anchors(
     drop(output);
     part.persist_noclobber(file).with_context(|| file.display().to_string())?;
     Ok(json!({ "file": file, "origins": origins }))
-}
-
-/// Re-reads the share of the records before the newest backup that is due, and names a hole as
-/// `missingRecords`. The verified backup itself is sound, so this never fails its verification.
-pub async fn add_to_verification(repository: &Repository, reread: Reread, result: &mut Value) {
-    let checked = async {
-        let inventory = Inventory::open(repository).await?.maintain().await?;
-        inventory.reread_older(reread).await
-    };
-    let (problem, overdue) = match checked.await {
-        Ok((inventory, overdue)) => (inventory.problem(), overdue),
-        Err(error) => (Some(format!("the inventory failed: {error}")), 0),
-    };
-    if let Some(problem) = problem {
-        tracing::warn!(problem, "the backup is verified, but the ledger may be incomplete");
-        result["missingRecords"] = json!(problem.chars().take(MAX_PROBLEM).collect::<String>());
-    }
-    if overdue > 0 {
-        result["rereadOverdue"] = json!(overdue + result["rereadOverdue"].as_u64().unwrap_or(0));
-    }
 }

@@ -11,7 +11,7 @@ pub use cretoai_bucket::source::summarize;
 
 use crate::repository::Repository;
 use cretoai_bucket::source::{Archive, Catalog, CatalogRange};
-use cretoai_http_api::{ApiError, history::HistoryRange};
+use cretoai_http_api::{ApiError, ReadBackend, history::HistoryRange};
 use std::{
     sync::{
         Arc,
@@ -52,6 +52,11 @@ impl Reader {
             permits: Arc::new(Semaphore::new(CONCURRENCY)),
             errors: AtomicU64::new(0),
         })
+    }
+
+    /// Returns the read routes without a server.
+    pub fn backend(self: &Arc<Self>) -> impl ReadBackend + use<> {
+        backend::BucketBackend::new(Arc::clone(self))
     }
 
     fn catalog(&self) -> Result<Arc<Catalog>, ApiError> {

@@ -13,16 +13,53 @@ use crate::{
     timeline::{Retained, Timeline},
     verify::{Check, Verified, expect},
 };
+use async_trait::async_trait;
+use bytes::Bytes;
 use cretoai_archive::{Blocks, Lineage};
-use cretoai_control::archive::{ArchiveClient, RestorePlan, SEGMENT};
+use cretoai_control::{
+    archive::{ArchiveClient, RestorePlan, Restored, SEGMENT},
+    client::ControlError,
+};
 use cretoai_types::{CheckpointCertificate, Hash, encode};
 use futures::{TryStreamExt, future::try_join_all};
 use std::pin::pin;
 use tracing::info;
 
+/// A node without a chain that takes an archive. Each response is its progress.
+#[async_trait]
+pub trait RestoreSink: Send + Sync {
+    /// Sends the encoded [`Lineage`].
+    async fn put_lineage(&self, lineage: Bytes) -> Result<Restored, ControlError>;
+    /// Announces what follows. Returns `None` for a node that knows only protocol 1.
+    async fn plan_restore(&self, plan: &RestorePlan) -> Result<Option<Restored>, ControlError>;
+    /// Sends the next records as frames.
+    async fn put_records(&self, records: Bytes) -> Result<Restored, ControlError>;
+    /// Sends the next records as segment blocks.
+    async fn put_blocks(&self, blocks: Bytes) -> Result<Restored, ControlError>;
+}
+
+#[async_trait]
+impl RestoreSink for ArchiveClient {
+    async fn put_lineage(&self, lineage: Bytes) -> Result<Restored, ControlError> {
+        Self::put_lineage(self, lineage).await
+    }
+
+    async fn plan_restore(&self, plan: &RestorePlan) -> Result<Option<Restored>, ControlError> {
+        Self::plan_restore(self, plan).await
+    }
+
+    async fn put_records(&self, records: Bytes) -> Result<Restored, ControlError> {
+        Self::put_records(self, records).await
+    }
+
+    async fn put_blocks(&self, blocks: Bytes) -> Result<Restored, ControlError> {
+        Self::put_blocks(self, blocks).await
+    }
+}
+
 /// A node, and the last record that it has.
 struct Target {
-    client: ArchiveClient,
+    client: Box<dyn RestoreSink>,
     sequence: u64,
 }
 
@@ -65,10 +102,25 @@ pub async fn open(
 /// [`BackupError`]. The same call continues the restore.
 pub async fn restore_timeline(
     repository: &Repository,
-    mut timeline: Timeline,
+    timeline: Timeline,
     point: Option<Point>,
     retained: Retained,
     nodes: Vec<ArchiveClient>,
+) -> Result<Verified, BackupError> {
+    let nodes = nodes.into_iter().map(|node| Box::new(node) as Box<dyn RestoreSink>).collect();
+    restore_into(repository, timeline, point, retained, nodes).await
+}
+
+/// Like [`restore_timeline`], for any kind of node.
+///
+/// # Errors
+/// [`BackupError`]. The same call continues the restore.
+pub async fn restore_into(
+    repository: &Repository,
+    mut timeline: Timeline,
+    point: Option<Point>,
+    retained: Retained,
+    nodes: Vec<Box<dyn RestoreSink>>,
 ) -> Result<Verified, BackupError> {
     let last = last_checkpoint(&timeline.id, &timeline.lineage)?;
     let (part, checkpoint) = match point {
@@ -188,7 +240,7 @@ fn ends_with_certificate(content: &Content) -> bool {
 }
 
 /// Sends a node the certificates. It responds with its progress.
-async fn begin(client: ArchiveClient, lineage: &Lineage) -> Result<Target, BackupError> {
+async fn begin(client: Box<dyn RestoreSink>, lineage: &Lineage) -> Result<Target, BackupError> {
     let sequence = client.put_lineage(encode(lineage).into()).await?.sequence;
     Ok(Target { client, sequence })
 }

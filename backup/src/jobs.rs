@@ -1,0 +1,136 @@
+//! The commands `create`, `verify`, `check` and `copy`, without their flags and connections.
+
+use crate::{
+    BackupError,
+    anchors::{self, LogReport},
+    archiver::{Nodes, watermark},
+    create::{ArchiveSource, Created, Subject},
+    inventory::{Checked, Copied, Inventory},
+    prune::{Retention, Tracked, prune_tracked},
+    repository::Repository,
+    verify::{Reread, verify_with},
+};
+use anyhow::{Result, bail};
+use cretoai_control::archiver::WatermarkSource;
+use cretoai_types::Hash;
+use serde_json::{Value, json};
+
+/// The longest description of a hole in a result. Kubernetes keeps 4096 bytes of a Job's.
+const MAX_PROBLEM: usize = 300;
+
+/// Makes a backup. With `require_archived`, a new destination owes the records that the node has
+/// pruned.
+///
+/// # Errors
+/// Those of [`crate::create::create`].
+pub async fn create(
+    node: &dyn ArchiveSource,
+    repository: &Repository,
+    subject: Subject,
+    require_archived: bool,
+) -> Result<Created, BackupError> {
+    if require_archived {
+        repository.require_whole_ledger().await?;
+    }
+    crate::create::create(node, repository, subject).await
+}
+
+/// The options of [`verify`].
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Verification<'a> {
+    /// The chain hash at which the backup must end.
+    pub chain_hash: Option<Hash>,
+    /// How older objects are read again.
+    pub reread: Reread,
+    /// The only backup whose records need no replay.
+    pub base: Option<&'a str>,
+    /// Which backups stay, if others are to be removed afterwards.
+    pub prune: Option<(Retention, Tracked<'a>)>,
+}
+
+/// Verifies the backup `id`, sends its watermark to the nodes that `connect` returns, and prunes.
+///
+/// # Errors
+/// Those of [`verify_with`] and of `connect`. Later failures are part of the result.
+pub async fn verify<N: Nodes>(
+    repository: &Repository,
+    id: &str,
+    Verification { chain_hash, reread, base, prune }: Verification<'_>,
+    connect: impl FnOnce() -> Result<Option<N>>,
+) -> Result<Value> {
+    let mut result = json!(verify_with(repository, id, chain_hash, reread, base).await?);
+    add_to_verification(repository, reread, &mut result).await;
+    if let Some(nodes) = connect()? {
+        let backup = repository.manifest(id).await?.summary();
+        for (node, response) in
+            watermark::publish(&nodes, WatermarkSource::Backup, Some(&backup)).await
+        {
+            result["nodes"][node] =
+                response.map_or_else(|error| json!({ "error": error }), |it| json!(it));
+        }
+    }
+    if let Some((retention, tracked)) = prune {
+        // The backup is verified, even if the bucket lets nobody remove the old ones.
+        result["pruned"] = json!(prune_tracked(repository, retention, Some(id), tracked).await);
+    }
+    result["bytesRead"] = json!(repository.bytes_read());
+    Ok(result)
+}
+
+/// Re-reads the share of the records before the newest backup that is due, and names a hole as
+/// `missingRecords`. The verified backup itself is sound, so this never fails its verification.
+async fn add_to_verification(repository: &Repository, reread: Reread, result: &mut Value) {
+    let checked = async {
+        let inventory = Inventory::open(repository).await?.maintain().await?;
+        inventory.reread_older(reread).await
+    };
+    let (problem, overdue) = match checked.await {
+        Ok((inventory, overdue)) => (inventory.problem(), overdue),
+        Err(error) => (Some(format!("the inventory failed: {error}")), 0),
+    };
+    if let Some(problem) = problem {
+        tracing::warn!(problem, "the backup is verified, but the ledger may be incomplete");
+        result["missingRecords"] = json!(problem.chars().take(MAX_PROBLEM).collect::<String>());
+    }
+    if overdue > 0 {
+        result["rereadOverdue"] = json!(overdue + result["rereadOverdue"].as_u64().unwrap_or(0));
+    }
+}
+
+/// The result of [`check`]. It has passed if there is no problem.
+pub struct Report {
+    /// The range of the ledger, and its holes.
+    pub checked: Checked,
+    /// The state of each anchor log.
+    pub anchor_logs: Vec<LogReport>,
+    /// What is missing or damaged, apart from accepted losses.
+    pub problems: Vec<String>,
+}
+
+/// Compares the bucket with what it must hold. Unless `is_quick`, it replays every object.
+///
+/// # Errors
+/// The bucket failed, or has no backup whose certificates can be read.
+pub async fn check(repository: &Repository, is_quick: bool) -> Result<Report> {
+    let mut inventory = Inventory::open(repository).await?;
+    if !is_quick {
+        inventory = inventory.replay_all().await?;
+    }
+    let anchor_logs = anchors::check(repository, &inventory.chain_ids()).await?;
+    let mut problems = inventory.problems().await?;
+    let current = anchor_logs.iter().filter(|log| !log.is_replaced);
+    problems.extend(current.filter_map(|log| log.problem.clone()));
+    Ok(Report { checked: inventory.report(), anchor_logs, problems })
+}
+
+/// Copies the ledger to a new destination.
+///
+/// # Errors
+/// Those of [`crate::inventory::copy`], and a hole in the source that nobody has accepted.
+pub async fn copy(from: &Repository, to: &Repository) -> Result<Copied> {
+    let copied = crate::inventory::copy(from, to).await?;
+    if let Some(hole) = copied.holes.iter().find(|hole| !hole.accepted) {
+        bail!("all else was copied, but in the source, {hole}\n{:#}", json!(copied));
+    }
+    Ok(copied)
+}
