@@ -33,6 +33,14 @@ unsafe extern "C" {
         length: usize,
         signature: *mut [u8; SIGNATURE],
     ) -> c_int;
+    #[cfg(feature = "deterministic")]
+    fn cretoai_mldsa87_sign_deterministic(
+        key: *const Key,
+        secret: *const [u8; SECRET_KEY],
+        message: *const u8,
+        length: usize,
+        signature: *mut [u8; SIGNATURE],
+    ) -> c_int;
 }
 
 /// A public key with its matrix: 60 KB.
@@ -68,6 +76,29 @@ impl ExpandedKey {
         // SAFETY: as in `verify`, and the call writes to nothing but `signature`.
         let result = unsafe {
             cretoai_mldsa87_sign(
+                &raw const *self.0,
+                secret,
+                message.as_ptr(),
+                message.len(),
+                &raw mut signature,
+            )
+        };
+        (result == 0).then_some(signature)
+    }
+
+    /// Like [`Self::sign`], but one message always gets the same signature. It is for simulators:
+    /// hedging protects a real key against fault attacks.
+    #[cfg(feature = "deterministic")]
+    #[must_use]
+    pub fn sign_deterministic(
+        &self,
+        secret: &[u8; SECRET_KEY],
+        message: &[u8],
+    ) -> Option<[u8; SIGNATURE]> {
+        let mut signature = [0; SIGNATURE];
+        // SAFETY: as in `sign`.
+        let result = unsafe {
+            cretoai_mldsa87_sign_deterministic(
                 &raw const *self.0,
                 secret,
                 message.as_ptr(),

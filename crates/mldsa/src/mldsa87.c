@@ -65,3 +65,14 @@ int cretoai_mldsa87_sign(const struct key *key, const uint8_t *secret, const uin
   }
   return mld_sign_signature(signature, message, length, NULL, 0, secret, key);
 }
+
+/* The deterministic variant of FIPS 204, whose random bytes are zeros. Returns 0 if it has signed. */
+int cretoai_mldsa87_sign_deterministic(const struct key *key, const uint8_t *secret,
+                                       const uint8_t *message, size_t length, uint8_t *signature) {
+  static const uint8_t before[2] = {0, 0}, zeros[MLDSA_RNDBYTES] = {0};
+  if (mld_ct_memcmp(secret + MLDSA_SK_TR_OFFSET, key->hash, MLDSA_TRBYTES) != 0) {
+    return MLD_ERR_INVALID_KEY;
+  }
+  return mld_sign_signature_internal(signature, message, length, before, sizeof before, zeros,
+                                     secret, 0, key);
+}
