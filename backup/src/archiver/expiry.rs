@@ -179,6 +179,7 @@ impl Archiver {
         let merged = segments.len() - timeline.increments.len();
         // An extract from the cutoff on needs the record before it, so one more object stays.
         let old = timeline.count_before(&self.repository, before_ms).await?.min(merged);
+        let old = if cretoai_bucket::planted!(ExpiryIgnoresAge) { merged } else { old };
         let last = old.checked_sub(2).and_then(|index| segments.get(index));
         Ok(last.map(|segment| (segment.last, segment.chain_hash)))
     }

@@ -110,7 +110,7 @@ impl Archiver {
             format!("the archive starts at record {}; earlier ones were pruned", inventory.first())
         });
         *findings = Findings {
-            problem,
+            problem: problem.filter(|_| !cretoai_bucket::planted!(StatusHidesHoles)),
             notice: inventory.old_key_notice().or(late_start),
             error: None,
             failures: 0,

@@ -210,7 +210,7 @@ impl Archiver {
             ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
             loop {
                 tokio::select! {
-                    // A fixed order keeps simulated runs reproducible.
+                    // Here and in the join, a fixed order keeps simulated runs reproducible.
                     biased;
                     _ = ticks.tick() => {}
                     () = self.merged.notified() => {}
@@ -250,7 +250,7 @@ impl Archiver {
                 }
             }
         };
-        tokio::join!(rounds, merges, self.run_inventory());
+        tokio::join!(biased; rounds, merges, self.run_inventory());
     }
 
     /// Uploads what the nodes have certified since the last round. Returns whether it could; if

@@ -42,6 +42,8 @@ pub mod increment;
 pub mod inventory;
 pub mod key;
 pub mod manifest;
+#[cfg(feature = "mutants")]
+pub mod mutants;
 mod orphans;
 mod pack;
 pub mod point;
@@ -58,3 +60,23 @@ pub mod verify;
 
 pub use error::BackupError;
 pub use verify::history;
+
+/// Whether a test has removed this guard.
+#[cfg(feature = "mutants")]
+#[doc(hidden)]
+#[macro_export]
+macro_rules! planted {
+    ($mutant:ident) => {
+        $crate::mutants::is_planted($crate::mutants::Mutant::$mutant)
+    };
+}
+
+/// Without the feature `mutants`, no guard can be removed.
+#[cfg(not(feature = "mutants"))]
+#[doc(hidden)]
+#[macro_export]
+macro_rules! planted {
+    ($mutant:ident) => {
+        false
+    };
+}

@@ -94,7 +94,10 @@ impl Copies {
             };
             let is_redundant = match repository.get_unsized(&object).await {
                 Ok(content) => match records_in(&content) {
-                    Some((first, last)) if !is_covered(first.max(start), last) => {
+                    Some((first, last))
+                        if !is_covered(first.max(start), last)
+                            && !crate::planted!(OrphansUnjudged) =>
+                    {
                         verdict.warning = Some(format!(
                             "{LAST_COPY_WARNING}: no verified backup has all of records {first} to \
                              {last}; recover the manifest with `cretoai-backup undelete` or `rebuild`"

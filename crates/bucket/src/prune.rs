@@ -162,7 +162,9 @@ async fn contained<'a>(
     let mut contained = Vec::new();
     for id in &plan.outdated {
         match records.check(witness, id).await {
-            Ok(true) => contained.push(*id),
+            Ok(is_contained) if is_contained || crate::planted!(PruneUncontained) => {
+                contained.push(*id)
+            }
             Err(BackupError::Key { .. }) if was_compared(backups, id, witness) => {
                 contained.push(*id)
             }
@@ -308,7 +310,10 @@ async fn remove(
         }
         pruned.backups.push(id.to_owned());
         for object in manifest.iter().flat_map(Manifest::objects) {
-            named.entry(object.name()).and_modify(|count| *count = count.saturating_sub(1));
+            named.entry(object.name()).and_modify(|count| {
+                *count =
+                    if crate::planted!(PruneSharedObjects) { 0 } else { count.saturating_sub(1) }
+            });
         }
     }
     if let Err(error) = repository.remove_stale_marks(&backups).await {

@@ -129,7 +129,9 @@ pub async fn restore_into(
             (Some(part), checkpoint)
         }
         None => {
-            timeline.check_complete()?;
+            if !crate::planted!(RestoreIgnoresGap) {
+                timeline.check_complete()?;
+            }
             (None, last)
         }
     };

@@ -143,7 +143,8 @@ pub(crate) async fn known(
     let intact = verified.as_ref().filter(|_| is_intact).map(|it| it.segments.clone());
     let intact = intact.unwrap_or_default();
     repository.recheck_unreadable().await?;
-    let unreadable = repository.unreadable().await?;
+    let mut unreadable = repository.unreadable().await?;
+    unreadable.retain(|_| !crate::planted!(MergeNeverRepairs));
     let mut objects = repository.objects().await?;
     objects.retain(|_, found| !unreadable.contains(&found.location));
     let is_there = |segment: &Segment| {

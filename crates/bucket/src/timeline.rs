@@ -95,7 +95,7 @@ impl Timeline {
             unreachable: None,
             unreadable: None,
         };
-        if is_latest {
+        if is_latest && !crate::planted!(RestoreSkipsIncrements) {
             timeline.roll_forward(repository, &backups, capacity).await?;
         }
         Ok(timeline)

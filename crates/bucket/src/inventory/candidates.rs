@@ -49,13 +49,16 @@ struct Listing<'a> {
 impl Listing<'_> {
     fn fault(&self, span: &Span) -> Option<Cause> {
         let object = span.segment.object;
-        if span.increment.is_none() && !self.objects.contains_key(&object.name()) {
+        if span.increment.is_none()
+            && !self.objects.contains_key(&object.name())
+            && !crate::planted!(InventoryIgnoresMissing)
+        {
             Some(Cause::Missing)
         } else if !span.source.decrypts(object.key) {
             object.key.map(Cause::Encrypted)
         } else {
             let is_marked = !self.unreadable.is_empty() && self.unreadable.contains(&span.path());
-            is_marked.then_some(Cause::Unreadable)
+            (is_marked && !crate::planted!(InventoryIgnoresMarks)).then_some(Cause::Unreadable)
         }
     }
 }

@@ -79,6 +79,7 @@ impl Inventory {
         let failed = self.replay(due.iter().copied()).await?;
         for at in due {
             let (fault, duty) = (failed.contains(&at).then_some(Cause::Unreadable), &self.duty);
+            let fault = fault.filter(|_| !crate::planted!(CheckIgnoresFailedReads));
             let span = &mut self.spans[at];
             span.is_accepted = fault.is_some() && duty.accepts(span.first, span.segment.last);
             span.fault = fault;
@@ -115,6 +116,7 @@ impl Inventory {
         match Timeline::open_buffered(self.repository(), LATEST, 0).await {
             // No backup is verified, and the holes say why.
             Err(BackupError::Settings(_)) if self.problem().is_some() => Ok(()),
+            _ if crate::planted!(CheckSkipsIncrements) => Ok(()),
             timeline => timeline?.check_complete(),
         }
     }
@@ -171,7 +173,9 @@ async fn is_readable(
             span.replay(eras, &content, drop).map(|_| true).map_err(|why| span.error(why))
         }
         Err(error) if error.is_lost() => {
-            repository.mark_unreadable(&span.path(), &error).await;
+            if !crate::planted!(CheckLeavesNoMark) {
+                repository.mark_unreadable(&span.path(), &error).await;
+            }
             Ok(false)
         }
         Err(error) => Err(error),

@@ -171,6 +171,7 @@ pub(super) async fn copy_with(
         ));
     }
     let copied: BTreeSet<Path> = records.iter().map(|(path, _)| path.clone()).collect();
+    records.retain(|_| !crate::planted!(CopySkipsRecords));
     let mut objects = transfer.copy_all(records, AHEAD).await?;
 
     let mut paths = inventory.other_paths().await?;

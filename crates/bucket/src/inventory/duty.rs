@@ -87,6 +87,7 @@ impl Duty {
         let owes_all = is_doubtful || (is_required && !candidates.has_ancestor);
         let first = recorded.iter().flatten().copied().fold(held, u64::min);
         let first = if owes_all { 1 } else { first };
+        let first = if crate::planted!(InventoryIgnoresStart) { held } else { first };
         let is_new = !is_doubtful && recorded[0].is_none_or(|recorded| first < recorded);
         let cutoff = directory.cutoff(&head.cluster).await?;
         let all = losses.iter().map(|(loss, _)| loss);
@@ -120,7 +121,7 @@ impl Duty {
             }
             next = loss.last + 1;
         }
-        false
+        crate::planted!(InventoryAcceptsAll)
     }
 
     /// Returns the highest sequence up to `last` at which an accepted loss starts or has ended.

@@ -35,7 +35,9 @@ pub async fn receive(
         )));
     }
     let target = Inventory::open(to).await?;
-    if target.holes.is_empty() && target.first_lacking(&source).is_none() {
+    if (target.holes.is_empty() && target.first_lacking(&source).is_none())
+        || crate::planted!(ReceiveUnchecked)
+    {
         return Ok(());
     }
     copy_with(from, to, Plaintext::Refused).await?;

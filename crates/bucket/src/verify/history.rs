@@ -67,7 +67,9 @@ pub(crate) fn unreadable_after(
         ));
     }
     let mut newer = backups.iter().filter(|backup| backup.verified && backup.id.as_str() > id);
-    newer.find_map(|backup| backup.manifest.clone().err())
+    newer
+        .find_map(|backup| backup.manifest.clone().err())
+        .filter(|_| !crate::planted!(LatestSkipsDamagedManifest))
 }
 
 /// The verified backup with the most records, preferring those that the key ring decrypts.

@@ -159,7 +159,10 @@ impl<'a> Check<'a> {
         Ok(Verified {
             id: self.id.to_owned(),
             chain_id: manifest.chain_id.to_string(),
-            first: manifest.start.map(|_| manifest.first()),
+            first: manifest
+                .start
+                .map(|_| manifest.first())
+                .filter(|_| !crate::planted!(RestoreHidesStart)),
             sequence: manifest.sequence,
             chain_hash: manifest.chain_hash.to_string(),
             payloads: self.payloads(),
@@ -242,7 +245,9 @@ async fn by_presence(
 ) -> Result<(Vec<Segment>, Vec<Segment>), BackupError> {
     let listed = repository.objects().await?;
     Ok(segments.iter().partition(|segment| {
-        listed.get(&segment.object.name()).is_some_and(|found| found.size == segment.object.stored)
+        listed.get(&segment.object.name()).is_some_and(|found| {
+            found.size == segment.object.stored || crate::planted!(VerifyIgnoresSizes)
+        })
     }))
 }
 

@@ -1,0 +1,137 @@
+//! The objects of one bucket, with the truth about each.
+
+use crate::{
+    contents::{Contents, split},
+    violation::Actor,
+};
+use bytes::Bytes;
+use object_store::ObjectMeta;
+use std::collections::BTreeMap;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Harm {
+    Lost,
+    Emptied,
+    Truncated,
+    /// One bit has flipped, so the size is unchanged.
+    Altered,
+}
+
+#[derive(Clone, Copy)]
+pub struct Damage {
+    pub harm: Harm,
+    pub tick: u64,
+    /// Whether any program has read the damaged bytes.
+    pub was_read: bool,
+    /// A program that has read them, and then had an undisturbed chance to report it.
+    pub met_by: Option<Actor>,
+}
+
+#[derive(Clone)]
+pub struct Object {
+    /// The metadata and the bytes as they were written.
+    pub meta: ObjectMeta,
+    pub bytes: Bytes,
+    pub contents: Contents,
+    pub damage: Option<Damage>,
+    /// Whether a program has ever read it intact from this bucket.
+    pub was_read: bool,
+}
+
+impl Object {
+    pub const fn is_intact(&self) -> bool {
+        self.damage.is_none()
+    }
+
+    pub fn is_listed(&self) -> bool {
+        self.damage.is_none_or(|damage| damage.harm != Harm::Lost)
+    }
+
+    pub fn holds(&self, sequence: u64) -> bool {
+        self.contents.records().is_some_and(|records| records.contains(&sequence))
+    }
+
+    pub fn harm(&mut self, harm: Harm, tick: u64) {
+        self.damage = Some(Damage { harm, tick, was_read: false, met_by: None });
+    }
+
+    /// What a listing shows.
+    pub fn visible_meta(&self) -> Option<ObjectMeta> {
+        let Some(Damage { harm, tick, .. }) = self.damage else { return Some(self.meta.clone()) };
+        let size = match harm {
+            Harm::Lost => return None,
+            Harm::Emptied => 0,
+            Harm::Truncated => self.meta.size / 2,
+            Harm::Altered => self.meta.size,
+        };
+        Some(ObjectMeta { size, e_tag: Some(tick.to_string()), ..self.meta.clone() })
+    }
+
+    /// What a read returns.
+    pub fn visible_bytes(&self) -> Option<Bytes> {
+        let size = self.visible_meta()?.size as usize;
+        if self.damage.is_none_or(|damage| damage.harm != Harm::Altered) {
+            return Some(self.bytes.slice(..size));
+        }
+        let mut bytes = self.bytes.to_vec();
+        bytes.iter_mut().skip(size / 2).take(1).for_each(|byte| *byte ^= 1);
+        Some(bytes.into())
+    }
+}
+
+#[derive(Clone, Default)]
+pub struct Bucket {
+    /// By path. A lost object stays here, so that it can be put back.
+    pub objects: BTreeMap<String, Object>,
+    /// The objects that programs have deleted, as a versioned bucket keeps them.
+    pub deleted: BTreeMap<String, Object>,
+    /// The last record that a verified backup or an increment has ever held here.
+    pub archived_end: u64,
+}
+
+impl Bucket {
+    /// Whether each sequence up to `end` has an intact copy, by sequence.
+    pub fn intact_records(&self, end: u64) -> Vec<bool> {
+        let mut is_intact = vec![false; end as usize + 1];
+        for object in self.objects.values().filter(|object| object.is_intact()) {
+            if let Some(records) = object.contents.records().filter(|records| !records.is_empty()) {
+                is_intact[*records.start() as usize..=*records.end() as usize].fill(true);
+            }
+        }
+        is_intact
+    }
+
+    /// The objects in the directory of `chain` that a listing shows.
+    pub fn listed<'a>(&'a self, chain: &'a str) -> impl Iterator<Item = (&'a String, &'a Object)> {
+        self.objects
+            .iter()
+            .filter(move |(path, object)| path.starts_with(chain) && object.is_listed())
+    }
+
+    /// The chains in whose directories the object at `path` is marked as unreadable.
+    pub fn marked_by(&self, path: &str) -> Vec<&str> {
+        let name = path.replace('/', ".");
+        let marks =
+            self.objects.iter().filter(|(path, mark)| path.ends_with(&name) && mark.is_listed());
+        marks.map(|(path, _)| split(path).0).collect()
+    }
+
+    /// Whether an intact increment has the record, or an intact object of a verified backup.
+    pub fn is_named(&self, sequence: u64) -> bool {
+        let has_it = |object: &Object| object.is_intact() && object.holds(sequence);
+        self.listed("").any(|(path, object)| match (&object.contents, self.manifest_of(path)) {
+            (Contents::Increment(_), _) => has_it(object),
+            (
+                Contents::Verified { .. },
+                Some(Object { contents: Contents::Manifest { objects, .. }, damage: None, .. }),
+            ) => objects.iter().filter_map(|path| self.objects.get(path)).any(has_it),
+            _ => false,
+        })
+    }
+
+    /// The manifest that belongs to the marker at `path`.
+    pub fn manifest_of(&self, path: &str) -> Option<&Object> {
+        let (chain, _, id) = split(path);
+        self.objects.get(&format!("{chain}/backups/{id}.json"))
+    }
+}

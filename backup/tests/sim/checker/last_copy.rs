@@ -1,0 +1,167 @@
+//! Invariant 1, for each delete, overwrite, watermark and retired destination, and the markers of
+//! verified backups on which those rest.
+
+use crate::{
+    bucket::{Bucket, Harm, Object},
+    contents::{Contents, split},
+    violation::{Actor, Cause, Invariant},
+    world::World,
+};
+use std::ops::RangeInclusive;
+
+/// The two exemptions: damage after the check that precedes the action, and damage after the last
+/// read that shows in neither a size nor a mark.
+fn is_exempt(bucket: &Bucket, path: &str, object: &Object, checked: u64) -> bool {
+    object.damage.is_some_and(|damage| {
+        let is_after_last_read = object.was_read && !damage.was_read;
+        damage.tick > checked
+            || (is_after_last_read
+                && damage.harm == Harm::Altered
+                && bucket.marked_by(path).is_empty())
+    })
+}
+
+impl World {
+    /// Returns the first of `records` whose last intact copy is given up, and why. `checked` is the
+    /// tick of the preceding check.
+    fn given_up(
+        &self,
+        mut records: impl Iterator<Item = u64>,
+        archive: &[usize],
+        checked: u64,
+    ) -> Option<(u64, Cause)> {
+        let buckets = || archive.iter().map(|bucket| &self.buckets[*bucket]);
+        let intact: Vec<_> =
+            buckets().map(|bucket| bucket.intact_records(self.ledger.end())).collect();
+        records.find_map(|sequence| {
+            if intact.iter().any(|intact| intact[sequence as usize]) || self.is_expired(sequence) {
+                return None;
+            }
+            let mut cause = Cause::NoCopy;
+            for bucket in buckets() {
+                for (path, copy) in bucket.objects.iter().filter(|(_, copy)| copy.holds(sequence)) {
+                    if is_exempt(bucket, path, copy, checked) {
+                        return None;
+                    }
+                    cause = cause.min(if copy.is_listed() {
+                        Cause::DamagedCopy
+                    } else {
+                        Cause::LostCopy
+                    });
+                }
+            }
+            Some((sequence, cause))
+        })
+    }
+
+    /// The buckets that the administrator keeps.
+    fn archive(&self) -> Vec<usize> {
+        [self.destination].into_iter().chain(self.earlier).collect()
+    }
+
+    /// Judges that `object` was deleted or overwritten.
+    pub fn judge_removal(&mut self, program: usize, bucket: usize, path: &str, object: &Object) {
+        let archive = self.archive();
+        let is_copy = object.is_intact() && archive.contains(&bucket);
+        let Some(records) = object.contents.records().filter(|_| is_copy) else { return };
+        let records = records.clone().filter(|sequence| !self.is_kept_by_a_node(*sequence));
+        if let Some((sequence, cause)) =
+            self.given_up(records, &archive, self.programs[program].job_started)
+        {
+            let is_own = split(path).0 == self.ledger.chain_id.to_string();
+            let actor = if is_own { Actor::Prune } else { Actor::Expiry };
+            let detail = format!("{path} had the last intact copy of record {sequence}");
+            self.violate((Invariant::LastCopy, actor, cause), detail);
+        }
+    }
+
+    /// Judges a watermark that lets a node prune `records`. All nodes get it, so none has a copy.
+    pub fn judge_watermark(&mut self, program: usize, records: RangeInclusive<u64>) {
+        let program = &self.programs[program];
+        let actor = program.actor;
+        let checked = if actor == Actor::Archiver { program.listed } else { program.job_started };
+        if let Some((sequence, cause)) = self.given_up(records, &self.archive(), checked) {
+            let cause = if program.saw_mount_point { Cause::Unmounted } else { cause };
+            let detail = format!("{actor:?} releases record {sequence}, which only the nodes have");
+            self.violate((Invariant::LastCopy, Actor::Watermark, cause), detail);
+        }
+    }
+
+    /// Judges the statement that the earlier destination can be retired, and retires it.
+    pub fn retire(&mut self, program: usize) {
+        let Some(earlier) = self.earlier.take() else { return };
+        self.log_as(program, format_args!("says that bucket {earlier} can be retired"));
+        let intact = self.buckets[earlier].intact_records(self.ledger.end());
+        let records = (1..=self.ledger.end()).filter(|sequence| {
+            intact[*sequence as usize]
+                && !self.is_kept_by_a_node(*sequence)
+                && !self.accepted.contains(sequence)
+        });
+        let checked = self.programs[program].started;
+        if let Some((sequence, cause)) = self.given_up(records, &[self.destination], checked) {
+            let is_orphan = cause == Cause::NoCopy && !self.buckets[earlier].is_named(sequence);
+            let cause = if is_orphan { Cause::Orphan } else { cause };
+            let detail = format!("bucket {earlier} has the last intact copy of record {sequence}");
+            self.violate((Invariant::LastCopy, Actor::Copy, cause), detail);
+        }
+    }
+
+    /// Judges a write that has taken effect.
+    pub fn judge_write(&mut self, program: usize, bucket: usize, path: &str) {
+        match self.buckets[bucket].objects[path].contents {
+            Contents::Verified { .. } => self.judge_marker(program, bucket, path),
+            Contents::Records(_) | Contents::Increment(_)
+                if self.is_encrypted && !path.contains('.') =>
+            {
+                self.violate((Invariant::Encrypted, Actor::Backup, Cause::Plaintext), path);
+            }
+            _ => {}
+        }
+    }
+
+    /// The marker of a verified backup says that all its objects are intact. A copied one says so
+    /// of those that are intact in the source.
+    fn judge_marker(&mut self, program: usize, index: usize, marker: &str) {
+        let (bucket, checked) = (&self.buckets[index], self.programs[program].job_started);
+        let Contents::Manifest { objects, end } = &bucket.manifest_of(marker).unwrap().contents
+        else {
+            return;
+        };
+        let source = self.earlier.map(|earlier| &self.buckets[earlier]);
+        let source = source.filter(|source| source.manifest_of(marker).is_some());
+        let is_owed = |path: &&String| {
+            source.is_none_or(|source| source.objects.get(*path).is_some_and(Object::is_intact))
+        };
+        let is_older =
+            source.into_iter().flat_map(|source| source.listed("")).any(|(path, other)| {
+                path != marker
+                    && matches!(other.contents, Contents::Verified { end: later } if later >= *end)
+            });
+        let absent = |path: &String| {
+            let records = source.and_then(|source| source.objects[path].contents.records());
+            let is_expired = records.is_some_and(|records| self.is_expired(*records.end()));
+            if is_older || is_expired { Cause::PartialBackup } else { Cause::NoCopy }
+        };
+        let bad = objects.iter().filter(is_owed).find_map(|path| {
+            let Some(object) = bucket.objects.get(path) else {
+                let was_there = bucket.deleted.contains_key(path);
+                return Some((path, if was_there { Cause::DeletedCopy } else { absent(path) }));
+            };
+            let damage = object.damage.filter(|_| !is_exempt(bucket, path, object, checked))?;
+            let cause = match damage.harm {
+                Harm::Lost => Cause::LostCopy,
+                // A copy looks at no object that is listed, whatever its damage.
+                _ if source.is_some() => Cause::DamagedCopy,
+                Harm::Emptied | Harm::Truncated => Cause::WrongSize,
+                Harm::Altered if object.was_read => Cause::DamagedCopy,
+                Harm::Altered => Cause::NeverRead,
+            };
+            Some((path, cause))
+        });
+        if let Some((path, cause)) = bad {
+            let actor = if source.is_some() { Actor::Copy } else { Actor::Backup };
+            let detail = format!("{marker} vouches for {path}");
+            self.violate((Invariant::Named, actor, cause), detail);
+        }
+    }
+}

@@ -1,0 +1,6 @@
+//! Judges the product's actions and statuses against the truth. It calls none of the product's code.
+
+mod last_copy;
+mod status;
+
+pub use status::{Status, unreported_end};

@@ -1,0 +1,228 @@
+//! The end of each seed: the faults stop and the archive must heal (invariant 4). Then the nodes
+//! are destroyed, and the ledger must survive the damage of any one object (invariant 3).
+
+use crate::{
+    bucket::Object,
+    contents::{Contents, split},
+    node::Health,
+    scenario::{ROUND, Simulation},
+    violation::{Actor, Cause, Invariant},
+    world::DAY,
+};
+use cretoai_backup::prune::LAST_COPY_WARNING;
+use std::{collections::BTreeSet, ops::RangeInclusive};
+
+/// The days within which the archive must be healthy.
+const HEALING_DAYS: u32 = 4;
+/// The objects that are damaged, each in a copy of the healthy bucket.
+const TRIALS: u32 = 2;
+
+/// What can be recovered from the healthy bucket.
+struct Baseline {
+    served: BTreeSet<u64>,
+    restored: RangeInclusive<u64>,
+}
+
+impl Simulation {
+    pub async fn end(&mut self) {
+        self.stop_faults().await;
+        let is_healthy = self.heal().await;
+        // Leaves some of the newest records in increments.
+        for _ in 0..if self.config.has_archiver { self.rng.range(0, 3) } else { 0 } {
+            self.write();
+            self.scheduler.run_for(ROUND).await;
+        }
+        self.stop_services();
+        self.scheduler.settle().await;
+        self.shared.with(|world| {
+            world.log("all nodes are destroyed");
+            world.nodes.clear();
+        });
+        let restored = self.restore_newest().await;
+        if !is_healthy {
+            return;
+        }
+        let served = self.read_history().await;
+        let Some(baseline) = self.judge_baseline(served, restored.ok()) else { return };
+        let (index, healthy) =
+            self.shared.with(|it| (it.destination, it.buckets[it.destination].clone()));
+        for _ in 0..TRIALS {
+            self.damage_one_object(index, &baseline).await;
+            self.shared.lock().buckets[index] = healthy.clone();
+        }
+    }
+
+    async fn stop_faults(&mut self) {
+        self.faults.clear();
+        self.scheduler.settle().await;
+        self.shared.with(|world| {
+            world.log("the faults end");
+            (world.mount_point, world.clock_offset_ms) = (None, 0);
+            world.nodes.iter_mut().for_each(|node| node.health = Health::Up);
+            world.programs.iter_mut().for_each(|program| program.trigger = None);
+        });
+        if self.archivers.len() > 1 || self.archivers.iter().any(|it| it.keys != self.keys) {
+            self.stop_services();
+        }
+        self.supervise();
+    }
+
+    /// Runs the cluster, with an administrator who follows the manual. Returns whether it healed.
+    async fn heal(&mut self) -> bool {
+        for day in 1..=HEALING_DAYS {
+            self.skip(DAY).await;
+            self.write();
+            self.copy_pending(&self.normal());
+            self.scheduler.run_for(ROUND).await;
+            let Err((actor, cause, detail)) = self.health().await else { return true };
+            if day == HEALING_DAYS {
+                self.shared.lock().violate((Invariant::Heals, actor, cause), detail);
+                break;
+            }
+            if day == 2 && self.shared.lock().earlier.is_some() {
+                self.abandon_earlier_destination();
+            }
+            self.repair().await;
+        }
+        false
+    }
+
+    /// The manual allows this for a destination that cannot be repaired.
+    fn abandon_earlier_destination(&mut self) {
+        self.shared.with(|world| {
+            world.log("the administrator abandons the earlier destination");
+            world.earlier = None;
+        });
+        self.stop_services();
+        self.supervise();
+    }
+
+    /// Runs the scheduled backup, and returns the first sign that the archive is not healthy.
+    async fn health(&mut self) -> Result<(), (Actor, Cause, String)> {
+        let failing = |actor, error: anyhow::Error| (actor, Cause::KeepsFailing, error.to_string());
+        if self.config.has_schedule {
+            // The operator prefers the node with the oldest records.
+            let node =
+                self.shared.with(|it| (0..it.nodes.len()).min_by_key(|node| it.nodes[*node].first));
+            let backup = self.back_up(node.unwrap(), &self.normal());
+            let result = self.finish(backup).await;
+            self.reconcile();
+            result.map_err(|error| failing(Actor::Backup, error))?;
+        }
+        let check = self.check(false, &self.normal());
+        let report = self.finish(check).await.map_err(|error| failing(Actor::Check, error))?;
+        if let Some(problem) = report.problems.first() {
+            let mut open = report.checked.holes.iter().filter(|hole| !hole.accepted);
+            let is_repairable = open.any(|hole| self.shared.lock().is_on_a_node(hole.last));
+            let cause = match problem {
+                _ if is_repairable => Cause::NotRepaired,
+                problem if problem.contains(".json is damaged") => Cause::BadManifest,
+                _ => Cause::KeepsFailing,
+            };
+            return Err((Actor::Check, cause, problem.clone()));
+        }
+        if self.shared.lock().earlier.is_some() {
+            return Err((Actor::Copy, Cause::KeepsFailing, "the history has not arrived".into()));
+        }
+        let Some(status) = self.archivers.first().map(|it| it.archiver.status()) else {
+            return Ok(());
+        };
+        match status.error.filter(|error| error.starts_with("degraded")) {
+            None if status.lag_seconds.is_some_and(|lag| lag <= 60) => Ok(()),
+            // It names `rebuild`, which the administrator has run.
+            Some(error) if error.contains(LAST_COPY_WARNING) => {
+                Err((Actor::Archiver, Cause::Orphan, error))
+            }
+            error => Err((Actor::Archiver, Cause::KeepsFailing, error.unwrap_or("it lags".into()))),
+        }
+    }
+
+    /// A healthy bucket serves all that `check` vouches for, and restores to its end.
+    fn judge_baseline(
+        &self,
+        served: BTreeSet<u64>,
+        restored: Option<RangeInclusive<u64>>,
+    ) -> Option<Baseline> {
+        let mut world = self.shared.lock();
+        let (chain, bucket) =
+            (world.ledger.chain_id.to_string(), &world.buckets[world.destination]);
+        let end = bucket.archived_end;
+        let verified = bucket.listed(&chain).filter_map(|(_, object)| match object.contents {
+            Contents::Verified { end } => Some(end),
+            _ => None,
+        });
+        // `check` passes over a damaged object whose records have expired.
+        let is_bad = |object: &Object| !object.is_intact() && object.contents.records().is_some();
+        let cause =
+            if bucket.objects.values().any(is_bad) { Cause::BadRecords } else { Cause::NothingBad };
+        let first = served.first().copied().unwrap_or(1);
+        let owed = world.ledger.checkpoints(first, verified.max().unwrap_or(0));
+        let unserved =
+            owed.into_iter().find(|it| !served.contains(it) && !world.ever_accepted.contains(it));
+        if let Some(sequence) = unserved {
+            let kind = (Invariant::Contained, Actor::Reader, Cause::NothingBad);
+            world.violate(kind, format_args!("record {sequence} is not served"));
+        }
+        let restored = restored.filter(|records| *records.end() >= end);
+        if restored.is_none() {
+            let kind = (Invariant::Contained, Actor::Restore, cause);
+            world.violate(kind, format_args!("record {end} is not restored"));
+        }
+        Some(Baseline { served, restored: restored? })
+    }
+
+    async fn damage_one_object(&mut self, bucket: usize, baseline: &Baseline) {
+        let (path, harm) = (self.draw_object(bucket).unwrap(), self.draw_harm());
+        let contents = self.shared.with(|world| {
+            world.log("one object of the healthy bucket is damaged");
+            world.damage(bucket, &path, harm);
+            world.buckets[bucket].objects[&path].contents.clone()
+        });
+        let is_lost =
+            |sequence: &u64| contents.records().is_some_and(|lost| lost.contains(sequence));
+        let cause = match (&contents, split(&path).1) {
+            (Contents::Records(_), _) => Cause::BadRecords,
+            (Contents::Increment(_), _) => Cause::BadIncrement,
+            (Contents::Certificates { .. }, _) => Cause::BadCertificates,
+            (_, "backups") => Cause::BadManifest,
+            (_, "verified" | "damaged") => Cause::BadMarker,
+            _ => Cause::BadDocument,
+        };
+        if self.rng.percent(30) {
+            self.verify_latest(&self.normal());
+            self.scheduler.settle().await;
+        }
+        let is_quick = self.rng.percent(30);
+        self.check(is_quick, &self.normal());
+        self.scheduler.settle().await;
+
+        self.reader = None;
+        let served = self.read_history().await;
+        if let Some(sequence) = baseline.served.difference(&served).find(|it| !is_lost(it)) {
+            let detail = format!("record {sequence} is not served");
+            self.shared.lock().violate((Invariant::Contained, Actor::Reader, cause), detail);
+        }
+
+        let newest_first = baseline.restored.clone().rev().skip_while(is_lost);
+        let newest_run: Vec<u64> = newest_first.take_while(|it| !is_lost(it)).collect();
+        let restored = self.restore_newest().await;
+        let is_restored = |sequence: &u64| restored.as_ref().is_ok_and(|it| it.contains(sequence));
+        let opening = self.shared.lock().ledger.opening();
+        // A restored chain continues a checkpoint of its own.
+        if let Some(sequence) =
+            newest_run.iter().find(|it| !is_restored(it) && newest_run[0] > opening)
+        {
+            let detail = format!("record {sequence} is not restored");
+            self.shared.lock().violate((Invariant::Contained, Actor::Restore, cause), detail);
+        }
+
+        // Such a restore keeps only the newest object.
+        let end = *baseline.restored.end();
+        let is_skipped = cause == Cause::BadRecords
+            && self.restore(None, Some(1)).await.is_ok_and(|it| *it.end() == end);
+        if is_skipped && let Err(error) = self.restore(Some(end), Some(1)).await {
+            let kind = (Invariant::Contained, Actor::Restore, Cause::BadSkippedObject);
+            self.shared.lock().violate(kind, error);
+        }
+    }
+}

@@ -1,0 +1,318 @@
+//! The faults that a seed may contain.
+
+use crate::{
+    bucket::{Bucket, Harm, Object},
+    contents::{Contents, split},
+    node::{Health, Node},
+    programs::Launch,
+    scenario::Simulation,
+    scheduler::{Disruption, Trigger},
+    world::{DAY, World},
+};
+use std::ops::RangeInclusive;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Fault {
+    /// An object of any type is lost, emptied, truncated or altered.
+    Damage,
+    /// A damaged or deleted object returns as it was.
+    PutBack,
+    /// Requests fail, and programs are killed.
+    Disrupt,
+    /// A step starts while the programs of earlier ones still run.
+    Overlap,
+    SecondArchiver,
+    ClockJump,
+    /// A program starts without some or all of its keys.
+    MissingKey,
+    /// The destination becomes an empty directory, or returns.
+    Unmount,
+    /// The cluster gets a new destination, which is empty or half copied.
+    Move,
+    /// A node goes down, fills up, is replaced or recovers.
+    Node,
+    /// All nodes are lost, and the chain is restored.
+    Disaster,
+}
+
+impl Fault {
+    /// Each with the percentage of the seeds that have it.
+    pub const ALL: [(Self, u64); 11] = [
+        (Self::Damage, 85),
+        (Self::PutBack, 50),
+        (Self::Disrupt, 40),
+        (Self::Overlap, 40),
+        (Self::SecondArchiver, 20),
+        (Self::ClockJump, 25),
+        (Self::MissingKey, 25),
+        (Self::Unmount, 20),
+        (Self::Move, 30),
+        (Self::Node, 35),
+        (Self::Disaster, 30),
+    ];
+
+    /// How often it is a step of its own.
+    pub const fn weight(self) -> usize {
+        match self {
+            Self::Overlap => 0,
+            Self::Damage => 4,
+            Self::PutBack | Self::Unmount | Self::Node => 2,
+            _ => 1,
+        }
+    }
+}
+
+impl World {
+    pub fn damage(&mut self, bucket: usize, path: &str, harm: Harm) {
+        let tick = self.next_tick();
+        let objects = &mut self.buckets[bucket].objects;
+        objects.get_mut(path).unwrap().harm(harm, tick);
+        let contents = objects[path].contents.clone();
+        // The product has reported the damage, and cannot help the loss of its report.
+        if let (_, "unreadable", name) = split(path)
+            && let Some(Object { damage: Some(damage), .. }) =
+                objects.get_mut(&name.replacen('.', "/", 2))
+        {
+            damage.met_by = None;
+            self.programs.iter_mut().for_each(|program| program.met.clear());
+        }
+        self.log(format_args!("  {harm:?}: {bucket}:{path} {contents}"));
+    }
+
+    /// Replaces all nodes by ones that were restored with `records`.
+    fn continue_from(&mut self, records: &RangeInclusive<u64>) {
+        let (end, now_ms) = (*records.end(), self.now_ms());
+        self.ledger.restore(end, now_ms);
+        self.nodes.fill_with(|| Node::new(*records.start()));
+        self.operator = None;
+        for accepted in [&mut self.accepted, &mut self.ever_accepted] {
+            accepted.retain(|sequence| *sequence <= end);
+        }
+        for Bucket { objects, deleted, archived_end } in &mut self.buckets {
+            *archived_end = end.min(*archived_end);
+            objects
+                .values_mut()
+                .chain(deleted.values_mut())
+                .for_each(|it| it.contents.truncate(end));
+        }
+    }
+}
+
+impl Simulation {
+    /// Draws the circumstances of a program's start.
+    pub fn draw_launch(&mut self) -> Launch {
+        let mut launch = self.normal();
+        if self.faults.contains(&Fault::MissingKey) && self.rng.percent(15) {
+            launch.keys = self.incomplete_keys();
+        }
+        if self.faults.contains(&Fault::Disrupt) && self.rng.percent(35) {
+            launch.trigger = Some(self.draw_trigger());
+        }
+        launch
+    }
+
+    fn incomplete_keys(&mut self) -> Vec<u8> {
+        Vec::from_iter(self.keys.last().copied().filter(|_| self.rng.percent(60)))
+    }
+
+    fn draw_trigger(&mut self) -> Trigger {
+        use Disruption::{FailAfter, FailBefore, Kill, Outage};
+        let disruption = self.rng.pick(&[FailBefore, FailAfter, Outage(8), Kill, Kill]);
+        let counts_only_writes = self.rng.percent(50);
+        let after = self.rng.range(0, if counts_only_writes { 10 } else { 90 });
+        Trigger { disruption, after, counts_only_writes }
+    }
+
+    pub fn draw_harm(&mut self) -> Harm {
+        self.rng.pick(&[
+            Harm::Lost,
+            Harm::Lost,
+            Harm::Emptied,
+            Harm::Truncated,
+            Harm::Altered,
+            Harm::Altered,
+        ])
+    }
+
+    /// Draws an intact object: first its type, so that rare types get their share.
+    pub fn draw_object(&mut self, bucket: usize) -> Option<String> {
+        let world = self.shared.lock();
+        let intact = world.buckets[bucket].objects.iter().filter(|(_, object)| object.is_intact());
+        let mut objects: Vec<_> = intact.collect();
+        let directories: Vec<_> = objects.iter().map(|(path, _)| split(path).1).collect();
+        let directories = Vec::from_iter(std::collections::BTreeSet::from_iter(directories));
+        if self.rng.percent(45) {
+            objects.retain(|(_, object)| matches!(object.contents, Contents::Records(_)));
+        } else {
+            let directory = self.rng.choose(&directories)?;
+            objects.retain(|(path, _)| split(path).1 == *directory);
+        }
+        if self.rng.percent(30) {
+            let newest = objects.iter().map(|(_, object)| object.meta.last_modified).max()?;
+            objects.retain(|(_, object)| object.meta.last_modified == newest);
+        }
+        self.rng.choose(&objects).map(|(path, _)| (*path).clone())
+    }
+
+    pub async fn inject(&mut self, fault: Fault, launch: &Launch) {
+        match fault {
+            Fault::Damage => self.damage_an_object(),
+            Fault::PutBack => self.put_back(),
+            Fault::Disrupt => {
+                let trigger = self.draw_trigger();
+                if let Some(archiver) = self.archivers.first() {
+                    self.shared.lock().programs[archiver.process.id].trigger = Some(trigger);
+                }
+            }
+            Fault::Overlap => {}
+            Fault::SecondArchiver => match self.archivers.len() {
+                0 => {}
+                1 => self.start_archiver(&self.normal()),
+                _ => self.stop_services(),
+            },
+            Fault::ClockJump => {
+                let days = self.rng.pick(&[-400, -2, 0, 0, 2, 30, 400]);
+                let mut world = self.shared.lock();
+                world.clock_offset_ms = days * DAY.as_millis() as i64;
+                world.log(format_args!("  the programs' clock is off by {days} days"));
+            }
+            Fault::MissingKey => {
+                if self.config.has_archiver {
+                    self.stop_services();
+                    let keys = self.incomplete_keys();
+                    self.start_archiver(&Launch { keys, trigger: None });
+                }
+            }
+            Fault::Unmount => self.toggle_mount().await,
+            Fault::Move => self.move_destination(launch).await,
+            Fault::Node => self.change_a_node(),
+            Fault::Disaster => self.lose_all_nodes().await,
+        }
+    }
+
+    fn damage_an_object(&mut self) {
+        let (destination, earlier) = self.shared.with(|world| (world.destination, world.earlier));
+        let bucket = earlier.filter(|_| self.rng.percent(30)).unwrap_or(destination);
+        let is_intact = |path: &String| {
+            self.shared.lock().buckets[bucket].objects.get(path).is_some_and(Object::is_intact)
+        };
+        let again = self.victim.clone().filter(is_intact).filter(|_| self.rng.percent(60));
+        if let Some(path) = again.or_else(|| self.draw_object(bucket)) {
+            let harm = self.draw_harm();
+            self.shared.lock().damage(bucket, &path, harm);
+            self.victim = Some(path);
+        }
+    }
+
+    fn put_back(&mut self) {
+        let mut world = self.shared.lock();
+        let destination = world.destination;
+        let Bucket { objects, deleted, .. } = &mut world.buckets[destination];
+        let mut candidates: Vec<_> =
+            objects.iter().filter(|(_, object)| !object.is_intact()).collect();
+        if candidates.is_empty() {
+            candidates.extend(deleted.iter().filter(|(path, _)| !objects.contains_key(*path)));
+        }
+        let Some((path, object)) = self.rng.choose(&candidates) else { return };
+        let (path, object) = ((*path).clone(), Object { damage: None, ..(*object).clone() });
+        let line = format!("  put back: {destination}:{path} {}", object.contents);
+        objects.insert(path.clone(), object);
+        world.log(line);
+        self.victim = Some(path);
+    }
+
+    async fn toggle_mount(&mut self) {
+        self.scheduler.settle().await;
+        let mut world = self.shared.lock();
+        if world.mount_point.take().is_some() {
+            world.log("  the disk is mounted again");
+        } else if world.earlier.is_none() {
+            world.mount_point = Some(world.buckets.len());
+            world.buckets.push(Bucket::default());
+            world.log("  the disk is not mounted");
+        }
+    }
+
+    /// Whether no job runs, and the archive is one bucket.
+    async fn is_steady(&mut self) -> bool {
+        self.scheduler.settle().await;
+        self.shared.with(|world| {
+            world.earlier.is_none() && world.mount_point.is_none() && !world.is_busy()
+        })
+    }
+
+    async fn move_destination(&mut self, launch: &Launch) {
+        if !self.is_steady().await {
+            return;
+        }
+        self.stop_services();
+        let copied_percent = self.rng.pick(&[0, 0, 50, 100]);
+        let new = self.shared.with(|world| {
+            let (old, mut bucket) = (&world.buckets[world.destination], Bucket::default());
+            for (path, object) in old.objects.iter().filter(|(_, object)| object.is_intact()) {
+                if self.rng.percent(copied_percent) {
+                    bucket
+                        .objects
+                        .insert(path.clone(), Object { was_read: false, ..object.clone() });
+                }
+            }
+            bucket.archived_end = old.archived_end;
+            let new = world.buckets.len();
+            world.buckets.push(bucket);
+            (world.earlier, world.destination, world.operator) =
+                (Some(world.destination), new, None);
+            world.log(format_args!(
+                "  bucket {new} is the destination; a tool has copied {copied_percent}%"
+            ));
+            new
+        });
+        if let Some(path) = self.draw_object(new) {
+            self.shared.lock().damage(new, &path, Harm::Truncated);
+        }
+        self.supervise();
+        self.copy_pending(launch);
+    }
+
+    fn change_a_node(&mut self) {
+        let (index, change) = (self.any_node(), self.rng.range(0, 3));
+        let mut world = self.shared.lock();
+        let (end, has_peers) = (world.ledger.end(), world.nodes.len() > 1);
+        let node = &mut world.nodes[index];
+        match (node.health, change) {
+            (Health::Down | Health::Full(_), _) => node.health = Health::Up,
+            (_, 0) => *node = Node { health: Health::Down, ..Node::new(node.first) },
+            (_, 1) => node.health = Health::Full(end),
+            // A replacement starts at a snapshot of its peers.
+            (_, 2) if has_peers => *node = Node::new(end),
+            // A restart forgets the watermarks.
+            _ => *node = Node::new(node.first),
+        }
+        let line = format!("  node {index} is {:?}, and starts at {}", node.health, node.first);
+        world.log(line);
+    }
+
+    /// A restore that fails was a drill, and the old nodes go on.
+    async fn lose_all_nodes(&mut self) {
+        if !self.is_steady().await {
+            return;
+        }
+        self.stop_services();
+        let points = self.shared.with(|world| {
+            world.ledger.checkpoints(
+                world.ledger.opening() + 1,
+                world.buckets[world.destination].archived_end,
+            )
+        });
+        let point = self.rng.choose(&points).copied().filter(|_| self.rng.percent(30));
+        let max_size = self.rng.percent(30).then_some(1);
+        let restored = match (point, max_size) {
+            (None, None) => self.restore_newest().await,
+            _ => self.restore(point, max_size).await,
+        };
+        if let Ok(records) = restored {
+            self.shared.lock().continue_from(&records);
+            self.write();
+        }
+        self.supervise();
+    }
+}

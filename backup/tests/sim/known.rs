@@ -1,0 +1,41 @@
+//! The violations that the product still commits, each with a seed that shows it. A fix removes its
+//! line; nothing but a newly found defect adds one.
+
+use crate::violation::{Actor::*, Cause::*, Invariant::*, Kind};
+
+pub const OPEN: &[(Kind, u64)] = &[
+    ((LastCopy, Prune, DamagedCopy), 73),
+    ((LastCopy, Watermark, DamagedCopy), 9),
+    ((LastCopy, Watermark, LostCopy), 58),
+    ((LastCopy, Watermark, Unmounted), 8),
+    ((LastCopy, Copy, DamagedCopy), 33),
+    ((LastCopy, Copy, Orphan), 962),
+    ((Named, Backup, DamagedCopy), 39),
+    ((Named, Copy, DamagedCopy), 105),
+    ((Named, Copy, DeletedCopy), 22),
+    ((Named, Copy, PartialBackup), 3094),
+    ((Named, Check, WrongSize), 3),
+    ((Named, Check, Unmounted), 41),
+    ((Named, Check, StartUnknown), 27),
+    ((Named, Check, EndLost), 3),
+    ((Named, Check, EndMisdated), 183),
+    ((Named, Check, StaleAcceptance), 266),
+    ((Named, Check, NotReported), 4056),
+    ((Named, Reader, NotReported), 7),
+    ((Named, Restore, MarkNotInherited), 104),
+    ((Contained, Restore, EndLost), 3),
+    ((Contained, Restore, EndMisdated), 183),
+    ((Contained, Restore, BadRecords), 3),
+    ((Contained, Restore, BadSkippedObject), 4),
+    ((Contained, Restore, BadIncrement), 64),
+    ((Contained, Restore, BadManifest), 73),
+    ((Contained, Restore, BadCertificates), 9),
+    ((Contained, Restore, BadMarker), 4),
+    ((Contained, Reader, BadRecords), 3),
+    ((Contained, Reader, BadManifest), 73),
+    ((Contained, Reader, BadCertificates), 9),
+    ((Contained, Reader, BadMarker), 4),
+    ((Heals, Archiver, Orphan), 435),
+    ((Heals, Check, BadManifest), 674),
+    ((Encrypted, Backup, Plaintext), 3),
+];

@@ -1,0 +1,194 @@
+//! The true ledger: certified records of a chain with one validator, and of its ancestors.
+
+use aws_lc_rs::{
+    encoding::AsRawBytes,
+    signature::{KeyPair, ML_DSA_87_SIGNING, PqdsaKeyPair},
+};
+use cretoai_archive::{BlockEncoder, ChainProof, Frame, Lineage};
+use cretoai_mldsa::{ExpandedKey, SECRET_KEY};
+use cretoai_types::{
+    AdminPolicy, CheckedVertex, CheckpointCertificate, CheckpointState, Domain, Epoch, Genesis,
+    GenesisMember, Hash, NodeId, Origin, Outcome, Payload, Proposal, PublicKey, Record, Sequence,
+    Signature, SignedGenesis, Signer, Tip, View, outcome_leaves, outcomes_root,
+};
+use std::{collections::BTreeMap, sync::LazyLock};
+
+static VALIDATOR: LazyLock<Key> = LazyLock::new(|| Key::new(1));
+static ADMIN: LazyLock<Key> = LazyLock::new(|| Key::new(2));
+
+/// Signs deterministically. Objects are named by their hash, so hedged signatures would change the
+/// order of listings from run to run.
+struct Key {
+    public: PublicKey,
+    expanded: ExpandedKey,
+    secret: [u8; SECRET_KEY],
+}
+
+impl Key {
+    fn new(seed: u8) -> Self {
+        let pair = PqdsaKeyPair::from_seed(&ML_DSA_87_SIGNING, &[seed; 32]).unwrap();
+        let public: &[u8] = pair.public_key().as_ref();
+        Self {
+            public: PublicKey::from_slice(public).unwrap(),
+            expanded: ExpandedKey::new(public.try_into().unwrap()),
+            secret: pair.private_key().as_raw_bytes().unwrap().as_ref().try_into().unwrap(),
+        }
+    }
+}
+
+impl Signer for Key {
+    fn public_key(&self) -> &PublicKey {
+        &self.public
+    }
+
+    fn sign(&self, message: &[u8]) -> Signature {
+        self.expanded.sign_deterministic(&self.secret, message).unwrap().into()
+    }
+}
+
+pub struct Entry {
+    pub record: Record,
+    pub chain_hash: Hash,
+    pub certificate: Option<CheckpointCertificate>,
+    domain: Domain,
+    vertex: Frame,
+}
+
+pub struct Ledger {
+    pub chain_id: Hash,
+    genesis: SignedGenesis,
+    ancestors: Vec<ChainProof>,
+    tip: Tip,
+    entries: Vec<Entry>,
+    /// The encoded blocks from a sequence to the next certificate, and their last sequence.
+    encoded: BTreeMap<u64, (Vec<u8>, u64)>,
+}
+
+impl Ledger {
+    pub fn new(now_ms: u64) -> Self {
+        let proof = VALIDATOR.sign(&Genesis::possession_message("sim", "a"));
+        let member = GenesisMember { name: "a".into(), key: VALIDATOR.public.clone(), proof };
+        let admins = AdminPolicy::one(ADMIN.public.clone());
+        let genesis = Genesis::new("sim", admins, vec![member], now_ms);
+        Self {
+            chain_id: genesis.chain_id(),
+            genesis: SignedGenesis::sign(genesis, &[&*ADMIN]),
+            ancestors: Vec::new(),
+            tip: Tip::default(),
+            entries: Vec::new(),
+            encoded: BTreeMap::new(),
+        }
+    }
+
+    pub fn end(&self) -> u64 {
+        self.entries.len() as u64
+    }
+
+    /// The last sequence of the ancestors.
+    pub fn opening(&self) -> u64 {
+        self.genesis.genesis.opening().0
+    }
+
+    pub fn get(&self, sequence: u64) -> Option<&Entry> {
+        self.entries.get(sequence.checked_sub(1)? as usize)
+    }
+
+    pub fn contains(&self, record: &Record) -> bool {
+        self.get(record.proposal.sequence.0).is_some_and(|entry| entry.record == *record)
+    }
+
+    /// The sequences in `first..=last` that have a certificate.
+    pub fn checkpoints(&self, first: u64, last: u64) -> Vec<u64> {
+        let is_certified = |entry: &Entry| entry.certificate.is_some();
+        (first..=last).filter(|sequence| self.get(*sequence).is_some_and(is_certified)).collect()
+    }
+
+    /// Appends `count` records with one payload each, and certifies the last.
+    pub fn append(&mut self, count: u64, topic: &str, data: &[u8], now_ms: u64) {
+        let domain = Domain { chain_id: self.chain_id, epoch: Epoch(0) };
+        for _ in 0..count {
+            let sequence = Sequence(self.end() + 1);
+            let previous = self.entries.last().filter(|entry| entry.domain == domain);
+            let time_ms = previous.map_or(0, |entry| entry.record.proposal.time_ms + 1).max(now_ms);
+            let prev = previous.map_or(self.chain_id, |entry| entry.chain_hash);
+            let payloads = vec![Payload {
+                key: u128::from(sequence.0).to_le_bytes(),
+                valid_until_ms: time_ms,
+                topic: Some(topic.parse().unwrap()),
+                data: data.to_vec(),
+            }];
+            let (signer, lane, tip) = (&*VALIDATOR, NodeId(0), self.tip);
+            let sealed =
+                CheckedVertex::seal(&domain, signer, lane, tip, vec![], time_ms, payloads, vec![]);
+            self.tip = sealed.tip();
+            let (outcomes, cut) = (vec![Outcome::Executed], vec![self.tip]);
+            let record = Record {
+                proposal: Proposal { sequence, prev, time_ms, origin_view: View(0), cut },
+                vertices: vec![sealed.id()],
+                outcomes: outcomes_root(&outcome_leaves([(&sealed, outcomes.as_slice())])),
+            };
+            // Segments keep no signatures of vertices.
+            let ordered =
+                cretoai_archive::OrderedVertex { vertex: sealed.vertex().clone(), outcomes };
+            let (mut vertex, outcomes) = Frame::Vertex(Box::new(ordered)).into_vertex().unwrap();
+            vertex.signature = None;
+            let (vertex, chain_hash) =
+                (Frame::of_vertex(vertex, outcomes), record.chain_hash(&domain));
+            self.entries.push(Entry { record, chain_hash, certificate: None, domain, vertex });
+        }
+        let last = self.entries.last_mut().unwrap();
+        let state = CheckpointState {
+            epoch: domain.epoch,
+            sequence: last.record.proposal.sequence,
+            chain_hash: last.chain_hash,
+            tips: Vec::new(),
+            root: Hash::ZERO,
+            successor: None,
+        };
+        let signatures = vec![(NodeId(0), VALIDATOR.sign(&state.signing_message(self.chain_id)))];
+        last.certificate = Some(CheckpointCertificate { state, signatures });
+    }
+
+    /// The certificates of a node whose newest checkpoint is `end`.
+    pub fn lineage(&self, end: u64) -> Lineage {
+        Lineage(self.ancestors.iter().cloned().chain([self.proof(end)]).collect())
+    }
+
+    fn proof(&self, end: u64) -> ChainProof {
+        let checkpoint = self.get(end).unwrap().certificate.clone();
+        ChainProof { genesis: self.genesis.clone(), epochs: Vec::new(), checkpoint }
+    }
+
+    /// Returns the blocks from `first` to the next certificate, and the sequence of that.
+    pub fn blocks(&mut self, first: u64) -> &(Vec<u8>, u64) {
+        self.encoded.entry(first).or_insert_with(|| {
+            let (mut encoder, mut blocks, mut last) = (BlockEncoder::default(), Vec::new(), 0);
+            for entry in &self.entries[first as usize - 1..] {
+                let certificate = entry.certificate.clone().map(Box::new).map(Frame::Checkpoint);
+                let frames = [Frame::Record(entry.record.clone()), entry.vertex.clone()];
+                for frame in frames.into_iter().chain(certificate) {
+                    blocks.extend(encoder.push(entry.domain, frame).unwrap());
+                }
+                last = entry.record.proposal.sequence.0;
+                if entry.certificate.is_some() {
+                    break;
+                }
+            }
+            blocks.extend(encoder.flush().unwrap());
+            (blocks.iter().map(|block| block.as_bytes()).collect::<Vec<_>>().concat(), last)
+        })
+    }
+
+    /// Discards the records after the checkpoint `end`, and continues as a new chain.
+    pub fn restore(&mut self, end: u64, now_ms: u64) {
+        let proof = self.proof(end);
+        let checkpoint = proof.checkpoint.clone().unwrap();
+        let origin = Some(Origin { chain_id: self.chain_id, checkpoint, time_ms: now_ms });
+        let genesis = Genesis { origin, created_ms: now_ms, ..self.genesis.genesis.clone() };
+        self.ancestors.push(proof);
+        (self.chain_id, self.tip) = (genesis.chain_id(), Tip::default());
+        self.genesis = SignedGenesis::sign(genesis, &[&*ADMIN]);
+        self.entries.truncate(end as usize);
+        self.encoded.clear();
+    }
+}

@@ -1,0 +1,357 @@
+//! Starts the product's programs as an administrator or the operator would.
+
+use crate::{
+    checker::{Status, unreported_end},
+    node::{Client, EmptyNode},
+    operator::Backup,
+    scenario::Simulation,
+    scheduler::{Process, Trigger},
+    store::Store,
+    violation::{Actor, Cause, Invariant},
+    world::Shared,
+};
+use anyhow::Result;
+use cretoai_backup::{
+    BackupError,
+    archiver::Archiver,
+    create::Subject,
+    history::{LATEST, resolve},
+    inventory::{accept_loss, rebuild},
+    jobs::{self, Report, Verification},
+    key::BackupKey,
+    point::Point,
+    prune::{Retention, Tracked, prune_tracked},
+    reader::Reader,
+    repository::Repository,
+    restore::{open, restore_into},
+    timeline::Retained,
+};
+use cretoai_http_api::ReadBackend;
+use cretoai_types::{Hash, Sequence};
+use std::{
+    cell::RefCell, collections::BTreeSet, ops::RangeInclusive, rc::Rc, sync::Arc, time::Duration,
+};
+
+const CLUSTER: &str = "prod";
+const MAX_LAG: Duration = Duration::from_secs(60);
+const EXPIRY_DELAY: Duration = Duration::from_hours(6);
+
+/// The result of a job. It is empty while the job runs, and after a kill.
+pub type Outcome<T> = Rc<RefCell<Option<Result<T>>>>;
+
+/// The circumstances of one start of a program.
+#[derive(Clone, Debug)]
+pub struct Launch {
+    /// The key ring. The last key encrypts.
+    pub keys: Vec<u8>,
+    pub trigger: Option<Trigger>,
+}
+
+pub struct RunningArchiver {
+    pub process: Process,
+    pub archiver: Rc<Archiver>,
+    pub keys: Vec<u8>,
+}
+
+pub struct RunningReader {
+    process: Process,
+    reader: Arc<Reader>,
+}
+
+fn repository(process: &Process, bucket: usize, keys: &[u8]) -> Repository {
+    let keys = keys.iter().rev().map(|key| BackupKey::read(&Hash([*key; 32]).to_string()).unwrap());
+    let (mut keys, chain_id) = (keys, process.shared.lock().ledger.chain_id);
+    let store = Arc::new(Store { process: process.clone(), bucket });
+    Repository::new(store, &bucket.to_string(), "", chain_id, keys.next())
+        .with_old_keys(keys.collect())
+        .with_clock(Arc::new(process.shared.clone()))
+}
+
+impl Simulation {
+    /// A start with the right keys and without a disruption.
+    pub fn normal(&self) -> Launch {
+        Launch { keys: self.keys.clone(), trigger: None }
+    }
+
+    fn register(&self, actor: Actor, command: &str, launch: &Launch) -> (Process, Repository) {
+        let process = self.scheduler.register(actor, launch.trigger);
+        process.log(format_args!("starts: {command}, with keys {:?}", launch.keys));
+        let destination = self.shared.lock().destination;
+        let repository = repository(&process, destination, &launch.keys);
+        (process, repository)
+    }
+
+    fn job<T: 'static>(
+        &mut self,
+        (actor, command): (Actor, &str),
+        launch: &Launch,
+        work: impl AsyncFnOnce(&Process, Repository) -> Result<T> + 'static,
+    ) -> Outcome<T> {
+        let ((process, repository), outcome) =
+            (self.register(actor, command, launch), Outcome::default());
+        let (own, slot) = (process.clone(), Rc::clone(&outcome));
+        self.scheduler.spawn(&process, async move {
+            let result = work(&own, repository).await;
+            match &result {
+                Ok(_) => own.log("ends"),
+                Err(error) => {
+                    own.log(format_args!("fails: {}", error.to_string().lines().next().unwrap()))
+                }
+            }
+            slot.replace(Some(result));
+        });
+        outcome
+    }
+
+    /// Waits for a job that nothing disrupts.
+    pub async fn finish<T>(&mut self, outcome: Outcome<T>) -> Result<T> {
+        while outcome.borrow().is_none() {
+            self.scheduler.settle().await;
+        }
+        outcome.take().unwrap()
+    }
+
+    /// `create`, and then `verify --prune`, with `--node` unless an operator sends the watermark.
+    pub fn back_up(&mut self, node: usize, launch: &Launch) -> Outcome<()> {
+        let config = self.config;
+        self.job(
+            (Actor::Backup, &format!("back up node {node}")),
+            launch,
+            async move |process, repository| {
+                let (chain_id, opened_at) =
+                    (process.shared.with(|world| world.ledger.chain_id), repository.now());
+                let subject = Subject {
+                    chain_id,
+                    cluster: CLUSTER.into(),
+                    node: node.to_string(),
+                    opened_at,
+                };
+                let prune = Some((
+                    Retention { count: Some(config.keep), max_age: None },
+                    Tracked::default(),
+                ));
+                let options =
+                    Verification { reread: config.reread, prune, ..Verification::default() };
+                let verified = async {
+                    let source = Client::open(process, node);
+                    let created =
+                        jobs::create(&source, &repository, subject, config.requires_archived)
+                            .await?;
+                    let connect = || Ok((!config.has_operator).then(|| process.clone()));
+                    let result = jobs::verify(&repository, &created.id, options, connect).await?;
+                    process.log(format_args!(
+                        "missing: {}, pruned: {}",
+                        result["missingRecords"], result["pruned"]
+                    ));
+                    anyhow::Ok(created)
+                };
+                let verified = verified.await;
+                process.shared.lock().operator =
+                    verified.as_ref().ok().map(|it| Backup::new(it.clone(), process.id));
+                verified.map(drop)
+            },
+        )
+    }
+
+    pub fn verify_latest(&mut self, launch: &Launch) -> Outcome<()> {
+        self.job((Actor::Backup, "verify latest"), launch, async |_, repository| {
+            let id = resolve(&repository, LATEST).await?;
+            jobs::verify(&repository, &id, Verification::default(), || Ok(None::<Process>))
+                .await
+                .map(drop)
+        })
+    }
+
+    pub fn prune(&mut self, keep: usize, launch: &Launch) -> Outcome<()> {
+        self.job(
+            (Actor::Prune, &format!("prune --keep {keep}")),
+            launch,
+            async move |process, repository| {
+                let retention = Retention { count: Some(keep), max_age: None };
+                let pruned = prune_tracked(&repository, retention, None, Tracked::default()).await;
+                process.log(format_args!("{pruned:?}"));
+                Ok(())
+            },
+        )
+    }
+
+    pub fn check(&mut self, is_quick: bool, launch: &Launch) -> Outcome<Report> {
+        let command = if is_quick { "check --quick" } else { "check" };
+        let before = self.shared.with(|world| world.buckets[world.destination].clone());
+        self.job((Actor::Check, command), launch, async move |process, repository| {
+            let report = jobs::check(&repository, is_quick).await?;
+            let (checked, problems) = (&report.checked, &report.problems);
+            let holes = checked.holes.iter().map(|hole| (hole.first..=hole.last, hole.accepted));
+            let status = Status {
+                actor: Actor::Check,
+                records: checked.first..=checked.sequence,
+                holes: holes.collect(),
+                has_other_problem: problems.len()
+                    > usize::from(checked.holes.iter().any(|hole| !hole.accepted)),
+                has_read_all: !is_quick,
+            };
+            process
+                .log(format_args!("{:?}, holes {:?}: {problems:?}", status.records, status.holes));
+            let mut world = process.shared.lock();
+            if !world.programs[process.id].saw_mount_point {
+                world.judge_status(&before, &status);
+            } else if problems.is_empty() && !world.is_on_a_node(1) {
+                world.violate((Invariant::Named, Actor::Check, Cause::Unmounted), "it passes");
+            }
+            Ok(report)
+        })
+    }
+
+    pub fn rebuild(&mut self) -> Outcome<()> {
+        self.job((Actor::Repair, "rebuild"), &self.normal(), async |process, repository| {
+            let chain_id = process.shared.lock().ledger.chain_id;
+            rebuild(&repository, chain_id, Some(CLUSTER)).await?;
+            Ok(())
+        })
+    }
+
+    pub fn accept_loss(&mut self, records: RangeInclusive<u64>) -> Outcome<()> {
+        let command = format!("accept-loss {records:?}");
+        self.job((Actor::Repair, &command), &self.normal(), async |process, repository| {
+            accept_loss(&repository, records.clone()).await?;
+            let mut world = process.shared.lock();
+            world.accepted.extend(records.clone());
+            world.ever_accepted.extend(records);
+            Ok(())
+        })
+    }
+
+    /// Copies the earlier destination, which the administrator retires if that succeeds.
+    pub fn copy(&mut self, earlier: usize, launch: &Launch) -> Outcome<()> {
+        let keys = launch.keys.clone();
+        self.job((Actor::Copy, "copy"), launch, async move |process, to| {
+            jobs::copy(&repository(process, earlier, &keys), &to).await?;
+            process.shared.lock().retire(process.id);
+            Ok(())
+        })
+    }
+
+    /// Restores `latest` into an empty node. Returns the records that it has then.
+    pub async fn restore(
+        &mut self,
+        point: Option<u64>,
+        max_size: Option<u64>,
+    ) -> Result<RangeInclusive<u64>> {
+        let command = format!("restore latest, sequence {point:?}, max size {max_size:?}");
+        let outcome = self.job(
+            (Actor::Restore, &command),
+            &self.normal(),
+            async move |process, repository| {
+                let node = EmptyNode { process: process.clone(), records: Arc::default() };
+                let (timeline, nodes) =
+                    (open(&repository, LATEST, None).await?, vec![Box::new(node.clone()) as _]);
+                let retained = Retained { max_age: None, max_size };
+                let result = restore_into(
+                    &repository,
+                    timeline,
+                    point.map(Point::Sequence),
+                    retained,
+                    nodes,
+                )
+                .await?;
+                let (stated, held) =
+                    (result.first.unwrap_or(1)..=result.sequence, node.records.lock().unwrap());
+                process.log(format_args!("restored {stated:?}"));
+                judge_restore(&process.shared, &stated, &(held.start..=held.end - 1), point);
+                Ok(stated)
+            },
+        );
+        self.finish(outcome).await
+    }
+
+    /// Restores `latest`, or else up to the sequence that its refusal names.
+    pub async fn restore_newest(&mut self) -> Result<RangeInclusive<u64>> {
+        let result = self.restore(None, None).await;
+        match result.as_ref().map_err(|error| error.downcast_ref()) {
+            Err(Some(
+                BackupError::Gap { sequence, .. } | BackupError::Unreadable { sequence, .. },
+            )) => self.restore(Some(*sequence), None).await,
+            _ => result,
+        }
+    }
+
+    pub fn start_archiver(&mut self, launch: &Launch) {
+        let (process, own) = self.register(Actor::Archiver, "archive", launch);
+        let (chain_id, earlier, max_age) =
+            self.shared.with(|world| (world.ledger.chain_id, world.earlier, world.max_age));
+        let archiver = Archiver::new(own, process.clone(), (chain_id, CLUSTER), MAX_LAG);
+        let archiver = Rc::new(archiver.with_ancestor_expiry(true));
+        let source = earlier.map(|earlier| repository(&process, earlier, &launch.keys));
+        let (running, Process { shared, id }) = (Rc::clone(&archiver), process.clone());
+        self.scheduler.spawn(&process, async move {
+            let reception = source.map(|source| running.receive_from(Ok(source), Duration::ZERO));
+            let reception = async {
+                if let Some(reception) = reception {
+                    reception.await;
+                    assert!(running.status().history_received);
+                    shared.with(|world| (world.earlier == earlier).then(|| world.retire(id)));
+                }
+            };
+            let expiry = async {
+                if let Some(max_age) = max_age {
+                    running.run_expiry(max_age, EXPIRY_DELAY).await;
+                }
+            };
+            tokio::join!(biased; running.run(), reception, expiry);
+        });
+        self.archivers.push(RunningArchiver { process, archiver, keys: launch.keys.clone() });
+    }
+
+    /// Stops the archivers and the reader, as a change of their settings does.
+    pub fn stop_services(&mut self) {
+        self.reader = None;
+        for RunningArchiver { process, .. } in self.archivers.drain(..) {
+            process.log("stops");
+            self.shared.lock().kill(process.id);
+        }
+    }
+
+    /// Asks the reader for each checkpoint's record. Returns the ones that it serves.
+    pub async fn read_history(&mut self) -> BTreeSet<u64> {
+        let RunningReader { process, reader } = self.reader.take().unwrap_or_else(|| {
+            let (process, repository) = self.register(Actor::Reader, "serve", &self.normal());
+            RunningReader { process, reader: Reader::new(repository, self.config.reader_cache) }
+        });
+        reader.refresh().await;
+        let (backend, mut served) = (reader.backend(), BTreeSet::new());
+        for sequence in self.shared.with(|world| world.ledger.checkpoints(1, world.ledger.end())) {
+            let Ok(page) = backend.records(Sequence(sequence), 1, None).await else { continue };
+            let Some(record) = page.records.first() else { continue };
+            let mut world = self.shared.lock();
+            if record.chain_hash != world.ledger.get(sequence).unwrap().chain_hash.to_string() {
+                let kind = (Invariant::Contained, Actor::Reader, Cause::WrongRecords);
+                world.violate(kind, format_args!("record {sequence}"));
+            }
+            served.insert(sequence);
+        }
+        process.log(format_args!("serves the checkpoints {served:?}"));
+        self.shared.lock().note_met_damage(process.id);
+        self.reader = Some(RunningReader { process, reader });
+        served
+    }
+}
+
+/// A restore states what the node holds, and `latest` does not end before an archived record.
+fn judge_restore(
+    shared: &Shared,
+    stated: &RangeInclusive<u64>,
+    held: &RangeInclusive<u64>,
+    point: Option<u64>,
+) {
+    let mut world = shared.lock();
+    let (chain, end) = (world.ledger.chain_id.to_string(), *stated.end());
+    let cause = match point {
+        _ if stated != held => Some(Cause::WrongRecords),
+        Some(point) => (point != end).then_some(Cause::WrongRecords),
+        None => unreported_end(&world.buckets[world.destination], &chain, end),
+    };
+    if let Some(cause) = cause {
+        let detail = format!("it states {stated:?}, and the node has {held:?}");
+        world.violate((Invariant::Contained, Actor::Restore, cause), detail);
+    }
+}

@@ -1,0 +1,303 @@
+//! Draws an installation and its history from a seed.
+//!
+//! Each seed enables a random subset of the faults (swarm testing: Groce et al., ISSTA 2012), so
+//! that the enabled ones meet each other often.
+
+use crate::{
+    checker::Status,
+    contents::KEYS,
+    faults::Fault,
+    programs::{RunningArchiver, RunningReader},
+    rng::Rng,
+    scheduler::Scheduler,
+    violation::{Actor, Kind, Violation},
+    world::{DAY, Shared, World},
+};
+use cretoai_backup::verify::Reread;
+use jiff::SignedDuration;
+use std::{collections::BTreeMap, time::Duration};
+use tokio::{runtime::Builder, task::LocalSet, time::advance};
+
+const STEPS: u64 = 24;
+/// Covers one round of the archiver.
+pub const ROUND: Duration = Duration::from_secs(21);
+/// Covers one inventory of the archiver, within which its status must name a hole.
+pub const INVENTORY: Duration = Duration::from_secs(330);
+
+#[derive(Clone, Copy, Debug)]
+pub struct Config {
+    pub has_archiver: bool,
+    pub has_schedule: bool,
+    pub has_operator: bool,
+    /// Whether `create` gets `--require-archived`.
+    pub requires_archived: bool,
+    /// The number of scheduled backups that are kept.
+    pub keep: usize,
+    pub reread: Reread,
+    pub reader_cache: usize,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Step {
+    /// A day or more passes, with new records and the scheduled backup.
+    Day,
+    Write,
+    BackUp,
+    Verify,
+    Prune,
+    Check,
+    /// The administrator checks, and repairs or accepts the holes.
+    Repair,
+    Read,
+    WatchStatus,
+    RotateKey,
+    Fault(Fault),
+}
+
+pub struct Simulation {
+    pub shared: Shared,
+    pub scheduler: Scheduler,
+    pub rng: Rng,
+    pub config: Config,
+    /// The faults of this seed. Empty once they have ended.
+    pub faults: Vec<Fault>,
+    /// The administrator's key ring.
+    pub keys: Vec<u8>,
+    pub archivers: Vec<RunningArchiver>,
+    pub reader: Option<RunningReader>,
+    /// The object that was damaged last. Faults tend to return to it.
+    pub victim: Option<String>,
+    operator: usize,
+}
+
+/// What happened in one seed.
+pub struct Run {
+    pub trace: Vec<String>,
+    /// A hash of all requests in their order.
+    pub digest: blake3::Hash,
+    pub violations: BTreeMap<Kind, Violation>,
+}
+
+pub fn run(seed: u64) -> Run {
+    let runtime = Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();
+    LocalSet::new().block_on(&runtime, async {
+        let mut simulation = Simulation::new(seed);
+        simulation.play().await;
+        let (digest, mut world) =
+            (simulation.scheduler.digest.finalize(), simulation.shared.lock());
+        Run {
+            trace: std::mem::take(&mut world.trace),
+            digest,
+            violations: std::mem::take(&mut world.violations),
+        }
+    })
+}
+
+impl Simulation {
+    fn new(seed: u64) -> Self {
+        let mut rng = Rng::new(seed, "scenario");
+        let (has_archiver, has_operator) = (rng.percent(45), rng.percent(40));
+        let period = SignedDuration::from_hours(rng.pick(&[0, 7 * 24, 7 * 24]));
+        let config = Config {
+            has_archiver,
+            has_schedule: !has_archiver || rng.percent(40),
+            has_operator,
+            requires_archived: has_operator || rng.percent(50),
+            keep: rng.pick(&[1, 1, 2, 4]),
+            reread: Reread { period, limit: None },
+            reader_cache: rng.pick(&[0, 1 << 20]),
+        };
+        let mut world = World::new(rng.pick(&[1, 1, 3]), rng.pick(&[1, 4, 12]));
+        world.max_age = (has_archiver && rng.percent(35)).then_some(4 * DAY);
+        world.is_encrypted = rng.percent(60);
+        let keys = if world.is_encrypted { vec![0] } else { Vec::new() };
+        let faults: Vec<Fault> = Fault::ALL
+            .iter()
+            .filter(|(_, chance)| rng.percent(*chance))
+            .map(|(fault, _)| *fault)
+            .collect();
+        let (nodes, retention, max_age) = (world.nodes.len(), world.node_retention, world.max_age);
+        world.log(format_args!("{config:?}"));
+        world.log(format_args!(
+            "{nodes} nodes keep {retention} records; expiry after {max_age:?}; {faults:?}"
+        ));
+        let shared = Shared::new(world);
+        let scheduler = Scheduler::new(shared.clone(), seed);
+        let operator = scheduler.register(Actor::Operator, None).id;
+        let (archivers, reader, victim) = (Vec::new(), None, None);
+        Self { shared, scheduler, rng, config, faults, keys, archivers, reader, victim, operator }
+    }
+
+    async fn play(&mut self) {
+        use Step::{
+            BackUp, Check, Day, Prune, Read, Repair, RotateKey, Verify, WatchStatus, Write,
+        };
+        let mut steps = vec![Day, Day, Day, Day, Day, Write, Write, BackUp, Verify, Prune];
+        steps.extend([Check, Check, Repair, Repair, Read, WatchStatus, RotateKey]);
+        for fault in &self.faults {
+            steps.extend([Step::Fault(*fault)].repeat(fault.weight()));
+        }
+        self.write();
+        self.step(Day).await;
+        for _ in 0..STEPS {
+            let step = self.rng.pick(&steps);
+            self.step(step).await;
+        }
+        self.end().await;
+    }
+
+    async fn step(&mut self, step: Step) {
+        self.shared.lock().log(format_args!("{step:?}"));
+        let launch = self.draw_launch();
+        match step {
+            Step::Day => {
+                let days = self.rng.pick(&[1, 1, 1, 1, 1, 1, 2, 2, 9, 400]);
+                self.skip(days * DAY).await;
+                self.supervise();
+                self.write();
+                if self.config.has_schedule {
+                    let node = self.any_node();
+                    self.back_up(node, &launch);
+                }
+                self.copy_pending(&launch);
+            }
+            Step::Write => {
+                self.write();
+                self.scheduler.run_for(ROUND).await;
+            }
+            Step::BackUp => {
+                let node = self.any_node();
+                self.back_up(node, &launch);
+            }
+            Step::Verify => drop(self.verify_latest(&launch)),
+            Step::Prune => drop(self.prune(1, &launch)),
+            Step::Check => {
+                let is_quick = self.rng.percent(50);
+                self.check(is_quick, &launch);
+            }
+            Step::Repair => {
+                if self.shared.lock().mount_point.is_none() {
+                    self.scheduler.settle().await;
+                    self.repair().await;
+                }
+            }
+            Step::Read => {
+                self.read_history().await;
+                self.check(true, &launch);
+            }
+            Step::WatchStatus => self.watch_status().await,
+            Step::RotateKey => {
+                if let Some(key) = self.keys.last().map(|key| key + 1).filter(|key| *key < KEYS) {
+                    self.scheduler.settle().await;
+                    self.keys.push(key);
+                    self.stop_services();
+                    self.supervise();
+                }
+            }
+            Step::Fault(fault) => self.inject(fault, &launch).await,
+        }
+        if self.faults.contains(&Fault::Overlap) && self.rng.percent(50) {
+            let requests = self.rng.range(1, 80);
+            self.scheduler.run(Duration::ZERO, requests).await;
+        } else {
+            self.scheduler.settle().await;
+        }
+        self.reconcile();
+    }
+
+    pub fn any_node(&mut self) -> usize {
+        let count = self.shared.lock().nodes.len() as u64;
+        self.rng.range(0, count - 1) as usize
+    }
+
+    pub fn write(&mut self) {
+        for _ in 0..self.rng.range(1, 2) {
+            let count = self.rng.range(1, 2);
+            self.shared.lock().append(count, "audit", b"an event");
+        }
+    }
+
+    /// Lets a long time pass at once. The archivers sleep through it, as on a suspended machine.
+    pub async fn skip(&mut self, duration: Duration) {
+        self.scheduler.settle().await;
+        if !self.shared.lock().is_busy() {
+            advance(duration).await;
+        }
+    }
+
+    /// Starts an archiver if none runs.
+    pub fn supervise(&mut self) {
+        let world = self.shared.lock();
+        self.archivers.retain(|archiver| world.programs[archiver.process.id].is_running());
+        drop(world);
+        if self.config.has_archiver && self.archivers.is_empty() {
+            self.start_archiver(&self.normal());
+        }
+    }
+
+    pub fn reconcile(&self) {
+        if self.config.has_operator {
+            self.shared.lock().renew_watermark(self.operator);
+        }
+    }
+
+    /// Without an archiver, the administrator copies the history of an earlier destination.
+    pub fn copy_pending(&mut self, launch: &crate::programs::Launch) {
+        let earlier = self.shared.lock().earlier;
+        if let Some(earlier) = earlier.filter(|_| !self.config.has_archiver) {
+            self.copy(earlier, launch);
+        }
+    }
+
+    /// Follows the manual: `check`, then `rebuild` for a hole, and `accept-loss` for one that stays
+    /// and that no node can fill.
+    pub async fn repair(&mut self) {
+        let check = self.check(false, &self.normal());
+        if self.finish(check).await.is_ok_and(|report| report.problems.is_empty()) {
+            return;
+        }
+        let rebuild = self.rebuild();
+        drop(self.finish(rebuild).await);
+        let check = self.check(false, &self.normal());
+        let Ok(report) = self.finish(check).await else { return };
+        for hole in report.checked.holes.iter().filter(|hole| !hole.accepted) {
+            if self.shared.with(|world| world.earlier.is_none() && !world.is_on_a_node(hole.last)) {
+                let accept = self.accept_loss(hole.first..=hole.last);
+                drop(self.finish(accept).await);
+            }
+        }
+    }
+
+    /// Gives the archivers time for an inventory, and judges those that report no error then.
+    pub async fn watch_status(&mut self) {
+        if self.archivers.is_empty() {
+            return;
+        }
+        self.scheduler.settle().await;
+        let before = self.shared.with(|world| world.buckets[world.destination].clone());
+        self.scheduler.run_for(INVENTORY).await;
+        for RunningArchiver { process, archiver, .. } in &self.archivers {
+            let reported = archiver.status();
+            process
+                .log(format_args!("reports {:?}, error {:?}", reported.sequence, reported.error));
+            let mut world = self.shared.lock();
+            if world.mount_point.is_some()
+                || world.is_busy()
+                || !world.programs[process.id].is_running()
+            {
+                continue;
+            }
+            world.note_met_damage(process.id);
+            if let (Some(sequence), None) = (reported.sequence, reported.error) {
+                let status = Status {
+                    actor: Actor::Archiver,
+                    records: 1..=sequence,
+                    holes: Vec::new(),
+                    has_other_problem: false,
+                    has_read_all: false,
+                };
+                world.judge_status(&before, &status);
+            }
+        }
+    }
+}

@@ -1,0 +1,227 @@
+//! An object store over a simulated bucket. The checker sees each write and delete.
+
+use crate::{
+    bucket::Object,
+    contents::{Contents, split},
+    scheduler::Process,
+    world::World,
+};
+use async_trait::async_trait;
+use bytes::Bytes;
+use futures::{
+    StreamExt, TryStreamExt,
+    stream::{self, BoxStream},
+};
+use object_store::{
+    CopyOptions, Error, GetOptions, GetResult, GetResultPayload, ListResult, MultipartUpload,
+    ObjectMeta, ObjectStore, PutMode, PutMultipartOptions, PutOptions, PutPayload, PutResult,
+    Result, path::Path,
+};
+use std::{
+    collections::BTreeSet,
+    fmt,
+    time::{Duration, UNIX_EPOCH},
+};
+
+/// One program's client of one bucket.
+#[derive(Clone, Debug)]
+pub struct Store {
+    pub process: Process,
+    pub bucket: usize,
+}
+
+impl fmt::Display for Store {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "bucket {}", self.bucket)
+    }
+}
+
+fn failure(why: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> Error {
+    Error::Generic { store: "simulator", source: why.into() }
+}
+
+impl Store {
+    /// Sends a request. `effect` gets the index of the bucket that it reaches.
+    async fn request<T>(
+        &self,
+        method: &str,
+        path: &Path,
+        effect: impl FnOnce(&mut World, usize) -> Result<T>,
+    ) -> Result<T> {
+        let response = self.process.request(format!("{method} {}:{path}", self.bucket), |world| {
+            let bucket = world.resolve(self.bucket);
+            world.programs[self.process.id].saw_mount_point |= bucket != self.bucket;
+            effect(world, bucket)
+        });
+        response.await.unwrap_or_else(|| Err(failure("the connection was reset")))
+    }
+
+    async fn listing(self, prefix: Path) -> Result<Vec<ObjectMeta>> {
+        self.request("LIST", &prefix, |world, bucket| {
+            if prefix.filename() == Some("objects") {
+                world.programs[self.process.id].listed = world.tick;
+            }
+            let start =
+                if prefix.as_ref().is_empty() { String::new() } else { format!("{prefix}/") };
+            let objects = world.buckets[bucket].objects.range(start.clone()..);
+            let objects = objects.take_while(|(path, _)| path.starts_with(&start));
+            Ok(objects.filter_map(|(_, object)| object.visible_meta()).collect())
+        })
+        .await
+    }
+}
+
+impl World {
+    fn put(&mut self, program: usize, bucket: usize, location: &Path, bytes: Bytes) {
+        let path = location.as_ref();
+        let manifest = self.buckets[bucket].manifest_of(path).map(|manifest| &manifest.contents);
+        let contents = match (split(path).1, manifest) {
+            ("verified", Some(Contents::Manifest { end, .. })) => Contents::Verified { end: *end },
+            _ => Contents::decode(path, &bytes, &self.ledger),
+        };
+        self.log_as(program, format_args!("PUT {bucket}:{path} {contents}"));
+        if split(path).0 == self.ledger.chain_id.to_string() {
+            let end = match &contents {
+                Contents::Verified { end } => *end,
+                Contents::Increment(records) => *records.end(),
+                _ => 0,
+            };
+            self.buckets[bucket].archived_end = self.buckets[bucket].archived_end.max(end);
+        }
+        let meta = ObjectMeta {
+            location: location.clone(),
+            last_modified: (UNIX_EPOCH + Duration::from_millis(self.now_ms())).into(),
+            size: bytes.len() as u64,
+            e_tag: Some(self.tick.to_string()),
+            version: None,
+        };
+        let objects = &mut self.buckets[bucket].objects;
+        let was_read = objects.get(path).is_some_and(|old| old.was_read);
+        let object = Object { meta, bytes, contents, damage: None, was_read };
+        if let Some(old) = objects.insert(path.to_owned(), object) {
+            self.judge_removal(program, bucket, path, &old);
+        }
+        self.judge_write(program, bucket, path);
+    }
+
+    fn get(
+        &mut self,
+        program: usize,
+        bucket: usize,
+        path: &str,
+        options: &GetOptions,
+    ) -> Result<GetResult> {
+        let object = self.buckets[bucket].objects.get_mut(path).filter(|object| object.is_listed());
+        let absent = || Error::NotFound { path: path.to_owned(), source: "no such object".into() };
+        let object = object.ok_or_else(absent)?;
+        let (meta, bytes) = object.visible_meta().zip(object.visible_bytes()).unwrap();
+        options.check_preconditions(&meta)?;
+        let range = options.range.as_ref().map_or(Ok(0..meta.size), |it| it.as_range(meta.size));
+        let range = range.map_err(failure)?;
+        match &mut object.damage {
+            _ if options.head => {}
+            None => object.was_read = true,
+            Some(damage) => {
+                damage.was_read = true;
+                self.programs[program].met.push((bucket, path.to_owned(), damage.tick));
+            }
+        }
+        let body = stream::iter([Ok(bytes.slice(range.start as usize..range.end as usize))]);
+        let payload = GetResultPayload::Stream(body.boxed());
+        Ok(GetResult {
+            payload,
+            meta,
+            range,
+            attributes: <_>::default(),
+            extensions: <_>::default(),
+        })
+    }
+
+    fn delete(&mut self, program: usize, bucket: usize, path: &str) {
+        if !self.buckets[bucket].objects.get(path).is_some_and(Object::is_listed) {
+            return;
+        }
+        let object = self.buckets[bucket].objects.remove(path).unwrap();
+        self.log_as(program, format_args!("DELETE {bucket}:{path} {}", object.contents));
+        self.judge_removal(program, bucket, path, &object);
+        self.buckets[bucket].deleted.insert(path.to_owned(), object);
+    }
+}
+
+#[async_trait]
+impl ObjectStore for Store {
+    async fn put_opts(
+        &self,
+        path: &Path,
+        payload: PutPayload,
+        options: PutOptions,
+    ) -> Result<PutResult> {
+        self.request("PUT", path, |world, bucket| {
+            let exists =
+                world.buckets[bucket].objects.get(path.as_ref()).is_some_and(Object::is_listed);
+            if exists && options.mode == PutMode::Create {
+                return Err(Error::AlreadyExists {
+                    path: path.to_string(),
+                    source: "it exists".into(),
+                });
+            }
+            world.put(self.process.id, bucket, path, payload.into());
+            Ok(PutResult { e_tag: None, version: None, extensions: <_>::default() })
+        })
+        .await
+    }
+
+    async fn put_multipart_opts(
+        &self,
+        _: &Path,
+        _: PutMultipartOptions,
+    ) -> Result<Box<dyn MultipartUpload>> {
+        panic!("multipart uploads are not simulated")
+    }
+
+    async fn get_opts(&self, path: &Path, options: GetOptions) -> Result<GetResult> {
+        let (method, program) = (if options.head { "HEAD" } else { "GET" }, self.process.id);
+        self.request(method, path, |world, bucket| {
+            world.get(program, bucket, path.as_ref(), &options)
+        })
+        .await
+    }
+
+    fn delete_stream(
+        &self,
+        paths: BoxStream<'static, Result<Path>>,
+    ) -> BoxStream<'static, Result<Path>> {
+        let store = self.clone();
+        let delete = move |path: Path| {
+            let store = store.clone();
+            async move {
+                let effect = |world: &mut World, bucket| {
+                    world.delete(store.process.id, bucket, path.as_ref());
+                    Ok(path.clone())
+                };
+                store.request("DELETE", &path, effect).await
+            }
+        };
+        paths.and_then(delete).boxed()
+    }
+
+    fn list(&self, prefix: Option<&Path>) -> BoxStream<'static, Result<ObjectMeta>> {
+        let listing = stream::once(self.clone().listing(prefix.cloned().unwrap_or_default()));
+        listing.map_ok(|objects| stream::iter(objects).map(Ok)).try_flatten().boxed()
+    }
+
+    async fn list_with_delimiter(&self, prefix: Option<&Path>) -> Result<ListResult> {
+        let prefix = prefix.cloned().unwrap_or_default();
+        let (depth, mut directories) = (prefix.parts().count() + 1, BTreeSet::<Path>::new());
+        let mut objects = self.clone().listing(prefix).await?;
+        for nested in objects.extract_if(.., |meta| meta.location.parts().count() > depth) {
+            directories.insert(nested.location.parts().take(depth).collect());
+        }
+        let common_prefixes = directories.into_iter().collect();
+        Ok(ListResult { common_prefixes, objects, extensions: <_>::default() })
+    }
+
+    async fn copy_opts(&self, _: &Path, _: &Path, _: CopyOptions) -> Result<()> {
+        panic!("server-side copies are not simulated")
+    }
+}

@@ -1,0 +1,107 @@
+//! The classification of violations. `docs/internals/archive-invariants.md` states the invariants.
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Invariant {
+    /// 1: the last intact copy of a record is never given up unasked.
+    LastCopy,
+    /// 2: every missing record is named, and known damage is reported.
+    Named,
+    /// 3: one bad object costs at most the records in it.
+    Contained,
+    /// 4: the archive heals, or names the command that is needed.
+    Heals,
+    /// An encrypted archive is never continued in plaintext.
+    Encrypted,
+}
+
+/// The part of the product that acted. The deletes of a merge count as `Prune`, and its
+/// verification as `Backup`, because they are the same code.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Actor {
+    Backup,
+    Prune,
+    Expiry,
+    Archiver,
+    Operator,
+    /// The archiver, `verify --node` or the operator, as the sender of a watermark.
+    Watermark,
+    Copy,
+    /// `check`, and the same inventory in the archiver's status.
+    Check,
+    Repair,
+    Restore,
+    /// The history reader. For `NotReported`, any program but `check` that reads records.
+    Reader,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Cause {
+    /// It relied on a copy that is listed, but damaged.
+    DamagedCopy,
+    /// It relied on a copy whose size is wrong.
+    WrongSize,
+    /// It relied on a damaged copy that no program has read since it was written.
+    NeverRead,
+    /// It relied on a copy that is marked as unreadable.
+    MarkedCopy,
+    /// It relied on a copy that a fault has removed.
+    LostCopy,
+    /// It relied on a copy that another program has deleted.
+    DeletedCopy,
+    /// It relied on no copy that is still there.
+    NoCopy,
+    /// It copied a backup's marker, but not its objects that have expired or are in newer ones.
+    PartialBackup,
+    /// The records are in an object that no verified backup names.
+    Orphan,
+    /// It took the empty directory under a mount point for the archive.
+    Unmounted,
+    /// It has read a damaged object, and `check --quick` does not know.
+    NotReported,
+    /// The mark of a damaged object stayed in the directory of an ancestor.
+    MarkNotInherited,
+    /// A loss counts as accepted although its records had returned in between.
+    StaleAcceptance,
+    /// A loss counts as accepted that nobody ever accepted.
+    NeverAccepted,
+    /// The ledger starts late, although the bucket records an earlier start.
+    StartIgnored,
+    /// The ledger starts late, and the bucket does not record its start.
+    StartUnknown,
+    /// The ledger ends early: a later backup has lost its manifest or its marker.
+    EndLost,
+    /// The ledger ends before a verified backup whose manifest is damaged.
+    EndDamaged,
+    /// The same, but a wrong clock has dated that backup before the one that is used.
+    EndMisdated,
+    /// The ledger ends before a listed increment.
+    EndBeforeIncrement,
+    /// The ledger ends before an intact, verified backup.
+    EndIgnored,
+    /// It delivered other records than the ledger has, or than it says.
+    WrongRecords,
+    /// Other records are unavailable because of one bad object of this type, or without any.
+    BadRecords,
+    BadIncrement,
+    BadManifest,
+    BadCertificates,
+    BadMarker,
+    BadDocument,
+    NothingBad,
+    /// A restore to a point fails on an object that it would not keep.
+    BadSkippedObject,
+    /// It still fails, long after the faults have ended.
+    KeepsFailing,
+    /// A hole stays although a node has its records.
+    NotRepaired,
+    /// It wrote records without a key.
+    Plaintext,
+}
+
+pub type Kind = (Invariant, Actor, Cause);
+
+pub struct Violation {
+    pub detail: String,
+    /// The number of lines that the trace had then.
+    pub trace_length: usize,
+}

@@ -1,0 +1,153 @@
+//! The state that all simulated programs share.
+
+use crate::{
+    bucket::Bucket,
+    ledger::Ledger,
+    node::Node,
+    operator::Backup,
+    scheduler::{Program, Request},
+    violation::{Kind, Violation},
+};
+use cretoai_bucket::clock::Clock;
+use jiff::Timestamp;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+    sync::{Arc, Mutex, MutexGuard},
+    time::Duration,
+};
+use tokio::{sync::Notify, time::Instant};
+
+pub const DAY: Duration = Duration::from_hours(24);
+/// The true time at which a run starts: 2030-01-01.
+const START_MS: u64 = 1_893_456_000_000;
+
+pub struct World {
+    pub ledger: Ledger,
+    pub nodes: Vec<Node>,
+    /// The number of newest records that the nodes' retention keeps.
+    pub node_retention: u64,
+    pub buckets: Vec<Bucket>,
+    /// The bucket that the cluster archives to.
+    pub destination: usize,
+    /// The previous destination, until it is retired.
+    pub earlier: Option<usize>,
+    /// The directory that programs see instead of the destination while its disk is not mounted.
+    pub mount_point: Option<usize>,
+    /// The age from which the administrator wants records to expire.
+    pub max_age: Option<Duration>,
+    pub is_encrypted: bool,
+    /// The records whose loss the administrator has accepted, and that have not returned since.
+    pub accepted: BTreeSet<u64>,
+    pub ever_accepted: BTreeSet<u64>,
+    /// The backup whose watermark the operator renews.
+    pub operator: Option<Backup>,
+    /// The error of the programs' clock. The bucket and the chain have the true time.
+    pub clock_offset_ms: i64,
+    pub programs: Vec<Program>,
+    /// The requests that wait for the scheduler.
+    pub pending: Vec<Request>,
+    /// Orders requests and faults.
+    pub tick: u64,
+    pub trace: Vec<String>,
+    /// The first violation of each kind.
+    pub violations: BTreeMap<Kind, Violation>,
+    started: Instant,
+}
+
+impl World {
+    pub fn new(nodes: usize, node_retention: u64) -> Self {
+        Self {
+            ledger: Ledger::new(START_MS),
+            nodes: (0..nodes).map(|_| Node::new(1)).collect(),
+            node_retention,
+            buckets: vec![Bucket::default()],
+            destination: 0,
+            earlier: None,
+            mount_point: None,
+            max_age: None,
+            is_encrypted: false,
+            accepted: BTreeSet::new(),
+            ever_accepted: BTreeSet::new(),
+            operator: None,
+            clock_offset_ms: 0,
+            programs: Vec::new(),
+            pending: Vec::new(),
+            tick: 0,
+            trace: Vec::new(),
+            violations: BTreeMap::new(),
+            started: Instant::now(),
+        }
+    }
+
+    pub fn now_ms(&self) -> u64 {
+        START_MS + self.started.elapsed().as_millis() as u64
+    }
+
+    pub const fn next_tick(&mut self) -> u64 {
+        self.tick += 1;
+        self.tick
+    }
+
+    /// The bucket that a program reaches at the address of `bucket`.
+    pub fn resolve(&self, bucket: usize) -> usize {
+        self.mount_point.filter(|_| bucket == self.destination).unwrap_or(bucket)
+    }
+
+    pub fn is_expired(&self, sequence: u64) -> bool {
+        self.max_age.zip(self.ledger.get(sequence)).is_some_and(|(max_age, entry)| {
+            entry.record.proposal.time_ms + max_age.as_millis() as u64 <= self.now_ms()
+        })
+    }
+
+    pub fn log(&mut self, line: impl fmt::Display) {
+        let seconds = self.started.elapsed().as_secs();
+        let (day, hour, minute) = (seconds / 86_400, seconds / 3600 % 24, seconds / 60 % 60);
+        self.trace.push(format!("day {day} {hour:02}:{minute:02}:{:02} {line}", seconds % 60));
+    }
+
+    pub fn violate(&mut self, kind: Kind, detail: impl fmt::Display) {
+        if !self.violations.contains_key(&kind) {
+            self.log(format_args!("VIOLATION {kind:?}: {detail}"));
+            let violation =
+                Violation { detail: detail.to_string(), trace_length: self.trace.len() };
+            self.violations.insert(kind, violation);
+        }
+    }
+}
+
+/// A handle to the world. It is also the clock of the programs.
+#[derive(Clone)]
+pub struct Shared {
+    world: Arc<Mutex<World>>,
+    /// Wakes the scheduler for a new request or the end of a program.
+    pub activity: Arc<Notify>,
+}
+
+impl Shared {
+    pub fn new(world: World) -> Self {
+        Self { world: Arc::new(Mutex::new(world)), activity: Arc::default() }
+    }
+
+    pub fn lock(&self) -> MutexGuard<'_, World> {
+        self.world.lock().unwrap()
+    }
+
+    /// Like [`Self::lock`], for async functions, which must not hold the guard across an await.
+    pub fn with<T>(&self, action: impl FnOnce(&mut World) -> T) -> T {
+        action(&mut self.lock())
+    }
+}
+
+impl fmt::Debug for Shared {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("the simulated world")
+    }
+}
+
+impl Clock for Shared {
+    fn now(&self) -> Timestamp {
+        let world = self.lock();
+        Timestamp::from_millisecond(world.now_ms().cast_signed() + world.clock_offset_ms).unwrap()
+    }
+}
