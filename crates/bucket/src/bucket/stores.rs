@@ -66,7 +66,10 @@ pub(crate) fn s3(
     };
     let credentials = Arc::clone(store.credentials());
     connector.sign_with(Arc::clone(&credentials), region);
-    Ok((Arc::new(store), Some(S3Api { url, region: region.clone(), credentials, connector })))
+    Ok((
+        Arc::new(store),
+        Some(S3Api { url, region: region.clone(), credentials, connector, retry: bucket.retry }),
+    ))
 }
 
 /// The endpoint, with the bucket in its host name if requests are virtual-hosted.

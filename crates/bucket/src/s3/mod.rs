@@ -4,7 +4,7 @@ mod lock;
 mod undelete;
 
 use crate::http::Connector;
-use ::http::{Method, Request};
+use ::http::{Method, Request, StatusCode};
 use object_store::{
     aws::{AwsAuthorizer, AwsCredentialProvider},
     client::{HttpRequestBody, HttpResponse, HttpService},
@@ -12,12 +12,13 @@ use object_store::{
 };
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use std::time::Duration;
+use tokio::time::Instant;
 
 /// Concurrent requests.
 const CONCURRENCY: usize = 16;
-/// Attempts for each request, and the backoff after the first.
-const ATTEMPTS: u32 = 4;
-const BACKOFF: Duration = Duration::from_millis(500);
+/// The backoff after the first failure. It doubles up to the maximum.
+const BACKOFF: Duration = Duration::from_millis(250);
+const MAX_BACKOFF: Duration = Duration::from_secs(15);
 /// The characters that Signature Version 4 escapes in a path.
 const ESCAPED: &AsciiSet =
     &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~').remove(b'/');
@@ -29,6 +30,8 @@ pub(crate) struct S3Api {
     pub(crate) region: String,
     pub(crate) credentials: AwsCredentialProvider,
     pub(crate) connector: Connector,
+    /// How long a failed request is repeated.
+    pub(crate) retry: Duration,
 }
 
 impl std::fmt::Debug for S3Api {
@@ -62,7 +65,7 @@ impl S3Api {
     ) -> Result<HttpResponse, String> {
         let failed = |why: &dyn std::fmt::Display| format!("{method} {object}{query}: {why}");
         let url = format!("{}/{}{query}", self.url, utf8_percent_encode(object.as_ref(), ESCAPED));
-        let mut attempt = 1;
+        let (started, mut backoff) = (Instant::now(), BACKOFF);
         loop {
             let mut request = Request::builder().method(&method).uri(&url);
             if !body.is_empty() {
@@ -77,15 +80,21 @@ impl S3Api {
             signed.map_err(|error| failed(&error))?;
             let why = match self.connector.call(request).await {
                 Ok(response) if response.status().is_success() => return Ok(response),
+                Ok(response) if is_transient(response.status()) => failed(&response.status()),
                 Ok(response) if response.status().is_client_error() => return Ok(response),
-                Ok(response) => failed(&response.status()),
+                Ok(response) => return Err(failed(&response.status())),
                 Err(error) => failed(&error),
             };
-            if attempt == ATTEMPTS {
+            if started.elapsed() >= self.retry {
                 return Err(why);
             }
-            tokio::time::sleep(BACKOFF * attempt).await;
-            attempt += 1;
+            tokio::time::sleep(backoff).await;
+            backoff = (backoff * 2).min(MAX_BACKOFF);
         }
     }
+}
+
+fn is_transient(status: StatusCode) -> bool {
+    matches!(status, StatusCode::TOO_MANY_REQUESTS | StatusCode::REQUEST_TIMEOUT)
+        || (status.is_server_error() && status != StatusCode::NOT_IMPLEMENTED)
 }
