@@ -2,6 +2,9 @@
 //!
 //! A write returns once the file and its directories are synced. Listings are sorted by name, as
 //! those of the object stores are, because callers page through them.
+//!
+//! The file system shows an unmounted disk as an empty directory, and would recreate the archive in
+//! it. So once a directory of the archive has been seen, its absence fails every request.
 
 use crate::BackupError;
 use async_trait::async_trait;
@@ -10,14 +13,62 @@ use futures::{
     stream::{self, BoxStream},
 };
 use object_store::{
-    CopyOptions, GetOptions, GetResult, ListResult, MultipartUpload, ObjectMeta, ObjectStore,
-    PutMultipartOptions, PutOptions, PutPayload, PutResult, Result, local::LocalFileSystem,
-    path::Path,
+    CopyOptions, Error, GetOptions, GetResult, ListResult, MultipartUpload, ObjectMeta,
+    ObjectStore, PutMode, PutMultipartOptions, PutOptions, PutPayload, PutResult, Result,
+    local::LocalFileSystem, path::Path,
 };
-use std::fmt;
+use std::{
+    fmt,
+    fs::File,
+    io::{self, Write},
+    path::PathBuf,
+    sync::{Arc, OnceLock},
+};
 
-#[derive(Debug)]
-pub(super) struct Directory(LocalFileSystem);
+#[derive(Clone, Debug)]
+pub(super) struct Directory {
+    files: Arc<LocalFileSystem>,
+    root: PathBuf,
+    /// The top-level directory of the first object that was seen. Deletes leave directories in place.
+    sentinel: Arc<OnceLock<PathBuf>>,
+}
+
+fn failure(source: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> Error {
+    Error::Generic { store: "directory", source: source.into() }
+}
+
+/// Creates a file unless it exists. `object_store` needs hard links for that, which exFAT and many
+/// network file systems lack.
+fn create_new(
+    path: &std::path::Path,
+    root: &std::path::Path,
+    payload: &PutPayload,
+) -> io::Result<()> {
+    let directory = path.parent().unwrap_or(root);
+    std::fs::create_dir_all(directory)?;
+    // Listings skip the names that end with `#` and a number.
+    let mut staged =
+        tempfile::Builder::new().suffix("#1").make_in(directory, |path| File::create_new(path))?;
+    payload.iter().try_for_each(|chunk| staged.write_all(chunk))?;
+    staged.as_file().sync_all()?;
+    match staged.persist_noclobber(path) {
+        Ok(_) => {}
+        Err(refused) if refused.error.kind() == io::ErrorKind::AlreadyExists => {
+            return Err(refused.error);
+        }
+        // Neither an exclusive rename nor a link works, so a lock excludes other writers.
+        Err(refused) => {
+            let lock = File::create(directory.join("lock#1"))?;
+            lock.lock()?;
+            if path.try_exists()? {
+                return Err(io::ErrorKind::AlreadyExists.into());
+            }
+            refused.file.persist(path)?;
+        }
+    }
+    let mut created = directory.ancestors().take_while(|directory| directory.starts_with(root));
+    created.try_for_each(|directory| File::open(directory)?.sync_all())
+}
 
 impl Directory {
     /// Opens a directory. It is never created, because it may be on a disk that is not mounted.
@@ -31,13 +82,58 @@ impl Directory {
         }
         let files = LocalFileSystem::new_with_prefix(path);
         let files = files.map_err(|error| invalid(&format!("cannot be opened: {error}")))?;
-        Ok(Self(files.with_fsync(true)))
+        let root = std::fs::canonicalize(path);
+        let root = root.map_err(|error| invalid(&format!("cannot be opened: {error}")))?;
+        Ok(Self { files: Arc::new(files.with_fsync(true)), root, sentinel: Arc::default() })
+    }
+
+    async fn check_mounted(&self) -> Result<()> {
+        let directory = self.sentinel.get().unwrap_or(&self.root);
+        tokio::fs::metadata(directory).await.map(drop).map_err(|error| {
+            failure(format!(
+                "the directory {} has vanished ({}); mount its disk again",
+                directory.display(),
+                error.kind()
+            ))
+        })
+    }
+
+    /// Notes that an object exists.
+    fn remember(&self, location: &Path) -> Result<()> {
+        if self.sentinel.get().is_none() {
+            let file = self.files.path_to_filesystem(location)?;
+            let top = file.ancestors().skip(1).find(|path| path.parent() == Some(&self.root));
+            self.sentinel.get_or_init(|| top.unwrap_or(&self.root).to_owned());
+        }
+        Ok(())
+    }
+
+    async fn create(&self, location: &Path, payload: PutPayload) -> Result<PutResult> {
+        let (path, root) = (self.files.path_to_filesystem(location)?, self.root.clone());
+        match tokio::task::spawn_blocking(move || create_new(&path, &root, &payload))
+            .await
+            .map_err(failure)?
+        {
+            Ok(()) => Ok(PutResult { e_tag: None, version: None, extensions: <_>::default() }),
+            Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
+                Err(Error::AlreadyExists { path: location.to_string(), source: error.into() })
+            }
+            Err(error) => Err(failure(error)),
+        }
+    }
+
+    async fn sorted(self, prefix: Option<Path>) -> Result<Vec<ObjectMeta>> {
+        let mut objects: Vec<_> = self.files.list(prefix.as_ref()).try_collect().await?;
+        self.check_mounted().await?;
+        objects.sort_by(|one, other| one.location.cmp(&other.location));
+        objects.first().map_or(Ok(()), |object| self.remember(&object.location))?;
+        Ok(objects)
     }
 }
 
 impl fmt::Display for Directory {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.fmt(f)
+        self.files.fmt(f)
     }
 }
 
@@ -49,7 +145,12 @@ impl ObjectStore for Directory {
         payload: PutPayload,
         options: PutOptions,
     ) -> Result<PutResult> {
-        self.0.put_opts(location, payload, options).await
+        self.check_mounted().await?;
+        let written = match options.mode {
+            PutMode::Create => self.create(location, payload).await?,
+            _ => self.files.put_opts(location, payload, options).await?,
+        };
+        self.remember(location).and(Ok(written))
     }
 
     async fn put_multipart_opts(
@@ -57,34 +158,39 @@ impl ObjectStore for Directory {
         location: &Path,
         options: PutMultipartOptions,
     ) -> Result<Box<dyn MultipartUpload>> {
-        self.0.put_multipart_opts(location, options).await
+        self.files.put_multipart_opts(location, options).await
     }
 
     async fn get_opts(&self, location: &Path, options: GetOptions) -> Result<GetResult> {
-        self.0.get_opts(location, options).await
+        match self.files.get_opts(location, options).await {
+            Ok(found) => self.remember(location).and(Ok(found)),
+            Err(error) => self.check_mounted().await.and(Err(error)),
+        }
     }
 
     fn delete_stream(
         &self,
         locations: BoxStream<'static, Result<Path>>,
     ) -> BoxStream<'static, Result<Path>> {
-        self.0.delete_stream(locations)
+        let directory = self.clone();
+        let checked = locations.and_then(move |location| {
+            let directory = directory.clone();
+            async move { directory.check_mounted().await.and(Ok(location)) }
+        });
+        self.files.delete_stream(checked.boxed())
     }
 
     fn list(&self, prefix: Option<&Path>) -> BoxStream<'static, Result<ObjectMeta>> {
-        let listed = stream::once(self.0.list(prefix).try_collect::<Vec<_>>());
-        let sorted = listed.map_ok(|mut objects| {
-            objects.sort_by(|one, other| one.location.cmp(&other.location));
-            stream::iter(objects).map(Ok)
-        });
-        sorted.try_flatten().boxed()
+        let listed = stream::once(self.clone().sorted(prefix.cloned()));
+        listed.map_ok(|objects| stream::iter(objects).map(Ok)).try_flatten().boxed()
     }
 
     async fn list_with_delimiter(&self, prefix: Option<&Path>) -> Result<ListResult> {
-        self.0.list_with_delimiter(prefix).await
+        let listed = self.files.list_with_delimiter(prefix).await;
+        self.check_mounted().await.and(listed)
     }
 
     async fn copy_opts(&self, from: &Path, to: &Path, options: CopyOptions) -> Result<()> {
-        self.0.copy_opts(from, to, options).await
+        self.files.copy_opts(from, to, options).await
     }
 }
