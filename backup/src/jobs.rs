@@ -11,7 +11,7 @@ use crate::{
     verify::{Reread, verify_with},
 };
 use anyhow::{Result, bail};
-use cretoai_control::archiver::WatermarkSource;
+use cretoai_control::archiver::{ArchiveIdentity, PruningStatus, WatermarkSource};
 use cretoai_types::Hash;
 use serde_json::{Value, json};
 
@@ -59,12 +59,25 @@ pub async fn verify<N: Nodes>(
     connect: impl FnOnce() -> Result<Option<N>>,
 ) -> Result<Value> {
     let mut result = json!(verify_with(repository, id, chain_hash, reread, base).await?);
-    add_to_verification(repository, reread, &mut result).await;
+    let identity = Box::pin(add_to_verification(repository, reread, &mut result)).await;
+    let manifest = repository.manifest(id).await?;
+    let identity = match identity {
+        Some(identity) => identity,
+        None => repository.identity(&manifest, false).await?,
+    };
+    // The inventory, or another program, may have met damage since the verification.
+    if repository.has_new_damage(&manifest).await? {
+        repository.check_present(&manifest).await?;
+    }
+    result["archive"] = json!(identity);
     if let Some(nodes) = connect()? {
-        let backup = repository.manifest(id).await?.summary();
-        for (node, response) in
-            watermark::publish(&nodes, WatermarkSource::Backup, Some(&backup)).await
-        {
+        let watermark = watermark::of_backup(&manifest.summary(), Some(identity));
+        let responses = watermark::send(&nodes, WatermarkSource::Backup, Some(watermark)).await;
+        if let Some(refusal) = PruningStatus::refusal(responses.values().flatten()) {
+            tracing::warn!("{refusal}");
+            result["warning"] = json!(refusal);
+        }
+        for (node, response) in responses {
             result["nodes"][node] =
                 response.map_or_else(|error| json!({ "error": error }), |it| json!(it));
         }
@@ -79,15 +92,23 @@ pub async fn verify<N: Nodes>(
 
 /// Re-reads the share of the records before the newest backup that is due, and names a hole as
 /// `missingRecords`. The verified backup itself is sound, so this never fails its verification.
-async fn add_to_verification(repository: &Repository, reread: Reread, result: &mut Value) {
+/// Returns the identity of the archive, unless the inventory failed.
+async fn add_to_verification(
+    repository: &Repository,
+    reread: Reread,
+    result: &mut Value,
+) -> Option<ArchiveIdentity> {
     let checked = async {
         let inventory = Inventory::open(repository).await?.maintain().await?;
-        inventory.reread_older(reread).await
+        let (inventory, overdue) = inventory.reread_older(reread).await?;
+        if let Err(error) = inventory.replicate().await {
+            tracing::warn!(%error, "cannot repair the second copies of older manifests and documents");
+        }
+        Ok::<_, BackupError>((inventory.problem(), overdue, Some(inventory.identity().await?)))
     };
-    let (problem, overdue) = match checked.await {
-        Ok((inventory, overdue)) => (inventory.problem(), overdue),
-        Err(error) => (Some(format!("the inventory failed: {error}")), 0),
-    };
+    let (problem, overdue, identity) = checked
+        .await
+        .unwrap_or_else(|error| (Some(format!("the inventory failed: {error}")), 0, None));
     if let Some(problem) = problem {
         tracing::warn!(problem, "the backup is verified, but the ledger may be incomplete");
         result["missingRecords"] = json!(problem.chars().take(MAX_PROBLEM).collect::<String>());
@@ -95,6 +116,7 @@ async fn add_to_verification(repository: &Repository, reread: Reread, result: &m
     if overdue > 0 {
         result["rereadOverdue"] = json!(overdue + result["rereadOverdue"].as_u64().unwrap_or(0));
     }
+    identity
 }
 
 /// The result of [`check`]. It has passed if there is no problem.

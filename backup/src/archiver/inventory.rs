@@ -87,7 +87,12 @@ impl Archiver {
     }
 
     async fn note_inventory(&self, inventory: Result<Inventory, BackupError>) {
-        let inventory = async { inventory?.maintain().await }.await;
+        let inventory = Box::pin(async {
+            let inventory = inventory?.maintain().await?;
+            self.state().identity = Some(inventory.identity().await?);
+            Ok::<_, BackupError>(inventory)
+        });
+        let inventory = inventory.await;
         let mut state = self.state();
         let nodes_first = state.nodes_first.unwrap_or(u64::MAX);
         let findings = &mut state.inventory;

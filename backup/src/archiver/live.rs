@@ -239,7 +239,14 @@ impl ArchiveSource for Frozen<'_> {
     }
 
     async fn info(&self) -> Result<Option<ArchiveInfo>, ControlError> {
-        Ok(Some(ArchiveInfo { blocks: true, first: self.first, end: self.end() }))
+        // The archiver learns that from the responses to its watermark.
+        let requires_archived = false;
+        Ok(Some(ArchiveInfo {
+            blocks: true,
+            first: self.first,
+            end: self.end(),
+            requires_archived,
+        }))
     }
 
     async fn snapshot(&self) -> Result<Option<Bytes>, ControlError> {

@@ -1,6 +1,6 @@
 //! Merges the increments into a verified backup, and removes what that replaces.
 
-use super::{Archiver, Frozen, needs_merge, too_few};
+use super::{Archiver, Frozen, Inventory, needs_merge, too_few};
 use crate::{
     BackupError,
     create::{Created, Subject, create},
@@ -20,7 +20,7 @@ impl Archiver {
     /// The sequence that a merge must reach to be of use.
     fn merge_target(&self) -> u64 {
         let state = self.state();
-        state.timeline.as_ref().map_or(0, |timeline| {
+        state.timeline.as_ref().map_or(state.recorded_end, |timeline| {
             // Increments cannot continue the timeline, so the backup has to end after it.
             let is_stuck = state.is_stuck && state.base.is_some() && !needs_merge(timeline);
             timeline.manifest.sequence.saturating_add(u64::from(is_stuck))
@@ -125,6 +125,12 @@ impl Archiver {
         if sweeps {
             (repository, self.state().swept_at) =
                 (repository.with_superseded(), Some(Instant::now()));
+        }
+        if sweeps
+            && let Err(error) =
+                async { Inventory::open(&self.repository).await?.replicate().await }.await
+        {
+            warn!(%error, "cannot repair the second copies of older manifests and documents");
         }
         let retention = Retention { count: Some(1), max_age: None };
         let Pruned { failure, warning, .. } = prune(&repository, retention, Some(id), &[]).await;

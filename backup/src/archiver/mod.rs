@@ -27,7 +27,7 @@ use crate::{
 };
 use cretoai_bucket::inventory::Inventory;
 use cretoai_control::{
-    archiver::{ArchiverStatus, WatermarkSource},
+    archiver::{ArchiveIdentity, ArchiverStatus, PruningStatus, WatermarkSource},
     client::ControlError,
 };
 use cretoai_types::Hash;
@@ -87,10 +87,17 @@ struct State {
     merged_at: Option<Instant>,
     /// The verified backup that the timeline starts with.
     base: Option<Summary>,
+    /// The archive that has this backup.
+    identity: Option<ArchiveIdentity>,
+    /// Says why nodes refuse the watermark.
+    refusal: Option<String>,
+    /// The end of the newest backup, even if that is damaged.
+    recorded_end: u64,
     /// Consecutive rounds in which most nodes lacked the end of the archive.
     rounds_behind: u32,
     /// Rounds since the last audit.
     rounds_cached: u32,
+    audited_at: Option<Instant>,
     /// The evidence of a rollback. It stands until a round succeeds.
     rollback: Option<String>,
     lock_warning: Option<String>,
@@ -175,6 +182,7 @@ impl Archiver {
             &state.rollback,
             &state.reception.pending,
             &state.inventory.problem,
+            &state.refusal,
             &state.error,
             &state.merge_error,
             &state.inventory.error,
@@ -189,6 +197,7 @@ impl Archiver {
         errors.dedup();
         let is_degraded = state.rollback.is_some()
             || state.reception.pending.is_some()
+            || state.refusal.is_some()
             || state.inventory.is_degraded()
             || state.prune_warning.as_ref().is_some_and(|text| text.starts_with(LAST_COPY_WARNING))
             || state.merge_failures >= MERGE_FAILURES;
@@ -261,16 +270,21 @@ impl Archiver {
     pub async fn round(&self) -> Result<bool, BackupError> {
         let _round = self.round.lock().await;
         let mut result = self.try_round().await;
+        if result.is_ok() && !cretoai_bucket::planted!(WatermarkIgnoresDamage) {
+            result = self.reopen_if_damaged().await.and_then(|is_open| Ok(is_open && result?));
+        }
         // Whatever keeps a round from reading the bucket may also have destroyed the backup.
         let base = self.state().base.clone().filter(|_| result.is_ok());
-        let nodes =
-            watermark::publish(&*self.nodes, WatermarkSource::Archiver, base.as_ref()).await;
+        let identity = self.state().identity.clone();
+        let watermark = base.as_ref().map(|base| watermark::of_backup(base, identity));
+        let nodes = watermark::send(&*self.nodes, WatermarkSource::Archiver, watermark).await;
         let is_blocked = 3 * nodes.values().flatten().filter(|it| it.blocked).count() > nodes.len();
         let required = nodes.values().flatten().filter(|node| node.required).count();
         if base.is_none() && result.is_ok() && 3 * required > nodes.len() {
             result = self.repository.require_whole_ledger().await.and(result);
         }
         let mut state = self.state();
+        state.refusal = PruningStatus::refusal(nodes.values().flatten());
         state.error = result.as_ref().err().map(ToString::to_string);
         match &result {
             Err(error @ BackupError::Diverged(_)) => state.rollback = Some(error.to_string()),
@@ -281,7 +295,7 @@ impl Archiver {
             base.key != self.repository.key_id()
                 || state.has_expired_segments
                 || self.repository.now().duration_since(base.made_at) >= MERGE_AGE
-                || (is_blocked && state.sequence > Some(base.sequence))
+                || (is_blocked && state.refusal.is_none() && state.sequence > Some(base.sequence))
         });
         let is_due = is_due && state.merged_at.is_none_or(|at| at.elapsed() >= MERGE_INTERVAL);
         state.is_stuck = matches!(result, Ok(false));
@@ -316,12 +330,27 @@ impl Archiver {
         result
     }
 
+    /// Makes sure that the watermark rests on no object that any program has found lost meanwhile.
+    /// Returns whether there still is a timeline.
+    async fn reopen_if_damaged(&self) -> Result<bool, BackupError> {
+        let cached = self.state().timeline.clone();
+        let Some(cached) = cached.filter(|_| self.state().base.is_some()) else { return Ok(true) };
+        if !self.repository.has_new_damage(&cached.manifest).await? {
+            return Ok(true);
+        }
+        self.state().base = None;
+        Box::pin(self.try_round()).await
+    }
+
     /// The timeline in the bucket. The cached one counts only while all its parts are there.
     async fn timeline(&self) -> Result<Option<Timeline>, BackupError> {
         let (repository, cached) = (&self.repository, self.state().timeline.clone());
         self.state().rounds_cached += 1;
-        let is_fresh = self.state().rounds_cached <= AUDIT_ROUNDS;
-        if let Some(cached) = cached {
+        // A process that was stopped has counted no rounds meanwhile.
+        let is_recent =
+            self.state().audited_at.is_some_and(|at| at.elapsed() < self.max_lag * AUDIT_ROUNDS);
+        let is_fresh = is_recent && self.state().rounds_cached <= AUDIT_ROUNDS;
+        if let Some(cached) = cached.filter(|_| self.state().base.is_some()) {
             // Under a retention policy merged increments stay, so the listing skips them.
             let listed = match cached.increments.iter().map(|name| name.first).min() {
                 Some(first) => repository.increments_from(first).await?,
@@ -334,7 +363,8 @@ impl Archiver {
                 return Ok(Some(cached));
             }
         }
-        match self.open().await {
+        self.state().base = None;
+        match Box::pin(self.open()).await {
             Ok(timeline) => return Ok(Some(timeline)),
             // No verified backup is there, or none that the key ring decrypts.
             Err(BackupError::Settings(_) | BackupError::Key { .. }) => {}
@@ -342,7 +372,7 @@ impl Archiver {
             Err(error) => return Err(error),
         }
         let mut state = self.state();
-        (state.sequence, state.complete_at, state.base) = (None, None, None);
+        (state.sequence, state.complete_at) = (None, None);
         Ok(None)
     }
 
@@ -353,13 +383,21 @@ impl Archiver {
         let audited = self.repository.check_page(&base, &after).await?;
         let mut state = self.state();
         (state.audited, state.rounds_cached) = (audited, 0);
+        state.audited_at = Some(Instant::now());
         Ok(())
     }
 
     async fn open(&self) -> Result<Timeline, BackupError> {
         let timeline = Timeline::open_buffered(&self.repository, LATEST, 0).await?;
         let manifest = self.repository.manifest(&timeline.id).await?;
+        self.state().recorded_end = manifest.sequence;
+        self.repository.check_encryption(&self.cluster, &timeline.lineage).await?;
         self.repository.check_present(&manifest).await?;
+        if !timeline.is_verified {
+            let why = "its last verification failed".to_owned();
+            return Err(BackupError::Damaged { object: format!("backup {}", timeline.id), why });
+        }
+        self.state().identity = Some(self.repository.identity(&manifest, false).await?);
         let (mut base, cutoff) = (manifest.summary(), self.repository.cutoff(&self.cluster).await?);
         let expired = expired(cutoff.as_ref(), manifest.start, &manifest.segments);
         // Expired records are no gap, and nodes need not wait for a backup of them.
@@ -371,6 +409,7 @@ impl Archiver {
         self.take_inventory_briefly(Box::pin(inventory)).await;
         let mut state = self.state();
         (state.base, state.rounds_cached) = (Some(base), 0);
+        state.audited_at = Some(Instant::now());
         state.has_expired_segments = has_expired_segments;
         Ok(timeline)
     }

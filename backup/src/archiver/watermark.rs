@@ -5,7 +5,9 @@
 
 use super::Nodes;
 use crate::manifest::Summary;
-use cretoai_control::archiver::{PruningStatus, SetWatermark, Watermark, WatermarkSource};
+use cretoai_control::archiver::{
+    ArchiveIdentity, PruningStatus, SetWatermark, Watermark, WatermarkSource,
+};
 use futures::future::join_all;
 use std::{collections::BTreeMap, time::Duration};
 use tokio::time::timeout;
@@ -19,11 +21,25 @@ pub async fn publish(
     source: WatermarkSource,
     backup: Option<&Summary>,
 ) -> BTreeMap<String, Result<PruningStatus, String>> {
-    let watermark = backup.map(|backup| Watermark {
+    send(nodes, source, backup.map(|backup| of_backup(backup, None))).await
+}
+
+/// Returns the watermark of a verified backup in this archive.
+pub(crate) fn of_backup(backup: &Summary, archive: Option<ArchiveIdentity>) -> Watermark {
+    Watermark {
         first: backup.first,
         sequence: backup.sequence,
         chain_hash: backup.chain_hash.to_string(),
-    });
+        archive: archive.filter(|_| !cretoai_bucket::planted!(WatermarkWithoutIdentity)),
+    }
+}
+
+/// As [`publish`], for a watermark that may name its archive.
+pub(crate) async fn send(
+    nodes: &dyn Nodes,
+    source: WatermarkSource,
+    watermark: Option<Watermark>,
+) -> BTreeMap<String, Result<PruningStatus, String>> {
     let request = &SetWatermark { source, watermark };
     let requests = nodes.resolve().await.into_iter().map(|(name, node)| async move {
         let response = match timeout(TIMEOUT, node.set_watermark(request)).await {

@@ -1,5 +1,5 @@
-//! The commands for the whole ledger in a bucket: `check`, `rebuild`, `accept-loss`, `copy` and
-//! `anchors`.
+//! The commands for the whole ledger in a bucket: `check`, `rebuild`, `accept-loss`, `copy`,
+//! `adopt` and `anchors`.
 
 use super::{source::Source, witnesses::optional_anchor_key};
 use crate::Place;
@@ -11,6 +11,7 @@ use cretoai_backup::{
     jobs::{self, Report},
     repository::Repository,
 };
+use cretoai_control::archiver::ArchiveIdentity;
 use cretoai_verify::extract::parse_time;
 use serde_json::{Value, json};
 use std::{
@@ -65,6 +66,15 @@ pub enum Command {
         #[command(flatten)]
         source: Source,
     },
+    /// Let the nodes prune against this archive, although it has not received the history of the one
+    /// that they have pruned against so far. Deletes nothing.
+    Adopt {
+        #[command(flatten)]
+        place: Place,
+        /// The IDs of that archive, as the message "pruning waits" names them.
+        #[arg(value_name = "ID", required = true, value_parser = archive_id)]
+        ids: Vec<String>,
+    },
     /// Write the witnessed anchors of a period, from the bucket alone. Needs CRETO_ANCHOR_KEY.
     #[command(after_help = "Examples:
   cretoai-backup anchors --bucket chains --chain-id $ID --since 2026-01-01 --file q1.extract.anchors")]
@@ -90,6 +100,11 @@ fn sequences(text: &str) -> Result<RangeInclusive<u64>, &'static str> {
     range.ok_or("name the first and the last sequence, such as 351-512")
 }
 
+fn archive_id(text: &str) -> Result<String, &'static str> {
+    let id = text.trim().to_ascii_lowercase();
+    ArchiveIdentity::is_id(&id).then_some(id).ok_or("an archive's ID has 16 hexadecimal digits")
+}
+
 pub async fn run(command: Command) -> Result<Value> {
     Ok(match command {
         Command::Check { place, quick } => check(&place.open()?, quick).await?,
@@ -101,6 +116,12 @@ pub async fn run(command: Command) -> Result<Value> {
         }
         Command::Copy { place, source } => {
             json!(jobs::copy(&source.open(&place)?, &place.open()?).await?)
+        }
+        Command::Adopt { place, ids } => {
+            let repository = place.open()?;
+            // A mistyped destination has no backup, and fails here.
+            let holes = Inventory::open(&repository).await?.holes();
+            json!({ "ids": repository.adopt(ids.into_iter().collect()).await?, "holes": holes })
         }
         Command::Anchors { place, since, until, file } => {
             export_anchors(&place.open()?, (since.unwrap_or(0), until), &file).await?

@@ -97,7 +97,7 @@ pub async fn run(arguments: Arguments) -> Result<Value> {
 /// Restores into the nodes of `directory`, unless an earlier run has, and starts their chain.
 async fn bootstrap(arguments: &Arguments, directory: &Path) -> Result<Value> {
     let (chain, place) = (NewChain::open(directory)?, &arguments.place);
-    let (old, mut newer) = (place.chain_id, None);
+    let (old, mut newer, mut first, mut warning) = (place.chain_id, None, None, None);
     let saved = chain.saved_genesis(old)?;
     let is_resumed = saved.is_some();
     let signed = match saved {
@@ -113,6 +113,7 @@ async fn bootstrap(arguments: &Arguments, directory: &Path) -> Result<Value> {
             };
             let restored;
             (restored, newer) = copy(arguments, open).await?;
+            (first, warning) = (restored.first, restored.warning.clone());
             chain.sign(&nodes, (old, &restored)).await?
         }
     };
@@ -124,6 +125,8 @@ async fn bootstrap(arguments: &Arguments, directory: &Path) -> Result<Value> {
         "genesis": directory.join(cretoai_control::bootstrap::GENESIS_FILE),
         "genesisExisted": is_resumed,
         "newerBackup": newer,
+        "first": first,
+        "warning": warning,
     }))
 }
 

@@ -1,7 +1,7 @@
 //! Serves the records in a bucket to a gateway: `cretoai-backup serve`.
 //!
-//! The reader only reads, and keeps nothing but caches. Each response names the end of the archive,
-//! which the gateway compares with the live chain.
+//! The reader keeps nothing but caches, and writes only the marks of damaged objects, if it may.
+//! Each response names the end of the archive, which the gateway compares with the live chain.
 
 mod backend;
 mod error;
@@ -24,6 +24,8 @@ use tokio::sync::{Mutex, Semaphore, watch};
 /// Requests that read at the same time. Each holds up to two objects beside the cache.
 const CONCURRENCY: usize = 4;
 const REFRESH_INTERVAL: Duration = Duration::from_secs(15);
+/// Refreshes between two reads of the damaged objects that the reader could not mark.
+const RECHECK_ROUNDS: u32 = 20;
 /// The interval while the reader is not ready.
 const RETRY_INTERVAL: Duration = Duration::from_secs(3);
 
@@ -84,7 +86,12 @@ impl Reader {
 
     /// Refreshes until it is dropped.
     pub async fn follow(&self) {
-        loop {
+        for round in (0..RECHECK_ROUNDS).cycle() {
+            if round == 0
+                && let Err(error) = self.archive.repository().recheck_unmarked().await
+            {
+                tracing::warn!(%error, "cannot tell whether damaged objects were repaired");
+            }
             self.refresh().await;
             let is_ready = self.catalog().is_ok();
             tokio::time::sleep(if is_ready { REFRESH_INTERVAL } else { RETRY_INTERVAL }).await;

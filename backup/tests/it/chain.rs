@@ -246,7 +246,7 @@ impl ArchiveSource for Chain {
 
     async fn info(&self) -> Result<Option<ArchiveInfo>, ControlError> {
         let (blocks, end) = (self.is_raised, self.records.len() as u64);
-        Ok(Some(ArchiveInfo { blocks, first: self.first, end }))
+        Ok(Some(ArchiveInfo { blocks, first: self.first, end, requires_archived: false }))
     }
 
     async fn blocks(&self, from: u64) -> Result<Bytes, ControlError> {

@@ -165,7 +165,7 @@ async fn increments_signed_with_old_keys_fail_the_restore() {
 }
 
 #[tokio::test]
-async fn lost_increment_fails_latest_until_the_archiver_writes_it_again() {
+async fn lost_increment_makes_latest_start_late_until_the_archiver_writes_it_again() {
     let mock = Mock::start("access-key").await;
     let bucket = Bucket { encryption_key: Some("5e".repeat(32)), ..bucket("chains", &mock.url) };
     let repository = bucket.repository(Chain::new().id).unwrap();
@@ -175,7 +175,10 @@ async fn lost_increment_fails_latest_until_the_archiver_writes_it_again() {
     let lost = repository.increments(repository.key_id()).await.unwrap()[1].to_string();
     mock.state().objects.retain(|key, _| !key.ends_with(&lost));
     let to = async |point| restore(&repository, "latest", None, point, Vec::new()).await;
-    assert!(matches!(to(None).await, Err(BackupError::Gap { sequence: 3, .. })));
+    let late = to(None).await.unwrap();
+    assert_eq!((late.first, late.sequence, late.warning.is_some()), (Some(5), 5, true));
+    let inside = to(Some(Point::Sequence(4))).await;
+    assert!(matches!(inside, Err(BackupError::Unreadable { sequence: 3, .. })), "{inside:?}");
     assert_eq!(to(Some(Point::Sequence(3))).await.unwrap().sequence, 3);
     archiver.round().await.unwrap();
     assert_eq!(restored(&repository).await, (5, 5));

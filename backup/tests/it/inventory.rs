@@ -150,11 +150,15 @@ async fn verification_that_finds_damage_hides_no_intact_record() {
 }
 
 #[tokio::test]
-async fn lost_or_damaged_manifest_is_a_hole_until_it_is_rebuilt() {
+async fn manifest_without_an_intact_copy_is_a_hole_until_it_is_rebuilt() {
     for is_damaged in [false, true] {
         let world = World::new().await;
         let path = world.manifest_path().await;
         world.take(&path).await;
+        let catalog = format!("{}/catalog", world.chain.id).into();
+        world
+            .take(&world.store.list(Some(&catalog)).try_next().await.unwrap().unwrap().location)
+            .await;
         if is_damaged {
             world.store.put(&path, "{}".into()).await.unwrap();
         }
@@ -443,7 +447,8 @@ async fn check_fails_with_the_range_and_verify_reports_it() {
         serde_json::from_str(&command(&mock, &chain, &["check"]).await.unwrap()).unwrap();
     assert_eq!((&report["first"], &report["objects"]), (&1.into(), &4.into()));
     let name = repository.manifest(&id).await.unwrap().segments[1].object.name();
-    mock.state().objects.insert(format!("some/team a/{}/objects/{name}", chain.id), "rot".into());
+    let path = format!("some/team a/{}/objects/{name}", chain.id);
+    mock.state().objects.entry(path).and_modify(|bytes| *bytes = vec![0; bytes.len()].into());
     command(&mock, &chain, &["check", "--quick"]).await.unwrap();
     let error = command(&mock, &chain, &["check"]).await.unwrap_err();
     assert!(error.contains("records 2 to 2") && error.contains(&name), "{error}");

@@ -96,7 +96,7 @@ async fn incremental_verification_reads_the_same_for_a_short_and_a_long_chain() 
         reads.push(mock.state().object_reads);
         assert_eq!(verified, verify(&repository, &id, None).await.unwrap());
     }
-    assert_eq!(reads, [5, 5], "certificates three times, and the two new segments");
+    assert_eq!(reads, [6, 6], "certificates four times, and the two new segments");
 }
 
 #[tokio::test]

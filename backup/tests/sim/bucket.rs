@@ -21,8 +21,8 @@ pub enum Harm {
 pub struct Damage {
     pub harm: Harm,
     pub tick: u64,
-    /// Whether any program has read the damaged bytes.
-    pub was_read: bool,
+    /// The tick from which it shows in a mark, or should, because a program has met it.
+    pub shown: Option<u64>,
     /// A program that has read them, and then had an undisturbed chance to report it.
     pub met_by: Option<Actor>,
 }
@@ -52,7 +52,7 @@ impl Object {
     }
 
     pub fn harm(&mut self, harm: Harm, tick: u64) {
-        self.damage = Some(Damage { harm, tick, was_read: false, met_by: None });
+        self.damage = Some(Damage { harm, tick, shown: None, met_by: None });
     }
 
     /// What a listing shows.

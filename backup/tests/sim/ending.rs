@@ -71,6 +71,7 @@ impl Simulation {
     async fn heal(&mut self) -> bool {
         for day in 1..=HEALING_DAYS {
             self.skip(DAY).await;
+            self.shared.lock().awaited_archives.clear();
             self.write();
             self.copy_pending(&self.normal());
             self.scheduler.run_for(ROUND).await;
@@ -83,6 +84,12 @@ impl Simulation {
                 self.abandon_earlier_destination();
             }
             self.repair().await;
+            let awaited =
+                self.shared.with(|it| it.earlier.is_none().then(|| it.awaited_archives.clone()));
+            if let Some(ids) = awaited.filter(|ids| !ids.is_empty()) {
+                let adopt = self.adopt(ids);
+                self.finish(adopt).await.unwrap();
+            }
         }
         false
     }
@@ -123,6 +130,9 @@ impl Simulation {
         }
         if self.shared.lock().earlier.is_some() {
             return Err((Actor::Copy, Cause::KeepsFailing, "the history has not arrived".into()));
+        }
+        if !self.shared.lock().awaited_archives.is_empty() {
+            return Err((Actor::Watermark, Cause::KeepsFailing, "pruning waits".into()));
         }
         let Some(status) = self.archivers.first().map(|it| it.archiver.status()) else {
             return Ok(());

@@ -73,10 +73,26 @@ impl World {
             && let Some(Object { damage: Some(damage), .. }) =
                 objects.get_mut(&name.replacen('.', "/", 2))
         {
-            damage.met_by = None;
+            (damage.met_by, damage.shown) = (None, None);
             self.programs.iter_mut().for_each(|program| program.met.clear());
         }
         self.log(format_args!("  {harm:?}: {bucket}:{path} {contents}"));
+    }
+
+    /// Leaves what 0.4 would have written of the destination, or 0.3, which has no inventory.
+    pub fn strip_to_release(&mut self, has_inventory: bool) {
+        self.log(format_args!("the bucket is of release 0.{}", 3 + u8::from(has_inventory)));
+        let is_known = |path: &String| {
+            let (_, directory, name) = split(path);
+            !["catalog", "replicas", "identity"].contains(&directory)
+                && !name.starts_with("copy-")
+                && (has_inventory || !["inventory", "rereads", "expiry"].contains(&directory))
+        };
+        let Bucket { objects, deleted, .. } = &mut self.buckets[self.destination];
+        objects.retain(|path, _| is_known(path));
+        deleted.retain(|path, _| is_known(path));
+        self.nodes.iter_mut().for_each(|node| *node = Node::new(node.first));
+        self.operator = None;
     }
 
     /// Replaces all nodes by ones that were restored with `records`.
@@ -280,12 +296,11 @@ impl Simulation {
         let node = &mut world.nodes[index];
         match (node.health, change) {
             (Health::Down | Health::Full(_), _) => node.health = Health::Up,
-            (_, 0) => *node = Node { health: Health::Down, ..Node::new(node.first) },
+            (_, 0) => node.restart(Health::Down),
             (_, 1) => node.health = Health::Full(end),
             // A replacement starts at a snapshot of its peers.
             (_, 2) if has_peers => *node = Node::new(end),
-            // A restart forgets the watermarks.
-            _ => *node = Node::new(node.first),
+            _ => node.restart(Health::Up),
         }
         let line = format!("  node {index} is {:?}, and starts at {}", node.health, node.first);
         world.log(line);

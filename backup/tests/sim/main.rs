@@ -8,7 +8,6 @@ mod checker;
 mod contents;
 mod ending;
 mod faults;
-mod known;
 mod ledger;
 mod mutants;
 mod node;
@@ -23,31 +22,16 @@ mod violation;
 mod world;
 
 use cretoai_test_support::seeds;
-use known::OPEN;
 use scenario::run;
-use std::collections::BTreeMap;
 
 #[test]
-fn archive_violates_only_the_open_kinds_explored() {
+fn archive_keeps_its_invariants_explored() {
     for seed in seeds(8, 32) {
         let run = run(seed);
-        if let Some(kind) = run.new_kinds().next() {
+        if let Some(kind) = run.violations.keys().next() {
             panic!("seed {seed}:\n{}", run.explain(kind));
         }
     }
-}
-
-#[test]
-fn each_open_kind_still_reproduces() {
-    let mut runs = BTreeMap::new();
-    let gone = OPEN.iter().filter(|(kind, seed)| {
-        !runs.entry(*seed).or_insert_with(|| run(*seed)).violations.contains_key(kind)
-    });
-    let gone: Vec<_> = gone.collect();
-    assert!(
-        gone.is_empty(),
-        "remove these if they are fixed, or take new seeds from `survey`: {gone:?}"
-    );
 }
 
 #[test]

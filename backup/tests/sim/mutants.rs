@@ -14,21 +14,36 @@ const MUTANTS: &[(Mutant, u64)] = &[
     (Mutant::ExpiryIgnoresAge, 0),
     (Mutant::MergeUnverified, 0),
     (Mutant::MergeNeverRepairs, 2),
-    (Mutant::VerifyIgnoresSizes, 0),
     (Mutant::CopySkipsRecords, 33),
     (Mutant::ReceiveUnchecked, 962),
     (Mutant::CheckIgnoresFailedReads, 0),
-    (Mutant::CheckLeavesNoMark, 1),
     (Mutant::CheckSkipsIncrements, 1),
     (Mutant::InventoryIgnoresMissing, 3),
-    (Mutant::InventoryIgnoresMarks, 0),
     (Mutant::InventoryIgnoresStart, 2),
     (Mutant::InventoryAcceptsAll, 0),
     (Mutant::StatusHidesHoles, 9),
     (Mutant::RestoreIgnoresGap, 64),
-    (Mutant::LatestSkipsDamagedManifest, 49),
     (Mutant::RestoreSkipsIncrements, 1),
     (Mutant::RestoreHidesStart, 0),
+    (Mutant::VerifyTrustsOldObjects, 0),
+    (Mutant::ListingIgnoresSizes, 0),
+    (Mutant::ListingIgnoresMarks, 0),
+    (Mutant::ReadLeavesNoMark, 0),
+    (Mutant::ReplicasUnused, 0),
+    (Mutant::DamageShortensLedger, 0),
+    (Mutant::EndIgnoresLostBackups, 0),
+    (Mutant::PruneWithoutReadBack, 0),
+    (Mutant::CopyTrustsListing, 0),
+    (Mutant::CopyVouchesForAll, 0),
+    (Mutant::AcceptedForEver, 0),
+    (Mutant::PlaintextUnasked, 0),
+    (Mutant::NewArchiveOwesNothing, 0),
+    (Mutant::DirectoryReplacesArchive, 0),
+    (Mutant::WatermarkWithoutIdentity, 0),
+    (Mutant::WatermarkIgnoresDamage, 0),
+    (Mutant::RestoreForgetsMarks, 0),
+    (Mutant::RestoreNeverStartsLate, 0),
+    (Mutant::RestoreStopsAtGap, 0),
 ];
 
 pub fn named(name: &str) -> Mutant {
@@ -43,7 +58,7 @@ fn each_planted_breakage_is_caught() {
         // A kind that the seed also shows without the mutant proves nothing.
         let caught = (first..=first + SPARE_SEEDS).find_map(|seed| {
             plant(Some(mutant));
-            let kinds: Vec<_> = run(seed).new_kinds().copied().collect();
+            let kinds: Vec<_> = run(seed).violations.into_keys().collect();
             plant(None);
             let unplanted = (!kinds.is_empty()).then(|| run(seed))?;
             Some((seed, kinds.into_iter().find(|kind| !unplanted.violations.contains_key(kind))?))

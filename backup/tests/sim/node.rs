@@ -2,7 +2,7 @@
 //!
 //! This models `crates/store/src/watermark.rs`, which needs RocksDB.
 
-use crate::{contents, scheduler::Process, world::World};
+use crate::{checker::Checked, contents, scheduler::Process, world::World};
 use async_trait::async_trait;
 use bytes::Bytes;
 use cretoai_archive::Increment;
@@ -19,7 +19,7 @@ use cretoai_control::{
 use cretoai_types::{Sequence, encode};
 use http::StatusCode;
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     net::SocketAddr,
     ops::Range,
     sync::{Arc, Mutex},
@@ -46,11 +46,26 @@ pub struct Node {
     pub health: Health,
     /// By source.
     pub watermarks: [Option<(Watermark, Instant)>; 2],
+    /// The IDs of the archive that it prunes against. They are on its volume.
+    pub archive: BTreeSet<String>,
+    /// Set if its first archive was a mount point. It cannot tell that from a first backup.
+    pub first_mount_point: Option<usize>,
 }
 
 impl Node {
     pub const fn new(first: u64) -> Self {
-        Self { first, health: Health::Up, watermarks: [None, None] }
+        Self {
+            first,
+            health: Health::Up,
+            watermarks: [None, None],
+            archive: BTreeSet::new(),
+            first_mount_point: None,
+        }
+    }
+
+    /// A restart forgets the watermarks.
+    pub fn restart(&mut self, health: Health) {
+        (self.health, self.watermarks) = (health, [None, None]);
     }
 }
 
@@ -96,17 +111,43 @@ impl World {
             self.nodes[node].first = first;
             self.log(format_args!("  node {node} prunes up to {}", first - 1));
         }
-        PruningStatus { required: true, archived, blocked: due >= self.nodes[node].first }
+        PruningStatus {
+            required: true,
+            archived,
+            blocked: due >= self.nodes[node].first,
+            ..PruningStatus::default()
+        }
     }
 
     pub fn set_watermark(
         &mut self,
-        program: usize,
+        (program, checked): (usize, &Checked),
         node: usize,
         request: &SetWatermark,
     ) -> PruningStatus {
+        if let Some(archive) = request.watermark.as_ref().and_then(|it| it.archive.as_ref()) {
+            let own = &mut self.nodes[node];
+            let awaited_archives = archive.awaited(&own.archive);
+            if !awaited_archives.is_empty() {
+                own.watermarks[request.source as usize] = None;
+                self.awaited_archives.extend(awaited_archives.clone());
+                self.log_as(program, format_args!("is refused by node {node}"));
+                return PruningStatus { awaited_archives, ..self.prune_node(node) };
+            }
+            if own.archive.is_empty() {
+                own.first_mount_point = self.programs[program].mount_point;
+            }
+            if own.archive != archive.ids {
+                (own.archive, own.watermarks) = (archive.ids.clone(), [None, None]);
+            }
+        }
         if let Some(watermark) = request.watermark.as_ref().filter(|it| self.covers(node, it)) {
-            self.judge_watermark(program, self.nodes[node].first..=watermark.sequence);
+            self.judge_watermark(
+                program,
+                checked,
+                node,
+                self.nodes[node].first..=watermark.sequence,
+            );
         }
         let slot = &mut self.nodes[node].watermarks[request.source as usize];
         let old = std::mem::replace(slot, request.watermark.clone().map(|it| (it, Instant::now())));
@@ -201,7 +242,9 @@ impl ArchiveSource for Client {
     }
 
     async fn info(&self) -> Result<Option<ArchiveInfo>, ControlError> {
-        let info = |first| Some(ArchiveInfo { blocks: true, first, end: self.opened_at });
+        let info = |first| {
+            Some(ArchiveInfo { blocks: true, first, end: self.opened_at, requires_archived: true })
+        };
         self.request("info", |world| Ok(info(world.nodes[self.node].first))).await
     }
 
@@ -242,8 +285,9 @@ impl LiveSource for Client {
         request: &SetWatermark,
     ) -> Result<Option<PruningStatus>, ControlError> {
         let program = self.process.id;
+        let checked = self.process.shared.with(|world| world.checked_for_watermark(program));
         self.request("watermark", |world| {
-            Ok(Some(world.set_watermark(program, self.node, request)))
+            Ok(Some(world.set_watermark((program, &checked), self.node, request)))
         })
         .await
     }

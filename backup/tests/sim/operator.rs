@@ -1,12 +1,13 @@
-//! A model of the operator's watermark, after `operator/src/backup/watermark.rs`: it renews that of
-//! the newest verified backup without a look at the bucket, until a later backup fails.
+//! A model of the operator's watermark: it renews that of
+//! the newest verified backup without a look at the bucket, until a later backup fails. Beside
+//! an archiver, which does look, it stops after one lease.
 
 use crate::{
     node::{Health, LEASE},
     world::World,
 };
 use cretoai_backup::create::Created;
-use cretoai_control::archiver::{SetWatermark, Watermark, WatermarkSource};
+use cretoai_control::archiver::{ArchiveIdentity, SetWatermark, Watermark, WatermarkSource};
 use tokio::time::Instant;
 
 /// The status of a verified CretoBackup.
@@ -18,11 +19,11 @@ pub struct Backup {
 }
 
 impl Backup {
-    pub fn new(created: Created, job: usize) -> Self {
+    pub fn new((created, archive): (Created, Option<ArchiveIdentity>), job: usize) -> Self {
         let Created { first, expired, sequence, chain_hash, .. } = created;
         let first = if expired >= Some(first - 1) { 1 } else { first };
         Self {
-            watermark: Watermark { first, sequence, chain_hash },
+            watermark: Watermark { first, sequence, chain_hash, archive },
             job,
             verified_at: Instant::now(),
         }
@@ -31,20 +32,17 @@ impl Backup {
 
 impl World {
     /// Sends the operator's watermark to all nodes, as the program `operator`.
-    pub fn renew_watermark(&mut self, operator: usize) {
-        if let Some(Backup { job, verified_at, .. }) = self.operator {
-            // The verification is the check that precedes a renewal, but only for one lease.
-            let job = &self.programs[job];
-            let checked = if verified_at.elapsed() < LEASE { job.started } else { self.tick };
-            let saw_mount_point = job.saw_mount_point;
-            let program = &mut self.programs[operator];
-            (program.job_started, program.saw_mount_point) = (checked, saw_mount_point);
-        }
+    pub fn renew_watermark(&mut self, operator: usize, has_archiver: bool) {
+        self.operator.take_if(|backup| has_archiver && backup.verified_at.elapsed() >= LEASE);
+        // The verification is the check that precedes a renewal.
+        let job = self.operator.as_ref().map_or(operator, |backup| backup.job);
+        let checked = self.checked_for_watermark(job);
+        self.programs[operator].mount_point = self.programs[job].mount_point;
         let watermark = self.operator.as_ref().map(|backup| backup.watermark.clone());
         let request = SetWatermark { source: WatermarkSource::Backup, watermark };
         for node in 0..self.nodes.len() {
             if self.nodes[node].health != Health::Down {
-                self.set_watermark(operator, node, &request);
+                self.set_watermark((operator, &checked), node, &request);
             }
         }
     }

@@ -62,7 +62,8 @@ fn repository(process: &Process, bucket: usize, keys: &[u8]) -> Repository {
     let keys = keys.iter().rev().map(|key| BackupKey::read(&Hash([*key; 32]).to_string()).unwrap());
     let (mut keys, chain_id) = (keys, process.shared.lock().ledger.chain_id);
     let store = Arc::new(Store { process: process.clone(), bucket });
-    Repository::new(store, &bucket.to_string(), "", chain_id, keys.next())
+    let scheme = if process.shared.lock().has_directories { "file:///" } else { "" };
+    Repository::new(store, &format!("{scheme}{bucket}"), "", chain_id, keys.next())
         .with_old_keys(keys.collect())
         .with_clock(Arc::new(process.shared.clone()))
 }
@@ -143,7 +144,7 @@ impl Simulation {
                         "missing: {}, pruned: {}",
                         result["missingRecords"], result["pruned"]
                     ));
-                    anyhow::Ok(created)
+                    anyhow::Ok((created, serde_json::from_value(result["archive"].clone())?))
                 };
                 let verified = verified.await;
                 process.shared.lock().operator =
@@ -193,9 +194,9 @@ impl Simulation {
             process
                 .log(format_args!("{:?}, holes {:?}: {problems:?}", status.records, status.holes));
             let mut world = process.shared.lock();
-            if !world.programs[process.id].saw_mount_point {
+            if world.programs[process.id].mount_point.is_none() {
                 world.judge_status(&before, &status);
-            } else if problems.is_empty() && !world.is_on_a_node(1) {
+            } else if problems.is_empty() && checked.first > 1 && !world.is_on_a_node(1) {
                 world.violate((Invariant::Named, Actor::Check, Cause::Unmounted), "it passes");
             }
             Ok(report)
@@ -217,6 +218,13 @@ impl Simulation {
             let mut world = process.shared.lock();
             world.accepted.extend(records.clone());
             world.ever_accepted.extend(records);
+            Ok(())
+        })
+    }
+
+    pub fn adopt(&mut self, ids: BTreeSet<String>) -> Outcome<()> {
+        self.job((Actor::Repair, "adopt"), &self.normal(), async |_, repository| {
+            repository.adopt(ids).await?;
             Ok(())
         })
     }

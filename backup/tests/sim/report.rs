@@ -1,7 +1,6 @@
 //! Presents runs to people.
 
 use crate::{
-    known::OPEN,
     mutants,
     scenario::{Run, run},
     violation::Kind,
@@ -12,11 +11,6 @@ use std::{collections::BTreeMap, env};
 const DIGITS: usize = 6;
 
 impl Run {
-    /// The kinds of its violations that are not known to be open.
-    pub fn new_kinds(&self) -> impl Iterator<Item = &Kind> {
-        self.violations.keys().filter(|kind| OPEN.iter().all(|(open, _)| open != *kind))
-    }
-
     /// The trace up to the first violation of a kind.
     pub fn explain(&self, kind: &Kind) -> String {
         abbreviate(&self.trace[..self.violations[kind].trace_length].join("\n"))
@@ -51,10 +45,10 @@ pub fn survey() {
         if count == 1 {
             println!("{}", abbreviate(&run.trace.join("\n")));
         }
-        for kind in run.new_kinds() {
+        for kind in run.violations.keys() {
             println!("seed {seed}: {kind:?}: {}", abbreviate(&run.violations[kind].detail));
         }
-        if mutant.is_some() && run.new_kinds().next().is_some() {
+        if mutant.is_some() && !run.violations.is_empty() {
             return;
         }
         run.violations.into_keys().for_each(|kind| found.entry(kind).or_default().push(seed));

@@ -116,6 +116,7 @@ impl Simulation {
             .filter(|(_, chance)| rng.percent(*chance))
             .map(|(fault, _)| *fault)
             .collect();
+        world.has_directories = faults.contains(&Fault::Unmount);
         let (nodes, retention, max_age) = (world.nodes.len(), world.node_retention, world.max_age);
         world.log(format_args!("{config:?}"));
         world.log(format_args!(
@@ -138,7 +139,18 @@ impl Simulation {
             steps.extend([Step::Fault(*fault)].repeat(fault.weight()));
         }
         self.write();
-        self.step(Day).await;
+        if self.rng.percent(20) {
+            let faults = std::mem::take(&mut self.faults);
+            for _ in 0..self.rng.range(1, 4) {
+                self.step(Day).await;
+            }
+            self.stop_services();
+            let has_inventory = self.rng.percent(60);
+            self.shared.lock().strip_to_release(has_inventory);
+            self.faults = faults;
+        } else {
+            self.step(Day).await;
+        }
         for _ in 0..STEPS {
             let step = self.rng.pick(&steps);
             self.step(step).await;
@@ -237,7 +249,7 @@ impl Simulation {
 
     pub fn reconcile(&self) {
         if self.config.has_operator {
-            self.shared.lock().renew_watermark(self.operator);
+            self.shared.lock().renew_watermark(self.operator, self.config.has_archiver);
         }
     }
 

@@ -47,7 +47,10 @@ pub struct Program {
     pub job_started: u64,
     /// The tick at which it last listed the objects.
     pub listed: u64,
-    pub saw_mount_point: bool,
+    /// The tick at which it last listed the marks of unreadable objects.
+    pub marks_listed: u64,
+    /// The last mount point that it took for the destination.
+    pub mount_point: Option<usize>,
     /// The damaged objects that it has read since it was last disrupted: bucket, path and the tick
     /// of the damage.
     pub met: Vec<(usize, String, u64)>,
@@ -149,7 +152,8 @@ impl Scheduler {
             started: tick,
             job_started: tick,
             listed: tick,
-            saw_mount_point: false,
+            marks_listed: tick,
+            mount_point: None,
             met: Vec::new(),
             task: None,
         });

@@ -50,7 +50,9 @@ impl Store {
     ) -> Result<T> {
         let response = self.process.request(format!("{method} {}:{path}", self.bucket), |world| {
             let bucket = world.resolve(self.bucket);
-            world.programs[self.process.id].saw_mount_point |= bucket != self.bucket;
+            if bucket != self.bucket {
+                world.programs[self.process.id].mount_point = Some(bucket);
+            }
             effect(world, bucket)
         });
         response.await.unwrap_or_else(|| Err(failure("the connection was reset")))
@@ -58,8 +60,13 @@ impl Store {
 
     async fn listing(self, prefix: Path) -> Result<Vec<ObjectMeta>> {
         self.request("LIST", &prefix, |world, bucket| {
-            if prefix.filename() == Some("objects") {
-                world.programs[self.process.id].listed = world.tick;
+            let program = &mut world.programs[self.process.id];
+            match split(prefix.as_ref()) {
+                _ if self.bucket != world.destination => {}
+                (chain, ..) if chain != world.ledger.chain_id.to_string() => {}
+                (_, "objects", _) => program.listed = world.tick,
+                (_, "unreadable", _) => program.marks_listed = world.tick,
+                _ => {}
             }
             let start =
                 if prefix.as_ref().is_empty() { String::new() } else { format!("{prefix}/") };
@@ -96,6 +103,12 @@ impl World {
             version: None,
         };
         let objects = &mut self.buckets[bucket].objects;
+        if let (_, "unreadable", name) = split(path)
+            && let Some(Object { damage: Some(damage), .. }) =
+                objects.get_mut(&name.replacen('.', "/", 2))
+        {
+            damage.shown.get_or_insert(self.tick);
+        }
         let was_read = objects.get(path).is_some_and(|old| old.was_read);
         let object = Object { meta, bytes, contents, damage: None, was_read };
         if let Some(old) = objects.insert(path.to_owned(), object) {
@@ -122,7 +135,6 @@ impl World {
             _ if options.head => {}
             None => object.was_read = true,
             Some(damage) => {
-                damage.was_read = true;
                 self.programs[program].met.push((bucket, path.to_owned(), damage.tick));
             }
         }
@@ -144,6 +156,7 @@ impl World {
         let object = self.buckets[bucket].objects.remove(path).unwrap();
         self.log_as(program, format_args!("DELETE {bucket}:{path} {}", object.contents));
         self.judge_removal(program, bucket, path, &object);
+        self.deleted_at.insert((bucket, path.to_owned()), self.tick);
         self.buckets[bucket].deleted.insert(path.to_owned(), object);
     }
 }

@@ -40,6 +40,10 @@ pub struct World {
     /// The records whose loss the administrator has accepted, and that have not returned since.
     pub accepted: BTreeSet<u64>,
     pub ever_accepted: BTreeSet<u64>,
+    /// The IDs for which nodes have refused watermarks.
+    pub awaited_archives: BTreeSet<String>,
+    /// Whether the buckets are directories, which can be unmounted.
+    pub has_directories: bool,
     /// The backup whose watermark the operator renews.
     pub operator: Option<Backup>,
     /// The error of the programs' clock. The bucket and the chain have the true time.
@@ -47,6 +51,8 @@ pub struct World {
     pub programs: Vec<Program>,
     /// The requests that wait for the scheduler.
     pub pending: Vec<Request>,
+    /// The tick of the last delete of each bucket and path.
+    pub deleted_at: BTreeMap<(usize, String), u64>,
     /// Orders requests and faults.
     pub tick: u64,
     pub trace: Vec<String>,
@@ -69,10 +75,13 @@ impl World {
             is_encrypted: false,
             accepted: BTreeSet::new(),
             ever_accepted: BTreeSet::new(),
+            awaited_archives: BTreeSet::new(),
+            has_directories: false,
             operator: None,
             clock_offset_ms: 0,
             programs: Vec::new(),
             pending: Vec::new(),
+            deleted_at: BTreeMap::new(),
             tick: 0,
             trace: Vec::new(),
             violations: BTreeMap::new(),

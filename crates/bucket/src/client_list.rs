@@ -29,10 +29,11 @@ impl Repository {
         let malformed = || BackupError::Settings("the client list has no revision".to_owned());
         let (revision, object) =
             (revision(list).ok_or_else(malformed)?, self.describe(list.as_bytes()));
-        let path =
-            self.path_in("clients", &format!("{revision}-{}-{}", object.bytes, object.name()));
-        if self.get_at(path.clone(), &object).await.is_err() {
-            self.write_at(path, object, list.to_owned().into()).await?;
+        let name = format!("{revision}-{}-{}", object.bytes, object.name());
+        for path in self.both_paths("clients", &name) {
+            if self.get_at(path.clone(), &object).await.is_err() {
+                self.write_at(path, object, list.to_owned().into()).await?;
+            }
         }
         Ok(())
     }
@@ -42,13 +43,14 @@ impl Repository {
     /// # Errors
     /// Those of [`Self::get`].
     pub async fn client_list(&self) -> Result<Option<String>, BackupError> {
-        let listed = self.list("clients").await?;
-        let parsed = listed.iter().filter_map(|(name, _)| Some((parse_revision(name)?, name)));
+        let listed = self.names("clients").await?;
+        let parsed = listed.iter().filter_map(|name| Some((parse_revision(name)?, name)));
         let newest =
             parsed.max_by_key(|((revision, object), _)| (*revision, self.decrypts(object.key)));
         let Some(((named, object), name)) = newest else { return Ok(None) };
         let path = self.path_in("clients", name);
-        let list = String::from_utf8_lossy(&self.get_at(path.clone(), &object).await?).into_owned();
+        let content = self.read_document("clients", name, &object).await?;
+        let list = String::from_utf8_lossy(&content).into_owned();
         if revision(&list) != Some(named) {
             let why = "it has another revision than its name".to_owned();
             return Err(BackupError::Damaged { object: self.shown(&path), why });

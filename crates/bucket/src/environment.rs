@@ -42,16 +42,21 @@ impl Environment {
     /// Fails with `alternatives`, the other sources of credentials, unless instance metadata is
     /// allowed.
     pub(crate) fn require_instance_metadata(&self, alternatives: &str) -> Result<(), BackupError> {
-        match self.get(INSTANCE_METADATA) {
-            Some("true") => Ok(()),
-            None | Some("false") => Err(BackupError::Settings(format!(
-                "no credentials: set {alternatives}, or {INSTANCE_METADATA}=true; in Kubernetes, \
-                 set credentialsSecret, serviceAccountName or instanceMetadata in the destination"
-            ))),
-            Some(other) => Err(BackupError::Settings(format!(
-                "{INSTANCE_METADATA} is {other:?}; set it to true or false"
-            ))),
+        if self.flag(INSTANCE_METADATA)? {
+            return Ok(());
         }
+        Err(BackupError::Settings(format!(
+            "no credentials: set {alternatives}, or {INSTANCE_METADATA}=true; in Kubernetes, set \
+             credentialsSecret, serviceAccountName or instanceMetadata in the destination"
+        )))
+    }
+
+    /// A variable that is `true` or `false`, which is the default.
+    pub(crate) fn flag(&self, name: &str) -> Result<bool, BackupError> {
+        self.get(name).map_or(Ok(false), |text| {
+            let invalid = || format!("{name} is {text:?}; set it to true or false");
+            text.parse().map_err(|_| BackupError::Settings(invalid()))
+        })
     }
 }
 

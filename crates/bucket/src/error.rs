@@ -1,7 +1,7 @@
 //! The errors of a backup. Each error names the object and the fix.
 
 use crate::{
-    key::{KeyId, OLD_KEYS, VARIABLE},
+    key::{ALLOW_PLAINTEXT, KeyId, OLD_KEYS, VARIABLE},
     point::Point,
 };
 use cretoai_archive::ArchiveError;
@@ -132,6 +132,12 @@ pub enum BackupError {
         /// The given key.
         given: Option<KeyId>,
     },
+    /// No key is set, and the archive is encrypted with this one.
+    #[error(
+        "the archive is encrypted with key {0}, and no key is given; set {VARIABLE}, or set \
+         {ALLOW_PLAINTEXT}=true to continue it without encryption"
+    )]
+    Plaintext(KeyId),
     /// The content of an object does not match its name.
     #[error("{object} is damaged or was tampered with: {why}; use another backup")]
     Damaged {

@@ -119,13 +119,9 @@ impl Repository {
     ) -> Result<(Timestamp, Increment), BackupError> {
         let path = self.increment_path(&name.to_string());
         let damaged = |why: String| BackupError::Damaged { object: self.shown(&path), why };
-        let content = self.get_at(path.clone(), &name.object).await?;
+        let content = self.get_or_mark(path.clone(), &name.object, Some(name.object.bytes)).await?;
         let (time, increment) = decode(&content).map_err(|error| damaged(error.to_string()))?;
         let time = Timestamp::from_millisecond(time).map_err(|error| damaged(error.to_string()))?;
         Ok((time, increment))
-    }
-
-    pub(crate) async fn remove_increment(&self, name: &IncrementName) -> Result<(), BackupError> {
-        self.remove(&self.increment_path(&name.to_string())).await
     }
 }

@@ -15,6 +15,8 @@ use std::{fmt, sync::Arc};
 pub const VARIABLE: &str = "CRETO_BACKUP_KEY";
 /// The variable with earlier keys, which only decrypt. Commas or white space separate them.
 pub const OLD_KEYS: &str = "CRETO_BACKUP_OLD_KEYS";
+/// The variable that lets a program without a key continue an encrypted archive.
+pub const ALLOW_PLAINTEXT: &str = "CRETO_BACKUP_ALLOW_PLAINTEXT";
 /// The bytes that encryption adds: the tag and the nonce.
 pub(crate) const ADDED: u64 = 16 + NONCE_LEN as u64;
 

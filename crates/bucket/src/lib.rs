@@ -37,6 +37,7 @@ pub mod environment;
 mod error;
 pub mod extract;
 pub mod file;
+mod gc;
 pub mod http;
 pub mod increment;
 pub mod inventory;
@@ -44,7 +45,6 @@ pub mod key;
 pub mod manifest;
 #[cfg(feature = "mutants")]
 pub mod mutants;
-mod orphans;
 mod pack;
 pub mod point;
 pub mod prune;

@@ -40,6 +40,11 @@ pub fn owner(cluster: &str) -> &str {
     cluster.strip_suffix(MERGED).unwrap_or(cluster)
 }
 
+/// Stands for that cluster in the names of objects.
+pub(crate) fn owner_tag(cluster: &str) -> String {
+    format!("{:.16}", Hash::of_bytes(owner(cluster).as_bytes()).to_string())
+}
+
 /// A hash as text.
 mod text {
     use cretoai_types::Hash;
@@ -290,6 +295,11 @@ impl Manifest {
         self.version = if is_new { VERSION_2 } else { VERSION };
     }
 
+    /// The certificates and the snapshot, which are stored twice.
+    pub(crate) fn certificates(&self) -> Vec<Object> {
+        [self.lineage].into_iter().chain(self.snapshot).collect()
+    }
+
     /// All objects that it names.
     pub fn objects(&self) -> impl Iterator<Item = &Object> {
         let segments = self.segments.iter().map(|segment| &segment.object);
@@ -302,15 +312,21 @@ impl Manifest {
         self.objects().map(|object| object.stored).sum()
     }
 
+    /// Checks that `id` names these bytes, and returns the time in it.
+    pub(crate) fn check_id<'a>(id: &'a str, bytes: &[u8]) -> Result<&'a str, String> {
+        let (time, digits) = id.rsplit_once('-').unwrap_or_default();
+        if digits != digits_of(bytes) {
+            return Err("its content does not match the backup's id".to_owned());
+        }
+        Ok(time)
+    }
+
     /// Reads the manifest of the backup `id`.
     ///
     /// # Errors
     /// A sentence, if it is not that.
     pub fn read(id: &str, bytes: &[u8]) -> Result<Self, String> {
-        let (time, digits) = id.rsplit_once('-').unwrap_or_default();
-        if digits != digits_of(bytes) {
-            return Err("its content does not match the backup's id".to_owned());
-        }
+        let time = Self::check_id(id, bytes)?;
         let manifest: Self = serde_json::from_slice(bytes).map_err(|error| error.to_string())?;
         if !(VERSION..=VERSION_2).contains(&manifest.version) {
             return Err(format!(

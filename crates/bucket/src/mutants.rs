@@ -17,22 +17,16 @@ pub enum Mutant {
     MergeUnverified,
     /// A backup reuses objects that are marked as unreadable.
     MergeNeverRepairs,
-    /// An incremental verification does not compare sizes.
-    VerifyIgnoresSizes,
     /// A copy writes manifests and markers without the records.
     CopySkipsRecords,
     /// The history counts as received although the destination lacks it.
     ReceiveUnchecked,
     /// A check does not report the objects that it failed to read.
     CheckIgnoresFailedReads,
-    /// A check does not mark the objects that it failed to read.
-    CheckLeavesNoMark,
     /// A check does not look for gaps among the increments.
     CheckSkipsIncrements,
     /// The inventory takes a missing object for present.
     InventoryIgnoresMissing,
-    /// The inventory takes a marked object for intact.
-    InventoryIgnoresMarks,
     /// The inventory owes only the records that a backup names.
     InventoryIgnoresStart,
     /// Every hole counts as accepted.
@@ -41,12 +35,48 @@ pub enum Mutant {
     StatusHidesHoles,
     /// `latest` ends before a lost increment without an error.
     RestoreIgnoresGap,
-    /// `latest` falls back from a damaged manifest without an error.
-    LatestSkipsDamagedManifest,
     /// `latest` ends with the newest backup.
     RestoreSkipsIncrements,
     /// A restore does not say that it starts late.
     RestoreHidesStart,
+    /// An incremental verification takes the shared objects for intact.
+    VerifyTrustsOldObjects,
+    /// An object of any size counts as intact.
+    ListingIgnoresSizes,
+    /// A marked object counts as intact.
+    ListingIgnoresMarks,
+    /// A failed read does not mark its object.
+    ReadLeavesNoMark,
+    /// The second copies of manifests, certificates and documents are never read.
+    ReplicasUnused,
+    /// An older backup takes the place of one that was found damaged.
+    DamageShortensLedger,
+    /// The entry and the marker of a lost backup do not count as the end.
+    EndIgnoresLostBackups,
+    /// A copy is given up for one that was not read back.
+    PruneWithoutReadBack,
+    /// A copy skips every object that the destination lists.
+    CopyTrustsListing,
+    /// A copy marks a backup as verified although it has left out some of its objects.
+    CopyVouchesForAll,
+    /// A loss stays accepted after its records have returned.
+    AcceptedForEver,
+    /// A program without a key continues an encrypted archive.
+    PlaintextUnasked,
+    /// A first backup ignores that the node has pruned against another archive.
+    NewArchiveOwesNothing,
+    /// A directory with the whole ledger takes the place of any other archive.
+    DirectoryReplacesArchive,
+    /// A watermark does not name its archive.
+    WatermarkWithoutIdentity,
+    /// The archiver renews its watermark after an object was found lost.
+    WatermarkIgnoresDamage,
+    /// A restored chain ignores the marks of its ancestors.
+    RestoreForgetsMarks,
+    /// `latest` needs every old object.
+    RestoreNeverStartsLate,
+    /// `latest` cannot reach the increments after a lost one.
+    RestoreStopsAtGap,
 }
 
 thread_local! {

@@ -1,8 +1,8 @@
 //! A point in a chain's past to which a restore goes back.
 //!
 //! The rule: a chain begins again only after a checkpoint that a quorum signed, and only if that
-//! checkpoint lies on the way to the end of the backup. `docs/internals/decisions/restore.md`
-//! has the reasons.
+//! checkpoint belongs to the backup's history. `docs/internals/decisions/restore.md` has the
+//! reasons.
 
 use crate::{BackupError, manifest::Manifest};
 use cretoai_archive::Lineage;
@@ -101,16 +101,27 @@ impl Search {
         Ok(Self { point, opening, first: None, found: None })
     }
 
-    /// Takes the next checkpoint of the backup.
+    /// Takes a checkpoint of the backup, in any order.
     pub(crate) fn pass(&mut self, mark: Mark) {
-        if mark.checkpoint.state.sequence <= self.opening {
+        let sequence = |mark: &Mark| mark.checkpoint.state.sequence;
+        if sequence(&mark) <= self.opening {
             return;
         }
         if mark.is_within(self.point) {
-            self.found = Some(mark);
+            self.found = self.found.take().into_iter().chain([mark]).max_by_key(sequence);
         } else {
-            self.first.get_or_insert(mark);
+            self.first = self.first.take().into_iter().chain([mark]).min_by_key(sequence);
         }
+    }
+
+    /// Whether it has met a checkpoint up to the point.
+    pub(crate) const fn has_found(&self) -> bool {
+        self.found.is_some()
+    }
+
+    /// Whether it has met a checkpoint after the point.
+    pub(crate) const fn has_later(&self) -> bool {
+        self.first.is_some()
     }
 
     /// The last checkpoint before the point.

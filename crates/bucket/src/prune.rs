@@ -7,22 +7,19 @@
 //! once no backup names it and its records are elsewhere, and an increment once a verified backup
 //! has its records. Containment is decided by chain hashes, and is not required of expired records.
 
-pub use crate::orphans::LAST_COPY_WARNING;
+pub use crate::gc::LAST_COPY_WARNING;
 
 use crate::{
     BackupError,
+    gc::Collector,
     history::{self, Records},
-    manifest::{Manifest, is_merged},
-    orphans::Copies,
+    manifest::is_merged,
     repository::{Listed, Repository, age},
 };
 use jiff::{SignedDuration, Timestamp};
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The time for which an object that nothing names may belong to an unfinished backup, which notes
-/// what it has now and then.
-const ON_ITS_WAY: SignedDuration = SignedDuration::from_hours(24);
 /// The time since its last note for which an unfinished backup keeps what it has.
 const UNFINISHED: SignedDuration = SignedDuration::from_hours(24 * 6);
 /// Backups that are removed at a time. Kubernetes keeps 4096 bytes of a Job's result, and the
@@ -132,13 +129,13 @@ pub fn outdated(
     ids.into_iter().take(AT_A_TIME).map(str::to_owned).collect()
 }
 
-/// The outdated backups of a plan whose records remain in a backup that stays.
+/// The outdated backups of a plan whose records remain in a backup that stays, each with that backup.
 async fn contained<'a>(
     repository: &Repository,
     plan: &Plan<'a>,
     backups: &[Listed],
     pruned: &mut Pruned,
-) -> Result<Vec<&'a str>, BackupError> {
+) -> Result<Vec<(&'a str, &'a str)>, BackupError> {
     let anchor = repository.manifest(plan.anchor).await?;
     let trust = repository.trust();
     match history::check(repository, plan.anchor, &anchor, backups).await {
@@ -163,10 +160,10 @@ async fn contained<'a>(
     for id in &plan.outdated {
         match records.check(witness, id).await {
             Ok(is_contained) if is_contained || crate::planted!(PruneUncontained) => {
-                contained.push(*id)
+                contained.push((*id, witness))
             }
             Err(BackupError::Key { .. }) if was_compared(backups, id, witness) => {
-                contained.push(*id)
+                contained.push((*id, witness))
             }
             Err(BackupError::Key { needed, .. }) => {
                 pruned.warn(&format!("kept backup {id}: comparing it needs key {needed}"));
@@ -229,11 +226,13 @@ pub async fn prune_at(
     tracked: Tracked<'_>,
     now: Timestamp,
 ) -> Pruned {
-    let mut pruned = Pruned::default();
-    if let Err(error) = remove(repository, retention, verified, tracked, now, &mut pruned).await {
+    let (mut pruned, mut collector) = (Pruned::default(), Collector::new(repository));
+    let removed =
+        remove(repository, retention, verified, tracked, now, &mut collector, &mut pruned);
+    if let Err(error) = Box::pin(removed).await {
         pruned.fail(&error);
     }
-    pruned
+    Pruned { objects: collector.removed, ..pruned }
 }
 
 async fn remove(
@@ -242,13 +241,9 @@ async fn remove(
     verified: Option<&str>,
     tracked: Tracked<'_>,
     now: Timestamp,
+    collector: &mut Collector<'_>,
     pruned: &mut Pruned,
 ) -> Result<(), BackupError> {
-    // How many manifests name each object.
-    let mut named = BTreeMap::<String, usize>::new();
-    let mut count = |manifest: &Manifest| {
-        manifest.objects().for_each(|object| *named.entry(object.name()).or_default() += 1);
-    };
     let mut all_known = true;
     // A backup is there before its note goes, so that looking in this order misses neither.
     for (name, found) in repository.notes().await? {
@@ -259,19 +254,13 @@ async fn remove(
             continue;
         }
         match repository.noted(&name).await {
-            Ok(unfinished) => count(&unfinished),
+            Ok(unfinished) => collector.retain(&unfinished, false),
             Err(BackupError::Missing(_)) => {}
             Err(error) if error.is_lost() => all_known = false,
             Err(error) => return Err(error),
         }
     }
-    let mut copies = Copies::default();
-    let look = |manifest: Manifest, is_verified| {
-        count(&manifest);
-        if is_verified {
-            copies.add(&manifest);
-        }
-    };
+    let look = |manifest, is_verified| collector.retain(&manifest, is_verified);
     let backups = repository.look_through(look).await?;
     let is_there = |id: &String| backups.iter().any(|backup| backup.id == *id);
     for id in tracked.listed.iter().filter(|id| !is_there(id)).take(AT_A_TIME) {
@@ -283,7 +272,7 @@ async fn remove(
     held.extend(tracked.held.iter().cloned());
     let counts = |backup: &&Listed| !held.contains(&backup.id) || Some(&*backup.id) == verified;
     let counted: Vec<Listed> = backups.iter().filter(counts).cloned().collect();
-    let mut gone = BTreeSet::new();
+    let mut gone = BTreeMap::new();
     for plan in plans(&counted, retention, verified, now) {
         if !plan.outdated.is_empty() {
             match contained(repository, &plan, &backups, pruned).await {
@@ -293,13 +282,18 @@ async fn remove(
         }
     }
     let has_conflict = pruned.failure.is_some();
-    for id in gone {
-        let manifest = repository.manifest(id).await.ok();
-        let is_merged = manifest.as_ref().is_some_and(|it| is_merged(&it.cluster));
+    for (id, successor) in gone {
+        let manifest = match repository.manifest(id).await {
+            // Another run has removed it.
+            Err(BackupError::Missing(_)) => continue,
+            manifest => manifest?,
+        };
         // The operator does not track merged backups, and a retention policy releases many at once.
-        if !is_merged && pruned.backups.len() >= AT_A_TIME {
+        if !is_merged(&manifest.cluster) && pruned.backups.len() >= AT_A_TIME {
             continue;
         }
+        let successor = repository.manifest(successor).await?;
+        let unconfirmed = collector.check_replaced(&manifest, &successor).await?;
         if let Err(error) = repository.withdraw(id).await {
             pruned.fail(&error);
             // A retention policy also refuses to overwrite the mark of an earlier attempt.
@@ -309,17 +303,14 @@ async fn remove(
             continue;
         }
         pruned.backups.push(id.to_owned());
-        for object in manifest.iter().flat_map(Manifest::objects) {
-            named.entry(object.name()).and_modify(|count| {
-                *count =
-                    if crate::planted!(PruneSharedObjects) { 0 } else { count.saturating_sub(1) }
-            });
-        }
+        collector.release(&manifest, &unconfirmed);
     }
     if let Err(error) = repository.remove_stale_marks(&backups).await {
         pruned.fail(&error);
     }
-    if !has_conflict && let Err(error) = remove_increments(repository, &backups, pruned).await {
+    if !has_conflict
+        && let Err(error) = remove_increments(repository, &backups, collector, pruned).await
+    {
         pruned.fail(&error);
     }
     if let Some(Listed { id, .. }) = backups.iter().find(|backup| backup.manifest.is_err()) {
@@ -332,47 +323,23 @@ async fn remove(
     if !all_known || !repository.hidden().await?.is_empty() {
         return Ok(());
     }
-    remove_objects(repository, &backups, &named, copies, now, pruned).await
-}
-
-/// Removes the objects that no backup needs. `named` counts the manifests that name each object,
-/// and has 0 for those of the backups that this run found contained in others and removed.
-async fn remove_objects(
-    repository: &Repository,
-    backups: &[Listed],
-    named: &BTreeMap<String, usize>,
-    mut copies: Copies,
-    now: Timestamp,
-    pruned: &mut Pruned,
-) -> Result<(), BackupError> {
-    let is_named = |name: &str| named.get(name).is_some_and(|count| *count > 0);
-    let objects = repository.objects().await?;
-    copies.retain(|name| is_named(name) && objects.contains_key(name));
-    let mut unused = Vec::from_iter(objects);
-    unused.retain(|(name, found)| !is_named(name) && age(found, now) > ON_ITS_WAY.as_secs());
-    // Oldest first, because a retention policy releases them in that order.
-    unused.sort_by_key(|(_, found)| found.last_modified);
-    let orphans: Vec<_> = unused.iter().filter(|(name, _)| !named.contains_key(name)).collect();
     let stays = |backup: &&Listed| backup.verified && !pruned.backups.contains(&backup.id);
     let verified: Vec<&Listed> = backups.iter().filter(stays).collect();
-    let verdict = copies.judge(repository, &verified, &orphans).await?;
-    if let Some(warning) = verdict.warning {
-        pruned.warning.take_if(|_| warning.starts_with(LAST_COPY_WARNING));
+    let (garbage, warning) = collector.garbage(&verified, now).await?;
+    let has_last_copy = warning.as_ref().is_some_and(|text| text.starts_with(LAST_COPY_WARNING));
+    if let Some(warning) = warning {
+        pruned.warning.take_if(|_| has_last_copy);
         pruned.warn(&warning);
     }
-    for (name, _) in unused {
-        if named.contains_key(&name) || verdict.redundant.contains(&name) {
-            repository.remove_object(&name).await?;
-            pruned.objects += 1;
-        }
-    }
-    Ok(())
+    collector.remove_objects(garbage, &backups).await?;
+    if has_last_copy { Ok(()) } else { collector.remove_replicas(now).await }
 }
 
 /// Removes the increments whose records are in a verified backup that stays.
 async fn remove_increments(
     repository: &Repository,
     backups: &[Listed],
+    collector: &mut Collector<'_>,
     pruned: &mut Pruned,
 ) -> Result<(), BackupError> {
     let mut names = repository.readable_increments().await?;
@@ -397,8 +364,7 @@ async fn remove_increments(
                 read => records.agrees(&read?.1, name.last).await?,
             };
             if agrees == Some(true) {
-                repository.remove_increment(&name).await?;
-                pruned.objects += 1;
+                collector.remove_increment(&name, &manifest).await?;
                 continue;
             }
             let relation = if agrees.is_some() { "conflicts" } else { "cannot be compared" };

@@ -11,7 +11,7 @@ use cretoai_control::archive::SEGMENT;
 use cretoai_types::decode;
 use futures::TryStreamExt;
 use jiff::{SignedDuration, Timestamp};
-use std::pin::pin;
+use std::{collections::BTreeMap, pin::pin};
 use tracing::warn;
 
 /// The seconds since its last note for which another backup goes on with an unfinished one. It is
@@ -143,18 +143,22 @@ pub(crate) async fn known(
     let intact = verified.as_ref().filter(|_| is_intact).map(|it| it.segments.clone());
     let intact = intact.unwrap_or_default();
     repository.recheck_unreadable().await?;
-    let mut unreadable = repository.unreadable().await?;
-    unreadable.retain(|_| !crate::planted!(MergeNeverRepairs));
-    let mut objects = repository.objects().await?;
-    objects.retain(|_, found| !unreadable.contains(&found.location));
+    let mut unfinished = unfinished(repository).await?;
+    unfinished.retain(|manifest| manifest.version == VERSION || writer.blocks);
+    let (listing, mut faults) = (repository.listing().await?, BTreeMap::new());
+    for manifest in newest.iter().chain(&verified).chain(&unfinished) {
+        for object in listing.suspects(manifest) {
+            let fault = listing.fault(&object).await?;
+            faults.extend(fault.map(|fault| (object.name(), fault.to_string())));
+        }
+    }
+    faults.retain(|_, _| !crate::planted!(MergeNeverRepairs));
     let is_there = |segment: &Segment| {
-        repository.decrypts(segment.object.key) && objects.contains_key(&segment.object.name())
+        repository.decrypts(segment.object.key) && !faults.contains_key(&segment.object.name())
     };
     let reach = |segments: &[Segment]| segments.last().map_or(0, |last| last.last);
     let lineages = [&newest, &verified].into_iter().flatten().map(|it| it.lineage).collect();
     let (mut known, mut lost) = (Vec::<Segment>::new(), Vec::new());
-    let mut unfinished = unfinished(repository).await?;
-    unfinished.retain(|manifest| manifest.version == VERSION || writer.blocks);
     let (mut start, mut remainder) = (None, newest.clone());
     // The ends of two backups are different objects. If that of the newest one is damaged, the
     // other may hold records that the node has deleted.
@@ -164,21 +168,14 @@ pub(crate) async fn known(
         let mut segments = manifest.segments;
         let mut usable = segments.iter().take_while(|segment| is_there(segment)).count();
         let absent = segments.get(usable).filter(|segment| repository.decrypts(segment.object.key));
-        let mut error = absent.map(|segment| {
-            let path = repository.object(&segment.object.name());
-            if !unreadable.contains(&path) {
-                return repository.missing(&segment.object);
-            }
-            let why = "an earlier read failed".to_owned();
-            BackupError::Damaged { object: repository.shown(&path), why }
-        });
+        let mut error = absent.and_then(|segment| faults.get(&segment.object.name())).cloned();
         if doubt {
             let present = segments.get(..usable).unwrap_or_default();
             let skipped = common_prefix(present, &known).max(common_prefix(present, &intact));
             let skipped =
                 replayed.map_or(skipped, |replayed| replayed.until.clamp(skipped, usable));
             let (sound, damage) = sound(repository, present, skipped).await?;
-            (usable, error) = (sound, damage.or(error));
+            (usable, error) = (sound, damage.map(|damage| damage.to_string()).or(error));
         }
         lost.extend(segments.get(usable).map(|segment| segment.last).zip(error));
         segments.truncate(usable);
@@ -187,7 +184,7 @@ pub(crate) async fn known(
         }
     }
     let lost = lost.into_iter().find(|(last, _)| *last > reach(&known));
-    let lost = lost.map(|(_, error)| error.to_string());
+    let lost = lost.map(|(_, error)| error);
     remainder = remainder.filter(|_| lost.is_some() && writer.blocks);
     if let Some(manifest) = &mut remainder {
         manifest
@@ -208,7 +205,7 @@ pub(crate) async fn known(
         remainder,
         rest,
         lineages,
-        doubt: doubt || !unreadable.is_empty(),
+        doubt: doubt || !listing.unreadable.is_empty() || !faults.is_empty(),
         lost,
     })
 }

@@ -8,9 +8,9 @@ use crate::{
     content::{Content, Fault},
     history::{self, LATEST},
     increment::{IncrementName, extend_lineage},
-    manifest::{Manifest, Position, Segment},
+    manifest::{Manifest, Object, Position, Segment},
     repository::{Listed, Repository},
-    verify::{AHEAD, lineage},
+    verify::{AHEAD, end::unreadable_after, lineage},
 };
 use bytes::Bytes;
 use cretoai_archive::{Increment, Lineage, Replay};
@@ -25,6 +25,9 @@ use tracing::warn;
 const BUFFERED: usize = 192 << 20;
 /// Increments that are downloaded ahead. Most are small, so their latency dominates.
 const INCREMENTS_AHEAD: usize = 4;
+
+/// Stands for the object of the records in a lost increment.
+const GAP: Object = Object { hash: Hash::ZERO, bytes: 0, stored: 0, key: None };
 
 /// The newest records, as a node's retention keeps them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -52,6 +55,12 @@ pub struct Timeline {
     pub unreachable: Option<IncrementName>,
     /// Describes later records that cannot be read.
     unreadable: Option<String>,
+    /// Whether it was opened as [`LATEST`].
+    pub(crate) is_latest: bool,
+    /// Whether a chain hash from outside the bucket confirms its end.
+    pub(crate) is_confirmed: bool,
+    /// Whether the backup is verified, and was not found damaged since.
+    pub is_verified: bool,
 }
 
 impl Timeline {
@@ -70,7 +79,25 @@ impl Timeline {
         id: &str,
         capacity: usize,
     ) -> Result<Self, BackupError> {
-        let is_latest = id == LATEST && repository.trust().confirmed.is_none();
+        Self::open_with(repository, id, capacity, false).await
+    }
+
+    /// Like [`Self::open`], and continues after lost increments. Each gap is a segment that cannot
+    /// be read.
+    pub(crate) async fn open_across_gaps(
+        repository: &Repository,
+        id: &str,
+    ) -> Result<Self, BackupError> {
+        Self::open_with(repository, id, BUFFERED, !crate::planted!(RestoreStopsAtGap)).await
+    }
+
+    async fn open_with(
+        repository: &Repository,
+        id: &str,
+        capacity: usize,
+        crosses_gaps: bool,
+    ) -> Result<Self, BackupError> {
+        let is_latest = id == LATEST;
         let id = match id {
             LATEST => history::select(repository, &repository.backups().await?).await?.0,
             id => id.to_owned(),
@@ -87,6 +114,9 @@ impl Timeline {
         history::check(repository, &id, &manifest, &backups).await?;
         let lineage = lineage(repository, &id, &manifest).await?;
         let mut timeline = Self {
+            is_latest,
+            is_confirmed: repository.trust().confirmed == Some(manifest.chain_hash),
+            is_verified: backups.iter().any(|backup| backup.id == id && backup.verified),
             id,
             manifest,
             lineage,
@@ -95,8 +125,11 @@ impl Timeline {
             unreachable: None,
             unreadable: None,
         };
-        if is_latest && !crate::planted!(RestoreSkipsIncrements) {
-            timeline.roll_forward(repository, &backups, capacity).await?;
+        if is_latest
+            && repository.trust().confirmed.is_none()
+            && !crate::planted!(RestoreSkipsIncrements)
+        {
+            timeline.roll_forward(repository, &backups, capacity, crosses_gaps).await?;
         }
         Ok(timeline)
     }
@@ -106,6 +139,7 @@ impl Timeline {
         repository: &Repository,
         backups: &[Listed],
         mut capacity: usize,
+        mut crosses_gaps: bool,
     ) -> Result<(), BackupError> {
         let later = repository
             .increments_from(0)
@@ -125,6 +159,19 @@ impl Timeline {
                 }
                 read => read?,
             };
+            let end = self.manifest.sequence;
+            let needs_key =
+                encrypted.iter().any(|other| end < other.last && other.first < name.first);
+            if crosses_gaps
+                && !needs_key
+                && name.first > end + 1
+                && let Some(longer) = self.with_gap_before(&increment)
+                && longer
+                    .verify(repository, &name.to_string(), &increment)
+                    .is_ok_and(|it| it.is_some())
+            {
+                *self = longer;
+            }
             match self.verify(repository, &name.to_string(), &increment) {
                 Ok(Some(extension)) => {
                     self.push(*name, time, extension);
@@ -134,14 +181,36 @@ impl Timeline {
                     }
                 }
                 Ok(None) => {}
-                Err(BackupError::Archive(why)) => warn!(%name, why, "skipping an increment"),
+                Err(BackupError::Archive(why)) => {
+                    warn!(%name, why, "skipping an increment");
+                    // It may be of another history, which later increments would continue.
+                    crosses_gaps = false;
+                }
                 Err(error) => return Err(error),
             }
         }
         let end = (self.id.as_str(), &self.manifest.summary());
-        self.unreadable = history::unreadable_after(repository, end, backups, &encrypted);
+        self.unreadable = Box::pin(unreadable_after(repository, end, backups, &encrypted)).await?;
         self.unreachable = names.into_iter().find(|name| name.last > self.manifest.sequence);
         Ok(())
+    }
+
+    /// Returns the timeline with a gap up to an increment, whose replay confirms the chain hash.
+    fn with_gap_before(&self, increment: &Increment) -> Option<Self> {
+        let next = Content::of_blocks(increment.blocks.clone().into()).proposals().next()?;
+        let last = next.sequence.0.checked_sub(1).filter(|last| *last > self.manifest.sequence)?;
+        let payloads =
+            self.manifest.before(self.manifest.segments.len()).map_or(0, |end| end.payloads);
+        let (mut longer, chain_hash) = (self.clone(), next.prev);
+        longer.manifest.segments.push(Segment {
+            object: GAP,
+            last,
+            chain_hash,
+            payloads,
+            blocks: true,
+        });
+        (longer.manifest.sequence, longer.manifest.chain_hash) = (last, chain_hash);
+        Some(longer)
     }
 
     /// Replays the new records of an increment from `source`, if it has any.
@@ -246,8 +315,9 @@ impl Timeline {
             // The segment before `last` ends before `end`, so this errs towards keeping more.
             let reference =
                 if end == self.manifest.sequence { last } else { last.saturating_sub(1) };
-            let oldest = self.time_ms(repository, reference).await?.saturating_sub(age);
-            count = self.count_before(repository, oldest).await?;
+            if let Some((_, time_ms)) = self.first_time(repository, (0..=reference).rev()).await? {
+                count = self.count_before(repository, time_ms.saturating_sub(age)).await?;
+            }
         }
         if let Some(size) = retained.max_size {
             let later = self.manifest.restore_size_from(last + 1);
@@ -258,7 +328,8 @@ impl Timeline {
         Ok(count.min(last))
     }
 
-    /// The number of segments that end before a time. It reads a logarithmic number of them.
+    /// The number of segments that are known to end before a time. It reads a logarithmic number of
+    /// them, and passes over lost ones.
     pub async fn count_before(
         &self,
         repository: &Repository,
@@ -267,13 +338,27 @@ impl Timeline {
         let (mut low, mut high) = (0, self.manifest.segments.len());
         while low < high {
             let middle = low.midpoint(high);
-            if self.time_ms(repository, middle).await? < time_ms {
-                low = middle + 1;
-            } else {
-                high = middle;
+            match self.first_time(repository, middle..high).await? {
+                Some((index, end_ms)) if end_ms < time_ms => low = index + 1,
+                _ => high = middle,
             }
         }
         Ok(low)
+    }
+
+    /// Returns the first of these segments that can be read, with the time of its last record.
+    pub(crate) async fn first_time(
+        &self,
+        repository: &Repository,
+        indexes: impl Iterator<Item = usize>,
+    ) -> Result<Option<(usize, u64)>, BackupError> {
+        for index in indexes {
+            match self.time_ms(repository, index).await {
+                Err(error) if error.is_lost() => warn!(%error, "passing over an object"),
+                time_ms => return Ok(Some((index, time_ms?))),
+            }
+        }
+        Ok(None)
     }
 
     /// The chain time of the last record.
@@ -320,16 +405,20 @@ impl Timeline {
         Ok(content.last().map_or(0, |(_, time_ms)| time_ms))
     }
 
-    async fn content(
+    pub(crate) async fn content(
         &self,
         repository: &Repository,
         index: usize,
         segment: &Segment,
     ) -> Result<Content, BackupError> {
+        let first = self.manifest.before(index).map_or(0, |position| position.sequence) + 1;
+        if segment.object == GAP {
+            let increment = format!("an intact increment with records {first} to {}", segment.last);
+            return Err(BackupError::Missing(increment));
+        }
         let Some(name) = self.increments.iter().find(|name| name.object == segment.object) else {
             return Ok(Content::of(segment, repository.get(&segment.object).await?));
         };
-        let first = self.manifest.before(index).map_or(0, |position| position.sequence) + 1;
         let content = Content::of_blocks(match self.buffered.iter().find(|it| it.0 == *name) {
             Some((_, blocks)) => blocks.clone(),
             None => repository.increment(name).await?.1.blocks.into(),

@@ -1,6 +1,7 @@
 //! What `cretoai-backup` reports to the operator and to the nodes.
 
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 
 /// The path of [`ArchiverStatus`].
 pub const ARCHIVER_STATUS_PATH: &str = "/status";
@@ -43,6 +44,41 @@ pub struct Watermark {
     pub sequence: u64,
     /// The chain hash after it, 64 hexadecimal digits.
     pub chain_hash: String,
+    /// The archive that has them. Senders before 0.5 name none, and their watermark always counts.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub archive: Option<ArchiveIdentity>,
+}
+
+/// Tells one archive from another. A node remembers the IDs of the one that it prunes against.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct ArchiveIdentity {
+    /// Its own IDs, and those of the archives whose place it has taken.
+    pub ids: BTreeSet<String>,
+    /// Whether it may take the place of any other, because it has the whole ledger or an
+    /// administrator has agreed.
+    pub replaces_others: bool,
+}
+
+impl ArchiveIdentity {
+    /// Whether `text` is an ID: 16 lower-case hexadecimal digits.
+    #[must_use]
+    pub fn is_id(text: &str) -> bool {
+        text.len() == 16 && text.bytes().all(|digit| matches!(digit, b'0'..=b'9' | b'a'..=b'f'))
+    }
+
+    /// Whether it has from 1 to 1024 well-formed IDs.
+    #[must_use]
+    pub fn is_valid(&self) -> bool {
+        (1..=1024).contains(&self.ids.len()) && self.ids.iter().all(|id| Self::is_id(id))
+    }
+
+    /// Returns the `remembered` IDs whose history has not arrived here. A watermark counts only if
+    /// there is none.
+    #[must_use]
+    pub fn awaited(&self, remembered: &BTreeSet<String>) -> BTreeSet<String> {
+        if self.replaces_others { BTreeSet::new() } else { remembered - &self.ids }
+    }
 }
 
 /// A node keeps one watermark from each source.
@@ -65,7 +101,8 @@ pub struct SetWatermark {
 }
 
 /// A node's response to [`SetWatermark`].
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
 pub struct PruningStatus {
     /// Whether `storage.require_archived` is in force.
     pub required: bool,
@@ -73,6 +110,27 @@ pub struct PruningStatus {
     pub archived: Option<u64>,
     /// Whether a retention limit is exceeded, and the oldest records are not covered.
     pub blocked: bool,
+    /// If the watermark was refused, the IDs of the node's archive that the sender's lacks.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub awaited_archives: BTreeSet<String>,
+}
+
+impl PruningStatus {
+    /// Says what to do if any of these nodes has refused a watermark for its archive.
+    pub fn refusal<'a>(nodes: impl IntoIterator<Item = &'a Self>) -> Option<String> {
+        // Nodes are not trusted, and the IDs end up in a command.
+        let ids = nodes.into_iter().flat_map(|node| node.awaited_archives.iter().take(8));
+        let ids: BTreeSet<&str> =
+            ids.map(String::as_str).filter(|id| ArchiveIdentity::is_id(id)).collect();
+        (!ids.is_empty()).then(|| {
+            format!(
+                "pruning waits, because the nodes have pruned against another archive: mount it, or \
+                 bring its history with `cretoai-backup copy`; to go on without it, run \
+                 `cretoai-backup adopt {}`",
+                Vec::from_iter(ids).join(" ")
+            )
+        })
+    }
 }
 
 /// The topic in which a [`Cutoff`] is logged.

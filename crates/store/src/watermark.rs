@@ -1,17 +1,19 @@
 //! The archive watermark keeps retention from deleting records that no backup has.
 //!
 //! Watermarks are kept in memory only. After a restart or a return to an older copy of the volume,
-//! the node waits for a new one.
+//! the node waits for a new one. The IDs of their archive are stored.
 
-use crate::{Retention, Storage, StorageError, sync::lock};
-use cretoai_types::{Hash, Sequence};
+use crate::{CONSENSUS, Retention, Storage, StorageError, sync::lock};
+use cretoai_types::{Hash, Sequence, encode};
+use rocksdb::WriteBatch;
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     time::{Duration, Instant},
 };
 
 /// A source that has stopped can no longer withdraw its watermark.
 const LEASE: Duration = Duration::from_hours(2);
+const ARCHIVE_IDS: &[u8] = b"retention/archive";
 
 /// The records of a verified backup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,6 +45,25 @@ impl Storage {
             Some(watermark) => by_source.insert(source, (watermark, Instant::now())),
             None => by_source.remove(&source),
         };
+    }
+
+    /// The IDs of the archive that this store prunes against. Empty until a watermark has named one.
+    ///
+    /// # Errors
+    /// When the store cannot be read.
+    pub fn archive_ids(&self) -> Result<BTreeSet<String>, StorageError> {
+        Ok(self.get(CONSENSUS, ARCHIVE_IDS)?.unwrap_or_default())
+    }
+
+    /// Changes that archive durably, and withdraws all watermarks, which may be of the previous one.
+    ///
+    /// # Errors
+    /// When the store cannot be written.
+    pub fn set_archive_ids(&self, ids: &BTreeSet<String>) -> Result<(), StorageError> {
+        lock(&self.watermarks).by_source.clear();
+        let mut batch = WriteBatch::default();
+        self.put(&mut batch, CONSENSUS, ARCHIVE_IDS, &encode(ids))?;
+        self.commit(batch, true)
     }
 
     /// Notes whether the backfill lacks space or peers. Retention may then end it even if no backup

@@ -177,8 +177,12 @@ impl Archive {
         let snapshot = storage.newest_snapshot()?;
         let lineage = storage.lineage()?;
         let up_to = last_record(&lineage);
-        let info =
-            ArchiveInfo { blocks: storage.is_compact()?, first: storage.first()?.0, end: up_to.0 };
+        let info = ArchiveInfo {
+            blocks: storage.is_compact()?,
+            first: storage.first()?.0,
+            end: up_to.0,
+            requires_archived: self.storage.requires_archived(),
+        };
         let read = AtomicU64::new(0);
         let frozen = Frozen { storage, copy, _hold: hold, lineage, snapshot, info, read };
         tracing::info!(%reader, %up_to, "the archive is open");

@@ -7,7 +7,7 @@ use crate::{
     sync::lock,
 };
 use cretoai_archive::{Increment, Lineage};
-use cretoai_control::archiver::{PruningStatus, WatermarkSource};
+use cretoai_control::archiver::{ArchiveIdentity, PruningStatus, WatermarkSource};
 use cretoai_store::Watermark;
 use cretoai_types::{Epoch, Genesis, Hash, Sequence, Snapshot};
 use std::sync::{Arc, Mutex};
@@ -36,11 +36,19 @@ pub struct Archiver {
     metrics: Arc<Metrics>,
     reader: Mutex<Option<Hash>>,
     reads: Arc<Semaphore>,
+    /// Held from the comparison of an archive until its watermark is set.
+    archive: Mutex<()>,
 }
 
 impl Archiver {
     pub(super) fn new(storage: Arc<Storage>, metrics: Arc<Metrics>) -> Self {
-        Self { storage, metrics, reader: Mutex::default(), reads: Arc::new(Semaphore::new(READS)) }
+        Self {
+            storage,
+            metrics,
+            reader: Mutex::default(),
+            archive: Mutex::default(),
+            reads: Arc::new(Semaphore::new(READS)),
+        }
     }
 
     /// Replaces the key that may read.
@@ -65,7 +73,38 @@ impl Archiver {
             required: self.storage.requires_archived(),
             archived: self.storage.archived()?.map(|sequence| sequence.0),
             blocked: self.storage.is_pruning_blocked(),
+            ..PruningStatus::default()
         })
+    }
+
+    /// As [`Self::set_watermark`]. If `archive` has not taken the place of the one that this node prunes
+    /// against, the source's watermark is withdrawn instead.
+    ///
+    /// # Errors
+    /// When the store cannot be read or written.
+    pub fn set_watermark_of(
+        &self,
+        archive: Option<&ArchiveIdentity>,
+        source: WatermarkSource,
+        watermark: Option<Watermark>,
+    ) -> Result<PruningStatus, StorageError> {
+        let _archive = lock(&self.archive);
+        let Some(archive) = archive else { return self.set_watermark(source, watermark) };
+        let (remembered, is_required) =
+            (self.storage.archive_ids()?, self.storage.requires_archived());
+        let awaited_archives = archive.awaited(&remembered);
+        if !awaited_archives.is_empty() {
+            let status = self.set_watermark(source, None)?;
+            return Ok(if is_required {
+                PruningStatus { awaited_archives, ..status }
+            } else {
+                status
+            });
+        }
+        if is_required && remembered != archive.ids {
+            self.storage.set_archive_ids(&archive.ids)?;
+        }
+        self.set_watermark(source, watermark)
     }
 
     /// Whether the holder of this key may read.

@@ -226,13 +226,20 @@ async fn set_watermark(
     let bad = |message: String| ApiError::new(StatusCode::BAD_REQUEST, "bad_watermark", message);
     let SetWatermark { source, watermark } =
         serde_json::from_slice(&body(bytes)?).map_err(|error| bad(error.to_string()))?;
+    let archive = watermark.as_ref().and_then(|watermark| watermark.archive.clone());
+    if archive.as_ref().is_some_and(|archive| !archive.is_valid()) {
+        return Err(bad("archive.ids: name 1 to 1024 IDs of 16 hexadecimal digits".to_owned()));
+    }
     let watermark = watermark.map(|it| {
         let (first, last) = (Sequence(it.first), Sequence(it.sequence));
         it.chain_hash.parse::<Hash>().map(|chain_hash| Watermark { first, last, chain_hash })
     });
     let watermark = watermark.transpose().map_err(|error| bad(format!("chainHash: {error}")))?;
     let archiver = Arc::clone(server.archive().ok_or_else(no_chain)?.archiver());
-    let set = tokio::task::spawn_blocking(move || archiver.set_watermark(source, watermark)).await;
+    let set = tokio::task::spawn_blocking(move || {
+        archiver.set_watermark_of(archive.as_ref(), source, watermark)
+    })
+    .await;
     let failed = |error: String| ApiError::internal(format!("reading the store failed: {error}"));
     set.map_err(|error| failed(error.to_string()))?.map(Json).map_err(|it| failed(it.to_string()))
 }

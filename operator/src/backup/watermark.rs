@@ -30,6 +30,7 @@ fn select(cluster: &Cluster, backups: &[CretoBackup], keys: &[String]) -> Option
         first: if follows_cutoff { 1 } else { first.try_into().ok()? },
         sequence: last.sequence.try_into().ok()?,
         chain_hash: status.chain_hash.clone()?,
+        archive: None,
     })
 }
 
@@ -113,7 +114,7 @@ mod tests {
         });
         let backups = [backup(1, verified), backup(2, json!({ "phase": FAILED }))];
         let ring = ["k1".to_owned(), "k2".to_owned()];
-        let expected = Watermark { first: 3, sequence: 9, chain_hash: "h".into() };
+        let expected = Watermark { first: 3, sequence: 9, chain_hash: "h".into(), archive: None };
         assert_eq!(select(&cluster, &backups[..1], &ring), Some(expected));
         assert_eq!(select(&cluster, &backups[..1], &ring[1..]), None);
         assert_eq!(select(&cluster, &backups, &ring), None);
@@ -129,7 +130,7 @@ mod tests {
     #[test]
     fn condition_is_false_only_if_every_response_confirms_the_guard() {
         let node = |required, blocked| {
-            ("prod-0".to_owned(), PruningStatus { required, blocked, archived: None })
+            ("prod-0".to_owned(), PruningStatus { required, blocked, ..PruningStatus::default() })
         };
         assert_eq!(judge(&[node(true, false)]).0, "False");
         assert_eq!(judge(&[node(true, false), node(true, true)]).0, "True");

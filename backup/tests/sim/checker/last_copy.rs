@@ -2,33 +2,58 @@
 //! verified backups on which those rest.
 
 use crate::{
-    bucket::{Bucket, Harm, Object},
+    bucket::{Harm, Object},
     contents::{Contents, split},
+    scheduler::Program,
     violation::{Actor, Cause, Invariant},
     world::World,
 };
 use std::ops::RangeInclusive;
 
-/// The two exemptions: damage after the check that precedes the action, and damage after the last
-/// read that shows in neither a size nor a mark.
-fn is_exempt(bucket: &Bucket, path: &str, object: &Object, checked: u64) -> bool {
-    object.damage.is_some_and(|damage| {
-        let is_after_last_read = object.was_read && !damage.was_read;
-        damage.tick > checked
-            || (is_after_last_read
-                && damage.harm == Harm::Altered
-                && bucket.marked_by(path).is_empty())
-    })
+/// The check that precedes an action.
+pub struct Checked {
+    /// The ticks at which the program looked at the objects, and at the marks.
+    objects: u64,
+    marks: u64,
+    /// The damaged objects that it has read itself.
+    met: Vec<String>,
+}
+
+impl Checked {
+    /// The two exemptions: damage after this check, and damage after the last read that showed in
+    /// neither a size nor a mark at this check.
+    fn exempts(&self, path: &str, object: &Object) -> bool {
+        object.damage.is_some_and(|damage| {
+            let is_hidden = damage.harm == Harm::Altered
+                && object.was_read
+                && damage.shown.is_none_or(|shown| shown > self.marks)
+                && self.met.iter().all(|met| met != path);
+            damage.tick > self.objects || is_hidden
+        })
+    }
 }
 
 impl World {
-    /// Returns the first of `records` whose last intact copy is given up, and why. `checked` is the
-    /// tick of the preceding check.
+    fn checked_at(&self, program: usize, objects: u64) -> Checked {
+        let program = &self.programs[program];
+        // The archiver's tasks run side by side, and tell each other by marks.
+        let met = program.met.iter().filter(|_| program.actor != Actor::Archiver);
+        let met = met.map(|(_, path, _)| path.clone()).collect();
+        Checked { objects, marks: program.marks_listed.max(objects), met }
+    }
+
+    /// The check that precedes a watermark which `program` sends now.
+    pub fn checked_for_watermark(&self, program: usize) -> Checked {
+        let Program { actor, listed, job_started, .. } = self.programs[program];
+        self.checked_at(program, if actor == Actor::Archiver { listed } else { job_started })
+    }
+
+    /// Returns the first of `records` whose last intact copy is given up, and why.
     fn given_up(
         &self,
         mut records: impl Iterator<Item = u64>,
         archive: &[usize],
-        checked: u64,
+        checked: &Checked,
     ) -> Option<(u64, Cause)> {
         let buckets = || archive.iter().map(|bucket| &self.buckets[*bucket]);
         let intact: Vec<_> =
@@ -40,7 +65,7 @@ impl World {
             let mut cause = Cause::NoCopy;
             for bucket in buckets() {
                 for (path, copy) in bucket.objects.iter().filter(|(_, copy)| copy.holds(sequence)) {
-                    if is_exempt(bucket, path, copy, checked) {
+                    if checked.exempts(path, copy) {
                         return None;
                     }
                     cause = cause.min(if copy.is_listed() {
@@ -65,9 +90,11 @@ impl World {
         let is_copy = object.is_intact() && archive.contains(&bucket);
         let Some(records) = object.contents.records().filter(|_| is_copy) else { return };
         let records = records.clone().filter(|sequence| !self.is_kept_by_a_node(*sequence));
-        if let Some((sequence, cause)) =
-            self.given_up(records, &archive, self.programs[program].job_started)
-        {
+        if let Some((sequence, cause)) = self.given_up(
+            records,
+            &archive,
+            &self.checked_at(program, self.programs[program].job_started),
+        ) {
             let is_own = split(path).0 == self.ledger.chain_id.to_string();
             let actor = if is_own { Actor::Prune } else { Actor::Expiry };
             let detail = format!("{path} had the last intact copy of record {sequence}");
@@ -76,12 +103,19 @@ impl World {
     }
 
     /// Judges a watermark that lets a node prune `records`. All nodes get it, so none has a copy.
-    pub fn judge_watermark(&mut self, program: usize, records: RangeInclusive<u64>) {
+    pub fn judge_watermark(
+        &mut self,
+        program: usize,
+        checked: &Checked,
+        node: usize,
+        records: RangeInclusive<u64>,
+    ) {
         let program = &self.programs[program];
         let actor = program.actor;
-        let checked = if actor == Actor::Archiver { program.listed } else { program.job_started };
-        if let Some((sequence, cause)) = self.given_up(records, &self.archive(), checked) {
-            let cause = if program.saw_mount_point { Cause::Unmounted } else { cause };
+        let archive =
+            Vec::from_iter(self.archive().into_iter().chain(self.nodes[node].first_mount_point));
+        if let Some((sequence, cause)) = self.given_up(records, &archive, checked) {
+            let cause = if program.mount_point.is_some() { Cause::Unmounted } else { cause };
             let detail = format!("{actor:?} releases record {sequence}, which only the nodes have");
             self.violate((Invariant::LastCopy, Actor::Watermark, cause), detail);
         }
@@ -97,7 +131,7 @@ impl World {
                 && !self.is_kept_by_a_node(*sequence)
                 && !self.accepted.contains(sequence)
         });
-        let checked = self.programs[program].started;
+        let checked = &self.checked_at(program, self.programs[program].started);
         if let Some((sequence, cause)) = self.given_up(records, &[self.destination], checked) {
             let is_orphan = cause == Cause::NoCopy && !self.buckets[earlier].is_named(sequence);
             let cause = if is_orphan { Cause::Orphan } else { cause };
@@ -111,7 +145,7 @@ impl World {
         match self.buckets[bucket].objects[path].contents {
             Contents::Verified { .. } => self.judge_marker(program, bucket, path),
             Contents::Records(_) | Contents::Increment(_)
-                if self.is_encrypted && !path.contains('.') =>
+                if !path.contains('.') && self.was_encrypted(program, bucket, path) =>
             {
                 self.violate((Invariant::Encrypted, Actor::Backup, Cause::Plaintext), path);
             }
@@ -119,10 +153,25 @@ impl World {
         }
     }
 
+    /// Whether the bucket had records before the job that wrote `new` began, and only encrypted ones.
+    fn was_encrypted(&self, program: usize, bucket: usize, new: &str) -> bool {
+        let is_other = |(path, object): &(&String, &Object)| {
+            *path != new && matches!(object.contents, Contents::Records(_))
+        };
+        let others: Vec<_> = self.buckets[bucket].objects.iter().filter(is_other).collect();
+        let is_older = |object: &Object| {
+            object.meta.e_tag.as_ref().unwrap().parse::<u64>().unwrap()
+                < self.programs[program].job_started
+        };
+        others.iter().all(|(path, _)| path.contains('.'))
+            && others.iter().any(|(_, object)| object.is_listed() && is_older(object))
+    }
+
     /// The marker of a verified backup says that all its objects are intact. A copied one says so
     /// of those that are intact in the source.
     fn judge_marker(&mut self, program: usize, index: usize, marker: &str) {
-        let (bucket, checked) = (&self.buckets[index], self.programs[program].job_started);
+        let (bucket, checked) =
+            (&self.buckets[index], self.checked_at(program, self.programs[program].job_started));
         let Contents::Manifest { objects, end } = &bucket.manifest_of(marker).unwrap().contents
         else {
             return;
@@ -144,10 +193,14 @@ impl World {
         };
         let bad = objects.iter().filter(is_owed).find_map(|path| {
             let Some(object) = bucket.objects.get(path) else {
-                let was_there = bucket.deleted.contains_key(path);
-                return Some((path, if was_there { Cause::DeletedCopy } else { absent(path) }));
+                return match self.deleted_at.get(&(index, path.clone())) {
+                    // A copy's check is its last listing. That delete was judged by itself.
+                    Some(at) if source.is_some() && *at > self.programs[program].listed => None,
+                    Some(_) => Some((path, Cause::DeletedCopy)),
+                    None => Some((path, absent(path))),
+                };
             };
-            let damage = object.damage.filter(|_| !is_exempt(bucket, path, object, checked))?;
+            let damage = object.damage.filter(|_| !checked.exempts(path, object))?;
             let cause = match damage.harm {
                 Harm::Lost => Cause::LostCopy,
                 // A copy looks at no object that is listed, whatever its damage.

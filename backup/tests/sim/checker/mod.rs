@@ -3,4 +3,5 @@
 mod last_copy;
 mod status;
 
+pub use last_copy::Checked;
 pub use status::{Status, unreported_end};

@@ -58,6 +58,7 @@ impl World {
                 self.buckets[bucket].objects.get_mut(&path).and_then(|it| it.damage.as_mut());
             if let Some(damage) = damage.filter(|damage| damage.tick == tick) {
                 damage.met_by.get_or_insert(actor);
+                damage.shown.get_or_insert(self.tick);
             }
         }
     }

@@ -7,8 +7,8 @@ use crate::{
     BackupError,
     environment::Environment,
     http::Connector,
-    key::{BackupKey, OLD_KEYS, VARIABLE},
-    repository::Repository,
+    key::{ALLOW_PLAINTEXT, BackupKey, OLD_KEYS, VARIABLE},
+    repository::{ABANDON_EARLIER, Repository},
 };
 use clap::Args;
 use cretoai_types::Hash;
@@ -104,7 +104,11 @@ impl Bucket {
         }
         let (store, s3) = self.connect(environment)?;
         let repository = Repository::new(store, &self.bucket, &self.prefix, chain, key);
-        Ok(repository.with_old_keys(old_keys).with_s3(s3))
+        Ok(repository
+            .with_old_keys(old_keys)
+            .with_plaintext_allowed(environment.flag(ALLOW_PLAINTEXT)?)
+            .with_earlier_abandoned(environment.flag(ABANDON_EARLIER)?)
+            .with_s3(s3))
     }
 
     /// The client, with the static credentials of this value.

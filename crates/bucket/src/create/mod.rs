@@ -167,8 +167,12 @@ async fn attempt(
     let lineage: Lineage =
         decode(&encoded).map_err(|error| BackupError::Archive(error.to_string()))?;
     repository.trust().check_pin("the node's archive", &lineage)?;
+    Box::pin(repository.check_encryption(&subject.cluster, &lineage)).await?;
     let info = tried(|| node.info()).await?;
     let (blocks, first) = info.map_or((false, 1), |info| (info.blocks, info.first));
+    if info.is_some_and(|info| info.requires_archived) && !crate::planted!(NewArchiveOwesNothing) {
+        repository.require_whole_ledger().await?;
+    }
     let writer = Writer { blocks, is_archiver: is_merged(&subject.cluster) };
     let mut known = awake(node, AWAKE, known(repository, &lineage, writer)).await?;
     let cutoff = if blocks { repository.cutoff(&subject.cluster).await? } else { None };
@@ -220,6 +224,10 @@ async fn attempt(
         new_data += if new { object.stored } else { 0 };
     }
     manifest.set_version();
+    if known.doubt {
+        // The marks of the objects that were rewritten are obsolete.
+        repository.recheck_unreadable().await?;
+    }
     let id = repository.publish(&manifest).await?;
     info!(id, sequence = manifest.sequence, "backup created");
     let lost = known.lost.map(|lost| match manifest.start {
@@ -268,16 +276,17 @@ async fn reencrypt(
     if manifest.segments.iter().all(|segment| segment.object.key == key) {
         return Ok(0);
     }
-    let listed = &repository.intact_objects().await?;
+    let listing = &repository.listing().await?;
     let copies = stream::iter(manifest.segments.clone()).map(|Segment { object, .. }| async move {
-        let copy = Object { key, ..object };
-        if let Some(found) = listed.get(&copy.name()).filter(|_| object.key != key) {
-            return Ok(Ok((Object { stored: found.size, ..copy }, false)));
+        if let Some(copy) =
+            listing.unrecorded(&Object { key, ..object }).filter(|_| object.key != key)
+        {
+            return Ok(Ok((copy, false)));
         }
         if object.key == key {
             return Ok(Ok((object, false)));
         }
-        match repository.get_or_mark(&object).await {
+        match repository.get(&object).await {
             Err(error) if error.is_lost() => Ok(Err(error)),
             content => repository.put(content?, doubt).await.map(Ok),
         }

@@ -8,6 +8,7 @@ use super::{Chain, Inventory, Span};
 use crate::{
     BackupError,
     content::Content,
+    gc::remove_expired,
     manifest::{Manifest, Object, owner},
     source::filter,
     verify::lineage,
@@ -109,9 +110,7 @@ impl Inventory {
         if !due.is_empty() {
             self.check_ancestors_unused().await?;
         }
-        for path in &due {
-            self.repository().remove(path).await?;
-        }
+        remove_expired(self.repository(), &due).await?;
         Ok(due.len())
     }
 }

@@ -5,11 +5,11 @@ use crate::{
     BackupError,
     cutoff::expired,
     manifest::{Manifest, owner},
-    repository::{Listed, Repository},
+    repository::{Listed, Listing, Repository},
 };
 use cretoai_control::archiver::Cutoff;
-use object_store::{ObjectMeta, path::Path};
-use std::collections::{BTreeMap, BTreeSet};
+use object_store::path::Path;
+use std::{collections::BTreeSet, sync::Arc};
 
 /// A span that may be chosen.
 pub(super) struct Candidate {
@@ -18,12 +18,21 @@ pub(super) struct Candidate {
     pub(super) rank: usize,
 }
 
+/// A backup that names spans.
+#[derive(Clone)]
+pub(super) struct SourceBackup {
+    pub(super) directory: Arc<Repository>,
+    pub(super) id: String,
+}
+
 /// The spans of the newest backup, and those of other sources for the records that it lacks.
 #[derive(Default)]
 pub(super) struct Candidates {
     pub(super) all: Vec<Candidate>,
-    /// The manifest, markers and certificates of the source with each rank.
-    pub(super) descriptions: Vec<Vec<Path>>,
+    /// The source with each rank, if it is an older backup.
+    pub(super) backups: Vec<Option<SourceBackup>>,
+    /// The objects of the newest backup that are not intact, even if other copies are.
+    pub(super) damaged: Vec<String>,
     /// The last sequence before a cutoff that matches a backup's chain hash.
     pub(super) cutoff: u64,
     /// That cutoff, if it is an ancestor's.
@@ -40,43 +49,35 @@ pub(super) struct Candidates {
     seen: BTreeSet<(u64, Path)>,
 }
 
-/// The state of the objects in one chain's directory.
-struct Listing<'a> {
-    objects: BTreeMap<String, ObjectMeta>,
-    unreadable: &'a BTreeSet<Path>,
-}
-
-impl Listing<'_> {
-    fn fault(&self, span: &Span) -> Option<Cause> {
-        let object = span.segment.object;
-        if span.increment.is_none()
-            && !self.objects.contains_key(&object.name())
-            && !crate::planted!(InventoryIgnoresMissing)
-        {
-            Some(Cause::Missing)
-        } else if !span.source.decrypts(object.key) {
-            object.key.map(Cause::Encrypted)
-        } else {
-            let is_marked = !self.unreadable.is_empty() && self.unreadable.contains(&span.path());
-            (is_marked && !crate::planted!(InventoryIgnoresMarks)).then_some(Cause::Unreadable)
-        }
-    }
+/// Returns the reason why a span cannot be read, as far as the listing of its directory shows.
+async fn fault(listing: &Listing<'_>, span: &Span) -> Result<Option<Cause>, BackupError> {
+    let object = span.segment.object;
+    let is_unreadable = match span.increment {
+        Some(_) => listing.unreadable.contains(&span.path()),
+        None => match listing.fault(&object).await? {
+            Some(BackupError::Missing(_)) if crate::planted!(InventoryIgnoresMissing) => false,
+            Some(BackupError::Missing(_)) => return Ok(Some(Cause::Missing)),
+            fault => fault.is_some(),
+        },
+    };
+    let lacking_key = object.key.filter(|_| !span.source.decrypts(object.key));
+    Ok(lacking_key.map(Cause::Encrypted).or(is_unreadable.then_some(Cause::Unreadable)))
 }
 
 impl Candidates {
     /// Reads other manifests only if `head` lacks a record.
     pub(super) async fn gather(chains: &[Chain], head: &Manifest) -> Result<Self, BackupError> {
         let own = &chains[0].directory;
-        let unreadable = &own.unreadable().await?;
-        let mut listing = Listing { objects: own.objects().await?, unreadable };
         let before_head = head.first() - 1;
         let mut candidates = Self { before_head, lacking: before_head, ..Self::default() };
         candidates.note_cutoff(own, head, None).await?;
-        candidates.descriptions.push(Vec::new());
+        candidates.backups.push(None);
+        let mut listing = own.listing().await?;
         for span in Span::of_manifest(own, head) {
-            let fault = listing.fault(&span);
+            let fault = fault(&listing, &span).await?;
             if fault.is_some() {
                 candidates.lacking = span.segment.last;
+                candidates.damaged.push(span.path().to_string());
             }
             candidates.all.push(Candidate { span: Span { fault, ..span }, rank: 0 });
         }
@@ -85,7 +86,11 @@ impl Candidates {
                 break;
             }
             if depth > 0 {
-                listing.objects = chain.directory.objects().await?;
+                // Every later chain may have marked this one's objects.
+                let mut later = std::mem::take(&mut listing.unreadable);
+                listing = chain.directory.listing().await?;
+                listing.unreadable.retain(|_| !crate::planted!(RestoreForgetsMarks));
+                listing.unreadable.append(&mut later);
             }
             let cluster = (depth == 0).then_some(owner(&head.cluster));
             let count = candidates.add_backups(chain, &listing, cluster).await?;
@@ -127,11 +132,11 @@ impl Candidates {
         let directory = &chain.directory;
         let (mut backups, damaged) = (directory.backups().await?, directory.damaged().await?);
         self.has_lost_manifest |= backups.iter().any(|backup| backup.manifest.is_err())
-            || directory.has_marker_without_manifest().await?;
+            || !directory.markers_without_manifest().await?.is_empty();
         backups.retain(|backup| backup.verified || damaged.contains(&backup.id));
         backups.sort_by_key(|backup| backup.verified);
         let mut clusters = BTreeSet::new();
-        for Listed { id, manifest, verified } in backups.iter().rev() {
+        for Listed { id, manifest, .. } in backups.iter().rev() {
             let Ok(summary) = manifest else { continue };
             // Other owners who share the bucket have keys and archives of their own.
             let is_own = cluster.is_none_or(|cluster| cluster == owner(&summary.cluster));
@@ -149,13 +154,9 @@ impl Candidates {
                 self.note_cutoff(directory, &manifest, cluster.is_none().then_some(chain.end))
                     .await?;
             }
-            let marker = if *verified { "verified" } else { "damaged" };
-            let mut paths = vec![directory.manifest_path(id), directory.path_in(marker, id)];
-            let certificates = [manifest.lineage].into_iter().chain(manifest.snapshot);
-            let names = certificates.map(|object| object.name());
-            let present = names.filter(|name| listing.objects.contains_key(name));
-            paths.extend(present.map(|name| directory.object(&name)));
-            self.add(Span::of_manifest(directory, &manifest), chain.end, listing, paths);
+            let backup = SourceBackup { directory: Arc::clone(directory), id: id.clone() };
+            let spans = Span::of_manifest(directory, &manifest).collect();
+            self.add(spans, chain.end, listing, Some(backup)).await?;
         }
         Ok(backups.len())
     }
@@ -170,19 +171,18 @@ impl Candidates {
             increment: Some(Box::new(name)),
             ..Span::new(&chain.directory, name.object, name.first, name.last)
         });
-        self.add(spans, chain.end, listing, Vec::new());
-        Ok(())
+        self.add(spans.collect(), chain.end, listing, None).await
     }
 
-    fn add(
+    async fn add(
         &mut self,
-        spans: impl Iterator<Item = Span>,
+        spans: Vec<Span>,
         end: u64,
         listing: &Listing<'_>,
-        description: Vec<Path>,
-    ) {
-        let rank = self.descriptions.len();
-        self.descriptions.push(description);
+        backup: Option<SourceBackup>,
+    ) -> Result<(), BackupError> {
+        let rank = self.backups.len();
+        self.backups.push(backup);
         for mut span in spans {
             if span.first > self.lacking.min(end) || !self.seen.insert((span.first, span.path())) {
                 continue;
@@ -191,14 +191,16 @@ impl Candidates {
                 // The chain hash there is that of the genesis which continues this chain.
                 (span.segment.last, span.payloads) = (end, None);
             }
-            self.all.push(Candidate { span: Span { fault: listing.fault(&span), ..span }, rank });
+            span.fault = fault(listing, &span).await?;
+            self.all.push(Candidate { span, rank });
         }
+        Ok(())
     }
 
     /// Adds spans that were read from objects which no manifest names.
     pub(super) fn add_unnamed(&mut self, spans: Vec<Span>) {
-        let rank = self.descriptions.len();
-        self.descriptions.push(Vec::new());
+        let rank = self.backups.len();
+        self.backups.push(None);
         self.all.extend(spans.into_iter().map(|span| Candidate { span, rank }));
     }
 }

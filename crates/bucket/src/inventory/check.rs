@@ -1,10 +1,10 @@
 //! Re-reads the objects of an inventory, and records what is owed and what is damaged.
 
-use super::{Cause, Hole, Inventory, Span};
+use super::{Cause, Hole, Inventory, Span, candidates::SourceBackup, duty::MARKERS};
 use crate::{
     BackupError,
     history::LATEST,
-    repository::Repository,
+    repository::IDENTITY,
     timeline::Timeline,
     verify::{AHEAD, Reread},
 };
@@ -17,6 +17,7 @@ use tracing::warn;
 
 /// The directory of the time up to which the re-reads of older objects are done.
 const CURSORS: &str = "rereads";
+const MAX_DAMAGED: usize = 10;
 
 /// The result of a check.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -34,6 +35,10 @@ pub struct Checked {
     pub objects: usize,
     /// The ranges that cannot be read.
     pub holes: Vec<Hole>,
+    /// The first objects of the newest backup that are not intact. Unless they are in a hole, an older
+    /// copy serves their records until the next backup replaces them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub damaged_objects: Vec<String>,
 }
 
 impl Inventory {
@@ -47,6 +52,7 @@ impl Inventory {
             chains: self.chain_ids().iter().map(ToString::to_string).collect(),
             objects: self.spans.iter().filter(|span| span.fault.is_none()).count(),
             holes: self.holes.clone(),
+            damaged_objects: self.damaged.iter().take(MAX_DAMAGED).cloned().collect(),
         }
     }
 
@@ -57,14 +63,39 @@ impl Inventory {
     /// The bucket failed, or refuses writes.
     pub async fn maintain(self) -> Result<Self, BackupError> {
         self.duty.record(self.head.chain_id).await?;
-        if self.repository().recheck_unreadable().await? {
-            return self.retake().await;
+        let inventory = self.recheck().await?;
+        inventory.record_returned().await?;
+        Ok(inventory)
+    }
+
+    pub(super) async fn recheck(self) -> Result<Self, BackupError> {
+        let mut has_changed = false;
+        for chain in &self.chains {
+            has_changed |= chain.directory.recheck_unreadable().await?;
         }
-        Ok(self)
+        if has_changed { self.retake().await } else { Ok(self) }
     }
 
     async fn retake(self) -> Result<Self, BackupError> {
-        Self::of_backup(&self.chains[0].directory, self.head, self.lineage).await
+        let taken = Box::pin(Self::of_backup(&self.chains[0].directory, self.head, self.lineage));
+        Ok(Self { id: self.id, ..taken.await? })
+    }
+
+    /// Gives the older manifests, certificates, markers and documents that the ledger needs two
+    /// intact copies. A verification does that for its own backup.
+    ///
+    /// # Errors
+    /// The bucket failed, or refuses writes.
+    pub async fn replicate(&self) -> Result<(), BackupError> {
+        self.repository().replicate_metadata([MARKERS, IDENTITY]).await?;
+        for SourceBackup { directory, id } in &self.older {
+            match directory.manifest(id).await {
+                // Pruning has removed it, because a newer backup contains it.
+                Err(BackupError::Missing(_)) => {}
+                manifest => directory.replicate_backup(id, &manifest?).await?,
+            }
+        }
+        Ok(())
     }
 
     /// Replays every object, including those marked as unreadable. This needs only read access; with
@@ -73,20 +104,31 @@ impl Inventory {
     /// # Errors
     /// The bucket failed, or an object contradicts the certificates.
     pub async fn replay_all(mut self) -> Result<Self, BackupError> {
-        let is_listed = |span: &Span| matches!(span.fault, None | Some(Cause::Unreadable));
-        let due: Vec<usize> =
-            (0..self.spans.len()).filter(|at| is_listed(&self.spans[*at])).collect();
-        let failed = self.replay(due.iter().copied()).await?;
-        for at in due {
-            let (fault, duty) = (failed.contains(&at).then_some(Cause::Unreadable), &self.duty);
-            let fault = fault.filter(|_| !crate::planted!(CheckIgnoresFailedReads));
-            let span = &mut self.spans[at];
-            span.is_accepted = fault.is_some() && duty.accepts(span.first, span.segment.last);
-            span.fault = fault;
+        self = self.recheck().await?;
+        let (mut read, mut unreadable) = (BTreeSet::new(), BTreeSet::new());
+        // Another copy may take the place of a bad one, and is then read too.
+        loop {
+            let mut is_due =
+                |span: &Span| span.fault.is_none() && read.insert((span.first, span.path()));
+            let due: Vec<usize> =
+                (0..self.spans.len()).filter(|at| is_due(&self.spans[*at])).collect();
+            let failed = self.replay(due).await?;
+            if failed.is_empty() || crate::planted!(CheckIgnoresFailedReads) {
+                break;
+            }
+            unreadable.extend(failed.into_iter().map(|at| self.spans[at].path()));
+            self = self.retake().await?;
+        }
+        // A listing may still show an object that a read did not find.
+        for span in &mut self.spans {
+            if span.fault.is_none() && unreadable.contains(&span.path()) {
+                span.fault = Some(Cause::Unreadable);
+                span.is_accepted = self.duty.accepts(span.first, span.segment.last);
+            }
         }
         self.holes = Hole::among(&self.spans);
-        if let Err(error) = self.repository().recheck_unreadable().await {
-            warn!(%error, "cannot remove the marks of repaired objects");
+        if let Err(error) = self.record_returned().await {
+            warn!(%error, "the loss of records that have returned still counts as accepted");
         }
         Ok(self)
     }
@@ -99,7 +141,7 @@ impl Inventory {
         let mut problems = Vec::from_iter(self.problem());
         for (part, result) in [
             ("the client list", self.repository().client_list().await.map(drop)),
-            ("the continuous archive", self.check_increments().await),
+            ("the end of the ledger", self.check_increments().await),
         ] {
             match result {
                 Err(error @ BackupError::Bucket { .. }) => return Err(error),
@@ -114,8 +156,6 @@ impl Inventory {
     /// later ones exist.
     async fn check_increments(&self) -> Result<(), BackupError> {
         match Timeline::open_buffered(self.repository(), LATEST, 0).await {
-            // No backup is verified, and the holes say why.
-            Err(BackupError::Settings(_)) if self.problem().is_some() => Ok(()),
             _ if crate::planted!(CheckSkipsIncrements) => Ok(()),
             timeline => timeline?.check_complete(),
         }
@@ -155,7 +195,7 @@ impl Inventory {
         positions: impl IntoIterator<Item = usize>,
     ) -> Result<BTreeSet<usize>, BackupError> {
         let reads = stream::iter(positions).map(|at| async move {
-            let is_readable = is_readable(self.repository(), &self.spans[at], &self.eras).await?;
+            let is_readable = is_readable(&self.spans[at], &self.eras).await?;
             Ok::<_, BackupError>((!is_readable).then_some(at))
         });
         let failed: Vec<Option<usize>> = reads.buffered(AHEAD).try_collect().await?;
@@ -163,21 +203,12 @@ impl Inventory {
     }
 }
 
-async fn is_readable(
-    repository: &Repository,
-    span: &Span,
-    eras: &[Era],
-) -> Result<bool, BackupError> {
+async fn is_readable(span: &Span, eras: &[Era]) -> Result<bool, BackupError> {
     match span.download().await {
         Ok(content) => {
             span.replay(eras, &content, drop).map(|_| true).map_err(|why| span.error(why))
         }
-        Err(error) if error.is_lost() => {
-            if !crate::planted!(CheckLeavesNoMark) {
-                repository.mark_unreadable(&span.path(), &error).await;
-            }
-            Ok(false)
-        }
+        Err(error) if error.is_lost() => Ok(false),
         Err(error) => Err(error),
     }
 }

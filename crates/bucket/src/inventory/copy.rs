@@ -2,15 +2,24 @@
 //!
 //! Objects keep their names and bytes. Invariant: a manifest and its marker are written after all
 //! the records, so an interrupted copy shows no backup that is not there, and can be repeated.
+//! What the target already has is read, because another tool may have copied it badly.
 
-use super::{Hole, Inventory};
-use crate::{BackupError, manifest::Object, repository::Repository, verify::AHEAD};
+use super::{Hole, Inventory, candidates::SourceBackup};
+use crate::{
+    BackupError,
+    client_list::parse_revision,
+    manifest::Object,
+    repository::{COPY, REPLICAS, Repository, or_replica},
+    verify::AHEAD,
+};
+use bytes::Bytes;
 use cretoai_types::Hash;
 use futures::{StreamExt, TryStreamExt, stream};
 use object_store::path::Path;
 use serde::Serialize;
 use std::{collections::BTreeSet, time::Duration};
 use tokio::time::{Instant, sleep};
+use tracing::warn;
 
 /// Small objects that are copied at a time.
 const CONCURRENCY: usize = 32;
@@ -52,31 +61,119 @@ impl Transfer<'_> {
         target.parts().chain(path.parts().skip(source.parts().count())).collect()
     }
 
-    /// Copies one object unless the target has it, and reads it back. With `content`, the source's
-    /// bytes are checked against that hash first.
+    /// Copies one object unless the target has it intact, and reads it back. With `content`, both
+    /// sides are checked against that hash. Without, only a truncated target is overwritten.
     async fn copy(&self, path: &Path, content: Option<&Object>) -> Result<usize, BackupError> {
-        let target = self.target(path);
-        let is_present = self.present.contains(&target);
-        // Only leaves of the anchor log can differ under one name.
-        if is_present && !is_anchor_leaf(path) {
-            return Ok(0);
+        let (target, mut existing) = (self.target(path), None);
+        if self.present.contains(&target) {
+            match self.to.read_stored(&target, content).await {
+                _ if crate::planted!(CopyTrustsListing) => return Ok(0),
+                Ok(_) if content.is_some() => return Ok(0),
+                Ok(stored) => existing = Some(stored),
+                Err(error) if error.is_lost() => self.note_damage(self.to, &target, &error).await,
+                Err(error) => return Err(error),
+            }
         }
-        let stored = self.from.read_stored(path, content).await?;
-        if !is_present {
-            self.to.write_raw(&target, stored.to_vec()).await?;
+        let stored = self.read_source(path, content).await?;
+        let object = self.to.shown(&target);
+        match existing {
+            Some(existing) if existing == stored => return Ok(0),
+            Some(existing) if stored.starts_with(&existing) => {}
+            Some(_) if is_in(path, "leaves") => {
+                return Err(BackupError::Settings(format!(
+                    "{object} belongs to another anchor log than the source's; stop the archiver, \
+                     move the new destination's `anchors` directory aside, and copy again"
+                )));
+            }
+            Some(_) => return Ok(0),
+            None => {}
         }
-        if self.to.read_stored(&target, None).await? == stored {
-            return Ok(usize::from(!is_present));
+        self.to.write_raw(&target, stored.to_vec()).await?;
+        // A backup may write the same content meanwhile, under another nonce.
+        match self.to.read_stored(&target, content).await {
+            Ok(copy) if content.is_some() || copy == stored => Ok(1),
+            Err(error) if !error.is_lost() => Err(error),
+            _ => {
+                if content.is_none() {
+                    self.to.remove(&target).await?;
+                }
+                let why = "it differs from the source's".to_owned();
+                Err(BackupError::Bucket { action: "reading back", object, why })
+            }
         }
-        let (object, why) = (self.to.shown(&target), "it differs from the source's".to_owned());
-        if is_present {
-            return Err(BackupError::Settings(format!(
-                "{object} belongs to another anchor log than the source's; stop the archiver, move \
-                 the new destination's `anchors` directory aside, and copy again"
-            )));
+    }
+
+    async fn read_source(
+        &self,
+        path: &Path,
+        content: Option<&Object>,
+    ) -> Result<Bytes, BackupError> {
+        let read = self.from.read_stored(path, content).await;
+        if let Err(error) = &read {
+            self.note_damage(self.from, path, error).await;
         }
-        self.to.remove(&target).await?;
-        Err(BackupError::Damaged { object, why })
+        let chain: Path = path.parts().take(path.parts().count().saturating_sub(2)).collect();
+        let replica = chain.join(REPLICAS).join(path.filename().unwrap_or_default());
+        or_replica(read, self.from.read_stored(&replica, content)).await
+    }
+
+    async fn note_damage(&self, side: &Repository, path: &Path, error: &BackupError) {
+        if is_in(path, "objects") || is_in(path, "continuous") {
+            side.mark_unreadable(path, error).await;
+        }
+    }
+
+    /// Copies objects that the ledger can do without, or that have a second copy. Returns the number
+    /// of writes, and whether all could be read.
+    async fn copy_readable(
+        &self,
+        objects: Vec<(Path, Option<Object>)>,
+    ) -> Result<(usize, bool), BackupError> {
+        let (mut written, mut is_whole) = (0, true);
+        for (path, content) in objects {
+            match self.copy(&path, content.as_ref()).await {
+                Err(error) if error.is_lost() || matches!(error, BackupError::Key { .. }) => {
+                    warn!(%error, "this object is not copied");
+                    is_whole = false;
+                }
+                count => written += count?,
+            }
+        }
+        Ok((written, is_whole))
+    }
+
+    /// Copies a backup's certificates and manifest. It counts as verified only if all its records are
+    /// among the `copied` paths. Otherwise it counts as damaged, and still names those that are.
+    async fn copy_backup(
+        &self,
+        SourceBackup { directory: from, id }: &SourceBackup,
+        copied: &BTreeSet<Path>,
+    ) -> Result<usize, BackupError> {
+        let manifest = from.manifest(id).await?;
+        let (to, path) =
+            (self.to.of_chain(manifest.chain_id), |it: &Object| from.object(&it.name()));
+        let certificates = manifest.certificates().into_iter().map(|it| (path(&it), Some(it)));
+        let (mut written, has_certificates) = self.copy_readable(certificates.collect()).await?;
+        match to.manifest_bytes(id).await {
+            Err(error) if error.is_lost() => {
+                to.write_raw(&to.manifest_path(id), from.manifest_bytes(id).await?.into()).await?;
+                written += 1;
+            }
+            read => drop(read?),
+        }
+        to.recheck_unreadable().await?;
+        let listing = to.listing().await?;
+        let is_whole = has_certificates
+            && manifest.segments.iter().all(|segment| copied.contains(&path(&segment.object)))
+            && listing.first_fault(listing.suspects(&manifest)).await?.is_none();
+        let is_verified = from.backups().await?.iter().any(|it| it.id == *id && it.verified);
+        if is_verified && (is_whole || crate::planted!(CopyVouchesForAll)) {
+            to.mark_verified(id).await?;
+        } else {
+            to.overwrite(&to.path_in("damaged", id), to.now().to_string().into()).await?;
+            to.replicate_backup(id, &manifest).await?;
+        }
+        Ok(written)
     }
 
     async fn copy_all(
@@ -91,8 +188,8 @@ impl Transfer<'_> {
     }
 }
 
-fn is_anchor_leaf(path: &Path) -> bool {
-    path.parts().rev().nth(1).is_some_and(|directory| directory.as_ref() == "leaves")
+fn is_in(path: &Path, name: &str) -> bool {
+    path.parts().rev().nth(1).is_some_and(|directory| directory.as_ref() == name)
 }
 
 async fn anchor_paths(repository: &Repository, chains: &[Hash]) -> Result<Vec<Path>, BackupError> {
@@ -129,21 +226,26 @@ pub async fn copy_settled_anchor_logs(
 }
 
 /// Copies the inventory of `from`, its newer increments and its anchor logs to `to`. The key ring
-/// of `from` checks every object of records. Nothing is overwritten or deleted.
+/// of `from` checks every object of records. Only damaged objects are overwritten. Unless the
+/// source has an open hole, nodes that pruned against it then accept the watermarks of `to`.
 ///
 /// # Errors
 /// A bucket failed, or an object is damaged. The same call continues the copy.
 pub async fn copy(from: &Repository, to: &Repository) -> Result<Copied, BackupError> {
-    copy_with(from, to, Plaintext::Copied).await
+    let (copied, source) = copy_with(from, to, Plaintext::Copied).await?;
+    if source.problem().is_none() {
+        Inventory::open(to).await?.take_over(&source).await?;
+    }
+    Ok(copied)
 }
 
+/// Also returns the inventory of the source.
 pub(super) async fn copy_with(
     from: &Repository,
     to: &Repository,
     plaintext: Plaintext,
-) -> Result<Copied, BackupError> {
-    let id = super::head_id(from, &from.backups().await?).await?;
-    let inventory = Inventory::open(from).await?;
+) -> Result<(Copied, Inventory), BackupError> {
+    let inventory = Inventory::open(from).await?.recheck().await?;
     let (head, chains) = (&inventory.head, inventory.chain_ids());
     let present = anchor_paths(to, &chains).await?.into_iter().collect();
     let mut transfer = Transfer { from, to, present };
@@ -154,47 +256,45 @@ pub(super) async fn copy_with(
     let readable = inventory.spans.iter().filter(|span| span.fault.is_none());
     let mut records: Vec<_> =
         readable.map(|span| (span.path(), Some(span.segment.object))).collect();
-    let certificates = [head.lineage].into_iter().chain(head.snapshot);
-    records.extend(certificates.map(|object| (from.object(&object.name()), Some(object))));
-    for name in from.readable_increments().await?.iter().filter(|name| name.last > head.sequence) {
-        records.push((from.increment_path(&name.to_string()), Some(name.object)));
-    }
+    // These may have expired, or have a copy on the nodes.
+    let expired = head.segments.iter().take_while(|segment| segment.last < inventory.first());
+    let expired: Vec<_> =
+        expired.map(|it| (from.object(&it.object.name()), Some(it.object))).collect();
+    let increments = from.readable_increments().await?;
+    let later = increments.iter().filter(|name| name.last > head.sequence);
+    let mut others: Vec<_> =
+        later.map(|name| (from.increment_path(&name.to_string()), Some(name.object))).collect();
     let exposes = |(path, object): &(Path, Option<Object>)| {
         object.is_some_and(|object| object.key.is_none())
             && !transfer.present.contains(&transfer.target(path))
     };
-    if plaintext == Plaintext::Refused && to.key_id().is_some() && records.iter().any(exposes) {
+    if plaintext == Plaintext::Refused
+        && to.key_id().is_some()
+        && records.iter().chain(&expired).chain(&others).any(exposes)
+    {
         return Err(BackupError::Settings(
             "it is not encrypted; run `cretoai-backup copy` if this destination may hold \
              unencrypted records until they are merged"
                 .to_owned(),
         ));
     }
-    let copied: BTreeSet<Path> = records.iter().map(|(path, _)| path.clone()).collect();
+    let mut copied: BTreeSet<Path> = records.iter().map(|(path, _)| path.clone()).collect();
     records.retain(|_| !crate::planted!(CopySkipsRecords));
     let mut objects = transfer.copy_all(records, AHEAD).await?;
+    let (written, is_whole) = transfer.copy_readable(expired.clone()).await?;
+    copied.extend(expired.into_iter().filter(|_| is_whole).map(|(path, _)| path));
 
-    let mut paths = inventory.other_paths().await?;
-    paths.retain(|path| !copied.contains(path));
-    paths.extend(anchor_paths(from, &chains).await?);
-    let marker = if from.damaged().await?.contains(&id) { "damaged" } else { "verified" };
-    paths.extend([from.manifest_path(&id), from.path_in(marker, &id)]);
-    paths.sort();
-    paths.dedup();
-    for stage in 0..3 {
-        let due = paths.iter().filter(|path| stage_of(path) == stage);
-        let due = due.map(|path| (path.clone(), None)).collect();
-        objects += transfer.copy_all(due, CONCURRENCY).await?;
+    others.extend(inventory.metadata_paths().await?.into_iter().map(|path| {
+        let name = path.filename().unwrap_or_default().trim_start_matches(COPY);
+        let content = parse_revision(name).map(|(_, object)| object);
+        (path, content.filter(|object| from.decrypts(object.key)))
+    }));
+    objects += written + transfer.copy_readable(others).await?.0;
+    let anchors = anchor_paths(from, &chains).await?.into_iter().map(|path| (path, None));
+    objects += transfer.copy_all(anchors.collect(), CONCURRENCY).await?;
+    for backup in inventory.backups() {
+        objects += Box::pin(transfer.copy_backup(&backup, &copied)).await?;
     }
     let (first, sequence, holes) = (inventory.first(), inventory.last(), inventory.holes.clone());
-    Ok(Copied { first, sequence, objects, holes })
-}
-
-/// Orders manifests after other objects, and their markers last.
-fn stage_of(path: &Path) -> u8 {
-    match path.parts().rev().nth(1).as_ref().map(AsRef::as_ref) {
-        Some("backups") => 1,
-        Some("verified" | "damaged") => 2,
-        _ => 0,
-    }
+    Ok((Copied { first, sequence, objects, holes }, inventory))
 }

@@ -7,7 +7,7 @@
 use super::{Chain, Inventory, candidates::Candidates};
 use crate::{
     BackupError,
-    manifest::{Manifest, owner},
+    manifest::{Manifest, owner, owner_tag},
     repository::Repository,
 };
 use cretoai_control::archiver::{Cutoff, Loss};
@@ -18,6 +18,8 @@ pub(super) const MARKERS: &str = "inventory";
 pub(super) const LOSSES: &str = "losses";
 /// Marks a directory that was empty while the nodes pruned only archived records.
 const REQUIRED: &str = "required";
+/// `returned-ACCEPTED-FIRST-LAST` ends the acceptance of that time for these records.
+const RETURNED: &str = "returned";
 
 /// What the bucket owes.
 pub(super) struct Duty {
@@ -34,12 +36,30 @@ pub(super) struct Duty {
     inherited: Option<Cutoff>,
     /// The accepted losses, each with whether the chain's own directory has it under its key.
     losses: Vec<(Loss, bool)>,
+    /// Their parts whose records have not returned since.
+    outstanding: Vec<Loss>,
     /// The accepted losses that the chain has no entry for yet.
     unlogged: Vec<Loss>,
 }
 
-fn owner_tag(cluster: &str) -> String {
-    format!("{:.16}", Hash::of_bytes(owner(cluster).as_bytes()).to_string())
+/// Returns the parts of an accepted loss whose records have not returned since.
+fn outstanding(loss: &Loss, markers: &BTreeSet<String>) -> Vec<Loss> {
+    let prefix = format!("{RETURNED}-{}-", loss.accepted_ms);
+    let returned = markers.iter().filter_map(|name| {
+        let (first, last) = name.strip_prefix(&prefix)?.split_once('-')?;
+        first
+            .parse::<u64>()
+            .ok()
+            .zip(last.parse::<u64>().ok())
+            .filter(|(first, last)| first <= last)
+    });
+    returned.fold(vec![loss.clone()], |parts, (first, last)| {
+        let split = parts.into_iter().flat_map(|part| {
+            let before = Loss { last: part.last.min(first.saturating_sub(1)), ..part.clone() };
+            [before, Loss { first: part.first.max(last.saturating_add(1)), ..part }]
+        });
+        split.filter(|part| part.first <= part.last).collect()
+    })
 }
 
 fn logged_marker(loss: &Loss) -> String {
@@ -65,10 +85,10 @@ impl Duty {
         let (mut recorded, mut is_required, mut losses) = (Vec::new(), false, Vec::new());
         let mut names = BTreeSet::new();
         for (depth, chain) in chains.iter().enumerate() {
-            let markers = chain.directory.list(MARKERS).await?;
-            names.extend(markers.iter().map(|(name, _)| name.clone()));
-            is_required |= depth == 0 && markers.iter().any(|(name, _)| name == REQUIRED);
-            recorded.push(markers.iter().filter_map(|(name, _)| parse_marker(name, &tag)).min());
+            let markers = chain.directory.names(MARKERS).await?;
+            is_required |= depth == 0 && markers.contains(REQUIRED);
+            recorded.push(markers.iter().filter_map(|name| parse_marker(name, &tag)).min());
+            names.extend(markers);
             for (name, object) in chain.directory.document_names(LOSSES).await? {
                 let loss = chain.directory.document::<Loss>(LOSSES, &name, &object).await?;
                 // After a restore to an earlier point, the sequences name other records.
@@ -94,6 +114,7 @@ impl Duty {
         let unlogged = all.filter(|loss| names.insert(logged_marker(loss))).cloned().collect();
         Ok(Self {
             unlogged,
+            outstanding: losses.iter().flat_map(|(loss, _)| outstanding(loss, &names)).collect(),
             inherited: candidates.inherited.clone().map(|cutoff| Cutoff {
                 chain_id: head.chain_id.to_string(),
                 cluster: owner(&head.cluster).to_owned(),
@@ -113,8 +134,8 @@ impl Duty {
     /// Whether accepted losses cover all these records.
     pub(super) fn accepts(&self, first: u64, last: u64) -> bool {
         let mut next = first;
-        while let Some((loss, _)) =
-            self.losses.iter().find(|(loss, _)| (loss.first..=loss.last).contains(&next))
+        while let Some(loss) =
+            self.outstanding.iter().find(|loss| (loss.first..=loss.last).contains(&next))
         {
             if loss.last >= last {
                 return true;
@@ -127,7 +148,7 @@ impl Duty {
     /// Returns the highest sequence up to `last` at which an accepted loss starts or has ended.
     pub(super) fn boundary_before(&self, last: u64) -> u64 {
         let ends =
-            self.losses.iter().flat_map(|(loss, _)| [loss.first, loss.last.saturating_add(1)]);
+            self.outstanding.iter().flat_map(|loss| [loss.first, loss.last.saturating_add(1)]);
         ends.filter(|boundary| *boundary <= last).max().unwrap_or(1)
     }
 
@@ -135,14 +156,16 @@ impl Duty {
     /// chain's own directory and key, so that they outlive that directory and the old key.
     pub(super) async fn record(&self, chain_id: Hash) -> Result<(), BackupError> {
         if let Some(name) = &self.unrecorded {
-            self.directory.mark(&self.directory.path_in(MARKERS, name)).await?;
+            self.directory.mark_twice(MARKERS, name).await?;
         }
         if let Some(cutoff) = &self.inherited {
             self.directory.put_cutoff(cutoff).await?;
         }
         for (loss, _) in &self.losses {
             let is_copy = |(other, is_current): &(Loss, bool)| {
-                *is_current && (other.first, other.last) == (loss.first, loss.last)
+                *is_current
+                    && (other.first, other.last, other.accepted_ms)
+                        == (loss.first, loss.last, loss.accepted_ms)
             };
             if !self.losses.iter().any(is_copy) {
                 let copy = Loss { chain_id: chain_id.to_string(), ..loss.clone() };
@@ -160,6 +183,25 @@ impl Inventory {
         &self.duty.unlogged
     }
 
+    /// Ends the acceptance of the lost records that have an intact copy again, so that their next
+    /// loss is reported.
+    pub(super) async fn record_returned(&self) -> Result<(), BackupError> {
+        let runs = self.spans.chunk_by(|one, next| one.fault == next.fault);
+        let intact = runs.filter(|run| run[0].fault.is_none() && !crate::planted!(AcceptedForEver));
+        let intact: Vec<_> =
+            intact.map(|run| (run[0].first, run[run.len() - 1].segment.last)).collect();
+        for (first, last) in intact {
+            for loss in &self.duty.outstanding {
+                let (first, last) = (first.max(loss.first), last.min(loss.last));
+                if first <= last {
+                    let name = format!("{RETURNED}-{}-{first}-{last}", loss.accepted_ms);
+                    self.repository().mark_twice(MARKERS, &name).await?;
+                }
+            }
+        }
+        Ok(())
+    }
+
     /// Records in a new destination that it owes all records of this inventory. Until they arrive,
     /// they are a hole there, and do not look pruned.
     ///
@@ -168,7 +210,7 @@ impl Inventory {
     pub async fn record_start_in(&self, destination: &Repository) -> Result<(), BackupError> {
         let name = start_marker(self.first(), &owner_tag(&self.head.cluster));
         if destination.list(MARKERS).await?.iter().all(|(listed, _)| *listed != name) {
-            destination.mark(&destination.path_in(MARKERS, &name)).await?;
+            destination.mark_twice(MARKERS, &name).await?;
         }
         Ok(())
     }
@@ -190,7 +232,7 @@ impl Repository {
     /// [`BackupError::Bucket`].
     pub async fn require_whole_ledger(&self) -> Result<(), BackupError> {
         if self.list("backups").await?.is_empty() && self.list(MARKERS).await?.is_empty() {
-            self.mark(&self.path_in(MARKERS, REQUIRED)).await?;
+            self.mark_twice(MARKERS, REQUIRED).await?;
         }
         Ok(())
     }

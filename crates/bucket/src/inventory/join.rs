@@ -4,12 +4,10 @@ use super::{Inventory, Span};
 use crate::{
     BackupError,
     manifest::{Manifest, Object, Position, Segment},
-    repository::Repository,
+    repository::{Listing, Repository},
 };
 use cretoai_archive::Lineage;
 use cretoai_types::Hash;
-use object_store::ObjectMeta;
-use std::collections::BTreeMap;
 use tracing::{info, warn};
 
 impl Inventory {
@@ -46,19 +44,19 @@ impl Inventory {
     async fn adopt(
         &self,
         span: &Span,
-        listed: &BTreeMap<String, ObjectMeta>,
+        listing: &Listing<'_>,
     ) -> Result<(Object, u64), BackupError> {
         let repository = self.repository();
         let object = Object { key: repository.key_id(), ..span.segment.object };
         let plausible = span.payloads.filter(|payloads| *payloads <= u32::MAX.into());
-        if let Some((payloads, found)) = plausible.zip(listed.get(&object.name())) {
-            return Ok((Object { stored: found.size, ..object }, payloads));
+        if let Some(adopted) = listing.unrecorded(&object).zip(plausible) {
+            return Ok(adopted);
         }
         let whole = span.download().await?;
         let (part, replay) =
             span.replay(&self.eras, &whole, drop).map_err(|why| span.error(why))?;
         let content = if span.payloads.is_some() { whole } else { part };
-        Ok((repository.put(content.bytes, false).await?.0, replay.payloads()))
+        Ok((repository.put(content.bytes, true).await?.0, replay.payloads()))
     }
 
     /// Puts the adjoining spans before the segments of `manifest`, as far as they can be read.
@@ -66,13 +64,12 @@ impl Inventory {
         if self.adjoining().is_empty() {
             return Ok(());
         }
-        let (listed, mut adopted) = (self.repository().intact_objects().await?, Vec::new());
+        let (listing, mut adopted) = (self.repository().listing().await?, Vec::new());
         for span in self.adjoining().iter().rev() {
-            match self.adopt(span, &listed).await {
+            match self.adopt(span, &listing).await {
                 Ok((object, payloads)) => adopted.push((span, object, payloads)),
                 Err(error) if error.is_lost() || matches!(error, BackupError::Refused { .. }) => {
                     warn!(%error, "the backup starts after this object");
-                    self.repository().mark_unreadable(&span.path(), &error).await;
                     break;
                 }
                 Err(error) => return Err(error),

@@ -30,15 +30,16 @@ pub(crate) use span::{Span, eras_from};
 
 use crate::{
     BackupError,
+    content::Content,
     history::select,
-    manifest::Manifest,
-    repository::{Listed, Repository},
+    manifest::{Manifest, Object, Segment},
+    repository::{DOCUMENTS, IDENTITY, REPLICAS, Repository},
     timeline::Timeline,
     verify::Check,
 };
-use candidates::Candidates;
+use candidates::{Candidates, SourceBackup};
 use cretoai_archive::{Era, Lineage};
-use cretoai_control::keys::MlDsa87;
+use cretoai_control::{archiver::ArchiveIdentity, keys::MlDsa87};
 use cretoai_types::Hash;
 use duty::Duty;
 use object_store::path::Path;
@@ -57,6 +58,8 @@ struct Chain {
 
 /// The ledger in a bucket, from its start or cutoff to the end of one backup.
 pub struct Inventory {
+    /// The ID of that backup, if [`Self::open`] has chosen it.
+    id: Option<String>,
     /// The manifest of that backup.
     pub(crate) head: Manifest,
     /// The verified certificates of the chain and its ancestors.
@@ -71,8 +74,10 @@ pub struct Inventory {
     /// The chain, and then its ancestors, newest first.
     chains: Vec<Chain>,
     duty: Duty,
-    /// The manifests, markers and certificates of the older backups that name spans.
-    descriptions: Vec<Path>,
+    /// The older backups that name spans.
+    older: Vec<SourceBackup>,
+    /// The paths of the objects of `head` that are not intact.
+    damaged: Vec<String>,
 }
 
 impl Inventory {
@@ -89,12 +94,12 @@ impl Inventory {
     }
 
     async fn open_once(repository: &Repository) -> Result<Self, BackupError> {
-        let id = head_id(repository, &repository.backups().await?).await?;
+        let (id, _) = select(repository, &repository.backups().await?).await?;
         let Timeline { manifest, lineage, .. } =
             Timeline::open_buffered(repository, &id, 0).await?;
         // The gateway vouches for the end in the manifest, so the certificates must lead there.
         Check::begin(&id, &manifest, &lineage)?;
-        Self::of_backup(repository, manifest, lineage).await
+        Ok(Self { id: Some(id), ..Self::of_backup(repository, manifest, lineage).await? })
     }
 
     /// Takes the inventory up to a backup, which need not be published yet.
@@ -130,10 +135,22 @@ impl Inventory {
         let mut candidates = Candidates::gather(&chains, &head).await?;
         candidates.add_unnamed(unnamed);
         let duty = Duty::load(&chains, &head, &candidates).await?;
-        let (spans, descriptions) = walk::select(candidates, &head, &eras, &duty).await?;
+        let damaged = std::mem::take(&mut candidates.damaged);
+        let (spans, older) = walk::select(candidates, &head, &eras, &duty).await?;
         let (holes, is_expired) = (Hole::among(&spans), false);
-        let mut inventory =
-            Self { head, lineage, eras, spans, holes, is_expired, chains, duty, descriptions };
+        let mut inventory = Self {
+            id: None,
+            head,
+            lineage,
+            eras,
+            spans,
+            holes,
+            is_expired,
+            chains,
+            duty,
+            older,
+            damaged,
+        };
         inventory.is_expired = (1..=inventory.duty.expired).contains(&(inventory.first() - 1));
         Ok(inventory)
     }
@@ -184,6 +201,15 @@ impl Inventory {
         })
     }
 
+    /// Returns the identity of the archive, for a watermark.
+    ///
+    /// # Errors
+    /// [`BackupError::Bucket`].
+    pub async fn identity(&self) -> Result<ArchiveIdentity, BackupError> {
+        let is_complete = self.problem().is_none() && (self.first() == 1 || self.is_expired);
+        self.repository().identity(&self.head, is_complete).await
+    }
+
     /// Describes the records that no new backup can take over, and that still need an old key.
     #[must_use]
     pub fn old_key_notice(&self) -> Option<String> {
@@ -199,10 +225,28 @@ impl Inventory {
     /// Returns the paths of all that the ledger needs apart from the newest backup: older records,
     /// the backups that name them, cutoffs, client lists and accepted losses.
     pub(crate) async fn other_paths(&self) -> Result<Vec<Path>, BackupError> {
-        let mut paths = self.descriptions.clone();
+        let mut paths = self.metadata_paths().await?;
         paths.extend(self.older_spans().map(Span::path));
+        let identity = self.repository().list(IDENTITY).await?;
+        paths.extend(identity.into_iter().map(|(_, found)| found.location));
+        for SourceBackup { directory, id } in &self.older {
+            let mut names = vec![id.clone()];
+            names.extend(directory.manifest(id).await?.certificates().iter().map(Object::name));
+            for kind in ["backups", "catalog", "verified", "damaged", "objects", REPLICAS] {
+                let listed = directory.list(kind).await?.into_iter();
+                let own =
+                    listed.filter(|(listed, _)| names.iter().any(|name| listed.contains(name)));
+                paths.extend(own.map(|(_, found)| found.location));
+            }
+        }
+        Ok(paths)
+    }
+
+    /// Returns the paths of the documents and the start markers of all chains.
+    async fn metadata_paths(&self) -> Result<Vec<Path>, BackupError> {
+        let mut paths = Vec::new();
         for Chain { directory, .. } in &self.chains {
-            for name in ["cutoffs", "clients", duty::MARKERS, duty::LOSSES] {
+            for name in DOCUMENTS.into_iter().chain([duty::MARKERS]) {
                 let listed = directory.list(name).await?;
                 paths.extend(listed.into_iter().map(|(_, found)| found.location));
             }
@@ -210,25 +254,38 @@ impl Inventory {
         Ok(paths)
     }
 
+    /// Returns all published backups that name spans, the newest one last.
+    fn backups(&self) -> Vec<SourceBackup> {
+        let directory = Arc::clone(&self.chains[0].directory);
+        let head = self.id.clone().map(|id| SourceBackup { directory, id });
+        self.older.iter().cloned().chain(head).collect()
+    }
+
+    /// Reads the records from `first` to the end of `segment`, in its format, from whichever objects
+    /// have them. Returns `None` if some have no such copy. The content is not verified yet.
+    pub(crate) async fn read(
+        &self,
+        first: u64,
+        segment: &Segment,
+    ) -> Result<Option<Content>, BackupError> {
+        let rest = &self.spans[self.spans.partition_point(|span| span.segment.last < first)..];
+        let spans = &rest[..rest.partition_point(|span| span.first <= segment.last)];
+        let is_usable = |span: &Span| span.fault.is_none() && span.segment.blocks == segment.blocks;
+        if first < self.first() || segment.last > self.last() || !spans.iter().all(is_usable) {
+            return Ok(None);
+        }
+        let mut bytes = Vec::new();
+        for span in spans {
+            let records = span.first.max(first)..=span.segment.last.min(segment.last);
+            let part = span.download().await?.clip(records).map_err(|why| span.error(why))?;
+            bytes.extend_from_slice(&part.bytes);
+        }
+        Ok(Some(Content::of(segment, bytes.into())))
+    }
+
     /// Returns the readable spans before the start of the newest backup.
     fn older_spans(&self) -> impl Iterator<Item = &Span> {
         let older = self.spans.iter().take_while(|span| span.segment.last < self.head.first());
         older.filter(|span| span.fault.is_none())
     }
-}
-
-/// Returns the ID of the verified backup with the most records. If verifications have found all
-/// backups damaged, their other objects still hold records, so the longest of those stands in.
-async fn head_id(repository: &Repository, backups: &[Listed]) -> Result<String, BackupError> {
-    let error = match select(repository, backups).await {
-        Ok((id, _)) => return Ok(id),
-        Err(error @ BackupError::Settings(_)) => error,
-        Err(error) => return Err(error),
-    };
-    let damaged = repository.damaged().await?;
-    let ends = backups.iter().filter(|backup| damaged.contains(&backup.id)).filter_map(|backup| {
-        let summary = backup.manifest.as_ref().ok()?;
-        Some((repository.decrypts(summary.key), summary.sequence, &backup.id))
-    });
-    ends.max().map(|(.., id)| id.clone()).ok_or(error)
 }

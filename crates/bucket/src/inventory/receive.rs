@@ -7,7 +7,9 @@ use super::{
     Inventory, Span,
     copy::{Plaintext, copy_with},
 };
-use crate::{BackupError, history::LATEST, repository::Repository, timeline::Timeline};
+use crate::{
+    BackupError, history::LATEST, manifest::Manifest, repository::Repository, timeline::Timeline,
+};
 
 /// Copies what `to` lacks of the ledger in `from`. `current` is the timeline of `to`, which must
 /// have reached the nodes: whatever they have pruned before its start is then in `from`.
@@ -21,12 +23,8 @@ pub async fn receive(
     current: &Timeline,
 ) -> Result<(), BackupError> {
     let source = Inventory::open(from).await?;
-    let (sequence, chain_hash) = match Timeline::open_buffered(from, LATEST, 0).await {
-        Ok(Timeline { manifest, .. }) => (manifest.sequence, manifest.chain_hash),
-        // Verifications have found all its backups damaged.
-        Err(BackupError::Settings(_)) => (source.head.sequence, source.head.chain_hash),
-        Err(error) => return Err(error),
-    };
+    let Manifest { sequence, chain_hash, .. } =
+        Timeline::open_buffered(from, LATEST, 0).await?.manifest;
     if sequence > current.manifest.sequence
         || current.chain_hash(to, sequence).await?.is_some_and(|own| own != chain_hash)
     {
@@ -34,25 +32,42 @@ pub async fn receive(
             "the validators lack its record {sequence}, as after a rollback"
         )));
     }
+    let has_all =
+        |target: &Inventory| target.holes.is_empty() && target.first_lacking(&source).is_none();
     let target = Inventory::open(to).await?;
-    if (target.holes.is_empty() && target.first_lacking(&source).is_none())
-        || crate::planted!(ReceiveUnchecked)
-    {
+    if crate::planted!(ReceiveUnchecked) {
         return Ok(());
     }
-    copy_with(from, to, Plaintext::Refused).await?;
-    match Inventory::open(to).await?.first_lacking(&source) {
-        None => Ok(()),
-        Some(span) if span.fault.is_some() => {
-            Err(BackupError::Settings(source.describe_hole(span)))
+    if has_all(&target) {
+        let target = target.replay_all().await?;
+        if has_all(&target) {
+            return target.take_over(&source).await;
         }
-        Some(span) => Err(BackupError::Settings(format!(
-            "the copy of {span} cannot be read; `cretoai-backup check` has the cause"
-        ))),
     }
+    let (_, source) = copy_with(from, to, Plaintext::Refused).await?;
+    Inventory::open(to).await?.take_over(&source).await
 }
 
 impl Inventory {
+    /// Lets this archive take the place of `source`, unless that has records which it lacks.
+    pub(super) async fn take_over(&self, source: &Self) -> Result<(), BackupError> {
+        if let Some(span) = self.first_lacking(source) {
+            return Err(BackupError::Settings(match span.fault {
+                Some(_) => source.describe_hole(span),
+                None => format!(
+                    "the copy of {span} cannot be read; `cretoai-backup check` has the cause"
+                ),
+            }));
+        }
+        let lacks_later = self.last() <= source.last()
+            || self.holes.iter().any(|hole| !hole.accepted && hole.last > source.last());
+        if lacks_later {
+            // The source may have them in a backup that lacks its manifest or its key.
+            Timeline::open_buffered(source.repository(), LATEST, 0).await?.check_complete()?;
+        }
+        self.repository().succeed(source.repository()).await
+    }
+
     /// Returns the first span of `source` that this inventory lacks, and that `source` can supply
     /// or may supply after a repair.
     fn first_lacking<'a>(&self, source: &'a Self) -> Option<&'a Span> {

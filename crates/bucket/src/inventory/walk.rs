@@ -2,7 +2,7 @@
 
 use super::{
     Cause, Span,
-    candidates::{Candidate, Candidates},
+    candidates::{Candidate, Candidates, SourceBackup},
     duty::Duty,
     eras_from,
 };
@@ -14,7 +14,6 @@ use crate::{
 };
 use cretoai_archive::Era;
 use cretoai_types::Hash;
-use object_store::path::Path;
 use std::collections::BTreeSet;
 
 /// The state of the walk at the sequence `last`.
@@ -28,14 +27,14 @@ struct Walk {
     chain_hash: Option<Hash>,
 }
 
-/// Returns consecutive spans, oldest first, and the paths that describe their sources.
+/// Returns consecutive spans, oldest first, and the older backups that name them.
 pub(super) async fn select(
     candidates: Candidates,
     head: &Manifest,
     eras: &[Era],
     duty: &Duty,
-) -> Result<(Vec<Span>, Vec<Path>), BackupError> {
-    let Candidates { all: mut earlier, descriptions, cutoff, .. } = candidates;
+) -> Result<(Vec<Span>, Vec<SourceBackup>), BackupError> {
+    let Candidates { all: mut earlier, backups, cutoff, .. } = candidates;
     earlier.retain(|candidate| candidate.span.segment.last > cutoff);
     earlier.sort_by_key(|candidate| candidate.span.segment.last);
     let (last, chain_hash) = (head.sequence, Some(head.chain_hash));
@@ -70,8 +69,8 @@ pub(super) async fn select(
         spans.push(Span { is_accepted, ..span });
     }
     spans.reverse();
-    let paths = ranks.into_iter().filter_map(|rank| descriptions.get(rank)).flatten();
-    Ok((spans, paths.cloned().collect()))
+    let used = ranks.into_iter().filter_map(|rank| backups.get(rank)).flatten();
+    Ok((spans, used.cloned().collect()))
 }
 
 impl Walk {
@@ -145,7 +144,8 @@ impl Walk {
 /// `None` if it is damaged. No manifest states them, so they are cached.
 async fn increment_hashes(span: &Span, last: u64) -> Result<Option<(Hash, Hash)>, BackupError> {
     let Some(name) = &span.increment else { return Ok(None) };
-    let (cache, key) = (&span.source.caches.increments, (name.object.hash, last));
+    let (cache, key) =
+        (&span.source.caches.increments, (name.object.hash, name.object.stored, last));
     if let Some(hashes) = cache.get(&key) {
         return Ok(Some(hashes));
     }

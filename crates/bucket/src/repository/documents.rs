@@ -1,8 +1,10 @@
 //! Small JSON documents that only a holder of the backup key can write, named
 //! `NUMBER-BYTES-HASH[.KEY]`.
 
-use super::Repository;
+use super::{DOCUMENTS, Repository, io::or_replica};
 use crate::{BackupError, client_list::parse_revision, manifest::Object};
+use bytes::Bytes;
+use object_store::path::Path;
 use serde::{Serialize, de::DeserializeOwned};
 use std::cmp::Reverse;
 use tracing::warn;
@@ -16,9 +18,9 @@ impl Repository {
         &self,
         directory: &str,
     ) -> Result<Vec<(String, Object)>, BackupError> {
-        let listed = self.list(directory).await?.into_iter();
+        let listed = self.names(directory).await?.into_iter();
         let mut names: Vec<_> =
-            listed.filter_map(|(name, _)| Some((parse_revision(&name)?, name))).collect();
+            listed.filter_map(|name| Some((parse_revision(&name)?, name))).collect();
         // Anybody who can write to the bucket can add an unencrypted one.
         names.retain(|((_, object), _)| {
             self.decrypts(object.key) && (object.key.is_some() || self.key_id().is_none())
@@ -38,13 +40,30 @@ impl Repository {
         name: &str,
         object: &Object,
     ) -> Result<Option<T>, BackupError> {
-        match self.get_at(self.path_in(directory, name), object).await {
+        match self.read_document(directory, name, object).await {
             Err(error) if error.is_lost() => {
                 warn!(%error, "ignoring a document");
                 Ok(None)
             }
             content => Ok(serde_json::from_slice(&content?).ok()),
         }
+    }
+
+    /// Reads either copy of a document.
+    pub(crate) async fn read_document(
+        &self,
+        directory: &str,
+        name: &str,
+        object: &Object,
+    ) -> Result<Bytes, BackupError> {
+        let [first, second] = self.both_paths(directory, name);
+        or_replica(self.get_at(first, object).await, self.get_at(second, object)).await
+    }
+
+    /// Returns the paths of a document's copies.
+    fn document_paths(&self, directory: &str, name: &str) -> Vec<Path> {
+        let copies = if DOCUMENTS.contains(&directory) { 2 } else { 1 };
+        self.both_paths(directory, name).into_iter().take(copies).collect()
     }
 
     /// Writes a document, and returns its name.
@@ -58,7 +77,9 @@ impl Repository {
         let content = content.map_err(|error| BackupError::Settings(error.to_string()))?;
         let object = self.describe(&content);
         let name = format!("{number}-{}-{}", object.bytes, object.name());
-        self.write_at(self.path_in(directory, &name), object, content.into()).await?;
+        for path in self.document_paths(directory, &name) {
+            self.write_at(path, object, content.clone().into()).await?;
+        }
         Ok(name)
     }
 
@@ -67,7 +88,10 @@ impl Repository {
     /// # Errors
     /// [`BackupError::Bucket`].
     pub async fn remove_document(&self, directory: &str, name: &str) -> Result<(), BackupError> {
-        self.remove(&self.path_in(directory, name)).await
+        for path in self.document_paths(directory, name) {
+            self.remove(&path).await?;
+        }
+        Ok(())
     }
 
     /// Writes a document, and then removes the `previous` ones as far as the bucket allows.

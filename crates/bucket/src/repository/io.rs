@@ -233,3 +233,19 @@ where
     }
     read().await
 }
+
+/// Falls back to the second copy of a lost object. If that is lost too, the first error stands.
+pub(crate) async fn or_replica<T>(
+    read: Result<T, BackupError>,
+    replica: impl Future<Output = Result<T, BackupError>>,
+) -> Result<T, BackupError> {
+    match read {
+        Err(error) if error.is_lost() && !crate::planted!(ReplicasUnused) => {
+            match Box::pin(replica).await {
+                Err(other) if other.is_lost() => Err(error),
+                read => read.inspect(|_| warn!(%error, "using the second copy")),
+            }
+        }
+        read => read,
+    }
+}

@@ -1,11 +1,12 @@
-//! Publishes, lists and removes backups. A backup exists exactly while its manifest does.
+//! Publishes, lists and removes backups. A backup exists while either copy of its manifest does.
 
-use super::{Listed, Repository, io::whole, superseded};
-use crate::{
-    BackupError,
-    advice::reason,
-    manifest::{Manifest, Object},
+use super::{
+    Listed, Repository,
+    io::{or_replica, whole},
+    superseded,
 };
+use crate::{BackupError, advice::reason, manifest::Manifest};
+use bytes::Bytes;
 use jiff::Timestamp;
 use object_store::{
     Error, GetOptions, ObjectStore, ObjectStoreExt, PutMode, PutOptions, path::Path,
@@ -48,9 +49,12 @@ impl Repository {
 
     /// The time at which a manifest was written, by the bucket's clock.
     pub async fn published_at(&self, id: &str) -> Result<Timestamp, BackupError> {
-        let path = self.manifest_path(id);
-        let found = self.get_object(&path, GetOptions::new().with_head(true)).await;
-        let found = found.map_err(|error| self.failed("reading", &path, &error))?.meta;
+        let head = |path: Path| async move {
+            let found = self.get_object(&path, GetOptions::new().with_head(true)).await;
+            found.map(|found| found.meta).map_err(|error| self.failed("reading", &path, &error))
+        };
+        let entry = async { head(self.find_entry(id).await?).await };
+        let found = or_replica(head(self.manifest_path(id)).await, entry).await?;
         Ok(Timestamp::from_second(found.last_modified.timestamp()).unwrap_or_default())
     }
 
@@ -59,11 +63,29 @@ impl Repository {
     /// # Errors
     /// [`BackupError::Missing`], [`BackupError::Damaged`] or [`BackupError::Bucket`].
     pub async fn manifest(&self, id: &str) -> Result<Manifest, BackupError> {
-        whole(|| self.manifest_once(id)).await
+        let read = |path| async move { whole(|| self.manifest_once(Path::clone(&path), id)).await };
+        let entry = async { read(self.find_entry(id).await?).await };
+        or_replica(read(self.manifest_path(id)).await, entry).await
     }
 
-    async fn manifest_once(&self, id: &str) -> Result<Manifest, BackupError> {
-        let path = self.manifest_path(id);
+    /// Returns a manifest as it is stored, from either copy.
+    pub(crate) async fn manifest_bytes(&self, id: &str) -> Result<Bytes, BackupError> {
+        let entry = async { self.manifest_bytes_at(&self.find_entry(id).await?, id).await };
+        or_replica(self.manifest_bytes_at(&self.manifest_path(id), id).await, entry).await
+    }
+
+    pub(super) async fn manifest_bytes_at(
+        &self,
+        path: &Path,
+        id: &str,
+    ) -> Result<Bytes, BackupError> {
+        let bytes = self.read(path, MAX_MANIFEST).await?;
+        let checked = Manifest::check_id(id, &bytes);
+        checked.map_err(|why| BackupError::Damaged { object: self.shown(path), why })?;
+        Ok(bytes)
+    }
+
+    async fn manifest_once(&self, path: Path, id: &str) -> Result<Manifest, BackupError> {
         let cached = self.caches.manifests.get(&path);
         let known = cached.as_ref().map(|(e_tag, _)| e_tag.clone());
         let Some((bytes, e_tag)) = self.read_if_changed(&path, MAX_MANIFEST, known).await? else {
@@ -120,24 +142,22 @@ impl Repository {
         self.look_through(|_, _| {}).await
     }
 
-    /// All backups, oldest first, each with the name of its first missing object.
+    /// All backups, oldest first, each with the name of its first object that is not intact.
     ///
     /// # Errors
     /// [`BackupError::Bucket`].
     pub async fn inventory(&self) -> Result<Vec<(Listed, Option<String>)>, BackupError> {
-        let (objects, mut missing) = (self.objects().await?, Vec::new());
-        let look = |manifest: Manifest, _| {
-            let mut names = manifest.objects().map(Object::name);
-            missing.push(names.find(|name| !objects.contains_key(name)));
-        };
-        let backups = self.look_through(look).await?;
-        // `look` saw the readable manifests, in the same order.
-        let mut missing = missing.into_iter();
-        let pair = |backup: Listed| {
-            let missing = backup.manifest.as_ref().ok().and_then(|_| missing.next()?);
-            (backup, missing)
-        };
-        Ok(backups.into_iter().map(pair).collect())
+        let (listing, mut suspects) = (self.listing().await?, Vec::new());
+        let backups =
+            self.look_through(|manifest, _| suspects.push(listing.suspects(&manifest))).await?;
+        // The readable manifests were visited in the same order.
+        let (mut suspects, mut all) = (suspects.into_iter(), Vec::new());
+        for backup in backups {
+            let own = backup.manifest.as_ref().ok().and_then(|_| suspects.next());
+            let fault = listing.first_fault(own.unwrap_or_default()).await?;
+            all.push((backup, fault.map(|(object, _)| object.name())));
+        }
+        Ok(all)
     }
 
     /// Like [`Self::backups`], and gives each manifest to `look`, with whether that backup was
@@ -146,14 +166,20 @@ impl Repository {
         &self,
         mut look: impl FnMut(Manifest, bool),
     ) -> Result<Vec<Listed>, BackupError> {
-        let marks: BTreeSet<String> =
+        let mut marks: BTreeSet<String> =
             self.list("verified").await?.into_iter().map(|(id, _)| id).collect();
-        let listed = self.list("backups").await?;
+        let (catalog, listed) = (self.catalog().await?, self.list("backups").await?);
+        if catalog.iter().any(|entry| !marks.contains(&entry.id)) {
+            // An entry stands in for a lost marker, but not for one that a verification removed.
+            let (damaged, ids) = (self.damaged().await?, catalog.iter().map(|entry| &entry.id));
+            marks.extend(ids.filter(|id| !damaged.contains(*id)).cloned());
+        }
         // An id begins with the time.
         let e_tags = listed.iter().filter_map(|(name, found)| {
             Some((name.strip_suffix(".json")?, found.e_tag.as_deref()))
         });
-        let e_tags: BTreeMap<&str, Option<&str>> = e_tags.collect();
+        let entries = catalog.iter().map(|entry| (entry.id.as_str(), None));
+        let e_tags: BTreeMap<&str, Option<&str>> = entries.chain(e_tags).collect();
         let ids: Vec<&str> = e_tags.keys().copied().collect();
         let mut backups = Vec::new();
         // A superseded backup is the only one left if its successor was lost.
@@ -174,13 +200,19 @@ impl Repository {
         Ok(backups)
     }
 
-    /// Removes a backup: its manifest first, so that it never looks whole. Its objects stay.
+    /// Removes a backup: its entry and its marker first, so that an interrupted call does not look
+    /// like a lost manifest. Its objects stay.
     ///
     /// # Errors
     /// [`BackupError::Bucket`].
     pub async fn withdraw(&self, id: &str) -> Result<(), BackupError> {
-        self.remove(&self.manifest_path(id)).await?;
+        for entry in self.catalog().await? {
+            if entry.id == id {
+                self.remove(&entry.path).await?;
+            }
+        }
         self.remove(&self.verified_path(id)).await?;
+        self.remove(&self.manifest_path(id)).await?;
         self.remove(&self.path_in(superseded::DIRECTORY, id)).await?;
         self.remove(&self.damaged_path(id)).await
     }

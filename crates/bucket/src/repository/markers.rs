@@ -34,7 +34,7 @@ impl Repository {
 
     /// Marks a backup as verified, with all re-reads done that were due up to `cursor`.
     pub(crate) async fn mark_reread(&self, id: &str, cursor: Timestamp) -> Result<(), BackupError> {
-        self.manifest(id).await?;
+        Box::pin(self.replicate_backup(id, &self.manifest(id).await?)).await?;
         let path = self.verified_path(id);
         let written = self.store.put(&path, cursor.to_string().into_bytes().into()).await;
         match written.map_err(|error| self.failed("writing", &path, &error)) {
@@ -70,10 +70,18 @@ impl Repository {
         Ok(self.list("damaged").await?.into_iter().map(|(id, _)| id).collect())
     }
 
-    /// Whether a verified backup has lost its manifest.
-    pub(crate) async fn has_marker_without_manifest(&self) -> Result<bool, BackupError> {
-        let (markers, manifests) = (self.list("verified").await?, self.list("backups").await?);
-        Ok(markers.iter().any(|(id, _)| !manifests.iter().any(|(name, _)| name.starts_with(id))))
+    /// Returns the IDs of the verified backups of which only the marker is left.
+    pub(crate) async fn markers_without_manifest(&self) -> Result<BTreeSet<String>, BackupError> {
+        let mut ids = self.names("verified").await?;
+        for (name, _) in self.list("backups").await? {
+            ids.remove(name.trim_end_matches(".json"));
+        }
+        if !ids.is_empty() {
+            for entry in self.catalog().await? {
+                ids.remove(&entry.id);
+            }
+        }
+        Ok(ids)
     }
 
     /// Exempts a backup from retention.

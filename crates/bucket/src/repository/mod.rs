@@ -4,6 +4,9 @@
 //! PREFIX/CHAIN/objects/HASH       content by its BLAKE3 hash, one zstd frame
 //! PREFIX/CHAIN/objects/HASH.KEY   the same, encrypted with the key that has this id
 //! PREFIX/CHAIN/backups/ID.json    a manifest, never encrypted
+//! PREFIX/CHAIN/catalog/END-OWNER-ID  the second copy of a verified backup's manifest
+//! PREFIX/CHAIN/replicas/NAME      the second copy of its certificates or its snapshot
+//! PREFIX/CHAIN/identity/ID        an ID of this archive, or of one whose history it has received
 //! PREFIX/CHAIN/verified/ID        there once the backup was verified; holds the re-read cursor
 //! PREFIX/CHAIN/damaged/ID         there once a verification found an object lost or damaged
 //! PREFIX/CHAIN/continuous/NAME    an increment, compressed and encrypted like an object
@@ -22,20 +25,31 @@
 //! PREFIX/CHAIN/verifying/NAME     how far an interrupted verification has come; encrypted
 //! PREFIX/anchors/CHAIN/...        the anchor log that the chain started
 //! ```
+//!
+//! In `identity`, `inventory`, `cutoffs`, `losses` and `clients`, `copy-NAME` repeats `NAME`.
 
 mod anchors;
+mod catalog;
 mod documents;
+mod encryption;
+mod identity;
 mod io;
+mod listing;
 mod manifest_cache;
 mod manifests;
 mod markers;
 mod objects;
+mod replicas;
 mod superseded;
 mod unfinished;
 mod unreadable;
 mod versioning;
 
 pub use anchors::PACK_LEAVES;
+pub(crate) use identity::{ABANDON_EARLIER, IDENTITY};
+pub(crate) use io::or_replica;
+pub(crate) use listing::Listing;
+pub(crate) use replicas::{COPY, DOCUMENTS};
 pub(crate) use unfinished::note_of;
 pub(crate) use unreadable::UNREADABLE;
 pub use versioning::LOCK_WARNING;
@@ -55,15 +69,18 @@ use jiff::Timestamp;
 use manifest_cache::ManifestCache;
 use object_store::{ObjectMeta, ObjectStore, path::Path};
 use std::sync::{
-    Arc,
+    Arc, Mutex, MutexGuard, PoisonError,
     atomic::{AtomicU64, Ordering},
 };
 
 /// The directory of increments.
 pub(crate) const INCREMENTS: &str = "continuous";
+/// The directory of the second copies of certificates and snapshots.
+pub(crate) const REPLICAS: &str = "replicas";
 /// Enough for manifests that name about 200,000 objects together. A new key renames every object.
 const MANIFEST_CACHE_BYTES: usize = 32 << 20;
 const INCREMENT_CACHE_BYTES: usize = 1 << 20;
+const RESIZED_CACHE_BYTES: usize = 1 << 20;
 
 /// A backup that is in the bucket.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -80,8 +97,17 @@ pub struct Listed {
 #[derive(Debug)]
 pub(crate) struct Caches {
     manifests: ManifestCache,
-    /// The chain hashes before an increment and after a sequence in it.
-    pub(crate) increments: Cache<(Hash, u64), (Hash, Hash)>,
+    /// The chain hashes before an increment of some stored size, and after a sequence in it.
+    pub(crate) increments: Cache<(Hash, u64, u64), (Hash, Hash)>,
+    /// The objects that were read intact at another size than a manifest records.
+    resized: Cache<(Path, u64), ()>,
+    damage: Mutex<unreadable::Damage>,
+}
+
+impl Caches {
+    fn damage(&self) -> MutexGuard<'_, unreadable::Damage> {
+        self.damage.lock().unwrap_or_else(PoisonError::into_inner)
+    }
 }
 
 /// The backups of one chain.
@@ -89,6 +115,8 @@ pub(crate) struct Caches {
 pub struct Repository {
     store: Arc<dyn ObjectStore>,
     root: Path,
+    /// The directory that takes the marks of unreadable objects, also of an ancestor's.
+    running_chain: Path,
     bucket: String,
     clock: Arc<dyn Clock>,
     key: Option<BackupKey>,
@@ -98,6 +126,8 @@ pub struct Repository {
     bytes_read: Arc<AtomicU64>,
     pub(crate) caches: Arc<Caches>,
     keeps_manifests: bool,
+    allows_plaintext: bool,
+    replaces_others: bool,
     /// Set in the archiver's view: the sequence from which it lists increments.
     first_increment: Option<Arc<AtomicU64>>,
 }
@@ -117,6 +147,7 @@ impl Repository {
         let (trust, bytes_read) = (Trust::default(), Arc::default());
         Self {
             store,
+            running_chain: root.clone(),
             root,
             bucket: bucket.to_owned(),
             clock: Arc::new(SystemClock),
@@ -128,8 +159,12 @@ impl Repository {
             caches: Arc::new(Caches {
                 manifests: ManifestCache::new(MANIFEST_CACHE_BYTES),
                 increments: Cache::new(INCREMENT_CACHE_BYTES),
+                resized: Cache::new(RESIZED_CACHE_BYTES),
+                damage: Mutex::default(),
             }),
             keeps_manifests: false,
+            allows_plaintext: false,
+            replaces_others: false,
             first_increment: None,
         }
     }

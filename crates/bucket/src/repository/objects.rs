@@ -1,27 +1,24 @@
 //! Content-addressed objects: compressed, encrypted, and checked against their hash.
 
 use super::{
-    Repository, age,
-    io::{is_immutable, whole},
+    REPLICAS, Repository, age,
+    io::{is_immutable, or_replica, whole},
 };
 use crate::{
     BackupError,
     key::ADDED,
-    manifest::{MAX_OBJECT, Manifest, Object},
+    manifest::{MAX_OBJECT, Object},
     pack::{most_packed, pack, stated_length, unpack},
 };
 use bytes::Bytes;
 use cretoai_types::Hash;
-use futures::{StreamExt, TryStreamExt};
 use jiff::Timestamp;
-use object_store::{Error, ObjectMeta, ObjectStore, ObjectStoreExt, PutPayload, path::Path};
-use std::collections::{BTreeMap, BTreeSet};
+use object_store::{Error, ObjectMeta, ObjectStoreExt, PutPayload, path::Path};
+use std::collections::BTreeMap;
 
 /// The age after which an object may be about to be pruned, so that it is written again. It is half
 /// of the time that [`crate::prune`] leaves to objects that nothing names.
 const FRESH_SECONDS: i64 = 12 * 3600;
-/// The names in one response of a listing.
-const PAGE: usize = 1000;
 
 impl Repository {
     pub(crate) fn object(&self, name: &str) -> Path {
@@ -42,7 +39,7 @@ impl Repository {
         let object = self.describe(&content);
         let path = self.object(&object.name());
         let existing = match self.store.head(&path).await {
-            Ok(found) if is_fresh(&found, self.now()) && !doubt => {
+            Ok(found) if is_fresh(&found, self.now()) && found.size > 0 && !doubt => {
                 return Ok((Object { stored: found.size, ..object }, false));
             }
             Ok(found) => Some(Object { stored: found.size, ..object }),
@@ -89,13 +86,16 @@ impl Repository {
         Ok(Object { stored, ..object })
     }
 
-    /// Reads content, and checks that it matches its hash.
+    /// Reads content, and checks that it matches its hash. A damaged object is marked, and its
+    /// replica is read if it has one.
     ///
     /// # Errors
     /// [`BackupError::Key`], [`BackupError::Missing`], [`BackupError::Damaged`] or
     /// [`BackupError::Bucket`].
     pub async fn get(&self, object: &Object) -> Result<Bytes, BackupError> {
-        self.get_at(self.object(&object.name()), object).await
+        let name = object.name();
+        let read = self.get_or_mark(self.object(&name), object, Some(object.bytes)).await;
+        or_replica(read, self.get_at(self.path_in(REPLICAS, &name), object)).await
     }
 
     pub(crate) async fn get_at(&self, path: Path, object: &Object) -> Result<Bytes, BackupError> {
@@ -104,10 +104,10 @@ impl Repository {
 
     /// As [`Self::get`], for an object whose size no manifest states.
     pub(crate) async fn get_unsized(&self, object: &Object) -> Result<Bytes, BackupError> {
-        whole(|| self.get_once(self.object(&object.name()), object, None)).await
+        self.get_or_mark(self.object(&object.name()), object, None).await
     }
 
-    async fn get_once(
+    pub(super) async fn get_once(
         &self,
         path: Path,
         object: &Object,
@@ -166,33 +166,6 @@ impl Repository {
         let ours = |name: &str| name.split('.').next().is_some_and(|it| it.parse::<Hash>().is_ok());
         let listed = self.list("objects").await?.into_iter();
         Ok(listed.filter(|(name, _)| ours(name)).collect())
-    }
-
-    /// Fails unless the bucket still lists every object of a backup.
-    pub async fn check_present(&self, manifest: &Manifest) -> Result<(), BackupError> {
-        let listed = self.objects().await?;
-        let absent = manifest.objects().find(|object| !listed.contains_key(&object.name()));
-        absent.map_or(Ok(()), |object| Err(self.missing(object)))
-    }
-
-    /// Like [`Self::check_present`], for the one page of the listing after the name `after`.
-    /// Returns the value for the next call.
-    pub async fn check_page(
-        &self,
-        manifest: &Manifest,
-        after: &str,
-    ) -> Result<String, BackupError> {
-        let path = self.root.clone().join("objects");
-        let page = self.store.list_with_offset(Some(&path), &self.object(after.max("0")));
-        let page = page.take(PAGE).map_ok(|it| it.location.filename().unwrap_or("").to_owned());
-        let page: BTreeSet<String> =
-            page.try_collect().await.map_err(|error| self.failed("listing", &path, &error))?;
-        let end = page.last().filter(|_| page.len() == PAGE);
-        let absent = manifest.objects().find(|object| {
-            let name = object.name();
-            *name > *after && end.is_none_or(|end| name < *end) && !page.contains(&name)
-        });
-        absent.map_or_else(|| Ok(end.cloned().unwrap_or_default()), |it| Err(self.missing(it)))
     }
 
     /// Removes an object.

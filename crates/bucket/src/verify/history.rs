@@ -9,16 +9,15 @@ use crate::{
     BackupError,
     content::Content,
     cutoff::expired,
-    increment::{IncrementName, extend_lineage},
-    key::OLD_KEYS,
-    manifest::{Manifest, Summary, owner},
+    increment::extend_lineage,
+    manifest::{Manifest, Summary},
     repository::{Listed, Repository},
-    verify::lineage,
+    verify::{end::unreadable_after, lineage},
 };
 use cretoai_archive::{Increment, Lineage, Replay};
 use cretoai_control::{archiver::Cutoff, keys::MlDsa87};
 use cretoai_types::{Hash, Sequence, decode};
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 use tracing::{info, warn};
 
 /// The backup ID that stands for the verified backup with the most records.
@@ -36,7 +35,7 @@ pub async fn resolve(repository: &Repository, id: &str) -> Result<String, Backup
     let backups = repository.backups().await?;
     let (id, summary) = select(repository, &backups).await?;
     let is_confirmed = repository.trust().confirmed == Some(summary.chain_hash);
-    match unreadable_after(repository, (&id, &summary), &backups, &[]) {
+    match unreadable_after(repository, (&id, &summary), &backups, &[]).await? {
         Some(why) if !is_confirmed => {
             Err(BackupError::Unreadable { sequence: summary.sequence, why })
         }
@@ -44,51 +43,36 @@ pub async fn resolve(repository: &Repository, id: &str) -> Result<String, Backup
     }
 }
 
-/// Describes what a cluster stored after `end` that cannot be read. `encrypted` are the increments
-/// whose keys the ring lacks. Other owners who share the bucket have keys of their own.
-pub(crate) fn unreadable_after(
-    repository: &Repository,
-    (id, end): (&str, &Summary),
-    backups: &[Listed],
-    encrypted: &[IncrementName],
-) -> Option<String> {
-    let verified = readable(backups).filter(|(backup, _)| backup.verified).map(|(_, it)| it);
-    let (own, foreign): (Vec<_>, Vec<_>) =
-        verified.partition(|it| owner(&it.cluster) == owner(&end.cluster));
-    let is_own = |key| own.iter().any(|it| it.key == key) || foreign.iter().all(|it| it.key != key);
-    let increments = encrypted.iter().map(|name| (name.last, name.object.key));
-    let later =
-        own.iter().map(|it| (it.sequence, it.key)).chain(increments).filter(|(last, key)| {
-            *last > end.sequence && !repository.decrypts(*key) && is_own(*key)
-        });
-    if let Some((last, Some(key))) = later.max_by_key(|(last, _)| *last) {
-        return Some(format!(
-            "records up to {last} are encrypted with key {key}; add it to {OLD_KEYS}"
-        ));
-    }
-    let mut newer = backups.iter().filter(|backup| backup.verified && backup.id.as_str() > id);
-    newer
-        .find_map(|backup| backup.manifest.clone().err())
-        .filter(|_| !crate::planted!(LatestSkipsDamagedManifest))
-}
-
-/// The verified backup with the most records, preferring those that the key ring decrypts.
+/// The verified backup with the most records, preferring those that the key ring decrypts. One that
+/// was found damaged still counts, or else the damage would shorten the ledger. One whose
+/// certificates are lost is passed over.
 pub(crate) async fn select(
     repository: &Repository,
     backups: &[Listed],
 ) -> Result<(String, Summary), BackupError> {
-    let mut verified: Vec<_> = readable(backups).filter(|(backup, _)| backup.verified).collect();
+    let mut damaged = BTreeSet::new();
+    if backups.iter().any(|backup| !backup.verified) && !crate::planted!(DamageShortensLedger) {
+        damaged = repository.damaged().await?;
+    }
+    let counts = |backup: &Listed| backup.verified || damaged.contains(&backup.id);
+    let mut verified: Vec<_> = readable(backups).filter(|(backup, _)| counts(backup)).collect();
     // In a shared bucket each owner may have its own key. If none matches, the read reports it.
     let decrypts = |summary: &Summary| repository.decrypts(summary.key);
     let trust = repository.trust();
-    verified.sort_by_key(|(_, summary)| {
-        (trust.confirmed == Some(summary.chain_hash), decrypts(summary), summary.sequence)
+    verified.sort_by_key(|(backup, summary)| {
+        let is_confirmed = trust.confirmed == Some(summary.chain_hash);
+        (is_confirmed, decrypts(summary), summary.sequence, backup.verified)
     });
-    for (backup, summary) in verified.into_iter().rev() {
-        if trust.pin.is_some() {
+    while let Some((backup, summary)) = verified.pop() {
+        if trust.pin.is_some() || (!backup.verified && decrypts(summary)) {
             let lineage = certified(repository, &backup.id).await?;
-            if !lineage.is_some_and(|lineage| trust.is_pinned(&lineage)) {
+            if !lineage.is_some_and(|lineage| trust.pin.is_none() || trust.is_pinned(&lineage)) {
                 continue;
+            }
+        } else if decrypts(summary) && !verified.is_empty() {
+            match repository.get(&summary.lineage).await {
+                Err(error) if error.is_lost() => continue,
+                read => drop(read?),
             }
         }
         for newer in backups.iter().filter(|other| other.id > backup.id && !other.verified) {
@@ -155,7 +139,11 @@ pub(crate) async fn check(
     compared.dedup();
     let mut records = Records::new(repository, manifest);
     for (_, other) in compared.into_iter().flatten() {
-        records.check(id, other).await?;
+        match records.check(id, other).await {
+            // The object shows as a hole, and must not hide the other records.
+            Err(error) if error.is_lost() => warn!(%error, other, "cannot compare two backups"),
+            compared => drop(compared?),
+        }
     }
     Ok(())
 }

@@ -5,6 +5,7 @@
 //! the older objects. Invariant: consecutive verifications read every object once per period,
 //! or report what the byte limit left out.
 
+pub(crate) mod end;
 pub mod history;
 pub(crate) mod progress;
 mod reread;
@@ -54,6 +55,9 @@ pub struct Verified {
     /// The bytes that were due for re-reading, but exceeded the limit.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reread_overdue: Option<u64>,
+    /// The reason why a restore starts later than it was asked to.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub warning: Option<String>,
 }
 
 /// A backup that is being verified, segment after segment.
@@ -156,7 +160,13 @@ impl<'a> Check<'a> {
         let manifest = self.manifest;
         let last = manifest.segments.last().map_or(&manifest.lineage, |segment| &segment.object);
         self.replay.finish().map_err(|why| refused(self.id, last, why))?;
-        Ok(Verified {
+        Ok(self.progress())
+    }
+
+    /// Describes the backup, with the payloads and the time of what was replayed so far.
+    pub(crate) fn progress(&self) -> Verified {
+        let manifest = self.manifest;
+        Verified {
             id: self.id.to_owned(),
             chain_id: manifest.chain_id.to_string(),
             first: manifest
@@ -168,7 +178,8 @@ impl<'a> Check<'a> {
             payloads: self.payloads(),
             time: self.time,
             reread_overdue: None,
-        })
+            warning: None,
+        }
     }
 }
 
@@ -184,14 +195,13 @@ fn damaged(id: &str, object: &Object, why: String) -> BackupError {
     BackupError::Damaged { object: named(id, object), why }
 }
 
-/// The content of `segments` in their order, not verified yet. It marks an unreadable object.
+/// The content of `segments` in their order, not verified yet.
 pub(crate) fn segments<'a>(
     repository: &'a Repository,
     segments: &'a [Segment],
 ) -> impl Stream<Item = Result<(Segment, Bytes), BackupError>> + 'a {
-    let contents = stream::iter(segments).map(move |segment| async move {
-        Ok((*segment, repository.get_or_mark(&segment.object).await?))
-    });
+    let contents = stream::iter(segments)
+        .map(move |segment| async move { Ok((*segment, repository.get(&segment.object).await?)) });
     contents.buffered(AHEAD)
 }
 
@@ -238,17 +248,19 @@ async fn resume(
     Ok((verified?, started_at))
 }
 
-/// Splits segments into those that the bucket lists with their size, and the others.
+/// Splits segments into those that are intact as far as a listing shows, and the others.
 async fn by_presence(
     repository: &Repository,
     segments: &[Segment],
 ) -> Result<(Vec<Segment>, Vec<Segment>), BackupError> {
-    let listed = repository.objects().await?;
-    Ok(segments.iter().partition(|segment| {
-        listed.get(&segment.object.name()).is_some_and(|found| {
-            found.size == segment.object.stored || crate::planted!(VerifyIgnoresSizes)
-        })
-    }))
+    let (listing, mut intact, mut others) = (repository.listing().await?, Vec::new(), Vec::new());
+    for segment in segments {
+        match listing.fault(&segment.object).await? {
+            Some(_) if !crate::planted!(VerifyTrustsOldObjects) => others.push(*segment),
+            _ => intact.push(*segment),
+        }
+    }
+    Ok((intact, others))
 }
 
 /// Verifies the certificates and the snapshot, and replays the segments from `index` on.
@@ -353,7 +365,13 @@ pub async fn verify_with(
     };
     let verified = verified.await;
     match &verified {
-        Ok((_, cursor)) => repository.mark_reread(id, *cursor).await?,
+        Ok((_, cursor)) => {
+            repository.mark_reread(id, *cursor).await?;
+            // It has read objects that were marked, or has rewritten damaged certificates.
+            if repository.has_marked_object(&manifest).await? {
+                repository.recheck_unreadable().await?;
+            }
+        }
         Err(error) if error.is_lost() => {
             if let Err(error) = repository.mark_damaged(id).await {
                 warn!(%error, "cannot mark the backup as damaged; it may still count as verified");

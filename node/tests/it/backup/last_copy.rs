@@ -153,13 +153,17 @@ impl LiveSource for Node {
         &self,
         request: &SetWatermark,
     ) -> Result<Option<PruningStatus>, ControlError> {
+        let identity = request.watermark.as_ref().and_then(|it| it.archive.as_ref());
         let watermark = request.watermark.as_ref().map(|it| Watermark {
             first: Sequence(it.first),
             last: Sequence(it.sequence),
             chain_hash: it.chain_hash.parse().unwrap(),
         });
         Ok(Some(
-            archive(self.storage()).archiver().set_watermark(request.source, watermark).unwrap(),
+            archive(self.storage())
+                .archiver()
+                .set_watermark_of(identity, request.source, watermark)
+                .unwrap(),
         ))
     }
 }

@@ -9,7 +9,7 @@ use crate::{
 };
 use cretoai_control::{
     archive::ArchiveClient,
-    archiver::{SetWatermark, Watermark, WatermarkSource},
+    archiver::{ArchiveIdentity, SetWatermark, Watermark, WatermarkSource},
     keys::SecretKey,
 };
 
@@ -42,7 +42,8 @@ async fn backups_go_on_after_the_nodes_deleted_the_records_of_the_last_one() {
     let running = start("").await;
     let first = backup(1).await;
     drop(running);
-    let _running = start("retention_mb = 1\nrequire_archived = true").await;
+    let guarded = "retention_mb = 1\nrequire_archived = true";
+    let running = start(guarded).await;
     // With a record of today a snapshot is old enough for the records before it to go.
     let posted = http(all[0].clients, "POST /v1/payloads?wait=20000", b"today").await;
     assert_eq!(posted.0, 200);
@@ -55,7 +56,12 @@ async fn backups_go_on_after_the_nodes_deleted_the_records_of_the_last_one() {
             .unwrap()
     };
     until("blocked pruning", async || confirm(None).await.blocked.then_some(())).await;
-    let real = Watermark { first: 1, sequence: first.sequence, chain_hash: first.chain_hash };
+    let real = Watermark {
+        first: 1,
+        sequence: first.sequence,
+        chain_hash: first.chain_hash,
+        archive: None,
+    };
     let fork = Watermark { chain_hash: chain_id.to_string(), ..real.clone() };
     let late = Watermark { first: 2, ..real.clone() };
     let ahead = Watermark { sequence: u64::MAX, ..real.clone() };
@@ -63,7 +69,15 @@ async fn backups_go_on_after_the_nodes_deleted_the_records_of_the_last_one() {
         let status = confirm(Some(wrong)).await;
         assert_eq!((status.archived, status.blocked), (None, true));
     }
-    confirm(Some(real)).await;
+    let [old, new] = ["a", "b"].map(|digit| digit.repeat(16));
+    let of = |ids: &[&String]| {
+        let ids = ids.iter().copied().cloned().collect();
+        Some(Watermark {
+            archive: Some(ArchiveIdentity { ids, replaces_others: false }),
+            ..real.clone()
+        })
+    };
+    confirm(of(&[&old])).await;
     until("a shorter chain", async || {
         let status = http(all[0].clients, "GET /v1/status", b"").await.1;
         let status: serde_json::Value = serde_json::from_slice(&status).unwrap();
@@ -75,6 +89,22 @@ async fn backups_go_on_after_the_nodes_deleted_the_records_of_the_last_one() {
     assert_eq!(second.payloads, first.payloads + 1);
     let proven = verify(&repository, &second.id, None).await.unwrap();
     assert_eq!(proven.payloads, second.payloads);
+
+    // The node remembers its archive across a restart.
+    drop(running);
+    let _running = start(guarded).await;
+    until("the guard", async || confirm(None).await.required.then_some(())).await;
+    let (sequence, chain_hash) = (second.sequence, &second.chain_hash);
+    let newest = |it| Watermark { sequence, chain_hash: chain_hash.clone(), ..it };
+    let refused = confirm(of(&[&new]).map(newest)).await;
+    assert_eq!((refused.archived, refused.awaited_archives), (None, [old.clone()].into()));
+    assert_eq!(
+        confirm(Some(newest(real.clone()))).await.archived,
+        Some(sequence),
+        "as 0.4 sends it"
+    );
+    assert_eq!(confirm(of(&[&old, &new]).map(newest)).await.archived, Some(sequence));
+    assert_eq!(confirm(of(&[&old]).map(newest)).await.awaited_archives, [new.clone()].into());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

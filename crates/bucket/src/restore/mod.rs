@@ -2,13 +2,15 @@
 //!
 //! This program verifies the backup, and each node verifies it once more: no node believes the
 //! bucket, this program or another node. An interrupted restore continues at the progress of each
-//! node.
+//! node. `latest` starts after the newest records that have no intact copy, and says so.
+
+mod source;
 
 use crate::{
     BackupError,
     content::Content,
     history::Trust,
-    point::{Mark, Point, Search},
+    point::{Mark, Point},
     repository::Repository,
     timeline::{Retained, Timeline},
     verify::{Check, Verified, expect},
@@ -21,9 +23,10 @@ use cretoai_control::{
     client::ControlError,
 };
 use cretoai_types::{CheckpointCertificate, Hash, encode};
-use futures::{TryStreamExt, future::try_join_all};
+use futures::{StreamExt, future::try_join_all};
+use source::Source;
 use std::pin::pin;
-use tracing::info;
+use tracing::{info, warn};
 
 /// A node without a chain that takes an archive. Each response is its progress.
 #[async_trait]
@@ -91,7 +94,7 @@ pub async fn open(
     // Naming the chain hash selects one history.
     let trust = repository.trust();
     let trust = Trust { confirmed: expected.or(trust.confirmed), ..trust };
-    let timeline = Timeline::open(&repository.clone().with_trust(trust), id).await?;
+    let timeline = Timeline::open_across_gaps(&repository.clone().with_trust(trust), id).await?;
     expect(&timeline.id, &timeline.manifest, expected)?;
     Ok(timeline)
 }
@@ -117,38 +120,86 @@ pub async fn restore_timeline(
 /// [`BackupError`]. The same call continues the restore.
 pub async fn restore_into(
     repository: &Repository,
-    mut timeline: Timeline,
+    timeline: Timeline,
     point: Option<Point>,
     retained: Retained,
     nodes: Vec<Box<dyn RestoreSink>>,
 ) -> Result<Verified, BackupError> {
     let last = last_checkpoint(&timeline.id, &timeline.lineage)?;
-    let (part, checkpoint) = match point {
-        Some(point) => {
-            let (part, checkpoint) = find(repository, &timeline, last, point).await?;
-            (Some(part), checkpoint)
+    let mut source = Source::new(repository, timeline);
+    let mark = match point {
+        Some(point) => Some(source.find(point, &last).await?),
+        None if source.timeline.is_latest => {
+            // This fails with the sequence to pass if the newest object is lost.
+            source.find(Point::Sequence(source.timeline.manifest.sequence), &last).await?;
+            None
         }
-        None => {
-            if !crate::planted!(RestoreIgnoresGap) {
-                timeline.check_complete()?;
-            }
-            (None, last)
-        }
+        None => None,
     };
+    match &mark {
+        Some(mark) => source.check_linked(&mark.checkpoint).await?,
+        None if crate::planted!(RestoreIgnoresGap) => {}
+        None => source.timeline.check_complete()?,
+    }
+    let checkpoint = mark.as_ref().map_or(last, |mark| mark.checkpoint.clone());
     let end = checkpoint.state.sequence.0;
-    let expired = timeline.count_expired(repository, retained, end).await?;
-    let lineage = timeline.lineage.clone().up_to(checkpoint);
+    let expired = source.timeline.count_expired(repository, retained, end).await?;
+    let lineage = source.timeline.lineage.clone().up_to(checkpoint);
     let mut targets = try_join_all(nodes.into_iter().map(|node| begin(node, &lineage))).await?;
     // The start that retention selects moves as `latest` grows. A node that has records from an
     // earlier attempt keeps its start, so it needs everything after them.
     let resumed = targets.iter().map(|target| target.sequence).filter(|it| *it > 0).min();
-    let restored = |sequence| timeline.manifest.segments.partition_point(|it| it.last <= sequence);
-    let skipped = resumed.map_or(expired, |sequence| expired.min(restored(sequence)));
-    timeline.manifest.skip(skipped);
-    try_join_all(targets.iter_mut().map(|target| plan(target, &timeline, retained, end))).await?;
-    let check = send(repository, &timeline, end, targets).await?;
-    let first = timeline.manifest.start.map(|_| timeline.manifest.first());
-    part.map_or_else(|| check.finish(), |part| Ok(Verified { first, ..part }))
+    let skipped = resumed.map_or(expired, |sequence| expired.min(source.index_of(sequence + 1)));
+    let payloads = source.timeline.manifest.payloads();
+    source.timeline.manifest.skip(skipped);
+    let mut warning = None;
+    if source.timeline.is_latest && !crate::planted!(RestoreNeverStartsLate) {
+        // A volume that is too small is refused before anything is read.
+        if resumed.is_none() {
+            plan_all(&mut targets, &source.timeline, retained, end).await?;
+        }
+        warning = skip_holes(&mut source, end).await?;
+    }
+    plan_all(&mut targets, &source.timeline, retained, end).await?;
+    let check = send(&source, end, targets).await?;
+    let Some(Mark { checkpoint, payloads: up_to_mark, time }) = mark else {
+        return Ok(Verified { warning, ..check.finish()? });
+    };
+    Ok(Verified {
+        sequence: end,
+        chain_hash: checkpoint.state.chain_hash.to_string(),
+        payloads: up_to_mark
+            .saturating_sub(payloads.saturating_sub(source.timeline.manifest.payloads())),
+        time,
+        warning,
+        ..check.progress()
+    })
+}
+
+/// Drops the segments up to the newest one before `end` that has no intact copy, and describes that.
+/// A node cannot skip records once it has some, so this reads them all before any is sent.
+async fn skip_holes(source: &mut Source<'_>, end: u64) -> Result<Option<String>, BackupError> {
+    let Some((index, error)) = source.newest_hole(0..source.index_of(end)).await? else {
+        return Ok(None);
+    };
+    source.timeline.manifest.skip(index + 1);
+    let first = source.timeline.manifest.first();
+    let warning = format!(
+        "the restore starts at record {first}, because an object before it is lost or damaged; \
+         older records stay in the bucket, and `cretoai-backup check` names the hole"
+    );
+    warn!(%error, "{warning}");
+    Ok(Some(warning))
+}
+
+async fn plan_all(
+    targets: &mut [Target],
+    timeline: &Timeline,
+    retained: Retained,
+    end: u64,
+) -> Result<(), BackupError> {
+    try_join_all(targets.iter_mut().map(|target| plan(target, timeline, retained, end))).await?;
+    Ok(())
 }
 
 /// Refuses a backup that no chain can continue. The nodes would take all of it, and their operator
@@ -169,51 +220,21 @@ fn last_checkpoint(id: &str, lineage: &Lineage) -> Result<CheckpointCertificate,
     Err(BackupError::Early { id: id.to_owned(), fix })
 }
 
-/// Verifies the timeline up to its `last` checkpoint, and finds the last one before `point`.
-/// Returns the part up to there.
-async fn find(
-    repository: &Repository,
-    timeline: &Timeline,
-    last: CheckpointCertificate,
-    point: Point,
-) -> Result<(Verified, CheckpointCertificate), BackupError> {
-    let Timeline { id, manifest, lineage, .. } = timeline;
-    let search = Search::begin(id, manifest, lineage, point);
-    let mut search = search.or_else(|outside| timeline.check_complete().and(Err(outside)))?;
-    let mut check = Check::begin(id, manifest, lineage)?;
-    let mut contents = pin!(timeline.contents(repository, 0));
-    while let Some((segment, content)) = contents.try_next().await? {
-        check.take(&segment, &content, |mark| search.pass(mark))?;
-    }
-    let whole = check.finish()?;
-    search.pass(Mark { checkpoint: last, payloads: whole.payloads, time: whole.time });
-    let Mark { checkpoint, payloads, time } = search.end(id)?;
-    let part = Verified {
-        sequence: checkpoint.state.sequence.0,
-        chain_hash: checkpoint.state.chain_hash.to_string(),
-        payloads,
-        time,
-        ..whole
-    };
-    Ok((part, checkpoint))
-}
-
 /// Sends each node the records up to `end` that it lacks. Returns the replay of those records.
 async fn send<'a>(
-    repository: &Repository,
-    timeline: &'a Timeline,
+    source: &'a Source<'_>,
     end: u64,
     mut targets: Vec<Target>,
 ) -> Result<Check<'a>, BackupError> {
-    let manifest = &timeline.manifest;
-    let check = Check::begin(&timeline.id, manifest, &timeline.lineage)?;
+    let manifest = &source.timeline.manifest;
     let done = targets.iter().map(|target| target.sequence).min().unwrap_or_default();
     // The segment with the end is always read, because the result names its time.
     let skipped = manifest.segments.partition_point(|it| it.last <= done && it.last < end);
-    let (mut check, mut batch) = (check.skip(skipped), Vec::new());
-    let mut contents = pin!(timeline.contents(repository, skipped));
+    let (mut check, mut batch) = (source.check_from(skipped)?, Vec::new());
+    let mut contents = pin!(source.read_all(skipped..manifest.segments.len()));
     let mut batched = 0;
-    while let Some((segment, content)) = contents.try_next().await? {
+    while let Some((index, content)) = contents.next().await {
+        let (segment, content) = (manifest.segments[index], content?);
         check.take(&segment, &content, drop)?;
         let last = segment.last.min(end);
         if content.blocks {

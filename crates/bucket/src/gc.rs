@@ -1,0 +1,331 @@
+//! The garbage collector: the only module that deletes objects with records.
+//!
+//! Invariant: such an object goes only if its records have expired, or are in objects of verified
+//! backups that this run has read back. That also holds for an orphan, which no manifest names. It is
+//! usually the short last segment of a replaced backup, but after the loss of a manifest it may be
+//! the only copy of its records.
+
+use crate::{
+    BackupError,
+    content::Content,
+    cutoff::expired,
+    increment::IncrementName,
+    manifest::{Manifest, Object, owner},
+    repository::{Listed, REPLICAS, Repository, age},
+};
+use bytes::Bytes;
+use cretoai_archive::Lineage;
+use cretoai_types::{Snapshot, decode};
+use jiff::Timestamp;
+use object_store::{ObjectMeta, path::Path};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::RangeInclusive,
+};
+
+/// Starts the warning about an object that may be the last copy of its records.
+pub const LAST_COPY_WARNING: &str = "kept objects that no manifest names";
+
+/// The time for which an object that nothing names may belong to an unfinished backup.
+const MIN_OBJECT_AGE_SECONDS: i64 = 24 * 3600;
+
+/// One run of the collector.
+pub(crate) struct Collector<'a> {
+    repository: &'a Repository,
+    /// The number of manifests that name each object. It is 0 for one that this run has released.
+    references: BTreeMap<String, usize>,
+    /// The records of each object of a verified backup, by its name.
+    copies: BTreeMap<String, (RangeInclusive<u64>, Object)>,
+    /// The objects that this run has read intact.
+    confirmed: BTreeSet<String>,
+    /// The number of deleted objects.
+    pub(crate) removed: usize,
+}
+
+/// Returns the records and the object of each segment.
+fn copies_in(manifest: &Manifest) -> Vec<(RangeInclusive<u64>, Object)> {
+    let copies = manifest.segments.iter().enumerate().map(|(index, segment)| {
+        let before = manifest.before(index).map_or(0, |position| position.sequence);
+        (before.saturating_add(1)..=segment.last, segment.object)
+    });
+    copies.collect()
+}
+
+impl<'a> Collector<'a> {
+    pub(crate) fn new(repository: &'a Repository) -> Self {
+        let (references, copies) = (BTreeMap::new(), BTreeMap::new());
+        Self { repository, references, copies, confirmed: BTreeSet::new(), removed: 0 }
+    }
+
+    /// Keeps the objects of a backup.
+    pub(crate) fn retain(&mut self, manifest: &Manifest, is_verified: bool) {
+        for object in manifest.objects() {
+            *self.references.entry(object.name()).or_default() += 1;
+        }
+        if is_verified {
+            self.copies.extend(copies_in(manifest).into_iter().map(|copy| (copy.1.name(), copy)));
+        }
+    }
+
+    fn is_referenced(&self, name: &str) -> bool {
+        self.references.get(name).is_some_and(|count| *count > 0)
+    }
+
+    async fn read_back(&mut self, object: &Object) -> Result<(), BackupError> {
+        if !self.confirmed.contains(&object.name()) && !crate::planted!(PruneWithoutReadBack) {
+            self.repository.get(object).await?;
+            self.confirmed.insert(object.name());
+        }
+        Ok(())
+    }
+
+    /// Reads back the objects in which `successor` has these records.
+    async fn read_back_in(
+        &mut self,
+        successor: &Manifest,
+        records: RangeInclusive<u64>,
+    ) -> Result<(), BackupError> {
+        let first = successor.segments.partition_point(|segment| segment.last < *records.start());
+        for (index, segment) in successor.segments.iter().enumerate().skip(first) {
+            if successor.before(index).is_some_and(|before| before.sequence >= *records.end()) {
+                break;
+            }
+            self.read_back(&segment.object).await?;
+        }
+        Ok(())
+    }
+
+    /// Reads back what `successor` has in the place of the objects that only `manifest` names.
+    /// Returns the names of those for which the key ring cannot do that.
+    pub(crate) async fn check_replaced(
+        &mut self,
+        manifest: &Manifest,
+        successor: &Manifest,
+    ) -> Result<Vec<String>, BackupError> {
+        let mut unconfirmed = Vec::new();
+        for (records, object) in copies_in(manifest) {
+            if self.references.get(&object.name()) <= Some(&1) {
+                match self.read_back_in(successor, records).await {
+                    Err(BackupError::Key { .. }) => unconfirmed.push(object.name()),
+                    read => read?,
+                }
+            }
+        }
+        Ok(unconfirmed)
+    }
+
+    /// Releases the objects of a removed backup. The `unconfirmed` ones become orphans.
+    pub(crate) fn release(&mut self, manifest: &Manifest, unconfirmed: &[String]) {
+        for object in manifest.objects() {
+            self.references.entry(object.name()).and_modify(|count| {
+                *count =
+                    if crate::planted!(PruneSharedObjects) { 0 } else { count.saturating_sub(1) }
+            });
+        }
+        for name in unconfirmed {
+            self.references.remove(name);
+        }
+    }
+
+    /// Deletes an increment whose records are in `successor`.
+    pub(crate) async fn remove_increment(
+        &mut self,
+        name: &IncrementName,
+        successor: &Manifest,
+    ) -> Result<(), BackupError> {
+        self.read_back_in(successor, name.first..=name.last).await?;
+        self.repository.remove(&self.repository.increment_path(&name.to_string())).await?;
+        self.removed += 1;
+        Ok(())
+    }
+
+    /// Returns the objects that no backup needs, and why others are kept. `verified` are the backups
+    /// that stay.
+    pub(crate) async fn garbage(
+        &mut self,
+        verified: &[&Listed],
+        now: Timestamp,
+    ) -> Result<(Vec<String>, Option<String>), BackupError> {
+        let listing = self.repository.listing().await?;
+        for (name, copy) in std::mem::take(&mut self.copies) {
+            if self.is_referenced(&name) && listing.fault(&copy.1).await?.is_none() {
+                self.copies.insert(name, copy);
+            }
+        }
+        let mut unused = Vec::from_iter(listing.objects);
+        unused.retain(|(name, found)| {
+            !self.is_referenced(name) && age(found, now) > MIN_OBJECT_AGE_SECONDS
+        });
+        // Oldest first, because a retention policy releases them in that order.
+        unused.sort_by_key(|(_, found)| found.last_modified);
+        let orphans: Vec<_> =
+            unused.iter().filter(|(name, _)| !self.references.contains_key(name)).collect();
+        let (redundant, warning) = self.judge(verified, &orphans).await?;
+        let names = unused.into_iter().map(|(name, _)| name);
+        let garbage =
+            names.filter(|name| self.references.contains_key(name) || redundant.contains(name));
+        Ok((garbage.collect(), warning))
+    }
+
+    /// Deletes the result of [`Self::garbage`]. A backup that was published after the `known` ones may
+    /// have taken some of it over, and keeps that.
+    pub(crate) async fn remove_objects(
+        &mut self,
+        mut names: Vec<String>,
+        known: &[Listed],
+    ) -> Result<(), BackupError> {
+        if names.is_empty() {
+            return Ok(());
+        }
+        for backup in self.repository.backups().await? {
+            if known.iter().all(|known| known.id != backup.id) {
+                self.retain(&self.repository.manifest(&backup.id).await?, false);
+            }
+        }
+        names.retain(|name| !self.is_referenced(name));
+        for name in names {
+            self.repository.remove_object(&name).await?;
+            self.removed += 1;
+        }
+        Ok(())
+    }
+
+    /// Deletes the second copies of certificates that no backup names.
+    pub(crate) async fn remove_replicas(&self, now: Timestamp) -> Result<(), BackupError> {
+        let mut replicas = self.repository.list(REPLICAS).await?;
+        replicas.sort_by_key(|(_, found)| found.last_modified);
+        for (name, found) in replicas {
+            if !self.is_referenced(&name) && age(&found, now) > MIN_OBJECT_AGE_SECONDS {
+                self.repository.remove(&found.location).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether objects that were read back hold all of `records`.
+    async fn is_covered(&mut self, records: RangeInclusive<u64>) -> Result<bool, BackupError> {
+        let (mut next, last) = records.into_inner();
+        let overlaps = |range: &RangeInclusive<u64>| next <= *range.end() && *range.start() <= last;
+        let mut copies: Vec<_> =
+            self.copies.values().filter(|(range, _)| overlaps(range)).cloned().collect();
+        copies.sort_by_key(|(range, _)| *range.start());
+        for (range, object) in copies {
+            if next <= last && range.contains(&next) {
+                match self.read_back(&object).await {
+                    Ok(()) => next = range.end().saturating_add(1),
+                    Err(error) if error.is_lost() || matches!(error, BackupError::Key { .. }) => {}
+                    Err(error) => return Err(error),
+                }
+            }
+        }
+        Ok(next > last)
+    }
+
+    /// Whether objects that the key ring decrypts hold all records up to `end`, by their manifests.
+    fn lists_all_up_to(&self, end: u64) -> bool {
+        let readable =
+            self.copies.values().filter(|(_, object)| self.repository.decrypts(object.key));
+        let mut ranges: Vec<_> = readable.map(|(range, _)| range.clone().into_inner()).collect();
+        ranges.sort_unstable();
+        let next = ranges.into_iter().fold(1, |next, (first, last)| {
+            if first <= next { next.max(last.saturating_add(1)) } else { next }
+        });
+        next > end
+    }
+
+    /// Returns the `orphans` that may be deleted, and why others are kept. One last copy keeps them
+    /// all, because its manifest needs its other objects once it is recovered.
+    async fn judge(
+        &mut self,
+        verified: &[&Listed],
+        orphans: &[&(String, ObjectMeta)],
+    ) -> Result<(BTreeSet<String>, Option<String>), BackupError> {
+        let (repository, mut redundant, mut warning) = (self.repository, BTreeSet::new(), None);
+        if orphans.is_empty() {
+            return Ok((redundant, warning));
+        }
+        let start = cutoff(repository, verified).await?.saturating_add(1);
+        let ends = verified.iter().flat_map(|backup| {
+            backup.manifest.iter().map(|summary| (summary.sequence, &backup.id))
+        });
+        let (end, published_at) = match ends.max() {
+            Some((end, id)) => (end, Some(repository.published_at(id).await?.as_second())),
+            None => (0, None),
+        };
+        for (name, found) in orphans {
+            let Some(object) = Object::parse_name(name) else { continue };
+            let has_successor = published_at >= Some(found.last_modified.timestamp());
+            let is_redundant = match repository.get_unsized(&object).await {
+                Ok(content) => match records_in(&content) {
+                    Some((first, last)) => {
+                        if !self.is_covered(first.max(start)..=last).await?
+                            && !crate::planted!(OrphansUnjudged)
+                        {
+                            let warning = format!(
+                                "{LAST_COPY_WARNING}: no verified backup has all of records \
+                                 {first} to {last}; recover the manifest with `cretoai-backup \
+                                 undelete` or `rebuild`"
+                            );
+                            return Ok((BTreeSet::new(), Some(warning)));
+                        }
+                        true
+                    }
+                    None => has_successor || !is_certificate(&content),
+                },
+                // It may hold any earlier record, and belong to an owner whose records never expire.
+                // Reading the whole ledger back for each such object would cost too much.
+                Err(error) if error.is_lost() || matches!(error, BackupError::Key { .. }) => {
+                    has_successor && self.lists_all_up_to(end)
+                }
+                Err(error) => return Err(error),
+            };
+            if is_redundant {
+                redundant.insert(name.clone());
+            } else {
+                warning = Some(format!("kept object {name}: no backup is known to replace it"));
+            }
+        }
+        Ok((redundant, warning))
+    }
+}
+
+/// Deletes objects whose records are before a stored cutoff, and so need no other copy.
+pub(crate) async fn remove_expired(
+    repository: &Repository,
+    paths: &[Path],
+) -> Result<(), BackupError> {
+    for path in paths {
+        repository.remove(path).await?;
+    }
+    Ok(())
+}
+
+/// Returns the last sequence that has expired for every owner whose backups the key ring reads.
+async fn cutoff(repository: &Repository, verified: &[&Listed]) -> Result<u64, BackupError> {
+    // A marker without its manifest shows a lost backup, whose owner may have no cutoff.
+    if !repository.markers_without_manifest().await?.is_empty() {
+        return Ok(0);
+    }
+    let mut newest = BTreeMap::new();
+    for backup in verified {
+        let readable = backup.manifest.iter().filter(|summary| repository.decrypts(summary.key));
+        newest.extend(readable.map(|summary| (owner(&summary.cluster), &backup.id)));
+    }
+    let mut sequences = Vec::new();
+    for (cluster, id) in newest {
+        let Some(cutoff) = repository.cutoff(cluster).await? else { return Ok(0) };
+        let manifest = repository.manifest(id).await?;
+        sequences.push(expired(Some(&cutoff), manifest.start, &manifest.segments));
+    }
+    Ok(sequences.into_iter().min().unwrap_or(0))
+}
+
+/// Returns the first and the last sequence in an object, unless it holds something else.
+fn records_in(bytes: &Bytes) -> Option<(u64, u64)> {
+    Content::detect(bytes).map(|(_, first, last)| (first.sequence.0, last))
+}
+
+/// Whether an object holds certificates, without which no records of its backup can be verified.
+fn is_certificate(content: &[u8]) -> bool {
+    decode::<Lineage>(content).is_ok() || decode::<Snapshot>(content).is_ok()
+}

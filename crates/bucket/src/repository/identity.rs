@@ -1,0 +1,75 @@
+//! The IDs by which nodes recognize the archive that they prune against.
+
+use super::Repository;
+use crate::{BackupError, manifest::Manifest};
+use cretoai_control::archiver::ArchiveIdentity;
+use cretoai_types::Hash;
+use std::collections::BTreeSet;
+
+pub(crate) const IDENTITY: &str = "identity";
+
+/// The variable with which an administrator gives up all earlier destinations.
+pub(crate) const ABANDON_EARLIER: &str = "CRETO_BACKUP_ABANDON_EARLIER";
+
+impl Repository {
+    /// Lets this archive take the place of any other, whatever it lacks.
+    #[must_use]
+    pub fn with_earlier_abandoned(self, replaces_others: bool) -> Self {
+        Self { replaces_others, ..self }
+    }
+
+    async fn archive_ids(&self) -> Result<BTreeSet<String>, BackupError> {
+        let mut ids = self.names(IDENTITY).await?;
+        ids.retain(|id| ArchiveIdentity::is_id(id));
+        Ok(ids)
+    }
+
+    fn new_archive_id(&self, seed: &str) -> String {
+        format!(
+            "{:.16}",
+            Hash::of_bytes(format!("{} {seed}", self.location()).as_bytes()).to_string()
+        )
+    }
+
+    /// Returns the identity for a watermark. An archive without an ID derives one from `backup`.
+    /// `is_complete` says that it holds the whole ledger, apart from expiry and accepted losses.
+    ///
+    /// # Errors
+    /// [`BackupError::Bucket`].
+    pub async fn identity(
+        &self,
+        backup: &Manifest,
+        is_complete: bool,
+    ) -> Result<ArchiveIdentity, BackupError> {
+        let mut ids = self.archive_ids().await?;
+        if ids.is_empty() {
+            ids = self.adopt([self.new_archive_id(&backup.id())].into()).await?;
+        }
+        // An empty mount point becomes complete if a node has not pruned yet.
+        let is_directory =
+            self.bucket.starts_with("file://") && !crate::planted!(DirectoryReplacesArchive);
+        Ok(ArchiveIdentity {
+            ids,
+            replaces_others: self.replaces_others || (is_complete && !is_directory),
+        })
+    }
+
+    /// Lets this archive take the place of those with these IDs. Returns all its IDs.
+    ///
+    /// # Errors
+    /// [`BackupError::Bucket`].
+    pub async fn adopt(&self, ids: BTreeSet<String>) -> Result<BTreeSet<String>, BackupError> {
+        let own = self.archive_ids().await?;
+        for id in ids.difference(&own) {
+            self.mark_twice(IDENTITY, id).await?;
+        }
+        Ok(&own | &ids)
+    }
+
+    /// Takes the place of `source`, whose history has arrived. One more ID keeps the two apart.
+    pub(crate) async fn succeed(&self, source: &Self) -> Result<(), BackupError> {
+        let mut ids = source.archive_ids().await?;
+        ids.insert(self.new_archive_id(&ids.iter().map(String::as_str).collect::<String>()));
+        self.adopt(ids).await.map(drop)
+    }
+}

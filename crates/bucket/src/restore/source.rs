@@ -1,0 +1,200 @@
+//! Reads the records of a restore, and finds where it can start and end.
+
+use crate::{
+    BackupError,
+    content::Content,
+    inventory::Inventory,
+    point::{Mark, Point, Search},
+    repository::Repository,
+    timeline::Timeline,
+    verify::{AHEAD, Check},
+};
+use cretoai_types::CheckpointCertificate;
+use futures::{Stream, StreamExt, stream};
+use std::{ops::Range, pin::pin};
+use tokio::sync::Mutex;
+use tracing::warn;
+
+/// The copies of a segment's records that are tried after its own object.
+const MAX_COPIES: usize = 3;
+
+/// A timeline. For `latest`, other copies in the bucket stand in for its lost objects.
+pub(super) struct Source<'a> {
+    repository: &'a Repository,
+    pub(super) timeline: Timeline,
+    inventory: Mutex<Option<Inventory>>,
+}
+
+impl<'a> Source<'a> {
+    pub(super) fn new(repository: &'a Repository, timeline: Timeline) -> Self {
+        Self { repository, timeline, inventory: Mutex::default() }
+    }
+
+    /// Returns the index of the segment that holds `sequence`.
+    pub(super) fn index_of(&self, sequence: u64) -> usize {
+        self.timeline.manifest.segments.partition_point(|segment| segment.last < sequence)
+    }
+
+    /// Starts a replay at the segment `index`.
+    pub(super) fn check_from(&self, index: usize) -> Result<Check<'_>, BackupError> {
+        let Timeline { id, manifest, lineage, .. } = &self.timeline;
+        Ok(Check::begin(id, manifest, lineage)?.skip(index))
+    }
+
+    async fn read(&self, index: usize) -> Result<Content, BackupError> {
+        let segment = &self.timeline.manifest.segments[index];
+        match self.timeline.content(self.repository, index, segment).await {
+            Err(error) if error.is_lost() && self.timeline.is_latest => {
+                Box::pin(self.other_copy(index)).await?.ok_or(error)
+            }
+            read => read,
+        }
+    }
+
+    /// Reads segments in the given order. Their content is not verified yet.
+    pub(super) fn read_all(
+        &self,
+        indexes: impl Iterator<Item = usize>,
+    ) -> impl Stream<Item = (usize, Result<Content, BackupError>)> {
+        stream::iter(indexes)
+            .map(move |at| async move { (at, self.read(at).await) })
+            .buffered(AHEAD)
+    }
+
+    async fn other_copy(&self, index: usize) -> Result<Option<Content>, BackupError> {
+        let manifest = &self.timeline.manifest;
+        let first = manifest.before(index).map_or(0, |position| position.sequence) + 1;
+        let mut cached = self.inventory.lock().await;
+        for _ in 0..MAX_COPIES {
+            let inventory = match cached.take() {
+                Some(inventory) => inventory,
+                None => Inventory::open(self.repository).await?,
+            };
+            match inventory.read(first, &manifest.segments[index]).await {
+                // The object is marked now, so the next inventory avoids it.
+                Err(error) if error.is_lost() => {}
+                read => {
+                    *cached = Some(inventory);
+                    return read;
+                }
+            }
+        }
+        Ok(None)
+    }
+
+    /// Returns the last of these segments that has no intact copy, and its error.
+    pub(super) async fn newest_hole(
+        &self,
+        indexes: Range<usize>,
+    ) -> Result<Option<(usize, BackupError)>, BackupError> {
+        let mut reads = pin!(self.read_all(indexes.rev()));
+        while let Some((index, read)) = reads.next().await {
+            match read {
+                Err(error) if error.is_lost() => return Ok(Some((index, error))),
+                read => drop(read?),
+            }
+        }
+        Ok(None)
+    }
+
+    /// Finds the last checkpoint up to `point`. `last` is the one at the end of the timeline.
+    ///
+    /// # Errors
+    /// [`BackupError::Unreadable`] names an earlier one, if that checkpoint may be in a lost object.
+    pub(super) async fn find(
+        &self,
+        point: Point,
+        last: &CheckpointCertificate,
+    ) -> Result<Mark, BackupError> {
+        let (timeline, repository) = (&self.timeline, self.repository);
+        let Timeline { id, manifest, lineage, .. } = timeline;
+        let search = Search::begin(id, manifest, lineage, point);
+        let mut search = search.or_else(|outside| timeline.check_complete().and(Err(outside)))?;
+        let count = manifest.segments.len();
+        let index = match point {
+            Point::Sequence(sequence) => self.index_of(sequence),
+            Point::Time(time) => {
+                let after_ms = u64::try_from(time.as_millisecond() + 1).unwrap_or(0);
+                let before = timeline.count_before(repository, after_ms).await?;
+                timeline.first_time(repository, before..count).await?.map_or(count, |(at, _)| at)
+            }
+        };
+        let (own, mut lost) = (self.index_of(timeline.opening() + 1), None);
+        let next = (index + 1).min(count).max(own);
+        for index in (own..next).rev() {
+            match self.read(index).await {
+                Err(error) if error.is_lost() => lost = lost.or(Some(error)),
+                content => self.search_in(index, &content?, last, &mut search)?,
+            }
+            if search.has_found() {
+                break;
+            }
+        }
+        match lost {
+            Some(error) if search.has_found() && timeline.is_latest => {
+                let sequence = search.end(id)?.checkpoint.state.sequence.0;
+                return Err(BackupError::Unreadable { sequence, why: error.to_string() });
+            }
+            Some(error) => return Err(error),
+            None => {}
+        }
+        // The refusal of an early point names the first checkpoint.
+        for index in next..count {
+            if search.has_found() || search.has_later() {
+                break;
+            }
+            self.search_in(index, &self.read(index).await?, last, &mut search)?;
+        }
+        search.end(id)
+    }
+
+    fn search_in(
+        &self,
+        index: usize,
+        content: &Content,
+        last: &CheckpointCertificate,
+        search: &mut Search,
+    ) -> Result<(), BackupError> {
+        let (segments, mut check) = (&self.timeline.manifest.segments, self.check_from(index)?);
+        check.take(&segments[index], content, |mark| search.pass(mark))?;
+        if index + 1 == segments.len() {
+            let whole = check.finish()?;
+            search.pass(Mark {
+                checkpoint: last.clone(),
+                payloads: whole.payloads,
+                time: whole.time,
+            });
+        }
+        Ok(())
+    }
+
+    /// Checks that `checkpoint` leads to the end of its epoch, if that has ended, because retired
+    /// keys can sign another one. With an expected chain hash, it must lead to that.
+    pub(super) async fn check_linked(
+        &self,
+        checkpoint: &CheckpointCertificate,
+    ) -> Result<(), BackupError> {
+        let Timeline { manifest, lineage, is_confirmed, .. } = &self.timeline;
+        let (state, pin) = (&checkpoint.state, self.repository.trust().pin);
+        let epoch = lineage.0.last().and_then(|chain| chain.epochs.get(state.epoch.0 as usize));
+        let epoch_end = epoch.map(|end| end.certificate.state.sequence.0);
+        let Some(end) = epoch_end.or(is_confirmed.then_some(manifest.sequence)) else {
+            return Ok(());
+        };
+        let is_required = *is_confirmed || pin.is_some_and(|pin| pin.epoch > state.epoch);
+        let (first, last) = (self.index_of(state.sequence.0), self.index_of(end));
+        let mut check = self.check_from(first)?;
+        let mut reads = pin!(self.read_all(first..(last + 1).min(manifest.segments.len())));
+        while let Some((index, read)) = reads.next().await {
+            match read {
+                Err(error) if error.is_lost() && !is_required => {
+                    warn!(%error, "only the signatures of its own epoch prove the restore point");
+                    return Ok(());
+                }
+                content => check.take(&manifest.segments[index], &content?, drop)?,
+            }
+        }
+        // A manifest may claim more than its segments have.
+        if last + 1 >= manifest.segments.len() { check.finish().map(drop) } else { Ok(()) }
+    }
+}

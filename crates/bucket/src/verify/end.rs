@@ -1,0 +1,118 @@
+//! Finds evidence that the ledger reaches further than what can be read.
+
+use crate::{
+    BackupError,
+    content::Content,
+    increment::IncrementName,
+    key::OLD_KEYS,
+    manifest::{Object, Summary, owner, owner_tag},
+    repository::{Listed, Repository},
+};
+use cretoai_archive::Lineage;
+use cretoai_types::decode;
+use std::cmp::Reverse;
+
+/// The newest unnamed objects that are read to find the end of a lost backup.
+const MAX_UNNAMED: usize = 32;
+const RECOVER: &str = "recover it with `cretoai-backup undelete` or `rebuild`";
+
+/// Describes what a cluster stored after `end`, which continues the backup `id`, and what cannot be
+/// read. `encrypted` are the increments whose keys the ring lacks.
+pub(crate) async fn unreadable_after(
+    repository: &Repository,
+    (id, end): (&str, &Summary),
+    backups: &[Listed],
+    encrypted: &[IncrementName],
+) -> Result<Option<String>, BackupError> {
+    if let Some(why) = encrypted_after(repository, end, backups, encrypted) {
+        return Ok(Some(why));
+    }
+    if crate::planted!(EndIgnoresLostBackups) {
+        return Ok(None);
+    }
+    let lost = |last: u64, why: &str| {
+        format!("the backup of records {} to {last} is lost ({why}); {RECOVER}", end.sequence + 1)
+    };
+    let (catalog, tag) = (repository.catalog().await?, owner_tag(&end.cluster));
+    let mut unrecorded = Vec::new();
+    for backup in backups.iter().rev() {
+        let entry = catalog.iter().find(|entry| entry.id == backup.id);
+        match (&backup.manifest, entry) {
+            (_, None) if !backup.verified => {}
+            (Err(why), None) => unrecorded.push((backup.id.clone(), why.clone())),
+            (Err(why), Some(entry)) if entry.owner == tag && entry.sequence > end.sequence => {
+                return Ok(Some(lost(entry.sequence, why)));
+            }
+            (Ok(summary), _)
+                if owner_tag(&summary.cluster) == tag && summary.sequence > end.sequence =>
+            {
+                match repository.get(&summary.lineage).await {
+                    // A pin has ruled it out.
+                    Ok(_) => {}
+                    Err(error @ BackupError::Bucket { .. }) => return Err(error),
+                    Err(error) => return Ok(Some(lost(summary.sequence, &error.to_string()))),
+                }
+            }
+            _ => {}
+        }
+    }
+    for id in repository.markers_without_manifest().await? {
+        let why = format!("the manifest of the verified backup {id} is missing");
+        unrecorded.push((id, why));
+    }
+    let Some((newest, why)) = unrecorded.into_iter().max() else { return Ok(None) };
+    let last = unnamed_end(repository).await?;
+    if last > end.sequence {
+        return Ok(Some(lost(last, &why)));
+    }
+    // IDs start with the date. No later backup would overtake one from a clock that was far ahead.
+    let tomorrow = repository.now() + std::time::Duration::from_hours(24);
+    let is_newer = *newest > *id && newest < tomorrow.strftime("%Y%m%du").to_string();
+    Ok(is_newer.then(|| format!("{why}; {RECOVER}")))
+}
+
+/// Other owners who share the bucket have keys of their own, which are not missed.
+fn encrypted_after(
+    repository: &Repository,
+    end: &Summary,
+    backups: &[Listed],
+    encrypted: &[IncrementName],
+) -> Option<String> {
+    let verified = backups.iter().filter(|backup| backup.verified).flat_map(|it| &it.manifest);
+    let (own, foreign): (Vec<_>, Vec<_>) =
+        verified.partition(|it| owner(&it.cluster) == owner(&end.cluster));
+    let is_own = |key| own.iter().any(|it| it.key == key) || foreign.iter().all(|it| it.key != key);
+    let increments = encrypted.iter().map(|name| (name.last, name.object.key));
+    let later =
+        own.iter().map(|it| (it.sequence, it.key)).chain(increments).filter(|(last, key)| {
+            *last > end.sequence && !repository.decrypts(*key) && is_own(*key)
+        });
+    let (last, key) = later.max_by_key(|(last, _)| *last)?;
+    Some(format!("records up to {last} are encrypted with key {}; add it to {OLD_KEYS}", key?))
+}
+
+/// Returns the highest sequence in the newest objects that no verified backup names, or 0.
+async fn unnamed_end(repository: &Repository) -> Result<u64, BackupError> {
+    let mut objects = repository.objects().await?;
+    repository
+        .look_through(|manifest, is_verified| {
+            for object in manifest.objects().filter(|_| is_verified) {
+                objects.remove(&object.name());
+            }
+        })
+        .await?;
+    let (mut unnamed, mut end) = (Vec::from_iter(objects), 0);
+    unnamed.sort_by_key(|(_, found)| Reverse(found.last_modified));
+    for (name, _) in unnamed.into_iter().take(MAX_UNNAMED) {
+        let Some(object) = Object::parse_name(&name) else { continue };
+        let bytes = match repository.get_unsized(&object).await {
+            Err(error) if error.is_lost() || matches!(error, BackupError::Key { .. }) => continue,
+            bytes => bytes?,
+        };
+        let certified =
+            || Some(decode::<Lineage>(&bytes).ok()?.0.pop()?.checkpoint?.state.sequence.0);
+        let last = Content::detect(&bytes).map(|(.., last)| last).or_else(certified);
+        end = end.max(last.unwrap_or(0));
+    }
+    Ok(end)
+}
