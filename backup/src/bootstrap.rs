@@ -16,7 +16,7 @@ use cretoai_control::{
     clock::unix_ms,
     files::sync_directory,
     keys::{MlDsa87, SecretKey},
-    upgrade::raise,
+    upgrade::raise_up_to,
 };
 use cretoai_types::{Genesis, Hash, PROTOCOL, REMEMBERED_MS, SignedGenesis, decode};
 use std::{
@@ -200,9 +200,16 @@ impl NewChain {
             let sent = client.put_genesis(*address, &member.key, signed).await;
             sent.with_context(|| format!("sending the genesis to {}", member.name))?;
         }
-        raise(&self.control, &self.admin, &signed.genesis, &addresses, PROTOCOL, START_TIMEOUT)
-            .await
-            .context("the nodes have the genesis; run this again to raise the protocol version")?;
+        raise_up_to(
+            &self.control,
+            &self.admin,
+            &signed.genesis,
+            &addresses,
+            PROTOCOL,
+            START_TIMEOUT,
+        )
+        .await
+        .context("the nodes have the genesis; run this again to raise the protocol version")?;
         fs::remove_file(&pending).with_context(|| format!("removing {}", pending.display()))
     }
 }

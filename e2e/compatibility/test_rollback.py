@@ -219,7 +219,7 @@ def test_released_verifiers_accept_receipts_of_a_new_chain(programs, verify_as_r
     chain = tmp_path / "chain"
     programs.run("cretoai-node", "init", "--host", HOST, chain)
     with programs.chain(chain):
-        wait_for("protocol version 2", lambda: status(0)["chainProtocol"] == 2)
+        wait_for("protocol version 3", lambda: status(0)["chainProtocol"] == 3)
         payload = request("POST", f"{API}/v1/payloads", OCTETS, "new").json()["id"]
         receipt = save_receipt(0, payload, tmp_path / "new.receipt")
     verify_as_released(payload, receipt, chain / "genesis")

@@ -150,6 +150,21 @@ impl Chain {
         self
     }
 
+    /// Raises the chain to protocol 3, in a new epoch.
+    pub fn raise(&mut self) -> &mut Self {
+        self.validators.protocol = 3;
+        self.rotate(1)
+    }
+
+    /// Appends records that the node has pruned, without computing them.
+    #[allow(dead_code, reason = "only the benchmark of scale needs it")]
+    pub fn skip(&mut self, records: u64) -> &mut Self {
+        let domain = Domain { chain_id: self.id, epoch: self.validators.epoch };
+        self.records.resize(self.records.len() + records as usize, (domain, Vec::new()));
+        self.first = self.records.len() as u64 + 1;
+        self
+    }
+
     /// Keeps a certificate with the last record.
     fn keep(&mut self, certificate: CheckpointCertificate) {
         let frames = &mut self.records.last_mut().unwrap().1;

@@ -29,3 +29,22 @@ fn missing_or_relative_directory_is_refused_and_not_created() {
     }
     assert!(!unmounted.exists());
 }
+
+#[tokio::test]
+async fn vanished_directory_is_an_outage_until_it_returns() {
+    let root = tempfile::tempdir().unwrap();
+    let (mount_point, disk) = (root.path().join("mnt"), root.path().join("disk"));
+    std::fs::create_dir(&mount_point).unwrap();
+    let bucket = directory(&format!("file://{}", mount_point.display()));
+    let repository = bucket.repository(Chain::new().id).unwrap();
+    let (mut chain, nodes, archiver) = crate::continuous::started(&repository).await;
+    std::fs::rename(&mount_point, &disk).unwrap();
+    std::fs::create_dir(&mount_point).unwrap();
+    nodes.serve(chain.grow(1, 0));
+    for error in [archiver.round().await.unwrap_err(), archiver.merge().await.unwrap_err()] {
+        assert!(error.to_string().contains("has vanished"), "{error}");
+    }
+    // This succeeds only if nothing was written there.
+    std::fs::rename(&disk, &mount_point).unwrap();
+    assert!(archiver.round().await.unwrap());
+}

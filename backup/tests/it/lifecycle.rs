@@ -86,6 +86,21 @@ async fn lock_that_cannot_be_extended_is_a_warning() {
 }
 
 #[tokio::test]
+async fn lock_is_extended_after_four_slow_downs_for_each_object() {
+    let (mock, mut chain) = (Mock::start("access-key").await, Chain::new());
+    let bucket = cretoai_backup::bucket::Bucket {
+        retry: cretoai_backup::bucket::RETRY,
+        ..crate::bucket("chains", &mock.url)
+    };
+    mock.state().locks_manifests = true;
+    // The backup has one segment and its certificates.
+    mock.state().slow_locks = Some(2 * 4);
+    let repository = bucket.repository(chain.id).unwrap();
+    let made = chain.grow(1, 0).backup(&repository, "prod").await.unwrap();
+    assert_eq!((made.warnings, mock.state().slow_locks), (Vec::new(), Some(0)));
+}
+
+#[tokio::test]
 async fn incremental_verification_reads_the_same_for_a_short_and_a_long_chain() {
     let mut reads = Vec::new();
     for records in [4, 60] {

@@ -43,6 +43,9 @@ pub struct State {
     pub immutable: Option<(u16, &'static str)>,
     pub object_reads: usize,
     pub refuses_deletes: bool,
+    pub is_read_only: bool,
+    /// The number of requests for Object Lock that get SlowDown. If set, later ones succeed.
+    pub slow_locks: Option<usize>,
     pub requests: usize,
     pub latency: Duration,
     /// Use the page size of real servers.
@@ -203,6 +206,12 @@ impl State {
             ("GET", _) if parameters.contains_key("list-type") => self.list(&parameters),
             ("GET", _) if parameters.contains_key("restype") => {
                 respond(200, "<EnumerationResults><Blobs/></EnumerationResults>")
+            }
+            ("PUT" | "DELETE", _) if self.is_read_only => error(403, "AccessDenied"),
+            ("PUT", _) if query == "retention" && self.slow_locks == Some(0) => respond(200, ""),
+            ("PUT", _) if query == "retention" && self.slow_locks.is_some() => {
+                self.slow_locks = self.slow_locks.map(|left| left - 1);
+                error(503, "SlowDown")
             }
             _ if !query.is_empty() || key.is_empty() => error(403, "AccessDenied"),
             ("PUT", _) if self.requires_md5 && header(head, "content-md5") != md5 => {

@@ -5,7 +5,7 @@ use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKe
 use cretoai_archive::{Blocks, Frame, Increment, Lineage};
 use cretoai_types::{Hash, decode};
 use serde_json::Value;
-use std::ops::RangeInclusive;
+use std::{collections::BTreeMap, ops::RangeInclusive};
 
 /// The number of backup keys. Key `n` is 32 bytes of that value.
 pub const KEYS: u8 = 3;
@@ -23,6 +23,8 @@ pub enum Contents {
         end: u64,
         objects: Vec<String>,
     },
+    /// The paths of the objects that a page names.
+    Page(Vec<String>),
     /// The marker of a verified backup.
     Verified {
         end: u64,
@@ -39,10 +41,19 @@ pub fn split(path: &str) -> (&str, &str, &str) {
 
 impl Contents {
     /// Decodes any object but a marker, whose meaning depends on its manifest.
-    pub fn decode(path: &str, stored: &[u8], ledger: &Ledger) -> Self {
+    pub fn decode(
+        path: &str,
+        stored: &[u8],
+        ledger: &Ledger,
+        pages: &BTreeMap<String, Vec<String>>,
+    ) -> Self {
         let (chain, directory, name) = split(path);
         let decoded = match directory {
-            "backups" => manifest(chain, name, stored),
+            "backups" => manifest(chain, name, stored, pages),
+            "pages" => unpack(name, stored).and_then(|content| {
+                let segments: Vec<Value> = serde_json::from_slice(&content).ok()?;
+                Some(Self::Page(segments.iter().map(|object| path_of(chain, object)).collect()))
+            }),
             "continuous" => unpack(name, stored).and_then(|content| {
                 let (_, increment): (i64, Increment) = decode(&content).ok()?;
                 records(&increment.blocks, ledger).map(Self::Increment)
@@ -73,18 +84,27 @@ impl Contents {
     }
 }
 
-fn manifest(chain: &str, name: &str, stored: &[u8]) -> Option<Contents> {
+fn path_of(chain: &str, object: &Value) -> String {
+    let key = object["key"].as_str().map(|key| format!(".{key}")).unwrap_or_default();
+    format!("{chain}/objects/{}{key}", object["hash"].as_str().unwrap())
+}
+
+fn manifest(
+    chain: &str,
+    name: &str,
+    stored: &[u8],
+    pages: &BTreeMap<String, Vec<String>>,
+) -> Option<Contents> {
     let digits = name.strip_suffix(".json")?.rsplit('-').next()?;
     Hash::of_bytes(stored).to_string().starts_with(digits).then_some(())?;
     let manifest: Value = serde_json::from_slice(stored).ok()?;
-    let path = |object: &Value| {
-        let key = object["key"].as_str().map(|key| format!(".{key}")).unwrap_or_default();
-        format!("{chain}/objects/{}{key}", object["hash"].as_str().unwrap())
-    };
+    let paged = manifest["pages"].as_array().into_iter().flatten();
+    let paged =
+        paged.flat_map(|page| &pages[&format!("{chain}/pages/{}", page["hash"].as_str().unwrap())]);
     let objects = manifest["segments"].as_array()?.iter().chain([&manifest["lineage"]]);
     Some(Contents::Manifest {
         end: manifest["sequence"].as_u64()?,
-        objects: objects.map(path).collect(),
+        objects: paged.cloned().chain(objects.map(|object| path_of(chain, object))).collect(),
     })
 }
 
@@ -128,7 +148,7 @@ impl std::fmt::Display for Contents {
             Self::Records(records) | Self::Increment(records) => write!(f, "(records {records:?})"),
             Self::Certificates { end } => write!(f, "(certificates up to {end})"),
             Self::Manifest { end, objects } => write!(f, "({} objects up to {end})", objects.len()),
-            Self::Verified { .. } | Self::Other => Ok(()),
+            Self::Page(_) | Self::Verified { .. } | Self::Other => Ok(()),
         }
     }
 }

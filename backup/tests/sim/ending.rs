@@ -194,7 +194,7 @@ impl Simulation {
             (Contents::Records(_), _) => Cause::BadRecords,
             (Contents::Increment(_), _) => Cause::BadIncrement,
             (Contents::Certificates { .. }, _) => Cause::BadCertificates,
-            (_, "backups") => Cause::BadManifest,
+            (_, "backups" | "catalog" | "pages") => Cause::BadManifest,
             (_, "verified" | "damaged") => Cause::BadMarker,
             _ => Cause::BadDocument,
         };

@@ -65,11 +65,11 @@ pub struct Ledger {
 }
 
 impl Ledger {
-    pub fn new(now_ms: u64) -> Self {
+    pub fn new(now_ms: u64, protocol: u32) -> Self {
         let proof = VALIDATOR.sign(&Genesis::possession_message("sim", "a"));
         let member = GenesisMember { name: "a".into(), key: VALIDATOR.public.clone(), proof };
         let admins = AdminPolicy::one(ADMIN.public.clone());
-        let genesis = Genesis::new("sim", admins, vec![member], now_ms);
+        let genesis = Genesis { protocol, ..Genesis::new("sim", admins, vec![member], now_ms) };
         Self {
             chain_id: genesis.chain_id(),
             genesis: SignedGenesis::sign(genesis, &[&*ADMIN]),
@@ -78,6 +78,10 @@ impl Ledger {
             entries: Vec::new(),
             encoded: BTreeMap::new(),
         }
+    }
+
+    pub const fn protocol(&self) -> u32 {
+        self.genesis.genesis.protocol
     }
 
     pub fn end(&self) -> u64 {

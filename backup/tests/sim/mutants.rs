@@ -44,6 +44,9 @@ const MUTANTS: &[(Mutant, u64)] = &[
     (Mutant::RestoreForgetsMarks, 0),
     (Mutant::RestoreNeverStartsLate, 0),
     (Mutant::RestoreStopsAtGap, 0),
+    (Mutant::PruneSharedPages, 0),
+    (Mutant::CopySkipsPages, 0),
+    (Mutant::ListingNeverExpires, 0),
 ];
 
 pub fn named(name: &str) -> Mutant {

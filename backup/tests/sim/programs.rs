@@ -64,6 +64,7 @@ fn repository(process: &Process, bucket: usize, keys: &[u8]) -> Repository {
     let store = Arc::new(Store { process: process.clone(), bucket });
     let scheme = if process.shared.lock().has_directories { "file:///" } else { "" };
     Repository::new(store, &format!("{scheme}{bucket}"), "", chain_id, keys.next())
+        .scaled_down()
         .with_old_keys(keys.collect())
         .with_clock(Arc::new(process.shared.clone()))
 }

@@ -107,7 +107,7 @@ impl Simulation {
             reread: Reread { period, limit: None },
             reader_cache: rng.pick(&[0, 1 << 20]),
         };
-        let mut world = World::new(rng.pick(&[1, 1, 3]), rng.pick(&[1, 4, 12]));
+        let mut world = World::new(rng.pick(&[1, 1, 3]), rng.pick(&[1, 4, 12]), rng.pick(&[2, 3]));
         world.max_age = (has_archiver && rng.percent(35)).then_some(4 * DAY);
         world.is_encrypted = rng.percent(60);
         let keys = if world.is_encrypted { vec![0] } else { Vec::new() };
@@ -139,7 +139,7 @@ impl Simulation {
             steps.extend([Step::Fault(*fault)].repeat(fault.weight()));
         }
         self.write();
-        if self.rng.percent(20) {
+        if self.shared.with(|world| world.ledger.protocol() == 2) && self.rng.percent(40) {
             let faults = std::mem::take(&mut self.faults);
             for _ in 0..self.rng.range(1, 4) {
                 self.step(Day).await;

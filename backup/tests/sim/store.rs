@@ -84,8 +84,12 @@ impl World {
         let manifest = self.buckets[bucket].manifest_of(path).map(|manifest| &manifest.contents);
         let contents = match (split(path).1, manifest) {
             ("verified", Some(Contents::Manifest { end, .. })) => Contents::Verified { end: *end },
-            _ => Contents::decode(path, &bytes, &self.ledger),
+            _ => Contents::decode(path, &bytes, &self.ledger, &self.pages),
         };
+        if let Contents::Page(objects) = &contents {
+            assert_eq!(self.ledger.protocol(), 3, "release 0.4 cannot read pages");
+            self.pages.insert(path.to_owned(), objects.clone());
+        }
         self.log_as(program, format_args!("PUT {bucket}:{path} {contents}"));
         if split(path).0 == self.ledger.chain_id.to_string() {
             let end = match &contents {

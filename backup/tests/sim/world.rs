@@ -53,6 +53,8 @@ pub struct World {
     pub pending: Vec<Request>,
     /// The tick of the last delete of each bucket and path.
     pub deleted_at: BTreeMap<(usize, String), u64>,
+    /// The objects in each page that was ever written, by its path.
+    pub pages: BTreeMap<String, Vec<String>>,
     /// Orders requests and faults.
     pub tick: u64,
     pub trace: Vec<String>,
@@ -62,9 +64,9 @@ pub struct World {
 }
 
 impl World {
-    pub fn new(nodes: usize, node_retention: u64) -> Self {
+    pub fn new(nodes: usize, node_retention: u64, protocol: u32) -> Self {
         Self {
-            ledger: Ledger::new(START_MS),
+            ledger: Ledger::new(START_MS, protocol),
             nodes: (0..nodes).map(|_| Node::new(1)).collect(),
             node_retention,
             buckets: vec![Bucket::default()],
@@ -82,6 +84,7 @@ impl World {
             programs: Vec::new(),
             pending: Vec::new(),
             deleted_at: BTreeMap::new(),
+            pages: BTreeMap::new(),
             tick: 0,
             trace: Vec::new(),
             violations: BTreeMap::new(),

@@ -21,7 +21,7 @@ import { quoted, refuse, tagged, u32, u64 } from "./encoding.js";
 
 const MAX_ADMINS = 10;
 const MAX_NAME = 253;
-const PROTOCOL = 2;
+const PROTOCOL = 3;
 
 /** @param {string} text */
 function string(text) {

@@ -149,11 +149,14 @@ pub async fn export(repository: &Repository, id: &str, path: &Path) -> Result<u6
     if path.exists() {
         return Err(wrong(io::ErrorKind::AlreadyExists.into()));
     }
-    let manifest = repository.manifest(id).await?;
+    let mut manifest = repository.manifest(id).await?;
     if repository.trust().pin.is_some() {
         let lineage = crate::verify::lineage(repository, id, &manifest).await?;
         repository.trust().check_pin(&format!("backup {id}"), &lineage)?;
     }
+    // A file has no pages. An import makes the same ones again, and so restores the ID.
+    let has_pages = !std::mem::take(&mut manifest.pages).is_empty();
+    let id = &if has_pages { manifest.id() } else { id.to_owned() };
     // The file gets its name when it is whole. Before that it goes with this value.
     let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty());
     let part = NamedTempFile::new_in(folder.unwrap_or(Path::new("."))).map_err(&wrong)?;
@@ -372,6 +375,7 @@ mod tests {
             chain_hash: Hash([2; 32]),
             lineage,
             snapshot: None,
+            pages: Vec::new(),
             start: None,
             segments: Vec::new(),
         }

@@ -11,13 +11,13 @@ use crate::{
     cutoff::expired,
     increment::IncrementName,
     manifest::{Manifest, Object, owner},
-    repository::{Listed, REPLICAS, Repository, age},
+    repository::{COPY, Listed, PAGES, REPLICAS, Repository, Stored, age},
 };
 use bytes::Bytes;
 use cretoai_archive::Lineage;
 use cretoai_types::{Snapshot, decode};
 use jiff::Timestamp;
-use object_store::{ObjectMeta, path::Path};
+use object_store::path::Path;
 use std::{
     collections::{BTreeMap, BTreeSet},
     ops::RangeInclusive,
@@ -51,6 +51,12 @@ fn copies_in(manifest: &Manifest) -> Vec<(RangeInclusive<u64>, Object)> {
     copies.collect()
 }
 
+/// Returns the names of a backup's objects and pages.
+fn names_in(manifest: &Manifest) -> impl Iterator<Item = String> {
+    let pages = manifest.pages.iter().filter(|_| !crate::planted!(PruneSharedPages));
+    manifest.objects().map(Object::name).chain(pages.map(|page| page.hash.to_string()))
+}
+
 impl<'a> Collector<'a> {
     pub(crate) fn new(repository: &'a Repository) -> Self {
         let (references, copies) = (BTreeMap::new(), BTreeMap::new());
@@ -59,8 +65,8 @@ impl<'a> Collector<'a> {
 
     /// Keeps the objects of a backup.
     pub(crate) fn retain(&mut self, manifest: &Manifest, is_verified: bool) {
-        for object in manifest.objects() {
-            *self.references.entry(object.name()).or_default() += 1;
+        for name in names_in(manifest) {
+            *self.references.entry(name).or_default() += 1;
         }
         if is_verified {
             self.copies.extend(copies_in(manifest).into_iter().map(|copy| (copy.1.name(), copy)));
@@ -68,7 +74,7 @@ impl<'a> Collector<'a> {
     }
 
     fn is_referenced(&self, name: &str) -> bool {
-        self.references.get(name).is_some_and(|count| *count > 0)
+        self.references.get(name.trim_start_matches(COPY)).is_some_and(|count| *count > 0)
     }
 
     async fn read_back(&mut self, object: &Object) -> Result<(), BackupError> {
@@ -116,8 +122,8 @@ impl<'a> Collector<'a> {
 
     /// Releases the objects of a removed backup. The `unconfirmed` ones become orphans.
     pub(crate) fn release(&mut self, manifest: &Manifest, unconfirmed: &[String]) {
-        for object in manifest.objects() {
-            self.references.entry(object.name()).and_modify(|count| {
+        for name in names_in(manifest) {
+            self.references.entry(name).and_modify(|count| {
                 *count =
                     if crate::planted!(PruneSharedObjects) { 0 } else { count.saturating_sub(1) }
             });
@@ -152,12 +158,17 @@ impl<'a> Collector<'a> {
                 self.copies.insert(name, copy);
             }
         }
-        let mut unused = Vec::from_iter(listing.objects);
-        unused.retain(|(name, found)| {
-            !self.is_referenced(name) && age(found, now) > MIN_OBJECT_AGE_SECONDS
-        });
+        let is_old = |found: Stored| now.as_second() - found.modified > MIN_OBJECT_AGE_SECONDS;
+        let mut unused = Vec::new();
+        for object in
+            listing.select(|object, found| is_old(found) && !self.is_referenced(&object.name()))
+        {
+            // A backup that takes an object over writes it again.
+            let found = listing.current(&object).await?.filter(|found| is_old(*found));
+            unused.extend(found.map(|found| (object.name(), found)));
+        }
         // Oldest first, because a retention policy releases them in that order.
-        unused.sort_by_key(|(_, found)| found.last_modified);
+        unused.sort_by_key(|(_, found)| found.modified);
         let orphans: Vec<_> =
             unused.iter().filter(|(name, _)| !self.references.contains_key(name)).collect();
         let (redundant, warning) = self.judge(verified, &orphans).await?;
@@ -167,37 +178,42 @@ impl<'a> Collector<'a> {
         Ok((garbage.collect(), warning))
     }
 
-    /// Deletes the result of [`Self::garbage`]. A backup that was published after the `known` ones may
-    /// have taken some of it over, and keeps that.
+    /// Deletes the result of [`Self::garbage`], and with `metadata` also the unused pages and second
+    /// copies of certificates. A backup that was published after the `known` ones may have taken
+    /// some of that over, and keeps it.
     pub(crate) async fn remove_objects(
         &mut self,
         mut names: Vec<String>,
         known: &[Listed],
+        metadata: bool,
+        now: Timestamp,
     ) -> Result<(), BackupError> {
-        if names.is_empty() {
+        let mut others = Vec::new();
+        if metadata {
+            others = [self.repository.list(REPLICAS).await?, self.repository.list(PAGES).await?]
+                .concat();
+        }
+        others.retain(|(name, found)| {
+            !self.is_referenced(name) && age(found, now) > MIN_OBJECT_AGE_SECONDS
+        });
+        others.sort_by_key(|(_, found)| found.last_modified);
+        if names.is_empty() && others.is_empty() {
             return Ok(());
         }
-        for backup in self.repository.backups().await? {
-            if known.iter().all(|known| known.id != backup.id) {
-                self.retain(&self.repository.manifest(&backup.id).await?, false);
+        for (name, _) in self.repository.list("backups").await? {
+            let new = name.strip_suffix(".json").filter(|id| known.iter().all(|old| old.id != *id));
+            if let Some(id) = new {
+                self.retain(&self.repository.manifest(id).await?, false);
             }
         }
         names.retain(|name| !self.is_referenced(name));
+        others.retain(|(name, _)| !self.is_referenced(name));
         for name in names {
             self.repository.remove_object(&name).await?;
             self.removed += 1;
         }
-        Ok(())
-    }
-
-    /// Deletes the second copies of certificates that no backup names.
-    pub(crate) async fn remove_replicas(&self, now: Timestamp) -> Result<(), BackupError> {
-        let mut replicas = self.repository.list(REPLICAS).await?;
-        replicas.sort_by_key(|(_, found)| found.last_modified);
-        for (name, found) in replicas {
-            if !self.is_referenced(&name) && age(&found, now) > MIN_OBJECT_AGE_SECONDS {
-                self.repository.remove(&found.location).await?;
-            }
+        for (_, found) in others {
+            self.repository.remove(&found.location).await?;
         }
         Ok(())
     }
@@ -238,7 +254,7 @@ impl<'a> Collector<'a> {
     async fn judge(
         &mut self,
         verified: &[&Listed],
-        orphans: &[&(String, ObjectMeta)],
+        orphans: &[&(String, Stored)],
     ) -> Result<(BTreeSet<String>, Option<String>), BackupError> {
         let (repository, mut redundant, mut warning) = (self.repository, BTreeSet::new(), None);
         if orphans.is_empty() {
@@ -254,7 +270,7 @@ impl<'a> Collector<'a> {
         };
         for (name, found) in orphans {
             let Some(object) = Object::parse_name(name) else { continue };
-            let has_successor = published_at >= Some(found.last_modified.timestamp());
+            let has_successor = published_at >= Some(found.modified);
             let is_redundant = match repository.get_unsized(&object).await {
                 Ok(content) => match records_in(&content) {
                     Some((first, last)) => {

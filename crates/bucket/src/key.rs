@@ -21,7 +21,7 @@ pub const ALLOW_PLAINTEXT: &str = "CRETO_BACKUP_ALLOW_PLAINTEXT";
 pub(crate) const ADDED: u64 = 16 + NONCE_LEN as u64;
 
 /// Names a key without telling it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct KeyId(u64);
 

@@ -5,8 +5,8 @@
 //! bucket.
 
 use crate::key::KeyId;
-use cretoai_archive::Replay;
-use cretoai_types::{Hash, Sequence};
+use cretoai_archive::{Lineage, Replay};
+use cretoai_types::{Hash, PROTOCOL_3, Sequence};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
@@ -14,6 +14,8 @@ use serde::{Deserialize, Serialize};
 pub const VERSION: u32 = 1;
 /// The version of a backup with segment blocks, a snapshot or a later start.
 pub const VERSION_2: u32 = 2;
+/// The version for a chain at protocol 3. Its older segments are listed in [`Page`]s.
+pub const VERSION_3: u32 = 3;
 /// The bytes that a node's indexes need for each payload, at least.
 const INDEX_BYTES: u64 = 56;
 /// The bytes of a vertex's signature, which a node drops when it writes segments.
@@ -141,11 +143,26 @@ impl Position {
     }
 }
 
+/// An immutable list of consecutive segments, which backups share.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Page {
+    /// The BLAKE3 hash of the list in JSON.
+    #[serde(with = "text")]
+    pub hash: Hash,
+    /// The bytes of that JSON.
+    pub bytes: u64,
+    /// The number of segments.
+    pub segments: usize,
+    /// The last sequence of the last one.
+    pub last: u64,
+}
+
 /// The parts of a backup.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct Manifest {
-    /// The version of the format, [`VERSION`] or [`VERSION_2`].
+    /// The version of the format, from [`VERSION`] to [`VERSION_3`].
     pub version: u32,
     /// The chain.
     #[serde(with = "text")]
@@ -169,7 +186,11 @@ pub struct Manifest {
     /// The position before the first record, if the chain's earlier records are missing.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub start: Option<Position>,
-    /// The records.
+    /// The pages that list the oldest segments of a stored manifest.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub pages: Vec<Page>,
+    /// The records. A stored manifest has only those after its pages; a repository adds the others
+    /// when it reads one.
     pub segments: Vec<Segment>,
 }
 
@@ -217,7 +238,24 @@ impl Manifest {
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         // All its keys are text, so that nothing in it has no JSON form.
-        serde_json::to_vec_pretty(self).unwrap_or_default()
+        let Some(page) = self.pages.last() else {
+            return serde_json::to_vec_pretty(self).unwrap_or_default();
+        };
+        let paged = self.segments.partition_point(|segment| segment.last <= page.last);
+        serde_json::to_vec_pretty(&self.with_segments(self.segments[paged..].to_vec()))
+            .unwrap_or_default()
+    }
+
+    /// Returns a copy with other segments.
+    pub(crate) fn with_segments(&self, segments: Vec<Segment>) -> Self {
+        let Self { cluster, node, pages, .. } = self;
+        Self {
+            cluster: cluster.clone(),
+            node: node.clone(),
+            pages: pages.clone(),
+            segments,
+            ..*self
+        }
     }
 
     /// The id of the backup with this manifest: its time in milliseconds, so that ids are in the
@@ -289,10 +327,22 @@ impl Manifest {
         (sizes.fold(0, u64::saturating_add), count)
     }
 
-    /// Sets the lowest version that describes the content.
+    /// Returns the least version for a new backup with these certificates. Until its chain has been
+    /// raised, release 0.4 may have to read it.
+    pub(crate) fn least_version(lineage: &Lineage) -> u32 {
+        let protocol = lineage.0.last().map(|chain| {
+            chain
+                .epochs
+                .last()
+                .map_or(chain.genesis.genesis.protocol, |end| end.validators.protocol)
+        });
+        if protocol >= Some(PROTOCOL_3) { VERSION_3 } else { VERSION }
+    }
+
+    /// Raises the version to the lowest one that describes the content.
     pub(crate) fn set_version(&mut self) {
         let is_new = self.has_blocks() || self.start.is_some() || self.snapshot.is_some();
-        self.version = if is_new { VERSION_2 } else { VERSION };
+        self.version = self.version.max(if is_new { VERSION_2 } else { VERSION });
     }
 
     /// The certificates and the snapshot, which are stored twice.
@@ -328,9 +378,9 @@ impl Manifest {
     pub fn read(id: &str, bytes: &[u8]) -> Result<Self, String> {
         let time = Self::check_id(id, bytes)?;
         let manifest: Self = serde_json::from_slice(bytes).map_err(|error| error.to_string())?;
-        if !(VERSION..=VERSION_2).contains(&manifest.version) {
+        if !(VERSION..=VERSION_3).contains(&manifest.version) {
             return Err(format!(
-                "it has version {}, and this program reads up to {VERSION_2}; use the program of \
+                "it has version {}, and this program reads up to {VERSION_3}; use the program of \
                  the release that made it",
                 manifest.version
             ));
@@ -369,6 +419,7 @@ mod tests {
             chain_hash: Hash([2; 32]),
             lineage: object,
             snapshot: None,
+            pages: Vec::new(),
             start: None,
             segments: vec![Segment {
                 object,

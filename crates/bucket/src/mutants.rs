@@ -77,6 +77,12 @@ pub enum Mutant {
     RestoreNeverStartsLate,
     /// `latest` cannot reach the increments after a lost one.
     RestoreStopsAtGap,
+    /// Prune removes pages that backups still name.
+    PruneSharedPages,
+    /// A copy writes a manifest without its pages.
+    CopySkipsPages,
+    /// A process lists a large directory only once.
+    ListingNeverExpires,
 }
 
 thread_local! {

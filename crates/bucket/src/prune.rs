@@ -331,8 +331,7 @@ async fn remove(
         pruned.warning.take_if(|_| has_last_copy);
         pruned.warn(&warning);
     }
-    collector.remove_objects(garbage, &backups).await?;
-    if has_last_copy { Ok(()) } else { collector.remove_replicas(now).await }
+    collector.remove_objects(garbage, &backups, !has_last_copy, now).await
 }
 
 /// Removes the increments whose records are in a verified backup that stays.
@@ -399,6 +398,7 @@ mod tests {
             chain_hash: Hash::ZERO,
             lineage,
             snapshot: None,
+            pages: Vec::new(),
             start: None,
             segments: Vec::new(),
         }

@@ -101,7 +101,9 @@ pub use snapshot::{Snapshot, SnapshotError};
 pub use text::{decode_text, decode_text_lossy};
 pub use tip::{Link, Tip};
 pub use topic::{NotATopic, Topic, quoted};
-pub use validators::{GENESIS_PROTOCOL, Member, PROTOCOL, PROTOCOL_2, Parameters, Validators};
+pub use validators::{
+    GENESIS_PROTOCOL, Member, PROTOCOL, PROTOCOL_2, PROTOCOL_3, Parameters, Validators,
+};
 pub use version::Version;
 pub use vertex::{CheckedVertex, MAX_BODY, MAX_PAYLOADS, Vertex, VertexError};
 pub use view::{Choice, NewView, Opening, Prepared, Proof, ViewChange};

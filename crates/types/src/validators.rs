@@ -14,7 +14,7 @@ use borsh::{BorshDeserialize, BorshSerialize};
 
 /// The newest version of the protocol that this release speaks. A node that follows a chain of a
 /// higher one stops, because it could not read what its members agree on.
-pub const PROTOCOL: u32 = PROTOCOL_2;
+pub const PROTOCOL: u32 = PROTOCOL_3;
 
 /// The protocol version that the genesis of a new chain names. Verifiers and images of 0.1 reject
 /// any other, so a chain is raised to [`PROTOCOL`] by a reconfiguration.
@@ -23,6 +23,10 @@ pub const GENESIS_PROTOCOL: u32 = 1;
 /// The first protocol version in which validators drop the signatures of certified vertices.
 /// Below it, a node stores and sends only what 0.1 can read.
 pub const PROTOCOL_2: u32 = 2;
+
+/// The first protocol version whose backups may have formats that 0.4 cannot read. It has the
+/// consensus rules of version 2.
+pub const PROTOCOL_3: u32 = 3;
 
 /// The most bytes in a member's name, and in a chain's.
 pub(crate) const MAX_NAME: usize = 253;

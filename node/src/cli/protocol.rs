@@ -3,7 +3,7 @@
 use super::{chain::ChainArguments, init::PENDING_FILE, print};
 use anyhow::{Context, bail};
 use clap::Args;
-use cretoai_control::upgrade::{Raised, raise};
+use cretoai_control::upgrade::{Raised, raise, raise_up_to};
 use cretoai_types::PROTOCOL;
 use std::{
     fs, io,
@@ -18,8 +18,8 @@ pub struct ProtocolArguments {
     /// The version. Releases that do not support it can never run the chain again.
     #[arg(value_name = "VERSION", required_unless_present = "if_new", value_parser = version)]
     pub protocol: Option<u32>,
-    /// Instead of VERSION: raise a new chain to the newest version that its `init` supported, and
-    /// leave any other chain as it is.
+    /// Instead of VERSION: raise a new chain to the newest version that its `init` and all its
+    /// validators support, and leave any other chain as it is.
     #[arg(long, conflicts_with = "protocol")]
     pub if_new: bool,
     /// The chain.
@@ -60,7 +60,11 @@ pub fn run(arguments: &ProtocolArguments) -> anyhow::Result<()> {
     let Raised { protocol: current, changed } = runtime.block_on(async {
         let addresses = resolve(&hosts, deadline).await?;
         let timeout = deadline.saturating_duration_since(Instant::now());
-        anyhow::Ok(raise(&control, &admin, &genesis, &addresses, protocol, timeout).await?)
+        anyhow::Ok(if arguments.if_new {
+            raise_up_to(&control, &admin, &genesis, &addresses, protocol, timeout).await?
+        } else {
+            raise(&control, &admin, &genesis, &addresses, protocol, timeout).await?
+        })
     })?;
     if current > protocol && !arguments.if_new {
         bail!("the chain runs protocol version {current}, which cannot be lowered to {protocol}");

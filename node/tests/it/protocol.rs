@@ -58,7 +58,7 @@ async fn protocol_raises_a_running_chain_once_every_validator_consents() {
     let directory = volume.path().join("chain");
     let hosts = [1, 2, 3, 4].map(|node| host(20, node));
     let made = init(&directory, &["--host", &hosts.join(",")]);
-    let hint = format!("cretoai-node protocol 2 --dir {}\n", directory.display());
+    let hint = format!("cretoai-node protocol 3 --dir {}\n", directory.display());
     assert!(String::from_utf8(made.stdout).unwrap().contains(&hint));
     let clients = hosts.each_ref().map(|host| format!("{host}:8080").parse().unwrap());
     let mut nodes: Vec<Process> = (0..3).map(|node| run(&directory, node)).collect();
@@ -72,7 +72,7 @@ async fn protocol_raises_a_running_chain_once_every_validator_consents() {
         refusal(&["2", "--timeout", "0"]).contains("node-3 is missing").then_some(())
     })
     .await;
-    assert!(refusal(&["3"]).contains("versions 1 to 2"));
+    assert!(refusal(&["4"]).contains("versions 1 to 3"));
     let other = volume.path().join("other.key");
     SecretKey::create(&other).unwrap();
     assert!(refusal(&["2", "--admin-key", other.to_str().unwrap()]).contains("cannot sign"));
@@ -122,8 +122,9 @@ async fn dev_raises_a_new_chain_and_an_existing_one_only_on_request() {
         .await;
         report(format!("{address}:8080").parse().unwrap()).await.chain_protocol
     };
-    assert_eq!(version("new", &[]).await, Some(2));
+    assert_eq!(version("new", &[]).await, Some(3));
     assert_eq!(version("kept", &["--protocol", "1"]).await, Some(1));
     assert_eq!(version("kept", &[]).await, Some(1));
     assert_eq!(version("kept", &["--protocol", "2"]).await, Some(2));
+    assert_eq!(version("kept", &[]).await, Some(2));
 }

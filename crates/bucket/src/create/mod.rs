@@ -15,7 +15,7 @@ use crate::{
     BackupError,
     cutoff::{self, expired_segments},
     inventory::prepend_older_records,
-    manifest::{Manifest, Object, Segment, VERSION, is_merged},
+    manifest::{Manifest, Object, Segment, is_merged},
     repository::{Repository, note_of},
     reuse::{Writer, known},
     verify::check_snapshot,
@@ -186,7 +186,7 @@ async fn attempt(
         check_snapshot(&lineage, subject.chain_id, snapshot).map_err(BackupError::Archive)?;
     }
     let empty = Manifest {
-        version: VERSION,
+        version: Manifest::least_version(&lineage),
         chain_id: subject.chain_id,
         cluster: subject.cluster,
         node: subject.node,
@@ -195,6 +195,7 @@ async fn attempt(
         chain_hash: Hash::ZERO,
         lineage: repository.describe(&certificates),
         snapshot: None,
+        pages: Vec::new(),
         start: None,
         segments: Vec::new(),
     };
@@ -381,7 +382,7 @@ mod tests {
     fn manifest(second: i64, object: Object) -> Manifest {
         let last = second.unsigned_abs();
         Manifest {
-            version: VERSION,
+            version: crate::manifest::VERSION,
             chain_id: Hash::ZERO,
             cluster: String::new(),
             node: String::new(),
@@ -390,6 +391,7 @@ mod tests {
             chain_hash: Hash::ZERO,
             lineage: object,
             snapshot: None,
+            pages: Vec::new(),
             start: None,
             segments: vec![Segment {
                 object,

@@ -81,18 +81,23 @@ impl Inventory {
         Ok(Self { id: self.id, ..taken.await? })
     }
 
-    /// Gives the older manifests, certificates, markers and documents that the ledger needs two
-    /// intact copies. A verification does that for its own backup.
+    /// Gives the pages, older manifests, certificates, markers and documents that the ledger needs
+    /// two intact copies. A verification does that for its own backup.
     ///
     /// # Errors
     /// The bucket failed, or refuses writes.
     pub async fn replicate(&self) -> Result<(), BackupError> {
         self.repository().replicate_metadata([MARKERS, IDENTITY]).await?;
+        self.repository().store_pages(&self.head.pages, &self.head.segments, true).await?;
         for SourceBackup { directory, id } in &self.older {
             match directory.manifest(id).await {
                 // Pruning has removed it, because a newer backup contains it.
                 Err(BackupError::Missing(_)) => {}
-                manifest => directory.replicate_backup(id, &manifest?).await?,
+                Err(error) => return Err(error),
+                Ok(manifest) => {
+                    directory.store_pages(&manifest.pages, &manifest.segments, true).await?;
+                    directory.replicate_backup(id, &manifest).await?;
+                }
             }
         }
         Ok(())

@@ -154,6 +154,9 @@ impl Transfer<'_> {
             (self.to.of_chain(manifest.chain_id), |it: &Object| from.object(&it.name()));
         let certificates = manifest.certificates().into_iter().map(|it| (path(&it), Some(it)));
         let (mut written, has_certificates) = self.copy_readable(certificates.collect()).await?;
+        if !crate::planted!(CopySkipsPages) {
+            to.store_pages(&manifest.pages, &manifest.segments, true).await?;
+        }
         match to.manifest_bytes(id).await {
             Err(error) if error.is_lost() => {
                 to.write_raw(&to.manifest_path(id), from.manifest_bytes(id).await?.into()).await?;
@@ -162,7 +165,7 @@ impl Transfer<'_> {
             read => drop(read?),
         }
         to.recheck_unreadable().await?;
-        let listing = to.listing().await?;
+        let listing = to.current_listing().await?;
         let is_whole = has_certificates
             && manifest.segments.iter().all(|segment| copied.contains(&path(&segment.object)))
             && listing.first_fault(listing.suspects(&manifest)).await?.is_none();

@@ -230,8 +230,9 @@ impl Inventory {
         let identity = self.repository().list(IDENTITY).await?;
         paths.extend(identity.into_iter().map(|(_, found)| found.location));
         for SourceBackup { directory, id } in &self.older {
-            let mut names = vec![id.clone()];
-            names.extend(directory.manifest(id).await?.certificates().iter().map(Object::name));
+            let (mut names, manifest) = (vec![id.clone()], directory.manifest(id).await?);
+            paths.extend(manifest.pages.iter().flat_map(|page| directory.page_paths(page)));
+            names.extend(manifest.certificates().iter().map(Object::name));
             for kind in ["backups", "catalog", "verified", "damaged", "objects", REPLICAS] {
                 let listed = directory.list(kind).await?.into_iter();
                 let own =

@@ -4,7 +4,7 @@ use super::{Inventory, Span};
 use crate::{
     BackupError,
     content::Content,
-    manifest::{MERGED, Manifest, Object, Position, Segment, VERSION, owner},
+    manifest::{MERGED, Manifest, Object, Position, Segment, owner},
     repository::Repository,
     verify::{Verified, check_snapshot, verify},
 };
@@ -90,7 +90,7 @@ pub async fn rebuild(
     lineages.sort_by_key(|(end, ..)| end.sequence);
     for (end, object, lineage) in lineages.into_iter().rev() {
         let mut manifest = Manifest {
-            version: VERSION,
+            version: Manifest::least_version(&lineage),
             chain_id,
             cluster: cluster.clone(),
             node: String::new(),
@@ -99,6 +99,7 @@ pub async fn rebuild(
             chain_hash: end.chain_hash,
             lineage: object,
             snapshot: None,
+            pages: Vec::new(),
             start: Some(end),
             segments: Vec::new(),
         };

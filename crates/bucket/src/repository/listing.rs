@@ -1,51 +1,89 @@
 //! The one test of whether a copy is intact: it is listed, has no mark, and has its recorded size.
 
-use super::Repository;
+use super::{
+    Repository,
+    object_index::{LIST_PAGE, ObjectIndex, Stored},
+};
 use crate::{
     BackupError,
     manifest::{Manifest, Object},
 };
-use futures::{StreamExt, TryStreamExt};
-use object_store::{ObjectMeta, ObjectStore, path::Path};
-use std::collections::{BTreeMap, BTreeSet};
+use object_store::path::Path;
+use std::{
+    collections::BTreeSet,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
+};
 
-/// The names in one response of a listing.
-const PAGE: usize = 1000;
+/// The objects that are looked up one by one before a reused listing is taken again.
+const MAX_LOOKUPS: usize = 256;
 
 /// The objects of one chain's directory, and the marks of unreadable ones.
 pub(crate) struct Listing<'a> {
     repository: &'a Repository,
-    pub(crate) objects: BTreeMap<String, ObjectMeta>,
+    index: Arc<ObjectIndex>,
+    /// The lookups that may still correct the index. It is 0 if that is current.
+    lookups_left: AtomicUsize,
     pub(crate) unreadable: BTreeSet<Path>,
 }
 
 impl Listing<'_> {
+    /// Returns what the bucket says of an object now, even if the index is an older one.
+    pub(crate) async fn current(&self, object: &Object) -> Result<Option<Stored>, BackupError> {
+        let take_one = |left: usize| left.checked_sub(1);
+        match self.lookups_left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take_one) {
+            Err(_) => {}
+            Ok(1) => {
+                let (index, _) = self.repository.list_objects(None, usize::MAX).await?;
+                *self.index.objects() = std::mem::take(&mut *index.objects());
+            }
+            Ok(_) => self.index.set(object, Box::pin(self.repository.stat(object)).await?),
+        }
+        Ok(self.index.get(object))
+    }
+
+    /// Returns the objects that `is_wanted` accepts. Their content's size is unknown.
+    pub(crate) fn select(&self, is_wanted: impl Fn(&Object, Stored) -> bool) -> Vec<Object> {
+        let objects = self.index.objects();
+        let all = objects.iter().map(|(&(hash, key), found)| {
+            (Object { hash, bytes: 0, stored: found.size, key }, *found)
+        });
+        all.filter(|(object, found)| is_wanted(object, *found)).map(|(object, _)| object).collect()
+    }
+
     /// Returns why `object` is not intact, or `None` if it is.
     ///
     /// # Errors
     /// [`BackupError::Bucket`].
     pub(crate) async fn fault(&self, object: &Object) -> Result<Option<BackupError>, BackupError> {
+        if self.unrecorded(object) == Some(*object) {
+            return Ok(None);
+        }
         let (repository, name) = (self.repository, object.name());
-        let Some(found) = self.objects.get(&name) else {
+        let path = repository.object(&name);
+        let Some(found) = self.current(object).await? else {
+            repository.forget(object);
             repository.caches.damage().suspects.insert(name);
             return Ok(Some(repository.missing(object)));
         };
-        let damaged = |why| BackupError::Damaged { object: repository.shown(&found.location), why };
-        if self.unreadable.contains(&found.location) && !crate::planted!(ListingIgnoresMarks) {
+        let damaged = |why| BackupError::Damaged { object: repository.shown(&path), why };
+        if self.unreadable.contains(&path) && !crate::planted!(ListingIgnoresMarks) {
             return Ok(Some(damaged("an earlier read failed".to_owned())));
         }
         if (found.size == object.stored && found.size > 0) || crate::planted!(ListingIgnoresSizes) {
             return Ok(None);
         }
         // Another version of zstd may have rewritten the object, so a read decides.
-        let resized = (found.location.clone(), found.size);
+        let resized = (path.clone(), found.size);
         if repository.caches.resized.get(&resized).is_some() {
             return Ok(None);
         }
         repository.caches.damage().suspects.insert(name);
-        match repository.get_or_mark(found.location.clone(), object, Some(object.bytes)).await {
+        match repository.get_or_mark(path.clone(), object, Some(object.bytes)).await {
             Ok(_) => {
-                repository.caches.resized.insert(resized, (), found.location.as_ref().len());
+                repository.caches.resized.insert(resized, (), path.as_ref().len());
                 Ok(None)
             }
             Err(error @ BackupError::Bucket { .. }) => Err(error),
@@ -83,16 +121,27 @@ impl Listing<'_> {
     /// Returns `object` with its listed size, unless it is known to be bad. This is for objects whose
     /// size no manifest records yet, which the verification of the new backup reads.
     pub(crate) fn unrecorded(&self, object: &Object) -> Option<Object> {
-        let found = self.objects.get(&object.name())?;
-        (found.size > 0 && !self.unreadable.contains(&found.location))
-            .then_some(Object { stored: found.size, ..*object })
+        let found = self.index.get(object)?;
+        let is_marked = !self.unreadable.is_empty()
+            && self.unreadable.contains(&self.repository.object(&object.name()));
+        (found.size > 0 && !is_marked).then_some(Object { stored: found.size, ..*object })
     }
 }
 
 impl Repository {
     pub(crate) async fn listing(&self) -> Result<Listing<'_>, BackupError> {
         let unreadable = self.unreadable().await?;
-        Ok(Listing { repository: self, objects: self.objects().await?, unreadable })
+        let (index, lookups_left) = match self.reusable_index() {
+            Some(index) => (index, MAX_LOOKUPS),
+            None => (self.new_index().await?, 0),
+        };
+        Ok(Listing { repository: self, index, lookups_left: lookups_left.into(), unreadable })
+    }
+
+    /// As [`Self::listing`], and never reuses one.
+    pub(crate) async fn current_listing(&self) -> Result<Listing<'_>, BackupError> {
+        self.caches.indexes().remove(&self.root);
+        self.listing().await
     }
 
     /// Fails unless every object of a backup is intact, as far as a listing shows.
@@ -107,13 +156,14 @@ impl Repository {
         manifest: &Manifest,
         after: &str,
     ) -> Result<String, BackupError> {
-        let (path, unreadable) = (self.root.clone().join("objects"), self.unreadable().await?);
-        let page = self.store.list_with_offset(Some(&path), &self.object(after.max("0")));
-        let named = |found: ObjectMeta| (found.location.filename().unwrap_or("").to_owned(), found);
-        let page = page.take(PAGE).map_ok(named).try_collect::<BTreeMap<_, _>>().await;
-        let objects = page.map_err(|error| self.failed("listing", &path, &error))?;
-        let end = objects.keys().next_back().filter(|_| objects.len() == PAGE).cloned();
-        let listing = Listing { repository: self, objects, unreadable };
+        let unreadable = self.unreadable().await?;
+        let (index, end) = self.list_objects(Some(after.max("0")), LIST_PAGE).await?;
+        let listing = Listing {
+            repository: self,
+            index: Arc::new(index),
+            lookups_left: 0.into(),
+            unreadable,
+        };
         let mut suspects = listing.suspects(manifest);
         suspects.retain(|object| {
             let name = object.name();

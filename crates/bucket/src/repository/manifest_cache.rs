@@ -35,7 +35,7 @@ impl ManifestCache {
         let entry = self.entries.get(path)?;
         let chunks = entry.chunks.iter().map(|digest| self.chunks.get(digest));
         let segments = chunks.collect::<Option<Vec<_>>>()?.concat();
-        Some((entry.e_tag.clone(), Manifest { segments, ..entry.manifest.clone() }))
+        Some((entry.e_tag.clone(), entry.manifest.with_segments(segments)))
     }
 
     pub(super) fn insert(&self, path: Path, e_tag: String, manifest: &Manifest) {
@@ -47,8 +47,8 @@ impl ManifestCache {
             self.chunks.insert(digest, chunk.into(), size_of_val(chunk));
             chunks.push(digest);
         }
-        let size = size_of::<Entry>() + size_of_val(&*chunks);
-        let manifest = Manifest { segments: Vec::new(), ..manifest.clone() };
+        let size = size_of::<Entry>() + size_of_val(&*chunks) + size_of_val(&*manifest.pages);
+        let manifest = manifest.with_segments(Vec::new());
         self.entries.insert(path, Arc::new(Entry { e_tag, manifest, chunks }), size);
     }
 }
@@ -79,6 +79,7 @@ mod tests {
             chain_hash,
             lineage: object(0),
             snapshot: None,
+            pages: Vec::new(),
             start: None,
             segments: records.map(segment).collect(),
         }

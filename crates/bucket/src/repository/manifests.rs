@@ -26,10 +26,18 @@ impl Repository {
     /// # Errors
     /// [`BackupError::Bucket`], and those of [`Self::manifest`].
     pub async fn publish(&self, manifest: &Manifest) -> Result<String, BackupError> {
-        let id = manifest.id();
+        let manifest = Box::pin(self.paginate(manifest)).await?;
+        let (id, encoded) = (manifest.id(), Bytes::from(manifest.encode()));
+        if encoded.len() as u64 > MAX_MANIFEST {
+            return Err(BackupError::Settings(format!(
+                "a manifest of version {} cannot name {} objects; raise the chain to protocol 3",
+                manifest.version,
+                manifest.segments.len()
+            )));
+        }
         let path = self.manifest_path(&id);
         let create = PutOptions { mode: PutMode::Create, ..PutOptions::default() };
-        match self.store.put_opts(&path, manifest.encode().into(), create).await {
+        match self.store.put_opts(&path, encoded.clone().into(), create).await {
             Ok(_) => Ok(id),
             // An answer was lost, and the write was tried again. Or the server refused this write
             // because of another one that may yet fail.
@@ -39,7 +47,7 @@ impl Repository {
             }
             // Not every server knows conditions. The id names the content, so there is no other.
             Err(error) if reason(&error).contains("NotImplemented") => {
-                let written = self.store.put(&path, manifest.encode().into()).await;
+                let written = self.store.put(&path, encoded.into()).await;
                 written.map_err(|error| self.failed("writing", &path, &error))?;
                 Ok(id)
             }
@@ -65,7 +73,7 @@ impl Repository {
     pub async fn manifest(&self, id: &str) -> Result<Manifest, BackupError> {
         let read = |path| async move { whole(|| self.manifest_once(Path::clone(&path), id)).await };
         let entry = async { read(self.find_entry(id).await?).await };
-        or_replica(read(self.manifest_path(id)).await, entry).await
+        self.load_pages(or_replica(read(self.manifest_path(id)).await, entry).await?).await
     }
 
     /// Returns a manifest as it is stored, from either copy.
@@ -112,7 +120,7 @@ impl Repository {
             {
                 // Many large manifests in a row would hold up the other futures of this task.
                 tokio::task::yield_now().await;
-                Ok(manifest)
+                self.load_pages(manifest).await
             }
             _ => self.manifest(id).await,
         }

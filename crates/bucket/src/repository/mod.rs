@@ -4,6 +4,7 @@
 //! PREFIX/CHAIN/objects/HASH       content by its BLAKE3 hash, one zstd frame
 //! PREFIX/CHAIN/objects/HASH.KEY   the same, encrypted with the key that has this id
 //! PREFIX/CHAIN/backups/ID.json    a manifest, never encrypted
+//! PREFIX/CHAIN/pages/HASH         a list of segments that manifests of version 3 share
 //! PREFIX/CHAIN/catalog/END-OWNER-ID  the second copy of a verified backup's manifest
 //! PREFIX/CHAIN/replicas/NAME      the second copy of its certificates or its snapshot
 //! PREFIX/CHAIN/identity/ID        an ID of this archive, or of one whose history it has received
@@ -26,7 +27,8 @@
 //! PREFIX/anchors/CHAIN/...        the anchor log that the chain started
 //! ```
 //!
-//! In `identity`, `inventory`, `cutoffs`, `losses` and `clients`, `copy-NAME` repeats `NAME`.
+//! In `pages`, `identity`, `inventory`, `cutoffs`, `losses` and `clients`, `copy-NAME` repeats
+//! `NAME`.
 
 mod anchors;
 mod catalog;
@@ -38,7 +40,9 @@ mod listing;
 mod manifest_cache;
 mod manifests;
 mod markers;
+mod object_index;
 mod objects;
+mod pages;
 mod replicas;
 mod superseded;
 mod unfinished;
@@ -49,6 +53,8 @@ pub use anchors::PACK_LEAVES;
 pub(crate) use identity::{ABANDON_EARLIER, IDENTITY};
 pub(crate) use io::or_replica;
 pub(crate) use listing::Listing;
+pub(crate) use object_index::Stored;
+pub(crate) use pages::PAGES;
 pub(crate) use replicas::{COPY, DOCUMENTS};
 pub(crate) use unfinished::note_of;
 pub(crate) use unreadable::UNREADABLE;
@@ -60,17 +66,21 @@ use crate::{
     cache::Cache,
     clock::{Clock, SystemClock},
     key::{BackupKey, KeyId},
-    manifest::{Object, Summary},
+    manifest::{Object, Segment, Summary},
     s3::S3Api,
     trust::Trust,
 };
 use cretoai_types::Hash;
 use jiff::Timestamp;
 use manifest_cache::ManifestCache;
+use object_index::ObjectIndex;
 use object_store::{ObjectMeta, ObjectStore, path::Path};
-use std::sync::{
-    Arc, Mutex, MutexGuard, PoisonError,
-    atomic::{AtomicU64, Ordering},
+use std::{
+    collections::BTreeMap,
+    sync::{
+        Arc, Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicU64, Ordering},
+    },
 };
 
 /// The directory of increments.
@@ -79,6 +89,9 @@ pub(crate) const INCREMENTS: &str = "continuous";
 pub(crate) const REPLICAS: &str = "replicas";
 /// Enough for manifests that name about 200,000 objects together. A new key renames every object.
 const MANIFEST_CACHE_BYTES: usize = 32 << 20;
+/// Enough for 4 million objects. A smaller cache would miss on every page, because they are read in
+/// order.
+const PAGE_CACHE_BYTES: usize = 512 << 20;
 const INCREMENT_CACHE_BYTES: usize = 1 << 20;
 const RESIZED_CACHE_BYTES: usize = 1 << 20;
 
@@ -97,14 +110,21 @@ pub struct Listed {
 #[derive(Debug)]
 pub(crate) struct Caches {
     manifests: ManifestCache,
+    pages: Cache<Path, Arc<[Segment]>>,
     /// The chain hashes before an increment of some stored size, and after a sequence in it.
     pub(crate) increments: Cache<(Hash, u64, u64), (Hash, Hash)>,
     /// The objects that were read intact at another size than a manifest records.
     resized: Cache<(Path, u64), ()>,
     damage: Mutex<unreadable::Damage>,
+    /// By the directory of their chain.
+    indexes: Mutex<BTreeMap<Path, Arc<ObjectIndex>>>,
 }
 
 impl Caches {
+    fn indexes(&self) -> MutexGuard<'_, BTreeMap<Path, Arc<ObjectIndex>>> {
+        self.indexes.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     fn damage(&self) -> MutexGuard<'_, unreadable::Damage> {
         self.damage.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -126,6 +146,8 @@ pub struct Repository {
     bytes_read: Arc<AtomicU64>,
     pub(crate) caches: Arc<Caches>,
     keeps_manifests: bool,
+    min_page_segments: usize,
+    min_reused_objects: usize,
     allows_plaintext: bool,
     replaces_others: bool,
     /// Set in the archiver's view: the sequence from which it lists increments.
@@ -158,15 +180,26 @@ impl Repository {
             bytes_read,
             caches: Arc::new(Caches {
                 manifests: ManifestCache::new(MANIFEST_CACHE_BYTES),
+                pages: Cache::new(PAGE_CACHE_BYTES),
                 increments: Cache::new(INCREMENT_CACHE_BYTES),
                 resized: Cache::new(RESIZED_CACHE_BYTES),
                 damage: Mutex::default(),
+                indexes: Mutex::default(),
             }),
             keeps_manifests: false,
+            min_page_segments: pages::MIN_PAGE_SEGMENTS,
+            min_reused_objects: object_index::MIN_REUSED_OBJECTS,
             allows_plaintext: false,
             replaces_others: false,
             first_increment: None,
         }
+    }
+
+    /// Fills pages and reuses listings with a few objects, so that tests reach that code.
+    #[cfg(feature = "mutants")]
+    #[must_use]
+    pub fn scaled_down(self) -> Self {
+        Self { min_page_segments: 2, min_reused_objects: 8, ..self }
     }
 
     /// Replaces the system's clock.

@@ -173,7 +173,9 @@ impl Repository {
     /// # Errors
     /// [`BackupError::Bucket`].
     pub async fn remove_object(&self, name: &str) -> Result<(), BackupError> {
-        self.remove(&self.object(name)).await
+        self.remove(&self.object(name)).await?;
+        Object::parse_name(name).iter().for_each(|object| self.forget(object));
+        Ok(())
     }
 }
 

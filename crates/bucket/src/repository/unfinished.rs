@@ -17,6 +17,7 @@ impl Repository {
     /// [`BackupError::Bucket`].
     pub async fn note(&self, unfinished: &Manifest) -> Result<(), BackupError> {
         let path = self.note_path(&note_of(&unfinished.cluster));
+        let unfinished = Box::pin(self.paginate(unfinished)).await?;
         let content = [unfinished.id().as_bytes(), b"\n".as_slice(), &unfinished.encode()].concat();
         let written = self.store.put(&path, content.into()).await;
         written.map_err(|error| self.failed("writing", &path, &error))?;
@@ -36,7 +37,7 @@ impl Repository {
     /// # Errors
     /// Those of [`Self::manifest`].
     pub async fn noted(&self, name: &str) -> Result<Manifest, BackupError> {
-        whole(|| self.noted_once(name)).await
+        self.load_pages(whole(|| self.noted_once(name)).await?).await
     }
 
     async fn noted_once(&self, name: &str) -> Result<Manifest, BackupError> {

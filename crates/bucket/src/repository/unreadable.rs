@@ -63,6 +63,9 @@ impl Repository {
         size: Option<u64>,
     ) -> Result<Bytes, BackupError> {
         let read = whole(|| self.get_once(path.clone(), object, size)).await;
+        if matches!(read, Err(BackupError::Missing(_))) {
+            self.forget(object);
+        }
         match &read {
             Ok(_) => drop(self.caches.damage().unmarked.remove(&path)),
             Err(error) => Box::pin(self.mark_unreadable(&path, error)).await,

@@ -24,7 +24,11 @@ impl Repository {
         let Some(retention) = s3.retention(&self.manifest_path(id)).await.map_err(refused)? else {
             return Ok(());
         };
-        let own = manifest.objects().map(|object| self.object(&object.name())).collect();
+        // Only the stored manifest names its pages.
+        let stored = self.manifest(id).await.map_err(|error| format!("{LOCK_WARNING}: {error}"))?;
+        let mut own: Vec<_> =
+            manifest.objects().map(|object| self.object(&object.name())).collect();
+        own.extend(stored.pages.iter().flat_map(|page| self.page_paths(page)));
         s3.extend(own, &retention).await.map_err(refused)?;
         let others = self.other_paths(id, manifest).await;
         let others = others.map_err(|error| format!("{LOCK_WARNING} on older objects: {error}"))?;

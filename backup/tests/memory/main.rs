@@ -1,7 +1,12 @@
 //! The memory that a bucket with many backups takes. The heap is that of the whole process, so this
-//! file has one test.
+//! program has one test, and a benchmark that runs alone.
 
-#![allow(clippy::unwrap_used)]
+#![allow(clippy::unwrap_used, clippy::panic)]
+
+#[path = "../it/chain.rs"]
+#[allow(dead_code)]
+mod chain;
+mod scale;
 
 use cretoai_backup::{
     manifest::{Manifest, Object, Segment, VERSION},
@@ -43,6 +48,7 @@ async fn many_backups_take_the_memory_of_one_manifest() {
             chain_hash: Hash::ZERO,
             lineage: object(0),
             snapshot: None,
+            pages: Vec::new(),
             start: None,
             segments: (1..=SEGMENTS).map(segment).collect(),
         };

@@ -1,0 +1,133 @@
+//! The parts of the catalog that the simulator lacks: read-only credentials, several epochs, files,
+//! and the commands' own output.
+
+use crate::{
+    bucket,
+    chain::Chain,
+    continuous::restored,
+    in_memory,
+    mock::Mock,
+    reader::{Served, chain_of},
+    retention::command,
+};
+use cretoai_backup::{
+    BackupError,
+    bucket::Bucket,
+    file::{export, import},
+    history::Trust,
+    point::Point,
+    repository::Repository,
+    restore::restore,
+    verify::verify,
+};
+
+/// Four objects of one record each, and their paths.
+async fn backed_up() -> (Mock, Chain, Repository, Vec<String>) {
+    let (mock, chain) = (Mock::start("access-key").await, chain_of(4));
+    let repository = bucket("chains", &mock.url).repository(chain.id).unwrap();
+    let manifest = repository.manifest(&chain.verified_backup(&repository, "prod").await).await;
+    let names = manifest.unwrap().segments.into_iter().map(|segment| segment.object.name());
+    let paths = names.map(|name| format!("some/team a/{}/objects/{name}", chain.id)).collect();
+    (mock, chain, repository, paths)
+}
+
+fn zero(mock: &Mock, path: &str) {
+    mock.state()
+        .objects
+        .entry(path.into())
+        .and_modify(|bytes| *bytes = vec![0; bytes.len()].into());
+}
+
+#[tokio::test]
+async fn read_only_programs_report_damage_and_restore_after_it() {
+    let (mock, chain, repository, paths) = backed_up().await;
+    let intact = mock.state().objects[&paths[1]].clone();
+    mock.state().is_read_only = true;
+    zero(&mock, &paths[1]);
+    assert_eq!(Served::start(&repository).await.code("records/2").await, "history_damaged");
+    assert!(Served::start(&repository).await.problem().await.contains("records 2 to 2"));
+    assert!(command(&mock, &chain, &["check"]).await.unwrap_err().contains("records 2 to 2"));
+    assert_eq!(restored(&repository).await, (4, 2));
+
+    mock.state().objects.insert(paths[1].clone(), intact);
+    assert!(repository.recheck_unmarked().await.unwrap());
+    assert_eq!(Served::start(&repository).await.problem().await, "");
+}
+
+#[tokio::test]
+async fn restore_takes_the_copy_under_the_old_key_for_a_damaged_one() {
+    let (mock, mut chain, _, paths) = backed_up().await;
+    let keyed = Bucket { encryption_key: Some("7".repeat(64)), ..bucket("chains", &mock.url) };
+    let repository = keyed.repository(chain.id).unwrap();
+    chain.grow(1, 0).verified_backup(&repository, "prod").await;
+    let copy = format!("{}.{}", paths[1], repository.key_id().unwrap());
+    mock.state().objects.remove(&copy).unwrap();
+    assert_eq!(restored(&repository).await, (5, 5));
+}
+
+#[tokio::test]
+async fn encrypted_archive_continues_in_plaintext_only_on_request() {
+    let (mock, mut chain) = (Mock::start("access-key").await, chain_of(2));
+    let keyless = bucket("chains", &mock.url);
+    let keyed = Bucket { encryption_key: Some("7".repeat(64)), ..keyless.clone() };
+    chain.verified_backup(&keyed.repository(chain.id).unwrap(), "prod").await;
+    let plain = keyless.repository(chain.id).unwrap();
+    assert!(matches!(
+        chain.grow(1, 0).backup(&plain, "prod").await,
+        Err(BackupError::Plaintext(_))
+    ));
+    let asked = [("CRETO_BACKUP_ALLOW_PLAINTEXT", "true")].into_iter().collect();
+    chain.verified_backup(&keyless.repository_with(chain.id, &asked).unwrap(), "prod").await;
+    chain.verified_backup(&plain, "prod").await;
+}
+
+#[tokio::test]
+async fn adopt_adds_ids_only_to_an_archive_that_exists() {
+    let (mock, chain, ..) = backed_up().await;
+    let id = "0123456789abcdef";
+    assert!(command(&mock, &chain, &["adopt", "abc"]).await.unwrap_err().contains("16 hex"));
+    command(&mock, &chain, &["adopt", id]).await.unwrap();
+    assert!(command(&mock, &chain, &["verify", "latest"]).await.unwrap().contains(id));
+    mock.state().objects.clear();
+    command(&mock, &chain, &["adopt", id]).await.unwrap_err();
+}
+
+#[tokio::test]
+async fn restore_point_that_retired_keys_signed_is_refused() {
+    let (mut real, mut fork) = (chain_of(1), chain_of(1));
+    real.grow(1, 1).grow(1, 1).rotate(2);
+    let repository = in_memory(&real);
+    let backup = async |chain: &Chain| {
+        let id = chain.backup(&repository, "prod").await.unwrap().id;
+        let manifest = repository.manifest(&id).await.unwrap();
+        repository.withdraw(&id).await.unwrap();
+        manifest
+    };
+    let (forged, mut manifest) = (backup(fork.grow(1, 2)).await, backup(&real).await);
+    manifest.segments[1] = forged.segments[1];
+    let id = repository.publish(&manifest).await.unwrap();
+    let pinned = repository.with_trust(Trust { pin: Some(real.pin()), confirmed: None });
+    let to_fork = || restore(&pinned, &id, None, Some(Point::Sequence(2)), Vec::new());
+    assert!(matches!(to_fork().await, Err(BackupError::Refused { .. })));
+    pinned.remove_object(&manifest.segments[2].object.name()).await.unwrap();
+    assert!(matches!(to_fork().await, Err(BackupError::Missing(_))));
+}
+
+#[tokio::test]
+async fn manifest_has_pages_from_protocol_3_on_and_keeps_its_id_through_a_file() {
+    let mut chain = chain_of(24);
+    let repository = in_memory(&chain).scaled_down();
+    let old = repository.manifest(&chain.verified_backup(&repository, "prod").await).await.unwrap();
+    assert_eq!((old.version, old.pages.len()), (2, 0));
+
+    let id = chain.raise().verified_backup(&repository, "prod").await;
+    let new = repository.manifest(&id).await.unwrap();
+    assert_eq!((new.version, new.id()), (3, id.clone()));
+    assert!(!new.pages.is_empty() && new.segments.starts_with(&old.segments));
+
+    let directory = tempfile::tempdir().unwrap();
+    let (file, other) = (directory.path().join("backup.tar.zst"), in_memory(&chain).scaled_down());
+    export(&repository, &id, &file).await.unwrap();
+    assert_eq!(import(&other, &file).await.unwrap(), id);
+    assert_eq!(verify(&other, &id, None).await.unwrap().payloads, 26);
+}

@@ -1,0 +1,207 @@
+//! The cost of routine work by the number of objects in the archive.
+
+use crate::{HEAP, chain::Chain};
+use async_trait::async_trait;
+use cretoai_backup::{
+    archiver::{Archiver, LiveSource, Nodes},
+    jobs::{self, Verification},
+    manifest::{Object, Segment},
+    point::Point,
+    prune::{Retention, Tracked},
+    repository::Repository,
+    restore::{open, restore_timeline},
+    timeline::Retained,
+    verify::Reread,
+};
+use cretoai_bucket::source::Catalog;
+use cretoai_types::Hash;
+use futures::{
+    StreamExt,
+    stream::{self, BoxStream},
+};
+use jiff::SignedDuration;
+use object_store::{
+    CopyOptions, GetOptions, GetResult, ListResult, MultipartUpload, ObjectMeta, ObjectStore,
+    PutMultipartOptions, PutOptions, PutPayload, PutResult, Result, memory::InMemory, path::Path,
+};
+use std::{
+    collections::BTreeMap,
+    fmt,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
+    time::Duration,
+};
+
+/// Counts requests and bytes. Its synthetic objects are listed, but cannot be read.
+#[derive(Debug, Default)]
+struct Counted {
+    store: InMemory,
+    synthetic: u64,
+    requests: AtomicU64,
+    listings: AtomicU64,
+    bytes: AtomicU64,
+}
+
+fn synthetic(sequence: u64) -> Segment {
+    let hash = Hash::of_bytes(&sequence.to_le_bytes());
+    let object = Object { hash, bytes: 16 << 20, stored: 16 << 20, key: None };
+    Segment {
+        object,
+        last: sequence,
+        chain_hash: Hash::of_bytes(&hash.0),
+        payloads: 0,
+        blocks: true,
+    }
+}
+
+impl fmt::Display for Counted {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.store.fmt(f)
+    }
+}
+
+#[async_trait]
+impl ObjectStore for Counted {
+    async fn put_opts(
+        &self,
+        path: &Path,
+        body: PutPayload,
+        options: PutOptions,
+    ) -> Result<PutResult> {
+        self.requests.fetch_add(1, Relaxed);
+        self.bytes.fetch_add(body.content_length() as u64, Relaxed);
+        self.store.put_opts(path, body, options).await
+    }
+
+    async fn get_opts(&self, path: &Path, options: GetOptions) -> Result<GetResult> {
+        self.requests.fetch_add(1, Relaxed);
+        let found = self.store.get_opts(path, options.clone()).await?;
+        self.bytes.fetch_add(if options.head { 0 } else { found.meta.size }, Relaxed);
+        Ok(found)
+    }
+
+    fn delete_stream(
+        &self,
+        paths: BoxStream<'static, Result<Path>>,
+    ) -> BoxStream<'static, Result<Path>> {
+        self.requests.fetch_add(1, Relaxed);
+        self.store.delete_stream(paths)
+    }
+
+    fn list(&self, prefix: Option<&Path>) -> BoxStream<'static, Result<ObjectMeta>> {
+        let Some(directory) = prefix.filter(|path| path.filename() == Some("objects")).cloned()
+        else {
+            self.requests.fetch_add(1, Relaxed);
+            return self.store.list(prefix);
+        };
+        self.listings.fetch_add(1, Relaxed);
+        let objects = (1..=self.synthetic).map(synthetic).map(move |Segment { object, .. }| {
+            let (location, size) = (directory.clone().join(object.name()), object.stored);
+            Ok(ObjectMeta {
+                location,
+                last_modified: <_>::default(),
+                size,
+                e_tag: None,
+                version: None,
+            })
+        });
+        stream::iter(objects).chain(self.store.list(prefix)).boxed()
+    }
+
+    async fn list_with_delimiter(&self, _: Option<&Path>) -> Result<ListResult> {
+        panic!("this request is not counted")
+    }
+
+    async fn put_multipart_opts(
+        &self,
+        _: &Path,
+        _: PutMultipartOptions,
+    ) -> Result<Box<dyn MultipartUpload>> {
+        panic!("this request is not counted")
+    }
+
+    async fn copy_opts(&self, _: &Path, _: &Path, _: CopyOptions) -> Result<()> {
+        panic!("this request is not counted")
+    }
+}
+
+impl Counted {
+    async fn measure(&self, name: &str, work: impl Future) {
+        let take =
+            || [&self.requests, &self.listings, &self.bytes].map(|count| count.swap(0, Relaxed));
+        take();
+        HEAP.reset_peak_usage();
+        let before = HEAP.current_usage();
+        work.await;
+        let ([requests, listings, bytes], heap) = (take(), HEAP.peak_usage() - before);
+        let (objects, kib, mib) = (self.synthetic, bytes >> 10, heap >> 20);
+        println!("| {name} | {objects} | {requests} | {listings} | {kib} | {mib} |");
+    }
+}
+
+struct OneNode(Arc<dyn LiveSource>);
+
+#[async_trait]
+impl Nodes for OneNode {
+    async fn resolve(&self) -> BTreeMap<String, Arc<dyn LiveSource>> {
+        [("a".to_owned(), Arc::clone(&self.0))].into()
+    }
+}
+
+#[tokio::test]
+#[ignore = "a benchmark; CRETO_OBJECTS sets the larger size"]
+async fn cost_by_number_of_objects() {
+    println!("| work | objects | other requests | listings of objects | KiB | heap, MiB |");
+    for count in
+        [10_000, std::env::var("CRETO_OBJECTS").map_or(1_000_000, |it| it.parse().unwrap())]
+    {
+        let mut chain = Chain::raised();
+        chain.raise().skip(count - 2).grow(1, 0).grow(1, 0);
+        let (store, chain_id) =
+            (Arc::new(Counted { synthetic: count, ..Counted::default() }), chain.id);
+        let process = || Repository::new(store.clone(), "bucket", "", chain_id, None);
+        let setup = process();
+        let short = chain.backup(&setup, "prod").await.unwrap().id;
+        let mut manifest = setup.manifest(&short).await.unwrap();
+        manifest.segments.splice(..0, (1..=count).map(synthetic));
+        manifest.segments[count as usize - 1].chain_hash =
+            manifest.start.take().unwrap().chain_hash;
+        setup.withdraw(&short).await.unwrap();
+        setup.mark_verified(&setup.publish(&manifest).await.unwrap()).await.unwrap();
+        drop((setup, manifest));
+
+        chain.grow(1, 1);
+        let daily = async {
+            let id = chain.backup(&process(), "prod").await.unwrap().id;
+            let reread = Reread { period: SignedDuration::from_hours(168), limit: Some(0) };
+            let prune = Some((Retention { count: Some(1), max_age: None }, Tracked::default()));
+            let options = Verification { reread, prune, ..Verification::default() };
+            let result =
+                jobs::verify(&process(), &id, options, || Ok(None::<OneNode>)).await.unwrap();
+            assert!(
+                result["missingRecords"].is_null() && result["pruned"]["failure"].is_null(),
+                "{result}"
+            );
+        };
+        store.measure("daily backup", daily).await;
+        store.measure("reader's start", async { Catalog::open(&process()).await.unwrap() }).await;
+        let restore = async {
+            let (repository, point) = (process(), Some(Point::Sequence(count + 2)));
+            let timeline = open(&repository, "latest", None).await.unwrap();
+            let newest = Retained { max_age: None, max_size: Some(1) };
+            restore_timeline(&repository, timeline, point, newest, Vec::new()).await.unwrap()
+        };
+        store.measure("restore point", restore).await;
+
+        let lag = Duration::from_secs(60);
+        let archiver = Archiver::new(process(), OneNode(Arc::new(chain)), (chain_id, "prod"), lag);
+        let merge = async || {
+            archiver.merge().await.unwrap();
+            assert!(archiver.round().await.unwrap());
+        };
+        merge().await;
+        store.measure("merge", merge()).await;
+    }
+}
