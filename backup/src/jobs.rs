@@ -6,6 +6,7 @@ use crate::{
     archiver::{Nodes, watermark},
     create::{ArchiveSource, Created, Subject},
     inventory::{Checked, Copied, Inventory},
+    manifest::Manifest,
     prune::{Retention, Tracked, prune_tracked},
     repository::Repository,
     verify::{Reread, verify_with},
@@ -127,6 +128,8 @@ pub struct Report {
     pub anchor_logs: Vec<LogReport>,
     /// What is missing or damaged, apart from accepted losses.
     pub problems: Vec<String>,
+    /// Names later records that no verified backup has yet.
+    pub warning: Option<String>,
 }
 
 /// Compares the bucket with what it must hold. Unless `is_quick`, it replays every object.
@@ -139,10 +142,25 @@ pub async fn check(repository: &Repository, is_quick: bool) -> Result<Report> {
         inventory = inventory.replay_all().await?;
     }
     let anchor_logs = anchors::check(repository, &inventory.chain_ids()).await?;
-    let mut problems = inventory.problems().await?;
+    let ((mut problems, timeline), mut warning) = (inventory.problems_and_timeline().await?, None);
+    if let Some(timeline) = timeline {
+        // The archiver anchors only what it has stored.
+        let Manifest { chain_id, sequence: end, .. } = timeline.manifest;
+        let anchors = anchor_logs.iter().filter_map(|log| log.newest);
+        let anchored =
+            anchors.filter(|anchor| anchor.chain_id == chain_id).map(|anchor| anchor.sequence.0);
+        if let Some(last) = anchored.max().filter(|last| *last > end) {
+            problems.push(format!(
+                "records {} to {last} were anchored, but their increments are missing; let the \
+                 archiver upload them again, or try `cretoai-backup undelete`",
+                end + 1
+            ));
+        }
+        warning = timeline.unverified_notice(repository).await?;
+    }
     let current = anchor_logs.iter().filter(|log| !log.is_replaced);
     problems.extend(current.filter_map(|log| log.problem.clone()));
-    Ok(Report { checked: inventory.report(), anchor_logs, problems })
+    Ok(Report { checked: inventory.report(), anchor_logs, problems, warning })
 }
 
 /// Copies the ledger to a new destination.

@@ -5,6 +5,7 @@ use crate::repository::Repository;
 use anyhow::Result;
 use aws_lc_rs::signature::Ed25519KeyPair;
 use cretoai_types::Hash;
+use cretoai_verify::anchor::Anchor;
 use serde::Serialize;
 use std::{io, sync::Arc};
 
@@ -20,6 +21,9 @@ pub struct LogReport {
     pub is_replaced: bool,
     /// The number of leaves before the first lost one, if the log could be opened.
     pub anchors: Option<usize>,
+    /// The newest anchor, if the whole log could be read.
+    #[serde(skip)]
+    pub newest: Option<Anchor>,
     /// What is lost or damaged.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub problem: Option<String>,
@@ -40,21 +44,22 @@ pub async fn check(repository: &Repository, chains: &[Hash]) -> Result<Vec<LogRe
     let (key, mut reports) = (Arc::new(Ed25519KeyPair::generate()?), Vec::new());
     let origins = Origin::list(repository, chains).await?;
     for &origin in origins.iter().rev() {
-        let mut anchors = None;
+        let (mut anchors, mut newest) = (None, None);
         let checked = async {
             let log = Log::open(repository, origin, Arc::clone(&key)).await?;
             anchors = Some(log.size());
             log.check_whole().await?;
             for nth in 0..log.packs.len() {
-                log.entries(nth).await?;
+                newest = log.entries(nth).await?.last().map(|entry| entry.leaf.anchor);
             }
+            newest = log.tail().last().map(|entry| entry.leaf.anchor).or(newest);
             anyhow::Ok(())
         };
         let problem = checked.await.err().map(|error| format!("{error:#}"));
         if anchors != Some(0) || problem.is_some() {
             let is_replaced = is_replaced(origin, &origins, chains);
             let (chain_id, origin) = (origin.chain.to_string(), origin.to_string());
-            reports.push(LogReport { chain_id, origin, is_replaced, anchors, problem });
+            reports.push(LogReport { chain_id, origin, is_replaced, anchors, newest, problem });
         }
     }
     Ok(reports)

@@ -130,9 +130,13 @@ pub async fn run(command: Command) -> Result<Value> {
 }
 
 async fn check(repository: &Repository, is_quick: bool) -> Result<Value> {
-    let Report { checked, anchor_logs, problems } = jobs::check(repository, is_quick).await?;
+    let Report { checked, anchor_logs, problems, warning } =
+        jobs::check(repository, is_quick).await?;
     let mut report = json!(checked);
     report["anchorLogs"] = json!(anchor_logs);
+    if let Some(warning) = warning {
+        report["warning"] = json!(warning);
+    }
     ensure!(problems.is_empty(), "the ledger is incomplete: {}\n{report:#}", problems.join("; "));
     Ok(report)
 }

@@ -4,7 +4,7 @@
 use crate::{
     bucket,
     chain::Chain,
-    continuous::restored,
+    continuous::{Cluster, restored},
     in_memory,
     mock::Mock,
     reader::{Served, chain_of},
@@ -12,6 +12,7 @@ use crate::{
 };
 use cretoai_backup::{
     BackupError,
+    anchors::Anchorer,
     bucket::Bucket,
     file::{export, import},
     history::Trust,
@@ -20,6 +21,8 @@ use cretoai_backup::{
     restore::restore,
     verify::verify,
 };
+use cretoai_types::Sequence;
+use cretoai_verify::anchor::Anchor;
 
 /// Four objects of one record each, and their paths.
 async fn backed_up() -> (Mock, Chain, Repository, Vec<String>) {
@@ -130,4 +133,16 @@ async fn manifest_has_pages_from_protocol_3_on_and_keeps_its_id_through_a_file()
     export(&repository, &id, &file).await.unwrap();
     assert_eq!(import(&other, &file).await.unwrap(), id);
     assert_eq!(verify(&other, &id, None).await.unwrap().payloads, 26);
+}
+
+#[tokio::test]
+async fn check_names_the_last_increment_if_only_an_anchor_shows_it() {
+    let (mock, mut chain, repository, _) = backed_up().await;
+    Cluster::of(chain.grow(1, 0)).archiver(&repository).round().await.unwrap();
+    let anchorer = Anchorer::new(repository, &[7; 32], &[], None).unwrap();
+    anchorer.open(&[chain.id]).await.unwrap();
+    anchorer.anchor(Anchor::new(chain.id, Sequence(5), chain.hash, 1), 1).await.unwrap();
+    command(&mock, &chain, &["check"]).await.unwrap();
+    mock.state().objects.retain(|path, _| !path.contains("/continuous/"));
+    assert!(command(&mock, &chain, &["check"]).await.unwrap_err().contains("records 5 to 5"));
 }

@@ -83,6 +83,10 @@ impl Simulation {
             if day == 2 && self.shared.lock().earlier.is_some() {
                 self.abandon_earlier_destination();
             }
+            if cause == Cause::Orphan {
+                let rebuild = self.rebuild();
+                drop(self.finish(rebuild).await);
+            }
             self.repair().await;
             let awaited =
                 self.shared.with(|it| it.earlier.is_none().then(|| it.awaited_archives.clone()));

@@ -190,6 +190,7 @@ impl Simulation {
                 holes: holes.collect(),
                 has_other_problem: problems.len()
                     > usize::from(checked.holes.iter().any(|hole| !hole.accepted)),
+                has_warning: report.warning.is_some(),
                 has_read_all: !is_quick,
             };
             process
@@ -266,7 +267,13 @@ impl Simulation {
                 let (stated, held) =
                     (result.first.unwrap_or(1)..=result.sequence, node.records.lock().unwrap());
                 process.log(format_args!("restored {stated:?}"));
-                judge_restore(&process.shared, &stated, &(held.start..=held.end - 1), point);
+                judge_restore(
+                    &process.shared,
+                    &stated,
+                    &(held.start..=held.end - 1),
+                    point,
+                    result.warning.is_some_and(|text| text.contains("existed")),
+                );
                 Ok(stated)
             },
         );
@@ -351,13 +358,14 @@ fn judge_restore(
     stated: &RangeInclusive<u64>,
     held: &RangeInclusive<u64>,
     point: Option<u64>,
+    has_warning: bool,
 ) {
     let mut world = shared.lock();
     let (chain, end) = (world.ledger.chain_id.to_string(), *stated.end());
     let cause = match point {
         _ if stated != held => Some(Cause::WrongRecords),
         Some(point) => (point != end).then_some(Cause::WrongRecords),
-        None => unreported_end(&world.buckets[world.destination], &chain, end),
+        None => unreported_end(&world.buckets[world.destination], &chain, end, has_warning),
     };
     if let Some(cause) = cause {
         let detail = format!("it states {stated:?}, and the node has {held:?}");

@@ -306,6 +306,7 @@ impl Simulation {
                     records: 1..=sequence,
                     holes: Vec::new(),
                     has_other_problem: false,
+                    has_warning: false,
                     has_read_all: false,
                 };
                 world.judge_status(&before, &status);

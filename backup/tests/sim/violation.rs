@@ -68,7 +68,9 @@ pub enum Cause {
     StartIgnored,
     /// The ledger starts late, and the bucket does not record its start.
     StartUnknown,
-    /// The ledger ends early: a later backup has lost its manifest or its marker.
+    /// The ledger ends before objects of a backup that has lost both its marker and its entry.
+    EndUnverified,
+    /// The ledger ends before a backup that has lost its manifest or its marker.
     EndLost,
     /// The ledger ends before a verified backup whose manifest is damaged.
     EndDamaged,

@@ -3,7 +3,7 @@
 use crate::manifest::Segment;
 use bytes::Bytes;
 use cretoai_archive::{ArchiveError, Blocks, Frame, Frames, Replay, SegmentError, Taken};
-use cretoai_types::{Proposal, Sequence};
+use cretoai_types::{CheckpointCertificate, Proposal, Sequence};
 use std::ops::RangeInclusive;
 
 /// Whole records, in order.
@@ -73,15 +73,26 @@ impl Content {
         Ok(())
     }
 
-    /// The unverified proposals of the records, up to the first damage.
-    pub(crate) fn proposals(&self) -> impl Iterator<Item = Proposal> {
-        let frames: Box<dyn Iterator<Item = Frame>> = if self.blocks {
+    fn frames(&self) -> Box<dyn Iterator<Item = Frame> + '_> {
+        if self.blocks {
             let blocks = Blocks::new(&*self.bytes);
             Box::new(blocks.map_while(|block| block.ok()?.frames().ok()).flatten())
         } else {
             Box::new(Frames::of(&self.bytes).map_while(Result::ok))
-        };
-        frames.filter_map(|frame| match frame {
+        }
+    }
+
+    /// The last certificate among the records, not verified.
+    pub(crate) fn last_checkpoint(&self) -> Option<CheckpointCertificate> {
+        self.frames().fold(None, |last, frame| match frame {
+            Frame::Checkpoint(certificate) => Some(*certificate),
+            _ => last,
+        })
+    }
+
+    /// The unverified proposals of the records, up to the first damage.
+    pub(crate) fn proposals(&self) -> impl Iterator<Item = Proposal> {
+        self.frames().filter_map(|frame| match frame {
             Frame::Record(record) => Some(record.proposal),
             _ => None,
         })

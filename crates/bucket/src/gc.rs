@@ -1,6 +1,6 @@
 //! The garbage collector: the only module that deletes objects with records.
 //!
-//! Invariant: such an object goes only if its records have expired, or are in objects of verified
+//! Invariant: such an object goes only if its records have expired, or are in objects of
 //! backups that this run has read back. That also holds for an orphan, which no manifest names. It is
 //! usually the short last segment of a replaced backup, but after the loss of a manifest it may be
 //! the only copy of its records.
@@ -34,7 +34,7 @@ pub(crate) struct Collector<'a> {
     repository: &'a Repository,
     /// The number of manifests that name each object. It is 0 for one that this run has released.
     references: BTreeMap<String, usize>,
-    /// The records of each object of a verified backup, by its name.
+    /// The records of each object of a backup that was verified, by its name.
     copies: BTreeMap<String, (RangeInclusive<u64>, Object)>,
     /// The objects that this run has read intact.
     confirmed: BTreeSet<String>,
@@ -69,8 +69,13 @@ impl<'a> Collector<'a> {
             *self.references.entry(name).or_default() += 1;
         }
         if is_verified {
-            self.copies.extend(copies_in(manifest).into_iter().map(|copy| (copy.1.name(), copy)));
+            self.add_copies(manifest);
         }
+    }
+
+    /// Lets the intact objects of a backup stand in for orphans.
+    pub(crate) fn add_copies(&mut self, manifest: &Manifest) {
+        self.copies.extend(copies_in(manifest).into_iter().map(|copy| (copy.1.name(), copy)));
     }
 
     fn is_referenced(&self, name: &str) -> bool {
@@ -159,6 +164,7 @@ impl<'a> Collector<'a> {
             }
         }
         let is_old = |found: Stored| now.as_second() - found.modified > MIN_OBJECT_AGE_SECONDS;
+        // Oldest first, because a retention policy releases them in that order.
         let mut unused = Vec::new();
         for object in
             listing.select(|object, found| is_old(found) && !self.is_referenced(&object.name()))
@@ -167,8 +173,6 @@ impl<'a> Collector<'a> {
             let found = listing.current(&object).await?.filter(|found| is_old(*found));
             unused.extend(found.map(|found| (object.name(), found)));
         }
-        // Oldest first, because a retention policy releases them in that order.
-        unused.sort_by_key(|(_, found)| found.modified);
         let orphans: Vec<_> =
             unused.iter().filter(|(name, _)| !self.references.contains_key(name)).collect();
         let (redundant, warning) = self.judge(verified, &orphans).await?;

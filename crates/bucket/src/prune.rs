@@ -325,6 +325,13 @@ async fn remove(
     }
     let stays = |backup: &&Listed| backup.verified && !pruned.backups.contains(&backup.id);
     let verified: Vec<&Listed> = backups.iter().filter(stays).collect();
+    // The inventory uses the other objects of a backup that was verified, and then found damaged.
+    for entry in repository.catalog().await? {
+        let is_damaged = backups.iter().any(|backup| backup.id == entry.id && !backup.verified);
+        if is_damaged {
+            collector.add_copies(&repository.manifest(&entry.id).await?);
+        }
+    }
     let (garbage, warning) = collector.garbage(&verified, now).await?;
     let has_last_copy = warning.as_ref().is_some_and(|text| text.starts_with(LAST_COPY_WARNING));
     if let Some(warning) = warning {

@@ -10,7 +10,11 @@ use crate::{
     increment::{IncrementName, extend_lineage},
     manifest::{Manifest, Object, Position, Segment},
     repository::{Listed, Repository},
-    verify::{AHEAD, end::unreadable_after, lineage},
+    verify::{
+        AHEAD,
+        end::{unreadable_after, unverified_end},
+        lineage,
+    },
 };
 use bytes::Bytes;
 use cretoai_archive::{Increment, Lineage, Replay};
@@ -267,6 +271,24 @@ impl Timeline {
         self.manifest.made_at = self.manifest.made_at.max(time);
         self.lineage = lineage;
         self.increments.push(name);
+    }
+
+    /// Describes the later records of backups that were interrupted or never verified.
+    ///
+    /// # Errors
+    /// [`BackupError::Bucket`].
+    pub async fn unverified_notice(
+        &self,
+        repository: &Repository,
+    ) -> Result<Option<String>, BackupError> {
+        let (end, last) = (self.manifest.sequence, Box::pin(unverified_end(repository)).await?);
+        Ok((last > end).then(|| {
+            format!(
+                "records {} to {last} existed, but no verified backup has them; unless a node \
+                 does, try `cretoai-backup rebuild`",
+                end + 1
+            )
+        }))
     }
 
     /// Fails if the bucket lists records that the timeline does not reach.

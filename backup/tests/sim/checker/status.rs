@@ -17,12 +17,15 @@ pub struct Status {
     pub holes: Vec<(RangeInclusive<u64>, bool)>,
     /// Whether it reports a problem other than these holes.
     pub has_other_problem: bool,
+    /// Whether it warns of later records that no verified backup has.
+    pub has_warning: bool,
     /// Whether it has read every object, and not only listed them.
     pub has_read_all: bool,
 }
 
 /// Returns the cause if the directory of `chain` shows that records after `end` were archived.
-pub fn unreported_end(bucket: &Bucket, chain: &str, end: u64) -> Option<Cause> {
+/// Where that looks like an interrupted backup, a warning is enough.
+pub fn unreported_end(bucket: &Bucket, chain: &str, end: u64, has_warning: bool) -> Option<Cause> {
     let is_newest = |marker: &String| {
         bucket.listed(chain).all(|(path, _)| split(path).1 != "verified" || path <= marker)
     };
@@ -38,15 +41,18 @@ pub fn unreported_end(bucket: &Bucket, chain: &str, end: u64) -> Option<Cause> {
                 _ => (*end, Cause::EndLost),
             },
             Contents::Increment(records) => (*records.end(), Cause::EndBeforeIncrement),
-            Contents::Records(records) if is_intact => (*records.end(), Cause::EndLost),
+            Contents::Records(records) if is_intact => (*records.end(), Cause::EndUnverified),
             Contents::Manifest { end, .. } | Contents::Certificates { end } if is_intact => {
-                (*end, Cause::EndLost)
+                (*end, Cause::EndUnverified)
+            }
+            _ if split(path).1 == "catalog" => {
+                (split(path).2[..20].parse().unwrap(), Cause::EndLost)
             }
             _ => return None,
         };
         (last.min(bucket.archived_end) > end).then_some(cause)
     });
-    evidence.max()
+    evidence.max().filter(|cause| *cause != Cause::EndUnverified || !has_warning)
 }
 
 impl World {
@@ -115,7 +121,7 @@ impl World {
             }
         }
         if !status.has_other_problem && !self.is_on_a_node(end + 1) {
-            let cause = unreported_end(bucket, &chain, end);
+            let cause = unreported_end(bucket, &chain, end, status.has_warning);
             untrue.extend(cause.map(|cause| (end + 1, (Actor::Check, cause))));
         }
         untrue

@@ -143,10 +143,20 @@ impl Inventory {
     /// # Errors
     /// [`BackupError::Bucket`].
     pub async fn problems(&self) -> Result<Vec<String>, BackupError> {
-        let mut problems = Vec::from_iter(self.problem());
+        Ok(self.problems_and_timeline().await?.0)
+    }
+
+    /// As [`Self::problems`]. Also returns the timeline of `latest`, if that is complete.
+    ///
+    /// # Errors
+    /// [`BackupError::Bucket`].
+    pub async fn problems_and_timeline(
+        &self,
+    ) -> Result<(Vec<String>, Option<Timeline>), BackupError> {
+        let (mut problems, mut complete) = (Vec::from_iter(self.problem()), None);
         for (part, result) in [
             ("the client list", self.repository().client_list().await.map(drop)),
-            ("the end of the ledger", self.check_increments().await),
+            ("the end of the ledger", self.latest().await.map(|latest| complete = Some(latest))),
         ] {
             match result {
                 Err(error @ BackupError::Bucket { .. }) => return Err(error),
@@ -154,16 +164,17 @@ impl Inventory {
                 Ok(()) => {}
             }
         }
-        Ok(problems)
+        Ok((problems, complete))
     }
 
-    /// Replays the increments after the newest backup. Fails if one is lost or damaged although
-    /// later ones exist.
-    async fn check_increments(&self) -> Result<(), BackupError> {
-        match Timeline::open_buffered(self.repository(), LATEST, 0).await {
-            _ if crate::planted!(CheckSkipsIncrements) => Ok(()),
-            timeline => timeline?.check_complete(),
+    /// Replays the increments after the newest backup. Fails if the bucket shows later records that
+    /// cannot be read.
+    async fn latest(&self) -> Result<Timeline, BackupError> {
+        let timeline = Timeline::open_buffered(self.repository(), LATEST, 0).await?;
+        if !crate::planted!(CheckSkipsIncrements) {
+            timeline.check_complete()?;
         }
+        Ok(timeline)
     }
 
     /// Replays the share of the objects before the newest backup that is due. Verifications of that

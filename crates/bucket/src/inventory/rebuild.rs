@@ -20,7 +20,7 @@ use tracing::warn;
 struct Orphans {
     spans: Vec<Span>,
     /// Each has the end that its certificates prove.
-    lineages: Vec<(Position, Object, Lineage)>,
+    lineages: Vec<(Position, Lineage)>,
     snapshots: Vec<(u64, Bytes)>,
     /// The cluster of the newest readable manifest.
     cluster: String,
@@ -51,7 +51,32 @@ impl Orphans {
                 Err(error) => return Err(error),
             }
         }
+        orphans.add_ends_of_runs(chain_id).await?;
         Ok(orphans)
+    }
+
+    fn add_lineage(&mut self, chain_id: Hash, lineage: Lineage) {
+        if let Ok(replay) = Replay::begin(&lineage, chain_id, Arc::new(MlDsa87)) {
+            let (sequence, chain_hash) = replay.end();
+            self.lineages
+                .push((Position { sequence: sequence.0, chain_hash, payloads: 0 }, lineage));
+        }
+    }
+
+    /// Lets a backup also end with a run of orphans, at the last certificate among their records.
+    /// Any later certificates lead to that one.
+    async fn add_ends_of_runs(&mut self, chain_id: Hash) -> Result<(), BackupError> {
+        let longest = self.lineages.iter().max_by_key(|(end, _)| end.sequence);
+        let Some((_, longest)) = longest.cloned() else { return Ok(()) };
+        let starts: BTreeSet<u64> = self.spans.iter().map(|span| span.first).collect();
+        for span in self.spans.clone() {
+            if !starts.contains(&(span.segment.last + 1))
+                && let Some(checkpoint) = span.download().await?.last_checkpoint()
+            {
+                self.add_lineage(chain_id, longest.clone().up_to(checkpoint));
+            }
+        }
+        Ok(())
     }
 
     fn add(&mut self, source: &Arc<Repository>, chain_id: Hash, object: Object, bytes: Bytes) {
@@ -60,11 +85,7 @@ impl Orphans {
             let segment = Segment { blocks: content.blocks, ..span.segment };
             self.spans.push(Span { previous: first.prev, segment, ..span });
         } else if let Ok(lineage) = decode::<Lineage>(&bytes) {
-            if let Ok(replay) = Replay::begin(&lineage, chain_id, Arc::new(MlDsa87)) {
-                let (sequence, chain_hash) = replay.end();
-                let end = Position { sequence: sequence.0, chain_hash, payloads: 0 };
-                self.lineages.push((end, object, lineage));
-            }
+            self.add_lineage(chain_id, lineage);
         } else if let Ok(snapshot) = decode::<Snapshot>(&bytes) {
             self.snapshots.push((snapshot.certificate.state.sequence.0, bytes));
         }
@@ -88,7 +109,7 @@ pub async fn rebuild(
     let cluster = format!("{}{MERGED}", cluster.unwrap_or(&newest));
     let orphans: BTreeSet<_> = spans.iter().map(Span::path).collect();
     lineages.sort_by_key(|(end, ..)| end.sequence);
-    for (end, object, lineage) in lineages.into_iter().rev() {
+    for (end, lineage) in lineages.into_iter().rev() {
         let mut manifest = Manifest {
             version: Manifest::least_version(&lineage),
             chain_id,
@@ -97,7 +118,7 @@ pub async fn rebuild(
             made_at: repository.now(),
             sequence: end.sequence,
             chain_hash: end.chain_hash,
-            lineage: object,
+            lineage: repository.describe(&encode(&lineage)),
             snapshot: None,
             pages: Vec::new(),
             start: Some(end),
@@ -112,7 +133,7 @@ pub async fn rebuild(
         if manifest.segments.is_empty() {
             continue;
         }
-        manifest.lineage = repository.put(encode(&inventory.lineage).into(), false).await?.0;
+        manifest.lineage = repository.put(encode(&inventory.lineage).into(), true).await?.0;
         let fitting = snapshots.iter().filter(|(sequence, bytes)| {
             *sequence <= end.sequence && check_snapshot(&inventory.lineage, chain_id, bytes).is_ok()
         });

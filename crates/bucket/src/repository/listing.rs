@@ -44,13 +44,15 @@ impl Listing<'_> {
         Ok(self.index.get(object))
     }
 
-    /// Returns the objects that `is_wanted` accepts. Their content's size is unknown.
+    /// Returns the objects that `is_wanted` accepts, oldest first. Their content's size is unknown.
     pub(crate) fn select(&self, is_wanted: impl Fn(&Object, Stored) -> bool) -> Vec<Object> {
         let objects = self.index.objects();
         let all = objects.iter().map(|(&(hash, key), found)| {
             (Object { hash, bytes: 0, stored: found.size, key }, *found)
         });
-        all.filter(|(object, found)| is_wanted(object, *found)).map(|(object, _)| object).collect()
+        let mut wanted: Vec<_> = all.filter(|(object, found)| is_wanted(object, *found)).collect();
+        wanted.sort_by_key(|(_, found)| found.modified);
+        wanted.into_iter().map(|(object, _)| object).collect()
     }
 
     /// Returns why `object` is not intact, or `None` if it is.

@@ -152,14 +152,18 @@ pub async fn restore_into(
     let skipped = resumed.map_or(expired, |sequence| expired.min(source.index_of(sequence + 1)));
     let payloads = source.timeline.manifest.payloads();
     source.timeline.manifest.skip(skipped);
-    let mut warning = None;
+    let mut warnings = Vec::new();
     if source.timeline.is_latest && !crate::planted!(RestoreNeverStartsLate) {
         // A volume that is too small is refused before anything is read.
         if resumed.is_none() {
             plan_all(&mut targets, &source.timeline, retained, end).await?;
         }
-        warning = skip_holes(&mut source, end).await?;
+        warnings.extend(skip_holes(&mut source, end).await?);
     }
+    if source.timeline.is_latest && point.is_none() {
+        warnings.extend(source.timeline.unverified_notice(repository).await?);
+    }
+    let warning = (!warnings.is_empty()).then(|| warnings.join("; "));
     plan_all(&mut targets, &source.timeline, retained, end).await?;
     let check = send(&source, end, targets).await?;
     let Some(Mark { checkpoint, payloads: up_to_mark, time }) = mark else {

@@ -5,12 +5,12 @@ use crate::{
     content::Content,
     increment::IncrementName,
     key::OLD_KEYS,
-    manifest::{Object, Summary, owner, owner_tag},
+    manifest::{Manifest, Object, Summary, owner, owner_tag},
     repository::{Listed, Repository},
 };
 use cretoai_archive::Lineage;
 use cretoai_types::decode;
-use std::cmp::Reverse;
+use std::collections::BTreeSet;
 
 /// The newest unnamed objects that are read to find the end of a lost backup.
 const MAX_UNNAMED: usize = 32;
@@ -61,7 +61,7 @@ pub(crate) async fn unreadable_after(
         unrecorded.push((id, why));
     }
     let Some((newest, why)) = unrecorded.into_iter().max() else { return Ok(None) };
-    let last = unnamed_end(repository).await?;
+    let last = unverified_end(repository).await?;
     if last > end.sequence {
         return Ok(Some(lost(last, &why)));
     }
@@ -91,22 +91,23 @@ fn encrypted_after(
     Some(format!("records up to {last} are encrypted with key {}; add it to {OLD_KEYS}", key?))
 }
 
-/// Returns the highest sequence in the newest objects that no verified backup names, or 0.
-async fn unnamed_end(repository: &Repository) -> Result<u64, BackupError> {
-    let mut objects = repository.objects().await?;
-    repository
-        .look_through(|manifest, is_verified| {
-            for object in manifest.objects().filter(|_| is_verified) {
-                objects.remove(&object.name());
-            }
-        })
-        .await?;
-    let (mut unnamed, mut end) = (Vec::from_iter(objects), 0);
-    unnamed.sort_by_key(|(_, found)| Reverse(found.last_modified));
-    for (name, _) in unnamed.into_iter().take(MAX_UNNAMED) {
-        let Some(object) = Object::parse_name(&name) else { continue };
+/// Returns the highest sequence in the unverified backups, and in the newest objects that no backup
+/// names, or 0. Those may be of an interrupted backup as well as of a lost one.
+pub(crate) async fn unverified_end(repository: &Repository) -> Result<u64, BackupError> {
+    let (mut named, mut end) = (BTreeSet::new(), 0);
+    let look = |manifest: Manifest, is_verified: bool| {
+        named.extend(manifest.objects().map(|object| object.hash));
+        if !is_verified && repository.decrypts(manifest.lineage.key) {
+            end = end.max(manifest.sequence);
+        }
+    };
+    repository.look_through(look).await?;
+    let is_unnamed =
+        |object: &Object, _| !named.contains(&object.hash) && repository.decrypts(object.key);
+    for object in repository.listing().await?.select(is_unnamed).into_iter().rev().take(MAX_UNNAMED)
+    {
         let bytes = match repository.get_unsized(&object).await {
-            Err(error) if error.is_lost() || matches!(error, BackupError::Key { .. }) => continue,
+            Err(error) if error.is_lost() => continue,
             bytes => bytes?,
         };
         let certified =

@@ -55,7 +55,7 @@ pub struct Verified {
     /// The bytes that were due for re-reading, but exceeded the limit.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reread_overdue: Option<u64>,
-    /// The reason why a restore starts later than it was asked to.
+    /// Names the records that a restore had to leave out.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub warning: Option<String>,
 }
