@@ -240,4 +240,12 @@ def test_directory_bucket_with_every_kind_of_object_reads_as_before(programs, sa
     assert directory_bucket.missing_kinds(bucket) == []
     old = json.loads((saved / "directory/results.json").read_text())
     new = directory_bucket.read(programs, bucket, old["chains"])
+    # A correction: 0.4 listed backups as verified although one of their objects is truncated.
+    for index in (1, 2):
+        listed = new["list of the ancestor"]["result"][index]
+        assert listed["missing"]
+        old["results"]["list of the ancestor"]["result"][index] |= {
+            "verified": False,
+            "missing": listed["missing"],
+        }
     assert list(differences(old["results"], new, stable=True)) == []

@@ -254,14 +254,14 @@ def data_object(run: Run) -> Iterator[str]:
 
 @operation
 def manifest(run: Run) -> Iterator[str]:
-    """Spoils the only manifest, as in a bucket without a schedule."""
+    """Spoils the only manifest, as in a bucket without a schedule. Its second copy serves."""
     cluster = run.cluster
     next(new_key(run))
     *older, newest = cluster.objects("backups")
     for key in older:
         cluster.attempt("cretoai-backup", "delete", key.rpartition("/")[2].removesuffix(".json"))
     run.age_objects()
-    yield from spoil(run, newest, ALL)
+    yield from spoil(run, newest)
 
 
 @operation

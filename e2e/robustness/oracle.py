@@ -159,5 +159,5 @@ class Oracle:
         if self.cluster.ancestors:
             first = json.loads(self.cluster.run("cretoai-backup", "check"))["first"]
         names = [key.rpartition("/")[2] for key in self.cluster.objects("cutoffs")]
-        expired = max((int(name.split("-")[0]) for name in names), default=0)
+        expired = max((int(name.removeprefix("copy-").split("-")[0]) for name in names), default=0)
         require(first <= expired + 1, f"a new backup starts at record {first}")

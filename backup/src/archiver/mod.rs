@@ -75,6 +75,8 @@ struct State {
     error: Option<String>,
     merge_error: Option<String>,
     merge_failures: u32,
+    /// The merges since a backup last served as the base.
+    merges_without_base: u32,
     inventory: inventory::Findings,
     reception: receive::Reception,
     /// The oldest record that a node claims to have.
@@ -106,6 +108,8 @@ struct State {
     loss_warning: Option<String>,
     /// Whether `base` starts before the cutoff.
     has_expired_segments: bool,
+    /// Whether only the catalog says that `base` is verified.
+    lacks_marker: bool,
     /// The name after which the next audit lists objects.
     audited: String,
     /// The last time that pruning included superseded backups and old increments.
@@ -245,6 +249,10 @@ impl Archiver {
                     continue;
                 }
                 let error = self.merge().await.err().map(|error| format!("merging: {error}"));
+                self.state().merges_without_base += u32::from(error.is_none());
+                // This happens if the bucket refuses to overwrite damaged certificates.
+                let is_futile = self.state().merges_without_base > MERGE_FAILURES;
+                let error = error.or(is_futile.then(|| "merges leave no intact backup".into()));
                 let failures = self.state().merge_failures;
                 self.state().merge_error.clone_from(&error);
                 self.state().merge_failures =
@@ -294,6 +302,7 @@ impl Archiver {
         let is_due = base.is_some_and(|base| {
             base.key != self.repository.key_id()
                 || state.has_expired_segments
+                || state.lacks_marker
                 || self.repository.now().duration_since(base.made_at) >= MERGE_AGE
                 || (is_blocked && state.refusal.is_none() && state.sequence > Some(base.sequence))
         });
@@ -405,12 +414,14 @@ impl Archiver {
             base.first = 1;
         }
         let has_expired_segments = expired_segments(&manifest, expired) > 0;
+        let lacks_marker = self.repository.reread_cursor(&timeline.id).await?.is_none();
         let inventory = Inventory::of_backup(&self.repository, manifest, timeline.lineage.clone());
         self.take_inventory_briefly(Box::pin(inventory)).await;
         let mut state = self.state();
         (state.base, state.rounds_cached) = (Some(base), 0);
         state.audited_at = Some(Instant::now());
         state.has_expired_segments = has_expired_segments;
+        (state.lacks_marker, state.merges_without_base) = (lacks_marker, 0);
         Ok(timeline)
     }
 

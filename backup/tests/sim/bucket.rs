@@ -129,6 +129,17 @@ impl Bucket {
         })
     }
 
+    /// The intact other copy of a manifest, a page or certificates.
+    pub fn other_copy(&self, path: &str) -> Option<String> {
+        let is_described =
+            ["backups", "catalog", "pages", "objects", "replicas"].contains(&split(path).1);
+        let bytes = &self.objects[path].bytes;
+        let mut copies = self
+            .listed(split(path).0)
+            .filter(|(_, other)| other.is_intact() && other.bytes == bytes);
+        copies.next().filter(|_| is_described).map(|(path, _)| path.clone())
+    }
+
     /// The manifest that belongs to the marker at `path`.
     pub fn manifest_of(&self, path: &str) -> Option<&Object> {
         let (chain, _, id) = split(path);

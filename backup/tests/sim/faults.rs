@@ -13,7 +13,7 @@ use std::ops::RangeInclusive;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
-    /// An object of any type is lost, emptied, truncated or altered.
+    /// An object of any type is lost, emptied, truncated or altered, often with its second copy.
     Damage,
     /// A damaged or deleted object returns as it was.
     PutBack,
@@ -215,7 +215,12 @@ impl Simulation {
         let again = self.victim.clone().filter(is_intact).filter(|_| self.rng.percent(60));
         if let Some(path) = again.or_else(|| self.draw_object(bucket)) {
             let harm = self.draw_harm();
-            self.shared.lock().damage(bucket, &path, harm);
+            let mut world = self.shared.lock();
+            world.damage(bucket, &path, harm);
+            let twin = world.buckets[bucket].other_copy(&path);
+            if let Some(twin) = twin.filter(|_| self.rng.percent(50)) {
+                world.damage(bucket, &twin, harm);
+            }
             self.victim = Some(path);
         }
     }

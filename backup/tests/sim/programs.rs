@@ -198,7 +198,11 @@ impl Simulation {
             let mut world = process.shared.lock();
             if world.programs[process.id].mount_point.is_none() {
                 world.judge_status(&before, &status);
-            } else if problems.is_empty() && checked.first > 1 && !world.is_on_a_node(1) {
+            } else if problems.is_empty()
+                && checked.first > 1
+                && !world.is_expired(checked.first - 1)
+                && !world.is_on_a_node(1)
+            {
                 world.violate((Invariant::Named, Actor::Check, Cause::Unmounted), "it passes");
             }
             Ok(report)

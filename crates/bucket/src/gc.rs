@@ -281,6 +281,7 @@ impl<'a> Collector<'a> {
                         if !self.is_covered(first.max(start)..=last).await?
                             && !crate::planted!(OrphansUnjudged)
                         {
+                            tracing::warn!(object = name, first, last, "this may be the last copy");
                             let warning = format!(
                                 "{LAST_COPY_WARNING}: no verified backup has all of records \
                                  {first} to {last}; recover the manifest with `cretoai-backup \

@@ -22,6 +22,8 @@ const INDEX_BYTES: u64 = 56;
 const SIGNATURE_BYTES: u64 = 4627;
 /// The largest unpacked size of one object, in bytes. Objects are unpacked in memory.
 pub(crate) const MAX_OBJECT: u64 = 1 << 30;
+/// The most segments in the pages of one manifest: 256 TiB in objects of full size.
+const MAX_PAGED: usize = 1 << 24;
 /// The hexadecimal digits of the hash in an id: 128 bits.
 const DIGITS: usize = 32;
 /// The form of the time in an id.
@@ -388,6 +390,10 @@ impl Manifest {
         // By its time an older backup would count as the newest.
         if [TIME, SECONDS].iter().all(|form| manifest.made_at.strftime(form).to_string() != time) {
             return Err(format!("it was made at {}, and its id says {time:?}", manifest.made_at));
+        }
+        let paged = manifest.pages.iter().map(|page| page.segments).fold(0, usize::saturating_add);
+        if paged > MAX_PAGED || !manifest.pages.is_sorted_by(|one, next| one.last < next.last) {
+            return Err(format!("its pages are out of order, or name over {MAX_PAGED} objects"));
         }
         if let Some(object) = manifest.objects().find(|object| object.bytes > MAX_OBJECT) {
             return Err(format!("it names an object of {} bytes; none is so large", object.bytes));

@@ -233,7 +233,12 @@ impl Inventory {
             let (mut names, manifest) = (vec![id.clone()], directory.manifest(id).await?);
             paths.extend(manifest.pages.iter().flat_map(|page| directory.page_paths(page)));
             names.extend(manifest.certificates().iter().map(Object::name));
-            for kind in ["backups", "catalog", "verified", "damaged", "objects", REPLICAS] {
+            for object in manifest.certificates() {
+                paths.extend(
+                    directory.stat(&object).await?.map(|_| directory.object(&object.name())),
+                );
+            }
+            for kind in ["backups", "catalog", "verified", "damaged", REPLICAS] {
                 let listed = directory.list(kind).await?.into_iter();
                 let own =
                     listed.filter(|(listed, _)| names.iter().any(|name| listed.contains(name)));

@@ -18,6 +18,7 @@ use std::collections::BTreeSet;
 
 /// The state of the walk at the sequence `last`.
 struct Walk {
+    chain_id: String,
     /// The candidates that end before `last`, ordered by their end.
     earlier: Vec<Candidate>,
     /// The candidates that hold `last`.
@@ -38,7 +39,13 @@ pub(super) async fn select(
     earlier.retain(|candidate| candidate.span.segment.last > cutoff);
     earlier.sort_by_key(|candidate| candidate.span.segment.last);
     let (last, chain_hash) = (head.sequence, Some(head.chain_hash));
-    let mut walk = Walk { earlier, current: Vec::new(), last, chain_hash };
+    let mut walk = Walk {
+        chain_id: head.chain_id.to_string(),
+        earlier,
+        current: Vec::new(),
+        last,
+        chain_hash,
+    };
     let (mut spans, mut ranks) = (Vec::<Span>::new(), BTreeSet::new());
     while walk.last > cutoff {
         // The first record of a restored chain names the chain ID instead of this hash.
@@ -83,7 +90,10 @@ impl Walk {
         loop {
             let order = |index: &usize| {
                 let Candidate { span, rank } = &self.current[*index];
-                (span.fault.is_some(), *rank, span.first)
+                // A rebuild must prefer an orphan, which stays until a manifest here has its records.
+                let is_elsewhere =
+                    span.increment.is_some() || !span.source.is_of_chain(&self.chain_id);
+                (span.fault.is_some(), is_elsewhere, *rank, span.first)
             };
             let Some(best) = (0..self.current.len()).min_by_key(order) else { return Ok(None) };
             let Candidate { mut span, rank } = self.current.swap_remove(best);

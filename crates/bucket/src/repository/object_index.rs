@@ -119,7 +119,7 @@ impl Repository {
     }
 
     /// Asks the bucket about one object.
-    pub(super) async fn stat(&self, object: &Object) -> Result<Option<Stored>, BackupError> {
+    pub(crate) async fn stat(&self, object: &Object) -> Result<Option<Stored>, BackupError> {
         let path = self.object(&object.name());
         let found = self.get_object(&path, GetOptions::new().with_head(true)).await;
         match found.map_err(|error| self.failed("looking for", &path, &error)) {

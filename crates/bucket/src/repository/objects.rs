@@ -98,6 +98,13 @@ impl Repository {
         or_replica(read, self.get_at(self.path_in(REPLICAS, &name), object)).await
     }
 
+    /// As [`Self::get`], for a manifest that may be forged. A false size must not mark a good object.
+    pub(crate) async fn get_unmarked(&self, object: &Object) -> Result<Bytes, BackupError> {
+        let name = object.name();
+        let read = self.get_at(self.object(&name), object).await;
+        or_replica(read, self.get_at(self.path_in(REPLICAS, &name), object)).await
+    }
+
     pub(crate) async fn get_at(&self, path: Path, object: &Object) -> Result<Bytes, BackupError> {
         whole(|| self.get_once(path.clone(), object, Some(object.bytes))).await
     }

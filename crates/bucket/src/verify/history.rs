@@ -114,7 +114,7 @@ pub(crate) async fn check(
     let mut earlier = Vec::new();
     for (backup, summary) in readable(backups).filter(|(backup, _)| backup.id != id) {
         // Manifests grow with the chain, so this does not read them again.
-        let other = match repository.get(&summary.lineage).await {
+        let other = match repository.get_unmarked(&summary.lineage).await {
             Err(error) if error.is_lost() || matches!(error, BackupError::Key { .. }) => continue,
             encoded => decode::<Lineage>(&encoded?),
         };

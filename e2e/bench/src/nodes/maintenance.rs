@@ -19,11 +19,11 @@ impl<'a> Nodes<'a> {
 
     /// Raises the chain to this release's protocol version, unless the nodes are older.
     pub(super) async fn raise_protocol(&self) -> Result<()> {
-        if status(0).await?.protocol.is_none_or(|supported| supported < PROTOCOL) {
+        if status(0).await?.protocol.is_none() {
             return Ok(());
         }
         let (key, nodes) = (&self.admin, self.addresses(CONTROL_PORT));
-        upgrade::raise(key, key, self.genesis()?, &nodes, PROTOCOL, TIMEOUT).await?;
+        upgrade::raise_up_to(key, key, self.genesis()?, &nodes, PROTOCOL, TIMEOUT).await?;
         self.ready().await
     }
 

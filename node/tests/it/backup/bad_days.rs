@@ -107,7 +107,11 @@ async fn the_next_backup_replaces_what_the_bucket_lost_or_damaged() {
         let place = format!("{}/{}/objects/{}", s3.bucket().prefix, chain.id, object.name());
         store.put(&Path::from(place), vec![0; 100].into()).await.unwrap();
     };
-    for (seed, object) in (3..).zip(&objects) {
+    // The certificates are repaired from their second copy.
+    damage(&objects[0]).await;
+    verify(&repository, &first.id, None).await.unwrap();
+    repository.check_present(&repository.manifest(&first.id).await.unwrap()).await.unwrap();
+    for (seed, object) in (3..).zip(&objects[1..]) {
         damage(object).await;
         let damaged = verify(&repository, &first.id, None).await.unwrap_err().to_string();
         assert!(damaged.contains(&object.name()), "{damaged}");
