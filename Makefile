@@ -44,6 +44,9 @@ fmt: ## format the Rust code
 crds: ## regenerate the CustomResourceDefinitions
 	@scripts/cargo run -p cretoai-crds --bin crdgen -- --write
 
+reference: ## regenerate docs/reference/commands from the help screens
+	@CRETO_WRITE=1 scripts/check/lint manual
+
 tools: ## install the compilers and the compiler cache (other targets do this themselves)
 	@scripts/build/tools
 
@@ -87,6 +90,9 @@ model: ## model-check the protocol (8 min)
 last-copy: ## pruning under outages, restarts and key changes in seeded orders; COUNT=200
 	@scripts/build/tools weed
 	@CRETO_SEEDS=$(or $(COUNT),200) scripts/cargo test -p cretoai-node --features external-tools --test it last_copy
+
+archive-sim: ## the archive's simulator; SEEDS=500 SEED_BASE=0 (5 min)
+	@CRETO_SEED=$(or $(SEED_BASE),0) CRETO_SEEDS=$(or $(SEEDS),500) scripts/cargo test -p cretoai-backup --test sim explored
 
 histories: ## the operator's disruption rules in random histories; COUNT=100000 MINUTES=20
 	@scripts/long/histories $(or $(COUNT),100000) $(or $(MINUTES),20)
