@@ -100,7 +100,7 @@ services:
     volumes: ["node-3:/data"]
 
   # Raises the protocol version of a new chain once its nodes are ready, and leaves any other chain
-  # as it is. To raise that: docker compose -f config/compose.yaml run --rm protocol 2
+  # as it is. To raise that: docker compose -f config/compose.yaml run --rm protocol 3
   protocol:
     <<: *program
     user: "0:0"
