@@ -80,7 +80,8 @@ impl Simulation {
                 self.shared.lock().violate((Invariant::Heals, actor, cause), detail);
                 break;
             }
-            if day == 2 && self.shared.lock().earlier.is_some() {
+            let may_have_hole = self.victim.is_some() || self.shared.lock().has_directories;
+            if day == 2 && may_have_hole && self.shared.lock().earlier.is_some() {
                 self.abandon_earlier_destination();
             }
             if cause == Cause::Orphan {

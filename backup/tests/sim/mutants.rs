@@ -1,63 +1,67 @@
 //! Shows that the checker notices a missing guard.
 
-use crate::scenario::run;
+use crate::{
+    faults::Fault::{self, Damage, Disaster, MissingKey, Move, PutBack, Unmount},
+    scenario::run_with,
+};
 use cretoai_bucket::mutants::{Mutant, plant};
 
 /// The seeds that are tried after the listed one, because changes to the product shift schedules.
 const SPARE_SEEDS: u64 = 40;
 
-/// Each mutant, with a seed that catches it.
-const MUTANTS: &[(Mutant, u64)] = &[
-    (Mutant::PruneUncontained, 0),
-    (Mutant::PruneSharedObjects, 0),
-    (Mutant::OrphansUnjudged, 12),
-    (Mutant::ExpiryIgnoresAge, 0),
-    (Mutant::MergeUnverified, 0),
-    (Mutant::MergeNeverRepairs, 2),
-    (Mutant::CopySkipsRecords, 33),
-    (Mutant::ReceiveUnchecked, 962),
-    (Mutant::CheckIgnoresFailedReads, 0),
-    (Mutant::CheckSkipsIncrements, 1),
-    (Mutant::InventoryIgnoresMissing, 3),
-    (Mutant::InventoryIgnoresStart, 2),
-    (Mutant::InventoryAcceptsAll, 0),
-    (Mutant::StatusHidesHoles, 9),
-    (Mutant::RestoreIgnoresGap, 64),
-    (Mutant::RestoreSkipsIncrements, 1),
-    (Mutant::RestoreHidesStart, 0),
-    (Mutant::VerifyTrustsOldObjects, 0),
-    (Mutant::ListingIgnoresSizes, 0),
-    (Mutant::ListingIgnoresMarks, 0),
-    (Mutant::ReadLeavesNoMark, 0),
-    (Mutant::ReplicasUnused, 0),
-    (Mutant::DamageShortensLedger, 0),
-    (Mutant::EndIgnoresLostBackups, 0),
-    (Mutant::PruneWithoutReadBack, 0),
-    (Mutant::CopyTrustsListing, 0),
-    (Mutant::CopyVouchesForAll, 0),
-    (Mutant::AcceptedForEver, 0),
-    (Mutant::PlaintextUnasked, 0),
-    (Mutant::NewArchiveOwesNothing, 0),
-    (Mutant::DirectoryReplacesArchive, 0),
-    (Mutant::WatermarkWithoutIdentity, 0),
-    (Mutant::WatermarkIgnoresDamage, 0),
-    (Mutant::RestoreForgetsMarks, 0),
-    (Mutant::RestoreNeverStartsLate, 0),
-    (Mutant::RestoreStopsAtGap, 0),
-    (Mutant::PruneSharedPages, 0),
-    (Mutant::CopySkipsPages, 0),
-    (Mutant::ListingNeverExpires, 0),
+/// Each mutant, the faults that a search for it concentrates on, and a seed that catches it.
+const MUTANTS: &[(Mutant, &[Fault], u64)] = &[
+    (Mutant::PruneUncontained, &[], 0),
+    (Mutant::PruneSharedObjects, &[], 0),
+    (Mutant::OrphansUnjudged, &[], 3),
+    (Mutant::ExpiryIgnoresAge, &[], 0),
+    (Mutant::MergeUnverified, &[Damage, Damage, Damage], 0),
+    (Mutant::MergeNeverRepairs, &[Damage, Damage, Damage], 0),
+    (Mutant::CopySkipsRecords, &[Move, Move], 0),
+    (Mutant::ReceiveUnchecked, &[Move, Move], 0),
+    (Mutant::CheckIgnoresFailedReads, &[], 20),
+    (Mutant::CheckSkipsIncrements, &[Damage, Damage, Damage], 0),
+    (Mutant::InventoryIgnoresMissing, &[], 2),
+    (Mutant::InventoryIgnoresStart, &[], 3),
+    (Mutant::InventoryAcceptsAll, &[], 0),
+    (Mutant::StatusHidesHoles, &[], 4),
+    (Mutant::RestoreIgnoresGap, &[Damage, Damage, Damage, Disaster, Disaster, Disaster], 0),
+    (Mutant::RestoreSkipsIncrements, &[], 1),
+    (Mutant::RestoreHidesStart, &[], 0),
+    (Mutant::VerifyTrustsOldObjects, &[], 11),
+    (Mutant::ListingIgnoresSizes, &[], 1),
+    (Mutant::ListingIgnoresMarks, &[], 0),
+    (Mutant::ReadLeavesNoMark, &[], 0),
+    (Mutant::ReplicasUnused, &[], 3),
+    (Mutant::DamageShortensLedger, &[], 6),
+    (Mutant::EndIgnoresLostBackups, &[Damage, Damage, Damage, Disaster, Disaster], 0),
+    (Mutant::PruneWithoutReadBack, &[Damage, Damage], 0),
+    (Mutant::CopyTrustsListing, &[Move, Move], 0),
+    (Mutant::CopyVouchesForAll, &[Move, Move, Disaster], 0),
+    (Mutant::AcceptedForEver, &[Damage, Damage, PutBack, PutBack], 0),
+    (Mutant::PlaintextUnasked, &[MissingKey, MissingKey], 0),
+    (Mutant::NewArchiveOwesNothing, &[Unmount], 0),
+    (Mutant::DirectoryReplacesArchive, &[Unmount, Unmount], 0),
+    (Mutant::WatermarkWithoutIdentity, &[], 22),
+    (Mutant::WatermarkIgnoresDamage, &[Damage, Damage, Damage], 0),
+    (Mutant::RestoreForgetsMarks, &[Damage, Damage, Disaster, Disaster, Disaster], 0),
+    (Mutant::RestoreNeverStartsLate, &[], 0),
+    (Mutant::RestoreStopsAtGap, &[], 0),
+    (Mutant::PruneSharedPages, &[], 24),
+    (Mutant::CopySkipsPages, &[Move, Move], 0),
+    (Mutant::ListingNeverExpires, &[Damage], 0),
 ];
 
-pub fn named(name: &str) -> Mutant {
-    let mut mutants = MUTANTS.iter().map(|(mutant, _)| *mutant);
-    mutants.find(|mutant| format!("{mutant:?}") == name).expect("no such mutant")
+pub fn named(name: &str) -> (Mutant, &'static [Fault]) {
+    let mut mutants = MUTANTS.iter().map(|(mutant, focus, _)| (*mutant, *focus));
+    mutants.find(|(mutant, _)| format!("{mutant:?}") == name).expect("no such mutant")
 }
 
 #[test]
 fn each_planted_breakage_is_caught() {
     let mut survivors = Vec::new();
-    for &(mutant, first) in MUTANTS {
+    for &(mutant, focus, first) in MUTANTS {
+        let run = |seed| run_with(seed, focus);
         // A kind that the seed also shows without the mutant proves nothing.
         let caught = (first..=first + SPARE_SEEDS).find_map(|seed| {
             plant(Some(mutant));

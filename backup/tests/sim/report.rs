@@ -2,7 +2,7 @@
 
 use crate::{
     mutants,
-    scenario::{Run, run},
+    scenario::{Run, run_with},
     violation::Kind,
 };
 use std::{collections::BTreeMap, env};
@@ -37,11 +37,11 @@ pub fn survey() {
     let number =
         |name, default| env::var(name).map_or(default, |text| text.parse::<u64>().unwrap());
     let (first, count) = (number("CRETO_SEED", 0), number("CRETO_SEEDS", 100));
-    let mutant = env::var("CRETO_MUTANT").ok().map(|name| mutants::named(&name));
+    let (mutant, focus) = env::var("CRETO_MUTANT").ok().map(|name| mutants::named(&name)).unzip();
     cretoai_bucket::mutants::plant(mutant);
     let mut found = BTreeMap::<Kind, Vec<u64>>::new();
     for seed in first..first + count {
-        let run = run(seed);
+        let run = run_with(seed, focus.unwrap_or_default());
         if count == 1 {
             println!("{}", abbreviate(&run.trace.join("\n")));
         }

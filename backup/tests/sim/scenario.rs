@@ -79,9 +79,15 @@ pub struct Run {
 }
 
 pub fn run(seed: u64) -> Run {
+    run_with(seed, &[])
+}
+
+/// Runs a seed with these faults instead of its own, unless there is none. A fault that is named
+/// twice happens twice as often.
+pub fn run_with(seed: u64, focus: &[Fault]) -> Run {
     let runtime = Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();
     LocalSet::new().block_on(&runtime, async {
-        let mut simulation = Simulation::new(seed);
+        let mut simulation = Simulation::new(seed, focus);
         simulation.play().await;
         let (digest, mut world) =
             (simulation.scheduler.digest.finalize(), simulation.shared.lock());
@@ -94,7 +100,7 @@ pub fn run(seed: u64) -> Run {
 }
 
 impl Simulation {
-    fn new(seed: u64) -> Self {
+    fn new(seed: u64, focus: &[Fault]) -> Self {
         let mut rng = Rng::new(seed, "scenario");
         let (has_archiver, has_operator) = (rng.percent(45), rng.percent(40));
         let period = SignedDuration::from_hours(rng.pick(&[0, 7 * 24, 7 * 24]));
@@ -116,6 +122,7 @@ impl Simulation {
             .filter(|(_, chance)| rng.percent(*chance))
             .map(|(fault, _)| *fault)
             .collect();
+        let faults = if focus.is_empty() { faults } else { focus.to_vec() };
         world.has_directories = faults.contains(&Fault::Unmount);
         let (nodes, retention, max_age) = (world.nodes.len(), world.node_retention, world.max_age);
         world.log(format_args!("{config:?}"));
