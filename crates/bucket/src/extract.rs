@@ -125,7 +125,7 @@ pub async fn extract_with_margin(
 ) -> Result<Extracted, BackupError> {
     // If chain time is ahead, the entries of a future period are yet to come.
     let now_ms = repository.now().as_millisecond().unsigned_abs();
-    scope.until_ms.take_if(|until| *until > now_ms);
+    scope.until_ms = cretoai_verify::extract::Bounds::passed(scope.until_ms, now_ms);
     let failed = |source| BackupError::File { path: path.display().to_string(), source };
     if path.exists() {
         return Err(failed(io::ErrorKind::AlreadyExists.into()));

@@ -24,7 +24,7 @@ use axum::{
 use cretoai_client::api::{OutcomeWord, RecordView};
 use cretoai_serve::Caller;
 use cretoai_types::{Genesis, Hash, Receipt, Sequence, Topic};
-use cretoai_verify::extract::{Cursor, Page, Scope, write_header};
+use cretoai_verify::extract::{Bounds, Cursor, Page, Position, Scope, write_header};
 use serde::Deserialize;
 use std::{
     sync::{Arc, atomic::Ordering},
@@ -33,15 +33,11 @@ use std::{
 use utoipa::IntoParams;
 use utoipa_axum::{router::OpenApiRouter, routes};
 
-/// The most records on each side of the period's end that are searched for a payload.
-const SEARCHED: usize = 4_096;
 /// A week.
 const MAX_MARGIN_MS: u64 = 604_800_000;
 /// The default margin of a server that a monitor polls: the default maximum delay, a poll every
 /// five minutes, and the tolerated skew.
 const MONITORED_MARGIN_MS: u64 = 21 * 60_000;
-/// How far a correct chain's time can be ahead of this server's clock.
-const CLOCK_SKEW_MS: u64 = 1_000;
 
 /// The paths with their documents.
 pub(crate) fn documented() -> OpenApiRouter<Arc<Shared>> {
@@ -120,7 +116,11 @@ async fn extract(
     let page = match pinned.map(|(cursor, _)| cursor).or(query.cursor.as_deref()) {
         Some(text) => {
             let cursor = text.parse().map_err(|_| bad("cursor", text, "an X-Creto-Cursor"))?;
-            let scope = Scope { topic, since_ms: since.unwrap_or(0), until_ms: passed(until_ms) };
+            let scope = Scope {
+                topic,
+                since_ms: since.unwrap_or(0),
+                until_ms: Bounds::passed(until_ms, unix_ms()),
+            };
             api.ledger.extract_page(scope, cursor).await?
         }
         None => first_page(&api, topic, since, until_ms, margin, form).await?,
@@ -128,11 +128,6 @@ async fn extract(
     let cursor = AppendHeaders(page.next.map(|next| (Cursor::HEADER, format!("{next}{clock}"))));
     let kind = [(header::CONTENT_TYPE, "application/octet-stream")];
     Ok((kind, cursor, api.held(caller, page.bytes)?).into_response())
-}
-
-/// An end in the future closes nothing: if chain time is ahead, its entries are yet to come.
-fn passed(until: Option<u64>) -> Option<u64> {
-    until.filter(|until| *until <= unix_ms() + CLOCK_SKEW_MS)
 }
 
 /// The server's chain and those that it continues, newest first, as far as it has them.
@@ -166,7 +161,8 @@ async fn first_page(
     if let Some(until) = until.filter(|until| *until <= since_ms) {
         return Err(bad("until", &until.to_string(), &format!("a time after {since_ms}")));
     }
-    let until = passed(until);
+    let until = Bounds::passed(until, unix_ms());
+    let bounds = Bounds::new(since_ms, until, margin_ms);
     let start = if since_ms == 0 { kept } else { api.ledger.first_since(kept, since_ms).await? };
     if start <= kept && earliest.is_none_or(|earliest| since_ms < earliest) {
         return Err(api.ledger.pruned_error("since", kept).fix(
@@ -177,7 +173,8 @@ async fn first_page(
     let mut first = Sequence(start.0.saturating_sub(1)).max(kept);
     if first < start {
         let opening = chains.iter().map(Genesis::opening).find(|opening| *opening < first);
-        first = reach_back(api, first, opening.map_or(kept, |last| last.next().max(kept))).await?;
+        first = reach_back(api, bounds, first, opening.map_or(kept, |last| last.next().max(kept)))
+            .await?;
     }
     let newest = *api.ledger.newest()?.borrow();
     let newest = newest.ok_or_else(|| ApiError::not_ready("this server is stopping"))?;
@@ -190,9 +187,9 @@ async fn first_page(
     if receipt.sequence.0 != record.sequence || chains.iter().all(|it| it.opening() >= first) {
         return Err(ApiError::not_ready("this server cannot prove all records of the period yet"));
     }
-    let until_ms = until.filter(|until| *until <= record.time_ms);
-    if let Some(until) = until_ms.filter(|_| margin_ms > 0) {
-        let later = receipt_before(api, &chains, receipt.sequence, until + margin_ms).await;
+    let until_ms = bounds.closed_by(record.time_ms);
+    if until_ms.is_some() && margin_ms > 0 {
+        let later = receipt_in_margin(api, bounds, &chains, &record).await;
         receipt = later.unwrap_or(receipt);
     }
     let receipt = form.apply(api, receipt).await?;
@@ -203,33 +200,50 @@ async fn first_page(
     Ok(Page { bytes, next: Some(Cursor { sequence: first, frames: 0, last: receipt.sequence }) })
 }
 
-/// The last record up to `from` that executed a payload, or else `lowest`. Observers anchor only
-/// such records, and a verifier must see that they knew the last one before the period.
-async fn reach_back(api: &Api, from: Sequence, lowest: Sequence) -> Result<Sequence, ApiError> {
-    for sequence in (lowest.0..=from.0).rev().take(SEARCHED).map(Sequence) {
+/// The position of a record that does not open its chain.
+fn position(bounds: Bounds, record: &RecordView, end_ms: Option<u64>) -> Position {
+    bounds.position(record.time_ms, executed_in(record).is_some(), false, end_ms)
+}
+
+/// The last record up to `from` that can start the extract, or else `lowest`.
+async fn reach_back(
+    api: &Api,
+    bounds: Bounds,
+    from: Sequence,
+    lowest: Sequence,
+) -> Result<Sequence, ApiError> {
+    for sequence in (lowest.0..=from.0).rev().take(Bounds::MAX_SEARCHED).map(Sequence) {
         if sequence == lowest {
             return Ok(lowest);
         }
         let page = api.ledger.records(sequence, 1, None).await?;
-        if page.records.first().and_then(executed_in).is_some() {
+        if page
+            .records
+            .first()
+            .is_some_and(|record| position(bounds, record, None) == Position::Start)
+        {
             return Ok(sequence);
         }
     }
     Ok(from)
 }
 
-/// A receipt from the last record after `last` and before a time, within the chain of `last`.
-async fn receipt_before(
+/// A receipt from the last record after `closing` that can end the extract.
+async fn receipt_in_margin(
     api: &Api,
+    bounds: Bounds,
     chains: &[Genesis],
-    last: Sequence,
-    time_ms: u64,
+    closing: &RecordView,
 ) -> Option<Receipt> {
-    let end = api.ledger.first_since(last, time_ms).await.ok()?;
+    let last = Sequence(closing.sequence);
+    let end = api.ledger.first_since(last, bounds.limit_ms()).await.ok()?;
     let restores = chains.iter().map(|it| it.opening().next()).filter(|first| *first > last);
-    for sequence in (last.next().0..restores.fold(end, Sequence::min).0).rev().take(SEARCHED) {
+    for sequence in
+        (last.next().0..restores.fold(end, Sequence::min).0).rev().take(Bounds::MAX_SEARCHED)
+    {
         let record = api.ledger.records(Sequence(sequence), 1, None).await.ok()?.records.pop()?;
-        if let Some(id) = executed_in(&record) {
+        if position(bounds, &record, Some(closing.time_ms)) == Position::End {
+            let id = executed_in(&record)?;
             return await_receipt(api, id).await.ok().filter(|it| it.sequence.0 == sequence);
         }
     }
@@ -260,7 +274,8 @@ pub(crate) async fn last_record(
     start: Sequence,
     end: Sequence,
 ) -> Result<(RecordView, Hash), ApiError> {
-    let (later, earlier) = ((end.0..).take(SEARCHED), (start.0..end.0).rev().take(SEARCHED));
+    let (later, earlier) =
+        ((end.0..).take(Bounds::MAX_SEARCHED), (start.0..end.0).rev().take(Bounds::MAX_SEARCHED));
     for sequences in [later.collect::<Vec<_>>(), earlier.collect()] {
         for sequence in sequences {
             let mut page = api.ledger.records(Sequence(sequence), 1, None).await?;

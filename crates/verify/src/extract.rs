@@ -5,12 +5,14 @@
 //! decrease, so a record before the period and one after it prove that no other record is in it.
 //! The genesis of a restored chain names the chain hash that it continues, so the run can cross it.
 
+mod bounds;
 mod format;
 mod page;
 mod verifier;
 mod writer;
 
 pub use crate::restore::Restore;
+pub use bounds::{Bounds, Position};
 pub use format::{
     Content, EXTRACT_MAGIC, Header, RecordHead, Scope, frame, parse_time, write_header,
 };

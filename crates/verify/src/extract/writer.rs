@@ -3,16 +3,16 @@
 //! The receipt precedes the records in the file, but is known last, so the records go through a
 //! spool. Nothing is verified here.
 
-use super::format::{RecordHead, Scope, frame, write_header};
+use super::{
+    bounds::{Bounds, Position},
+    format::{RecordHead, Scope, frame, write_header},
+};
 use crate::Inclusion;
 use cretoai_types::{
     CheckpointCertificate, Domain, Epoch, EpochStep, Genesis, Hash, MAX_RECEIPT, Outcome,
     OutcomeLeaf, Payload, ReceiptProof, Record, RecordLink,
 };
 use std::io::{self, BufWriter, ErrorKind, Read, Seek, Write};
-
-/// The most records before the period that an extract has.
-const MAX_BEFORE: usize = 4_096;
 
 /// What [`Writer::finish`] wrote.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -45,7 +45,9 @@ struct End {
 /// record of the oldest chain.
 pub struct Writer<'a, S: Write> {
     scope: Scope,
-    margin_ms: u64,
+    bounds: Bounds,
+    /// Whether no further record can end the extract.
+    is_past: bool,
     chains: &'a [(&'a Genesis, &'a [EpochStep])],
     spool: BufWriter<S>,
     length: u64,
@@ -63,8 +65,9 @@ impl<'a, S: Read + Write + Seek> Writer<'a, S> {
     pub fn new(scope: Scope, chains: &'a [(&'a Genesis, &'a [EpochStep])], spool: S) -> Self {
         let (spool, before) = (BufWriter::new(spool), Vec::new());
         Self {
+            bounds: Bounds::new(scope.since_ms, scope.until_ms, 0),
+            is_past: false,
             scope,
-            margin_ms: 0,
             chains,
             spool,
             length: 0,
@@ -78,7 +81,7 @@ impl<'a, S: Read + Write + Seek> Writer<'a, S> {
     /// Adds the records of so many milliseconds after the period, so that they include an anchor.
     #[must_use]
     pub fn with_margin(self, margin_ms: u64) -> Self {
-        Self { margin_ms, ..self }
+        Self { bounds: Bounds::new(self.scope.since_ms, self.scope.until_ms, margin_ms), ..self }
     }
 
     /// Starts the next record.
@@ -118,13 +121,7 @@ impl<'a, S: Read + Write + Seek> Writer<'a, S> {
 
     /// Whether the period is closed, so that further records change nothing.
     pub fn is_complete(&self) -> bool {
-        self.certified.as_ref().is_some_and(|(end, _)| self.is_past_period(end))
-    }
-
-    fn is_past_period(&self, end: &End) -> bool {
-        self.scope
-            .until_ms
-            .is_some_and(|until| until.saturating_add(self.margin_ms) <= end.head.proposal.time_ms)
+        self.is_past && self.pending.is_none()
     }
 
     fn certify(&mut self, certificate: &CheckpointCertificate) {
@@ -157,23 +154,30 @@ impl<'a, S: Read + Write + Seek> Writer<'a, S> {
         let link = record.link(&domain);
         let chain_hash = link.chain_hash(head.proposal.prev, head.proposal.sequence);
         let bytes = [frame(&head), frames].concat();
-        if head.proposal.time_ms < self.scope.since_ms {
-            let has_executed = leaves.iter().any(|leaf| leaf.outcome == Outcome::Executed);
-            let opens_chain = head.proposal.prev == domain.chain_id;
-            if has_executed || opens_chain || self.before.len() >= MAX_BEFORE {
+        let executed = leaves.iter().find(|leaf| leaf.outcome == Outcome::Executed);
+        let (time_ms, opens_chain) = (head.proposal.time_ms, head.proposal.prev == domain.chain_id);
+        let end = self.pending.as_ref().or(self.certified.as_ref().map(|(end, _)| end));
+        let end_ms = end.map(|end| end.head.proposal.time_ms);
+        let position = self.bounds.position(time_ms, executed.is_some(), opens_chain, end_ms);
+        if matches!(position, Position::Start | Position::Before) {
+            if position == Position::Start || self.before.len() >= Bounds::MAX_SEARCHED {
                 self.before.clear();
             }
             self.before.push(bytes);
             return Ok(());
         }
-        let is_closed = self.pending.as_ref().is_some_and(|end| self.is_past_period(end));
-        if !is_closed {
+        self.is_past |= position == Position::Past;
+        if !self.is_past {
             for bytes in self.before.drain(..).chain([bytes]) {
                 self.spool.write_all(&bytes)?;
                 self.length += bytes.len() as u64;
             }
         }
-        if !is_closed && let Some(inclusion) = Inclusion::new(domain, &record, &leaves, 0) {
+        if !self.is_past
+            && let Some(leaf) = executed
+            && let Some(inclusion) = Inclusion::new(domain, &record, &leaves, leaf.index)
+        {
+            self.is_past = time_ms >= self.bounds.limit_ms();
             let (following, length) = (Vec::new(), self.length);
             self.pending = Some(End { domain, head, inclusion, following, length });
         } else if let Some(end) = &mut self.pending {
@@ -194,7 +198,7 @@ impl<'a, S: Read + Write + Seek> Writer<'a, S> {
         let (end, certificate) = self.certified.ok_or_else(|| {
             invalid("no certified payload is in or after the period, so nothing proves it yet")
         })?;
-        let until_ms = self.scope.until_ms.filter(|until| *until <= end.head.proposal.time_ms);
+        let until_ms = self.bounds.closed_by(end.head.proposal.time_ms);
         let Domain { chain_id, epoch } = end.domain;
         let mut chains = self.chains.iter().rev().skip_while(|it| it.0.chain_id() != chain_id);
         let steps = chains.next().and_then(|(_, steps)| steps.get(..epoch.0 as usize));

@@ -106,3 +106,29 @@ fn written_extract_has_exactly_the_certified_payloads_of_its_period() {
         Writer::new(scope, &chains, Cursor::new(Vec::new())).finish(false, &mut vec![]).is_err()
     );
 }
+
+#[test]
+fn margin_ends_at_its_last_payload_and_crosses_no_restore() {
+    let (old, mut history) = chain(None);
+    let checkpoint = history[5].3.clone();
+    let (new, later) = chain(Some(Origin { chain_id: old.chain_id(), checkpoint, time_ms: 65 }));
+    history.extend(later);
+    let chains = [(&old, &[][..]), (&new, &[][..])];
+    for (margin_ms, last_ms) in [(0, 20), (25, 20), (26, 40), (1_000, 50)] {
+        let scope = Scope { topic: topic(), since_ms: 0, until_ms: Some(15) };
+        let mut writer =
+            Writer::new(scope, &chains, Cursor::new(Vec::new())).with_margin(margin_ms);
+        for (domain, record, payloads, certificate) in &history {
+            writer.record(*domain, record).unwrap();
+            for payload in payloads {
+                writer.payload(payload.id(domain.chain_id), payload, Outcome::Executed).unwrap();
+            }
+            writer.certificate(certificate).unwrap();
+        }
+        assert!(writer.is_complete());
+        let mut file = Vec::new();
+        writer.finish(false, &mut file).unwrap();
+        let summary = Options::default().verify_extract("x".as_ref(), &file[..], &old, |_| Ok(()));
+        assert_eq!(summary.unwrap().last_time_ms, last_ms, "{margin_ms}");
+    }
+}
