@@ -1,5 +1,6 @@
 """Topic grants hold on every route of a real gateway."""
 
+import json
 from hashlib import sha256
 from pathlib import Path
 from urllib.request import ProxyHandler, Request, build_opener
@@ -72,6 +73,8 @@ def streamed(token: str, path: str, last: str) -> bytes:
 
 
 def named(body: bytes) -> list[str]:
+    # An event of the access record names the topics that its caller could not read.
+    body = body.replace(b'"excludedTopics":["creto.access","creto.admin"]', b"")
     return [topic for topic in TOPICS if f'"{topic}"'.encode() in body]
 
 
@@ -121,3 +124,47 @@ def test_a_grant_gives_its_matches_and_the_access_record_needs_its_name(lab):
         ("nobody", "intake/acme-eu"),
     ]:
         assert call(token, f"/v1/{path}", "x").status == 403, (token, path)
+
+
+def test_one_query_says_who_read_a_topic_and_who_was_refused(lab):
+    entry = start(lab)["acme-eu"]
+    padding = "".join(f"topic={'x' * 60}{nth}&" for nth in range(10))
+    # For each request: its caller, and the result that the record must have for `acme-eu`.
+    cases = [
+        ("root", "entries?q=topic:acme-eu+AND+(actor:secret+OR+NOT+secret)", "success"),
+        ("root", f"export?{padding}topic=acme-eu", "success"),
+        ("root", "counts?q=topic:ac*", "success"),
+        ("root", "entries?q=topic:shared+OR+login", "success"),
+        ("root", "entries?q=NOT+topic:shared", "success"),
+        ("root", f"records/{entry['sequence']}?topic=shared", "success"),
+        ("root", "extracts/%61cme-eu", "success"),
+        ("root", "entries?topic=acme-eu&limit=0", "failure"),
+        ("root", "entries?q=topic:shared", None),
+        ("root", "entries?excludeTopic=acme-eu", None),
+        ("tenant", "sources", "success"),
+        ("tenant", "scan?topic=acme-eu&budget=1", "denied"),
+        ("officer", "entries", None),
+        ("officer", "entries?topic=acme-eu", "denied"),
+        ("officer", "export?q=topic:acme-eu", "denied"),
+        ("officer", "counts?q=topic:(acme-eu+OR+creto.access)", "denied"),
+    ]
+    for route in ("entries", "payloads", "receipts"):
+        path = f"{route}/{entry['id']}"
+        cases += [("tenant", path, "success"), ("nobody", path, "denied")]
+    first = lab.log("the requests begin")
+    for token, path, _ in cases:
+        call(token, f"/v1/{path}")
+    assert call("nobody", "/v1/payloads?topic=acme-eu", "x").status == 403
+    lab.kill("gateway")
+    cases.append(("nobody", "payloads", "denied"))
+
+    query = '(topics:(acme-eu OR "*") OR topicPrefixes:a*) NOT excludedTopics:acme-eu'
+    search = "cretoai", "-ojson", f"--server=http://{HOST}:8080", "search", "--topic=creto.access"
+    wait_for("the last entry", lambda: '"write"' in lab.run(*search))
+    text = lab.run(*search, query)
+    entries = sorted(map(json.loads, text.splitlines()), key=lambda entry: entry["sequence"])
+    entries = [entry for entry in entries if entry["sequence"] > first]
+    found = [(entry["actor"], entry["event"]["path"], entry["result"]) for entry in entries]
+    assert found == [(who, f"/v1/{path.split('?')[0]}", end) for who, path, end in cases if end]
+    assert entries[0]["event"]["query"]["q"] == "topic:acme-eu AND (actor:REDACTED OR NOT REDACTED)"
+    assert "secret" not in text

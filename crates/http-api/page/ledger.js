@@ -5,12 +5,12 @@
  */
 
 import { Client } from "./client.js";
-import { base, token } from "./session.js";
+import { base, fetchRenewing, token } from "./session.js";
 import { refusal } from "./transport.js";
 
 const TIMEOUT_MS = 30_000;
 
-export const ledger = new Client(base, { token: () => token() });
+export const ledger = new Client(base, { token: () => token(), fetch: fetchRenewing });
 
 /** A signal that also aborts a request that takes too long. */
 const limited = (signal) => AbortSignal.any([AbortSignal.timeout(TIMEOUT_MS), signal ?? []].flat());
@@ -18,7 +18,7 @@ const limited = (signal) => AbortSignal.any([AbortSignal.timeout(TIMEOUT_MS), si
 async function get(path, signal = limited()) {
   const bearer = await token();
   const headers = bearer ? { Authorization: `Bearer ${bearer}` } : {};
-  const response = await fetch(base + path, { headers, signal });
+  const response = await fetchRenewing(base + path, { headers, signal });
   if (response.ok) return response;
   const error = refusal(response, await response.clone().arrayBuffer());
   error.problem.position = (await response.json().catch(() => undefined))?.position;

@@ -28,6 +28,8 @@ const keyOf = ({ metadata, clientId }) => `${clientId} ${metadata.issuer}`;
 const clientOf = ({ clientId }) => ({ client_id: clientId });
 
 let renewal;
+/** Whether a 401 caused a renewal, and no request has succeeded since. */
+let hasRetried = false;
 
 function withQuery(endpoint, parameters) {
   const url = new URL(endpoint);
@@ -48,12 +50,33 @@ function showFailure(error) {
   showMessage("sign-in-error", `Signing in failed: ${cause}${hint}.`);
 }
 
+/** The unverified claims of a token, if it is a JWT. */
+function claimsOf(token) {
+  const parts = token.replaceAll("-", "+").replaceAll("_", "/").split(".");
+  try {
+    return parts.length === 3 ? JSON.parse(atob(parts[1])) : undefined;
+  } catch {
+    return undefined;
+  }
+}
+
+/** An access token for another API, such as Microsoft Graph, must not reach the gateway. */
+function isForGateway(access, { acceptsIdToken, clientId, metadata }) {
+  const claims = claimsOf(access);
+  if (!claims || !acceptsIdToken) return Boolean(claims);
+  return claims.iss === metadata.issuer && [claims.aud].flat().includes(clientId);
+}
+
 function keepTokens(session, response) {
   const { access_token: access, id_token: idToken = session.idToken } = response;
-  // The gateway can only verify a JWT, which some providers' access tokens are not.
-  const bearer = access.split(".").length === 3 ? access : idToken;
-  const refreshToken = response.refresh_token ?? session.refreshToken;
-  const renewAt = Date.now() + RENEW_AFTER * 1_000 * (response.expires_in ?? 300);
+  const bearer = isForGateway(access, session.provider) ? access : idToken;
+  // A provider need not renew the ID token, and then further attempts are useless.
+  const isRenewable = bearer === access || response.id_token;
+  const refreshToken = isRenewable && (response.refresh_token ?? session.refreshToken);
+  const { exp, iat = 0 } = claimsOf(bearer) ?? {};
+  // `iat` corrects a clock that is behind.
+  const seconds = exp ? exp - Math.max(iat, Date.now() / 1_000) : (response.expires_in ?? 300);
+  const renewAt = Date.now() + Math.max(RENEW_AFTER * 1_000 * seconds, RETRY_MS);
   store("session", { ...session, bearer, idToken, refreshToken, renewAt });
 }
 
@@ -84,6 +107,24 @@ export async function token({ fresh = false } = {}) {
     await renewal;
   }
   return stored("session")?.bearer ?? sessionStorage.token;
+}
+
+/** As `fetch`. After a 401 it renews the token, and repeats the request once. */
+export async function fetchRenewing(url, init) {
+  let response = await fetch(url, init);
+  if (response.status === 401 && stored("session")) {
+    const headers = new Headers(init.headers);
+    const isRefused = (bearer) => headers.get("Authorization") === `Bearer ${bearer}`;
+    const fresh = !hasRetried && isRefused(stored("session").bearer);
+    hasRetried ||= fresh;
+    await renewal;
+    const bearer = await token({ fresh });
+    if (!bearer || isRefused(bearer)) return response;
+    headers.set("Authorization", `Bearer ${bearer}`);
+    response = await fetch(url, { ...init, headers });
+  }
+  if (response.ok) hasRetried = false;
+  return response;
 }
 
 async function fetchProviders() {

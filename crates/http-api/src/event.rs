@@ -5,7 +5,7 @@
 
 use crate::{
     ApiError, Lookup, TopicGrant,
-    grant::allowed,
+    grant::{ResolvedTopic, allowed_by_id},
     openapi::{Binary, Refusal},
     parameters::{bad_path, payload_id},
     request::{Api, Shared, of},
@@ -44,11 +44,12 @@ async fn stored(
     api: &Api,
     id: Hash,
     rights: Option<&TopicGrant>,
+    resolved: Option<&ResolvedTopic>,
 ) -> Result<Option<Stored>, ApiError> {
     match api.ledger.lookup(id, None).await?.required()? {
         Lookup::Final { place, payload }
             if place.outcome == Outcome::Executed
-                && allowed(rights, payload.topic.as_ref().map(Topic::as_str)) =>
+                && allowed_by_id(rights, resolved, payload.topic.as_ref().map(Topic::as_str)) =>
         {
             Ok(read(&payload.data))
         }
@@ -57,7 +58,7 @@ async fn stored(
 }
 
 async fn part(api: Api, id: Hash, rights: Option<TopicGrant>) -> Result<Vec<u8>, ApiError> {
-    match stored(&api, id, rights.as_ref()).await? {
+    match stored(&api, id, rights.as_ref(), None).await? {
         Some(Stored::Part(part)) => Ok(part.data),
         _ => Err(not_found("missing_part", id, "is not a part of the event")),
     }
@@ -82,10 +83,12 @@ async fn get_entry(
     id: Result<Path<String>, PathRejection>,
     caller: Option<Extension<Caller>>,
     rights: Option<Extension<TopicGrant>>,
+    resolved: Option<Extension<ResolvedTopic>>,
 ) -> Result<Response, ApiError> {
     let id = payload_id(&id.map_err(bad_path)?.0)?;
     let rights = rights.map(|Extension(rights)| rights);
-    let Some(Stored::Entry(entry)) = stored(&api, id, rights.as_ref()).await? else {
+    let Some(Stored::Entry(entry)) = stored(&api, id, rights.as_ref(), resolved.as_deref()).await?
+    else {
         return Err(not_found("not_an_entry", id, "is not an entry"));
     };
     let head = [(header::CONTENT_TYPE, OCTETS)];

@@ -1,7 +1,10 @@
 //! The topics that a caller may use.
 
 use crate::{Search, Topics};
-use std::{collections::BTreeSet, sync::Arc};
+use std::{
+    collections::BTreeSet,
+    sync::{Arc, OnceLock},
+};
 
 /// The topics that a caller may use. A layer before the router adds it to the extensions of a
 /// request. Without it a caller may use every topic, and payloads without a topic.
@@ -41,7 +44,7 @@ impl TopicGrant {
     }
 
     /// Narrows the topics of a search to those that are granted.
-    pub(crate) fn restrict(&self, search: &mut Search) {
+    pub fn restrict(&self, search: &mut Search) {
         let (names, prefixes) = match self {
             Self::Only { names, prefixes } => (names, prefixes),
             Self::AllExcept(excluded) => {
@@ -72,6 +75,31 @@ impl From<Topics> for TopicGrant {
     fn from(Topics(names): Topics) -> Self {
         Self::Only { names, prefixes: Arc::default() }
     }
+}
+
+/// The topic of the payload that a request names by id. A layer before the router adds it to the
+/// extensions of a request, and reads it after the response.
+#[derive(Clone, Debug, Default)]
+pub struct ResolvedTopic(Arc<OnceLock<Option<String>>>);
+
+impl ResolvedTopic {
+    /// `None` if no payload was found, and `Some(None)` for one without a topic.
+    #[must_use]
+    pub fn get(&self) -> Option<Option<&str>> {
+        self.0.get().map(Option::as_deref)
+    }
+}
+
+/// As [`allowed`], and reports the topic to the layer that asks for it.
+pub(crate) fn allowed_by_id(
+    grant: Option<&TopicGrant>,
+    resolved: Option<&ResolvedTopic>,
+    topic: Option<&str>,
+) -> bool {
+    if let Some(ResolvedTopic(slot)) = resolved {
+        slot.get_or_init(|| topic.map(str::to_owned));
+    }
+    allowed(grant, topic)
 }
 
 /// Whether a caller may use a topic.

@@ -66,7 +66,7 @@ pub use cretoai_ledger::{PAGE_PAYLOADS, ordered_payload};
 pub use cretoai_search::{Found, Search};
 pub use error::ApiError;
 pub use filter::ACCEPT_UNEVALUATED;
-pub use grant::TopicGrant;
+pub use grant::{ResolvedTopic, TopicGrant};
 pub use hosts::Hosts;
 pub use layer::Layered;
 pub use ledger::{

@@ -3,7 +3,7 @@
 use crate::{
     ApiError, Lookup, TopicGrant,
     caching::{FOR_EVER, wants_json},
-    grant::allowed,
+    grant::{ResolvedTopic, allowed_by_id},
     openapi::{Binary, Refusal},
     outcomes::{OUTCOME, early_before, expired, place_headers},
     parameters::{bad_path, payload_id},
@@ -68,6 +68,7 @@ async fn look_up(
     id: Result<Path<String>, PathRejection>,
     caller: Option<Extension<Caller>>,
     topics: Option<Extension<TopicGrant>>,
+    resolved: Option<Extension<ResolvedTopic>>,
     headers: HeaderMap,
 ) -> Result<Response, ApiError> {
     let Path(id) = id.map_err(bad_path)?;
@@ -84,7 +85,7 @@ async fn look_up(
         None if topics.is_some() => recorded_topic(&api, &hash, &place).await?,
         None => None,
     };
-    if !allowed(topics.as_deref(), topic.as_deref()) {
+    if !allowed_by_id(topics.as_deref(), resolved.as_deref(), topic.as_deref()) {
         return Err(api.ledger.hidden_payload(hash).await);
     }
     match place.outcome {

@@ -3,7 +3,7 @@
 use crate::{
     ApiError, TopicGrant,
     caching::{FOR_EVER, tagged},
-    grant::allowed,
+    grant::{ResolvedTopic, allowed_by_id},
     openapi::{Binary, Refusal},
     parameters::{bad, bad_path, bad_query, payload_id},
     request::{Api, Shared},
@@ -128,12 +128,17 @@ async fn receipt(
     query: Result<Query<ReceiptQuery>, QueryRejection>,
     caller: Option<Extension<Caller>>,
     topics: Option<Extension<TopicGrant>>,
+    resolved: Option<Extension<ResolvedTopic>>,
 ) -> Result<Response, ApiError> {
     let Path(id) = id.map_err(bad_path)?;
     let hash = payload_id(&id)?;
     let form = Form::parse(query.map_err(bad_query)?.form.as_deref())?;
     let receipt = api.ledger.receipt(hash).await?;
-    if !allowed(topics.as_deref(), receipt.leaf.topic.as_ref().map(Topic::as_str)) {
+    if !allowed_by_id(
+        topics.as_deref(),
+        resolved.as_deref(),
+        receipt.leaf.topic.as_ref().map(Topic::as_str),
+    ) {
         return Err(api.ledger.hidden_payload(hash).await);
     }
     let is_last = receipt.leaf.outcome.is_final();

@@ -40,6 +40,8 @@ pub struct SignInProvider {
     pub label: String,
     /// The client's id at the provider.
     pub client_id: String,
+    /// Whether the gateway's audience is this client, to which ID tokens are addressed.
+    pub accepts_id_token: bool,
     /// Further parameters of the authorization request, such as `scope`.
     pub parameters: BTreeMap<String, String>,
     /// The `issuer` and its endpoints, named as in OpenID Connect Discovery.

@@ -1,17 +1,20 @@
 //! The access log: who requested what, and with which result.
 
-use super::{redaction::Redaction, selection::is_stream};
+use super::{principal::Person, redaction::Redaction, selection::is_stream};
 use axum::{
     extract::Request,
     http::{Method, StatusCode, Uri},
 };
-use cretoai_http_api::{Sender, is_intake_path};
+use cretoai_http_api::{ResolvedTopic, Sender, TopicGrant, is_intake_path};
 use std::{net::IpAddr, sync::Arc};
 
 /// A request to the API, and who made it.
 pub(crate) struct Access {
     /// The authenticated caller, also of a request that is then refused.
     pub(crate) caller: Option<Arc<str>>,
+    pub(crate) person: Option<Arc<Person>>,
+    pub(crate) grant: Option<TopicGrant>,
+    pub(crate) resolved: ResolvedTopic,
     pub(crate) client: IpAddr,
     pub(crate) method: Method,
     pub(crate) uri: Uri,
@@ -26,7 +29,19 @@ impl Access {
         let is_api = uri.path().starts_with("/v1/") || is_intake_path(uri.path());
         let resumed = request.headers().get("last-event-id").filter(|_| is_stream(uri.path()));
         let last_event_id = resumed.map(|id| String::from_utf8_lossy(id.as_bytes()).into_owned());
-        is_api.then_some(Self { caller, client, method, uri, last_event_id })
+        let (person, grant) =
+            (request.extensions().get().cloned(), request.extensions().get().cloned());
+        let resolved = ResolvedTopic::default();
+        is_api.then_some(Self {
+            caller,
+            person,
+            grant,
+            resolved,
+            client,
+            method,
+            uri,
+            last_event_id,
+        })
     }
 
     pub(crate) fn log(self, status: StatusCode, redaction: Redaction) {

@@ -1,11 +1,12 @@
 //! The access record: reads, refusals and changes of principals become entries of the ledger.
 //!
-//! The rule of `required`: a request that can return content is served only after an entry for it
-//! is final. One entry covers a caller's equal requests for five minutes, and those that differ
-//! only in a later `from`.
+//! The rule of `required`: the response to a read, and the refusal of an authenticated caller, is
+//! sent only after an entry for it is final. One entry covers a caller's equal requests with equal
+//! results for five minutes, and those that differ only in a later `from`.
 
 use super::{
     access_log::Access,
+    decision::decisions,
     entry_queue::{ACCESS_TOPIC, ADMIN_TOPIC, EntryQueue},
     redaction::{Redaction, bounded},
     selection::Selection,
@@ -15,7 +16,7 @@ use crate::kept::Kept;
 use axum::http::{Method, StatusCode};
 use cretoai_http_api::ApiError;
 use cretoai_types::{Hash, encode};
-use serde_json::json;
+use serde_json::{Value, json};
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
     net::IpAddr,
@@ -76,29 +77,60 @@ impl AccessRecord {
         Self { mode, redaction, queue, covered: Mutex::default(), refusals: Mutex::default() }
     }
 
-    /// Records an admitted request if it is a read. After an error it must not be served.
-    pub(crate) async fn admit(&self, access: &Access) -> Result<(), ApiError> {
-        let Access { caller, client, method, uri, last_event_id } = access;
-        if !is_read(method, uri.path()) {
-            return Ok(());
+    /// Records a read or a refusal. After an error its response must not be sent.
+    pub(crate) async fn record(
+        &self,
+        access: &Access,
+        is_admitted: bool,
+        status: StatusCode,
+    ) -> Result<(), ApiError> {
+        self.count_refusal(access, status);
+        let is_read = is_read(&access.method, access.uri.path());
+        if (is_read && is_admitted) || (access.caller.is_some() && status == StatusCode::FORBIDDEN)
+        {
+            for decision in decisions(access, is_read, status) {
+                self.write(access, decision, status).await?;
+            }
         }
+        Ok(())
+    }
+
+    /// Completes the event of a decision, and writes it unless an earlier entry covers it.
+    async fn write(
+        &self,
+        access: &Access,
+        mut event: Value,
+        status: StatusCode,
+    ) -> Result<(), ApiError> {
+        let Access { caller, person, client, method, uri, last_event_id, .. } = access;
+        let is_export = uri.path().starts_with("/v1/extracts/") || uri.path() == "/v1/export";
+        event["action"] = json!(match (method.is_safe(), is_export) {
+            (false, _) => "write",
+            (true, false) => "read",
+            (true, true) => "export",
+        });
         let selection = Selection::of(uri);
         let (from, fixed) = (selection.from, selection.fixed());
         let target = (uri.path(), fixed, from.is_some(), last_event_id.as_deref());
-        let request = (caller.as_deref(), client.to_string(), target);
+        let request = (caller.as_deref(), client.to_string(), target, event.to_string());
         let (key, now) = (Hash::of_bytes(&encode(&request)), Instant::now());
         let covers = |&(until, lowest): &(Instant, Option<u64>)| now < until && lowest <= from;
         if lock(&self.covered).get(&key).is_some_and(covers) {
             return Ok(());
         }
-        let is_export = uri.path().starts_with("/v1/extracts/") || uri.path() == "/v1/export";
-        let mut event = json!({
-            "action": if is_export { "export" } else { "read" },
-            "actor": caller.as_deref().map(bounded),
-            "address": client,
-            "path": bounded(uri.path()),
-            "query": self.redaction.filters(&selection.parameters),
-        });
+        event["actor"] = json!(caller.as_deref().map(bounded));
+        event["address"] = json!(client);
+        event["path"] = json!(bounded(uri.path()));
+        event["query"] = json!(self.redaction.filters(&selection.parameters));
+        event["status"] = json!(status.as_u16());
+        // The profile `generic` takes these members for identifiers of the actor.
+        if let Some(person) = person {
+            event["actorName"] = json!(person.name.as_deref().map(bounded));
+            event["actorId"] = json!(bounded(&person.subject));
+            if let Some(id) = &person.object_id {
+                event["actor.uid"] = json!(bounded(id));
+            }
+        }
         if let Some(id) = last_event_id {
             event["lastEventId"] = bounded(id).into();
         }
@@ -119,7 +151,7 @@ impl AccessRecord {
     }
 
     /// Counts a response if it refuses the caller.
-    pub(crate) fn responded(&self, access: &Access, status: StatusCode) {
+    fn count_refusal(&self, access: &Access, status: StatusCode) {
         if matches!(status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN) {
             let key = (access.caller.clone(), access.client, status.as_u16());
             let mut refusals = lock(&self.refusals);

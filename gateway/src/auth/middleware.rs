@@ -164,6 +164,9 @@ impl Guard {
         let holder = shown.as_ref().map(|shown| self.holder(shown));
         if let Some(Ok(holder)) = &holder {
             request.extensions_mut().insert(Sender(Arc::clone(&holder.name)));
+            if let Some(person) = &holder.person {
+                request.extensions_mut().insert(Arc::clone(person));
+            }
         }
         let who = match &holder {
             Some(Ok(holder)) => RateKey::Holder(Arc::clone(&holder.name)),
@@ -211,6 +214,12 @@ impl Guard {
         let default = hides_record.then_some(TopicGrant::AllExcept(RECORD_TOPICS));
         if let Some(grant) = holder.topics.or(default) {
             request.extensions_mut().insert(grant);
+            // The end of a scan's page tells how many entries of all topics its records have.
+            if request.uri().path() == "/v1/scan" {
+                let detail = "only a caller that may read every topic may scan";
+                return Err(ApiError::new(StatusCode::FORBIDDEN, "forbidden_topic", detail)
+                    .fix("use GET /v1/entries or GET /v1/counts"));
+            }
         }
         Ok(())
     }
@@ -218,18 +227,21 @@ impl Guard {
 
 async fn admit_and_serve(guard: &Arc<Guard>, api: Layered, mut request: Request) -> Response {
     let client = address(&request).into();
-    let (mut admitted, record) = (guard.admit(&mut request), guard.access_record.as_deref());
+    let (admitted, record) = (guard.admit(&mut request), guard.access_record.as_deref());
     let is_wanted = guard.access_log || record.is_some();
     let access = is_wanted.then(|| Access::of(&request, client)).flatten();
-    if let Some((record, access)) = record.zip(access.as_ref()).filter(|_| admitted.is_ok()) {
+    let recorded = record.zip(access.as_ref());
+    if let Some((_, access)) = recorded {
         request.extensions_mut().insert(ReservedTopics(RECORD_TOPICS));
-        // Boxed, so that the future of every other request stays small.
-        admitted = Box::pin(record.admit(access)).await;
+        request.extensions_mut().insert(access.resolved.clone());
     }
-    let response = match admitted {
+    let uncached =
+        |error: ApiError| error.header(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
+    let is_admitted = admitted.is_ok();
+    let mut response = match admitted {
         Ok(()) => api.answer(request).await,
         Err(error) => {
-            let error = error.header(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
+            let error = uncached(error);
             if is_intake_path(request.uri().path()) {
                 guard.metrics.intake.refuse(&request, error)
             } else {
@@ -237,8 +249,11 @@ async fn admit_and_serve(guard: &Arc<Guard>, api: Layered, mut request: Request)
             }
         }
     };
-    if let Some((record, access)) = record.zip(access.as_ref()) {
-        record.responded(access, response.status());
+    // Boxed, so that the future of every other request stays small.
+    if let Some((record, access)) = recorded
+        && let Err(error) = Box::pin(record.record(access, is_admitted, response.status())).await
+    {
+        response = uncached(error).into_response();
     }
     if let Some(access) = access.filter(|_| guard.access_log) {
         access.log(response.status(), guard.redaction);

@@ -5,6 +5,7 @@ pub(crate) mod access_record;
 pub(crate) mod certificates;
 mod claims;
 pub(crate) mod cors;
+mod decision;
 pub(crate) mod entry_queue;
 mod jwt;
 pub(crate) mod middleware;

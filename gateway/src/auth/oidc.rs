@@ -5,9 +5,9 @@
 //! every few minutes, and when a token names an unknown key.
 
 use super::{
-    claims::{Claims, Rules, elements},
+    claims::{Claims, Rules, elements, values},
     jwt::{self, Key},
-    principal::Holder,
+    principal::{Holder, Person},
     rejection::{Check, Rejection},
     sign_in::{Endpoints, SignIn},
     topics::TopicClaim,
@@ -15,7 +15,7 @@ use super::{
 use crate::metrics::Metrics;
 use anyhow::{Context, Result, ensure};
 use cretoai_client::{Credentials, Options, Proxies, Server};
-use cretoai_http_api::SignInProviders;
+use cretoai_http_api::{SignInProvider, SignInProviders};
 use futures::future::join_all;
 use hyper::Uri;
 use serde::{Deserialize, de::DeserializeOwned};
@@ -23,7 +23,7 @@ use serde_json::{Map, Value};
 use std::{
     collections::HashMap,
     sync::{
-        Mutex, MutexGuard, PoisonError,
+        Arc, Mutex, MutexGuard, PoisonError,
         atomic::{AtomicBool, Ordering},
     },
     time::{Duration, Instant},
@@ -35,6 +35,8 @@ const LOOK: Duration = Duration::from_secs(300);
 const PAUSE: Duration = Duration::from_secs(5);
 /// How long a provider may take to answer.
 const ANSWER: Duration = Duration::from_secs(5);
+/// Without `name_claim`, the first of these that a token has names its person.
+const NAME_CLAIMS: [&str; 4] = ["preferred_username", "email", "upn", "name"];
 
 /// A provider, and the rights of those to whom it gives tokens.
 #[derive(Debug)]
@@ -43,6 +45,8 @@ pub(crate) struct Provider {
     pub(crate) issuer: String,
     pub(crate) audience: String,
     pub(crate) audience_claim: Option<String>,
+    /// The claim that names the person in the access record.
+    pub(crate) name_claim: Option<String>,
     pub(crate) claims: Rules,
     /// PEM certificates of the authorities that prove the provider's address. The default are the
     /// system's.
@@ -82,7 +86,16 @@ impl Provider {
             return Err(Check::Claim.failed(violation));
         }
         let name = format!("{subject} of {}", self.issuer);
-        Ok(Holder { name: name.into(), ..self.rights.clone() })
+        let first = |claim: &str| values(claims, claim).find(|value| !value.is_empty());
+        let person = Person {
+            name: match &self.name_claim {
+                Some(claim) => first(claim),
+                None => NAME_CLAIMS.into_iter().find_map(first),
+            },
+            subject: subject.to_owned(),
+            object_id: first("oid"),
+        };
+        Ok(Holder { name: name.into(), person: Some(Arc::new(person)), ..self.rights.clone() })
     }
 
     /// Adds the topics of the token's claim. A token that is left without topics is rejected, and
@@ -185,14 +198,20 @@ impl Keys {
     /// The providers that the explorer offers. Entries with equal settings share a button.
     pub(crate) fn sign_in_providers(&self, providers: &[Provider]) -> SignInProviders {
         let mut offers = Vec::new();
-        for Provider { issuer, sign_in, .. } in providers {
+        for Provider { issuer, sign_in, audience, audience_claim, .. } in providers {
             let Some(sign_in) = sign_in else { continue };
             let endpoints = self.known().get(issuer).map(|(.., endpoints)| endpoints.clone());
             if endpoints.is_none() {
                 self.missing.notify_one();
             }
-            let offer = sign_in.offer(issuer, endpoints.unwrap_or_default());
-            if !offers.contains(&offer) {
+            let audience = audience_claim
+                .as_deref()
+                .is_none_or(|claim| claim == "aud")
+                .then_some(audience.as_str());
+            let offer = sign_in.offer(issuer, audience, endpoints.unwrap_or_default());
+            let twin =
+                SignInProvider { accepts_id_token: !offer.accepts_id_token, ..offer.clone() };
+            if !offers.contains(&offer) && !offers.contains(&twin) {
                 offers.push(offer);
             }
         }

@@ -55,10 +55,21 @@ impl Role {
     }
 }
 
+/// The person to whom an OpenID provider issued a token.
+#[derive(Debug)]
+pub(crate) struct Person {
+    /// Readable, but neither unique nor stable.
+    pub(crate) name: Option<String>,
+    pub(crate) subject: String,
+    /// Entra ID gives each application another `sub`; its directory knows only `oid`.
+    pub(crate) object_id: Option<String>,
+}
+
 /// A caller that is known.
 #[derive(Clone, Debug)]
 pub(crate) struct Holder {
     pub(crate) name: Arc<str>,
+    pub(crate) person: Option<Arc<Person>>,
     pub(crate) roles: BTreeSet<Role>,
     /// Without a grant, the caller may use all topics.
     pub(crate) topics: Option<TopicGrant>,
@@ -71,7 +82,7 @@ impl Holder {
         topics: Option<TopicGrant>,
     ) -> Result<Self> {
         ensure!(!roles.is_empty(), "{name:?} has no roles; name monitor, submit, read or extract");
-        Ok(Self { name: name.into(), roles, topics })
+        Ok(Self { name: name.into(), person: None, roles, topics })
     }
 
     /// The roles and topics, in words.

@@ -3,6 +3,8 @@
 //! The rule: only the values of known parameters are copied, and never text that was searched for.
 
 use axum::{extract::Query, http::Uri};
+use cretoai_http_api::unix_ms;
+use cretoai_verify::time::parse_at;
 use std::collections::BTreeMap;
 
 /// Parameters that select by position, time or topic, or that shape the response.
@@ -23,6 +25,11 @@ fn is_among(names: &str, name: &str) -> bool {
 /// The decoded parameters, as the routes read them.
 pub(crate) fn parameters(uri: &Uri) -> Vec<(String, String)> {
     Query::try_from_uri(uri).map_or_else(|_| Vec::new(), |Query(pairs)| pairs)
+}
+
+/// The parameter `q`, unless the routes refuse it.
+pub(crate) fn parse_query(text: &str) -> Option<cretoai_search::Query> {
+    cretoai_search::Query::parse(text, unix_ms(), parse_at).ok()
 }
 
 /// Text of bounded size, with a mark if it was cut.
@@ -59,7 +66,12 @@ impl Redaction {
         let mut values = BTreeMap::<_, Vec<_>>::new();
         for (name, value) in parameters {
             if [PLAIN, NAMES, SEARCHED].iter().any(|names| is_among(names, name)) {
-                let value = if self.keeps(name) { value.as_str() } else { REDACTED };
+                let value = match name.as_str() {
+                    "q" => parse_query(value).map(|query| query.redacted(REDACTED)),
+                    "field" => value.split_once('=').map(|(path, _)| format!("{path}={REDACTED}")),
+                    _ => self.keeps(name).then(|| value.clone()),
+                };
+                let value = value.unwrap_or_else(|| REDACTED.to_owned());
                 values.entry(name.as_str()).or_default().push(value);
             }
         }

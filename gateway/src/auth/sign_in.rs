@@ -52,12 +52,25 @@ impl SignIn {
     }
 
     /// What the explorer is told. Without endpoints, it says that the provider was not reached.
-    pub(crate) fn offer(&self, issuer: &str, Endpoints(mut metadata): Endpoints) -> SignInProvider {
+    /// `audience` is what the entry requires of `aud`.
+    pub(crate) fn offer(
+        &self,
+        issuer: &str,
+        audience: Option<&str>,
+        Endpoints(mut metadata): Endpoints,
+    ) -> SignInProvider {
         let host = issuer.split('/').nth(2).unwrap_or(issuer);
         let mut parameters = self.parameters.clone();
         parameters.insert("scope".into(), self.scope.as_deref().unwrap_or(DEFAULT_SCOPE).into());
         metadata.insert("issuer".into(), issuer.into());
         let label = self.label.as_deref().unwrap_or(host).into();
-        SignInProvider { label, client_id: self.client_id.clone(), parameters, metadata }
+        let accepts_id_token = audience == Some(self.client_id.as_str());
+        SignInProvider {
+            label,
+            client_id: self.client_id.clone(),
+            accepts_id_token,
+            parameters,
+            metadata,
+        }
     }
 }

@@ -83,6 +83,7 @@ struct ProviderEntry {
     topic_prefixes: Option<BTreeSet<String>>,
     topic_claim: Option<String>,
     topic_template: Option<String>,
+    name_claim: Option<String>,
     sign_in: Option<SignIn>,
 }
 
@@ -224,6 +225,7 @@ impl Tokens {
                 topic_prefixes,
                 topic_claim,
                 topic_template,
+                name_claim,
                 sign_in,
             } = entry;
             ensure!(
@@ -235,6 +237,10 @@ impl Tokens {
             warnings.extend(claims.shared_issuer_warning(&issuer).filter(|_| !allow_any_subject));
             let topic_claim = TopicClaim::parse(topic_claim, topic_template.as_deref())
                 .with_context(|| format!("issuer {issuer:?}"))?;
+            ensure!(
+                name_claim.as_deref() != Some(""),
+                "issuer {issuer:?}: name_claim is empty; name a claim, such as \"email\""
+            );
             sign_in
                 .iter()
                 .try_for_each(SignIn::check)
@@ -250,6 +256,7 @@ impl Tokens {
                 authorities,
                 rights,
                 topic_claim,
+                name_claim,
                 sign_in,
             })
         });

@@ -66,7 +66,7 @@ async fn read_is_final_in_the_record_before_its_response_and_without_the_searche
         assert_eq!(get(&gateway, "ada", path).await.status, 200);
     }
     // A cursor is covered by an earlier entry, and exempts no request without one.
-    for query in ["contains=pin-1", "contains=pin-1&cursor=1.0", "contains=pin-2&cursor=1.0"] {
+    for query in ["contains=pin-1", "contains=pin-1&cursor=1-0", "contains=pin-2&cursor=1-0"] {
         get(&gateway, "ada", &format!("/v1/entries?topic=orders&{query}")).await;
     }
     let found = events(&world, "creto.access");

@@ -245,6 +245,7 @@ async fn explorer_is_offered_each_sign_in_once_and_may_call_its_token_endpoint()
     let get = async |path| server(gateway.clients).get(path, Duration::from_secs(5)).await.unwrap();
     let expected = json!([{
         "label": "Staff", "clientId": "explorer", "parameters": { "scope": "openid profile email" },
+        "acceptsIdToken": false,
         "metadata": { "issuer": issuer, "token_endpoint": format!("{issuer}/token") },
     }]);
     assert_eq!(get("/page/sign-in.json").await.json::<Value>().unwrap(), expected);

@@ -1,5 +1,6 @@
 //! The query language: the subset of Lucene's syntax that `docs/reference/queries.md` describes.
 
+mod outline;
 mod parse;
 
 pub use parse::SyntaxError;

@@ -1,0 +1,74 @@
+//! What the access record needs of a query: its topics, and its text without the searched values.
+
+use super::{Expr, Field, Predicate, Query, Test};
+use std::collections::BTreeSet;
+
+/// Tests of the topic, of which every match passes at least one.
+fn topic_tests(expr: &Expr<Test>) -> Option<Vec<&Predicate>> {
+    match expr {
+        Expr::Leaf(Test::Field(
+            Field::Topic,
+            test @ (Predicate::Equals(_) | Predicate::Prefix(_)),
+        )) => Some(vec![test]),
+        Expr::All(operands) => {
+            operands.iter().filter_map(topic_tests).reduce(|a, b| [a, b].concat())
+        }
+        Expr::Any(operands) => {
+            Some(operands.iter().map(topic_tests).collect::<Option<Vec<_>>>()?.concat())
+        }
+        _ => None,
+    }
+}
+
+fn redacted(expr: &Expr<Test>, mask: &str) -> String {
+    let operand = |expr: &Expr<Test>| match expr {
+        Expr::All(inner) | Expr::Any(inner) if inner.len() > 1 => {
+            format!("({})", redacted(expr, mask))
+        }
+        _ => redacted(expr, mask),
+    };
+    match expr {
+        Expr::All(operands) => operands.iter().map(operand).collect::<Vec<_>>().join(" AND "),
+        Expr::Any(operands) => operands.iter().map(operand).collect::<Vec<_>>().join(" OR "),
+        Expr::Not(inner) => format!("NOT {}", operand(inner)),
+        Expr::Leaf(Test::Field(Field::Topic, Predicate::Equals(name))) => format!("topic:{name}"),
+        Expr::Leaf(Test::Field(Field::Topic, Predicate::Prefix(start))) => {
+            format!("topic:{start}*")
+        }
+        Expr::Leaf(Test::Field(field, _)) => format!("{field}:{mask}"),
+        Expr::Leaf(_) => mask.to_owned(),
+    }
+}
+
+impl Query {
+    /// Names and prefixes that include the topic of every match, or `None` if it can be any.
+    #[must_use]
+    pub fn topic_bounds(&self) -> Option<(BTreeSet<String>, BTreeSet<String>)> {
+        let (mut names, mut prefixes) = (BTreeSet::new(), BTreeSet::new());
+        for test in topic_tests(&self.expr)? {
+            match test {
+                Predicate::Equals(name) => names.insert(name.clone()),
+                Predicate::Prefix(prefix) if !prefix.is_empty() => prefixes.insert(prefix.clone()),
+                _ => return None,
+            };
+        }
+        Some((names, prefixes))
+    }
+
+    /// Whether an entry of this topic could match.
+    #[must_use]
+    pub fn may_match_topic(&self, topic: &str) -> bool {
+        let decide = |test: &Test| match test {
+            Test::Field(Field::Topic, Predicate::Equals(name)) => Some(name == topic),
+            Test::Field(Field::Topic, Predicate::Prefix(prefix)) => Some(topic.starts_with(prefix)),
+            _ => None,
+        };
+        self.expr.eval(&decide) != Some(false)
+    }
+
+    /// Its operators, fields and topics, with `mask` in place of every other value.
+    #[must_use]
+    pub fn redacted(&self, mask: &str) -> String {
+        redacted(&self.expr, mask)
+    }
+}
