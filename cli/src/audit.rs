@@ -1,9 +1,14 @@
 //! `cretoai audit`: an audit from the auditor's directory, which holds all that is trusted, and the
 //! owner's bundle, in which nothing is.
 
+mod archive;
 mod check;
 mod directory;
+mod exports;
 mod origin;
+mod status;
+mod template;
+mod workpapers;
 
 use crate::{connection, extract::bundle, monitor, signed_points};
 use anyhow::{Result, ensure};
@@ -16,8 +21,10 @@ pub(crate) enum Command {
     Init(directory::Init),
     /// Runs a monitor that keeps its anchors in that directory.
     ///
-    /// With --once, it also exits with 3 if a clock is off.
+    /// It exits with 3 if the server refuses its token, and with --once also if a clock is off.
     Watch(Watch),
+    /// Shows how much of the period the directory's monitors have watched. Exits with 3 on a gap.
+    Status(status::Options),
     /// Notes a test event that the auditor is about to cause, and that the bundle must have.
     Expect(directory::Expect),
     /// Trusts a new witnessed log from a time on, after the owner lost the old one or its key.
@@ -47,6 +54,7 @@ pub(crate) async fn run(
 ) -> Result<()> {
     match command {
         Command::Init(options) => options.run(json),
+        Command::Status(options) => options.run(json),
         Command::Expect(options) => options.run(json),
         Command::AddOrigin(options) => options.run(json),
         Command::Check(options) => options.run(json),
@@ -60,13 +68,14 @@ pub(crate) async fn run(
                 !name.is_empty() && name.chars().all(is_plain),
                 "--name may have only ASCII letters, digits, - and _"
             );
+            let settings = Settings::read(directory)?;
             let options = monitor::Options {
                 file: directory.join(format!("{name}.anchors")),
                 genesis: Some(directory.join(directory::GENESIS)),
                 pin: None,
-                max_delay: Settings::read(directory)?.max_delay(),
+                max_delay: settings.max_delay(),
                 polling: polling.clone(),
-                fails_on_clock_skew: true,
+                audit: Some(settings.projection(&settings.policies(directory)?)),
             };
             monitor::run(&connection.client(home)?, &options, json).await
         }

@@ -5,8 +5,9 @@
 mod anchors;
 pub(crate) mod bundle;
 mod pipe;
-mod rows;
-mod spool;
+pub(crate) mod population;
+pub(crate) mod rows;
+pub(crate) mod spool;
 pub(crate) mod verify;
 
 use crate::{

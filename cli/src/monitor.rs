@@ -6,6 +6,7 @@
 mod clocks;
 mod file;
 mod metrics;
+mod projection;
 
 use crate::{
     epochs::{self, fetch_genesis, fetch_record},
@@ -14,7 +15,7 @@ use crate::{
     print,
 };
 use anyhow::{Context, Result, anyhow, bail, ensure};
-use cretoai_client::Client;
+use cretoai_client::{Client, Error};
 use cretoai_control::clock::unix_ms;
 use cretoai_types::{EpochPin, Genesis, Hash, Sequence};
 use cretoai_verify::{
@@ -24,11 +25,13 @@ use cretoai_verify::{
 };
 use file::AnchorFile;
 use metrics::Metrics;
+pub(crate) use projection::Projection;
 use serde_json::json;
 use std::{net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
 use tokio::time::{sleep, timeout};
 
 const POLL_TIMEOUT: Duration = Duration::from_secs(120);
+const PROJECTION_INTERVAL_MS: u64 = 86_400_000;
 
 #[derive(clap::Args)]
 pub(crate) struct Options {
@@ -47,9 +50,9 @@ pub(crate) struct Options {
     pub(crate) max_delay: Duration,
     #[command(flatten)]
     pub(crate) polling: Polling,
-    /// Whether `--once` fails if a clock is off, although it has stored its anchor.
+    /// Set for `audit watch`, which also fails on a refused token, and with `--once` on clock skew.
     #[arg(skip)]
-    pub(crate) fails_on_clock_skew: bool,
+    pub(crate) audit: Option<Projection>,
 }
 
 #[derive(clap::Args, Clone)]
@@ -67,8 +70,8 @@ pub(crate) struct Polling {
 
 enum Poll {
     Anchored(Anchor, Option<RecordProof>),
-    /// The reason, and the server's proof.
-    Conflict(String, Option<RecordProof>),
+    /// The reason, the signed records that the server showed, and its proof.
+    Conflict(String, Vec<Anchor>, Option<RecordProof>),
 }
 
 struct Monitor<'a> {
@@ -115,21 +118,21 @@ impl Monitor<'_> {
         let head = head.map(with_epochs);
         if self.kept_of(&genesis, root).await?.is_none() {
             let why = format!("the server has chain {chain_id}, which does not continue {root}");
-            return Ok(Poll::Conflict(why, head));
+            return Ok(Poll::Conflict(why, vec![anchor], head));
         }
-        if let Some(previous) = previous.filter(|it| it.time_ms > 0) {
+        if let Some(previous) = previous.filter(|anchor| !anchor.is_genesis()) {
             let sequence = previous.sequence;
             let why = format!("the server's history lacks the anchored record {sequence}");
             let kept = self.kept_of(&genesis, previous.chain_id).await?;
             // A restore makes a new chain. Here the server has returned to an older one.
             if kept.is_none() && genesis.created_ms <= previous.time_ms {
-                return Ok(Poll::Conflict(why, head));
+                return Ok(Poll::Conflict(why, vec![anchor], head));
             } else if kept < Some(sequence) {
                 eprintln!(
                     "cretoai: warning: lost: the restored chain {chain_id} lacks record {sequence}"
                 );
             } else if anchor.contradicts(&previous) {
-                return Ok(Poll::Conflict(why, head));
+                return Ok(Poll::Conflict(why, vec![anchor], head));
             } else if anchor.sequence < sequence {
                 bail!(
                     "the server is at record {}, behind the anchored {sequence}",
@@ -139,13 +142,20 @@ impl Monitor<'_> {
                 && let Some(served) = fetch_record(self.client, sequence).await?
                 && served.header.anchor(previous.chain_id) != previous
             {
-                let signed = served.verify(&trust).is_ok().then(|| with_epochs(served));
-                return Ok(Poll::Conflict(why, signed.or(head)));
+                let other = served.verify(&trust).ok();
+                let seen = other.into_iter().chain([anchor]).collect();
+                return Ok(Poll::Conflict(why, seen, other.map(|_| with_epochs(served)).or(head)));
             }
         }
         (self.root, self.trust) = (Some(root), Some(trust));
         Ok(Poll::Anchored(anchor, head))
     }
+}
+
+/// Whether the server refused the credentials, which no retry cures.
+fn is_refused(error: &anyhow::Error) -> bool {
+    let Some(Error::Refused { status, .. }) = error.downcast_ref() else { return false };
+    matches!(status.as_u16(), 401 | 403)
 }
 
 pub(crate) async fn run(client: &Client, options: &Options, json: bool) -> Result<()> {
@@ -159,13 +169,14 @@ pub(crate) async fn run(client: &Client, options: &Options, json: bool) -> Resul
     }
     let genesis = options.genesis.as_deref().map(read_genesis).transpose()?;
     let mut file = AnchorFile::open(&options.file)?;
-    let root = genesis.map(|it| it.chain_id()).or(file.first_chain);
+    let root = genesis.map(|it| it.chain_id()).or(file.first.map(|first| first.anchor.chain_id));
     let mut monitor = Monitor { client, pin: options.pin, root, trust: None };
     let metrics = Arc::new(Metrics::default());
     file.last.iter().for_each(|last| metrics.anchored(last));
     if let Some(address) = address {
         Arc::clone(&metrics).serve(address).await?;
     }
+    let mut projection_due_ms = 0;
     loop {
         let poll = timeout(POLL_TIMEOUT, monitor.poll(file.last.map(|it| it.anchor))).await;
         match poll.unwrap_or_else(|_| Err(anyhow!("the server is too slow"))) {
@@ -173,19 +184,33 @@ pub(crate) async fn run(client: &Client, options: &Options, json: bool) -> Resul
                 let (previous, line) = (file.last, file.append(anchor, unix_ms(), proof.as_ref())?);
                 metrics.anchored(&line);
                 print(describe(anchor, "anchored", json).as_bytes())?;
+                if let Some(projection) = &options.audit
+                    && !json
+                    && line.seen_ms >= projection_due_ms
+                    && let Some(bytes) = file.first.and_then(|first| projection.bytes(first, line))
+                {
+                    print(projection.describe(bytes).as_bytes())?;
+                    projection_due_ms = line.seen_ms + PROJECTION_INTERVAL_MS;
+                }
                 if let Some(why) = clocks::doubt(previous, line, delay_ms) {
                     let error = anyhow!(why).context(Incomplete("this anchor may leave a gap"));
-                    if once && options.fails_on_clock_skew {
+                    if once && options.audit.is_some() {
                         return Err(error);
                     }
                     metrics.doubted();
                     eprintln!("cretoai: warning: {error:#}");
                 }
             }
-            Ok(Poll::Conflict(why, proof)) => {
+            Ok(Poll::Conflict(why, seen, proof)) => {
                 let why = format!("conflict: {why}");
-                let kept = file.keep_conflict(proof.as_ref()).with_context(|| why.clone())?;
+                let kept = file
+                    .keep_conflict(&seen, unix_ms(), proof.as_ref())
+                    .with_context(|| why.clone())?;
                 bail!("{why}; the proofs are in {}", kept.display());
+            }
+            Err(error) if options.audit.is_some() && is_refused(&error) => {
+                let why = "no anchor was taken; get a valid token with the role monitor";
+                return Err(error.context(Incomplete(why)));
             }
             Err(error) if once => {
                 return Err(error.context(Incomplete("no anchor was taken")));

@@ -54,12 +54,15 @@ def test_second_origin_counts_once_the_auditor_adds_it_in_both_kinds_of_bundle(l
     lab.run(*init, "--topic=audit", f"--since={since}")
     lab.await_anchors(lab.log("login"))
     changed, key = now(), lab.start_second_origin()
+    shutil.copytree("own", "untold")
+    lab.run("cretoai", "audit", "add-origin", "own", key, f"--since={changed}")
     lab.await_anchors(lab.log("logout"))
     bundles = lab.bundles(since)
     for bundle in bundles:
-        assert "did not sign" in lab.attempt("cretoai", "audit", "check", "own", bundle).stderr
-    lab.run("cretoai", "audit", "add-origin", "own", key, f"--since={changed}")
-    changed_ms = json.loads(Path("own/audit.json").read_text())["origins"][0]["sinceMs"]
+        assert "did not sign" in lab.attempt("cretoai", "audit", "check", "untold", bundle).stderr
+    changed_ms = json.loads(Path("own/audit.json").read_text())["origins"][0]["addedMs"]
+    extracts = [audit_bundle("own", bundle).audits[0].extract for bundle in bundles]
+    assert len({(extract.first_sequence, extract.last_sequence) for extract in extracts}) == 1
     for bundle in bundles:
         # The owner could have cut the first log short.
         [audit] = audit_bundle("own", bundle).audits
@@ -109,6 +112,18 @@ def test_watch_after_a_conflict_advises_steps_that_it_supports(lab):
     shutil.move("own/monitor.anchors.conflict", "away")
     lab.run(*watch)
     assert "--name" in result.stderr and "move that directory away" in result.stderr
+
+
+def test_watch_ends_on_a_refused_token_and_otherwise_projects_the_bundle(lab):
+    lab.init()
+    lab.start()
+    lab.run("cretoai", "audit", "init", "own", "--genesis=chain/genesis", "--topic=audit")
+    watch = "cretoai", "audit", "watch", "own", f"--server={GATEWAY}"
+    lab.spawn("watch", *watch, "--token=revoked", "--home=home")
+    assert lab.running["watch"].wait(60) == 3 and "valid token" in Path("watch.log").read_text()
+    first = f"0 {time.time_ns() // 10**6 - 300_000} {lab.chain_id} 0 0 {lab.chain_id}"
+    Path("own/monitor.anchors").write_text(f"creto anchors v1\n{first}\n")
+    assert "bundle will have at least" in lab.run(*watch, "--token=monitor", "--once")
 
 
 def test_monitor_whose_clock_went_back_says_so_at_that_poll(lab):

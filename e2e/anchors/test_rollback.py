@@ -32,7 +32,8 @@ def test_honest_run_is_witnessed_and_volumes_put_back_are_a_conflict(lab, capsys
     assert lab.attempt(*once).returncode == 1
     verify = "cretoai", "verify", "--genesis=chain/genesis", "-ojson"
     files = [f"chain.anchors.conflict/{name}.record" for name in ("anchored", "served")]
-    assert len({json.loads(lab.run(*verify, file))["chainHash"] for file in files}) == 2
+    hashes = {json.loads(lab.run(*verify, file))["chainHash"] for file in files}
+    assert len(hashes) == 2 and hashes <= set(Path("chain.anchors").read_text().split())
     for file in files:
         capsys.readouterr()
         assert main([*verify[1:], file]) == 0

@@ -12,7 +12,7 @@ use cretoai_types::Topic;
 use cretoai_verify::{
     Options,
     anchor::{Thinning, bundle_margin_ms},
-    audit::Evidence,
+    audit::{BundleWriter, Evidence},
     extract::{Scope, parse_time},
 };
 use jiff::SignedDuration;
@@ -20,10 +20,9 @@ use serde_json::{Value, json};
 use std::{
     collections::BTreeSet,
     fs::{self, File},
-    io::{self, BufReader, BufWriter, Seek, Write},
+    io::{BufReader, Write},
     path::{Path, PathBuf},
 };
-use zip::{CompressionMethod, ZipWriter, write::SimpleFileOptions};
 
 #[derive(clap::Args)]
 pub struct Arguments {
@@ -60,15 +59,6 @@ fn milliseconds(text: &str) -> Result<u64, &'static str> {
     milliseconds.ok_or("use a duration such as 30s, 15m or 24h")
 }
 
-/// Moves a file into the archive.
-fn add(archive: &mut ZipWriter<impl Write + Seek>, name: &str, file: &Path) -> Result<()> {
-    let options = SimpleFileOptions::default().compression_method(CompressionMethod::Deflated);
-    // Deflate can grow its input a little.
-    archive.start_file(name, options.large_file(file.metadata()?.len() > 1 << 31))?;
-    io::copy(&mut File::open(file)?, archive)?;
-    Ok(fs::remove_file(file)?)
-}
-
 impl Arguments {
     /// Writes the thinned anchors, and returns their origins.
     async fn write_anchors(
@@ -97,7 +87,7 @@ impl Arguments {
         let work = tempfile::Builder::new().prefix(".cretoai-").tempdir_in(beside);
         let work = work.with_context(|| format!("writing {}", file.display()))?;
         let (part, member) = (tempfile::NamedTempFile::new_in(&work)?, work.path().join("member"));
-        let mut archive = ZipWriter::new(BufWriter::new(part));
+        let mut archive = BundleWriter::new(part);
 
         // The anchors come first, so that a missing key fails before a long extract is made.
         let (mut origins, anchors) = (Vec::new(), work.path().join("anchors"));
@@ -105,10 +95,11 @@ impl Arguments {
             origins = self.write_anchors(&repository, &timeline, &anchors).await?;
         }
         if !origins.is_empty() {
-            add(&mut archive, "witnessed.anchors", &anchors)?;
+            archive.add_anchors(File::open(&anchors)?, anchors.metadata()?.len())?;
+            fs::remove_file(&anchors)?;
         }
         let (margin_ms, mut topics) = (bundle_margin_ms(self.max_delay), Vec::new());
-        for (nth, topic) in (1..).zip(BTreeSet::from_iter(&self.topics)) {
+        for topic in BTreeSet::from_iter(&self.topics) {
             tracing::info!(topic = topic.as_str(), "extracting");
             let scope = Scope { topic: topic.clone(), since_ms, until_ms: Some(until) };
             let made = extract_with_margin(&repository, &timeline, (scope, margin_ms), &member);
@@ -124,16 +115,14 @@ impl Arguments {
                 "the bucket has no payload from after the period, so nothing proves its end; \
                  submit one and wait until it is archived, or choose an earlier --until"
             );
-            add(&mut archive, &format!("{nth}.extract"), &member)?;
+            archive.add_extract(&member)?;
+            fs::remove_file(&member)?;
             let revealed: Vec<_> = scan.other_topics().map(Topic::as_str).collect();
             topics.push(json!({ "topic": topic.as_str(), "summary": made.summary, "revealedTopics": revealed }));
         }
         let geneses = timeline.lineage.0.iter().map(|chain| &chain.genesis);
-        for (nth, signed) in (1..).zip(geneses.filter(|signed| signed.genesis.origin.is_some())) {
-            fs::write(&member, signed.encode())?;
-            add(&mut archive, &format!("{nth}.genesis"), &member)?;
-        }
-        let part = archive.finish()?.into_inner().map_err(io::IntoInnerError::into_error)?;
+        let restored = geneses.filter(|signed| signed.genesis.origin.is_some());
+        let part = archive.finish(restored.map(|signed| signed.encode()))?;
         part.as_file().sync_all()?;
         part.persist_noclobber(file).with_context(|| format!("writing {}", file.display()))?;
         Ok(json!({ "id": timeline.id, "file": file, "origins": origins, "topics": topics }))

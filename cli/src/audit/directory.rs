@@ -4,10 +4,13 @@ use crate::{
     LARGEST_FILE,
     evidence::{parse_duration, read_policy},
     extract::date,
-    files, print, read,
+    files,
+    monitor::Projection,
+    print, read,
 };
 use anyhow::{Context, Result, anyhow, ensure};
 use cretoai_control::clock::unix_ms;
+use cretoai_entry::sha256;
 use cretoai_types::{Genesis, Topic, decode_text_lossy, quoted};
 use cretoai_verify::{
     Error,
@@ -20,6 +23,7 @@ use serde_json::json;
 use std::{
     fs::{self, File},
     io::Write,
+    ops::Range,
     path::{Path, PathBuf},
     time::Duration,
 };
@@ -75,6 +79,17 @@ impl Settings {
         Ok(read_policy(&path)?.with_origins(&later)?)
     }
 
+    /// The period, which reaches as far as possible where it is open.
+    pub(super) fn period(&self) -> Range<u64> {
+        self.since_ms.unwrap_or(0)..self.until_ms.unwrap_or(u64::MAX)
+    }
+
+    pub(super) fn projection(&self, policies: &[Policy]) -> Projection {
+        let length_ms =
+            self.since_ms.zip(self.until_ms).map(|(since, until)| until.saturating_sub(since));
+        Projection::new(length_ms, self.topics.len(), policies.first(), self.max_delay_ms)
+    }
+
     pub(super) const fn max_delay(&self) -> Duration {
         Duration::from_millis(self.max_delay_ms)
     }
@@ -85,13 +100,28 @@ impl Settings {
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(super) struct Origin {
     pub(super) key: String,
+    /// The owner's word.
     pub(super) since_ms: u64,
+    /// The auditor's clock when it was added. Release 0.4 did not record it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) added_ms: Option<u64>,
 }
 
 impl Origin {
     fn parse(&self) -> Result<(VerifierKey, u64)> {
         let key = self.key.parse().map_err(|why| anyhow!("a later origin: {why}"))?;
-        Ok((key, self.since_ms))
+        // An owner with two cosigned logs must not choose between them afterwards.
+        Ok((key, self.since_ms.max(self.added_ms.unwrap_or(0))))
+    }
+
+    pub(super) fn warning(&self) -> Result<Option<String>> {
+        let log = self.parse()?.0.label();
+        Ok(self.added_ms.is_none().then(|| {
+            format!(
+                "the directory does not say when log {log} was added, so the owner may have \
+                 chosen it afterwards"
+            )
+        }))
     }
 
     /// Its line in the report.
@@ -117,6 +147,12 @@ pub(super) struct Directory {
     pub(super) policies: Vec<Policy>,
     pub(super) anchors: Vec<(String, Anchors)>,
     pub(super) test_events: Vec<TestLine>,
+    /// The names of the files that count, and their SHA-256.
+    pub(super) hashes: Vec<(String, String)>,
+    /// The names of those that have no role.
+    pub(super) ignored: Vec<String>,
+    /// The directory in which a monitor kept the proofs of a conflict.
+    conflict: Option<String>,
 }
 
 /// Pairs the ranges of a file with their names in the report.
@@ -147,23 +183,47 @@ impl Directory {
             names.push(entry?.file_name().to_string_lossy().into_owned());
         }
         names.sort();
-        if let Some(name) = names.iter().find(|name| name.ends_with(".anchors.conflict")) {
-            let why = format!("conflict: a monitor kept the proofs of one in {name}");
-            return Err(Error::Conflict(why).of(path).into());
-        }
         let (policies, mut anchors) = (settings.policies(path)?, Vec::new());
+        let (mut hashes, mut ignored, mut conflict) = (Vec::new(), Vec::new(), None);
         for name in names {
+            let path = path.join(&name);
             if name.ends_with(".anchors") && !name.starts_with('.') {
-                let path = path.join(&name);
                 let file = File::open(&path);
                 let file = file.with_context(|| format!("reading {}", path.display()))?;
-                let ranges = Anchors::read_ranges(file, &policies);
-                anchors.extend(named(&name, ranges.map_err(|error| error.of(&path))?));
+                let ranges =
+                    Anchors::read_ranges(file, &policies).map_err(|error| error.of(&path))?;
+                hashes
+                    .extend(ranges.first().map(|range| (name.clone(), range.sha256().to_string())));
+                anchors.extend(named(&name, ranges));
+            } else if [SETTINGS, GENESIS, POLICY, TEST_EVENTS].contains(&name.as_str()) {
+                hashes.push((name, sha256(&read(&path, LARGEST_FILE)?)));
+            } else if name.ends_with(".anchors.conflict") {
+                for proof in ["anchored.record", "served.record"] {
+                    if path.join(proof).is_file() {
+                        hashes.push((
+                            format!("{name}/{proof}"),
+                            sha256(&read(&path.join(proof), LARGEST_FILE)?),
+                        ));
+                    }
+                }
+                conflict.get_or_insert(name);
+            } else if !name.ends_with(".anchors.lock")
+                && !name.ends_with(".anchors.record")
+                && !fs::read_dir(&path).is_ok_and(|mut entries| entries.next().is_none())
+            {
+                ignored.push(name);
             }
         }
         let genesis = read_genesis(&path.join(GENESIS))?;
         let test_events = read_test_events(&path.join(TEST_EVENTS))?;
-        Ok(Self { settings, genesis, policies, anchors, test_events })
+        Ok(Self { settings, genesis, policies, anchors, test_events, hashes, ignored, conflict })
+    }
+
+    /// Fails if a monitor has seen two histories.
+    pub(super) fn check_conflict(&self, path: &Path) -> Result<()> {
+        let Some(name) = &self.conflict else { return Ok(()) };
+        let why = format!("conflict: a monitor kept the proofs of one in {name}");
+        Err(Error::Conflict(why).of(path).into())
     }
 }
 
@@ -180,7 +240,8 @@ pub(crate) struct Init {
     /// The start of the period, inclusive. Without it, the owner's bundle sets the start.
     #[arg(long, value_name = "TIME", value_parser = parse_time, allow_hyphen_values = true)]
     since: Option<u64>,
-    /// The end of the period, exclusive. Without it, the owner's bundle sets the end.
+    /// The end of the period, exclusive: a date is its first moment in UTC, so a year ends with
+    /// the next 1 January. Without it, the owner's bundle sets the end.
     #[arg(long, value_name = "TIME", value_parser = parse_time, allow_hyphen_values = true)]
     until: Option<u64>,
     /// A C2SP policy that names the ledger's log and the witnesses to trust.
@@ -225,11 +286,15 @@ impl Init {
         copies.iter().try_for_each(|(file, bytes)| files::write(&directory.join(file), bytes))?;
         settings.write(directory)?;
         let overdue_ms = since.map(|since| since.saturating_add(max_delay_ms));
-        if self.policy.is_none() && overdue_ms.is_some_and(|overdue_ms| overdue_ms < unix_ms()) {
-            eprintln!(
-                "cretoai: warning: the period has begun, and a monitor cannot vouch for the time \
-                 before its first poll; for that, add a policy or anchors that you kept"
-            );
+        if overdue_ms.is_some_and(|overdue_ms| overdue_ms < unix_ms()) {
+            let risk = if self.policy.is_some() {
+                "the owner could have chosen the policy's log since; ask the witnesses whether \
+                 they cosign another log of this chain"
+            } else {
+                "a monitor cannot vouch for the time before its first poll; for that, add a \
+                 policy or anchors that you kept"
+            };
+            eprintln!("cretoai: warning: the period has begun, and {risk}");
         }
 
         let mut command = "cretoai audit bundle".to_owned();

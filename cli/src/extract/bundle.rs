@@ -8,18 +8,18 @@ use cretoai_control::clock::unix_ms;
 use cretoai_types::Topic;
 use cretoai_verify::{
     anchor::{Thinning, bundle_margin_ms},
+    audit::BundleWriter,
     extract::parse_time,
     verify_genesis,
 };
 use serde_json::json;
 use std::{
     collections::BTreeSet,
-    fs::{self, File},
-    io::{self, BufWriter, Seek, Write},
+    fs,
+    io::{self, Seek},
     path::{Path, PathBuf},
     time::Duration,
 };
-use zip::{CompressionMethod, ZipWriter, write::SimpleFileOptions};
 
 #[derive(clap::Args)]
 pub(crate) struct Options {
@@ -45,12 +45,6 @@ pub(crate) struct Options {
     no_anchors: bool,
     #[command(flatten, next_help_heading = "Witnessed anchors")]
     witnessed: Source,
-}
-
-fn add(archive: &mut ZipWriter<impl Write + Seek>, name: &str, size: u64) -> Result<()> {
-    let options = SimpleFileOptions::default().compression_method(CompressionMethod::Deflated);
-    // Deflate can grow its input a little.
-    Ok(archive.start_file(name, options.large_file(size > 1 << 31))?)
 }
 
 /// The genesis files of the server's chain and of the restored chains before it.
@@ -80,13 +74,13 @@ impl Options {
         let beside = Path::new(".").join(&self.file).with_file_name(".");
         let parent = if spool.is_stream { std::env::temp_dir() } else { beside };
         let work = tempfile::Builder::new().prefix(".cretoai-").tempdir_in(parent)?;
-        let mut archive = ZipWriter::new(BufWriter::new(tempfile::tempfile_in(&work)?));
+        let mut archive = BundleWriter::new(tempfile::tempfile_in(&work)?);
         let max_delay_ms = self.max_delay.as_millis().try_into()?;
         let margin_ms = bundle_margin_ms(max_delay_ms);
         let thinning = Thinning::new(since..until, max_delay_ms);
         let (mut text, mut statements) = (String::new(), Vec::new());
         for (nth, topic) in (1..).zip(BTreeSet::from_iter(&self.topics)) {
-            let (name, file) = (format!("{nth}.extract"), work.path().join("extract"));
+            let file = work.path().join("extract");
             let options = super::Options {
                 topic: topic.clone(),
                 since: Some(since),
@@ -107,20 +101,14 @@ impl Options {
             let (audit, anchors) = saved?;
             let is_closed = audit.scan.summary.scope.until_ms.is_some();
             ensure!(is_closed, "the server has not closed the period at {}", date(until));
-            add(&mut archive, &name, file.metadata()?.len())?;
-            io::copy(&mut File::open(&file)?, &mut archive)?;
+            archive.add_extract(&file)?;
             if let Some(anchors) = anchors {
-                add(&mut archive, "witnessed.anchors", anchors.len() as u64)?;
-                archive.write_all(anchors.as_bytes())?;
+                archive.add_anchors(anchors.as_bytes(), anchors.len() as u64)?;
             }
             text += audit.scan.summary.to_string().split_inclusive('\n').next().unwrap_or("");
             statements.push(statement(&audit));
         }
-        for (nth, genesis) in (1..).zip(restored_geneses(client).await?) {
-            add(&mut archive, &format!("{nth}.genesis"), genesis.len() as u64)?;
-            archive.write_all(&genesis)?;
-        }
-        let mut written = archive.finish()?.into_inner().map_err(io::IntoInnerError::into_error)?;
+        let mut written = archive.finish(restored_geneses(client).await?)?;
         written.rewind()?;
         io::copy(&mut written, &mut spool)?;
         spool.commit()?;

@@ -2,6 +2,7 @@
 //!
 //! Every payload appears once: as a row, or within the event that it is a part of.
 
+use super::population::Population;
 use cretoai_control::api::encode_base64;
 use cretoai_entry::{
     Assembler, Content, Entry, EntryView, MAX_EVENT_BYTES, Metadata, Part, Stored, read, sha256,
@@ -117,7 +118,16 @@ pub(super) fn field_rule(text: &str) -> Result<FieldRule, &'static str> {
         .map_err(|_| "use FIELD:/PATH, where FIELD is actor, action, outcome or time")
 }
 
-pub(super) struct Rows<W> {
+pub(crate) fn warn_of_fragments(fragments: u64) {
+    if fragments > 0 {
+        eprintln!(
+            "cretoai: warning: {fragments} rows are of kind `incomplete` or `part`: their event \
+             crosses an end of the period, or its request failed"
+        );
+    }
+}
+
+pub(crate) struct Rows<W> {
     out: W,
     format: Format,
     columns: Vec<&'static str>,
@@ -138,19 +148,37 @@ pub(super) struct Rows<W> {
     /// The numbers of CSV cells that were escaped, and that are too long for Excel.
     escaped: u64,
     long: u64,
+    /// If set, only events become rows, and it counts them.
+    population: Option<Population>,
 }
 
 impl<W: Write> Rows<W> {
-    pub(super) fn new(
+    pub(crate) fn new(out: W, format: Format, rules: Option<Vec<FieldRule>>) -> io::Result<Self> {
+        Self::with_population(out, format, rules, None)
+    }
+
+    pub(crate) fn with_population(
         mut out: W,
         format: Format,
         rules: Option<Vec<FieldRule>>,
+        mut population: Option<Population>,
     ) -> io::Result<Self> {
         let columns = [&COLUMNS[..], if rules.is_some() { &FIELD_COLUMNS } else { &[] }].concat();
         if format != Format::Jsonl {
             // Excel reads UTF-8 only after a byte order mark.
             let mark = if format == Format::CsvExact { "" } else { "\u{feff}" };
-            write!(out, "{mark}{}\r\n", columns.join(","))?;
+            let title = |name: &&str| match name.split_at(1) {
+                (first, rest) if population.is_some() && FIELD_COLUMNS.contains(name) => {
+                    format!("derived{}{rest}", first.to_uppercase())
+                }
+                _ => (*name).to_owned(),
+            };
+            let titles: Vec<_> = columns.iter().map(title).collect();
+            let header = format!("{mark}{}\r\n", titles.join(","));
+            out.write_all(header.as_bytes())?;
+            if let Some(population) = &mut population {
+                population.header = header;
+            }
         }
         Ok(Self {
             out,
@@ -167,11 +195,12 @@ impl<W: Write> Rows<W> {
             fragments: 0,
             escaped: 0,
             long: 0,
+            population,
         })
     }
 
     /// Derives the fields with these profiles, and writes only the events of a period.
-    pub(super) fn selecting(self, profiles: Vec<Arc<Profile>>, period: Option<Range<u64>>) -> Self {
+    pub(crate) fn selecting(self, profiles: Vec<Arc<Profile>>, period: Option<Range<u64>>) -> Self {
         Self { profiles, period, ..self }
     }
 
@@ -183,7 +212,7 @@ impl<W: Write> Rows<W> {
         })
     }
 
-    pub(super) fn add(&mut self, mut payload: Extracted) -> io::Result<()> {
+    pub(crate) fn add(&mut self, mut payload: Extracted) -> io::Result<()> {
         let data = std::mem::take(&mut payload.data);
         match read(&data) {
             None => {
@@ -204,7 +233,7 @@ impl<W: Write> Rows<W> {
     }
 
     /// Writes the unclaimed parts, and returns the number of rows that are fragments of events.
-    pub(super) fn finish(&mut self) -> io::Result<u64> {
+    pub(crate) fn finish(&mut self) -> io::Result<u64> {
         while !self.parts.is_empty() {
             self.write_oldest_part()?;
         }
@@ -212,8 +241,16 @@ impl<W: Write> Rows<W> {
         Ok(self.fragments)
     }
 
+    /// The output, and the counts of a population. Call [`Self::finish`] first.
+    pub(crate) fn into_inner(mut self) -> (W, Option<Population>) {
+        if let Some(population) = &mut self.population {
+            (population.escaped_cells, population.long_cells) = (self.escaped, self.long);
+        }
+        (self.out, self.population)
+    }
+
     /// Describes the cells that a spreadsheet will not show as they are.
-    pub(super) fn warning(&self) -> Option<String> {
+    pub(crate) fn warning(&self) -> Option<String> {
         let Self { escaped, long, .. } = self;
         let fate = if self.format == Format::Csv && *long > 0 {
             "are too long for Excel, which needs --format csv-excel"
@@ -300,6 +337,10 @@ impl<W: Write> Rows<W> {
         let Some((payload, part)) = self.parts.pop_front() else { return Ok(()) };
         self.bytes -= part.data.len();
         self.fragments += 1;
+        if let Some(population) = &mut self.population {
+            population.stray_parts += 1;
+            return Ok(());
+        }
         let envelope = Some(format!("{}.{}", part.entry, part.number));
         self.write(&Row { envelope, ..Row::new(&payload, "part", Some(part.data)) })
     }
@@ -339,6 +380,10 @@ impl<W: Write> Rows<W> {
             other => self.cell(&other.to_string()),
         });
         let line = cells.collect::<Vec<_>>().join(",");
+        if let Some(population) = &mut self.population {
+            population.count(&row.time, row.sender.as_deref(), row.kind);
+            population.offer(&row.id, &line);
+        }
         write!(self.out, "{line}\r\n")
     }
 }

@@ -9,7 +9,7 @@ use std::{
 };
 use tempfile::NamedTempFile;
 
-pub(super) struct Spool {
+pub(crate) struct Spool {
     path: PathBuf,
     /// Whether the destination is written through, as a pipe or a device must be, or replaced.
     pub(super) is_stream: bool,
@@ -21,7 +21,7 @@ pub(super) fn is_stdout(path: &Path) -> bool {
 }
 
 impl Spool {
-    pub(super) fn new(path: &Path) -> Result<Self> {
+    pub(crate) fn new(path: &Path) -> Result<Self> {
         ensure!(!path.is_dir(), "{} is a directory; name a file", path.display());
         let old = fs::symlink_metadata(path).ok();
         let is_stream = is_stdout(path) || old.as_ref().is_some_and(|old| !old.is_file());
@@ -50,7 +50,7 @@ impl Spool {
         self.file.get_ref().reopen().map(BufReader::new)
     }
 
-    pub(super) fn commit(self) -> Result<()> {
+    pub(crate) fn commit(self) -> Result<()> {
         let context = format!("writing {}", self.path.display());
         self.deliver().context(context)
     }

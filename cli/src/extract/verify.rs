@@ -2,7 +2,7 @@
 
 use super::{
     report,
-    rows::{Format, Rows, field_rule},
+    rows::{Format, Rows, field_rule, warn_of_fragments},
     spool::Spool,
 };
 use crate::{
@@ -14,7 +14,7 @@ use cretoai_intake::{FieldRule, profile::Profile};
 use cretoai_verify::{
     Restored,
     audit::Audit,
-    extract::{EXTRACT_MAGIC, Extracted, Summary, parse_time},
+    extract::{EXTRACT_MAGIC, Summary, parse_time},
     read_genesis,
 };
 use serde_json::json;
@@ -140,12 +140,7 @@ impl Export {
         for warning in warnings.into_iter().flatten() {
             eprintln!("cretoai: warning: {warning}");
         }
-        if fragments > 0 {
-            eprintln!(
-                "cretoai: warning: {fragments} rows are of kind `incomplete` or `part`: their \
-                 event crosses an end of the period, or its request failed"
-            );
-        }
+        warn_of_fragments(fragments);
         let text = if json { format!("{}\n", statement(&audit)) } else { audit.to_string() };
         let printed = committed.and_then(|_| report(&text, entries));
         // A gap counts even if nobody reads the output.
@@ -155,23 +150,6 @@ impl Export {
         }
         printed
     }
-}
-
-/// Runs an audit, and writes its entries as CSV for spreadsheets if it succeeds.
-pub(crate) fn with_entries(
-    file: Option<&Path>,
-    audit: impl FnOnce(&mut dyn FnMut(Extracted) -> io::Result<()>) -> Result<Audit>,
-) -> Result<Audit> {
-    let Some(file) = file else { return audit(&mut |_| Ok(())) };
-    let mut spool = Spool::new(file)?;
-    let mut rows = Rows::new(&mut spool, Format::CsvExcel, None)?;
-    let audit = audit(&mut |payload| rows.add(payload))?;
-    rows.finish()?;
-    if let Some(warning) = rows.warning() {
-        eprintln!("cretoai: warning: {}: {warning}", file.display());
-    }
-    spool.commit()?;
-    Ok(audit)
 }
 
 /// The summary as JSON, with the field names of the JavaScript client.

@@ -21,7 +21,7 @@ pub(super) fn doubt(
         let back = (previous.seen_ms - seen_ms) / 1000;
         return Some(format!("this machine's clock went back by {back} s since the last poll"));
     }
-    let is_new = time_ms > 0 && new.anchor != previous.anchor;
+    let is_new = !new.anchor.is_genesis() && new.anchor != previous.anchor;
     let was_watching = seen_ms.saturating_sub(previous.seen_ms) <= delay_ms;
     let age_ms = seen_ms.saturating_sub(time_ms);
     (is_new && was_watching && age_ms > delay_ms).then(|| {

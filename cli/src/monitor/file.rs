@@ -2,7 +2,6 @@
 
 use crate::files;
 use anyhow::{Context, Result, ensure};
-use cretoai_types::Hash;
 use cretoai_verify::anchor::{Anchor, Anchors, MONITOR_HEADER, Observation, RecordProof};
 use std::{
     fs::{self, File},
@@ -14,7 +13,7 @@ pub(super) struct AnchorFile {
     path: PathBuf,
     file: File,
     _lock: File,
-    pub(super) first_chain: Option<Hash>,
+    pub(super) first: Option<Observation>,
     pub(super) last: Option<Observation>,
 }
 
@@ -25,8 +24,9 @@ impl AnchorFile {
         ensure!(
             !conflict.exists(),
             "conflict: an earlier run kept its proofs in {}; if it only reached a wrong server, \
-             move that directory away; otherwise keep it, and start another --file, or another \
-             --name of `audit watch`",
+             move that directory away and delete the file's last line if it is of that server's \
+             chain; otherwise keep both, and start another --file, or another --name of \
+             `audit watch`",
             conflict.display()
         );
         Self::read(path).with_context(|| format!("cannot append to {}", path.display()))
@@ -55,12 +55,12 @@ impl AnchorFile {
             file.seek(SeekFrom::End(0))?;
             writeln!(file, "{}", if end == 0 { MONITOR_HEADER } else { "" })?;
         }
-        let first_chain = text.lines().find_map(parse).map(|it| it.anchor.chain_id);
+        let first = text.lines().find_map(parse);
         Ok(Self {
             path: path.to_owned(),
             file,
             _lock: lock,
-            first_chain,
+            first,
             last: text.lines().rev().find_map(parse),
         })
     }
@@ -78,13 +78,23 @@ impl AnchorFile {
         let written = self.file.write_all(format!("{line}\n").as_bytes());
         let written = written.and_then(|()| self.file.sync_data());
         written.with_context(|| format!("writing {}", self.path.display()))?;
+        self.first.get_or_insert(line);
         Ok(*self.last.insert(line))
     }
 
     /// Returns the directory that holds both proofs. It stops all later runs.
-    pub(super) fn keep_conflict(&self, served: Option<&RecordProof>) -> Result<PathBuf> {
+    pub(super) fn keep_conflict(
+        &mut self,
+        seen: &[Anchor],
+        seen_ms: u64,
+        served: Option<&RecordProof>,
+    ) -> Result<PathBuf> {
         let directory = self.path.with_added_extension("conflict");
         ensure!(self.last.is_some(), "nothing was anchored yet; check --genesis and --server");
+        // An auditor may copy only this file.
+        for anchor in seen {
+            self.append(*anchor, seen_ms, None)?;
+        }
         fs::create_dir_all(&directory)?;
         if let Ok(anchored) = fs::read(self.path.with_added_extension("record")) {
             files::write(&directory.join("anchored.record"), &anchored)?;
@@ -101,7 +111,7 @@ mod tests {
     #![allow(clippy::unwrap_used)]
 
     use super::*;
-    use cretoai_types::Sequence;
+    use cretoai_types::{Hash, Sequence};
 
     #[test]
     fn torn_line_is_replaced_and_any_other_file_is_left_alone() {

@@ -79,8 +79,28 @@ fn new_origin_counts_only_once_the_auditor_has_added_it() {
     let check = format!("check {own} origin-added.zip");
     assert!(audit(&check).1.contains("which is not trusted"));
     assert!(add("nonsense", time).2.contains("NAME+ID+BASE64"));
-    assert!(add(key, time).1.starts_with("from 2026-03-01T00:35:00.000Z on"));
+    assert!(add(key, time).2.contains("counts only from now on"));
     assert!(add(key, "2026-03-02").2.contains("twice"));
     let report = audit(&check).1;
     assert!(report.contains("for origin") && !report.contains("not trusted"), "{report}");
+    // The new log alone has cosignatures throughout, but was added after the period.
+    let (code, report, _) = audit(&format!("check {own} origin-before-its-time.zip"));
+    assert!(code == 3 && report.contains("coverage: 0.00%"), "{report}");
+}
+
+#[test]
+fn status_adds_the_monitors_up_and_projects_the_bundle() {
+    for (name, code, minutes) in [
+        ("monitors-in-turn", 0, 50),
+        ("partial-monitor", 3, 17),
+        ("no-anchors", 3, 0),
+        ("witnesses", 0, 0),
+    ] {
+        let (found, text, _) = audit(&format!("status {name} -ojson"));
+        let status: Value = text.parse().unwrap();
+        assert_eq!((found, status["watchedMs"].as_u64()), (code, Some(minutes * 60_000)), "{name}");
+    }
+    // Four records in an hour are three in the period.
+    assert!(audit("status monitors-in-turn").1.contains("at least 192 bytes"));
+    assert_eq!(audit("status kept-conflict").0, 1);
 }

@@ -7,7 +7,7 @@ Times are minutes.
 import json
 from collections.abc import Iterable
 from dataclasses import dataclass, field
-from itertools import pairwise
+from itertools import combinations, pairwise
 from pathlib import Path
 from random import Random
 
@@ -56,6 +56,15 @@ class Observer:
                 found = dict.fromkeys(records(fork), (previous, minute)) | found
             previous, known = minute, fork
         return found
+
+    def overdue(self) -> set[bytes]:
+        """The heads that were still absent more than the delay after their dates."""
+        first, heads = self.first_seen(), ((minute, fork.newest()) for minute, fork in self.seen)
+        return {
+            key
+            for minute, (_, _, key, time) in heads
+            if key in first and first[key][1] == minute and time < at(START - DELAY - 5)
+        }
 
 
 class History:
@@ -189,7 +198,9 @@ class History:
         """The records that a monitor or two witnesses saw appear, and that the extract lacks."""
         each = [observer.first_seen() for observer in self.monitors + self.witnesses]
         shown = {key for key, time in records(self.handed).items() if at(START) <= time < at(END)}
-        omitted = set()
+        omitted, overdue = set(), set().union(*(monitor.overdue() for monitor in self.monitors))
+        for one, other in combinations(self.witnesses, 2):
+            overdue |= one.overdue() & other.overdue()
         for record in set().union(*each) - shown:
             sightings = [found.get(record, (None, LAST)) for found in each]
             appeared = [
@@ -197,7 +208,8 @@ class History:
                 for previous, minute in sightings
             ]
             monitors, witnesses = appeared[: len(self.monitors)], appeared[len(self.monitors) :]
-            is_exempt = min(minute for _, minute in sightings) <= START + DELAY
+            first = min(minute for _, minute in sightings)
+            is_exempt = first <= START + DELAY and (first <= START or record not in overdue)
             if not is_exempt and (any(monitors) or sum(witnesses) >= 2):
                 omitted.add(record)
         return omitted

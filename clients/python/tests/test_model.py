@@ -12,7 +12,9 @@ from pathlib import Path
 import pytest
 from cretoai import Conflict, audit_bundle
 from cretoai.bundle import UNSPANNED
-from owners import History
+from forger import at
+from owners import DELAY, History
+from schemes import MOVES, Scheme
 
 HISTORIES = int(os.environ.get("CRETO_HISTORIES", "100"))
 SEED = int(os.environ.get("CRETO_SEED", "0"))
@@ -20,15 +22,14 @@ SEED = int(os.environ.get("CRETO_SEED", "0"))
 EACH_VERDICT = range(10)
 # Rare histories: only the rule for a head that is dated before the period exposes their owners.
 BACKDATED = (189, 515, 519, 733)
-Outcome = tuple[History, Path, str, list]
+Outcome = tuple[History | Scheme, Path, str, list]
 
 
-@pytest.fixture(scope="module")
-def outcomes(tmp_path_factory: pytest.TempPathFactory) -> list[Outcome]:
+def audit_all(root: Path, kind: type[History | Scheme], seeds: set[int]) -> list[Outcome]:
     """For each seed: the history, its directory, Python's report or conflict, and the audits."""
-    found, root = [], tmp_path_factory.mktemp("histories")
-    for seed in sorted({*range(SEED, SEED + HISTORIES), *EACH_VERDICT, *BACKDATED}):
-        history, directory = History(seed), root / str(seed)
+    found = []
+    for seed in sorted(seeds):
+        history, directory = kind(seed), root / str(seed)
         history.write(directory)
         try:
             result = audit_bundle(directory, directory / "bundle.zip")
@@ -36,6 +37,37 @@ def outcomes(tmp_path_factory: pytest.TempPathFactory) -> list[Outcome]:
         except Conflict as conflict:
             found.append((history, directory, str(conflict), []))
     return found
+
+
+@pytest.fixture(scope="module")
+def outcomes(tmp_path_factory: pytest.TempPathFactory) -> list[Outcome]:
+    seeds = {*range(SEED, SEED + HISTORIES), *EACH_VERDICT, *BACKDATED}
+    return audit_all(tmp_path_factory.mktemp("histories"), History, seeds)
+
+
+@pytest.fixture(scope="module")
+def schemes(tmp_path_factory: pytest.TempPathFactory) -> list[Outcome]:
+    seeds = {*range(SEED, SEED + HISTORIES // 4), *range(4 * len(MOVES))}
+    return audit_all(tmp_path_factory.mktemp("schemes"), Scheme, seeds)
+
+
+@pytest.mark.parametrize("move", [move for move in MOVES if move != "lost log"])
+def test_owner_who_hides_a_record_that_was_seen_fails_the_strict_check(schemes, move) -> None:
+    cheats = [outcome for outcome in schemes if outcome[0].move == move and outcome[0].omitted()]
+    assert cheats
+    for scheme, directory, report, audits in cheats:
+        assert not (audits and audits[0].is_complete), f"{directory}: {report}"
+        # A withheld log causes only a warning while a monitor covers the period.
+        if not {"policy", "0.anchors"} <= set(scheme.files):
+            assert not audits or audits[0].verdict != "witnessed", f"{directory}: {report}"
+
+
+def test_lost_log_costs_only_the_unmonitored_time_until_the_auditor_was_told(schemes) -> None:
+    for scheme, directory, report, audits in (found for found in schemes if found[0].is_honest):
+        assert bool(audits[0].gaps) != ("0.anchors" in scheme.files), f"{directory}: {report}"
+        first, last = scheme.split - DELAY - scheme.interval, scheme.told + scheme.interval
+        for kind, from_ms, to_ms in audits[0].gaps:
+            assert kind == "unwitnessed" and at(first) <= from_ms < to_ms <= at(last), directory
 
 
 def test_extract_without_a_record_that_was_seen_to_appear_is_not_witnessed(outcomes) -> None:
@@ -62,8 +94,8 @@ def test_honest_owner_has_gaps_only_for_restores_and_where_nobody_watched(outcom
 
 
 @pytest.mark.skipif("CRETO_CLI" not in os.environ, reason="CRETO_CLI names the program cretoai")
-def test_rust_agrees(outcomes) -> None:
-    for _, directory, report, audits in outcomes:
+def test_rust_agrees(outcomes, schemes) -> None:
+    for _, directory, report, audits in outcomes + schemes:
         command = [os.environ["CRETO_CLI"], "audit", "check", directory, directory / "bundle.zip"]
         result = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
         if audits:
@@ -74,7 +106,8 @@ def test_rust_agrees(outcomes) -> None:
 
 
 @pytest.mark.skipif("CRETO_JS" not in os.environ, reason="CRETO_JS names the JavaScript client")
-def test_javascript_agrees(outcomes) -> None:
+def test_javascript_agrees(outcomes, schemes) -> None:
+    outcomes = outcomes + schemes
     command = ["node", f"{os.environ['CRETO_JS']}/test/bundles.js"]
     directories = "\n".join(str(directory) for _, directory, *_ in outcomes)
     output = subprocess.check_output(command, input=directories, text=True, timeout=60 + HISTORIES)

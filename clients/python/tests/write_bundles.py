@@ -7,7 +7,11 @@ import contextlib
 import io
 import json
 import shutil
+import tempfile
+import zlib
+from base64 import b64encode
 from collections.abc import Mapping
+from hashlib import sha256
 from pathlib import Path
 from typing import Any
 from zipfile import ZIP_BZIP2, ZIP_STORED
@@ -21,12 +25,27 @@ from write_extracts import envelope
 BUNDLES = Path(__file__).parents[2] / "vectors" / "bundles"
 SETTINGS = {"version": 1, "topics": ["audit"], "sinceMs": at(10), "untilMs": at(60)}
 POLICY = f"log {LOG.text}\nwitness a {ONE.text}\nwitness b {TWO.text}\ngroup g all a b\nquorum g\n"
+REPORTED = ["population", "two-topics", "open-period", "idle-copy", "origin-added", "restore"]
+REPORTED += ["test-event-late", "conflict-in-one", "kept-conflict", "look-alike"]
 index: dict[str, object] = {}
 
 
 def run(name: str, *more: str) -> tuple[int, str]:
     with contextlib.redirect_stdout(io.StringIO()) as out, contextlib.redirect_stderr(out):
         return command(["audit", "check", name, f"{name}.zip", *more]), out.getvalue()
+
+
+def expected_reports() -> dict[str, object]:
+    """The evidence reports of `REPORTED`, without their program and date."""
+    reports = {}
+    for name in REPORTED:
+        with tempfile.TemporaryDirectory() as directory:
+            run(name, f"--report={directory}/out", "--sample=5", "--seed=2026")
+            report = json.loads(Path(directory, "out/report.json").read_text())
+            page = Path(directory, "out/report.html").read_text()
+        page = page.replace(report.pop("program"), "").replace(report.pop("checkedAt"), "")
+        reports[name] = {"json": report, "htmlSha256": sha256(page.encode()).hexdigest()}
+    return reports
 
 
 def main() -> None:
@@ -41,6 +60,7 @@ def main() -> None:
         phrase: str,
         own: Mapping[str, str],
         members: Mapping[str, bytes] | bytes = honest,
+        chain: Chain = chain,
         **settings: object,
     ) -> None:
         text = json.dumps(SETTINGS | {"maxDelayMs": 900_000} | settings)
@@ -116,6 +136,7 @@ def main() -> None:
     # The first log's key is lost after minute 32, and the second log counts from minute 35.
     new_log = Signer(f"{ORIGIN}/2", 1)
     added: dict[str, Any] = {"origins": [{"key": new_log.text, "sinceMs": at(35)}]}
+    added["origins"][0]["addedMs"] = at(33)
     old = "".join(witnessed(steady[:7], ONE, TWO).splitlines(True)[:-1])
     new = witnessed(steady[7:], ONE, TWO, log=new_log)
     both = logged(new + witnessed(steady[:7], ONE, TWO))
@@ -130,6 +151,11 @@ def main() -> None:
     case("origins-overlap", 0, good, policy, logged(complete + log), **added)
     case("origin-before-its-time", 3, "coverage: 50.00%", policy, logged(complete), **added)
     case("origin-after-its-time", 3, "coverage: 50.00%", policy, logged(log), **added)
+    # The owner has had both logs cosigned, and chooses one after the period.
+    claim = {"key": new_log.text, "sinceMs": at(1)}
+    chosen = [claim | {"addedMs": at(90)}]
+    case("origin-added-afterwards", 3, "coverage: 0.00%", policy, logged(complete), origins=chosen)
+    case("origin-undated", 0, "does not say when", policy, logged(complete), origins=[claim])
     other_history = witnessed(forked[6:], ONE, TWO, log=new_log)
     case("origin-in-conflict", 1, "conflict with", policy, logged(other_history + log), **added)
     case("origin-twice-in-a-file", 1, "is damaged", policy, logged(log + log))
@@ -145,8 +171,32 @@ def main() -> None:
     case("not-a-zip", 1, "not a ZIP file", whole, true.file())
     case("cut-short", 1, "cut short", whole, bundle(honest)[:-30])
     repacked = {"march/1.extract": true.file(), "__MACOSX/march/._1.extract": b"x", "a.txt": b""}
-    case("repacked", 0, good, whole, bundle(repacked, ZIP_STORED))
+    case("repacked", 0, "ignored: the bundle's \"a.txt\"", whole, bundle(repacked, ZIP_STORED))
     case("bzip2", 1, "compress", whole, bundle(honest, ZIP_BZIP2))
+    packed, stored = bundle(honest), bundle(honest, ZIP_STORED)
+    twice = bundle(honest | {"2.extract": true.file()}).replace(b"2.extract", b"1.extract")
+    case("name-twice", 1, "two files of one name", whole, twice)
+    case("joined-archives", 1, "several ZIP files", whole, stored + packed)
+    commented = stored[:-2] + len(packed).to_bytes(2, "little") + packed
+    case("archive-in-the-comment", 1, "several ZIP files", whole, commented)
+    case("leading-bytes", 1, "other data before", whole, b"mail\n" + packed)
+    checksum = zlib.crc32(honest["1.extract"]).to_bytes(4, "little")
+    case("wrong-checksum", 1, "1.extract", whole, packed.replace(checksum, bytes(4)))
+    case("zipped-twice", 1, "unpack it once", whole, {"audit.zip": packed})
+    strays = whole | {"test-events.jsonl.txt": "x", "b/b.anchors": fork, "a.anchors.lock": "x"}
+    strays["test-events.jsonl"] = '{"topic": "Audit", "text": "probe-7f3a", "timeMs": 1}'
+    extra = bundle(honest | {"2.extract": true.file(topic="other"), "Pr\u00fcfung.csv": b"x"})
+    case("ignored-files", 0, "ignored: the directory's \"b\"", strays, extra + bytes(512))
+    case("blank-lines", 1, "blank or short lines", policy, logged(log + "\n" * 1000))
+    case("oversized-anchors", 1, "the period allows", policy, logged(log + " " * (18 << 20)))
+
+    # In the period's first minutes, a record appears that is dated a day earlier.
+    quiet = Fork(Chain(name="payments", created_ms=at(-3000))).add(-2000)
+    moved = quiet.add(-1430, event("hidden")).add(61)
+    own = {"a.anchors": monitored(quiet.seen(7, 12) + moved.seen(*range(17, 63, 5)))}
+    case("backdated-at-the-start", 3, "audit: late", own, {"1.extract": moved.file()}, quiet.chain)
+    zero = Fork(chain).add(-at(0) / 60_000, event("hidden"))
+    case("dated-zero", 3, "audit: late", whole | {"b.anchors": monitored([(33, zero.newest())])})
 
     digests = base.add(30, envelope(b"", '"hmacsha256":"ab"')).add(61)
     own = {"a.anchors": monitored(digests.seen(*range(2, 63, 5)))}
@@ -165,7 +215,40 @@ def main() -> None:
 
     case("test-event", 0, "test events found: 1 of 1", probe("probe-7f3a", 14))
     case("idle-copy", 3, "audit: missing", probe("probe-0000", 14))
-    case("test-event-at-the-end", 0, good, probe("probe-0000", 59))
+    case("test-event-at-the-end", 0, "may be stored after", probe("probe-0000", 59))
+    case("test-event-outside", 0, "outside the period", probe("probe-0000", 5))
+    case("test-event-late", 0, "stored 31 min later, which exceeds", probe("logout", 14))
+    wide = "Z\u00fcrich-0008".encode("utf-16-le")
+    spellings = {
+        "REF/77/0001": rb'{"ref":"REF\/77\/0001"}',
+        "Gr\u00f6\u00dfe-0002": rb'{"ref":"Gr\u00f6\u00DFe-0002"}',
+        "A&B+\U0001f600-0003": rb'{"ref":"A\u0026B\u002B\ud83d\ude00-0003"}',
+        "HQ\\nina-0004": rb'{"log":"{\"user\":\"HQ\\\\nina-0004\"}"}',
+        "Ticket 0005": b"\x1b[1mTICKET\x1b[0m 0005",
+        "subject-0006": envelope(b"", '"subject":"subject-0006"', '"hmacsha256":"ab"'),
+        "label-0007": envelope(b"x", r'"attributes":"{\"a\":\"label-0007\"}"', '"data":"x"'),
+        "Z\u00fcrich-0008": envelope(
+            wide, f'"data_base64":"{b64encode(wide).decode()}"', kind="text/plain; charset=utf-16le"
+        ),
+        "Caf\u00e9-0009": b"Caf\xe9-0009",
+    }
+    spelt = base.add(30, *spellings.values()).add(61)
+    noted = (json.dumps({"topic": "audit", "text": text, "timeMs": at(29)}) for text in spellings)
+    own = {"a.anchors": monitored(spelt.seen(*range(2, 63, 5)))}
+    own["test-events.jsonl"] = "\n".join(noted)
+    case("test-events-encoded", 0, "found: 9 of 9", own, {"1.extract": spelt.file()})
+
+    # Two months, more senders than a page lists, and events in parts: whole, cut and stray.
+    head = b'{"specversion":"1.0","type":"ai.creto.entry.part.v1"'
+    parts = [b'%b,"id":"a-%d.0","data_base64":"YQ=="}' % (head, nth) for nth in range(3)]
+    large = [envelope(b"a", f'"parts":"{quiet.id(("audit", part, 0)).hex()}"') for part in parts]
+    login = '{"user":"u%d","action":"login","status":"ok","target":"crm","ip":"192.0.2.1"}'
+    logins = [event(login % nth, f"<app-{nth % 14}>") for nth in range(30)]
+    mixed = quiet.add(-21, parts[0]).add(-5, large[0], *logins[:9], b"=1+1")
+    mixed = mixed.add(30, *parts[1:], large[1], *logins[9:]).add(61)
+    own = {"a.anchors": monitored(mixed.seen(*range(-23, 63, 5)))}
+    members = {"1.extract": mixed.file(-20)}
+    case("population", 0, "holds 33 entries", own, members, quiet.chain, sinceMs=at(-20))
 
     new = base.restore(40).add(41).add(61)
     own = {"a.anchors": monitored(steady[:8] + new.seen(42, 52, 62))}
@@ -174,6 +257,7 @@ def main() -> None:
     other = Fork(Chain(name="payments", created_ms=at(-1))).add(1).add(61)
     members = {"1.extract": other.file(), "1.genesis": other.chain.genesis}
     case("other-chain", 1, "does not continue", {}, members)
+    Path("reports.json").write_text(json.dumps(expected_reports(), indent=1) + "\n")
     lines = [f"{json.dumps(name)}: {json.dumps(value)}" for name, value in index.items()]
     Path("index.json").write_text("{\n" + ",\n".join(lines) + "\n}\n")
 

@@ -28,6 +28,8 @@ import { textOf } from "./policy.js";
 /** @typedef {(nth: number, line: string, isTorn: boolean) => void} LineReader */
 
 const MAX_LINE = 16 << 10;
+// Only headers and blank lines are shorter. Their limit ties the work to the size of a file.
+const [SHORT_LINE, MAX_SHORT_LINES] = [64, 1000];
 // 28 years at one a minute.
 const MAX_LEAVES = 15_000_000;
 const MAX_UTF16 = 256 << 20;
@@ -149,7 +151,7 @@ function witnessed(file, startLine, start, policy) {
 async function readLines(source, read, onRead) {
   const digest = await hashes.createSha256();
   const decoder = new TextDecoder("utf-8", { ignoreBOM: true });
-  let [nth, blank, size] = [0, 0, 0];
+  let [nth, blank, size, short] = [0, 0, 0, 0];
   /** @type {Uint8Array} */
   let rest = new Uint8Array(0);
   /** @type {Uint8Array[] | undefined} */
@@ -159,6 +161,8 @@ async function readLines(source, read, onRead) {
     let end = bytes.length;
     while (SPACES.includes(bytes[end - 1] ?? 0)) end -= 1;
     nth += 1;
+    short += Number(end < SHORT_LINE);
+    if (short > MAX_SHORT_LINES) refuse(`it has more than ${MAX_SHORT_LINES} blank or short lines`);
     if (nth > 1 && (bytes.length + 1 >= MAX_LINE || (end && blank))) damaged(blank || nth);
     // Each line is decoded by itself, or its substrings would keep the whole chunk alive.
     if (nth === 1) read(nth, textOf(bytes.subarray(0, end)), isTorn);

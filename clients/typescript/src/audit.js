@@ -67,11 +67,18 @@ const EVIDENCE = ["pin", "epochs", "earlier", "restored", "nowMs"];
  * @property {number} idleFromMs The start of the longest interval without a payload of any topic.
  * @property {number} idleToMs
  * @property {TestEvent[]} missingTestEvents
+ * @property {TestResult[]} testEvents
  * @property {string[]} witnesses
  * @property {{ name: string, sha256: string }[]} files The hashes of the inputs.
  * @property {string[]} notes
  * @property {string[]} warnings
  * @property {string} report All lines that `cretoai verify` prints.
+ */
+
+/**
+ * What became of a test event: `found`, `late`, `missing`, `pending` or `outside`.
+ *
+ * @typedef {TestEvent & { status: string, delayMs: number | null, message: string }} TestResult
  */
 
 const REASONS = {
@@ -202,6 +209,28 @@ function* timeWarnings(timeMs, isChecked, nowMs = Date.now()) {
   }
 }
 
+/**
+ * @param {Scan} scan
+ * @param {number} maxDelayMs
+ * @returns {TestResult[]}
+ */
+function judgeTestEvents({ testEvents, start, end }, maxDelayMs) {
+  return testEvents.map(({ text, timeMs, delayMs }) => {
+    const isStored = Number.isFinite(delayMs);
+    let [status, fate] = ["missing", "is in no entry"];
+    if (timeMs < start || timeMs >= end) {
+      [status, fate] = ["outside", "does not count: it is outside the period"];
+    } else if (isStored) {
+      status = delayMs > maxDelayMs ? "late" : "found";
+      fate = `was stored ${span(Math.abs(delayMs))} ${delayMs < 0 ? "earlier" : "later"}`;
+    } else if (end - timeMs <= maxDelayMs) {
+      [status, fate] = ["pending", "does not count: it may be stored after the period"];
+    }
+    const message = `test event ${quoted(text)} of ${at(timeMs)} ${fate}`;
+    return { text, timeMs, status, delayMs: isStored ? delayMs : null, message };
+  });
+}
+
 /** @param {AuditOptions} options */
 async function readFiles({ anchors = {}, policy }) {
   const parsed = policy == null ? undefined : new Policy(policy);
@@ -281,13 +310,15 @@ export function judge(scan, files, { maxDelayMs, nowMs, notes, warnings, isKept 
       warnings.push("the policy has disjoint quorums, which can vouch for two histories");
     }
   }
-  // An event that was announced near the end may have arrived after it.
-  const due = scan.testEvents.filter(
-    ({ timeMs }) => scan.start <= timeMs && timeMs < scan.end - maxDelayMs,
-  );
-  const missing = due.filter(({ text }) => scan.unseen.has(text));
+  const testEvents = judgeTestEvents(scan, maxDelayMs);
+  const due = testEvents.filter(({ status }) => ["found", "late", "missing"].includes(status));
+  const missing = due.filter(({ status }) => status === "missing");
   if (due.length > 0) {
     notes.push(`test events found: ${due.length - missing.length} of ${due.length}`);
+  }
+  for (const { status, message } of testEvents) {
+    if (status === "late") warnings.push(`${message}, which exceeds the maximum delay`);
+    else if (status !== "missing") notes.push(message);
   }
   if (scan.start < scan.beganMs) {
     warnings.push(`the period starts before the chain began, at ${at(scan.beganMs)}`);
@@ -317,7 +348,7 @@ export function judge(scan, files, { maxDelayMs, nowMs, notes, warnings, isKept 
     idleToMs: scan.idle[1],
     missingTestEvents: missing.map(({ text, timeMs }) => ({ text, timeMs })),
     files: hashed.map(({ name, sha256 }) => ({ name, sha256 })),
-    isComplete, restores, gaps, witnesses, notes, warnings,
+    isComplete, restores, gaps, witnesses, notes, warnings, testEvents,
   };
   // The text has this warning already, in the extract's own lines.
   const openEnd = openEndWarnings(scan.extract);

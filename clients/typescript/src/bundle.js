@@ -9,7 +9,7 @@ import { readRanges } from "./anchors.js";
 import { only } from "./arguments.js";
 import { checkScope, judge } from "./audit.js";
 import { isSpanned } from "./coverage.js";
-import { quoted, refuse, rethrowAs } from "./encoding.js";
+import { hashes, quoted, refuse, rethrowAs } from "./encoding.js";
 import { headOfExtract } from "./extract.js";
 import { decodeReceipt } from "./files.js";
 import { Conflict } from "./history.js";
@@ -32,6 +32,9 @@ import { membersOf, readMember } from "./zip.js";
  */
 
 const MAX_GENESIS = 1 << 20;
+const HASHED =
+  /^(audit\.json|genesis|policy|test-events\.jsonl)$|\.conflict\/(anchored|served)\.record$/;
+const ANCHORS = /^[^./][^/]*\.anchors$/;
 const UNSPANNED =
   "the witnessed anchors are absent or do not span the period, so a conflict that only " +
   "witnesses saw may be hidden";
@@ -43,7 +46,20 @@ const label = (/** @type {Member} */ member) => `the bundle's ${quoted(member.na
 const isTime = (/** @type {any} */ value) => Number.isSafeInteger(value) && value >= 0;
 const isText = (/** @type {unknown} */ value) => typeof value === "string" && value !== "";
 const isOrigin = (/** @type {any} */ value) =>
-  isText(value?.key) && isTime(value.sinceMs) && Object.keys(value).length === 2;
+  isText(value?.key) &&
+  [value.sinceMs, value.addedMs ?? 0].every(isTime) &&
+  Object.keys(value).every((name) => ["key", "sinceMs", "addedMs"].includes(name));
+
+/**
+ * The most bytes of anchors: a leaf for each second, and signatures, which hardly compress.
+ *
+ * @param {{ sinceMs?: number, untilMs?: number }} period
+ * @param {number} packed
+ */
+function maxAnchorBytes({ sinceMs = 0, untilMs = Infinity }, packed) {
+  const seconds = Math.floor(Math.max(untilMs - sinceMs, 0) / 1000);
+  return (16 << 20) + Math.min(200 * seconds, 512 << 20) + 4 * packed;
+}
 
 /** @param {string} text */
 function parseJson(text) {
@@ -62,11 +78,12 @@ function parseJson(text) {
 const naming = (name, read) => read().catch((error) => rethrowAs(name, error));
 
 /**
- * Reads all that the auditor trusts, except the anchors.
+ * Reads all that the auditor trusts.
  *
  * @param {Record<string, Blob>} files
+ * @param {(bytes: number) => unknown} onRead
  */
-async function readDirectory(files) {
+export async function readDirectory(files, onRead) {
   const { "audit.json": settings, "test-events.jsonl": tests, genesis, policy } = files;
   if (!settings || !genesis) {
     refuse("the directory has no audit.json or genesis; make it with `cretoai audit init`");
@@ -80,10 +97,6 @@ async function readDirectory(files) {
   if (version !== 1 || !hasTopics || !hasTimes || !hasOrigins || Object.keys(unknown).length > 0) {
     refuse("audit.json is damaged, or of a later version");
   }
-  for (const path of Object.keys(files).sort()) {
-    const [, name] = /^([^/]*\.anchors\.conflict)(\/|$)/.exec(path) ?? [];
-    if (name) throw Conflict.kept(name);
-  }
   const lines = tests ? textOf(await bytesOf(tests)).split("\n") : [];
   const events = lines.flatMap((line, nth) => {
     if (!line.trim()) return [];
@@ -91,15 +104,48 @@ async function readDirectory(files) {
     if (isText(topic) && isText(text) && isTime(timeMs)) return { topic, text, timeMs };
     return refuse(`line ${nth + 1} of test-events.jsonl is damaged`);
   });
-  const later = origins.map(({ key, sinceMs }) => ({ log: Key.parse(key), sinceMs }));
+  const later = origins.map(({ key, sinceMs, addedMs }) => {
+    // An owner with two cosigned logs must not choose between them afterwards.
+    return { log: Key.parse(key), sinceMs: Math.max(sinceMs, addedMs ?? 0), addedMs };
+  });
   if (later[0] && !policy) refuse("a later origin needs a policy in the directory");
+  const policies = policy ? Policy.withOrigins(await bytesOf(policy), later) : [];
   return {
     topics: /** @type {string[]} */ (topics),
     period: { sinceMs: sinceMs ?? undefined, untilMs: untilMs ?? undefined },
     genesis: await naming("genesis", async () => verifiedGenesis(await bytesOf(genesis))),
-    policies: policy ? Policy.withOrigins(await bytesOf(policy), later) : [],
-    maxDelayMs, events, later,
+    ...(await readKeptFiles(files, policies, onRead)),
+    policies, maxDelayMs, events, later,
   };
+}
+
+/**
+ * Reads the directory's anchors, hashes the files that count, and names the others.
+ *
+ * @param {Record<string, Blob>} files
+ * @param {Policy[]} policies
+ * @param {(bytes: number) => unknown} onRead
+ */
+async function readKeptFiles(files, policies, onRead) {
+  const anchors = [];
+  const inputs = [];
+  /** @type {Set<string>} */
+  const ignored = new Set();
+  let conflict;
+  for (const [name, blob] of Object.entries(files).sort(([a], [b]) => (a < b ? -1 : 1))) {
+    const [top = ""] = name.split("/");
+    if (top.endsWith(".anchors.conflict")) conflict ??= top;
+    if (ANCHORS.test(name)) {
+      const ranges = await naming(name, () => readRanges(blob, policies, onRead));
+      anchors.push(...named(name, ranges));
+      inputs.push({ name, sha256: ranges[0]?.sha256 });
+    } else if (!HASHED.test(top) && !/\.anchors\.(lock|record|conflict)$/.test(top)) {
+      ignored.add(top);
+    } else if (HASHED.test(name)) {
+      inputs.push({ name, sha256: bytesToHex(hashes.sha256(await bytesOf(blob))) });
+    }
+  }
+  return { anchors, inputs, conflict, ignored: [...ignored].sort() };
 }
 
 /**
@@ -189,24 +235,51 @@ class Bundle {
  */
 export async function auditBundle(directory, file, options = {}) {
   const { nowMs, onEntry, onProgress } = only(options, ["nowMs", "onEntry", "onProgress"]);
-  const { topics, genesis, policies, maxDelayMs, events, ...own } = await readDirectory(directory);
-  const [policy] = policies;
-  const kept = Object.entries(directory).filter(([name]) => /^[^./][^/]*\.anchors$/.test(name));
-  let [done, period] = [0, own.period];
+  const onRead = progressOf(directory, file, onProgress);
+  return judgeBundle(await readDirectory(directory, onRead), file, [], { nowMs, onEntry, onRead });
+}
+
+/**
+ * Returns a function that turns the sizes of reads into the share of all bytes.
+ *
+ * @param {Record<string, Blob>} directory
+ * @param {Blob} file
+ * @param {(share: number) => unknown} [onProgress]
+ */
+export function progressOf(directory, file, onProgress) {
+  const kept = Object.entries(directory).filter(([name]) => ANCHORS.test(name));
   const total = kept.reduce((sum, [, blob]) => sum + blob.size, file.size);
-  const onRead = (/** @type {number} */ bytes) => onProgress?.((done += bytes) / total);
-  const files = [];
-  for (const [name, blob] of kept.sort(([a], [b]) => (a < b ? -1 : 1))) {
-    files.push(...named(name, await naming(name, () => readRanges(blob, policies, onRead))));
-  }
+  let done = 0;
+  return (/** @type {number} */ bytes) => onProgress?.((done += bytes) / total);
+}
+
+/**
+ * Adds to `notes` as it goes, so that the report of a failure has them too.
+ *
+ * @param {Awaited<ReturnType<typeof readDirectory>>} own
+ * @param {Blob} file
+ * @param {string[]} notes
+ * @param {{ nowMs?: number, onEntry?: (topic: string, entry: Entry) => unknown,
+ *   onRead: (bytes: number) => unknown }} options
+ * @returns {Promise<BundleAudit>}
+ */
+export async function judgeBundle(own, file, notes, { nowMs, onEntry, onRead }) {
+  if (own.conflict) throw Conflict.kept(own.conflict);
+  const { topics, genesis, policies, maxDelayMs, events } = own;
+  const [[policy], files] = [policies, [...own.anchors]];
+  let { period } = own;
   const bundle = new Bundle(file, await membersOf(file));
-  const [notes, [log, second]] = [/** @type {string[]} */ ([]), bundle.members(".anchors")];
+  const [log, second] = bundle.members(".anchors");
   for (const { log, sinceMs } of own.later) {
     notes.push(`from ${date(BigInt(sinceMs))} on, the directory trusts log ${log.label}`);
   }
   if (second) refuse("the bundle has more than one file of anchors");
   if (log && policy) {
     const read = async () => {
+      const limit = maxAnchorBytes(period, log.size);
+      if (log.unpacked > limit) {
+        refuse(`it unpacks to more than the ${limit} bytes that the period allows`);
+      }
       const ranges = await readRanges(readMember(file, log, onRead), policies);
       if (ranges[0]?.policy) return ranges;
       return refuse("its anchors are unsigned, and count only in the auditor's directory");
@@ -221,12 +294,26 @@ export async function auditBundle(directory, file, options = {}) {
     notes.push("the directory leaves the period open, so check the one that the owner chose");
   }
   const [chains, extracts] = [await bundle.chains(genesis), await bundle.extracts()];
+  const used = [log, ...topics.map((topic) => extracts.get(topic)?.member)];
+  used.push(...bundle.members(".genesis"));
+  const unused = bundle.all.filter((member) => !used.includes(member) && !/\/$/.test(member.name));
+  notes.push(...unused.map((member) => `ignored: ${label(member)}`));
+  notes.push(...own.ignored.map((name) => `ignored: the directory's ${quoted(name)}`));
+  for (const { text } of events.filter(({ topic }) => !topics.includes(topic))) {
+    notes.push(`ignored: test event ${quoted(text)} of another topic`);
+  }
+  const hint = bundle.members(".zip")[0] ? "; it holds a ZIP file, so unpack it once" : "";
+  const undated = own.later.filter(({ addedMs }) => addedMs == null).map(
+    ({ log }) =>
+      `the directory does not say when log ${log.label} was added, so the owner may have chosen ` +
+      "it afterwards",
+  );
   const wanted = new Set(files.flatMap(({ leaves }) => leaves.map((leaf) => leaf.sequence)));
   /** @type {Audit[]} */
   const audits = [];
   for (const topic of topics) {
     const { member, chainId } =
-      extracts.get(topic) ?? refuse(`the bundle has no extract of topic ${quoted(topic)}`);
+      extracts.get(topic) ?? refuse(`the bundle has no extract of topic ${quoted(topic)}${hint}`);
     const scan = await naming(label(member), async () => {
       const chain = chains.get(chainId) ?? refuse("its chain does not continue the directory's");
       const source = readMember(file, member, onRead);
@@ -241,7 +328,7 @@ export async function auditBundle(directory, file, options = {}) {
     period = { sinceMs: scan.extract.sinceMs, untilMs: scan.extract.untilMs };
     const restored = `chain ${chainId} was restored from the directory's, by the bundle's word`;
     if (chains.get(chainId) !== genesis && !notes.includes(restored)) notes.push(restored);
-    const warnings = policy && !isSpanned(scan, files) ? [UNSPANNED] : [];
+    const warnings = undated.concat(policy && !isSpanned(scan, files) ? [UNSPANNED] : []);
     audits.push(judge(scan, files, { maxDelayMs, nowMs, notes: [], warnings, isKept: true }));
   }
   const isFound = (/** @type {string} */ kind) => audits.some((audit) => audit.verdict === kind);

@@ -4,9 +4,9 @@
  * @module
  */
 
-import { utf8ToBytes } from "@noble/hashes/utils.js";
 import { walkExtract } from "./extract.js";
 import { History } from "./history.js";
+import { TestSearch } from "./test-events.js";
 
 /** @import { Entry } from "./envelope.js" */
 /** @import { Source } from "./extract.js" */
@@ -24,22 +24,9 @@ import { History } from "./history.js";
 
 // Entries of further senders count only towards the total.
 const MAX_SENDERS = 1000;
-// Longer entries are not searched for test events.
-const MAX_SEARCHED = 64 << 10;
 
 /** @param {...Interval} intervals */
 const longest = (...intervals) => intervals.reduce((a, b) => (b[1] - b[0] > a[1] - a[0] ? b : a));
-
-/**
- * @param {Uint8Array} data
- * @param {Uint8Array} text
- */
-function contains(data, text) {
-  for (let at = data.indexOf(text[0] ?? 0); at >= 0; at = data.indexOf(text[0] ?? 0, at + 1)) {
-    if (text.every((byte, nth) => data[at + nth] === byte)) return true;
-  }
-  return false;
-}
 
 /** The records that executed a payload. Observers anchor only those. */
 class Heads {
@@ -108,7 +95,7 @@ class Tally {
 export async function scanExtract(source, genesis, wanted, options) {
   const { pin, epochs, onEntry, testEvents = [] } = options;
   const [tally, heads] = [new Tally(), new Heads()];
-  const unseen = new Map(testEvents.map(({ text }) => [text, utf8ToBytes(text)]));
+  const search = new TestSearch(testEvents);
   /** @type {Anchor[]} */
   const points = [];
   /** @type {Map<number, Run>} */
@@ -128,11 +115,10 @@ export async function scanExtract(source, genesis, wanted, options) {
       runs.set(points.length, run);
     },
     onEntry(entry) {
-      const { kind, data } = entry;
       tally.add(entry);
-      if (kind !== "part") run.entries += 1;
-      if (kind !== "part" && data && data.length <= MAX_SEARCHED) {
-        for (const [text, bytes] of unseen) if (contains(data, bytes)) unseen.delete(text);
+      if (entry.kind !== "part") {
+        run.entries += 1;
+        search.add(entry);
       }
       return onEntry?.(entry);
     },
@@ -144,13 +130,12 @@ export async function scanExtract(source, genesis, wanted, options) {
   const start = extract.sinceMs || (beganMs < end ? beganMs : 0);
   const history = new History(chains, [first, ...points, last], extract.restores);
   return {
-    extract, first, last, beganMs, start, end, areDatesChecked, sha256, history, testEvents,
+    extract, first, last, beganMs, start, end, areDatesChecked, sha256, history,
     /** The newest record before the period that may have executed a payload. */
     floor: heads.before || first.sequence - 1n,
     hasFloor: heads.before > 0n,
     idle: heads.longestIdle([start, end]),
-    /** The texts of the test events that no entry contains. */
-    unseen: new Set(unseen.keys()),
+    testEvents: search.events,
     /**
      * As `History.relate`, which does not know the hash before the first record.
      *

@@ -43,6 +43,13 @@ const keyOf = ({ chainId, sequence, timeMs, chainHash }) =>
   `${chainId} ${sequence} ${timeMs} ${chainHash}`;
 
 /**
+ * Whether it is not the anchor of an empty chain. A record can be dated 0 too.
+ *
+ * @param {Anchor} anchor
+ */
+const isRecord = ({ timeMs, chainHash, chainId }) => timeMs > 0 || chainHash !== chainId;
+
+/**
  * The longest subsequence whose clock never goes back, which leaves out its outliers.
  *
  * @param {Sightings} sightings
@@ -132,7 +139,18 @@ export class Comparison {
     const isCompared = (/** @type {number} */ nth) =>
       ["same", "lost"].includes(this.#relations[first + nth] ?? "");
     const leaves = this.anchors.leaves.slice(first, count);
-    return leaves.filter((leaf, nth) => leaf.timeMs && !isCompared(nth)).map(keyOf);
+    return leaves.filter((leaf, nth) => isRecord(leaf) && !isCompared(nth)).map(keyOf);
+  }
+
+  /**
+   * The leaves of a range that are records of the extract's history.
+   *
+   * @param {number} first
+   * @param {number} count
+   */
+  matched(first, count) {
+    const leaves = this.anchors.leaves.slice(first, count);
+    return leaves.filter((leaf, nth) => isRecord(leaf) && this.#relations[first + nth] === "same");
   }
 
   /** @param {Sightings} sightings */
@@ -198,7 +216,7 @@ export function backdated({ start, end }, sources, delay) {
   polls.sort((a, b) => a.seenMs - b.seenMs || a.own.nth - b.own.nth || a.count - b.count);
   const isInPeriod = (/** @type {number} */ clock) => Math.max(start, 1) <= clock && clock < end;
   const known = new Set();
-  let [previous, lateMs] = [0, start];
+  let [previous, lateMs, covered] = [0, start, 0n];
   for (const { seenMs, count, own } of polls) {
     const leaves = own.file.uncompared(own.read, count);
     let appeared = leaves;
@@ -207,6 +225,17 @@ export function backdated({ start, end }, sources, delay) {
       appeared = isInPeriod(previous) ? own.file.uncompared(count - 1, count) : [];
     }
     if (seenMs > start + delay && appeared.some((key) => !known.has(key))) lateMs = seenMs;
+    const advanced = own.file.matched(own.read, count).filter((leaf) => leaf.sequence > covered);
+    // At the start, an honest head can be older than the period, but not by more than the delay.
+    if (start < seenMs && seenMs <= start + delay) {
+      const fresh = new Set([...advanced.map(keyOf), ...leaves.filter((key) => !known.has(key))]);
+      for (const [nth, leaf] of own.file.anchors.leaves.slice(own.read, count).entries()) {
+        const absentMs = own.read + nth + 1 === count ? previous : own.previous;
+        const isOverdue = leaf.timeMs + delay < absentMs && absentMs < end;
+        if (isOverdue && fresh.has(keyOf(leaf))) lateMs = seenMs;
+      }
+    }
+    for (const { sequence } of advanced) if (sequence > covered) covered = sequence;
     for (const key of leaves) known.add(key);
     [previous, own.previous, own.read] = [seenMs, seenMs, Math.max(own.read, count)];
   }

@@ -3,12 +3,14 @@
 
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
+import { createHash } from "node:crypto";
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { createServer } from "node:http";
 import { tmpdir } from "node:os";
 import { resolve } from "node:path";
 import { after, test } from "node:test";
 import { chromium } from "playwright-core";
+import { membersOf, readMember } from "../src/zip.js";
 
 const { CRETO_BROWSER, CRETO_VECTORS, CRETO_PICTURE, CRETO_LARGE } = process.env;
 const vector = (name) => resolve(CRETO_VECTORS, "audits", name);
@@ -92,7 +94,39 @@ for (const name of CRETO_LARGE ? Object.keys(bundles) : BUNDLES) {
     const lines = await audit(path, `${path}.zip`);
     if (refuses) assert.ok(lines[0].includes(refuses), lines);
     else assert.deepEqual(lines, says.filter(Boolean));
-    assert.equal((await page.getAttribute("#result", "class")) === "good", code === 0);
+    const isClean = code === 0 && !says.some((line) => line.startsWith("warning"));
+    assert.equal((await page.getAttribute("#result", "class")) === "good", isClean);
+  });
+}
+
+const reports = JSON.parse(readFileSync(resolve(CRETO_VECTORS, "bundles/reports.json")));
+const REPORTS = ["population", "two-topics", "origin-added", "conflict-in-one", "look-alike"];
+for (const name of CRETO_LARGE ? Object.keys(reports) : REPORTS) {
+  const { json, htmlSha256 } = reports[name];
+  test(`the evidence report is the shared one, and prints on two pages: ${name}`, async () => {
+    const path = resolve(CRETO_VECTORS, "bundles", name);
+    await audit(path, `${path}.zip`);
+    await page.fill("[name=size]", "5");
+    await page.fill("[name=seed]", "2026");
+    const started = page.waitForEvent("download");
+    await page.click("#evidence button");
+    const saved = await started;
+    const [archive, files] = [new Blob([readFileSync(await saved.path())]), {}];
+    for (const member of await membersOf(archive)) {
+      const chunks = [];
+      for await (const chunk of readMember(archive, member)) chunks.push(chunk);
+      files[member.name] = Buffer.concat(chunks);
+    }
+    const sha256 = (content) => createHash("sha256").update(content).digest("hex");
+    const { program, checkedAt, ...report } = JSON.parse(files["report.json"]);
+    assert.deepEqual(report, json);
+    for (const output of report.outputs) assert.equal(sha256(files[output.name]), output.sha256);
+    const text = `${files["report.html"]}`;
+    assert.equal(sha256(text.replace(program, "").replace(checkedAt, "")), htmlSha256);
+    const printed = await browser.newPage();
+    await printed.setContent(text);
+    assert.equal((await printed.pdf()).toString("latin1").match(/\/Type \/Page\b/g).length, 2);
+    await printed.close();
   });
 }
 

@@ -116,6 +116,7 @@ export type Audit = {
     idleFromMs: number;
     idleToMs: number;
     missingTestEvents: TestEvent[];
+    testEvents: TestResult[];
     witnesses: string[];
     /**
      * The hashes of the inputs.
@@ -130,6 +131,14 @@ export type Audit = {
      * All lines that `cretoai verify` prints.
      */
     report: string;
+};
+/**
+ * What became of a test event: `found`, `late`, `missing`, `pending` or `outside`.
+ */
+export type TestResult = TestEvent & {
+    status: string;
+    delayMs: number | null;
+    message: string;
 };
 import type { Extract } from "./extract.js";
 import type { Source } from "./extract.js";

@@ -1,4 +1,108 @@
 /**
+ * Reads all that the auditor trusts.
+ *
+ * @param {Record<string, Blob>} files
+ * @param {(bytes: number) => unknown} onRead
+ */
+export function readDirectory(files: Record<string, Blob>, onRead: (bytes: number) => unknown): Promise<{
+    policies: Policy[];
+    maxDelayMs: any;
+    events: {
+        topic: any;
+        text: any;
+        timeMs: any;
+    }[];
+    later: {
+        log: Key;
+        sinceMs: number;
+        addedMs: any;
+    }[];
+    anchors: {
+        leaves: import("./record.js").Anchor[];
+        /**
+         * For each observer: a number of
+         * leaves, and when it had seen exactly those.
+         */
+        sightings: {
+            count: number;
+            seenMs: number;
+        }[][];
+        /**
+         * Whether no leaf precedes the first one.
+         */
+        isFromStart: boolean;
+        /**
+         * A monitor's file has none.
+         */
+        policy?: Policy | undefined;
+        /**
+         * The first origin in the file that no policy names.
+         */
+        untrusted?: string | undefined;
+        /**
+         * The hash of the file.
+         */
+        sha256: string;
+        name: string;
+    }[];
+    inputs: {
+        name: string;
+        sha256: string | undefined;
+    }[];
+    conflict: string | undefined;
+    ignored: string[];
+    topics: string[];
+    period: {
+        sinceMs: any;
+        untilMs: any;
+    };
+    genesis: {
+        signatures: {
+            position: number;
+            signature: Uint8Array<ArrayBufferLike>;
+        }[];
+        chainId: Uint8Array<ArrayBufferLike>;
+        name: string;
+        admins: {
+            required: number;
+            keys: Uint8Array<ArrayBufferLike>[];
+        };
+        members: {
+            name: string;
+            key: Uint8Array<ArrayBufferLike>;
+            proof: Uint8Array<ArrayBufferLike>;
+        }[];
+        parameters: bigint[];
+        protocol: number;
+        createdMs: bigint;
+        origin: {
+            chainId: Uint8Array<ArrayBufferLike>;
+            checkpoint: {
+                signers: number;
+                verify(validators: Validators, chainId: Uint8Array): void;
+                covers: (last: bigint, chainHash: Uint8Array) => boolean;
+                epoch: bigint;
+                sequence: bigint;
+                chainHash: Uint8Array<ArrayBufferLike>;
+                tips: {
+                    height: bigint;
+                    id: Uint8Array<ArrayBufferLike>;
+                }[];
+                successor: Uint8Array<ArrayBufferLike> | undefined;
+            };
+            timeMs: bigint;
+        } | undefined;
+        opening: bigint;
+        validators: {
+            epoch: bigint;
+            keys: Map<number, Uint8Array<ArrayBufferLike>>;
+            toleratesLies: boolean;
+            isValid: boolean;
+            hash: Uint8Array<ArrayBufferLike>;
+        };
+    };
+}>;
+/**
  * Verifies a bundle, and judges it by the auditor's directory alone. `onEntry` gets each topic's
  * entries before they are known to be valid, and `onProgress` the share of the bytes that are read.
  *
@@ -13,6 +117,29 @@ export function auditBundle(directory: Record<string, Blob>, file: Blob, options
     nowMs?: number;
     onEntry?: (topic: string, entry: Entry) => unknown;
     onProgress?: (share: number) => unknown;
+}): Promise<BundleAudit>;
+/**
+ * Returns a function that turns the sizes of reads into the share of all bytes.
+ *
+ * @param {Record<string, Blob>} directory
+ * @param {Blob} file
+ * @param {(share: number) => unknown} [onProgress]
+ */
+export function progressOf(directory: Record<string, Blob>, file: Blob, onProgress?: (share: number) => unknown): (/** @type {number} */ bytes: number) => unknown;
+/**
+ * Adds to `notes` as it goes, so that the report of a failure has them too.
+ *
+ * @param {Awaited<ReturnType<typeof readDirectory>>} own
+ * @param {Blob} file
+ * @param {string[]} notes
+ * @param {{ nowMs?: number, onEntry?: (topic: string, entry: Entry) => unknown,
+ *   onRead: (bytes: number) => unknown }} options
+ * @returns {Promise<BundleAudit>}
+ */
+export function judgeBundle(own: Awaited<ReturnType<typeof readDirectory>>, file: Blob, notes: string[], { nowMs, onEntry, onRead }: {
+    nowMs?: number;
+    onEntry?: (topic: string, entry: Entry) => unknown;
+    onRead: (bytes: number) => unknown;
 }): Promise<BundleAudit>;
 export type BundleAudit = {
     /**
@@ -29,5 +156,7 @@ export type BundleAudit = {
      */
     report: string;
 };
+import { Policy } from "./policy.js";
+import { Key } from "./policy.js";
 import type { Entry } from "./envelope.js";
 import type { Audit } from "./audit.js";

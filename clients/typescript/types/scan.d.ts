@@ -18,13 +18,16 @@ export function scanExtract(source: Source, genesis: Chain, wanted: Set<bigint>,
     areDatesChecked: boolean;
     sha256: string;
     history: History;
-    testEvents: TestEvent[];
     /** The newest record before the period that may have executed a payload. */
     floor: bigint;
     hasFloor: boolean;
     idle: Interval;
-    /** The texts of the test events that no entry contains. */
-    unseen: Set<string>;
+    testEvents: {
+        text: string;
+        timeMs: number;
+        folded: string;
+        delayMs: number;
+    }[];
     /**
      * As `History.relate`, which does not know the hash before the first record.
      *

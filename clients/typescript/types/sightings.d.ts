@@ -58,11 +58,15 @@ export class Comparison {
         areDatesChecked: boolean;
         sha256: string;
         history: import("./history.js").History;
-        testEvents: import("./scan.js").TestEvent[];
         floor: bigint;
         hasFloor: boolean;
         idle: import("./scan.js").Interval;
-        unseen: Set<string>;
+        testEvents: {
+            text: string;
+            timeMs: number;
+            folded: string;
+            delayMs: number;
+        }[];
         relate(anchor: Anchor): "lost" | "foreign" | "conflict" | "outside" | "same";
         withheld: number;
         runs: import("./scan.js").Run[];
@@ -86,6 +90,13 @@ export class Comparison {
      * @param {number} count
      */
     uncompared(first: number, count: number): string[];
+    /**
+     * The leaves of a range that are records of the extract's history.
+     *
+     * @param {number} first
+     * @param {number} count
+     */
+    matched(first: number, count: number): Required<import("./record.js").Point>[];
     #private;
 }
 export type Gap = {

@@ -6,10 +6,13 @@ export function membersOf(file: Blob): Promise<Member[]>;
  * @param {(bytes: number) => unknown} [onRead] Gets the number of compressed bytes of each read.
  * @returns {AsyncGenerator<Uint8Array>}
  */
-export function readMember(file: Blob, { isDeflated, offset, size }: Member, onRead?: (bytes: number) => unknown): AsyncGenerator<Uint8Array>;
+export function readMember(file: Blob, member: Member, onRead?: (bytes: number) => unknown): AsyncGenerator<Uint8Array>;
 export type Member = {
     name: string;
-    isDeflated: boolean;
+    method: number;
+    isEncrypted: boolean;
     offset: number;
     size: number;
+    unpacked: number;
+    crc: number;
 };

@@ -32,12 +32,15 @@ function bundle(entry) {
 }
 
 const [script, style] = [bundle("page.js"), read("style.css")];
+const { version } = JSON.parse(read("../package.json"));
+const [template, wording] = [read("report/template.html"), JSON.parse(read("report/wording.json"))];
 /** @type {Record<string, string>} */
 const parts = {
   script,
   style,
   worker: bundle("worker.js"),
-  version: JSON.parse(read("../package.json")).version,
+  version,
+  assets: JSON.stringify({ template, wording, version }).replaceAll("<", "\\u003c"),
   licence: read("../node_modules/@noble/post-quantum/LICENSE"),
   wasmLicence: read("../node_modules/hash-wasm/LICENSE"),
   policy:

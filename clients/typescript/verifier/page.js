@@ -23,6 +23,7 @@ const TITLES = new Map([
 
 const at = (/** @type {string} */ id) => /** @type {HTMLElement} */ (document.getElementById(id));
 const form = /** @type {HTMLFormElement} */ (at("inputs"));
+const evidence = /** @type {HTMLFormElement} */ (at("evidence"));
 const filter = /** @type {HTMLInputElement} */ (at("filter"));
 const topic = /** @type {HTMLSelectElement} */ (at("topic"));
 const source = URL.createObjectURL(new Blob([at("worker").innerText], { type: "text/javascript" }));
@@ -84,9 +85,9 @@ function drawTimeline({ startMs, endMs, witnessedMs, gaps, restores }, counts) {
 
 /**
  * @param {{ report: string, failure?: string, isVouchedFor?: boolean, verdict?: string,
- *   audits?: typeof topics }} result
+ *   audits?: typeof topics, hasEvidence?: boolean }} result
  */
-function showResult({ report, failure, isVouchedFor, verdict, audits = [] }) {
+function showResult({ report, failure, isVouchedFor, verdict, audits = [], hasEvidence = false }) {
   const [sentence = "", ...lines] = report.split("\n").filter(Boolean);
   let senders = 0;
   const items = lines.map((line) => {
@@ -105,6 +106,8 @@ function showResult({ report, failure, isVouchedFor, verdict, audits = [] }) {
   at("sentence").textContent = sentence;
   at("report").replaceChildren(...items);
   at("omitted").textContent = omitted ? `${omitted} more senders are not printed.` : "";
+  [evidence.hidden, at("print").hidden] = [!hasEvidence, hasEvidence];
+  at("saved").textContent = "";
   topics = audits;
   topic.replaceChildren(...topics.map(({ audit }) => element("option", audit.extract.topic)));
   at("topics").hidden = topics.length < 2;
@@ -137,11 +140,25 @@ function showRows({ rows, hasMore }) {
   at("status").textContent = rows.length > 0 ? range : "No entry matches.";
 }
 
+/**
+ * @param {Blob} file
+ * @param {string} name
+ */
+function offer(file, name) {
+  URL.revokeObjectURL(download);
+  download = URL.createObjectURL(file);
+  Object.assign(element("a", ""), { href: download, download: name }).click();
+}
+
+/** @param {Blob} file */
+function offerEvidence(file) {
+  offer(file, "evidence.zip");
+  at("saved").textContent = "Unpack evidence.zip, and print its report.html.";
+}
+
 /** @param {{ csv: Blob, status: string }} saved */
 function offerCsv({ csv, status }) {
-  URL.revokeObjectURL(download);
-  download = URL.createObjectURL(csv);
-  Object.assign(element("a", ""), { href: download, download: "entries.csv" }).click();
+  offer(csv, "entries.csv");
   at("status").textContent = status;
 }
 
@@ -177,6 +194,7 @@ form.addEventListener("submit", (event) => {
     else if ("report" in data) showResult(data);
     else if (data.rows) showRows(data);
     else if (data.csv) offerCsv(data);
+    else if (data.evidence) offerEvidence(data.evidence);
   };
   const maxDelayMs = Math.round(form.delay.valueAsNumber * 60_000);
   // A file's path starts with the name of the chosen directory.
@@ -184,6 +202,17 @@ form.addEventListener("submit", (event) => {
   const paths = files.directory?.map((file) => [pathOf(file), file]);
   const [directory, pin] = [Object.fromEntries(paths ?? []), form.pin.value.trim() || undefined];
   worker.postMessage({ check: { files, directory, maxDelayMs, pin } });
+});
+evidence.addEventListener("input", () => {
+  const { size, seed } = evidence;
+  size.required = seed.required = Boolean(size.value || seed.value);
+});
+evidence.addEventListener("submit", (event) => {
+  event.preventDefault();
+  const [size, seed] = [evidence.size.valueAsNumber, evidence.seed.value];
+  const assets = JSON.parse(at("assets").innerText);
+  at("saved").textContent = "Saving…";
+  worker?.postMessage({ evidence: { assets, sample: size ? { size, seed } : null } });
 });
 topic.addEventListener("change", showTopic);
 filter.addEventListener("input", () => list(0));

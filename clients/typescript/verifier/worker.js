@@ -5,8 +5,9 @@
  */
 
 import { auditExtract, auditReceipt } from "../src/audit.js";
-import { auditBundle } from "../src/bundle.js";
-import { quoted } from "../src/encoding.js";
+import { zip } from "../src/bundle-writer.js";
+import { judgeBundle, progressOf, readDirectory } from "../src/bundle.js";
+import { InvalidReceipt, quoted } from "../src/encoding.js";
 import { headOfExtract } from "../src/extract.js";
 import { verifyProof } from "../src/proof.js";
 import { verify } from "../src/receipt.js";
@@ -14,6 +15,7 @@ import { verifyRecord } from "../src/record-proof.js";
 import { Csv, toRow } from "./csv.js";
 import { useFastHashes } from "./hashes.js";
 import { Store, textIn } from "./store.js";
+import { workpapers } from "./workpapers.js";
 
 /** @import { Audit } from "../src/audit.js" */
 /** @import { Entry } from "../src/envelope.js" */
@@ -28,6 +30,8 @@ const SHOWN_CHARACTERS = 2000;
 /** @type {Map<string, { store: Store, histogram: Histogram }>} */
 const topics = new Map();
 let newestSearch = 0;
+/** @type {import("./workpapers.js").Checked | undefined} */
+let checked;
 
 const bytesOf = async (/** @type {Blob} */ blob) => new Uint8Array(await blob.arrayBuffer());
 
@@ -89,14 +93,38 @@ async function conclude({ report, verdict }, all) {
 
 /** @param {Inputs} inputs */
 async function checkBundle({ files, directory, pin }) {
-  const { bundle: [bundle] = [], directory: own = [], ...single } = files;
-  if (!bundle || own.length === 0) throw new Error("Choose your directory and the owner's bundle.");
+  const { bundle: [bundle] = [], directory: chosen = [], ...single } = files;
+  if (!bundle || !chosen[0]) throw new Error("Choose your directory and the owner's bundle.");
   if (pin || Object.values(single).flat().length > 0) {
     throw new Error("An audit takes only the directory and the bundle. Clear the other inputs.");
   }
-  const onProgress = (/** @type {number} */ progress) => postMessage({ progress });
-  const result = await auditBundle(directory, bundle, { onEntry: keep, onProgress });
-  return conclude(result, result.audits);
+  const onRead = progressOf(directory, bundle, (progress) => postMessage({ progress }));
+  const own = await readDirectory(directory, onRead);
+  const scope = { own, bundle, checkedMs: Date.now(), notes: [] };
+  try {
+    const result = await judgeBundle(own, bundle, scope.notes, { onEntry: keep, onRead });
+    checked = { ...scope, ...result };
+    return { ...(await conclude(result, result.audits)), hasEvidence: true };
+  } catch (error) {
+    if (!(error instanceof InvalidReceipt)) throw error;
+    const verdict = error.name === "Conflict" ? "conflict" : "invalid";
+    checked = { ...scope, verdict, audits: [], error: error.message };
+    return { failure: error.name, report: error.message, hasEvidence: true };
+  }
+}
+
+/** @param {Parameters<typeof workpapers>[2]} options */
+async function saveEvidence(options) {
+  if (!checked) throw new Error("Verify a bundle first.");
+  const files = await workpapers(checked, (topic) => entriesOf(topic).store.matching(""), options);
+  return { evidence: await zip(files) };
+}
+
+/** @param {any} message */
+function respond(message) {
+  if (message.check) return check(message.check);
+  if (message.evidence) return saveEvidence(message.evidence);
+  return message.list ? list(message.list) : save(message.save);
 }
 
 /** @param {Inputs} inputs */
@@ -187,8 +215,7 @@ async function save({ topic, filter, isExact }) {
 }
 
 addEventListener("message", ({ data }) => {
-  const result = data.check ? check(data.check) : data.list ? list(data.list) : save(data.save);
-  result.then(
+  respond(data).then(
     (response) => postMessage(response),
     (error) => postMessage({ failure: error.name, report: error.message }),
   );

@@ -67,6 +67,11 @@ const FILES: &[(&str, &str, &str)] = &[
     ("/page/policy.js", SCRIPT, include_str!("../../../clients/typescript/src/policy.js")),
     ("/page/record.js", SCRIPT, include_str!("../../../clients/typescript/src/record.js")),
     ("/page/scan.js", SCRIPT, include_str!("../../../clients/typescript/src/scan.js")),
+    (
+        "/page/test-events.js",
+        SCRIPT,
+        include_str!("../../../clients/typescript/src/test-events.js"),
+    ),
     ("/page/sightings.js", SCRIPT, include_str!("../../../clients/typescript/src/sightings.js")),
     (
         "/page/bundle-writer.js",

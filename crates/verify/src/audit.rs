@@ -3,6 +3,7 @@
 //! An extract proves that it is complete within the history that a quorum signed. Only earlier
 //! files and [anchors](crate::anchor) show that the quorum signed no other.
 
+mod bundle;
 mod coverage;
 mod evidence;
 mod gap;
@@ -10,10 +11,13 @@ mod history;
 mod report;
 mod sightings;
 mod tally;
+mod test_events;
 mod wording;
 
-pub use evidence::{Comparison, Evidence, Scan, TestEvent};
+pub use bundle::BundleWriter;
+pub use evidence::{Comparison, Evidence, Scan};
 pub use gap::{Gap, GapKind};
 pub use history::{History, Point};
 pub use report::Audit;
 pub use sightings::CLOCK_SKEW_MS;
+pub use test_events::TestEvent;

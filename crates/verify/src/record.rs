@@ -36,6 +36,12 @@ impl Anchor {
         Self { chain_id, sequence: genesis.opening(), chain_hash: chain_id, time_ms: 0 }
     }
 
+    /// Whether it stands for a chain without records. A record can be dated 0 too.
+    #[must_use]
+    pub fn is_genesis(&self) -> bool {
+        self.time_ms == 0 && self.chain_hash == self.chain_id
+    }
+
     /// Parses the four words of the text form.
     #[must_use]
     pub fn parse(words: &[&str]) -> Option<Self> {

@@ -12,9 +12,10 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any
 
+from ._exports import check_and_export
 from .anchors import WITNESSED_HEADER
 from .audit import Audit, audit_extract, audit_receipt
-from .bundle import InvalidDirectory, audit_bundle
+from .bundle import InvalidDirectory
 from .encoding import InvalidReceipt, refuse
 from .epochs import TIMED_MAGIC
 from .evidence import receipt_in
@@ -55,7 +56,11 @@ def audit_parser() -> ArgumentParser:
     parser.add_argument("file", type=Path, metavar="bundle", help="the owner's ZIP file")
     parser.add_argument("-o", "--output", choices=["human", "json"], default="human")
     parser.add_argument("--strict", action="store_true", help="also exit with 3 on a warning")
-    parser.set_defaults(entries=None)
+    parser.add_argument("--report", type=Path, help="a new directory for the evidence report")
+    parser.add_argument("--sample", type=int, help="add a sample of so many events to the report")
+    parser.add_argument("--seed", help="any text, which decides the sample")
+    parser.add_argument("--entries", type=Path, help="a directory for each topic's entries")
+    parser.add_argument("--format", choices=FORMATS, default="csv-excel", help="of the events")
     return parser
 
 
@@ -189,7 +194,7 @@ def statement_of(audit: Audit) -> dict[str, object]:
 
 
 def check_bundle(flags: Namespace) -> Result:
-    result = audit_bundle(flags.directory, flags.file)
+    result = check_and_export(flags)
     topics = [statement_of(audit) | {"keptBy": None} for audit in result.audits]
     statement: dict[str, object] = {"verdict": result.verdict, "notes": result.notes}
     is_complete = all(audit.is_complete for audit in result.audits)
@@ -223,15 +228,8 @@ def check_extract(flags: Namespace, source: Path | bytes, shared: dict[str, Any]
         elif flags.entries:
             with open(flags.entries, "wb") as out:
                 shutil.copyfileobj(spool, out)
-    if rows.escaped or rows.long:
-        fate = "were cut"
-        if rows.form == "csv" and rows.long:
-            fate = "are too long for Excel, which needs --format csv-excel"
-        print(
-            f"cretoai: warning: for spreadsheets, {rows.escaped} cells were escaped and "
-            f"{rows.long} {fate}; --format csv-exact and jsonl change nothing",
-            file=sys.stderr,
-        )
+    if rows.warning:
+        print(f"cretoai: warning: {rows.warning}", file=sys.stderr)
     fails = bool(audit.gaps) or (flags.strict and not audit.is_complete)
     return audit.report, statement_of(audit), fails
 

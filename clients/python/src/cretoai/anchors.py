@@ -17,6 +17,8 @@ MONITOR_HEADER, WITNESSED_HEADER = "creto anchors v1", "creto witnessed anchors 
 NUMBER, HASH = "([0-9]{1,15})", "([0-9a-fA-F]{64})"
 SPACES = " \t\r\n\f"
 MAX_LINE = 16 << 10
+# Only headers and blank lines are shorter. Their limit ties the work to the size of a file.
+SHORT_LINE, MAX_SHORT_LINES = 64, 1000
 # 28 years at one a minute.
 MAX_LEAVES = 15_000_000
 MAX_UTF16 = 256 << 20
@@ -97,7 +99,7 @@ def read_ranges(source: AnchorSource, policies: Sequence[Policy]) -> list[Anchor
 
 def read_lines(file: BinaryIO, on_read: Callable[[bytes], None]) -> Iterator[Line]:
     """Blank lines may only end the file."""
-    line, nth, blank = file.readline(MAX_LINE), 1, 0
+    line, nth, blank, short = file.readline(MAX_LINE), 1, 0, 0
     is_utf16 = line.startswith(UTF16_MARKS)
     if is_utf16:
         data = line + file.read(MAX_UTF16)
@@ -109,6 +111,9 @@ def read_lines(file: BinaryIO, on_read: Callable[[bytes], None]) -> Iterator[Lin
     while line:
         on_read(b"" if is_utf16 else line)
         text = (text_of(line) if nth == 1 else line.decode(errors="replace")).rstrip(SPACES)
+        short += len(line.rstrip(SPACES.encode())) < SHORT_LINE
+        if short > MAX_SHORT_LINES:
+            refuse(f"it has more than {MAX_SHORT_LINES} blank or short lines")
         if nth > 1 and (len(line) == MAX_LINE or (text and blank)):
             damaged(blank or nth)
         if text or nth == 1:

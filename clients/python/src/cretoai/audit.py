@@ -62,6 +62,33 @@ class Expected(NamedTuple):
             refuse(f"its period {found}, and should end at {date(self.until_ms)}")
 
 
+class TestResult(NamedTuple):
+    """What became of a test event: `found`, `late`, `missing`, `pending` or `outside`."""
+
+    text: str
+    time_ms: int
+    status: str
+    delay_ms: int | None
+    message: str
+
+
+def judge_test_events(scan: Scan, max_delay_ms: int) -> list[TestResult]:
+    results = []
+    for (text, time_ms), delay in zip(scan.test_events, scan.test_search.delays, strict=True):
+        if not scan.start <= time_ms < scan.end:
+            status, fate = "outside", "does not count: it is outside the period"
+        elif delay is not None:
+            status = "late" if delay > max_delay_ms else "found"
+            fate = f"was stored {span(abs(delay))} {'earlier' if delay < 0 else 'later'}"
+        elif scan.end - time_ms <= max_delay_ms:
+            status, fate = "pending", "does not count: it may be stored after the period"
+        else:
+            status, fate = "missing", "is in no entry"
+        message = f"test event {quoted(text)} of {date(time_ms)} {fate}"
+        results.append(TestResult(text, time_ms, status, delay, message))
+    return results
+
+
 def count(entries: int) -> str:
     return "1 entry" if entries == 1 else f"{entries} entries"
 
@@ -101,6 +128,7 @@ class Audit:
     is_anchored: bool = False
     has_unsigned: bool = False
     """Whether the verdict rests on unsigned anchors that are not from an auditor's directory."""
+    test_events: list[TestResult] = field(default_factory=list)
 
     def _coverage(self) -> list[str]:
         lines = [
@@ -164,6 +192,7 @@ class Audit:
             return [dict(zip(names.split(), row, strict=True)) for row in values]
 
         senders = [(it.name, it.entries, *it.silence) for it in self.senders]
+        tests = rows("text timeMs status delayMs message", self.test_events)
         return {
             "verdict": self.verdict,
             "isComplete": self.is_complete,
@@ -186,7 +215,7 @@ class Audit:
             "witnesses": self.witnesses,
             "files": rows("name sha256", self.files),
             "warnings": open_end_warnings(self.extract) + self.warnings,
-        }
+        } | ({"testEvents": tests} if tests else {})
 
 
 def read_anchors(files: Mapping[str, AnchorSource], text: bytes | str | None) -> dict[str, Anchors]:
@@ -276,11 +305,15 @@ def judge(
         digests.append(("the policy", policy.sha256))
         if policy.has_disjoint_quorums:
             warnings.append("the policy has disjoint quorums, which can vouch for two histories")
-    # An event that was announced near the end may have arrived after it.
-    due = [event for event in scan.test_events if scan.start <= event[1] < scan.end - max_delay_ms]
-    missing = [event for event in due if event[0].encode() in scan.unseen]
-    if due:
-        notes.append(f"test events found: {len(due) - len(missing)} of {len(due)}")
+    tests = judge_test_events(scan, max_delay_ms)
+    missing = [(test.text, test.time_ms) for test in tests if test.status == "missing"]
+    if due := sum(test.status in ("found", "late", "missing") for test in tests):
+        notes.append(f"test events found: {due - len(missing)} of {due}")
+    for test in tests:
+        if test.status == "late":
+            warnings.append(f"{test.message}, which exceeds the maximum delay")
+        elif test.status != "missing":
+            notes.append(test.message)
     if scan.start < scan.began_ms:
         warnings.append(f"the period starts before the chain began, at {date(scan.began_ms)}")
     warnings += time_warnings(scan.extract.receipt, scan.last.time_ms, now_ms, bool(files))
@@ -310,6 +343,7 @@ def judge(
         cut_records=scan.history.count_cut(lost),
         idle=scan.idle,
         missing_test_events=missing,
+        test_events=tests,
         witnesses=witnesses,
         files=digests,
         is_anchored=bool(files),

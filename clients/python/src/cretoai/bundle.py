@@ -7,10 +7,12 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from functools import partial
+from hashlib import sha256
 from pathlib import Path, PurePosixPath
 from typing import BinaryIO, cast
 from zipfile import ZIP_DEFLATED, ZIP_STORED, BadZipFile, ZipFile
 
+from ._zip import name_of, open_zip
 from .anchors import Anchors, read_ranges
 from .audit import Audit, Expected, judge
 from .coverage import is_spanned
@@ -19,11 +21,11 @@ from .entries import Entry
 from .extract import MAX_RECEIPT, Frames
 from .genesis import Genesis
 from .history import Conflict
-from .policy import Key, Policy, text_of
+from .policy import FOREVER, Key, Policy, text_of
 from .receipt import date, decode, genesis_of
 from .scan import Scan
 
-MAX_MEMBERS = 1000
+OWN_FILES = ("audit.json", "genesis", "policy", "test-events.jsonl")
 MAX_GENESIS = 1 << 20
 VERDICTS = ("missing", "lost", "late", "unwitnessed", "unanchored", "witnessed")
 UNSPANNED = (
@@ -91,31 +93,68 @@ class Directory:
             and all(time is None or is_time(time) for time in self.period)
         ):
             refuse("audit.json is damaged, or of a later version")
-        for conflict in sorted(path.glob("*.anchors.conflict")):
-            raise Conflict(f"conflict: a monitor kept the proofs of one in {conflict.name}")
         with naming("genesis"):
             self.genesis = genesis_of((path / "genesis").read_bytes())
         policy = path / "policy"
-        self.origins = [(Key.parse(key), since_ms) for key, since_ms in origins]
+        # An owner with two cosigned logs must not choose between them afterwards.
+        self.origins = [(Key.parse(key), max(since, added or 0)) for key, since, added in origins]
+        self.warnings = [
+            f"the directory does not say when log {Key.parse(key).label} was added, so the owner "
+            "may have chosen it afterwards"
+            for key, _, added in origins
+            if added is None
+        ]
         self.policies: list[Policy] = []
         if policy.exists():
             self.policies = Policy(policy.read_bytes()).with_origins(self.origins)
         elif origins:
             refuse("a later origin needs a policy in the directory")
         self.anchors: dict[str, Anchors] = {}
-        for file in sorted(path.glob("*.anchors"), key=str):
-            if not file.name.startswith("."):
-                with naming(file.name):
-                    self.anchors |= named(file.name, read_ranges(file, self.policies))
+        self.hashes: dict[str, str] = {}
+        """The SHA-256 of each file that counts."""
+        self.ignored: list[str] = []
+        self.conflicts: list[str] = []
+        for file in sorted(path.iterdir(), key=str):
+            self._add(file)
         events = path / "test-events.jsonl"
         lines = text_of(events.read_bytes()).split("\n") if events.exists() else []
         self.events = [parse_event(nth, line) for nth, line in enumerate(lines, 1) if line.strip()]
 
+    def _add(self, file: Path) -> None:
+        name = os.fsencode(file.name).decode(errors="replace")
+        if name.endswith(".anchors") and not name.startswith("."):
+            with naming(name):
+                ranges = read_ranges(file, self.policies)
+            self.anchors |= named(name, ranges)
+            self.hashes[name] = ranges[0].sha256
+        elif name in OWN_FILES:
+            self.hashes[name] = sha256(file.read_bytes()).hexdigest()
+        elif name.endswith(".anchors.conflict"):
+            self.conflicts.append(name)
+            for proof in filter(Path.is_file, (file / "anchored.record", file / "served.record")):
+                self.hashes[f"{name}/{proof.name}"] = sha256(proof.read_bytes()).hexdigest()
+        elif not name.endswith((".anchors.lock", ".anchors.record")) and not is_empty(file):
+            self.ignored.append(name)
 
-def parse_origin(origin: object) -> tuple[str, int]:
+
+def is_empty(path: Path) -> bool:
+    """Whether it is an empty directory, which a browser does not see."""
+    return path.is_dir() and os.access(path, os.R_OK) and not any(path.iterdir())
+
+
+def read_directory(path: Path) -> Directory:
+    try:
+        return Directory(path)
+    except InvalidReceipt as error:
+        raise InvalidDirectory(f"cannot use the directory: {error}") from error
+
+
+def parse_origin(origin: object) -> tuple[str, int, int | None]:
     match origin:
-        case {"key": str(key), "sinceMs": int(since_ms), **rest} if is_time(since_ms) and not rest:
-            return key, since_ms
+        case {"key": str(key), "sinceMs": int(since_ms), **rest} if is_time(since_ms):
+            added_ms = rest.pop("addedMs", None)
+            if not rest and (added_ms is None or is_time(added_ms)):
+                return key, since_ms, cast(int | None, added_ms)
     raise ValueError("it is not an origin")
 
 
@@ -141,20 +180,19 @@ class Bundle:
 
     def __init__(self, archive: ZipFile) -> None:
         self.archive = archive
-        if len(archive.namelist()) > MAX_MEMBERS:
-            refuse(f"the bundle has more than {MAX_MEMBERS} files")
+        self.files = {name_of(member): member for member in archive.infolist()}
 
     def members(self, extension: str) -> list[str]:
-        names = (name for name in self.archive.namelist() if name.endswith(extension))
+        names = (name for name in self.files if name.endswith(extension))
         return sorted({name for name in names if not PurePosixPath(name).name.startswith(".")})
 
     @contextmanager
     def open(self, name: str) -> Iterator[BinaryIO]:
         with naming(label(name)):
             # `zipfile` knows further methods, but does not bound the output of one read for them.
-            if self.archive.getinfo(name).compress_type not in (ZIP_STORED, ZIP_DEFLATED):
+            if self.files[name].compress_type not in (ZIP_STORED, ZIP_DEFLATED):
                 refuse("it is compressed with another method than Deflate")
-            with self.archive.open(name) as file:
+            with self.archive.open(self.files[name]) as file:
                 yield cast(BinaryIO, file)
 
     def chains(self, trusted: Genesis) -> dict[bytes, Genesis]:
@@ -195,20 +233,32 @@ def audit_bundle(
     `on_entry` gets each topic's entries before they are known to be valid. A contradiction raises
     `Conflict`, and any other fault `InvalidReceipt`; a gap only sets the verdict.
     """
-    try:
-        own = Directory(Path(directory))
-    except Conflict:
-        raise
-    except InvalidReceipt as error:
-        raise InvalidDirectory(f"cannot use the directory: {error}") from error
-    if isinstance(bundle, str | os.PathLike) and Path(bundle).is_dir():
-        refuse("it is a directory; name the ZIP file itself")
-    try:
-        archive = ZipFile(bundle)
-    except BadZipFile:
-        refuse("the bundle is not a ZIP file, or is cut short")
-    with archive:
-        return check(own, Bundle(archive), now_ms, on_entry)
+    return open_and_check(read_directory(Path(directory)), bundle, now_ms, on_entry, [])
+
+
+def open_and_check(
+    own: Directory,
+    bundle: str | os.PathLike[str] | BinaryIO,
+    now_ms: int | None,
+    on_entry: Callable[[str, Entry], object] | None,
+    notes: list[str],
+) -> BundleAudit:
+    """Adds to `notes` as it goes, so that the report of a failure has them too."""
+    if own.conflicts:
+        raise Conflict(f"conflict: a monitor kept the proofs of one in {own.conflicts[0]}")
+    if isinstance(bundle, str | os.PathLike):
+        if Path(bundle).is_dir():
+            refuse("it is a directory; name the ZIP file itself")
+        with open(bundle, "rb") as file:
+            return open_and_check(own, file, now_ms, on_entry, notes)
+    with open_zip(bundle) as archive:
+        return check(own, Bundle(archive), now_ms, on_entry, notes)
+
+
+def max_anchor_bytes(since_ms: int | None, until_ms: int | None, packed: int) -> int:
+    """A leaf for each second, and signatures, which hardly compress."""
+    seconds = max((until_ms or FOREVER) - (since_ms or 0), 0) // 1000
+    return (16 << 20) + min(200 * seconds, 512 << 20) + 4 * packed
 
 
 def check(
@@ -216,14 +266,19 @@ def check(
     bundle: Bundle,
     now_ms: int | None,
     on_entry: Callable[[str, Entry], object] | None,
+    notes: list[str] | None = None,
 ) -> BundleAudit:
-    files, notes, logs = dict(own.anchors), [], bundle.members(".anchors")
+    files, logs = dict(own.anchors), bundle.members(".anchors")
+    notes = [] if notes is None else notes
     for key, since_ms in own.origins:
         notes.append(f"from {date(since_ms)} on, the directory trusts log {key.label}")
     if len(logs) > 1:
         refuse("the bundle has more than one file of anchors")
     if logs and own.policies:
         with bundle.open(logs[0]) as file:
+            member = bundle.files[logs[0]]
+            if member.file_size > (limit := max_anchor_bytes(*own.period, member.compress_size)):
+                refuse(f"it unpacks to more than the {limit} bytes that the period allows")
             ranges = read_ranges(file, own.policies)
             files |= named(label(logs[0]), ranges)
             if not ranges[0].policy:
@@ -236,9 +291,16 @@ def check(
         notes.append("the directory leaves the period open, so check the one that the owner chose")
     chains, extracts, audits = bundle.chains(own.genesis), bundle.extracts(), []
     since, until = own.period
+    used = {extracts[topic][0] for topic in own.topics if topic in extracts}
+    unused = bundle.files.keys() - {*used, *logs, *bundle.members(".genesis")}
+    notes += [f"ignored: {label(name)}" for name in sorted(unused) if not name.endswith("/")]
+    notes += [f"ignored: the directory's {quoted(name)}" for name in own.ignored]
+    strays = (text for topic, text, _ in own.events if topic not in own.topics)
+    notes += [f"ignored: test event {quoted(text)} of another topic" for text in strays]
+    hint = "; it holds a ZIP file, so unpack it once" if bundle.members(".zip") else ""
     for topic in own.topics:
         name, chain_id = extracts.get(topic) or refuse(
-            f"the bundle has no extract of topic {quoted(topic)}"
+            f"the bundle has no extract of topic {quoted(topic)}{hint}"
         )
         wanted = {leaf.sequence for file in files.values() for leaf in file.leaves}
         events = [event[1:] for event in own.events if event[0] == topic]
@@ -254,6 +316,7 @@ def check(
         restored = f"chain {chain_id.hex()} was restored from the directory's, by the bundle's word"
         if chain is not own.genesis and restored not in notes:
             notes.append(restored)
-        warnings = [UNSPANNED] if own.policies and not is_spanned(scan, files.values()) else []
+        warnings = list(own.warnings)
+        warnings += [UNSPANNED] if own.policies and not is_spanned(scan, files.values()) else []
         audits.append(judge(scan, files, own.max_delay_ms, now_ms, ([], warnings), is_kept=True))
     return BundleAudit(audits, notes)

@@ -47,16 +47,33 @@ class Rows:
     def __init__(self, out: IO[bytes], form: str) -> None:
         self.out, self.form = out, form
         self.escaped = self.long = 0
+        self.header = f"{COLUMNS}\r\n".encode("utf-8" if form == "csv-exact" else "utf-8-sig")
         if form != "jsonl":
-            out.write(f"{COLUMNS}\r\n".encode("utf-8" if form == "csv-exact" else "utf-8-sig"))
+            out.write(self.header)
 
     def add(self, entry: Entry) -> None:
+        self.out.write(self.line(entry))
+
+    def line(self, entry: Entry) -> bytes:
         fields = row(entry)
         if self.form == "jsonl":
             line = compact(fields) + "\n"
         else:
             line = ",".join(self._cell(fields.get(name)) for name in COLUMNS.split(",")) + "\r\n"
-        self.out.write(line.encode())
+        return line.encode()
+
+    @property
+    def warning(self) -> str | None:
+        """Describes the cells that a spreadsheet will not show as they are."""
+        if not (self.escaped or self.long):
+            return None
+        fate = "were cut"
+        if self.form == "csv" and self.long:
+            fate = "are too long for Excel, which needs --format csv-excel"
+        return (
+            f"for spreadsheets, {self.escaped} cells were escaped and {self.long} {fate}; "
+            "--format csv-exact and jsonl change nothing"
+        )
 
     def _cell(self, value: object) -> str:
         if value is None or isinstance(value, int):

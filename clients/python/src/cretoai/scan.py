@@ -4,6 +4,7 @@ from bisect import bisect_left
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
+from ._test_events import TestSearch
 from .entries import Entry, Extracted
 from .extract import Source, walk_extract
 from .genesis import Genesis
@@ -12,8 +13,6 @@ from .records import Anchor
 
 # Entries of further senders count only towards the total.
 MAX_SENDERS = 1000
-# Longer entries are not searched for test events.
-MAX_SEARCHED = 64 << 10
 
 
 def longest(*intervals: tuple[int, int]) -> tuple[int, int]:
@@ -82,8 +81,7 @@ class Scan:
         self.senders: dict[str, Sender] = {}
         self.runs: dict[int, Run] = {}
         self.test_events = test_events
-        self.unseen = {text.encode() for text, _ in test_events}
-        """The texts of the test events that no entry contains."""
+        self.test_search = TestSearch(test_events)
         self._anchored, self._on_entry = sorted(wanted), on_entry
         points: list[Anchor] = []
         heads = Heads()
@@ -128,8 +126,7 @@ class Scan:
         if entry.kind != "part":
             self.entries, self._run.entries = self.entries + 1, self._run.entries + 1
             self.withheld += entry.kind == "withheld"
-            if self.unseen and entry.data and len(entry.data) <= MAX_SEARCHED:
-                self.unseen = {text for text in self.unseen if text not in entry.data}
+            self.test_search.add(entry)
         if name is not None and (name in self.senders or len(self.senders) < MAX_SENDERS):
             sender = self.senders.setdefault(name, Sender(name, 0, time, time, (time, time)))
             sender.silence = longest(sender.silence, (sender.last_ms, time))

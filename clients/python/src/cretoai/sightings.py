@@ -53,6 +53,11 @@ def in_order(sightings: list[tuple[int, int]]) -> list[tuple[int, int]]:
     return kept[::-1]
 
 
+def is_record(anchor: Anchor) -> bool:
+    """Whether it is not the anchor of an empty chain. A record can be dated 0 too."""
+    return anchor.time_ms > 0 or anchor.chain_hash != anchor.chain_id
+
+
 def parting(name: str, missing: list[Anchor], agreed_ms: int) -> Conflict:
     first = missing[0]
     when = f"before {date(first.time_ms)}"
@@ -96,7 +101,12 @@ class Comparison:
     def uncompared(self, first: int, count: int) -> set[Anchor]:
         """The leaves of a range that are dated before the period and are not in the extract."""
         pairs = zip(self.anchors.leaves[first:count], self.relations[first:count], strict=True)
-        return {leaf for leaf, how in pairs if how not in ("same", "lost") and leaf.time_ms}
+        return {leaf for leaf, how in pairs if how not in ("same", "lost") and is_record(leaf)}
+
+    def matched(self, first: int, count: int) -> set[Anchor]:
+        """The leaves of a range that are records of the extract's history."""
+        pairs = zip(self.anchors.leaves[first:count], self.relations[first:count], strict=True)
+        return {leaf for leaf, how in pairs if how == "same" and is_record(leaf)}
 
     def _track(self, sightings: list[tuple[int, int]]) -> Track:
         scan, start, end, delay = self.scan, self.scan.start, self.scan.end, self.delay
@@ -150,7 +160,7 @@ def backdated(scan: Scan, sources: list[Source], delay: int) -> Gap:
     )
     start, known, previous, late_ms = max(scan.start, 1), set[Anchor](), 0, scan.start
     # For each file, the clock of its last sighting and the number of leaves that were seen.
-    progress = [(0, 0)] * len(sources)
+    progress, covered = [(0, 0)] * len(sources), 0
     for clock, nth, count in polls:
         file, (own_previous, read) = sources[nth][0], progress[nth]
         appeared = leaves = file.uncompared(read, count)
@@ -159,6 +169,14 @@ def backdated(scan: Scan, sources: list[Source], delay: int) -> Gap:
             appeared = file.uncompared(count - 1, count) if start <= previous < scan.end else set()
         if appeared - known and clock > scan.start + delay:
             late_ms = clock
+        advanced = {leaf for leaf in file.matched(read, count) if leaf.sequence > covered}
+        # At the start, an honest head can be older than the period, but not by more than the delay.
+        if scan.start < clock <= scan.start + delay:
+            for leaf in advanced | (leaves - known):
+                absent_ms = previous if leaf == file.anchors.leaves[count - 1] else own_previous
+                if leaf.time_ms + delay < absent_ms < scan.end:
+                    late_ms = clock
+        covered = max((leaf.sequence for leaf in advanced), default=covered)
         known |= leaves
         previous, progress[nth] = clock, (clock, max(read, count))
     return Gap("late", scan.start, late_ms)

@@ -138,6 +138,21 @@ impl Anchors {
         self.policy.is_some()
     }
 
+    /// The SHA-256 of the file, as far as it was written when it was read.
+    #[must_use]
+    pub const fn sha256(&self) -> Hash {
+        self.sha256
+    }
+
+    /// The lines of a monitor's file. A witnessed range has none.
+    pub fn observations(&self) -> impl Iterator<Item = Observation> {
+        let polls = self.sightings.iter().filter(|_| !self.is_witnessed()).flatten();
+        (0..)
+            .zip(polls)
+            .zip(&self.leaves)
+            .map(|((index, (_, seen_ms)), anchor)| Observation::new(index, *seen_ms, *anchor))
+    }
+
     fn monitored(mut lines: Lines<'_>) -> Result<Self, Error> {
         let (mut leaves, mut seen) = (Vec::new(), Vec::new());
         while let Some(line) = lines.next()? {

@@ -158,6 +158,12 @@ impl Policy {
         Ok(policies)
     }
 
+    /// The witnesses, in the order of the file.
+    #[must_use]
+    pub fn witnesses(&self) -> &[Witness] {
+        &self.witnesses
+    }
+
     /// Evaluates the rules. `group` gets a threshold, the members that hold, and all members.
     fn fold(
         &self,

@@ -3,6 +3,7 @@
 use super::{
     history::{History, Point, Relation},
     tally::{Heads, Tally},
+    test_events::{TestEvent, TestSearch},
     wording::spelled,
 };
 use crate::{
@@ -45,28 +46,12 @@ pub struct Evidence {
     pub expects_witnesses: bool,
     /// The events that the reader caused in the extract's topic.
     pub test_events: Vec<TestEvent>,
+    /// Weaknesses of this evidence. Every audit repeats them, and is then not complete.
+    pub warnings: Vec<String>,
     /// The longest time that a record may go unanchored.
     pub max_delay_ms: u64,
     /// The reader's clock, in Unix milliseconds.
     pub now_ms: u64,
-}
-
-/// An event that the reader caused, and that the extract must therefore have.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct TestEvent {
-    /// Text in the content of its entry, which has at most 64 KiB.
-    pub text: String,
-    /// When the reader caused it, in Unix milliseconds.
-    pub time_ms: u64,
-}
-
-impl TestEvent {
-    /// The event that was caused at a time.
-    #[must_use]
-    pub const fn new(text: String, time_ms: u64) -> Self {
-        Self { text, time_ms }
-    }
 }
 
 /// A verified extract, before it is compared with [`Evidence`].
@@ -113,7 +98,7 @@ impl Scan {
         mut sink: impl FnMut(Extracted) -> io::Result<()>,
     ) -> Result<Self, FileError> {
         let (mut tally, mut points) = (Tally::default(), BTreeMap::new());
-        tally.unseen.extend(test_events.iter().map(|event| event.text.clone()));
+        tally.test_events = TestSearch::new(test_events);
         let (mut reader, mut heads) = (Hashing::new(reader), Heads::default());
         let count = |payload| {
             tally.add(&payload, wanted);
@@ -278,6 +263,7 @@ impl Evidence {
             are_anchors_kept: false,
             expects_witnesses: false,
             test_events,
+            warnings: Vec::new(),
             max_delay_ms: 15 * 60_000,
             now_ms,
         }

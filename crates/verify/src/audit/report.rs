@@ -2,9 +2,10 @@
 
 use super::{
     coverage::{find_gaps, gaps_by_origin, is_spanned, share},
-    evidence::{Comparison, Evidence, Scan, TestEvent},
+    evidence::{Comparison, Evidence, Scan},
     gap::{Gap, GapKind, normalize},
     sightings::{CLOCK_SKEW_MS, Observed},
+    test_events::{Status, TestEvent, TestResult},
     wording::{entries, span, spelled},
 };
 use crate::{FileError, Options, Verified, verified::date};
@@ -36,6 +37,7 @@ pub struct Audit {
     /// How many anchored records restores discarded.
     cut_records: u64,
     missing: Vec<TestEvent>,
+    test_results: Vec<TestResult>,
     witnesses: Vec<String>,
     /// The names of the inputs, and their SHA-256.
     files: Vec<(String, Hash)>,
@@ -62,6 +64,7 @@ impl Evidence {
     pub fn audit(&self, options: &Options, path: &Path, scan: Scan) -> Result<Audit, FileError> {
         let mut remarks = self.compare(options, path, &scan.history)?;
         let Comparison { notes, warnings } = &mut remarks;
+        warnings.extend(self.warnings.iter().cloned());
         if self.expects_witnesses && !is_spanned(&scan, &self.anchors) {
             warnings.push(UNSPANNED.into());
         }
@@ -107,7 +110,8 @@ impl Evidence {
                 );
             }
         }
-        let missing = self.missing_events(&scan, notes);
+        let test_results = scan.tally.test_events.results(scan.period(), delay);
+        let missing = list_test_events(&test_results, notes, warnings);
         let verdict = match gaps.first() {
             _ if !missing.is_empty() => "missing",
             _ if self.anchors.is_empty() => "unanchored",
@@ -135,25 +139,33 @@ impl Evidence {
             is_complete,
             remarks,
             missing,
+            test_results,
             witnesses,
             files,
         })
     }
+}
 
-    /// The test events of the period that the extract lacks.
-    fn missing_events(&self, scan: &Scan, notes: &mut Vec<String>) -> Vec<TestEvent> {
-        let (start, end) = scan.period();
-        // An event that was announced near the end may have arrived after it.
-        let period = start..end.saturating_sub(self.max_delay_ms);
-        let mut events = self.test_events.clone();
-        events.retain(|event| period.contains(&event.time_ms));
-        let due = events.len();
-        events.retain(|event| scan.tally.unseen.contains(&event.text));
-        if due > 0 {
-            notes.push(format!("test events found: {} of {due}", due - events.len()));
-        }
-        events
+/// Returns the missing test events, and adds a line for each of the others.
+fn list_test_events(
+    results: &[TestResult],
+    notes: &mut Vec<String>,
+    warnings: &mut Vec<String>,
+) -> Vec<TestEvent> {
+    let count = |status| results.iter().filter(|result| result.status == status).count();
+    let (found, mut missing) = (count(Status::Found) + count(Status::Late), Vec::new());
+    let due = found + count(Status::Missing);
+    if due > 0 {
+        notes.push(format!("test events found: {found} of {due}"));
     }
+    for result in results {
+        match result.status {
+            Status::Missing => missing.push(result.event.clone()),
+            Status::Late => warnings.push(format!("{result}, which exceeds the maximum delay")),
+            _ => notes.push(result.to_string()),
+        }
+    }
+    missing
 }
 
 impl Audit {
@@ -189,7 +201,7 @@ impl Audit {
         let event = |event: &TestEvent| json!({"text": event.text, "timeMs": event.time_ms});
         let file =
             |(name, hash): &(String, Hash)| json!({"name": name, "sha256": hash.to_string()});
-        json!({
+        let mut fields = json!({
             "verdict": self.verdict,
             "isComplete": self.is_complete,
             "chainName": self.genesis().chain_name,
@@ -211,7 +223,11 @@ impl Audit {
             "witnesses": self.witnesses,
             "files": self.files.iter().map(file).collect::<Value>(),
             "warnings": warnings,
-        })
+        });
+        if !self.test_results.is_empty() {
+            fields["testEvents"] = self.test_results.iter().map(TestResult::to_json).collect();
+        }
+        fields
     }
 
     fn write_coverage(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

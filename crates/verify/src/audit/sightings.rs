@@ -124,7 +124,13 @@ impl<'a> Observed<'a> {
     fn uncompared(&self, index: usize) -> Option<&Anchor> {
         let (anchor, relation) = self.anchors.leaves.get(index).zip(self.relations.get(index))?;
         let is_compared = matches!(relation, Relation::Same | Relation::Lost);
-        (!is_compared && anchor.time_ms > 0).then_some(anchor)
+        (!is_compared && !anchor.is_genesis()).then_some(anchor)
+    }
+
+    /// The leaf at an index, if it is a record of the extract's history.
+    fn matched(&self, index: usize) -> Option<&Anchor> {
+        let anchor = self.anchors.leaves.get(index).filter(|anchor| !anchor.is_genesis());
+        anchor.filter(|_| self.relations.get(index) == Some(&Relation::Same))
     }
 
     fn track(&self, scan: &Scan, sightings: &[(usize, u64)], delay: u64) -> Track {
@@ -193,6 +199,7 @@ pub(super) fn backdated(scan: &Scan, sources: &[Source<'_>], delay: u64) -> Gap 
     let (mut known, mut previous, mut late_ms) = (BTreeSet::new(), 0, start);
     // For each file, the clock of its last sighting and the number of leaves that were seen.
     let mut progress = vec![(0, 0); sources.len()];
+    let mut covered = Sequence(0);
     for (clock, nth, count) in polls {
         let (file, (own_previous, read)) = (sources[nth].0, progress[nth]);
         let is_new =
@@ -203,9 +210,24 @@ pub(super) fn backdated(scan: &Scan, sources: &[Source<'_>], delay: u64) -> Gap 
         } else {
             is_in_period(previous) && count.checked_sub(1).is_some_and(is_new)
         };
-        if has_appeared && clock > start.saturating_add(delay) {
+        // At the start, an honest head can be older than the period, but by at most the delay.
+        let is_overdue = |index: usize| {
+            let absent_ms: u64 = if index + 1 == count { previous } else { own_previous };
+            let advances = file.matched(index).is_some_and(|leaf| leaf.sequence > covered);
+            (advances || is_new(index))
+                && absent_ms < end
+                && file.anchors.leaves[index].time_ms < absent_ms.saturating_sub(delay)
+        };
+        let is_late = if clock > start.saturating_add(delay) {
+            has_appeared
+        } else {
+            clock > start && (read..count).any(is_overdue)
+        };
+        if is_late {
             late_ms = clock;
         }
+        let matched = (read..count).filter_map(|index| file.matched(index));
+        covered = matched.map(|leaf| leaf.sequence).fold(covered, Sequence::max);
         known.extend((read..count).filter_map(|index| file.uncompared(index)).map(key));
         (previous, progress[nth]) = (clock, (clock, read.max(count)));
     }

@@ -1,17 +1,16 @@
 //! Counts the entries of an extract, in memory that does not grow with their number.
 
+use super::test_events::TestSearch;
 use crate::{
     anchor::Anchor,
     extract::{Extracted, Scope},
 };
-use cretoai_entry::{Content, Stored};
+use cretoai_entry::{Content, Metadata, Stored};
 use cretoai_types::Sequence;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Entries of further senders count only towards the total.
 const MAX_SENDERS: usize = 1_000;
-/// Longer entries are not searched for test events.
-const MAX_SEARCHED: usize = 64 << 10;
 
 #[derive(Clone, Debug)]
 pub(super) struct Sender {
@@ -74,8 +73,7 @@ pub(super) struct Run {
 pub(super) struct Tally {
     pub(super) entries: u64,
     pub(super) withheld: u64,
-    /// The texts of the test events that no entry contains.
-    pub(super) unseen: BTreeSet<String>,
+    pub(super) test_events: TestSearch,
     /// In order of their first entries.
     pub(super) senders: Vec<Sender>,
     positions: BTreeMap<String, usize>,
@@ -83,13 +81,6 @@ pub(super) struct Tally {
 }
 
 impl Tally {
-    fn search(&mut self, data: &[u8]) {
-        if !self.unseen.is_empty() && data.len() <= MAX_SEARCHED {
-            let data = String::from_utf8_lossy(data);
-            self.unseen.retain(|text| !data.contains(text));
-        }
-    }
-
     pub(super) fn add(&mut self, payload: &Extracted, anchored: &BTreeSet<Sequence>) {
         let (last, time_ms) = (payload.sequence, payload.time_ms);
         let to_ms = time_ms.saturating_add(1);
@@ -105,13 +96,11 @@ impl Tally {
         let entry = match stored {
             Some(Stored::Entry(entry)) => entry,
             Some(Stored::Part(_)) => return,
-            None => return self.search(&payload.data),
+            None => return self.test_events.add(time_ms, &Metadata::default(), &payload.data),
         };
-        match &entry.content {
-            Content::Inline(data) => self.search(data),
-            Content::Withheld => self.withheld += 1,
-            Content::Parts { .. } => {}
-        }
+        self.withheld += u64::from(matches!(entry.content, Content::Withheld));
+        let data = if let Content::Inline(data) = &entry.content { &data[..] } else { &[] };
+        self.test_events.add(time_ms, &entry.metadata, data);
         let name = entry.metadata.sender;
         if let Some(sender) = self.positions.get(&name).map(|nth| &mut self.senders[*nth]) {
             sender.silence = longer(sender.silence, (sender.last_ms, time_ms));

@@ -1,0 +1,106 @@
+"""The evidence report of `audit check --report`, from Python and from `cretoai`."""
+
+import csv
+import json
+import os
+import re
+import subprocess
+from hashlib import sha256
+from pathlib import Path
+
+import pytest
+from cretoai._workpapers import asset, render
+from write_bundles import BUNDLES, REPORTED, expected_reports, run
+
+INDEX = json.loads((BUNDLES / "index.json").read_text())
+REPORTS = json.loads((BUNDLES / "reports.json").read_text())
+SAMPLE = "--sample=5", "--seed=2026"
+
+
+@pytest.fixture(autouse=True)
+def among_the_vectors(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(BUNDLES)
+
+
+def run_rust(name: str, *more: str) -> tuple[int, str]:
+    program = os.environ.get("CRETO_CLI") or pytest.skip("CRETO_CLI names the program cretoai")
+    command = [program, "audit", "check", name, f"{name}.zip", *more]
+    result = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
+    return result.returncode, result.stdout + result.stderr
+
+
+def rows_of(path: Path) -> list[dict[str, str]]:
+    with path.open(encoding="utf-8-sig", newline="") as file:
+        return list(csv.DictReader(file))
+
+
+def digest(path: Path) -> str:
+    return sha256(path.read_bytes()).hexdigest()
+
+
+def test_reports_and_their_template_are_the_shared_ones() -> None:
+    assert expected_reports() == REPORTS
+    for name in ("template.html", "wording.json"):
+        assert asset(name) == Path("../../typescript/verifier/report", name).read_text()
+
+
+@pytest.mark.parametrize("check", [run, run_rust])
+@pytest.mark.parametrize("name", [*REPORTED, "no-anchors", "dated-zero", "two-periods"])
+def test_report_reconciles_with_its_files(check, name: str, tmp_path: Path) -> None:
+    out = tmp_path / "new" / "out"
+    assert check(name, f"--report={out}", *SAMPLE)[0] == INDEX[name]["code"]
+    assert list(out.parent.iterdir()) == [out]
+    report, page = json.loads((out / "report.json").read_text()), (out / "report.html").read_text()
+    assert page == render(asset("template.html"), report) and "<app" not in page
+    summary = page.partition("<body>")[2].partition("</section>")[0]
+    assert report["conclusion"] in summary and not re.search(r"\b(epoch|pin|head|hash)", summary)
+
+    files = {file.name: digest(file) for file in out.iterdir() if file.name != "SHA256SUMS"}
+    sums = (out / "SHA256SUMS").read_text().splitlines()
+    assert dict(line.split()[::-1] for line in sums) == files
+    tables = {file: value for file, value in files.items() if file.endswith(".csv")}
+    assert {file["name"]: file["sha256"] for file in report["outputs"]} == tables
+    assert bool(tables) == (INDEX[name]["code"] != 1)
+    inputs = [Path(f"{name}.zip"), *filter(Path.is_file, Path(name).rglob("*"))]
+    assert sorted(file["sha256"] for file in report["inputs"]) == sorted(map(digest, inputs))
+
+    for topic in report["topics"]:
+        rows = rows_of(out / topic["population"])
+        totals = [sum(group["rows"] for group in topic[by]) for by in ("months", "senders")]
+        totals += [topic["rows"], topic["entries"], topic["payloads"] - topic["parts"]]
+        assert set(totals) == {len(rows)}
+        lowest = sorted(rows, key=lambda row: sha256(f"2026:{row['id']}".encode()).digest())[:5]
+        sample = rows_of((out / topic["population"]).with_suffix(".sample.csv"))
+        assert sample == [row for row in rows if row in lowest]
+
+
+@pytest.mark.parametrize("name", REPORTED)
+def test_rust_differs_only_by_its_derived_columns(name: str, tmp_path: Path) -> None:
+    run_rust(name, f"--report={tmp_path}", *SAMPLE)
+    report, expected = json.loads((tmp_path / "report.json").read_text()), REPORTS[name]["json"]
+    if name == "population":
+        row = rows_of(tmp_path / "1-audit.csv")[1]
+        derived = [value for column, value in row.items() if column.startswith("derived")]
+        assert derived == ["u0", "login", "ok", "", "success", "crm", "'192.0.2.1"]
+        report["topics"][0]["escapedCells"] -= 30
+    own = {key: report[key] for key in ("program", "checkedAt", "outputs")}
+    assert report == expected | own | {"hasDerivedFields": True}
+
+
+@pytest.mark.parametrize("check", [run, run_rust])
+def test_wrong_use_writes_nothing_and_keeps_an_earlier_report(check, tmp_path: Path) -> None:
+    out = f"--report={tmp_path}/out"
+    for flags in ("--sample=5", "--seed=1", "--sample=0 --seed=1", "--format=jsonl"):
+        assert check("witnesses", out, *flags.split())[0] in (1, 2)
+    assert "outside" in check("witnesses", out, f"--entries={tmp_path}/out/entries")[1]
+    assert not list(tmp_path.iterdir())
+    assert check("witnesses", out)[0] == 0
+    assert "not empty" in check("idle-copy", out)[1]
+    assert json.loads((tmp_path / "out/report.json").read_text())["verdict"] == "witnessed"
+
+
+@pytest.mark.parametrize("check", [run, run_rust])
+def test_entries_can_be_exact_and_their_fragments_are_named(check, tmp_path: Path) -> None:
+    code, text = check("population", f"--entries={tmp_path}", "--format=csv-exact")
+    assert code == 0 and "2 rows are of kind" in text
+    assert "=1+1" in [row["data"] for row in rows_of(tmp_path / "1-audit.csv")]
