@@ -1,6 +1,8 @@
 //! The operator's calls to nodes, behind a trait, so that tests need no network.
 
+use crate::names::METRICS_PORT;
 use async_trait::async_trait;
+use cretoai_client::{Credentials, Server};
 use cretoai_control::{
     api::{Attestation, NodeStatus},
     client::{ControlClient, ControlError},
@@ -11,7 +13,12 @@ use cretoai_types::{
     Change, Epoch, EpochStep, Hash, NodeId, PublicKey, Ready, Signature, SignedGenesis,
     SignedReconfig,
 };
-use std::{net::SocketAddr, sync::Arc, time::Duration};
+use serde_json::Value;
+use std::{
+    net::{IpAddr, SocketAddr},
+    sync::Arc,
+    time::Duration,
+};
 
 /// How long one question may take. Short, since a pass asks all nodes at once and its status should
 /// be fresh.
@@ -110,20 +117,33 @@ pub trait NodeClient: Send + Sync {
     async fn reconfigure(&self, to: &Contact, order: &SignedReconfig) -> Result<(), NodeError>;
 }
 
-/// Makes the client of a cluster from its control key.
+/// The way to the pods of a cluster.
+#[async_trait]
 pub trait Connector: Send + Sync {
     /// The client.
     ///
     /// # Errors
     /// If the key cannot be used.
     fn connect(&self, control: &SecretKey) -> Result<Arc<dyn NodeClient>, NodeError>;
+
+    /// Reads `path` from the status port of a gateway, archiver or history reader. Returns `None`
+    /// if its image has no such route.
+    async fn pod_status(&self, ip: IpAddr, path: &str) -> anyhow::Result<Option<Value>>;
 }
 
 /// Real nodes.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Network;
 
+#[async_trait]
 impl Connector for Network {
+    async fn pod_status(&self, ip: IpAddr, path: &str) -> anyhow::Result<Option<Value>> {
+        let address = format!("http://{}", SocketAddr::new(ip, METRICS_PORT));
+        let server = Server::new(&address, &Credentials::default())?;
+        let response = server.get_json(path, ANSWER_LIMIT).await?;
+        Ok(if response.status == 404 { None } else { Some(response.json()?) })
+    }
+
     fn connect(&self, control: &SecretKey) -> Result<Arc<dyn NodeClient>, NodeError> {
         Ok(Arc::new(ControlClient::new(control)?))
     }

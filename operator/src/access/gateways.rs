@@ -2,18 +2,15 @@
 
 use super::Finding;
 use crate::{
-    cluster::validate::Cluster,
-    names::{METRICS_PORT, label_selector},
-    nodes::ANSWER_LIMIT,
+    cluster::validate::Cluster, names::label_selector, nodes::Connector,
     resources::gateway_managed_selector,
 };
-use anyhow::{Result, ensure};
-use cretoai_client::{Credentials, Server};
+use anyhow::{Context, Result};
 use cretoai_control::gateway::{CONFIG_PATH, LoadedConfig};
 use futures::future::join_all;
 use k8s_openapi::{api::core::v1::Pod, jiff::Timestamp};
 use kube::{Api, Client, ResourceExt, api::ListParams};
-use std::{collections::BTreeSet, net::SocketAddr};
+use std::collections::BTreeSet;
 
 /// A certificate is about to expire in its last 14 days, or the last fifth of a shorter life.
 const EXPIRY_WARNING_SECONDS: u64 = 14 * 86_400;
@@ -32,16 +29,18 @@ pub(super) struct Gateways {
     is_stopped: bool,
 }
 
-async fn report(ip: &str) -> Result<LoadedConfig> {
-    let address = format!("http://{}", SocketAddr::new(ip.parse()?, METRICS_PORT));
-    let response =
-        Server::new(&address, &Credentials::default())?.get_json(CONFIG_PATH, ANSWER_LIMIT).await?;
-    ensure!(response.status != 404, OUTDATED);
-    Ok(response.json()?)
+async fn report(connector: &dyn Connector, ip: &str) -> Result<LoadedConfig> {
+    let report = connector.pod_status(ip.parse()?, CONFIG_PATH).await?;
+    Ok(serde_json::from_value(report.context(OUTDATED)?)?)
 }
 
 impl Gateways {
-    pub(super) async fn observe(client: &Client, cluster: &Cluster, lost_nodes: &[&str]) -> Self {
+    pub(super) async fn observe(
+        client: &Client,
+        connector: &dyn Connector,
+        cluster: &Cluster,
+        lost_nodes: &[&str],
+    ) -> Self {
         let is_stopped = !cluster.status.bootstrapped || cluster.refuses_clients();
         let mut found = Self { is_stopped, ..Self::default() };
         if !cluster.spec.api.iter().any(|api| api.authenticates() || api.tls.is_some()) {
@@ -58,7 +57,7 @@ impl Gateways {
             let container =
                 status.container_statuses.iter().flatten().find(|it| it.name == "api")?;
             let ip = container.state.as_ref()?.running.as_ref().and(status.pod_ip.as_ref())?;
-            Some(async move { (pod, report(ip).await) })
+            Some(async move { (pod, report(connector, ip).await) })
         });
         for (pod, report) in join_all(requests.collect::<Vec<_>>()).await {
             found.add(pod, report, lost_nodes);

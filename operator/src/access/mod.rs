@@ -47,6 +47,7 @@ fn check_deadline(finding: Finding, status: &CretoClusterStatus, now: Timestamp)
 /// Secrets that were deleted.
 pub(crate) async fn reconcile(
     client: &Client,
+    connector: &dyn crate::nodes::Connector,
     cluster: &Cluster,
     status: &mut CretoClusterStatus,
 ) -> Vec<Notice> {
@@ -55,7 +56,8 @@ pub(crate) async fn reconcile(
         return Vec::new();
     }
     let (secrets, now) = (Secrets::new(client, cluster), Timestamp::now());
-    let gateways = Gateways::observe(client, cluster, &lost_nodes(&status.conditions)).await;
+    let gateways =
+        Gateways::observe(client, connector, cluster, &lost_nodes(&status.conditions)).await;
     let (mut certificate, mut credentials) = (None, None);
     if let Some(tls) = cluster.spec.api.as_ref().and_then(|api| api.tls.as_ref()) {
         let secret = tls.secret(&cluster.names.cluster);

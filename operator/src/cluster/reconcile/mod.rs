@@ -305,7 +305,8 @@ async fn check_access(
         Ok(lost) => status::set(status, condition::HOSTS, hosts::finding(&lost)),
         Err(error) => warn!(cluster = cluster.names.cluster, %error, "cannot check the Nodes"),
     }
-    let notices = access::reconcile(&context.client, cluster, status).await;
+    let notices =
+        access::reconcile(&context.client, context.connector.as_ref(), cluster, status).await;
     let checked = Some((Instant::now(), inputs(status)));
     context.memories.of(&cluster.uid, |memory| memory.access = checked);
     notices

@@ -11,6 +11,8 @@ mod neighbours;
 mod nodes;
 mod optional;
 mod owners;
+
+mod production;
 mod protocol;
 mod quiet;
 mod recovery;
@@ -47,6 +49,8 @@ struct Server {
     unknown_field: Option<&'static str>,
     /// A change of an object at a path, as an admission webhook makes it.
     admission: Option<fn(&str, &mut Value)>,
+    /// A label without which no object is created.
+    required_label: Option<&'static str>,
     version: u64,
     /// Kills the operator after one of its writes.
     fuse: Arc<Fuse>,
@@ -114,7 +118,8 @@ impl Server {
             // The template that the tests' pods were made from has the revision r1.
             let image = &object["spec"]["template"]["spec"];
             let plain = image.get("hostNetwork").is_none() && image.get("envFrom").is_none();
-            let revision = if plain { "r1" } else { "edited" };
+            let team = object["spec"]["template"]["metadata"]["labels"]["team"].as_str();
+            let revision = if plain { team.unwrap_or("r1") } else { "edited" }.to_owned();
             object["status"] =
                 json!({"observedGeneration": generation, "updateRevision": revision});
         }
@@ -172,6 +177,13 @@ impl Server {
                 &json!({"metadata": {}, "spec": body["spec"], "status": status}),
             );
         }
+        if let Some(label) = self.required_label
+            && *method == Method::POST
+            && !path.ends_with("/events")
+            && body["metadata"]["labels"][label].is_null()
+        {
+            return failure(StatusCode::FORBIDDEN, "Forbidden", "a label is required");
+        }
         let lacks = |api: &str| path.starts_with(api) && !self.objects.contains_key(api);
         if [MONITORING, ROUTES].into_iter().any(lacks) {
             let text = Body::from(b"404 page not found\n".to_vec());
@@ -187,6 +199,7 @@ impl Server {
                 None if collection
                     || path.ends_with("/pods")
                     || path.ends_with("/events")
+                    || path.ends_with("/jobs")
                     || path.ends_with("/cretobackups")
                     || path.ends_with("/persistentvolumeclaims") =>
                 {

@@ -136,7 +136,12 @@ async fn a_pass_that_hangs_ends() {
 async fn a_panic_costs_one_pass_and_not_the_operator() {
     struct Faulty;
 
+    #[async_trait::async_trait]
     impl Connector for Faulty {
+        async fn pod_status(&self, _: std::net::IpAddr, _: &str) -> anyhow::Result<Option<Value>> {
+            Ok(None)
+        }
+
         fn connect(&self, _control: &SecretKey) -> Result<Arc<dyn NodeClient>, NodeError> {
             panic!("an answer that nobody thought of")
         }

@@ -16,6 +16,7 @@ use cretoai_types::{
 };
 use http::StatusCode;
 use k8s_openapi::jiff::Timestamp;
+use serde_json::Value;
 use std::{
     collections::BTreeMap,
     net::SocketAddr,
@@ -53,6 +54,8 @@ pub(super) struct Nodes {
     pub(super) clock_ahead_ms: i64,
     /// Kills the operator after one of its calls.
     pub(super) fuse: Arc<Fuse>,
+    /// The responses of the other pods, by path.
+    pub(super) pod_reports: Arc<Mutex<BTreeMap<&'static str, Value>>>,
 }
 
 fn ordinal(address: SocketAddr) -> usize {
@@ -77,6 +80,7 @@ impl Nodes {
             busy: false,
             clock_ahead_ms: 0,
             fuse: Arc::default(),
+            pod_reports: Arc::default(),
         }
     }
 
@@ -163,7 +167,12 @@ impl Nodes {
     }
 }
 
+#[async_trait]
 impl Connector for Nodes {
+    async fn pod_status(&self, _: std::net::IpAddr, path: &str) -> anyhow::Result<Option<Value>> {
+        Ok(self.pod_reports.lock().unwrap().get(path).cloned())
+    }
+
     fn connect(&self, _control: &SecretKey) -> Result<Arc<dyn NodeClient>, NodeError> {
         Ok(Arc::new(self.clone()))
     }

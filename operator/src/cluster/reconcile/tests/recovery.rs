@@ -2,18 +2,18 @@
 
 use super::*;
 
-const JOB: &str = "/apis/batch/v1/namespaces/apps/jobs/prod-ledgers";
-const SECRETS: &str = "/api/v1/namespaces/apps/secrets";
+pub(super) const JOB: &str = "/apis/batch/v1/namespaces/apps/jobs/prod-ledgers";
+pub(super) const SECRETS: &str = "/api/v1/namespaces/apps/secrets";
 
-struct Setup {
-    server: Shared,
-    resource: Arc<CretoCluster>,
-    context: Arc<Context>,
+pub(super) struct Setup {
+    pub(super) server: Shared,
+    pub(super) resource: Arc<CretoCluster>,
+    pub(super) context: Arc<Context>,
 }
 
 impl Setup {
     /// A cluster with generated credentials, whose nodes of this version are attested.
-    async fn new(wait_for_restore: Option<bool>, version: &'static str) -> Self {
+    pub(super) async fn new(wait_for_restore: Option<bool>, version: &'static str) -> Self {
         let destination = json!({ "s3": { "bucket": "chains" } });
         let backup = json!({
             "destination": destination, "generateKey": true, "waitForRestore": wait_for_restore,
@@ -33,7 +33,7 @@ impl Setup {
     }
 
     /// Three full reconciles, none of which relies on an earlier check.
-    async fn reconcile(&self) {
+    pub(super) async fn reconcile(&self) {
         for _ in 0..3 {
             self.context.news.tell("apps", "prod");
             self.context.memories.of("uid-1", |memory| memory.access = None);
@@ -41,15 +41,15 @@ impl Setup {
         }
     }
 
-    fn get(&self, path: &str) -> Option<Value> {
+    pub(super) fn get(&self, path: &str) -> Option<Value> {
         self.server.lock().unwrap().objects.get(path).cloned()
     }
 
-    fn put(&self, path: &str, object: Value) {
+    pub(super) fn put(&self, path: &str, object: Value) {
         self.server.lock().unwrap().objects.insert(path.into(), object);
     }
 
-    fn edit(&self, path: &str, patch: &Value) {
+    pub(super) fn edit(&self, path: &str, patch: &Value) {
         merge(self.server.lock().unwrap().objects.get_mut(path).unwrap(), patch);
     }
 
@@ -57,12 +57,12 @@ impl Setup {
         self.server.lock().unwrap().objects.remove(&format!("{SECRETS}/{name}")).unwrap();
     }
 
-    fn secret(&self, name: &str) -> Option<Value> {
+    pub(super) fn secret(&self, name: &str) -> Option<Value> {
         self.get(&format!("{SECRETS}/{name}")).map(|secret| secret["data"].clone())
     }
 
     /// The status, reason and message of a condition.
-    fn condition(&self, kind: &str) -> [String; 3] {
+    pub(super) fn condition(&self, kind: &str) -> [String; 3] {
         let status = self.get(CLUSTER).unwrap()["status"].clone();
         let status: CretoClusterStatus = serde_json::from_value(status).unwrap();
         let found = status::find(&status.conditions, kind).unwrap().clone();
@@ -70,7 +70,17 @@ impl Setup {
     }
 
     /// Ends the search for earlier ledgers with this exit code and termination message.
-    async fn finish_search(&self, code: i32, message: &str) {
+    pub(super) async fn finish_search(&self, code: i32, message: &str) {
+        self.end_search(code, message);
+        self.reconcile().await;
+    }
+
+    pub(super) fn edit_spec(&self, patch: &Value) {
+        let generation = self.get(CLUSTER).unwrap()["metadata"]["generation"].as_i64().unwrap() + 1;
+        self.edit(CLUSTER, &json!({ "metadata": { "generation": generation }, "spec": patch }));
+    }
+
+    pub(super) fn end_search(&self, code: i32, message: &str) {
         let kind = if code == 0 { "Complete" } else { "Failed" };
         self.edit(
             JOB,
@@ -86,11 +96,10 @@ impl Setup {
             "status": { "phase": "Succeeded", "containerStatuses": [container] },
         });
         self.put("/api/v1/namespaces/apps/pods/search", pod);
-        self.reconcile().await;
     }
 }
 
-fn found(chains: &[&str]) -> String {
+pub(super) fn found(chains: &[&str]) -> String {
     let ledger = |id: &&str| json!({ "chainId": id, "sequence": 9, "madeAt": "yesterday" });
     json!({ "ledgers": chains.iter().map(ledger).collect::<Vec<_>>(), "omitted": 0 }).to_string()
 }

@@ -1,0 +1,157 @@
+//! The operator is killed after each write while `production.yaml` is installed and changed.
+
+use super::{
+    recovery::{JOB, SECRETS, Setup, found},
+    *,
+};
+use aws_lc_rs::digest::{SHA256, digest};
+use cretoai_control::{
+    api::{decode_base64, encode_base64},
+    gateway::{CONFIG_PATH, LoadedConfig},
+};
+use cretoai_types::Hash;
+
+const MANIFEST: &str = include_str!("../../../../../config/samples/production.yaml");
+const SHIPPER: (&str, &str) = ("prod-client-shipper", "token");
+const BACKUP_KEY: (&str, &str) = ("prod-backup-key", "CRETO_BACKUP_KEY");
+/// The Secrets and keys that clients, pods or backups depend on.
+const PUBLISHED: [(&str, &str); 11] = [
+    SHIPPER,
+    BACKUP_KEY,
+    ("prod-client-auditor", "token"),
+    ("prod-api-ca", "ca.key"),
+    ("prod-api-ca", "ca.crt"),
+    ("prod-api-seed", "seed"),
+    ("prod-archiver", "seed"),
+    ("prod-history", "seed"),
+    ("prod-admin-key", "seed"),
+    ("prod-control-key", "seed"),
+    ("prod-gateway-key", "seed"),
+];
+
+pub(super) struct Production {
+    pub(super) setup: Setup,
+    nodes: Nodes,
+    /// Every value that each of [`PUBLISHED`] has had.
+    values: BTreeMap<(&'static str, &'static str), Vec<String>>,
+    /// Those that the user has asked to change.
+    rotated: Vec<(&'static str, &'static str)>,
+    ring: String,
+}
+
+impl Production {
+    pub(super) fn new() -> Self {
+        let manifest: Value = serde_saphyr::from_str(MANIFEST).unwrap();
+        let (server, resource) = (Shared::default(), Arc::new(resource(manifest["spec"].clone())));
+        server.lock().unwrap().objects.insert(CLUSTER.into(), json!(*resource));
+        let fuse = Arc::clone(&server.lock().unwrap().fuse);
+        let nodes = Nodes { version: "0.4.0", fuse, ..Nodes::new() };
+        let setup = Setup { context: context(&server, &nodes), server, resource };
+        Self { setup, nodes, values: BTreeMap::new(), rotated: Vec::new(), ring: String::new() }
+    }
+
+    fn text(&self, (secret, key): (&str, &str)) -> Option<String> {
+        let bytes = decode_base64(self.setup.secret(secret)?[key].as_str()?)?;
+        Some(String::from_utf8(bytes).unwrap_or_else(|error| hex::encode(error.as_bytes())))
+    }
+
+    fn check_invariants(&mut self) {
+        let tokens = self.text(("prod-api-clients", "clients.toml")).unwrap_or_default();
+        for key in PUBLISHED {
+            let value = self.text(key);
+            let values = self.values.entry(key).or_default();
+            assert!(value.is_some() || values.is_empty(), "{key:?} vanished");
+            values.extend(value);
+            values.dedup();
+            assert!(
+                values.len() <= 1 + usize::from(self.rotated.contains(&key)),
+                "{key:?} changed"
+            );
+            for token in values.iter().filter(|_| key.1 == "token") {
+                let hash = hex::encode(digest(&SHA256, token.as_bytes()));
+                assert!(tokens.contains(&hash), "{key:?} is not admitted");
+            }
+        }
+        let ring = self.text(("prod-backup-keyring", "CRETO_BACKUP_OLD_KEYS")).unwrap_or_default();
+        assert!(ring.starts_with(&self.ring), "the key ring lost a key");
+        self.ring = ring;
+    }
+
+    /// Does the work of the gateway and of the search Job.
+    fn run_pods(&self) {
+        let file = self.text(("prod-api-clients", "clients.toml"));
+        let tokens = Vec::from_iter(file.map(|file| Hash::of_bytes(file.as_bytes()).to_string()));
+        let report = LoadedConfig { tokens, ..LoadedConfig::default() };
+        self.nodes.pod_reports.lock().unwrap().insert(CONFIG_PATH, json!(report));
+        let labels =
+            crate::resources::gateway_managed_selector(&crate::names::Names::new("apps", "prod"));
+        let running = json!([{ "name": "api", "state": { "running": {} } }]);
+        let gateway = json!({
+            "metadata": { "name": "gateway", "labels": labels },
+            "status": { "podIP": "127.0.0.1", "containerStatuses": running },
+        });
+        self.setup.put("/api/v1/namespaces/apps/pods/gateway", gateway);
+        if self.setup.get(JOB).is_some() {
+            self.setup.end_search(0, &found(&[]));
+        }
+    }
+
+    /// Completes `count` reconciles. Each has a new operator, so that every check is due.
+    pub(super) async fn reconcile(&mut self, mut count: usize) {
+        while count > 0 {
+            let context = context(&self.setup.server, &self.nodes);
+            tokio::select! {
+                result = reconcile(Arc::clone(&self.setup.resource), context) => {
+                    result.unwrap();
+                    count -= 1;
+                }
+                () = self.nodes.fuse.blown.notified() => {}
+            }
+            self.check_invariants();
+            self.run_pods();
+        }
+    }
+
+    pub(super) async fn install(&mut self) {
+        self.reconcile(1).await;
+        start_pods(&self.setup.server);
+        self.reconcile(8).await;
+    }
+
+    /// Returns the paths of all objects at the end.
+    async fn install_and_change(&mut self) -> Vec<String> {
+        self.install().await;
+        self.rotated = vec![SHIPPER, BACKUP_KEY];
+        let mut spec = self.setup.get(CLUSTER).unwrap()["spec"].take();
+        spec["api"]["clients"][0]["tokenGeneration"] = json!(1);
+        spec["backup"]["destination"]["s3"]["bucket"] = json!("second");
+        self.setup.edit_spec(&spec);
+        let key = json!({ "data": { BACKUP_KEY.1: encode_base64(&[b'7'; 64]) } });
+        self.setup.edit(&format!("{SECRETS}/{}", BACKUP_KEY.0), &key);
+        self.reconcile(4).await;
+        for (key, values) in &self.values {
+            assert_eq!(values.len(), 1 + usize::from(self.rotated.contains(key)), "{key:?}");
+        }
+        assert_eq!(self.ring, self.values[&BACKUP_KEY].join("\n"));
+        let archiver = self.setup.get("/apis/apps/v1/namespaces/apps/deployments/prod-archiver");
+        assert!(archiver.unwrap().to_string().contains("s3.example.com/second"));
+        let server = self.setup.server.lock().unwrap();
+        // The name of the first backup ends with the chain ID, which is random.
+        let paths = server.objects.keys().filter(|path| !path.contains("/events/"));
+        paths.filter_map(|path| path.split("-first-").next()).map(str::to_owned).collect()
+    }
+}
+
+#[tokio::test]
+async fn no_kill_changes_a_published_token_or_key() {
+    let mut undisturbed = Production::new();
+    let expected = undisturbed.install_and_change().await;
+    let writes = *undisturbed.nodes.fuse.writes.lock().unwrap();
+    assert!(writes > 90, "{writes}");
+    for fatal in 1..=writes {
+        println!("killed after write {fatal} of {writes}");
+        let mut run = Production::new();
+        *run.nodes.fuse.fatal.lock().unwrap() = Some(fatal);
+        assert_eq!(run.install_and_change().await, expected);
+    }
+}
