@@ -1,9 +1,8 @@
 //! The common needs of all passes, and their common end.
 
 use crate::{
-    backup::board::Board,
     cluster::{
-        reconcile::{memory::Memories, rest::News},
+        reconcile::{checks::Checks, memory::Memories, rest::News},
         validate::Settings,
     },
     health::Health,
@@ -42,8 +41,8 @@ pub struct Context {
     pub metrics: Metrics,
     /// The state that the probes ask for.
     pub health: Health,
-    /// The last look at the backups of each cluster.
-    pub backups: Board,
+    /// The last checks of the components of each cluster.
+    pub(crate) checks: Checks,
     /// Memories that pace writes and retries.
     pub(crate) memories: Memories,
     /// Counts of what watches told.
@@ -74,7 +73,7 @@ impl Context {
             recorder,
             metrics,
             health,
-            backups: Board::default(),
+            checks: Checks::default(),
             memories: Memories::default(),
             news: News::default(),
             turns: Semaphore::new(TURNS as usize),

@@ -3,9 +3,9 @@
 #![allow(clippy::unwrap_used)]
 
 use crate::{
-    backup::{jobs::Source, schedule},
     names::{ADMITTED, WANTED},
-    testing::{World, cluster, frame, objects, settings},
+    resources::backup::{jobs::Source, schedule},
+    testing::{World, builder, cluster, objects, settings},
 };
 use cretoai_types::Hash;
 use serde_json::{Value, json};
@@ -73,15 +73,15 @@ pub(crate) fn api() -> Value {
 fn of_backups(spec: Value) -> Vec<Value> {
     let (cluster, settings) = (cluster(spec), settings());
     let backup = cluster.spec.backup.as_ref().unwrap();
-    let frame = frame(&cluster, &settings);
+    let builder = builder(&cluster, &settings);
     let source =
         Source { pod: "prod-2".into(), address: "10.0.0.2:9000".parse().unwrap(), key: "a".into() };
     let scheduled = schedule::objects(&cluster, &settings, "node:1");
     let jobs = [
-        json!(frame.key("b-upload-0", &[7; 32])),
-        json!(frame.upload(0, &source)),
-        json!(frame.verify(0, "id", "cc", Some(&backup.retention))),
-        json!(frame.restore(&["id".into()], &[source])),
+        json!(builder.key("b-upload-0", &[7; 32])),
+        json!(builder.upload(0, &source)),
+        json!(builder.verify(0, "id", "cc", Some(&backup.retention))),
+        json!(builder.restore(&["id".into()], &[source])),
     ];
     scheduled.into_iter().filter_map(|wanted| wanted.object).chain(jobs).collect()
 }

@@ -66,6 +66,12 @@ pub const SEED_KEY: &str = "seed";
 /// Key of the signed genesis in its ConfigMap.
 pub const GENESIS_KEY: &str = "genesis";
 
+/// The Secret from which the generated Secret `name` is rebuilt after its deletion.
+#[must_use]
+pub fn copy_of(name: &str) -> String {
+    format!("{name}-copy")
+}
+
 /// Labels as a selector in a query.
 #[must_use]
 pub fn label_selector(labels: &BTreeMap<String, String>) -> String {
@@ -124,6 +130,12 @@ impl Names {
     #[must_use]
     pub fn headless(&self) -> String {
         self.with("nodes")
+    }
+
+    /// The Job that searches the backup destination for earlier ledgers.
+    #[must_use]
+    pub fn ledger_search(&self) -> String {
+        self.with("ledgers")
     }
 
     /// The archiver's objects.

@@ -53,7 +53,7 @@ suite-slow() {
 
 suite-lint() {
     local check
-    for check in format circles cpu-check python shell licences charts monitoring documents manual clippy fuzz-targets; do
+    for check in format circles stages cpu-check python shell licences charts monitoring documents manual clippy fuzz-targets; do
         source_stage "$check" no_tests scripts/check/lint "$check"
     done
     stage "rustdoc" no_tests scripts/check/lint rustdoc

@@ -4,7 +4,8 @@
 //! is pruned for a backup unless `w` validators report its chain hash, or a quorum of the current
 //! validators signed it.
 
-use super::progress::{Created, Run};
+use super::progress::Created;
+use crate::job::Run;
 use cretoai_control::api::NodeStatus;
 use cretoai_roster::epoch::ProvenEpoch;
 use cretoai_types::EpochPin;

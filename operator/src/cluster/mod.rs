@@ -5,7 +5,8 @@
 //! | [`observe`], [`view`] | all input of a pass, and the form that it takes |
 //! | [`validate`] | the specification, checked and with its defaults |
 //! | [`identity`], [`members`] | whose chain this is, and the state of each member |
-//! | `hosts` | the Nodes that do not respond |
+//! | `snapshot` | the same for the components: credentials, archiver, reader and schedule |
+//! | `backups`, `destinations`, `gateways` | facts that both plan and status derive from it |
 //! | [`plan`] | the steps of the pass: pure, at most one of them disruptive |
 //! | [`preflight`] | disks, clocks and the network before the birth of the chain: pure |
 //! | [`repair`] | what has to be made or put back: pure, part of the plan |
@@ -14,14 +15,21 @@
 //! | [`reconcile`] | the pass itself |
 
 pub mod apply;
-pub(crate) mod hosts;
+pub(crate) mod backups;
+mod destinations;
+mod gateways;
 pub mod identity;
 pub mod members;
+mod notice;
 pub mod observe;
 pub mod plan;
 pub mod preflight;
 pub mod reconcile;
 pub mod repair;
+mod snapshot;
 pub mod status;
 pub mod validate;
 pub mod view;
+
+/// The status, reason and message of a condition.
+pub(crate) type Finding = (&'static str, &'static str, String);

@@ -7,9 +7,9 @@
 use crate::{names::Names, timing::Timing, version};
 use cretoai_control::{api::decode_base64, keys::MlDsa87, peer_address::PeerAddress};
 use cretoai_crds::{
-    AdminSigner, CretoCluster, CretoClusterSpec, CretoClusterStatus, ExternalMember, Members,
-    PROTOCOL_VERSION,
-    conditions::kind::EARLIER_LEDGER,
+    AdminSigner, ApiClient, Continuous, CretoCluster, CretoClusterSpec, CretoClusterStatus,
+    ExternalMember, Members, PROTOCOL_VERSION,
+    conditions::kind::{CREDENTIALS, EARLIER_LEDGER},
     ownership,
     recovery_file::{self, Digests},
 };
@@ -259,6 +259,42 @@ impl Cluster {
         self.spec.backup.iter().any(|backup| backup.wait_for_restore == Some(true))
             && self.spec.bootstrap.is_none()
             && self.spec.owners().is_none()
+    }
+
+    /// The condition of this type after the last reconcile.
+    #[must_use]
+    pub fn condition(&self, kind: &str) -> Option<&Condition> {
+        self.status.conditions.iter().find(|condition| condition.type_ == kind)
+    }
+
+    /// Whether the client list is maintained. Once authentication is off, one more reconcile
+    /// revokes the clients.
+    #[must_use]
+    pub fn has_client_list(&self) -> bool {
+        self.authenticates() || self.condition(CREDENTIALS).is_some()
+    }
+
+    /// `spec.backup.continuous`.
+    #[must_use]
+    pub fn continuous(&self) -> Option<&Continuous> {
+        self.spec.backup.as_ref()?.continuous.as_ref()
+    }
+
+    /// `spec.api.clients`.
+    pub fn clients(&self) -> impl Iterator<Item = &ApiClient> {
+        self.spec.api.iter().flat_map(|api| api.clients.iter().flatten())
+    }
+
+    /// The Secrets with the keys of the backup destination, and of the one to restore from.
+    #[must_use]
+    pub fn encryption_secrets(&self) -> Vec<String> {
+        let backup = self.spec.backup.iter().map(|backup| &backup.destination);
+        let source =
+            self.spec.bootstrap.iter().flat_map(|bootstrap| &bootstrap.recovery.destination);
+        backup
+            .chain(source)
+            .filter_map(|destination| destination.encryption_secret.clone())
+            .collect()
     }
 
     /// The condition EarlierLedger, if it is about this generation of the spec.

@@ -4,10 +4,10 @@
 use super::{
     Blueprint, Key, Kind, Owner, owner_of,
     parts::{
-        all_pods, container_port, container_security, field, filled, one_at_a_time, pod_metadata,
-        pod_security, policy, probe, pull_secrets, read_only, secret_volume, selecting, spread,
-        stateless_tolerations, variable, way_in,
+        all_pods, container_port, field, filled, one_at_a_time, policy, probe, read_only,
+        secret_volume, selecting, spread, variable, way_in,
     },
+    pod::{self, Workload},
 };
 use crate::{
     cluster::validate::Cluster,
@@ -23,7 +23,7 @@ use k8s_openapi::{
         apps::v1::{Deployment, DeploymentSpec, DeploymentStrategy, RollingUpdateDeployment},
         core::v1::{
             ConfigMapKeySelector, ConfigMapVolumeSource, Container, EnvVar, EnvVarSource,
-            KeyToPath, PodSpec, PodTemplateSpec, ResourceRequirements, SecretKeySelector, Volume,
+            KeyToPath, PodSpec, ResourceRequirements, SecretKeySelector, Volume,
         },
         networking::v1::NetworkPolicy,
         policy::v1::PodDisruptionBudget,
@@ -242,26 +242,18 @@ fn metadata(blueprint: &Blueprint<'_>, name: &str) -> ObjectMeta {
 /// A pod is replaced only after another one is ready.
 fn deployment(blueprint: &Blueprint<'_>, gateway: &Gateway, key: Hash) -> Deployment {
     let names = &blueprint.cluster.names;
-    let template = &blueprint.cluster.spec.pod_template;
     let mut labels = names.labels();
     labels.extend(selector(names));
-    let mut metadata_of_pods = pod_metadata(blueprint.cluster, labels);
-    let annotations = metadata_of_pods.annotations.get_or_insert_default();
-    annotations.insert(GATEWAY_KEY.into(), key.to_string());
     let pod = PodSpec {
-        automount_service_account_token: Some(false),
-        enable_service_links: Some(false),
         termination_grace_period_seconds: Some(STOP_SECONDS),
-        security_context: Some(pod_security(blueprint.settings)),
         containers: vec![container(blueprint, gateway)],
         volumes: Some(volumes(blueprint, gateway)),
         topology_spread_constraints: Some(spread(&selector(names))),
-        node_selector: filled(&template.node_selector),
-        tolerations: Some(stateless_tolerations(blueprint.cluster)),
-        priority_class_name: template.priority_class_name.clone(),
-        image_pull_secrets: filled(&pull_secrets(blueprint.cluster)),
         ..PodSpec::default()
     };
+    let mut template =
+        pod::template(blueprint.cluster, blueprint.settings, Workload::Gateway, labels, pod);
+    pod::annotate(&mut template, GATEWAY_KEY, key);
     Deployment {
         metadata: metadata(blueprint, &names.api()),
         spec: Some(DeploymentSpec {
@@ -274,7 +266,7 @@ fn deployment(blueprint: &Blueprint<'_>, gateway: &Gateway, key: Hash) -> Deploy
                     max_unavailable: Some(IntOrString::Int(0)),
                 }),
             }),
-            template: PodTemplateSpec { metadata: Some(metadata_of_pods), spec: Some(pod) },
+            template,
             ..DeploymentSpec::default()
         }),
         status: None,
@@ -370,7 +362,6 @@ fn container(blueprint: &Blueprint<'_>, gateway: &Gateway) -> Container {
     Container {
         name: "api".into(),
         image: Some(image.clone()),
-        image_pull_policy: Some(blueprint.cluster.spec.image_pull_policy.as_str().into()),
         env: Some(env),
         ports: Some(vec![
             container_port("api", API_PORT, "TCP"),
@@ -381,7 +372,6 @@ fn container(blueprint: &Blueprint<'_>, gateway: &Gateway) -> Container {
             limits: filled(&gateway.resources.limits),
             claims: None,
         }),
-        security_context: Some(container_security()),
         liveness_probe: Some(probe("/health", 10, 5, 6)),
         readiness_probe: Some(probe("/ready", 2, 2, 2)),
         volume_mounts: Some(mounts.collect()),

@@ -3,13 +3,16 @@
 //! Keys and genesis are not among them: [`crate::cluster::apply`] creates them once and never
 //! applies them again.
 
+pub(crate) mod backup;
 mod config;
 pub(crate) mod gateway;
 mod intake;
 pub mod key;
+pub(crate) mod metadata;
 mod monitoring;
 mod network;
 pub(crate) mod parts;
+mod pod;
 mod route;
 mod workload;
 
@@ -118,8 +121,7 @@ impl Blueprint<'_> {
 
     /// Metadata with labels and owner.
     fn metadata(&self, name: &str) -> ObjectMeta {
-        let names = &self.cluster.names;
-        parts::metadata(names, name, names.labels(), parts::owner(self.cluster))
+        metadata::owned(self.cluster, name, self.cluster.names.labels())
     }
 }
 

@@ -10,11 +10,9 @@ const RULES: &str = include_str!("../../../charts/creto-operator/monitoring/rule
 
 /// Metadata with the labels by which a Prometheus chooses its objects.
 fn metadata(blueprint: &Blueprint<'_>, name: &str) -> ObjectMeta {
-    let mut metadata = blueprint.metadata(name);
     let mut labels = blueprint.cluster.spec.monitoring.labels.clone();
     labels.extend(blueprint.cluster.names.labels());
-    metadata.labels = Some(labels);
-    metadata
+    super::metadata::owned(blueprint.cluster, name, labels)
 }
 
 /// How each pod is scraped.

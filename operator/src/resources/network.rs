@@ -91,7 +91,8 @@ pub(super) fn api_service(blueprint: &Blueprint<'_>) -> Service {
         if is_exposed && blueprint.numeric_target_port {
             target = IntOrString::Int(API_PORT.into());
         }
-        let annotations = metadata.annotations.insert(gateway.service.annotations.clone());
+        let annotations = metadata.annotations.get_or_insert_default();
+        annotations.extend(gateway.service.annotations.clone());
         if lacks_load_balancer_class(&gateway.service) {
             annotations.insert(AWS_INTERNAL.into(), "true".into());
         }

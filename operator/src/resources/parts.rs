@@ -1,17 +1,11 @@
 //! Parts that the objects of nodes, gateways and backups have in common.
-//!
-//! The rule: every pod meets the restricted Pod Security Standard.
 
-use crate::{
-    cluster::validate::{Cluster, Settings},
-    names::{METRICS_PORT, NODE_USER, Names},
-};
+use crate::{cluster::validate::Cluster, names::METRICS_PORT};
 use k8s_openapi::{
     api::{
         core::v1::{
-            Capabilities, ContainerPort, EnvVar, EnvVarSource, HTTPGetAction, LocalObjectReference,
-            ObjectFieldSelector, PodSecurityContext, Probe, SeccompProfile, SecretVolumeSource,
-            SecurityContext, Toleration, TopologySpreadConstraint, Volume, VolumeMount,
+            ContainerPort, EnvVar, EnvVarSource, HTTPGetAction, ObjectFieldSelector, Probe,
+            SecretVolumeSource, TopologySpreadConstraint, Volume, VolumeMount,
         },
         networking::v1::{
             NetworkPolicy, NetworkPolicyIngressRule, NetworkPolicyPeer, NetworkPolicyPort,
@@ -43,34 +37,6 @@ pub(crate) fn owner(cluster: &Cluster) -> OwnerReference {
     owned_by("CretoCluster", &cluster.names.cluster, &cluster.uid)
 }
 
-/// Metadata of an object in the namespace of the cluster.
-pub(crate) fn metadata(
-    names: &Names,
-    name: &str,
-    labels: BTreeMap<String, String>,
-    owner: OwnerReference,
-) -> ObjectMeta {
-    ObjectMeta {
-        name: Some(name.into()),
-        namespace: Some(names.namespace.clone()),
-        labels: Some(labels),
-        owner_references: Some(vec![owner]),
-        ..ObjectMeta::default()
-    }
-}
-
-/// Metadata of pods with `own` labels, and with what the spec adds to all pods.
-pub(crate) fn pod_metadata(cluster: &Cluster, own: BTreeMap<String, String>) -> ObjectMeta {
-    let template = &cluster.spec.pod_template;
-    let mut labels = template.labels.clone();
-    labels.extend(own);
-    ObjectMeta {
-        labels: Some(labels),
-        annotations: filled(&template.annotations),
-        ..ObjectMeta::default()
-    }
-}
-
 /// A list or map, unless it is empty.
 pub(crate) fn filled<T: Clone + Default + PartialEq>(list: &T) -> Option<T> {
     (*list != T::default()).then(|| list.clone())
@@ -93,27 +59,6 @@ pub(crate) fn spread(labels: &BTreeMap<String, String>) -> Vec<TopologySpreadCon
     vec![over("kubernetes.io/hostname"), over("topology.kubernetes.io/zone")]
 }
 
-/// The spec's tolerations for a pod without a volume. Unless they say otherwise, the pod is evicted
-/// 30 s after its Node is tainted as lost, instead of Kubernetes' five minutes.
-pub(crate) fn stateless_tolerations(cluster: &Cluster) -> Vec<Toleration> {
-    let own = &cluster.spec.pod_template.tolerations;
-    let is_tolerated = |taint: &&str| {
-        own.iter().any(|toleration| {
-            toleration.key.as_deref().is_none_or(|key| key.is_empty() || key == *taint)
-                && matches!(toleration.effect.as_deref(), None | Some("" | "NoExecute"))
-        })
-    };
-    let taints = ["node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable"];
-    let added = taints.into_iter().filter(|taint| !is_tolerated(taint)).map(|taint| Toleration {
-        key: Some(taint.into()),
-        operator: Some("Exists".into()),
-        effect: Some("NoExecute".into()),
-        toleration_seconds: Some(30),
-        value: None,
-    });
-    own.iter().cloned().chain(added).collect()
-}
-
 /// A budget under which a drain takes one of the pods with `labels` at a time. A single pod does
 /// not hold a drain up.
 pub(crate) fn one_at_a_time(
@@ -127,40 +72,6 @@ pub(crate) fn one_at_a_time(
         ..PodDisruptionBudgetSpec::default()
     };
     PodDisruptionBudget { metadata, spec: Some(spec), status: None }
-}
-
-/// The security context of a pod. The kubelet gives the volumes to the pod's group, whether the
-/// operator or the platform chose it.
-pub(crate) fn pod_security(settings: &Settings) -> PodSecurityContext {
-    let user = (!settings.platform_users).then_some(NODE_USER);
-    PodSecurityContext {
-        run_as_non_root: Some(true),
-        run_as_user: user,
-        run_as_group: user,
-        fs_group: user,
-        seccomp_profile: Some(SeccompProfile {
-            type_: "RuntimeDefault".into(),
-            ..SeccompProfile::default()
-        }),
-        ..PodSecurityContext::default()
-    }
-}
-
-/// The security context of a container.
-pub(crate) fn container_security() -> SecurityContext {
-    SecurityContext {
-        allow_privilege_escalation: Some(false),
-        read_only_root_filesystem: Some(true),
-        run_as_non_root: Some(true),
-        capabilities: Some(Capabilities { add: None, drop: Some(vec!["ALL".into()]) }),
-        ..SecurityContext::default()
-    }
-}
-
-/// References to the Secrets with which images are pulled.
-pub(crate) fn pull_secrets(cluster: &Cluster) -> Vec<LocalObjectReference> {
-    let names = cluster.spec.pod_template.image_pull_secrets.iter();
-    names.map(|name| LocalObjectReference { name: name.clone() }).collect()
 }
 
 /// An environment variable.

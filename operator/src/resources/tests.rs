@@ -220,7 +220,7 @@ fn the_pods_meet_the_restricted_pod_security_standard() {
 
 #[test]
 fn the_platform_may_choose_the_users() {
-    let security = parts::pod_security(&Settings { platform_users: true, ..settings() });
+    let security = pod::pod_security(&Settings { platform_users: true, ..settings() });
     assert_eq!(
         (security.run_as_user, security.run_as_group, security.fs_group),
         (None, None, None)

@@ -1,11 +1,9 @@
 //! The pods: ServiceAccount, StatefulSet, PodDisruptionBudget.
 
 use super::{
-    Blueprint, config,
-    parts::{
-        self, container_port, container_security, field, filled, pod_security, probe, pull_secrets,
-        read_only, selecting, spread, variable,
-    },
+    Blueprint, config, metadata,
+    parts::{container_port, field, filled, probe, read_only, selecting, spread, variable},
+    pod::{self, Workload},
 };
 use crate::names::{
     API_PORT, CLUSTER_UID, CONFIG_HASH, CONTROL_PORT, METRICS_PORT, NODE_CONTAINER, PEER_PORT,
@@ -19,10 +17,9 @@ use k8s_openapi::{
         },
         core::v1::{
             ConfigMapVolumeSource, Container, PersistentVolumeClaim, PersistentVolumeClaimSpec,
-            PodSecurityContext, PodSpec, PodTemplateSpec, ProjectedVolumeSource,
-            ResourceRequirements, ServiceAccount, ServiceAccountTokenProjection,
-            TopologySpreadConstraint, Volume, VolumeMount, VolumeProjection,
-            VolumeResourceRequirements,
+            PodSpec, PodTemplateSpec, ProjectedVolumeSource, ResourceRequirements, ServiceAccount,
+            ServiceAccountTokenProjection, TopologySpreadConstraint, Volume, VolumeMount,
+            VolumeProjection, VolumeResourceRequirements,
         },
         policy::v1::{PodDisruptionBudget, PodDisruptionBudgetSpec},
     },
@@ -95,10 +92,7 @@ pub(super) fn stateful_set(blueprint: &Blueprint<'_>) -> StatefulSet {
                 },
             ),
             selector: selecting(names.selector()),
-            template: PodTemplateSpec {
-                metadata: Some(pod_metadata(blueprint)),
-                spec: Some(pod_spec(blueprint)),
-            },
+            template: pod_template(blueprint),
             volume_claim_templates: Some(vec![claim(blueprint)]),
             ..StatefulSetSpec::default()
         }),
@@ -114,9 +108,7 @@ fn claim(blueprint: &Blueprint<'_>) -> PersistentVolumeClaim {
     PersistentVolumeClaim {
         metadata: ObjectMeta {
             name: Some("data".into()),
-            labels: Some(labels),
-            annotations: Some(retained_annotations()),
-            ..ObjectMeta::default()
+            ..metadata::template(blueprint.cluster, labels, retained_annotations())
         },
         spec: Some(PersistentVolumeClaimSpec {
             access_modes: Some(vec!["ReadWriteOnce".into()]),
@@ -131,35 +123,20 @@ fn claim(blueprint: &Blueprint<'_>) -> PersistentVolumeClaim {
     }
 }
 
-fn pod_metadata(blueprint: &Blueprint<'_>) -> ObjectMeta {
-    let mut metadata = parts::pod_metadata(blueprint.cluster, blueprint.cluster.names.labels());
-    let hash = config::hash_of_a_start(blueprint).to_string();
-    metadata.annotations.get_or_insert_default().insert(CONFIG_HASH.into(), hash);
-    metadata
-}
-
-fn pod_spec(blueprint: &Blueprint<'_>) -> PodSpec {
-    let cluster = blueprint.cluster;
-    let template = &cluster.spec.pod_template;
-    PodSpec {
+fn pod_template(blueprint: &Blueprint<'_>) -> PodTemplateSpec {
+    let Blueprint { cluster, settings, .. } = blueprint;
+    let pod = PodSpec {
         service_account_name: Some(cluster.names.service_account()),
-        automount_service_account_token: Some(false),
-        enable_service_links: Some(false),
         termination_grace_period_seconds: Some(30),
-        security_context: Some(PodSecurityContext {
-            fs_group_change_policy: Some("OnRootMismatch".into()),
-            ..pod_security(blueprint.settings)
-        }),
         containers: vec![container(blueprint)],
         volumes: Some(volumes(blueprint)),
         topology_spread_constraints: Some(constraints(blueprint)),
-        affinity: cluster.spec.affinity.clone(),
-        node_selector: filled(&template.node_selector),
-        tolerations: filled(&template.tolerations),
-        priority_class_name: template.priority_class_name.clone(),
-        image_pull_secrets: filled(&pull_secrets(cluster)),
         ..PodSpec::default()
-    }
+    };
+    let mut template =
+        pod::template(cluster, settings, Workload::Validator, cluster.names.labels(), pod);
+    pod::annotate(&mut template, CONFIG_HASH, config::hash_of_a_start(blueprint));
+    template
 }
 
 fn volumes(blueprint: &Blueprint<'_>) -> Vec<Volume> {
@@ -211,7 +188,6 @@ fn container(blueprint: &Blueprint<'_>) -> Container {
     Container {
         name: NODE_CONTAINER.into(),
         image: Some(blueprint.image().into()),
-        image_pull_policy: Some(spec.image_pull_policy.as_str().into()),
         args: Some(["run", "--config", "/etc/cretoai/node.toml"].map(String::from).into()),
         env: Some(vec![
             field("POD_NAME", "metadata.name"),
@@ -232,7 +208,7 @@ fn container(blueprint: &Blueprint<'_>) -> Container {
             limits: filled(&spec.resources.limits),
             claims: None,
         }),
-        security_context: Some(container_security()),
+
         // The process alone is asked whether it lives: restarting it cannot repair a lost quorum.
         // Opening a large store after a crash may take minutes, hence the startup probe.
         startup_probe: Some(probe("/health", 2, 2, 150)),

@@ -105,7 +105,7 @@ async fn definition(clusters: &[Api<CretoCluster>]) {
 /// noticed. No pass counts those with trouble once the last CretoCluster is gone.
 async fn count_on(clusters: &[Api<CretoCluster>], context: &Context) {
     loop {
-        context.backups.count(&context.metrics);
+        context.checks.count(&context.metrics);
         context.memories.count(&context.metrics);
         if let Some(count) = count(clusters).await {
             context.health.clusters(count);

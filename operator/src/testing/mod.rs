@@ -8,13 +8,15 @@ mod ticks;
 mod view;
 
 use crate::{
-    backup::jobs::{Frame, owner},
     cluster::{
         plan::{Plan, plan},
         validate::{Cluster, Settings},
         view::Ceremony,
     },
-    resources::{self, Key, Kind},
+    resources::{
+        self, Key, Kind,
+        backup::jobs::{JobBuilder, owner},
+    },
     timing::Timing,
 };
 use cretoai_control::{
@@ -56,8 +58,8 @@ pub(crate) fn cluster(spec: Value) -> Cluster {
 }
 
 /// The common part of the Jobs of backup `b`, at the place that the spec names.
-pub(crate) fn frame<'a>(cluster: &'a Cluster, settings: &'a Settings) -> Frame<'a> {
-    Frame {
+pub(crate) fn builder<'a>(cluster: &'a Cluster, settings: &'a Settings) -> JobBuilder<'a> {
+    JobBuilder {
         cluster,
         settings,
         destination: &cluster.spec.backup.as_ref().unwrap().destination,

@@ -3,7 +3,7 @@
 //! The state of a backup is that of its Jobs. The status only tells people, so that an operator
 //! that was killed between two steps goes on where the Jobs are.
 
-use super::jobs::Source;
+use crate::{job::Run, resources::backup::jobs::Source, text::shorten};
 use cretoai_control::api::{NodeStatus, Role};
 use cretoai_crds::BackupFailure;
 use cretoai_types::believed;
@@ -14,19 +14,6 @@ use std::net::SocketAddr;
 const TRIES: usize = 3;
 /// How many tries there are at most. The status has room for so many failures.
 pub(super) const MOST_TRIES: usize = 8;
-/// The most characters of a message in the status.
-const MAX_MESSAGE: usize = 600;
-
-/// How a Job is.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Run {
-    /// It is at work, or will be.
-    Active,
-    /// It ended well, with this result.
-    Succeeded(String),
-    /// It ended badly, for this reason.
-    Failed(String),
-}
 
 /// A try to upload.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -276,39 +263,6 @@ pub fn choose(
         address: *address,
         key: status.key_fingerprint.clone(),
     })
-}
-
-pub(super) fn shorten(text: &str) -> String {
-    let text = text.trim();
-    if text.chars().count() <= MAX_MESSAGE {
-        return text.to_owned();
-    }
-    text.chars().take(MAX_MESSAGE).chain("...".chars()).collect()
-}
-
-/// A number of bytes, for people.
-#[must_use]
-pub fn bytes(count: i64) -> String {
-    let mut value = count as f64;
-    let mut units = ["B", "KiB", "MiB", "GiB", "TiB"].into_iter();
-    let mut unit = units.next().unwrap_or_default();
-    for larger in units {
-        if value < 1024.0 {
-            break;
-        }
-        (value, unit) = (value / 1024.0, larger);
-    }
-    if unit == "B" { format!("{count} B") } else { format!("{value:.1} {unit}") }
-}
-
-/// A time span, for people.
-#[must_use]
-pub fn span(seconds: i64) -> String {
-    match seconds {
-        ..60 => format!("{}s", seconds.max(0)),
-        60..3600 => format!("{}m{}s", seconds / 60, seconds % 60),
-        _ => format!("{}h{}m", seconds / 3600, seconds / 60 % 60),
-    }
 }
 
 #[cfg(test)]

@@ -1,6 +1,7 @@
 #![allow(clippy::unwrap_used, clippy::panic)]
 
 use super::*;
+use crate::text::{bytes, span};
 
 fn upload(node: &str, run: Run) -> Upload {
     Upload { node: node.into(), run, check: None, is_lost: false }

@@ -4,7 +4,7 @@ use super::*;
 
 fn verification(backup: Value) -> Value {
     let (cluster, settings) = (cluster(json!({ "replicas": 4, "backup": backup })), settings());
-    json!(frame(&cluster, &settings).verify(0, "id", "cc", None))
+    json!(builder(&cluster, &settings).verify(0, "id", "cc", None))
 }
 
 /// Each variable as `NAME=value`, or as `NAME<secret`.
@@ -70,7 +70,7 @@ fn workload_identity_needs_no_secret_and_no_instance_metadata() {
 fn resources_and_env_apply_and_outdate_earlier_jobs() {
     let mut spec = spec();
     let (before, settings) = (cluster(spec.clone()), settings());
-    let earlier = frame(&before, &settings).verify(0, "id", "cc", None);
+    let earlier = builder(&before, &settings).verify(0, "id", "cc", None);
     let resources = json!({ "requests": { "memory": "64Mi" }, "limits": { "memory": "256Mi" } });
     spec["backup"]["resources"] = resources.clone();
     let proxy = json!({ "name": "proxy", "key": "url" });
@@ -87,8 +87,8 @@ fn resources_and_env_apply_and_outdate_earlier_jobs() {
     assert!(found.contains("HTTPS_PROXY<proxy NO_PROXY=.svc"), "{found}");
     assert_eq!(job["spec"].get("activeDeadlineSeconds"), None);
     let after = cluster(spec);
-    assert!(frame(&after, &settings).is_outdated(&earlier));
-    assert!(!frame(&after, &settings).is_outdated(&serde_json::from_value(job).unwrap()));
+    assert!(builder(&after, &settings).is_outdated(&earlier));
+    assert!(!builder(&after, &settings).is_outdated(&serde_json::from_value(job).unwrap()));
 }
 
 #[test]
@@ -99,9 +99,9 @@ fn archiver_has_the_credentials_and_its_own_key() {
         json!({ "anchoring": { "keySecret": "log", "witnesses": witnesses, "originNumber": 2 } });
     let (cluster, settings) = (cluster(spec), settings());
     let continuous = cluster.spec.backup.as_ref().unwrap().continuous.as_ref().unwrap();
-    let frame = frame(&cluster, &settings);
-    let objects = crate::backup::archiver::objects(
-        &frame,
+    let builder = builder(&cluster, &settings);
+    let objects = deployments::archiver(
+        &builder,
         continuous,
         [cretoai_types::Hash::ZERO; 2].into(),
         &[],
@@ -112,7 +112,10 @@ fn archiver_has_the_credentials_and_its_own_key() {
     assert_eq!(pod["spec"]["restartPolicy"], "Always");
     assert_eq!(pod["metadata"]["annotations"][PLACE], "s3://chains");
     // The NetworkPolicy of the control port selects this label.
-    assert_eq!(pod["metadata"]["labels"]["app.kubernetes.io/name"], crate::backup::BACKUP);
+    assert_eq!(
+        pod["metadata"]["labels"]["app.kubernetes.io/name"],
+        crate::resources::backup::BACKUP
+    );
     let arguments = pod["spec"]["containers"][0]["args"].to_string();
     assert!(arguments.contains("--max-lag=60s") && arguments.contains("apps/prod"), "{arguments}");
     assert!(variables(deployment).contains(&"AWS_SECRET_ACCESS_KEY<bucket".to_owned()));
@@ -134,9 +137,9 @@ fn restore_gets_the_retention_and_the_request_time_and_is_replaced_when_they_cha
     spec["bootstrap"] = json!({ "recovery": recovery });
     spec["storage"] = json!({ "records": { "maxAgeHours": 720 } });
     let after = cluster(spec);
-    let found = variables(&json!(frame(&after, &settings).restore(&[], &[]))).join(" ");
+    let found = variables(&json!(builder(&after, &settings).restore(&[], &[]))).join(" ");
     assert!(found.contains("REQUESTED_AT=2026-05-04T02:00:00Z CRETO_RESTORE_MAX_AGE=720h"));
-    assert_ne!(frame(&after, &settings).restores(&[]), frame(&before, &settings).restores(&[]));
+    assert_ne!(builder(&after, &settings).restores(&[]), builder(&before, &settings).restores(&[]));
 }
 
 #[test]
@@ -148,7 +151,6 @@ fn schedule_without_a_time_zone_runs_in_utc() {
 
 #[test]
 fn history_reader_has_its_own_credentials_and_admits_only_the_gateway() {
-    use crate::backup::{history, jobs::Frame};
     let mut spec = spec();
     spec["api"] = json!({});
     spec["backup"]["continuous"] =
@@ -167,10 +169,11 @@ fn history_reader_has_its_own_credentials_and_admits_only_the_gateway() {
     }
     let backup = cluster.spec.backup.clone().unwrap();
     let spec = backup.continuous.unwrap().history.unwrap();
-    let destination = &history::destination(&backup.destination, &spec);
-    let frame = Frame { destination, ..frame(&cluster, &settings) };
+    let destination = &deployments::history_destination(&backup.destination, &spec);
+    let builder = JobBuilder { destination, ..builder(&cluster, &settings) };
     let [policy, deployment, service, budget] =
-        history::objects(&frame, &spec, cretoai_types::Hash::ZERO).map(|it| it.object.unwrap());
+        deployments::history(&builder, &spec, cretoai_types::Hash::ZERO)
+            .map(|it| it.object.unwrap());
     assert_eq!(deployment["spec"]["replicas"], 3);
     assert_eq!(budget["spec"]["selector"], deployment["spec"]["selector"]);
     let pod = &deployment["spec"]["template"]["spec"];

@@ -1,17 +1,17 @@
 //! Ways to keep a scheduled backup from happening, and what BackupHealthy says about each.
 
 use super::*;
-use crate::backup::watch::assess;
+use crate::cluster::{observe::jobs::scheduled, status::missed_backup::assess};
 use k8s_openapi::jiff::SignedDuration;
 
 const VERIFIED: &str = "2026-05-04T02:00:05Z";
 const SCHEDULED: &str = "2026-05-05T02:00:00Z";
 
-fn cron_job(schedule: &str, last_run: Option<&str>) -> kube::api::DynamicObject {
+fn cron_job(schedule: &str, last_run: Option<&str>) -> Value {
     let created = "2026-05-01T12:00:00Z";
     let metadata = json!({ "name": "prod-backup", "uid": "cron", "creationTimestamp": created });
     let (spec, status) = (json!({ "schedule": schedule }), json!({ "lastScheduleTime": last_run }));
-    serde_json::from_value(json!({ "metadata": metadata, "spec": spec, "status": status })).unwrap()
+    json!({ "metadata": metadata, "spec": spec, "status": status })
 }
 
 #[test]
@@ -89,7 +89,11 @@ async fn health(fault: &Fault, after: SignedDuration) -> health::Health {
         }
     };
     let (cron_job, now) = (cron_job("0 2 * * *", None), SCHEDULED.parse::<Timestamp>().unwrap());
-    let assessed = assess(&context.client, &cluster, Some(&cron_job), &backups, now + after);
+    let assessed = async {
+        let pods = crate::api::list_pods(&context.client, &cluster.names).await.unwrap();
+        let runs = scheduled(&context.client, &cluster.names, "cron", &pods, now).await.unwrap();
+        assess(&cluster, Some(&cron_job), &runs, &backups, now + after)
+    };
     tokio::select! {
         health = assessed => health,
         () = responses => unreachable!(),
@@ -121,7 +125,7 @@ async fn missed_backup_is_unhealthy_after_its_grace_and_names_the_cause() {
         (Fault { job: Some(json!({ "conditions": [failed] })), ..none() }, 5, "deadline exceeded"),
         (pod(json!({ "conditions": [unscheduled] })), 5, "0/3 nodes"),
         (container(json!({ "state": no_image })), 5, "ImagePullBackOff"),
-        (container(json!({ "lastState": crashed })), 5, "no route to the API"),
+        (container(json!({ "name": "request", "lastState": crashed })), 5, "no route to the API"),
         (blocked("Pending", "no node votes"), 5, "no node votes"),
         (blocked("Running", "no such Secret"), 5, "no such Secret"),
         (backup(Value::Null), 90, "has not started"),
@@ -129,7 +133,7 @@ async fn missed_backup_is_unhealthy_after_its_grace_and_names_the_cause() {
         (backup(json!({ "phase": "Verifying" })), 360, "still Verifying"),
     ] {
         let grace = SignedDuration::from_mins(grace_minutes);
-        assert!(!health(&fault, grace).await.is_ill(), "{cause}");
+        assert!(!health(&fault, grace).await.is_unhealthy(), "{cause}");
         let late = health(&fault, grace + SignedDuration::from_secs(1)).await;
         let (status, reason, message) = late.finding.unwrap();
         assert_eq!((status, reason), ("False", "BackupLate"), "{cause}");
@@ -141,10 +145,10 @@ async fn missed_backup_is_unhealthy_after_its_grace_and_names_the_cause() {
 async fn metrics_have_each_clusters_newest_backup_and_its_age_limit() {
     let (context, _server) = api_server();
     let health = health(&Fault::default(), SignedDuration::ZERO).await;
-    context.backups.of("uid-1", |seen| {
-        (seen.cluster, seen.health) = (["apps".into(), "prod".into()], Some(health));
+    context.checks.of("uid-1", |seen| {
+        (seen.cluster, seen.assessment.health) = (["apps".into(), "prod".into()], Some(health));
     });
-    context.backups.count(&context.metrics);
+    context.checks.count(&context.metrics);
     let text = context.metrics.text().unwrap();
     let labels = r#"{cluster_name="prod",cluster_namespace="apps"}"#;
     let verified = VERIFIED.parse::<Timestamp>().unwrap().as_second();
@@ -157,17 +161,16 @@ async fn metrics_have_each_clusters_newest_backup_and_its_age_limit() {
 async fn hibernation_suspends_the_schedule_without_making_a_backup_late() {
     let fault = Fault { switch: Some("/hibernate"), ..Fault::default() };
     let health = health(&fault, SignedDuration::from_hours(1000)).await;
-    assert!(!health.is_ill() && health.deadline.is_none());
+    assert!(!health.is_unhealthy() && health.deadline.is_none());
     let mut spec = spec();
     spec["hibernate"] = json!(true);
-    let objects =
-        crate::backup::schedule::objects(&cluster(spec), &crate::testing::settings(), "node");
+    let objects = schedule::objects(&cluster(spec), &crate::testing::settings(), "node");
     assert!(objects.iter().flat_map(|one| &one.object).any(|one| one["spec"]["suspend"] == true));
 }
 
 #[tokio::test]
 async fn hibernation_does_not_excuse_a_backup_that_was_due_while_pods_ran() {
-    for (hibernated, is_ill) in [
+    for (hibernated, is_unhealthy) in [
         (("True", VERIFIED), false),
         (("True", "2026-06-01T00:00:00Z"), true),
         (("False", VERIFIED), true),
@@ -175,7 +178,7 @@ async fn hibernation_does_not_excuse_a_backup_that_was_due_while_pods_ran() {
         let fault =
             Fault { switch: Some("/hibernate"), hibernated: Some(hibernated), ..Fault::default() };
         let health = health(&fault, SignedDuration::from_hours(1000)).await;
-        assert_eq!(health.is_ill(), is_ill, "{hibernated:?}");
+        assert_eq!(health.is_unhealthy(), is_unhealthy, "{hibernated:?}");
     }
 }
 
@@ -208,15 +211,15 @@ async fn archiver_whose_pod_is_refused_is_unavailable_and_its_metric_is_overdue(
             response.send_response(Response::new(Body::from(object.to_string().into_bytes())));
         }
     };
-    let (mut status, mut notices) = (CretoClusterStatus::default(), Vec::new());
+    let mut status = CretoClusterStatus::default();
     tokio::select! {
-        () = crate::backup::archiver::reconcile(&context, &cluster, &mut status, &mut notices) => {}
+        _ = components::reconcile(&context, &cluster, &mut status, Timestamp::now()) => {}
         () = responses => unreachable!(),
     }
     let condition = &status.conditions[0];
     assert_eq!((&*condition.status, &*condition.reason), ("False", "ArchiverUnavailable"));
     assert!(condition.message.contains("exceeded quota"), "{condition:?}");
-    context.backups.count(&context.metrics);
+    context.checks.count(&context.metrics);
     let text = context.metrics.text().unwrap();
     let labels = r#"{cluster_name="prod",cluster_namespace="apps"}"#;
     for name in ["archived_until_timestamp_seconds", "archive_degraded"] {

@@ -5,28 +5,28 @@ mod jobs;
 mod late;
 mod status;
 
-use super::{
-    access::made_key,
-    health,
-    jobs::{
-        Frame, NODE, PLACE, REACHES, RESTORES, Source, UPLOADED, WITNESS, label, owner,
-        tell_opened, upload_name, verify_name,
-    },
-    reconcile::reconcile,
-    restore::present,
-    runs::{JOB, is_gone},
-    schedule,
-    watch::{image, look},
-};
+use super::{apply::ensure_key, plan::is_gone, reconcile::reconcile};
 use crate::{
-    cluster::validate::Settings,
+    cluster::{reconcile::components, status::backups as health, validate::Settings},
     context::{Context, ReconcileError},
     health::Health,
+    job::JOB_NAME as JOB,
     metrics::Metrics,
     names::ADMITTED,
     nodes::Network,
-    resources::{Kind, admitted_hash, as_wanted, replacement, seal},
-    testing::{cluster, frame, resource, settings},
+    resources::{
+        Kind, admitted_hash, as_wanted,
+        backup::{
+            deployments, image,
+            jobs::{
+                JobBuilder, NODE, PLACE, REACHES, RESTORES, Source, UPLOADED, WITNESS, label,
+                owner, set_opened_at, upload_name, verify_name,
+            },
+            schedule,
+        },
+        replacement, seal,
+    },
+    testing::{builder, cluster, resource, settings},
 };
 use cretoai_crds::{
     CretoBackup, CretoBackupSpec, CretoBackupStatus, CretoCluster, CretoClusterStatus, Destination,
@@ -110,9 +110,9 @@ fn a_job_that_never_begins_does_not_end_all_backups() {
 async fn a_misspelt_image_ends_no_backups() {
     let (context, _server) = api_server();
     let mut cluster = cluster(json!({ "replicas": 4, "image": "misspelt" }));
-    assert_eq!(image(&context, &cluster), "misspelt", "no chain ran yet");
+    assert_eq!(image(&cluster, &context.settings), "misspelt", "no chain ran yet");
     cluster.status.image = Some("good".into());
-    assert_eq!(image(&context, &cluster), "good");
+    assert_eq!(image(&cluster, &context.settings), "good");
 }
 
 #[test]
@@ -138,8 +138,8 @@ fn the_platform_may_choose_the_users_of_backups() {
     assert_eq!(pod["securityContext"].get("runAsUser"), None, "it does not keep its user");
     let cluster = cluster(spec());
     let backup = cluster.spec.backup.as_ref().unwrap();
-    let frame = frame(&cluster, &theirs);
-    let job = json!(frame.verify(0, "id", "cc", Some(&backup.retention)));
+    let builder = builder(&cluster, &theirs);
+    let job = json!(builder.verify(0, "id", "cc", Some(&backup.retention)));
     let context = &job["spec"]["template"]["spec"]["securityContext"];
     assert!(context.get("runAsUser").is_none() && context["runAsNonRoot"] == true, "{context}");
 }
@@ -153,8 +153,8 @@ fn the_pods_of_backups_have_what_admission_policies_ask_for() {
     let cron_job = object(spec.clone(), "CronJob").unwrap();
     let (cluster, settings) = (cluster(spec), settings());
     let backup = cluster.spec.backup.as_ref().unwrap();
-    let frame = frame(&cluster, &settings);
-    let job = json!(frame.verify(0, "id", "cc", Some(&backup.retention)));
+    let builder = builder(&cluster, &settings);
+    let job = json!(builder.verify(0, "id", "cc", Some(&backup.retention)));
     for (job, requests) in [
         (&cron_job["spec"]["jobTemplate"], json!({ "cpu": "10m", "memory": "32Mi" })),
         // The API server refuses a request above its limit.
@@ -182,11 +182,11 @@ fn a_restore_is_told_from_one_of_another_point_or_place() {
         let (image, chain_id, name) = ("node:1", "ff", "new");
         let owner = owner("new", "uid");
         let settings = &settings();
-        let frame =
-            Frame { cluster: &cluster, settings, destination, image, chain_id, name, owner };
+        let builder =
+            JobBuilder { cluster: &cluster, settings, destination, image, chain_id, name, owner };
         let what = [what.to_owned()];
-        let annotations = frame.restore(&what, &[]).metadata.annotations.unwrap();
-        assert_eq!(annotations[RESTORES], frame.restores(&what));
+        let annotations = builder.restore(&what, &[]).metadata.annotations.unwrap();
+        assert_eq!(annotations[RESTORES], builder.restores(&what));
         annotations[RESTORES].clone()
     };
     assert_eq!(job("id", &here), job("id", &here));
@@ -198,15 +198,15 @@ fn a_restore_is_told_from_one_of_another_point_or_place() {
 fn no_job_gets_a_key_of_the_cluster() {
     let (cluster, settings) = (cluster(spec()), settings());
     let backup = cluster.spec.backup.as_ref().unwrap();
-    let frame = frame(&cluster, &settings);
+    let builder = builder(&cluster, &settings);
     let source = Source {
         pod: "prod-2".into(),
         address: "10.0.0.2:9000".parse().unwrap(),
         key: "aa".into(),
     };
-    let upload = json!(frame.upload(1, &source));
-    let verify = json!(frame.verify(0, "id", "cc", Some(&backup.retention)));
-    let restore = json!(frame.restore(&["id".into()], &[source]));
+    let upload = json!(builder.upload(1, &source));
+    let verify = json!(builder.verify(0, "id", "cc", Some(&backup.retention)));
+    let restore = json!(builder.restore(&["id".into()], &[source]));
     for (job, secrets) in
         [(&upload, vec!["b-upload-1"]), (&verify, vec![]), (&restore, vec!["b-restore"])]
     {
@@ -245,9 +245,9 @@ fn every_pod_of_an_upload_knows_when_the_archive_was_opened() {
     let (cluster, settings) = (cluster(spec()), settings());
     let source =
         Source { pod: "prod-2".into(), address: "10.0.0.2:9000".parse().unwrap(), key: "a".into() };
-    let mut job = frame(&cluster, &settings).upload(0, &source);
+    let mut job = builder(&cluster, &settings).upload(0, &source);
     let time = "2026-12-17T16:45:00.5Z";
-    tell_opened(&mut job, time.parse().unwrap());
+    set_opened_at(&mut job, time.parse().unwrap());
     let told = json!({ "name": "CRETO_ARCHIVE_OPENED", "value": time });
     let environment = &json!(job)["spec"]["template"]["spec"]["containers"][0]["env"];
     assert!(environment.as_array().unwrap().contains(&told), "{environment}");
@@ -293,78 +293,15 @@ fn api_server() -> (Arc<Context>, Handle<Request<Body>, Response<Body>>) {
 }
 
 #[tokio::test]
-async fn a_job_of_somebody_else_is_no_restore_and_is_left_alone() {
-    let cluster = cluster(spec());
-    let destination = &cluster.spec.backup.as_ref().unwrap().destination;
-    let (image, chain_id, name) = ("node:1", "ff", "new");
-    let (owner, settings) = (owner("new", "uid"), &settings());
-    let frame = Frame { cluster: &cluster, settings, destination, image, chain_id, name, owner };
-    let (context, mut server) = api_server();
-    let answers = async {
-        while let Some((request, answer)) = server.next_request().await {
-            assert_eq!(request.method(), Method::GET);
-            let metadata = json!({ "name": "new-restore" });
-            let job = json!({ "apiVersion": "batch/v1", "kind": "Job", "metadata": metadata });
-            answer.send_response(Response::new(Body::from(job.to_string().into_bytes())));
-        }
-    };
-    let what = ["id".to_owned()];
-    let told = tokio::select! {
-        found = present(&context, &frame, "new-restore", &what) => found.unwrap_err().to_string(),
-        () = answers => String::new(),
-    };
-    assert!(told.contains("does not belong to this CretoCluster"), "{told}");
-}
-
-#[tokio::test]
-async fn a_pod_that_failed_does_not_hide_that_the_next_one_restores() {
-    let (cluster, settings) = (cluster(spec()), settings());
-    let frame = frame(&cluster, &settings);
-    let what = ["id".to_owned()];
-    let told = async |next: Value| {
-        let annotations = json!({ (RESTORES): frame.restores(&what) });
-        let job = json!({ "metadata": { "name": "b-restore", "annotations": annotations } });
-        let pod = |name: &str, phase: &str, state: &Value| {
-            let container = json!({ "name": "backup", "state": state });
-            json!({
-                "metadata": { "name": name, "labels": { (JOB): "b-restore" } },
-                "status": { "phase": phase, "containerStatuses": [container] },
-            })
-        };
-        let failed =
-            json!({ "terminated": { "exitCode": 1, "message": "the connection was cut" } });
-        let phase = if next.get("running").is_some() { "Running" } else { "Failed" };
-        let pods = [pod("first", "Failed", &failed), pod("next", phase, &next)];
-        let (context, mut server) = api_server();
-        let answers = async {
-            while let Some((request, answer)) = server.next_request().await {
-                let object = if request.uri().path().ends_with("/pods") {
-                    json!({ "apiVersion": "v1", "kind": "List", "items": pods })
-                } else {
-                    job.clone()
-                };
-                answer.send_response(Response::new(Body::from(object.to_string().into_bytes())));
-            }
-        };
-        tokio::select! {
-            found = present(&context, &frame, "b-restore", &what) => found.unwrap().1,
-            () = answers => None,
-        }
-    };
-    assert_eq!(told(json!({ "running": {} })).await, None);
-    let failed = json!({ "terminated": { "exitCode": 1, "message": "the bucket is empty" } });
-    assert_eq!(told(failed).await.as_deref(), Some("the bucket is empty"));
-}
-
-#[tokio::test]
 async fn the_key_of_a_deleted_backup_is_not_used_for_the_next_one_of_its_name() {
     let cluster = cluster(spec());
     let destination = &cluster.spec.backup.as_ref().unwrap().destination;
     let (image, chain_id, name) = ("node:1", "ff", "tonight");
     let (owner, settings) = (owner("tonight", "new"), &settings());
-    let frame = Frame { cluster: &cluster, settings, destination, image, chain_id, name, owner };
+    let builder =
+        JobBuilder { cluster: &cluster, settings, destination, image, chain_id, name, owner };
     let (context, mut server) = api_server();
-    let mut old = frame.key("tonight-upload-0", &[7; 32]);
+    let mut old = builder.key("tonight-upload-0", &[7; 32]);
     let answers = async {
         for uid in ["old", "new"] {
             let (_, answer) = server.next_request().await.unwrap();
@@ -380,7 +317,7 @@ async fn the_key_of_a_deleted_backup_is_not_used_for_the_next_one_of_its_name() 
         }
     };
     let keys = async {
-        let key = || made_key(&context.client, &frame, "tonight-upload-0");
+        let key = || ensure_key(&context.client, &builder, "tonight-upload-0");
         (key().await.unwrap(), key().await.unwrap())
     };
     assert_eq!(futures::join!(keys, answers).0, (None, Some([7; 32])));
@@ -398,7 +335,7 @@ async fn a_look_reads_everything_at_once() {
         }
     };
     let at_once = tokio::select! {
-        _ = look(&context, &cluster, &mut status) => false,
+        _ = components::reconcile(&context, &cluster, &mut status, Timestamp::now()) => false,
         () = asked => true,
         () = tokio::time::sleep(Duration::from_secs(30)) => false,
     };
@@ -422,12 +359,13 @@ async fn what_failed_is_tried_again_although_the_cluster_has_no_backups() {
         };
         let passes = async {
             let mut status = CretoClusterStatus::default();
-            look(&context, &cluster, &mut status).await;
+            components::reconcile(&context, &cluster, &mut status, Timestamp::now()).await;
             let past = Instant::now().checked_sub(Duration::from_secs(61));
-            context.backups.of("uid-1", |seen| {
-                (seen.looked, seen.failed) = (past, seen.failed && failed);
+            context.checks.of("uid-1", |seen| {
+                (seen.backups_at, seen.assessment.failed) =
+                    (past, seen.assessment.failed && failed);
             });
-            look(&context, &cluster, &mut status).await;
+            components::reconcile(&context, &cluster, &mut status, Timestamp::now()).await;
         };
         tokio::select! {
             () = passes => {}
@@ -443,10 +381,11 @@ async fn a_deleted_backup_is_no_last_one_although_the_cluster_has_backups_no_mor
     let (context, mut server) = api_server();
     let time = Time(Timestamp::now());
     let last = LastBackup { name: "monday".into(), id: "a-1".into(), sequence: 9, time };
-    context.backups.of("uid-1", |seen| {
-        seen.looked = Instant::now().checked_sub(Duration::from_secs(61));
+    context.checks.of("uid-1", |seen| {
+        seen.backups_at = Instant::now().checked_sub(Duration::from_secs(61));
         seen.generation = cluster.generation;
-        seen.health = Some(health::Health { last: Some(last), finding: None, deadline: None });
+        seen.assessment.health =
+            Some(health::Health { last: Some(last), finding: None, deadline: None });
     });
     let answers = async {
         while let Some((request, answer)) = server.next_request().await {
@@ -465,7 +404,7 @@ async fn a_deleted_backup_is_no_last_one_although_the_cluster_has_backups_no_mor
     };
     let mut status = CretoClusterStatus::default();
     tokio::select! {
-        _ = look(&context, &cluster, &mut status) => {}
+        _ = components::reconcile(&context, &cluster, &mut status, Timestamp::now()) => {}
         () = answers => {}
     }
     assert_eq!(status.last_backup, None);
@@ -478,8 +417,8 @@ async fn a_cluster_hears_of_a_backup_after_the_status_of_the_backup_was_written(
     backup.metadata.namespace = Some("apps".into());
     let (context, mut server) = api_server();
     // Once the cluster has looked, only news makes it look again soon.
-    context.backups.of("uid-1", |seen| seen.looked = Some(Instant::now()));
-    let has_looked = || context.backups.of("uid-1", |seen| seen.looked.is_some());
+    context.checks.of("uid-1", |seen| seen.backups_at = Some(Instant::now()));
+    let has_looked = || context.checks.of("uid-1", |seen| seen.backups_at.is_some());
     let answers = async {
         while let Some((request, answer)) = server.next_request().await {
             assert!(

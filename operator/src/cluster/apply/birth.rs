@@ -11,9 +11,9 @@ use crate::{
     },
     names::{
         BOOTSTRAP_PROTOCOL, BOOTSTRAP_VERSION, CLUSTER_UID, GENESIS_KEY, IMAGE, RESTORED_FROM,
-        SEED_KEY, retained_annotations,
+        SEED_KEY,
     },
-    resources::parts::{self, owner},
+    resources::{metadata::retained, parts::owner},
     version,
 };
 use cretoai_control::keys::{MlDsa87, SecretKey};
@@ -32,11 +32,12 @@ use std::collections::BTreeMap;
 /// Metadata of an object that is created once. The object goes with the CretoCluster until the
 /// chain is born.
 pub(super) fn metadata(view: &View, name: &str) -> ObjectMeta {
-    let (cluster, names) = (&view.cluster, &view.cluster.names);
-    let mut annotations = retained_annotations();
-    annotations.insert(CLUSTER_UID.to_string(), cluster.uid.clone());
-    let metadata = parts::metadata(names, name, names.retained_labels(), owner(cluster));
-    ObjectMeta { annotations: Some(annotations), ..metadata }
+    let mut metadata = retained(&view.cluster, name);
+    metadata
+        .annotations
+        .get_or_insert_default()
+        .insert(CLUSTER_UID.into(), view.cluster.uid.clone());
+    ObjectMeta { owner_references: Some(vec![owner(&view.cluster)]), ..metadata }
 }
 
 pub(super) async fn create_admin_key(

@@ -4,11 +4,15 @@
 
 mod birth;
 mod ceremony;
+mod certificate;
+pub(crate) mod components;
 mod membership;
 mod put;
+pub(crate) mod restore;
 mod sign;
 
-pub(crate) use put::{put, remove};
+pub use super::notice::Notice;
+use put::{put, remove};
 pub use sign::SignerError;
 
 use crate::{
@@ -30,7 +34,7 @@ use cretoai_types::GenesisError;
 use k8s_openapi::{
     api::{
         apps::v1::StatefulSet,
-        core::v1::{ObjectReference, PersistentVolumeClaim, Pod},
+        core::v1::{PersistentVolumeClaim, Pod},
         policy::v1::Eviction,
     },
     apimachinery::pkg::apis::meta::v1::{DeleteOptions, Preconditions as UidPreconditions},
@@ -52,7 +56,7 @@ const TOO_MANY_REQUESTS: u16 = 429;
 #[derive(Debug, thiserror::Error)]
 pub enum StepError {
     /// The API server says no.
-    #[error("{what}: {}", api_message(source))]
+    #[error("{what}: {}", crate::api::message(source))]
     Api {
         /// The attempt.
         what: String,
@@ -133,29 +137,6 @@ pub enum StepError {
     /// An object has no JSON form.
     #[error("an object has no JSON form: {0}")]
     Json(#[from] serde_json::Error),
-}
-
-/// The API server's own sentence, without our wrapping.
-fn api_message(error: &kube::Error) -> String {
-    match error {
-        kube::Error::Api(status) => status.message.clone(),
-        other => other.to_string(),
-    }
-}
-
-/// Something that people should read about in `kubectl describe`.
-#[derive(Clone, Debug, PartialEq)]
-pub struct Notice {
-    /// For programs.
-    pub reason: &'static str,
-    /// The action, for programs.
-    pub action: &'static str,
-    /// For people.
-    pub note: String,
-    /// Whether someone should look.
-    pub warning: bool,
-    /// The object that it is about, besides the CretoCluster.
-    pub related: Option<ObjectReference>,
 }
 
 pub(crate) fn api_error(what: impl Into<String>) -> impl FnOnce(kube::Error) -> StepError {

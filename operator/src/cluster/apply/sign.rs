@@ -4,7 +4,7 @@
 //! The rule: the signature of a signer counts only if it verifies, and nothing else of a signer's
 //! answer gets into a log or a status.
 
-use super::{StepError, api_error, api_message};
+use super::{StepError, api_error};
 use crate::cluster::{
     identity::fault,
     observe::{Observation, read_key},
@@ -169,7 +169,7 @@ async fn credentials(
     namespace: &str,
     signer: &AdminSigner,
 ) -> Result<Credentials, SignerError> {
-    let unread = |error: kube::Error| SignerError::Credentials(api_message(&error));
+    let unread = |error: kube::Error| SignerError::Credentials(crate::api::message(&error));
     let mut credentials = Credentials::default();
     if let Some(name) = &signer.token_secret {
         let secrets: Api<Secret> = Api::namespaced(client.clone(), namespace);

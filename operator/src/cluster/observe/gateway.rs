@@ -5,7 +5,8 @@
 
 use super::labelled;
 use crate::{
-    cluster::{hosts::is_overdue, validate::Cluster, view::View},
+    cluster::{validate::Cluster, view::View},
+    job::is_overdue,
     names::METRICS_PORT,
     resources,
 };

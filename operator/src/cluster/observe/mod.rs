@@ -2,10 +2,14 @@
 //!
 //! Read afresh in every pass and never from a cache: what is decided here cannot be undone.
 
+pub(crate) mod components;
 mod events;
 mod gateway;
+mod hosts;
+pub(crate) mod jobs;
 mod nodes;
 mod objects;
+pub(crate) mod restore;
 
 pub use events::{hindrances, newest_refusal, pods_refused, unprovisioned};
 pub use nodes::{KnownEpoch, Unproven, check_claims, check_token};
@@ -50,6 +54,8 @@ pub struct Observation {
     pub view: View,
     /// The admin key, if it is in a Secret.
     pub admin: Option<SecretKey>,
+    /// The control key.
+    pub control: Option<SecretKey>,
     /// The nodes, if there is a control key to speak to them.
     pub nodes: Option<Arc<dyn NodeClient>>,
 }
@@ -214,7 +220,7 @@ pub async fn observe(
         (view.storage, view.histories) = (responses.storage, responses.histories);
         view.answered_ms = asked_ms..now_ms();
     }
-    Ok(Observation { view, admin, nodes })
+    Ok(Observation { view, admin, control, nodes })
 }
 
 /// The status of the CretoBackup that `spec.bootstrap` names, until the chain exists.

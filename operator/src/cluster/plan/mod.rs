@@ -8,6 +8,7 @@
 mod birth;
 mod byzantine;
 mod ceremony;
+pub(crate) mod components;
 mod door;
 pub(super) mod downgrade;
 mod drain;
@@ -17,6 +18,7 @@ mod orders;
 mod owners;
 mod protocol;
 mod rejoin;
+pub(crate) mod restore;
 mod rollout;
 mod rotation;
 pub(super) mod step;

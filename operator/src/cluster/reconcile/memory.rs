@@ -80,8 +80,7 @@ pub(super) struct Memory {
     pub(super) rest: Option<Arc<Rest>>,
     /// The cluster's names while it hibernates, for the metric that silences its alerts.
     pub(super) hibernating: Option<Names>,
-    /// When credentials and certificate were last checked, and for which inputs.
-    pub(super) access: Option<(Instant, serde_json::Value)>,
+
     /// Generation of the spec that the failures are about.
     generation: i64,
     /// Steps that failed, by what they are about.
@@ -107,7 +106,7 @@ impl Memory {
             epoch: Arc::default(),
             rest: None,
             hibernating: None,
-            access: None,
+
             generation: 0,
             failures: BTreeMap::new(),
         }

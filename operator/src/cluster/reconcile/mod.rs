@@ -1,5 +1,7 @@
 //! One pass over one CretoCluster: observe -> validate -> plan -> apply -> status.
 
+pub(crate) mod checks;
+pub(crate) mod components;
 pub(crate) mod memory;
 pub(crate) mod rest;
 
@@ -8,15 +10,12 @@ use self::{
     rest::{Answers, Rest},
 };
 use crate::{
-    access,
-    backup::{ledgers, restore, watch},
     clock::now_ms,
     cluster::{
         apply::{self, Notice, StepError},
-        hosts,
         identity::RefusalReason,
-        observe::{Observation, observe},
-        plan::{Plan, Stage, Step, plan},
+        observe::{self, Observation, observe},
+        plan::{Plan, Stage, Step, plan, restore},
         status::{self, Reason, condition},
         validate::Cluster,
     },
@@ -35,7 +34,7 @@ use kube::{
         events::{Event, EventType, Recorder},
     },
 };
-use serde_json::json;
+
 use std::{
     sync::Arc,
     time::{Duration, Instant},
@@ -61,7 +60,7 @@ where
     let timer = context.metrics.seconds.start_timer();
     // Only where to look: the cache may be behind, and may not even be able to read it.
     let place = Place::of(cached.meta());
-    context.backups.stays(&place.uid);
+    context.checks.of(&place.uid, |_| ());
     let look = async {
         if rests(&context, &place, cached.meta().resource_version.as_deref()).await {
             return Ok(Done {
@@ -249,10 +248,8 @@ async fn pass(place: &Place, context: &Context) -> Result<Done, ReconcileError> 
     };
     let notices = match &outcome {
         Ok(round) => {
-            ledgers::reconcile(context, &round.cluster, &mut status).await;
-            let mut notices = check_access(context, &round.cluster, &mut status).await;
-            notices.extend(watch::look(context, &round.cluster, &mut status).await);
-            status::escalate(&mut status, &round.cluster.status, Timestamp::now());
+            let notices = components::reconcile(context, &round.cluster, &mut status, now).await;
+            status::escalate(&mut status, &round.cluster.status, now);
             notices
         }
         Err(_) => Vec::new(),
@@ -267,49 +264,12 @@ async fn pass(place: &Place, context: &Context) -> Result<Done, ReconcileError> 
     let answers = outcome.as_mut().ok().and_then(|round| round.answers.take());
     let rest = answers
         .filter(|_| stands && status::is_well(&status) && !status::awaits_credentials(&status))
-        .filter(|_| !ledgers::is_searching(&status))
+        .filter(|_| !status::components::is_searching(&status))
         .map(|answers| {
             Arc::new(Rest::begin(answers, resource.metadata.resource_version.clone(), news))
         });
     context.memories.of(&place.uid, |memory| memory.rest = rest);
     outcome.map(|_| done).map_err(ReconcileError::from)
-}
-
-/// Looks for lost Nodes, and reconciles credentials and certificate, if that is due.
-async fn check_access(
-    context: &Context,
-    cluster: &Cluster,
-    status: &mut CretoClusterStatus,
-) -> Vec<Notice> {
-    let inputs = |status: &CretoClusterStatus| {
-        // With the conditions among the inputs, a result that was not written is derived again.
-        let kinds = [
-            condition::CREDENTIALS,
-            condition::CERTIFICATE,
-            condition::RECOVERY_FILE,
-            condition::TOKENS,
-            condition::HOSTS,
-        ];
-        let found = kinds.map(|kind| status::find(&status.conditions, kind));
-        let participating = status.quorum.as_ref().map(|quorum| quorum.participating);
-        let spec = json!([cluster.generation, cluster.recovery_file, cluster.awaits_destination()]);
-        json!([spec, status.api, participating, found])
-    };
-    let last = context.memories.of(&cluster.uid, |memory| memory.access.clone());
-    let interval = context.settings.timing.check_credentials;
-    let is_recent = last.is_some_and(|(at, of)| at.elapsed() < interval && of == inputs(status));
-    if is_recent && !status::awaits_credentials(status) {
-        return Vec::new();
-    }
-    match hosts::lost(&context.client, cluster).await {
-        Ok(lost) => status::set(status, condition::HOSTS, hosts::finding(&lost)),
-        Err(error) => warn!(cluster = cluster.names.cluster, %error, "cannot check the Nodes"),
-    }
-    let notices =
-        access::reconcile(&context.client, context.connector.as_ref(), cluster, status).await;
-    let checked = Some((Instant::now(), inputs(status)));
-    context.memories.of(&cluster.uid, |memory| memory.access = checked);
-    notices
 }
 
 /// Says in the status of a CretoCluster that its spec makes no chain, and does nothing else.
@@ -388,7 +348,9 @@ async fn rounds(
         // The round after the birth sees no measurements any more.
         preflight = plan.preflight.take().or(preflight);
         plan.preflight.clone_from(&preflight);
-        restore::complete(context, &seen, &mut plan).await;
+        if let Some(recovery) = restore::pending(&seen.view.cluster, &plan) {
+            restore::gate_genesis(&mut plan, reconcile_restore(context, &seen, recovery).await);
+        }
         rollback = plan.rollback.take().or(rollback);
         plan.rollback.clone_from(&rollback);
         let (errors, fenced) = take_steps(context, place, &seen, &plan).await?;
@@ -412,6 +374,21 @@ async fn rounds(
         }
         return Ok(Round { cluster, plan, errors, answers });
     }
+}
+
+/// Advances the restore that has to precede the genesis. Returns its result once it is complete.
+async fn reconcile_restore(
+    context: &Context,
+    seen: &Observation,
+    recovery: &cretoai_crds::Recovery,
+) -> Result<restore::Complete, restore::Pending> {
+    let target = restore::target(&seen.view, recovery)?;
+    let observed = observe::restore::observe(&context.client, seen, Timestamp::now()).await?;
+    let (steps, result) = restore::plan(&seen.view.cluster, &context.settings, &target, &observed);
+    for step in steps {
+        apply::restore::apply(&context.client, seen, &observed, step).await?;
+    }
+    result
 }
 
 /// The CretoCluster as it is now, if it is still this one and still makes a chain.

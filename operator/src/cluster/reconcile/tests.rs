@@ -31,7 +31,7 @@ use cretoai_control::keys::SecretKey;
 use http::{Method, Request, Response, StatusCode};
 use http_body_util::BodyExt;
 use kube::{client::Body, runtime::events::Reporter};
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::{collections::BTreeMap, sync::Mutex};
 
 /// Objects by path, and what was asked.

@@ -5,13 +5,22 @@
 //! and a message that names the pods and the next step. The sentence that people read first is
 //! derived from the conditions alone.
 
+mod anchors;
+mod archive;
+pub(crate) mod backups;
+pub(crate) mod components;
 mod conditions;
+pub(crate) mod credentials;
 mod domains;
 mod escalation;
 mod facts;
 mod hibernation;
+mod lag;
+pub(crate) mod missed_backup;
+mod pruning;
 mod quorum;
 mod reason;
+mod recovery_file;
 mod spec;
 mod storage;
 mod transitions;
@@ -139,9 +148,9 @@ pub fn derive(
     let findings = findings(cluster, plan, errors, &status, now);
     status.conditions = conditions(&previous.conditions, findings, cluster.generation, now);
     let history = storage::history(&status.members);
-    set(&mut status, condition::HISTORY_COMPLETE, history);
-    set(&mut status, condition::SEARCH, storage::search(&plan.storage));
-    set(&mut status, condition::FILLING, storage::filling(cluster, &plan.storage));
+    set(&mut status, condition::HISTORY_COMPLETE, history, now);
+    set(&mut status, condition::SEARCH, storage::search(&plan.storage), now);
+    set(&mut status, condition::FILLING, storage::filling(cluster, &plan.storage), now);
     status.summary = Some(Summary {
         nodes: format!("{}/{}", quorum.participating, quorum.size),
         quorum: quorum_column(&status.conditions, quorum.required),
@@ -232,14 +241,19 @@ pub fn without_look(
 }
 
 /// Sets the condition `kind` to a status, a reason and a message, or removes it.
-pub fn set(status: &mut CretoClusterStatus, kind: &str, finding: Option<(&str, &str, String)>) {
+pub fn set(
+    status: &mut CretoClusterStatus,
+    kind: &str,
+    finding: Option<(&str, &str, String)>,
+    now: Timestamp,
+) {
     let new = finding.map(|(value, reason, message)| Condition {
         type_: kind.into(),
         status: value.into(),
         reason: reason.into(),
         message: cut(&message, 2000),
         observed_generation: status.observed_generation,
-        last_transition_time: since(&status.conditions, kind, value, Timestamp::now()),
+        last_transition_time: since(&status.conditions, kind, value, now),
     });
     // A condition keeps its place, so that an unchanged status compares equal.
     let place = status.conditions.iter().position(|condition| condition.type_ == kind);

@@ -386,7 +386,7 @@ async fn take_away(
     });
     let client = Client::new(service, "default");
     let world = crate::testing::World::new(json!({"replicas": 4}));
-    let seen = Observation { view: world.view(), admin: None, nodes: None };
+    let seen = Observation { control: None, view: world.view(), admin: None, nodes: None };
     let (pod, uid) = ("prod-1".to_string(), "pod-1".to_string());
     let step = Step::ReplacePod { ordinal: 1, pod, uid, how, why: "a test", volume: None };
     let result = apply::apply(&client, &seen, &step).await;

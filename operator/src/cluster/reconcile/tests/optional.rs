@@ -157,7 +157,7 @@ async fn no_pod_of_a_schedule_gets_the_rights_of_somebody_else() {
         "destination": { "s3": { "bucket": "chains", "credentialsSecret": "bucket" } },
     });
     let pass = async || {
-        context.backups.news("uid-1");
+        context.checks.invalidate_backups("uid-1");
         set((&server, &resource, &context), "backup", backup.clone(), "BackupHealthy").await
     };
     for (kind, path) in [
@@ -184,7 +184,7 @@ async fn a_schedule_is_kept_exactly_and_told_if_it_cannot_be_made() {
     const WAY: &str = "/apis/networking.k8s.io/v1/namespaces/apps/networkpolicies/prod-backup";
     let (server, _, resource, context) = settled().await;
     let pass = async |backup: &Value| {
-        context.backups.news("uid-1");
+        context.checks.invalidate_backups("uid-1");
         set((&server, &resource, &context), "backup", backup.clone(), "BackupHealthy").await
     };
     let mut backup = json!({

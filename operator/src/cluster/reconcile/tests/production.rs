@@ -37,6 +37,8 @@ pub(super) struct Production {
     /// Those that the user has asked to change.
     rotated: Vec<(&'static str, &'static str)>,
     ring: String,
+    /// The number of writes from one kill to the next, if there are several.
+    period: Option<usize>,
 }
 
 impl Production {
@@ -47,7 +49,14 @@ impl Production {
         let fuse = Arc::clone(&server.lock().unwrap().fuse);
         let nodes = Nodes { version: "0.4.0", fuse, ..Nodes::new() };
         let setup = Setup { context: context(&server, &nodes), server, resource };
-        Self { setup, nodes, values: BTreeMap::new(), rotated: Vec::new(), ring: String::new() }
+        Self {
+            setup,
+            nodes,
+            values: BTreeMap::new(),
+            rotated: Vec::new(),
+            ring: String::new(),
+            period: None,
+        }
     }
 
     fn text(&self, (secret, key): (&str, &str)) -> Option<String> {
@@ -105,7 +114,10 @@ impl Production {
                     result.unwrap();
                     count -= 1;
                 }
-                () = self.nodes.fuse.blown.notified() => {}
+                () = self.nodes.fuse.blown.notified() => {
+                    let mut fatal = self.nodes.fuse.fatal.lock().unwrap();
+                    *fatal = fatal.zip(self.period).map(|(last, period)| last + period);
+                }
             }
             self.check_invariants();
             self.run_pods();
@@ -144,13 +156,24 @@ impl Production {
 
 #[tokio::test]
 async fn no_kill_changes_a_published_token_or_key() {
+    kill_after_each_write(Some(16)).await;
+}
+
+#[tokio::test]
+#[ignore = "takes two minutes; `make platform` runs it"]
+async fn no_single_kill_changes_a_published_token_or_key() {
+    kill_after_each_write(None).await;
+}
+
+/// With a `period`, that many runs share the kills. Otherwise each kill has a run of its own.
+async fn kill_after_each_write(period: Option<usize>) {
     let mut undisturbed = Production::new();
     let expected = undisturbed.install_and_change().await;
     let writes = *undisturbed.nodes.fuse.writes.lock().unwrap();
     assert!(writes > 90, "{writes}");
-    for fatal in 1..=writes {
+    for fatal in 1..=period.unwrap_or(writes) {
         println!("killed after write {fatal} of {writes}");
-        let mut run = Production::new();
+        let mut run = Production { period, ..Production::new() };
         *run.nodes.fuse.fatal.lock().unwrap() = Some(fatal);
         assert_eq!(run.install_and_change().await, expected);
     }

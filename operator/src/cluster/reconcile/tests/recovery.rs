@@ -36,7 +36,7 @@ impl Setup {
     pub(super) async fn reconcile(&self) {
         for _ in 0..3 {
             self.context.news.tell("apps", "prod");
-            self.context.memories.of("uid-1", |memory| memory.access = None);
+            self.context.checks.of("uid-1", |last| last.credentials_at = None);
             reconcile(Arc::clone(&self.resource), Arc::clone(&self.context)).await.unwrap();
         }
     }

@@ -192,7 +192,7 @@ fn specific_problems_show_in_the_general_conditions() {
         ),
     ] {
         let mut status = healthy.clone();
-        set(&mut status, kind, finding);
+        set(&mut status, kind, finding, k8s_openapi::jiff::Timestamp::now());
         escalate(&mut status, &healthy, Timestamp::now());
         assert_eq!(is(&status, general).0, expected, "{kind}");
     }
@@ -201,11 +201,21 @@ fn specific_problems_show_in_the_general_conditions() {
 #[test]
 fn unconfirmed_credentials_degrade_five_minutes_after_the_gateways_should_run() {
     let mut before = status_now(&World::alive(4));
-    set(&mut before, condition::CREDENTIALS, Some(("Unknown", "NotRunning", String::new())));
+    set(
+        &mut before,
+        condition::CREDENTIALS,
+        Some(("Unknown", "NotRunning", String::new())),
+        k8s_openapi::jiff::Timestamp::now(),
+    );
     let resumed = Timestamp::now() + SignedDuration::from_hours(24);
     for (minutes, expected) in [(0, "False"), (4, "False"), (5, "True")] {
         let mut status = before.clone();
-        set(&mut status, condition::CREDENTIALS, Some(("Unknown", "NotReported", String::new())));
+        set(
+            &mut status,
+            condition::CREDENTIALS,
+            Some(("Unknown", "NotReported", String::new())),
+            k8s_openapi::jiff::Timestamp::now(),
+        );
         escalate(&mut status, &before, resumed + SignedDuration::from_mins(minutes));
         assert_eq!(is(&status, condition::DEGRADED).0, expected, "after {minutes} min");
         before = status;

@@ -1,0 +1,72 @@
+//! Requests to the API server that both controllers make, and the meaning of its errors.
+
+use crate::names::{CLUSTER, MANAGER, Names};
+use cretoai_crds::CretoBackup;
+use k8s_openapi::api::{batch::v1::Job, core::v1::Pod};
+use kube::{
+    Api, Client, Resource, ResourceExt,
+    api::{DeleteParams, ListParams, PostParams, Preconditions},
+    core::DeserializeGuard,
+};
+
+/// Whether the API server would refuse the same request again: because of a quota, an admission
+/// policy or an invalid field.
+pub(crate) fn is_refusal(error: &kube::Error) -> bool {
+    matches!(error, kube::Error::Api(status) if matches!(status.code, 400 | 403 | 422))
+}
+
+/// The error in plain text. Its `Display` includes a dump of the response.
+pub(crate) fn message(error: &kube::Error) -> String {
+    match error {
+        kube::Error::Api(status) => status.message.clone(),
+        other => other.to_string(),
+    }
+}
+
+/// Creates an object in its namespace. Says whether it was not there yet.
+pub(crate) async fn create<K>(client: &Client, object: &K) -> Result<bool, kube::Error>
+where
+    K: Resource<Scope = kube::core::NamespaceResourceScope>
+        + Clone
+        + std::fmt::Debug
+        + serde::Serialize
+        + serde::de::DeserializeOwned,
+    K::DynamicType: Default,
+{
+    let namespace = object.meta().namespace.clone().unwrap_or_default();
+    let api: Api<K> = Api::namespaced(client.clone(), &namespace);
+    let parameters = PostParams { field_manager: Some(MANAGER.into()), ..PostParams::default() };
+    match api.create(&parameters, object).await {
+        Ok(_) => Ok(true),
+        Err(kube::Error::Api(status)) if status.is_already_exists() => Ok(false),
+        Err(error) => Err(error),
+    }
+}
+
+/// Deletes a Job in the foreground, so that none of its pods runs beside those of the next one.
+pub(crate) async fn delete_job(client: &Client, namespace: &str, job: &Job) -> kube::Result<()> {
+    let preconditions = Preconditions { uid: job.uid(), resource_version: None };
+    let parameters = DeleteParams::foreground().preconditions(preconditions);
+    Api::<Job>::namespaced(client.clone(), namespace)
+        .delete(&job.name_any(), &parameters)
+        .await
+        .map(drop)
+}
+
+/// The pods of all workloads of a cluster.
+pub(crate) async fn list_pods(client: &Client, names: &Names) -> kube::Result<Vec<Pod>> {
+    let selector = ListParams::default().labels(&format!("{CLUSTER}={}", names.cluster));
+    Ok(Api::namespaced(client.clone(), &names.namespace).list(&selector).await?.items)
+}
+
+/// The CretoBackups of a cluster that can be read.
+pub(crate) async fn list_backups(
+    client: &Client,
+    names: &Names,
+) -> Result<Vec<CretoBackup>, kube::Error> {
+    let backups: Api<DeserializeGuard<CretoBackup>> =
+        Api::namespaced(client.clone(), &names.namespace);
+    let listed = backups.list(&ListParams::default()).await?.items.into_iter();
+    let readable = listed.filter_map(|backup| backup.0.ok());
+    Ok(readable.filter(|backup| backup.spec.cluster == names.cluster).collect())
+}

@@ -1,0 +1,98 @@
+//! All input of the plan for a CretoBackup.
+
+use crate::{
+    api,
+    cluster::{
+        observe::{self, Observation, jobs::inspect},
+        validate::{Cluster, control_address},
+        view::Report,
+    },
+    context::Context,
+    job::ObservedJob,
+    resources::backup::jobs::{OF, label},
+};
+use cretoai_control::{api::NodeStatus, archive::ArchiveClient};
+use cretoai_crds::{CretoBackup, CretoCluster};
+use k8s_openapi::{
+    api::{batch::v1::Job, core::v1::Pod},
+    jiff::Timestamp,
+};
+use kube::{Api, Client, ResourceExt, api::ListParams, core::DeserializeGuard};
+use std::{collections::BTreeMap, net::SocketAddr};
+
+pub(super) struct Snapshot {
+    pub(super) now: Timestamp,
+    /// All CretoBackups of the cluster.
+    pub(super) backups: Vec<CretoBackup>,
+    /// A cluster of this namespace that is being restored. It may need any backup.
+    pub(super) restoring: Option<String>,
+    /// The Jobs of this backup, by name.
+    pub(super) jobs: BTreeMap<String, ObservedJob>,
+    /// All pods of the cluster.
+    pub(super) pods: Vec<Pod>,
+}
+
+pub(super) async fn observe(
+    client: &Client,
+    cluster: &Cluster,
+    backup: &str,
+    now: Timestamp,
+) -> kube::Result<Snapshot> {
+    let (names, namespace) = (&cluster.names, &cluster.names.namespace);
+    let selector = ListParams::default().labels(&format!("{OF}={}", label(backup)));
+    // Jobs come first, so that the pod of a finished one has its result.
+    let listed = Api::<Job>::namespaced(client.clone(), namespace).list(&selector).await?;
+    let clusters: Api<DeserializeGuard<CretoCluster>> = Api::namespaced(client.clone(), namespace);
+    let all = ListParams::default();
+    let (pods, backups, clusters) = futures::try_join!(
+        api::list_pods(client, names),
+        api::list_backups(client, names),
+        clusters.list(&all)
+    )?;
+    let restoring =
+        clusters.items.into_iter().filter_map(|cluster| cluster.0.ok()).find(|cluster| {
+            cluster.spec.bootstrap.is_some()
+                && cluster.metadata.deletion_timestamp.is_none()
+                && cluster.status.as_ref().is_none_or(|status| !status.bootstrapped)
+        });
+    let mut jobs = BTreeMap::new();
+    for job in listed {
+        jobs.insert(job.name_any(), inspect(client, namespace, job, &pods, now).await);
+    }
+    Ok(Snapshot {
+        now,
+        backups,
+        restoring: restoring.map(|cluster| cluster.name_any()),
+        jobs,
+        pods,
+    })
+}
+
+/// Observes the chain. Also returns its nodes that responded, with their addresses.
+pub(super) async fn chain(
+    context: &Context,
+    cluster: &Cluster,
+) -> kube::Result<(Observation, Vec<(SocketAddr, NodeStatus)>)> {
+    let Context { client, connector, memories, .. } = context;
+    let known = memories.epoch(&cluster.uid);
+    let seen = observe::observe(client, connector.as_ref(), cluster.clone(), &known).await?;
+    let nodes = Vec::from_iter(seen.view.reports.iter().filter_map(|(ordinal, report)| {
+        let Report::Status(status) = report else { return None };
+        let address = control_address(seen.view.pods.get(ordinal)?.ip?);
+        (status.chain_id == cluster.status.chain_id).then(|| (address, status.as_ref().clone()))
+    }));
+    Ok((seen, nodes))
+}
+
+/// How far an upload has read the archive of `node`, if that node responds.
+pub(super) async fn upload_progress(
+    context: &Context,
+    cluster: &Cluster,
+    node: &str,
+) -> Option<String> {
+    let (seen, nodes) = chain(context, cluster).await.ok()?;
+    let (address, status) = nodes.iter().find(|(_, status)| status.name == node)?;
+    let archive = ArchiveClient::new(seen.control?, *address, status.key_fingerprint.parse().ok()?);
+    let read = archive.progress().await.ok().filter(|read| read.sequence > 0)?;
+    Some(format!("has read {} of {} sequences", read.sequence, read.end))
+}

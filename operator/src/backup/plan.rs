@@ -1,0 +1,335 @@
+//! The next step of a CretoBackup: a pure function of its cluster and its Jobs.
+
+use super::{
+    observe::Snapshot,
+    progress::{self, Created, MOST_TRIES, Next, Upload},
+    witness::Witness,
+};
+use crate::{
+    cluster::{
+        backups::{FAILED, PENDING, created_at, is_held, is_unfinished, phase},
+        validate::Cluster,
+    },
+    job::{ObservedJob, Run},
+    resources::backup::jobs::{self, JobBuilder, NODE, PLACE, PRUNE, REACHES, UPLOADED, WITNESS},
+};
+use cretoai_crds::{
+    CretoBackup, CretoCluster, Destination, HOLD_ANNOTATION, conditions::kind::QUORUM,
+};
+use k8s_openapi::{
+    api::{batch::v1::Job, core::v1::Pod},
+    jiff::{SignedDuration, Timestamp},
+};
+use kube::{Resource, ResourceExt, core::DeserializeGuard};
+use serde_json::json;
+use std::collections::BTreeSet;
+
+/// How long a backup may be blocked, or wait for another one.
+pub(super) const MAX_WAIT: SignedDuration = SignedDuration::from_hours(6);
+/// The number of failed CretoBackups that stay for inspection.
+const FAILED_HISTORY_LIMIT: usize = 3;
+
+/// Why a backup does not proceed.
+pub(super) enum Halt {
+    /// No Job can start. The backup fails after [`MAX_WAIT`].
+    Waiting(String),
+    /// The same, because another backup runs first.
+    Queued(String),
+    /// The backup has started, and its Job may still run.
+    Blocked(String),
+    Failed(String),
+}
+
+pub(super) enum Step {
+    /// Opens the archive of a node, preferably an untried one, and creates the Job that reads it.
+    Upload {
+        tried: Vec<Upload>,
+        has_quorum: bool,
+    },
+    CreateJob(Box<Job>),
+    DeleteJob(Box<Job>),
+    DeleteBackups(Vec<CretoBackup>),
+}
+
+/// What the Jobs of a backup have achieved.
+pub(super) struct Attempts {
+    pub(super) uploads: Vec<Upload>,
+    pub(super) next: Next,
+    /// The evidence for the newest upload, and its destination.
+    witness: Witness,
+    pub(super) destination: Destination,
+}
+
+#[derive(Default)]
+pub(super) struct Plan {
+    pub(super) step: Option<Step>,
+    pub(super) halt: Option<Halt>,
+    /// The chain, once it is this backup's turn.
+    pub(super) chain_id: Option<String>,
+    /// The end of the previous backup or Job, from which [`MAX_WAIT`] counts.
+    pub(super) waiting_since: Option<Timestamp>,
+    pub(super) attempts: Option<Attempts>,
+    /// Why a complete backup has pruned no older ones.
+    pub(super) unpruned: Option<String>,
+}
+
+/// Only a backup that has not started times out.
+fn suspended(backup: &CretoBackup, why: String) -> Halt {
+    if ["", PENDING].contains(&phase(backup)) { Halt::Waiting(why) } else { Halt::Blocked(why) }
+}
+
+/// The cluster with its destination and chain ID, if it can be backed up now.
+pub(super) fn validate(
+    backup: &CretoBackup,
+    cluster: Option<DeserializeGuard<CretoCluster>>,
+) -> Result<(Cluster, Destination, String), Halt> {
+    let name = &backup.spec.cluster;
+    let Some(resource) = cluster else {
+        return Err(Halt::Failed(format!(
+            "there is no CretoCluster {name} in this namespace; create another CretoBackup \
+             with the right spec.cluster"
+        )));
+    };
+    let cluster = match resource.0.map(|resource| Cluster::new(&resource)) {
+        Ok(Ok(cluster)) => cluster,
+        Ok(Err(invalid)) => {
+            return Err(suspended(backup, format!("CretoCluster {name}: {invalid}")));
+        }
+        Err(_) => return Err(suspended(backup, format!("CretoCluster {name} cannot be read"))),
+    };
+    let Some(target) = cluster.spec.backup.clone() else {
+        return Err(Halt::Failed(format!(
+            "spec.backup of CretoCluster {name} is not set; name the bucket for backups there, \
+             and create another CretoBackup"
+        )));
+    };
+    if cluster.spec.paused {
+        return Err(suspended(backup, format!("CretoCluster {name} is paused")));
+    }
+    let Some(chain_id) = cluster.status.chain_id.clone() else {
+        return Err(Halt::Waiting(format!(
+            "the chain of CretoCluster {name} is not bootstrapped yet"
+        )));
+    };
+    if backup.status.iter().flat_map(|status| &status.chain_id).any(|before| *before != chain_id) {
+        return Err(Halt::Failed(format!(
+            "CretoCluster {name} was made again meanwhile, with another chain; create another \
+             CretoBackup"
+        )));
+    }
+    Ok((cluster, target.destination, chain_id))
+}
+
+pub(super) fn plan(backup: &CretoBackup, builder: &JobBuilder<'_>, snapshot: &Snapshot) -> Plan {
+    let mut plan = Plan::default();
+    // One backup runs at a time, so that none prunes an object that another one counts on.
+    let turn = |backup: &CretoBackup| (created_at(backup), backup.name_any());
+    let first = snapshot.backups.iter().filter(|backup| is_unfinished(backup)).map(turn).min();
+    if let Some((_, other)) = first.filter(|first| *first < turn(backup)) {
+        plan.halt = Some(Halt::Queued(format!("backup {other} of this cluster comes first")));
+        return plan;
+    }
+    // The timeout restarts no sooner, or backups that are requested too often would pile up.
+    let verified = snapshot
+        .backups
+        .iter()
+        .filter_map(|backup| Some(backup.status.as_ref()?.verified_at.as_ref()?.0));
+    plan.waiting_since =
+        verified.chain(snapshot.jobs.values().filter_map(|job| job.finished_at)).max();
+    plan.chain_id = Some(builder.chain_id.into());
+
+    let delete = |job: &ObservedJob| Step::DeleteJob(Box::new(job.job.clone()));
+    let mut owners = snapshot.jobs.values().flat_map(|job| job.job.owner_references());
+    let has_predecessor =
+        owners.any(|owner| owner.kind == CretoBackup::kind(&()) && owner.uid != builder.owner.uid);
+    plan.step = obsolete_job(builder, snapshot).filter(|_| !has_predecessor).map(delete);
+    if has_predecessor || plan.step.is_some() {
+        plan.halt = Some(suspended(backup, "earlier Jobs of this name are not gone yet".into()));
+        return plan;
+    }
+    let attempts = attempts(builder, snapshot);
+    match &attempts.next {
+        Next::Upload { .. } => {
+            let has_quorum =
+                builder.cluster.condition(QUORUM).is_none_or(|quorum| quorum.status != "False");
+            plan.step = Some(Step::Upload { tried: attempts.uploads.clone(), has_quorum });
+        }
+        Next::Verify { number, node, created } => {
+            let mut job = verification(builder, snapshot, &attempts, *number, created);
+            job.annotations_mut().insert(NODE.into(), node.clone());
+            plan.step = Some(Step::CreateJob(Box::new(job)));
+        }
+        Next::Complete { created, checked, .. } => {
+            plan.unpruned = against_pruning(builder.cluster, snapshot, &attempts.witness, created);
+            plan.step =
+                Some(Step::DeleteBackups(expired(&snapshot.backups, &checked.pruned.backups)));
+        }
+        Next::Fail(why) => plan.halt = Some(Halt::Failed(why.clone())),
+        Next::Uploads { .. } | Next::Verifies { .. } => {
+            let active = snapshot.jobs.values().find(|job| job.run == Run::Active);
+            if let Some(job @ ObservedJob { blocker: Some(why), .. }) = active {
+                // Jobs have no deadline, and later backups wait for this one.
+                let mut since = backup.status.iter().flat_map(|status| &status.blocked_since);
+                plan.halt =
+                    Some(if since.any(|since| snapshot.now.duration_since(since.0) > MAX_WAIT) {
+                        plan.step = Some(delete(job));
+                        Halt::Failed(format!("blocked for {} hours: {why}", MAX_WAIT.as_hours()))
+                    } else {
+                        Halt::Blocked(why.clone())
+                    });
+            }
+        }
+    }
+    Plan { attempts: Some(attempts), ..plan }
+}
+
+/// The upload and the verification of an attempt. A verification that has the result of its upload
+/// stands in for it.
+fn jobs_of<'a>(
+    builder: &JobBuilder<'_>,
+    snapshot: &'a Snapshot,
+    number: usize,
+) -> [Option<&'a ObservedJob>; 2] {
+    let verify = snapshot.jobs.get(&jobs::verify_name(builder.name, number));
+    let upload = snapshot.jobs.get(&jobs::upload_name(builder.name, number));
+    [upload.or(verify.filter(|job| job.annotation(UPLOADED).is_some())), verify]
+}
+
+/// A Job that has to be deleted before the backup proceeds.
+fn obsolete_job<'a>(builder: &JobBuilder<'_>, snapshot: &'a Snapshot) -> Option<&'a ObservedJob> {
+    // It would make the next upload of its number count as verified.
+    let orphan = (0..MOST_TRIES).find_map(|number| match jobs_of(builder, snapshot, number) {
+        [None, verify] => verify,
+        _ => None,
+    });
+    let is_obsolete = |job: &&ObservedJob| match &job.run {
+        // Without its result, the CretoBackups of what it pruned would stay Completed.
+        Run::Succeeded(result) => result.is_empty() && prunes(&job.job),
+        Run::Failed(_) => false,
+        Run::Active => {
+            // It may have started before a restore or a hold that needs an old backup.
+            let may_prune = snapshot.restoring.is_none()
+                && jobs::knows_holds(&job.job, &held(&snapshot.backups));
+            (prunes(&job.job) && !may_prune)
+                || (job.blocker.is_some() && builder.is_outdated(&job.job))
+        }
+    };
+    orphan.or_else(|| snapshot.jobs.values().find(is_obsolete))
+}
+
+fn attempts(builder: &JobBuilder<'_>, snapshot: &Snapshot) -> Attempts {
+    let mut jobs = Vec::from_iter((0..MOST_TRIES).map(|number| jobs_of(builder, snapshot, number)));
+    while jobs.pop_if(|[upload, _]| upload.is_none()).is_some() {}
+    let uploads = Vec::from_iter(jobs.iter().map(|[upload, verify]| {
+        let Some(ObservedJob { job, run, .. }) = upload else {
+            // Kubernetes deletes a Job a day after its end, and a person at any time.
+            let run = Run::Failed("its Job was removed".into());
+            return Upload { node: "unknown".into(), run, check: None, is_lost: false };
+        };
+        let node = job.annotations().get(NODE).cloned().unwrap_or_default();
+        let result = verify.and_then(|job| job.annotation(UPLOADED).cloned());
+        let run = result.map_or_else(|| run.clone(), Run::Succeeded);
+        let run = progress::judged(run, annotation(job, REACHES).unwrap_or_default());
+        let run = annotation::<Witness>(job, WITNESS).unwrap_or_default().judge(run);
+        let is_lost = matches!(run, Run::Failed(_)) && is_gone(&node, job, &snapshot.pods);
+        Upload { node, run, check: verify.map(|job| job.run.clone()), is_lost }
+    }));
+    let newest = jobs.last().and_then(|[upload, _]| Some(&(*upload)?.job));
+    let destination = newest.and_then(|job| annotation(job, PLACE));
+    Attempts {
+        next: progress::next(&uploads),
+        uploads,
+        witness: newest.and_then(|job| annotation(job, WITNESS)).unwrap_or_default(),
+        destination: destination.unwrap_or_else(|| builder.destination.clone()),
+    }
+}
+
+fn verification(
+    builder: &JobBuilder<'_>,
+    snapshot: &Snapshot,
+    Attempts { witness, destination, .. }: &Attempts,
+    number: usize,
+    created: &Created,
+) -> Job {
+    let may_prune = against_pruning(builder.cluster, snapshot, witness, created).is_none();
+    let retention = builder.cluster.spec.backup.as_ref().map(|backup| &backup.retention);
+    let mut job =
+        builder.verify(number, &created.id, &created.chain_hash, retention.filter(|_| may_prune));
+    job.annotations_mut().insert(WITNESS.into(), json!(witness).to_string());
+    job.annotations_mut().insert(UPLOADED.into(), json!(created).to_string());
+    let verified = snapshot.backups.iter().flat_map(|backup| &backup.status).filter(|other| {
+        other.verified_at.is_some()
+            && other.chain_id.as_deref() == Some(builder.chain_id)
+            && other.place == Some(destination.place())
+    });
+    // An ID begins with its time.
+    let ids: BTreeSet<String> = verified.filter_map(|other| other.id.clone()).collect();
+    jobs::set_listed(&mut job, &Vec::from_iter(ids));
+    let confirmed = (witness.verdict(created) == Some(true)).then_some(created.chain_hash.as_str());
+    jobs::set_retention_inputs(&mut job, confirmed, &held(&snapshot.backups));
+    job
+}
+
+/// Why no backup may be pruned in favour of `created`, as the end of a sentence.
+fn against_pruning(
+    cluster: &Cluster,
+    snapshot: &Snapshot,
+    witness: &Witness,
+    created: &Created,
+) -> Option<String> {
+    if let Some(name) = &snapshot.restoring {
+        Some(format!("as long as CretoCluster {name} is being restored"))
+    } else if cluster.has_unsaved_key() {
+        Some("until `kubectl creto recovery-file` has saved the backup key".to_owned())
+    } else if witness.verdict(created) != Some(true) {
+        Some("because the live validators did not confirm its chain hash".to_owned())
+    } else if !held(&snapshot.backups).is_empty() && created.version.is_none() {
+        Some(format!("because this node image ignores {HOLD_ANNOTATION}; upgrade it"))
+    } else {
+        None
+    }
+}
+
+/// The CretoBackups to delete: those of the `pruned` backups, and old failed ones.
+pub(super) fn expired(backups: &[CretoBackup], pruned: &[String]) -> Vec<CretoBackup> {
+    let (mut backups, mut failed) = (backups.to_vec(), 0);
+    backups.sort_by_key(|backup| std::cmp::Reverse(created_at(backup)));
+    backups.retain(|backup| {
+        failed += usize::from(phase(backup) == FAILED);
+        backup.status.iter().flat_map(|status| &status.id).any(|id| pruned.contains(id))
+            || (phase(backup) == FAILED && failed > FAILED_HISTORY_LIMIT)
+    });
+    backups
+}
+
+/// The IDs of the backups that are exempt from retention.
+fn held(backups: &[CretoBackup]) -> Vec<String> {
+    backups
+        .iter()
+        .filter(|it| is_held(it))
+        .filter_map(|backup| backup.status.as_ref()?.id.clone())
+        .collect()
+}
+
+/// A Job's annotation that holds JSON.
+fn annotation<T: serde::de::DeserializeOwned>(job: &Job, name: &str) -> Option<T> {
+    serde_json::from_str(job.annotations().get(name)?).ok()
+}
+
+/// Whether a Job removes old backups at its end.
+fn prunes(job: &Job) -> bool {
+    let pod = job.spec.iter().filter_map(|spec| spec.template.spec.as_ref());
+    let containers = pod.flat_map(|pod| &pod.containers);
+    containers.flat_map(|one| one.args.iter().flatten()).any(|argument| argument == PRUNE)
+}
+
+/// Whether the pod `node` from which a Job reads is not the one any more with which the Job began.
+pub(crate) fn is_gone(node: &str, job: &Job, pods: &[Pod]) -> bool {
+    let began = &job.metadata.creation_timestamp;
+    let stays = |pod: &Pod| {
+        pod.metadata.name.as_deref() == Some(node)
+            && pod.metadata.deletion_timestamp.is_none()
+            && pod.metadata.creation_timestamp <= *began
+    };
+    !pods.iter().any(stays)
+}

@@ -1,0 +1,52 @@
+//! Generates the gateway's CA and certificates.
+
+use crate::cluster::plan::components::certificate::SKEW;
+use anyhow::Result;
+use k8s_openapi::jiff::Timestamp;
+use rcgen::{
+    BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
+    KeyUsagePurpose, date_time_ymd,
+};
+use std::time::Duration;
+
+const CA_DAYS: u64 = 20 * 365;
+
+const DAYS: u64 = 90;
+
+fn parameters(
+    name: &str,
+    hosts: &[String],
+    now: Timestamp,
+    days: u64,
+) -> Result<CertificateParams> {
+    let mut parameters = CertificateParams::new(hosts)?;
+    parameters.distinguished_name.push(DnType::CommonName, name);
+    parameters.not_before = date_time_ymd(1970, 1, 1) + (now.as_duration() - SKEW).unsigned_abs();
+    parameters.not_after = parameters.not_before + Duration::from_secs(days * 86_400);
+    Ok(parameters)
+}
+
+/// The name is fixed, because existing CAs have to match the issuer of new certificates.
+fn ca_parameters(now: Timestamp) -> Result<CertificateParams> {
+    let mut parameters = parameters("Creto gateway CA", &[], now, CA_DAYS)?;
+    parameters.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
+    parameters.key_usages = vec![KeyUsagePurpose::KeyCertSign];
+    Ok(parameters)
+}
+
+/// A certificate and its key, as PEM.
+pub(crate) fn issue(ca_key: &str, hosts: &[String], now: Timestamp) -> Result<(String, String)> {
+    let issuer = Issuer::new(ca_parameters(now)?, KeyPair::from_pem(ca_key)?);
+    let mut parameters = parameters("Creto gateway", hosts, now, DAYS)?;
+    parameters.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+    parameters.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
+    parameters.use_authority_key_identifier_extension = true;
+    let key = KeyPair::generate()?;
+    Ok((parameters.signed_by(&key, &issuer)?.pem(), key.serialize_pem()))
+}
+
+/// A CA's certificate and key, as PEM.
+pub(crate) fn generate_ca(now: Timestamp) -> Result<(String, String)> {
+    let key = KeyPair::generate()?;
+    Ok((ca_parameters(now)?.self_signed(&key)?.pem(), key.serialize_pem()))
+}

@@ -1,0 +1,272 @@
+//! Carries out the plan for the components.
+
+use super::{StepError, api_error, certificate, put, remove};
+use crate::{
+    api,
+    clock::now_ms,
+    cluster::{
+        notice::Notice,
+        observe::read_key,
+        plan::components::{Component, Permanent, Plan, Write, secrets::SecretWrite},
+        snapshot::{Snapshot, running_ip},
+        validate::{Cluster, control_address},
+    },
+    nodes::ANSWER_LIMIT,
+};
+use anyhow::{Context, Result, anyhow, ensure};
+use cretoai_control::{
+    admin::AdminEvents,
+    archive::ArchiveClient,
+    archiver::{PruningStatus, SetWatermark, Watermark, WatermarkSource},
+    client::ControlError,
+};
+use cretoai_types::Hash;
+use futures::{StreamExt, future::join_all, stream::FuturesUnordered};
+use k8s_openapi::{ByteString, api::core::v1::Secret};
+use kube::{
+    Api, Client, ResourceExt,
+    api::{DeleteParams, Patch, PatchParams, PostParams, Preconditions},
+};
+use serde_json::{Map, Value};
+use std::time::Duration;
+use tokio::time::timeout;
+use tracing::warn;
+
+const ADMIN_EVENT_VALIDITY_MS: u64 = 30_000;
+const ADMIN_EVENT_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// A client with the control key for each running node, by pod name.
+type Nodes = Vec<(String, ArchiveClient)>;
+
+/// The results of the writes that succeeded.
+#[derive(Default)]
+pub(crate) struct Applied {
+    pub(crate) notices: Vec<Notice>,
+    /// The nodes' responses to the watermark.
+    pub(crate) pruning: Vec<(String, PruningStatus)>,
+    /// Whether the schedule has changed since the snapshot.
+    pub(crate) changed_schedule: bool,
+}
+
+fn classify(error: StepError) -> anyhow::Error {
+    match &error {
+        StepError::Api { source, .. } if api::is_refusal(source) => {
+            anyhow!(Permanent(error.to_string()))
+        }
+        _ => anyhow!("{error}"),
+    }
+}
+
+fn failed(what: String) -> impl FnOnce(kube::Error) -> anyhow::Error {
+    |error| classify(api_error(what)(error))
+}
+
+/// Writes Secrets, and enters the responses into `snapshot`.
+pub(crate) async fn write_secrets(
+    client: &Client,
+    cluster: &Cluster,
+    snapshot: &mut Snapshot,
+    writes: Vec<(String, SecretWrite)>,
+) {
+    let api = Api::namespaced(client.clone(), &cluster.names.namespace);
+    for (name, write) in writes {
+        match write_secret(&api, snapshot, &name, write).await {
+            Ok(secret) => drop(snapshot.secrets.insert(name, Ok(secret))),
+            Err(error) => {
+                warn!(namespace = cluster.names.namespace, %error, "cannot write a Secret");
+                snapshot.unwritable.insert(name, format!("{error:#}"));
+            }
+        }
+    }
+}
+
+async fn write_secret(
+    api: &Api<Secret>,
+    snapshot: &Snapshot,
+    name: &str,
+    write: SecretWrite,
+) -> Result<Option<Secret>> {
+    let live = snapshot.secret(name)?;
+    let with_pair = |mut secret: Secret, prefix: &str, (certificate, key): (String, String)| {
+        let data = secret.data.get_or_insert_default();
+        data.insert(format!("{prefix}.crt"), ByteString(certificate.into()));
+        data.insert(format!("{prefix}.key"), ByteString(key.into()));
+        secret
+    };
+    let mut secret = match write {
+        SecretWrite::Put(secret) => secret,
+        SecretWrite::GenerateCa(secret) => {
+            with_pair(secret, "ca", certificate::generate_ca(snapshot.now)?)
+        }
+        SecretWrite::Issue { secret, ca_key, hosts } => {
+            let issued = certificate::issue(&ca_key, &hosts, snapshot.now);
+            with_pair(secret, "tls", issued.context("issuing a certificate from the CA's Secret")?)
+        }
+        SecretWrite::Delete => {
+            let same = Preconditions { uid: live.and_then(Secret::uid), resource_version: None };
+            let deleted = api.delete(name, &DeleteParams::default().preconditions(same)).await;
+            return deleted.map(|_| None).map_err(failed(format!("deleting Secret {name}")));
+        }
+    };
+    secret.metadata.resource_version = live.and_then(Secret::resource_version);
+    let written = match live {
+        Some(_) => api.patch(name, &PatchParams::default(), &Patch::Merge(secret)).await,
+        None => api.create(&PostParams::default(), &secret).await,
+    };
+    written.map(Some).map_err(failed(format!("writing Secret {name}")))
+}
+
+/// Makes the other writes, and adds their errors to those of `plan`.
+pub(crate) async fn apply(
+    client: &Client,
+    cluster: &Cluster,
+    snapshot: &Snapshot,
+    plan: &mut Plan,
+) -> Applied {
+    let (mut applied, mut stopped) = (Applied::default(), Vec::new());
+    for (component, write) in std::mem::take(&mut plan.writes) {
+        if stopped.contains(&component) {
+            continue;
+        }
+        let is_schedule = component == Component::Schedule;
+        let is_apply = matches!(write, Write::Apply { .. });
+        match execute(client, cluster, snapshot, write, &mut applied).await {
+            Ok(()) => applied.changed_schedule |= is_schedule && is_apply,
+            Err(error) => {
+                let (namespace, cluster) = (&cluster.names.namespace, &cluster.names.cluster);
+                warn!(namespace, cluster, ?component, "a write failed; retrying: {error:#}");
+                // Later writes depend on earlier ones, but the CronJob has to follow the spec.
+                stopped.extend((!is_schedule).then_some(component));
+                plan.errors.push((component, error));
+            }
+        }
+    }
+    applied
+}
+
+async fn execute(
+    client: &Client,
+    cluster: &Cluster,
+    snapshot: &Snapshot,
+    write: Write,
+    applied: &mut Applied,
+) -> Result<()> {
+    let (namespace, nodes) = (&cluster.names.namespace, || nodes(cluster, snapshot));
+    match write {
+        Write::Apply { wanted, live } => {
+            let notice = put(client, namespace, &wanted, live.as_ref()).await.map_err(classify)?;
+            applied.notices.extend(notice);
+        }
+        Write::Delete { key, uid } => {
+            remove(client, namespace, &key, &uid).await.map_err(classify)?
+        }
+        Write::CreateJob(job) => {
+            let what = format!("creating Job {}", job.name_any());
+            api::create(client, &*job).await.map_err(failed(what))?;
+        }
+        Write::DeleteJob(job) => {
+            let what = format!("deleting Job {}", job.name_any());
+            api::delete_job(client, namespace, &job).await.map_err(failed(what))?;
+        }
+        Write::CreateBackup(backup) => {
+            let what = format!("creating CretoBackup {}", backup.name_any());
+            api::create(client, &*backup).await.map_err(failed(what))?;
+        }
+        Write::AuthorizeArchiver(reader) => authorize(nodes()?, reader).await?,
+        Write::SetWatermark(watermark) => {
+            applied.pruning = set_watermark(nodes()?, watermark).await
+        }
+        Write::LogAdminEvents(events) => log_admin_events(nodes()?, cluster, events).await?,
+    }
+    Ok(())
+}
+
+fn nodes(cluster: &Cluster, snapshot: &Snapshot) -> Result<Nodes> {
+    let name = cluster.names.control_key();
+    let (_, key) = read_key(snapshot.secret(&name)?, &cluster.uid);
+    let key = key.with_context(|| format!("Secret {name} with the control key is not usable"))?;
+    let client = |ip| ArchiveClient::unpinned(key.clone(), control_address(ip));
+    let pods = snapshot.pods(&cluster.names.selector())?.into_iter();
+    Ok(pods.filter_map(|pod| Some((pod.name_any(), client(running_ip(pod)?)))).collect())
+}
+
+async fn set_watermark(nodes: Nodes, watermark: Option<Watermark>) -> Vec<(String, PruningStatus)> {
+    let request = &SetWatermark { source: WatermarkSource::Backup, watermark };
+    let requests = nodes.into_iter().map(|(pod, client)| async move {
+        Some((pod, timeout(ANSWER_LIMIT, client.set_watermark(request)).await.ok()?.ok()??))
+    });
+    join_all(requests).await.into_iter().flatten().collect()
+}
+
+/// Fails only if no node accepts.
+async fn authorize(nodes: Nodes, reader: Option<Hash>) -> Result<()> {
+    let requests = nodes.into_iter().map(|(_, client)| async move {
+        match reader {
+            Some(reader) => timeout(ANSWER_LIMIT, client.admit_archiver(reader)).await??,
+            None => timeout(ANSWER_LIMIT, client.dismiss_archiver()).await??,
+        }
+        anyhow::Ok(())
+    });
+    let result = join_all(requests).await.into_iter().reduce(Result::or).unwrap_or(Ok(()));
+    result.map_err(|error| match error.downcast_ref() {
+        Some(ControlError::Refused { status, .. }) if status.as_u16() == 404 => {
+            anyhow!("no node admits the archiver, which needs 0.2.0 or later: {error}")
+        }
+        _ => anyhow!("no node responded to the admission of the archiver: {error}"),
+    })
+}
+
+/// Sends equal payloads to all nodes, because a Byzantine one may confirm what it has dropped.
+async fn log_admin_events(
+    clients: Nodes,
+    cluster: &Cluster,
+    events: Vec<Map<String, Value>>,
+) -> Result<()> {
+    let quorum = cluster.status.quorum.as_ref().context("the quorum is unknown")?;
+    ensure!(quorum.participating >= quorum.required, "the chain has no quorum");
+    let (key, valid_until_ms) = (rand::random(), now_ms() + ADMIN_EVENT_VALIDITY_MS);
+    let request = &AdminEvents { key, valid_until_ms, events };
+    let send = |(pod, client): (String, ArchiveClient)| async move {
+        client.log_admin_events(request).await.context(pod)
+    };
+    // The owner of only a part of the validators has no more nodes to ask.
+    let needed = usize::try_from(quorum.fault_tolerance + 1)?.min(clients.len()).max(1);
+    let requests: Vec<_> = clients.into_iter().map(send).collect();
+    timeout(ADMIN_EVENT_TIMEOUT, confirm(requests, needed))
+        .await
+        .context("the events are not final yet")?
+}
+
+/// Waits until `needed` of the requests have succeeded.
+async fn confirm(
+    requests: impl IntoIterator<Item = impl Future<Output = Result<()>>>,
+    needed: usize,
+) -> Result<()> {
+    let mut requests: FuturesUnordered<_> = requests.into_iter().collect();
+    let (mut confirmed, mut failure) = (0, anyhow!("too few nodes run"));
+    while confirmed < needed {
+        match requests.next().await {
+            Some(Ok(())) => confirmed += 1,
+            Some(Err(error)) => failure = error,
+            None => return Err(failure),
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use super::*;
+    use futures::future::ready;
+
+    #[tokio::test]
+    async fn confirmation_of_one_node_is_not_enough_if_one_may_be_byzantine() {
+        let requests = |results: [bool; 4]| {
+            results.map(|is_ok| ready(if is_ok { Ok(()) } else { Err(anyhow!("refused")) }))
+        };
+        confirm(requests([true, false, false, false]), 2).await.unwrap_err();
+        confirm(requests([false, true, false, true]), 2).await.unwrap();
+    }
+}

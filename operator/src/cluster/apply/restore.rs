@@ -1,0 +1,42 @@
+//! Carries out the steps of a restore.
+
+use crate::{
+    api,
+    cluster::{
+        observe::Observation,
+        plan::restore::{Pending, RestoreStep},
+        snapshot::RestoreSnapshot,
+    },
+};
+use cretoai_control::archive::ArchiveClient;
+use kube::{Api, Client};
+
+pub(crate) async fn apply(
+    client: &Client,
+    seen: &Observation,
+    snapshot: &RestoreSnapshot,
+    step: RestoreStep,
+) -> Result<(), Pending> {
+    let names = &seen.view.cluster.names;
+    match step {
+        RestoreStep::CreateKey(secret) => {
+            Api::namespaced(client.clone(), &names.namespace)
+                .create(&super::created_by(), &*secret)
+                .await?;
+        }
+        RestoreStep::Authorize { writer, chain_id } => {
+            let control =
+                seen.control.as_ref().ok_or_else(|| Pending::ControlKey(names.control_key()))?;
+            for (node, key) in &snapshot.nodes {
+                let archive = ArchiveClient::new(control.clone(), node.address, *key);
+                let opened = archive.open_restore(writer, chain_id).await;
+                opened.map_err(|source| Pending::Node { pod: node.pod.clone(), source })?;
+            }
+        }
+        RestoreStep::CreateJob(job) => {
+            api::create(client, &*job).await?;
+        }
+        RestoreStep::DeleteJob(job) => api::delete_job(client, &names.namespace, &job).await?,
+    }
+    Ok(())
+}

@@ -1,0 +1,92 @@
+//! The destinations that hold a cluster's records: `status.archive.destinations`.
+//!
+//! The archiver receives the history of one earlier destination at a time. Invariant: a destination
+//! leaves the list only once an archiver reports its history as copied, or the spec abandons it.
+
+use cretoai_crds::{ArchiveStatus, Backup, Destination, MAX_DESTINATIONS};
+
+fn is_at(destination: &Destination, place: &str) -> bool {
+    destination.place().trim_end_matches('/') == place.trim_end_matches('/')
+}
+
+fn is_earlier(destination: &Destination, backup: &Backup) -> bool {
+    !is_at(destination, &backup.destination.place())
+        && !backup.abandoned_destinations.iter().any(|place| is_at(destination, place))
+}
+
+/// Returns the oldest of the `known` destinations whose history is yet to be copied.
+pub(crate) fn source<'a>(known: &'a [Destination], backup: &Backup) -> Option<&'a Destination> {
+    known.iter().find(|destination| is_earlier(destination, backup))
+}
+
+/// Whether a destination after the [`source`] may have a longer anchor log. Signing would fork it.
+pub(crate) fn has_later_source(known: &[Destination], backup: &Backup) -> bool {
+    known.iter().filter(|destination| is_earlier(destination, backup)).count() > 1
+}
+
+/// Returns the list after a check. `is_archived` says that the present destination has records, and
+/// `has_history` that it has received those of [`source`].
+pub(crate) fn updated(
+    known: &[Destination],
+    backup: &Backup,
+    is_archived: bool,
+    has_history: bool,
+) -> Vec<Destination> {
+    let earlier = known.iter().filter(|destination| is_earlier(destination, backup));
+    let mut list: Vec<_> = earlier.skip(usize::from(has_history)).cloned().collect();
+    let place = backup.destination.place();
+    if is_archived || known.iter().any(|destination| is_at(destination, &place)) {
+        list.push(backup.destination.clone());
+    }
+    list.truncate(MAX_DESTINATIONS);
+    list
+}
+
+/// Returns what stays of the status without continuous archiving: the destinations that a later
+/// archiver may have to receive.
+pub(crate) fn remembered(
+    ArchiveStatus { destinations, .. }: ArchiveStatus,
+) -> Option<ArchiveStatus> {
+    (!destinations.is_empty()).then(|| ArchiveStatus { destinations, ..ArchiveStatus::default() })
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use super::*;
+    use serde_json::json;
+
+    fn backup(bucket: &str, abandoned: &[&str]) -> Backup {
+        let destination = json!({ "s3": { "bucket": bucket } });
+        let backup = json!({ "destination": destination, "abandonedDestinations": abandoned });
+        serde_json::from_value(backup).unwrap()
+    }
+
+    #[test]
+    fn destination_with_records_is_listed_until_it_is_copied_or_abandoned() {
+        let mut known = Vec::new();
+        // The spec, the archiver's report, and then the source and the length of the list.
+        for (step, (spec, is_archived, has_history, next, count)) in [
+            (backup("a", &[]), true, false, None, 1),
+            (backup("typo", &[]), false, false, Some("a"), 1),
+            (backup("b", &[]), true, false, Some("a"), 2),
+            (backup("a", &[]), false, false, Some("b"), 2),
+            (backup("c", &[]), true, false, Some("b"), 3),
+            (backup("c", &[]), true, true, Some("a"), 2),
+            (backup("c", &["s3://a/"]), true, false, None, 1),
+        ]
+        .into_iter()
+        .enumerate()
+        {
+            let destinations = updated(&known, &spec, is_archived, has_history);
+            let stored = json!(ArchiveStatus { destinations, ..ArchiveStatus::default() });
+            known = serde_json::from_value::<ArchiveStatus>(stored).unwrap().destinations;
+            let status = ArchiveStatus { destinations: known.clone(), ..ArchiveStatus::default() };
+            assert_eq!(remembered(status).map(|kept| kept.destinations.len()), Some(count));
+            let found = source(&known, &spec).map(|source| source.store().bucket);
+            assert_eq!((found.as_deref(), known.len()), (next, count), "step {step}");
+            assert_eq!(has_later_source(&known, &spec), step == 4, "step {step}");
+        }
+    }
+}

@@ -1,0 +1,228 @@
+//! What the gateway's pods have loaded, and the conditions that follow from it.
+
+use super::{Finding, validate::Cluster};
+use anyhow::{Context, Result};
+use cretoai_control::gateway::LoadedConfig;
+use k8s_openapi::{api::core::v1::Pod, jiff::Timestamp};
+use kube::ResourceExt;
+use std::collections::BTreeSet;
+
+/// A certificate is about to expire in its last 14 days, or the last fifth of a shorter life.
+const EXPIRY_WARNING_SECONDS: u64 = 14 * 86_400;
+const OUTDATED: &str = "that needs a gateway image of 0.3.0 or later";
+
+/// The reports of the running gateways, including terminating ones.
+#[derive(Debug, Default)]
+pub(crate) struct Gateways {
+    reports: Vec<LoadedConfig>,
+    /// Why the reports are incomplete.
+    missing: Option<String>,
+    /// Silent pods that are terminating or on a lost Node. The Service sends them no new clients,
+    /// so they delay no new token. They may still admit a revoked one over an open connection.
+    unconfirmed: Vec<String>,
+    /// Whether no gateway is meant to run: before the bootstrap, or during hibernation.
+    is_stopped: bool,
+}
+
+impl Gateways {
+    /// No reports yet. `missing` says why there will be none.
+    pub(crate) fn new(cluster: &Cluster, missing: Option<String>) -> Self {
+        let is_stopped = !cluster.status.bootstrapped || cluster.refuses_clients();
+        Self { is_stopped, missing, ..Self::default() }
+    }
+
+    /// Adds the report of a pod, which is `None` if its image has no such route.
+    pub(crate) fn add(
+        &mut self,
+        pod: &Pod,
+        report: Result<Option<LoadedConfig>>,
+        lost_nodes: &[&str],
+    ) {
+        let host = pod.spec.as_ref().and_then(|spec| spec.node_name.as_deref()).unwrap_or_default();
+        let is_leaving = pod.metadata.deletion_timestamp.is_some() || lost_nodes.contains(&host);
+        let name = pod.name_any();
+        match report.and_then(|report| report.context(OUTDATED)) {
+            Ok(report) => self.reports.push(report),
+            Err(error) if is_leaving && error.to_string() != OUTDATED => {
+                self.unconfirmed.push(format!("{name} on Node {host}"));
+            }
+            Err(_) if self.is_outdated() => {}
+            Err(error) => self.missing = Some(format!("{name} does not report its files: {error}")),
+        }
+    }
+
+    fn unknown(&self) -> Option<Finding> {
+        let none = self.reports.is_empty().then(|| "no gateway pod runs".to_owned());
+        let reason = match (self.is_outdated(), self.is_stopped) {
+            (true, _) => "WaitingForImage",
+            (false, true) => "NotRunning",
+            (false, false) => "NotReported",
+        };
+        Some(("Unknown", reason, self.missing.clone().or(none)?))
+    }
+
+    /// The condition TokensCurrent. It is present only while it is False.
+    pub(crate) fn retiring_tokens(&self) -> Option<Finding> {
+        let clients = self.reports.iter().flat_map(|report| &report.retiring_in_use);
+        let clients = Vec::from_iter(clients.map(String::as_str).collect::<BTreeSet<_>>());
+        let why = format!(
+            "these clients used a token that is being replaced in the last five minutes, and get \
+             401 once its overlap ends: {}; restart them, unless they reload their token",
+            clients.join(", ")
+        );
+        (!clients.is_empty()).then_some(("False", "RetiringTokenInUse", why))
+    }
+
+    /// Whether gateways run, and all of them report.
+    pub(crate) fn is_reported(&self) -> bool {
+        self.unknown().is_none()
+    }
+
+    /// Whether a gateway is known to be older than 0.3.
+    pub(crate) fn is_outdated(&self) -> bool {
+        self.missing.as_ref().is_some_and(|why| why.ends_with(OUTDATED))
+    }
+
+    /// Whether a gateway is known to be older than 0.4.
+    pub(crate) fn lacks_topic_prefixes(&self) -> bool {
+        self.is_outdated() || self.reports.iter().any(|report| !report.supports_topic_prefixes)
+    }
+
+    /// Whether every gateway has the tokens file with this hash in force.
+    pub(crate) fn have_loaded(&self, hash: &String) -> bool {
+        self.unknown().is_none() && self.reports.iter().all(|it| it.tokens.contains(hash))
+    }
+
+    /// The condition CredentialsApplied, for the files with these `hashes` from `secrets`.
+    pub(crate) fn credentials(&self, secrets: &str, hashes: &[String]) -> Finding {
+        if let Some(error) = self.reports.iter().find_map(|it| it.tokens_error.as_ref()) {
+            let why = format!(
+                "the gateway rejects {secrets} and still admits the earlier callers; correct it: \
+                 {error}"
+            );
+            return ("False", "TokensRejected", why);
+        }
+        if self.reports.iter().any(|report| report.tokens != hashes) {
+            let why = format!("not every gateway has loaded {secrets} yet; that takes two minutes");
+            return ("False", "Propagating", why);
+        }
+        if !self.unconfirmed.is_empty() {
+            let why = format!(
+                "{} does not respond, so it may still admit revoked tokens until the pod is gone",
+                self.unconfirmed.join(", ")
+            );
+            return ("Unknown", "Unconfirmed", why);
+        }
+        self.unknown().unwrap_or(("True", "Applied", format!("every gateway has loaded {secrets}")))
+    }
+
+    /// The condition CertificateValid.
+    pub(crate) fn certificate(&self, secret: &str, now: Timestamp) -> Finding {
+        let now = now.as_second().unsigned_abs();
+        let subject = format!("the certificate in Secret {secret}");
+        let served = self.reports.iter().filter_map(|it| it.certificate).min_by_key(|it| it.1);
+        let Some((from, until)) = served else {
+            return self.unknown().unwrap_or((
+                "Unknown",
+                "NotReported",
+                "no gateway serves TLS yet".into(),
+            ));
+        };
+        let end = Timestamp::from_second(until.cast_signed()).unwrap_or(Timestamp::MAX);
+        if now > until {
+            ("False", "CertificateExpired", format!("{subject} expired at {end}; renew it"))
+        } else if let Some(error) = self.reports.iter().find_map(|it| it.certificate_error.as_ref())
+        {
+            let why = format!("replace {subject}: {error}; the earlier one is served until {end}");
+            ("False", "CertificateRejected", why)
+        } else if now < from {
+            ("False", "CertificateNotYetValid", format!("{subject} is not valid yet; replace it"))
+        } else if until - now < EXPIRY_WARNING_SECONDS.min((until - from) / 5) {
+            ("False", "CertificateExpiring", format!("{subject} expires at {end}; renew it"))
+        } else {
+            self.unknown().unwrap_or(("True", "Valid", format!("{subject} is valid until {end}")))
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use super::*;
+
+    fn two(report: LoadedConfig) -> Gateways {
+        Gateways { reports: vec![report; 2], ..Gateways::default() }
+    }
+
+    #[test]
+    fn credentials_are_applied_only_once_every_gateway_says_so() {
+        let hashes = ["new".to_owned()];
+        let mut gateways = two(LoadedConfig { tokens: hashes.to_vec(), ..LoadedConfig::default() });
+        let state = |it: &Gateways| (it.credentials("it", &hashes).1, it.have_loaded(&hashes[0]));
+        assert_eq!(state(&gateways), ("Applied", true));
+        gateways.missing = Some("a third one is silent".into());
+        assert_eq!(state(&gateways), ("NotReported", false));
+        (gateways.missing, gateways.reports[1].tokens) = (None, vec!["old".into()]);
+        assert_eq!(state(&gateways), ("Propagating", false));
+        gateways.reports[1].tokens_error = Some("line 3".into());
+        assert_eq!(state(&gateways), ("TokensRejected", false));
+        assert_eq!(state(&Gateways::default()), ("NotReported", false));
+    }
+
+    #[test]
+    fn silent_gateway_on_a_lost_node_delays_no_token_and_confirms_no_revocation() {
+        let hashes = ["new".to_owned()];
+        let pod = |deleted: Option<&str>| -> Pod {
+            let metadata = serde_json::json!({ "name": "api-x", "deletionTimestamp": deleted });
+            let spec = serde_json::json!({ "nodeName": "host-2", "containers": [] });
+            serde_json::from_value(serde_json::json!({ "metadata": metadata, "spec": spec }))
+                .unwrap()
+        };
+        for (pod, lost, reason, publishes) in [
+            (pod(None), "host-1", "NotReported", false),
+            (pod(None), "host-2", "Unconfirmed", true),
+            (pod(Some("2026-01-01T00:00:00Z")), "host-1", "Unconfirmed", true),
+        ] {
+            let report = LoadedConfig { tokens: hashes.to_vec(), ..LoadedConfig::default() };
+            let mut gateways = two(report);
+            gateways.add(&pod, Err(anyhow::anyhow!("timed out")), &[lost]);
+            let (status, found, _) = gateways.credentials("it", &hashes);
+            assert_eq!((status, found), ("Unknown", reason));
+            assert_eq!(gateways.have_loaded(&hashes[0]), publishes, "{reason}");
+        }
+    }
+
+    #[test]
+    fn one_gateway_of_0_3_withholds_topic_prefixes() {
+        let mut gateways =
+            two(LoadedConfig { supports_topic_prefixes: true, ..Default::default() });
+        assert!(!gateways.lacks_topic_prefixes());
+        gateways.reports[1] = serde_json::from_str(r#"{"tokens": []}"#).unwrap();
+        assert!(gateways.lacks_topic_prefixes());
+    }
+
+    #[test]
+    fn client_with_a_retiring_token_is_named_once() {
+        assert_eq!(two(LoadedConfig::default()).retiring_tokens(), None);
+        let report = LoadedConfig { retiring_in_use: vec!["shipper".into()], ..Default::default() };
+        let (status, _, message) = two(report).retiring_tokens().unwrap();
+        assert!(status == "False" && message.contains(": shipper;"), "{message}");
+    }
+
+    #[test]
+    fn certificate_warns_before_it_expires_in_proportion_to_its_life() {
+        for (life, day, reason) in [
+            (90, 75, "Valid"),
+            (90, 77, "CertificateExpiring"),
+            (90, 91, "CertificateExpired"),
+            (6, 4, "Valid"),
+            (6, 5, "CertificateExpiring"),
+        ] {
+            let report =
+                LoadedConfig { certificate: Some((0, life * 86_400)), ..LoadedConfig::default() };
+            let now = Timestamp::from_second(day * 86_400).unwrap();
+            assert_eq!(two(report).certificate("tls", now).1, reason, "day {day} of {life}");
+        }
+    }
+}

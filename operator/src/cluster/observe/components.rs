@@ -1,0 +1,231 @@
+//! Reads what the due checks of the components need. Secrets are read by name, never listed.
+
+use super::{get, hosts, jobs};
+use crate::{
+    api,
+    cluster::{
+        gateways::Gateways,
+        snapshot::{Due, Read, ScheduleRuns, Snapshot, running_ip, text},
+        validate::{Cluster, Settings},
+    },
+    names::copy_of,
+    nodes::Connector,
+    resources::{
+        Key, Kind,
+        backup::{
+            deployments::{self, ANCHORS_STATUS_PATH, HISTORY_STATUS_PATH},
+            schedule,
+        },
+        gateway_managed_selector,
+    },
+};
+use cretoai_control::{archiver::ARCHIVER_STATUS_PATH, gateway::CONFIG_PATH};
+use cretoai_crds::{
+    ApiClient,
+    client_list::{ClientList, LIST_KEY, list_secret, seed_secret},
+    conditions::lost_nodes,
+    recovery_file::References,
+};
+use futures::future::{OptionFuture, join_all};
+use k8s_openapi::{api::core::v1::Secret, jiff::Timestamp};
+use kube::{Api, Client, ResourceExt};
+use std::collections::{BTreeMap, BTreeSet};
+use tracing::warn;
+
+fn read<T>(what: &str, result: kube::Result<T>) -> Read<T> {
+    result.map_err(|error| format!("reading {what}: {}", api::message(&error)))
+}
+
+/// The Secrets and other objects that the due checks depend on.
+fn dependencies(
+    cluster: &Cluster,
+    settings: &Settings,
+    due: &Due,
+) -> (BTreeSet<String>, BTreeSet<Key>) {
+    let (names, name) = (&cluster.names, &cluster.names.cluster);
+    let (mut secrets, mut keys, mut with_copy) = (BTreeSet::new(), BTreeSet::new(), Vec::new());
+    let config_map = |name| Key { kind: Kind::ConfigMap, name };
+    if (due.credentials || due.archive || due.backups) && !cluster.encryption_secrets().is_empty() {
+        secrets.extend(cluster.encryption_secrets());
+        with_copy.push(names.key_ring());
+    }
+    if due.credentials {
+        if let Some(api) = &cluster.spec.api {
+            secrets.extend(api.tls.iter().map(|tls| tls.secret(name)));
+            secrets.extend(api.tokens.iter().map(|tokens| tokens.secret_name.clone()));
+            with_copy.extend(api.tls.as_ref().and_then(|tls| tls.ca_secret(name)));
+        }
+        if cluster.has_client_list() {
+            with_copy.extend([seed_secret(name), list_secret(name)]);
+            secrets
+                .extend(cluster.clients().map(|client| ApiClient::secret_name(name, &client.name)));
+        }
+        if cluster.spec.backup.is_some() {
+            let references = References::of(name, &cluster.spec);
+            secrets.extend(references.secrets);
+            keys.extend(references.config_maps.into_iter().map(config_map));
+        }
+    }
+    if due.archive {
+        keys.extend(deployments::archiver_keys(names));
+        keys.extend(deployments::history_keys(names));
+        with_copy.extend([names.archiver(), names.history()]);
+        secrets.extend([names.control_key(), list_secret(name)]);
+        if let Some((backup, spec)) = cluster.spec.backup.as_ref().zip(cluster.continuous()) {
+            let inputs = deployments::secret_inputs(cluster, &backup.destination);
+            secrets.extend(inputs.into_iter().map(|source| source.name));
+            secrets
+                .extend(spec.history.iter().flat_map(|reader| reader.credentials_secret.clone()));
+            keys.extend(backup.destination.store().ca_config_map.map(|ca| config_map(ca.into())));
+        }
+    }
+    if due.backups {
+        keys.extend(schedule::objects(cluster, settings, "").into_iter().map(|object| object.key));
+        secrets.insert(names.control_key());
+    }
+    secrets.extend(with_copy.into_iter().flat_map(|name| [copy_of(&name), name]));
+    (secrets, keys)
+}
+
+async fn read_secrets(
+    client: &Client,
+    namespace: &str,
+    names: BTreeSet<String>,
+) -> BTreeMap<String, Read<Option<Secret>>> {
+    let api = &Api::namespaced(client.clone(), namespace);
+    let reads = names.into_iter().map(|name| async move {
+        let secret = read(&format!("Secret {name}"), api.get_opt(&name).await);
+        (name, secret)
+    });
+    join_all(reads).await.into_iter().collect()
+}
+
+/// The Secrets of the clients that are in the stored list, but no longer in the spec.
+fn removed_clients(cluster: &str, snapshot: &Snapshot) -> BTreeSet<String> {
+    let lists = [list_secret(cluster), copy_of(&list_secret(cluster))];
+    let lists =
+        lists.iter().flat_map(|name| ClientList::decode(&text(snapshot.secret(name)?, LIST_KEY)));
+    let names = lists
+        .flat_map(|list| list.clients)
+        .map(|client| ApiClient::secret_name(cluster, &client.spec.name));
+    names.filter(|name| !snapshot.secrets.contains_key(name)).collect()
+}
+
+pub(crate) async fn observe(
+    client: &Client,
+    connector: &dyn Connector,
+    cluster: &Cluster,
+    settings: &Settings,
+    due: Due,
+    now: Timestamp,
+) -> Snapshot {
+    let (names, namespace) = (&cluster.names, &cluster.names.namespace);
+    let ((secrets, keys), search) = (dependencies(cluster, settings, &due), names.ledger_search());
+    let objects = keys.into_iter().map(|key| async move {
+        let object = read(&key.to_string(), get(client, namespace, key.clone()).await);
+        (key, object.map(|found| found.map(|(_, object)| object)))
+    });
+    let needs_backups = due.archive || due.backups;
+    let (secrets, objects, pods, backups, search) = futures::join!(
+        read_secrets(client, namespace, secrets),
+        join_all(objects),
+        OptionFuture::from(
+            (needs_backups || due.credentials).then(|| api::list_pods(client, names))
+        ),
+        OptionFuture::from(needs_backups.then(|| api::list_backups(client, names))),
+        OptionFuture::from(due.ledger_search.then(|| jobs::get(client, namespace, &search, now))),
+    );
+    let mut snapshot = Snapshot {
+        due,
+        now,
+        entropy: rand::random(),
+        secrets,
+        unwritable: BTreeMap::new(),
+        objects: objects.into_iter().collect(),
+        pods: pods.map(|pods| read("pods", pods)),
+        backups: backups.map(|backups| read("CretoBackups", backups)),
+        search: search.map(|job| read("its Job", job)),
+        reports: BTreeMap::new(),
+        gateways: Gateways::default(),
+        lost_hosts: None,
+        schedule: ScheduleRuns::default(),
+    };
+    if snapshot.due.credentials {
+        let removed = removed_clients(&names.cluster, &snapshot);
+        snapshot.secrets.extend(read_secrets(client, namespace, removed).await);
+        if let Some(Ok(pods)) = &snapshot.pods {
+            match hosts::lost(client, pods, now).await {
+                Ok(lost) => snapshot.lost_hosts = Some(lost),
+                Err(error) => warn!(cluster = names.cluster, %error, "cannot check the Nodes"),
+            }
+        }
+        snapshot.gateways = poll_gateways(connector, cluster, &snapshot).await;
+    }
+    if snapshot.due.archive {
+        poll_archive(connector, cluster, &mut snapshot).await;
+    }
+    if let Ok(Some(cron_job)) = snapshot.object(&schedule::key(cluster))
+        && let Some(uid) = cron_job["metadata"]["uid"].as_str()
+        && let Some(Ok(pods)) = &snapshot.pods
+    {
+        match jobs::scheduled(client, names, uid, pods, now).await {
+            Ok(runs) => snapshot.schedule = runs,
+            Err(error) => warn!(cluster = names.cluster, %error, "cannot list the scheduled Jobs"),
+        }
+    }
+    snapshot
+}
+
+async fn poll_gateways(
+    connector: &dyn Connector,
+    cluster: &Cluster,
+    snapshot: &Snapshot,
+) -> Gateways {
+    let mut gateways = Gateways::new(cluster, None);
+    if !cluster.spec.api.iter().any(|api| api.authenticates() || api.tls.is_some()) {
+        return gateways;
+    }
+    let pods = match snapshot.pods(&gateway_managed_selector(&cluster.names)) {
+        Ok(pods) => pods,
+        Err(error) => return Gateways::new(cluster, Some(error.to_string())),
+    };
+    let lost = match &snapshot.lost_hosts {
+        Some(lost) => lost.keys().map(String::as_str).collect(),
+        None => lost_nodes(&cluster.status.conditions),
+    };
+    let requests = Vec::from_iter(pods.into_iter().filter_map(|pod| {
+        let status = pod.status.as_ref()?;
+        let container =
+            status.container_statuses.iter().flatten().find(|container| container.name == "api")?;
+        let ip = container.state.as_ref()?.running.as_ref().and(status.pod_ip.as_ref())?;
+        let report = async move {
+            let response = connector.pod_status(ip.parse()?, CONFIG_PATH).await?;
+            anyhow::Ok(response.map(serde_json::from_value).transpose()?)
+        };
+        Some(async move { (pod, report.await) })
+    }));
+    for (pod, report) in join_all(requests).await {
+        gateways.add(pod, report, &lost);
+    }
+    gateways
+}
+
+async fn poll_archive(connector: &dyn Connector, cluster: &Cluster, snapshot: &mut Snapshot) {
+    let Some(spec) = cluster.continuous() else { return };
+    let mut routes = vec![("archiver", ARCHIVER_STATUS_PATH), ("history", HISTORY_STATUS_PATH)];
+    routes.extend(spec.anchoring.as_ref().map(|_| ("archiver", ANCHORS_STATUS_PATH)));
+    let mut requests = Vec::new();
+    for (component, path) in routes {
+        for pod in
+            snapshot.pods(&deployments::selector(&cluster.names, component)).into_iter().flatten()
+        {
+            // A terminating pod on a lost Node stays, and never responds.
+            let ip = running_ip(pod).filter(|_| pod.metadata.deletion_timestamp.is_none());
+            let key = (pod.name_any(), path);
+            requests.extend(ip.map(|ip| async move {
+                (key, connector.pod_status(ip, path).await.map_err(|error| error.to_string()))
+            }));
+        }
+    }
+    snapshot.reports.extend(join_all(requests).await);
+}

@@ -1,0 +1,53 @@
+//! Finds the Nodes that have stopped responding while they have pods of a cluster.
+//!
+//! The status of such a pod stays as its kubelet last wrote it, and it never finishes terminating.
+//! The Node may only be partitioned, so its pods may still run.
+
+use crate::{cluster::snapshot::LostHosts, job::is_overdue};
+use k8s_openapi::{
+    api::core::v1::{Node, Pod},
+    jiff::Timestamp,
+};
+use kube::{Api, Client, ResourceExt};
+use std::collections::BTreeMap;
+
+/// The Node of a pod that has not finished and is not ready. Kubernetes marks all pods of a lost
+/// Node as not ready.
+fn suspected_host(pod: &Pod) -> Option<&String> {
+    let status = pod.status.as_ref()?;
+    let is_finished = matches!(status.phase.as_deref(), Some("Succeeded" | "Failed"));
+    let mut conditions = status.conditions.iter().flatten();
+    let is_ready = conditions.any(|one| one.type_ == "Ready" && one.status == "True");
+    let is_serving = is_ready && pod.metadata.deletion_timestamp.is_none();
+    pod.spec.as_ref()?.node_name.as_ref().filter(|_| !is_finished && !is_serving)
+}
+
+fn is_unreachable(node: &Node) -> bool {
+    let mut conditions = node.status.iter().flat_map(|status| status.conditions.iter().flatten());
+    conditions.any(|condition| condition.type_ == "Ready" && condition.status == "Unknown")
+}
+
+/// Reads the lost Nodes. Without the right to get Nodes, an overdue pod is the only sign of one.
+pub(crate) async fn lost(
+    client: &Client,
+    pods: &[Pod],
+    now: Timestamp,
+) -> Result<LostHosts, kube::Error> {
+    let mut suspects: BTreeMap<&String, Vec<&Pod>> = BTreeMap::new();
+    for (host, pod) in pods.iter().filter_map(|pod| Some((suspected_host(pod)?, pod))) {
+        suspects.entry(host).or_default().push(pod);
+    }
+    let (nodes, mut lost) = (Api::<Node>::all(client.clone()), LostHosts::new());
+    for (host, pods) in suspects {
+        let is_lost = match nodes.get_opt(host).await {
+            Err(kube::Error::Api(status)) if status.is_forbidden() => {
+                pods.iter().any(|pod| is_overdue(pod, now) && pod.finalizers().is_empty())
+            }
+            node => node?.as_ref().is_some_and(is_unreachable),
+        };
+        if is_lost {
+            lost.insert(host.clone(), pods.iter().map(|pod| pod.name_any()).collect());
+        }
+    }
+    Ok(lost)
+}

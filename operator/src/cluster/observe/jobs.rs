@@ -1,0 +1,69 @@
+//! Reads Jobs, with the Events that say why they do not start.
+
+use super::events::{hindrances, pods_refused};
+use crate::{
+    cluster::snapshot::ScheduleRuns,
+    job::{JOB_NAME, ObservedJob, Run},
+    names::{CLUSTER, Names},
+};
+use k8s_openapi::{
+    api::{batch::v1::Job, core::v1::Pod},
+    jiff::Timestamp,
+};
+use kube::{Api, Client, ResourceExt, api::ListParams};
+
+/// Observes a Job whose pods are among `pods`.
+pub(crate) async fn inspect(
+    client: &Client,
+    namespace: &str,
+    job: Job,
+    pods: &[Pod],
+    now: Timestamp,
+) -> ObservedJob {
+    let mut observed = ObservedJob::new(job, pods, now);
+    if observed.blocker.is_some() || matches!(observed.run, Run::Succeeded(_)) {
+        return observed;
+    }
+    if let Some((pod, why)) = hindrances(client, namespace, &observed.pods).await.pop_first() {
+        observed.blocker = Some(format!("pod {pod} does not start: {why}"));
+    } else if let Some(uid) = observed.job.uid().filter(|_| observed.pods.is_empty()) {
+        let (name, refusal) =
+            (observed.job.name_any(), pods_refused(client, namespace, &uid).await);
+        observed.blocker =
+            refusal.map(|why| format!("the API server refuses the pods of Job {name}: {why}"));
+    }
+    observed
+}
+
+pub(super) async fn get(
+    client: &Client,
+    namespace: &str,
+    name: &str,
+    now: Timestamp,
+) -> kube::Result<Option<ObservedJob>> {
+    let job = Api::namespaced(client.clone(), namespace).get_opt(name).await?;
+    let Some(job) = job else { return Ok(None) };
+    let selector = ListParams::default().labels(&format!("{JOB_NAME}={name}"));
+    let pods = Api::namespaced(client.clone(), namespace).list(&selector).await?.items;
+    Ok(Some(inspect(client, namespace, job, &pods, now).await))
+}
+
+/// The Jobs of the CronJob with this `uid`.
+pub(crate) async fn scheduled(
+    client: &Client,
+    names: &Names,
+    uid: &str,
+    pods: &[Pod],
+    now: Timestamp,
+) -> kube::Result<ScheduleRuns> {
+    let selector = ListParams::default().labels(&format!("{CLUSTER}={}", names.cluster));
+    let mut listed: Vec<Job> =
+        Api::namespaced(client.clone(), &names.namespace).list(&selector).await?.items;
+    listed.retain(|job| job.owner_references().iter().any(|owner| owner.uid == uid));
+    listed.sort_by_key(ResourceExt::creation_timestamp);
+    let mut jobs = Vec::new();
+    for job in listed.into_iter().rev() {
+        jobs.push(inspect(client, &names.namespace, job, pods, now).await);
+    }
+    Ok(ScheduleRuns { jobs, refusal: pods_refused(client, &names.namespace, uid).await })
+}

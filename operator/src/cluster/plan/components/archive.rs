@@ -1,0 +1,117 @@
+//! Plans the archiver and the history reader, with their keys.
+
+use super::{Component, Planner, Write, expiry, secrets::SecretWrite};
+use crate::{
+    cluster::{
+        destinations,
+        snapshot::{require, text},
+    },
+    resources::{
+        Key, Kind,
+        backup::{Desired, deployments, jobs::JobBuilder},
+    },
+};
+use anyhow::{Context, Result, bail, ensure};
+use cretoai_control::keys::SecretKey;
+use cretoai_crds::client_list::{LIST_KEY, list_secret};
+use cretoai_types::Hash;
+use k8s_openapi::api::core::v1::Secret;
+
+pub(super) fn plan_archiver(planner: &mut Planner<'_>) -> Result<()> {
+    let Planner { cluster, settings, snapshot, .. } = *planner;
+    let Some((backup, spec)) = cluster.spec.backup.as_ref().zip(cluster.continuous()) else {
+        remove(planner, Component::Archiver, deployments::archiver_keys(&cluster.names))?;
+        planner.write(Component::ArchiverKey, Write::AuthorizeArchiver(None));
+        return Ok(());
+    };
+    let Some(chain_id) = &cluster.status.chain_id else { return Ok(()) };
+    let pods = require(snapshot.pods.as_ref())?;
+    let builder = JobBuilder::new(cluster, settings, &backup.destination, chain_id);
+    let seed = seed(planner, &builder, &cluster.names.archiver())?;
+    let inputs = inputs(planner, &builder, &seed)?;
+    let reader = SecretKey::from_seed(&seed)?.public_key().fingerprint();
+    planner.plan.archiver_inputs = Some(inputs.to_string());
+    planner.write(Component::ArchiverKey, Write::AuthorizeArchiver(Some(reader)));
+    let expiry = match expiry::max_age_days(cluster) {
+        Some(days) => expiry::setting(cluster, days, snapshot.backups()?),
+        None => Ok(Vec::new()),
+    };
+    let variables = expiry.clone().unwrap_or_default();
+    if variables.is_empty() {
+        planner.plan.expiry_note = pods.iter().find_map(expiry::still_enabled).or(expiry.err());
+    }
+    let (mut spec, known) = (spec.clone(), &snapshot.due.destinations);
+    spec.anchoring.take_if(|_| destinations::has_later_source(known, backup));
+    let source = destinations::source(known, backup);
+    let objects = deployments::archiver(&builder, &spec, (reader, inputs), &variables, source);
+    objects.into_iter().try_for_each(|object| planner.converge(Component::Archiver, object))
+}
+
+pub(super) fn plan_history(planner: &mut Planner<'_>) -> Result<()> {
+    let Planner { cluster, settings, .. } = *planner;
+    let spec = cluster.continuous().and_then(|spec| spec.history.as_ref());
+    let Some((backup, spec)) =
+        cluster.spec.backup.as_ref().zip(spec).filter(|_| cluster.serves_history())
+    else {
+        return remove(planner, Component::History, deployments::history_keys(&cluster.names));
+    };
+    let Some(chain_id) = &cluster.status.chain_id else { return Ok(()) };
+    let destination = deployments::history_destination(&backup.destination, spec);
+    let builder = JobBuilder::new(cluster, settings, &destination, chain_id);
+    let seed = seed(planner, &builder, &cluster.names.history())?;
+    let inputs = inputs(planner, &builder, &seed)?;
+    planner.plan.history_inputs = Some(inputs.to_string());
+    let objects = deployments::history(&builder, spec, inputs);
+    objects.into_iter().try_for_each(|object| planner.converge(Component::History, object))
+}
+
+fn remove(
+    planner: &mut Planner<'_>,
+    component: Component,
+    keys: impl IntoIterator<Item = Key>,
+) -> Result<()> {
+    keys.into_iter().try_for_each(|key| planner.converge(component, Desired { key, object: None }))
+}
+
+/// The seed in the Secret `name`, which is created on first use. A deleted one gets the same seed
+/// again, because kubelets and running pods keep the one that they have.
+fn seed(planner: &mut Planner<'_>, builder: &JobBuilder<'_>, name: &str) -> Result<[u8; 32]> {
+    let Planner { cluster, snapshot, secrets, .. } = planner;
+    let known = secrets.get_or_copy(name)?;
+    ensure!(
+        known.is_some() || !cluster.spec.paused,
+        "spec.paused is true, so there is no Secret {name}"
+    );
+    let seed = known.map_or(Some(snapshot.random(name).0), |known| builder.seed(known));
+    let seed = seed.with_context(|| format!("Secret {name} has another owner; delete it"))?;
+    if secrets.get(name)?.is_none() {
+        // A kubelet never refreshes an immutable Secret, even one that was created anew.
+        secrets.write(
+            name,
+            SecretWrite::Put(Secret { immutable: None, ..builder.key(name, &seed) }),
+        )?;
+    }
+    secrets.update_copy(name);
+    Ok(seed)
+}
+
+/// The value of [`deployments::INPUTS`]. The `salt` keeps it from confirming a guessed password.
+fn inputs(planner: &Planner<'_>, builder: &JobBuilder<'_>, salt: &[u8]) -> Result<Hash> {
+    let Planner { cluster, snapshot, plan, .. } = planner;
+    // No pod may encrypt with a key that the ring lacks.
+    if let Some(error) = plan.error(Component::KeyRing) {
+        bail!(error);
+    }
+    let mut values = Vec::new();
+    for source in deployments::secret_inputs(cluster, builder.destination) {
+        values.push(text(snapshot.secret(&source.name)?, &source.key));
+    }
+    if cluster.backs_up_clients() {
+        values.push(text(snapshot.secret(&list_secret(&cluster.names.cluster))?, LIST_KEY));
+    }
+    if let Some(name) = builder.destination.store().ca_config_map {
+        let ca = snapshot.object(&Key { kind: Kind::ConfigMap, name: name.into() })?;
+        values.extend(ca.map(|ca| ca["data"]["ca.crt"].to_string()));
+    }
+    Ok(Hash::of_bytes(&serde_json::to_vec(&(salt, values))?))
+}

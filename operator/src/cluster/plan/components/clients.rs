@@ -1,0 +1,318 @@
+//! Issues, rotates and revokes the tokens of `spec.api.clients`.
+//!
+//! Invariant: a client's Secret shows only a token that every gateway admits. A new token is
+//! published once all gateways have loaded it, and the old one expires an overlap after that.
+
+use super::{Planner, secrets::Secrets};
+use crate::{
+    cluster::{snapshot::text, validate::Cluster},
+    resources::api_port,
+};
+use anyhow::{Context, Result, ensure};
+use aws_lc_rs::digest::{SHA256, digest};
+use cretoai_crds::{
+    ApiClient,
+    client_list::{ClientList, Issued, LIST_KEY, SEED_KEY, TOKENS_KEY, list_secret, seed_secret},
+};
+use cretoai_types::Hash;
+
+use serde_json::json;
+
+/// The default of `overlapSeconds`.
+const OVERLAP_SECONDS: i32 = 3600;
+
+/// The files that every gateway has to load.
+#[derive(Default)]
+pub(crate) struct TokenFiles {
+    /// Where they come from, for messages.
+    pub(crate) sources: String,
+    pub(crate) hashes: Vec<String>,
+    /// Whether they lack `topicPrefixes`, because a gateway is too old.
+    pub(crate) withholds_prefixes: bool,
+}
+
+/// The tokens of a client after `before`. A new token gets `nonce`.
+fn advance(
+    spec: &ApiClient,
+    before: Option<&Issued>,
+    seed: &[u8],
+    now: i64,
+    nonce: String,
+) -> Issued {
+    let kept = before.filter(|before| before.spec.token_generation == spec.token_generation);
+    let nonce = kept.map_or(nonce, |kept| kept.nonce.clone());
+    let mut next = Issued {
+        spec: spec.clone(),
+        nonce,
+        sha256: String::new(),
+        retiring: Vec::new(),
+        published_at: None,
+    };
+    next.sha256 = hex::encode(digest(&SHA256, next.token(seed).as_bytes()));
+    let Some(before) = before else { return next };
+    let overlap = i64::from(spec.overlap_seconds.unwrap_or(OVERLAP_SECONDS));
+    if before.published_at.is_none_or(|at| now.saturating_sub(at) < overlap) {
+        (next.retiring, next.published_at) = (before.retiring.clone(), before.published_at);
+    }
+    if before.sha256 != next.sha256 {
+        next.retiring.retain(|hash| *hash != next.sha256);
+        next.retiring.push(before.sha256.clone());
+        next.published_at = None;
+    }
+    next
+}
+
+/// The gateway's tokens file. JSON strings and arrays are valid TOML.
+fn tokens_file(clients: &[Issued]) -> String {
+    let mut lines = vec!["# Generated from spec.api.clients.".to_owned()];
+    for Issued { spec, sha256, retiring, .. } in clients {
+        lines.push(format!("[[token]]\nname = {}\nsha256 = \"{sha256}\"", json!(spec.name)));
+        lines.push(format!("roles = {}", json!(spec.roles)));
+        lines.extend(spec.topics.as_ref().map(|topics| format!("topics = {}", json!(topics))));
+        if let Some(prefixes) = &spec.topic_prefixes {
+            lines.push(format!("topic_prefixes = {}", json!(prefixes)));
+        }
+        if !retiring.is_empty() {
+            lines.push(format!("previous_sha256 = {}", json!(retiring)));
+        }
+    }
+    lines.join("\n")
+}
+
+/// A client as a 0.3 gateway can load it: with only the topics that it names, which may be none.
+fn without_prefixes(client: &Issued) -> Issued {
+    let mut client = client.clone();
+    if client.spec.topic_prefixes.take().is_some() {
+        client.spec.topics.get_or_insert_default();
+    }
+    client
+}
+
+/// A client as a 0.2 gateway can load it: with only the token in its Secret, and without the role
+/// `monitor`. Such a gateway would otherwise reject the file, and with it every revocation.
+fn downgraded(client: &Issued, published: &str) -> Option<Issued> {
+    let mut client = without_prefixes(client);
+    let published = hex::encode(digest(&SHA256, published.as_bytes()));
+    if std::mem::take(&mut client.retiring).contains(&published) {
+        client.sha256 = published;
+    }
+    client.spec.roles.retain(|role| json!(role) != "monitor");
+    (!client.spec.roles.is_empty()).then_some(client)
+}
+
+fn downgraded_file(secrets: &Secrets<'_>, cluster: &Cluster, clients: &[Issued]) -> Result<String> {
+    let mut older = Vec::new();
+    for client in clients {
+        let name = ApiClient::secret_name(&cluster.names.cluster, &client.spec.name);
+        let secret = if client.retiring.is_empty() { None } else { secrets.get(&name)? };
+        older.extend(downgraded(client, &text(secret, "token")));
+    }
+    Ok(tokens_file(&older))
+}
+
+fn seed(secrets: &mut Secrets<'_>, cluster: &Cluster) -> Result<Vec<u8>> {
+    let name = seed_secret(&cluster.names.cluster);
+    let known = secrets.get_or_copy(&name)?;
+    let seed = if known.is_some() { text(known, SEED_KEY) } else { secrets.random(&name) };
+    ensure!(seed.len() >= 64, "Secret {name} has no seed; delete it, and it is created again");
+    if known.is_none() && secrets.get(&list_secret(&cluster.names.cluster))?.is_some() {
+        secrets.announce_loss(&name, "all tokens rotate; the old ones work during their overlap");
+    }
+    secrets.put(&name, &[(SEED_KEY, &seed)])?;
+    secrets.update_copy(&name);
+    Ok(seed.into())
+}
+
+/// The stored list. If it is lost, the tokens in the clients' Secrets stand in for it, so that they
+/// retire with an overlap.
+fn stored_list(secrets: &mut Secrets<'_>, cluster: &Cluster) -> Result<ClientList> {
+    let name = list_secret(&cluster.names.cluster);
+    if let Some(known) = secrets.get_or_copy(&name)? {
+        let list = ClientList::decode(&text(Some(known), LIST_KEY));
+        let list = list.with_context(|| format!("Secret {name}"))?;
+        secrets.update_copy(&name);
+        return Ok(list);
+    }
+    let mut list = ClientList::default();
+    for spec in cluster.clients() {
+        let name = ApiClient::secret_name(&cluster.names.cluster, &spec.name);
+        let secret = secrets.get(&name)?.filter(|secret| secrets.owns(secret));
+        let token = text(secret, "token");
+        if !token.is_empty() {
+            list.clients.push(Issued {
+                spec: spec.clone(),
+                nonce: secrets.random(&name),
+                sha256: hex::encode(digest(&SHA256, token.as_bytes())),
+                retiring: Vec::new(),
+                published_at: None,
+            });
+        }
+    }
+    if !list.clients.is_empty() {
+        secrets.announce_loss(&name, "all tokens rotate; the old ones work during their overlap");
+    }
+    Ok(list)
+}
+
+/// Writes the clients' Secrets. One that fails does not hold up the others.
+fn publish(
+    secrets: &mut Secrets<'_>,
+    cluster: &Cluster,
+    clients: &mut [Issued],
+    seed: &[u8],
+    now: i64,
+) -> Result<()> {
+    let names = &cluster.names;
+    let (scheme, ca) = match cluster.spec.api.as_ref().and_then(|api| api.tls.as_ref()) {
+        Some(tls) => ("https", text(secrets.get(&tls.secret(&names.cluster))?, "ca.crt")),
+        None => ("http", String::new()),
+    };
+    let url = format!("{scheme}://{}.{}.svc:{}", names.api(), names.namespace, api_port(cluster));
+    let mut result = Ok(());
+    for client in clients {
+        let (name, token) =
+            (ApiClient::secret_name(&names.cluster, &client.spec.name), client.token(seed));
+        let data = [("token", token.as_str()), ("url", &url), ("ca.crt", &ca)];
+        let written = secrets.put(&name, &data);
+        if written.is_ok() && !client.retiring.is_empty() {
+            client.published_at.get_or_insert(now);
+        }
+        result = result.and(written);
+    }
+    result
+}
+
+/// Plans the client list and the clients' Secrets.
+pub(super) fn plan(planner: &mut Planner<'_>) -> Result<()> {
+    let Planner { cluster, snapshot, secrets, plan, .. } = planner;
+    if !cluster.has_client_list() {
+        return Ok(());
+    }
+    let (gateways, now) = (&snapshot.gateways, snapshot.now);
+    let (api, name) = (cluster.spec.api.as_ref(), list_secret(&cluster.names.cluster));
+    let declared = api.and_then(|api| api.clients.as_ref());
+    let (seed, live) = (seed(secrets, cluster)?, secrets.get_owned(&name)?);
+    let before = stored_list(secrets, cluster)?;
+    let clients = declared.into_iter().flatten().map(|spec| {
+        let before = before.clients.iter().find(|it| it.spec.name == spec.name);
+        let nonce = secrets.random(&format!("nonce of {}", spec.name));
+        advance(spec, before, &seed, now.as_second(), nonce)
+    });
+    let mut list =
+        ClientList { revision: before.revision, clients: clients.collect(), tokens_file: None };
+
+    // Only a failure to read may delay a revocation; others are reported after it is written.
+    let (mut sources, mut hashes, mut result) = (Vec::new(), Vec::new(), Ok(()));
+    if let Some(tokens) = api.and_then(|api| api.tokens.as_ref()) {
+        let (secret, key) = (&tokens.secret_name, &tokens.key);
+        list.tokens_file =
+            secrets.get(secret)?.and_then(|secret| secret.data.as_ref()?.get(key).cloned());
+        sources.push(format!("Secret {secret}"));
+        let hash = list.tokens_file.as_ref().map(|file| Hash::of_bytes(&file.0).to_string());
+        result = hash.map(|hash| hashes.push(hash)).with_context(|| {
+            format!("create Secret {secret} with {key}; running gateways keep their last tokens")
+        });
+        // So does a restore.
+        list.tokens_file = list.tokens_file.or_else(|| before.tokens_file.clone());
+    }
+    let mut file = tokens_file(&list.clients);
+    let by_name = tokens_file(&list.clients.iter().map(without_prefixes).collect::<Vec<_>>());
+    let withholds_prefixes = by_name != file
+        && (gateways.lacks_topic_prefixes()
+            || (!gateways.is_reported() && by_name == text(live, TOKENS_KEY)));
+    if withholds_prefixes {
+        file = by_name;
+    }
+    if !gateways.is_reported() {
+        let older = downgraded_file(secrets, cluster, &list.clients)?;
+        // A gateway that cannot load the file never starts, so it could not report its version.
+        if gateways.is_outdated() || older == text(live, TOKENS_KEY) {
+            file = older;
+        }
+    }
+    if declared.is_some() {
+        let hash = Hash::of_bytes(file.as_bytes()).to_string();
+        if gateways.have_loaded(&hash) {
+            result =
+                result.and(publish(secrets, cluster, &mut list.clients, &seed, now.as_second()));
+        }
+        sources.push("spec.api.clients".to_owned());
+        hashes.push(hash);
+    }
+    for Issued { spec, .. } in &before.clients {
+        if list.clients.iter().all(|kept| kept.spec.name != spec.name) {
+            let name = ApiClient::secret_name(&cluster.names.cluster, &spec.name);
+            result = result.and(secrets.delete(&name));
+        }
+    }
+    if list.encode(&seed) != text(live, LIST_KEY) {
+        list.revision = now.as_millisecond().max(before.revision.saturating_add(1));
+    }
+    secrets.put(&name, &[(LIST_KEY, &list.encode(&seed)), (TOKENS_KEY, &file)])?;
+    plan.token_files = TokenFiles { sources: sources.join(" and "), hashes, withholds_prefixes };
+    result
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use super::*;
+
+    fn advance(spec: &ApiClient, before: Option<&Issued>, seed: &[u8], now: i64) -> Issued {
+        super::advance(spec, before, seed, now, Hash(rand::random()).to_string())
+    }
+
+    fn spec(generation: i32) -> ApiClient {
+        let spec = json!({ "name": "shipper", "roles": ["submit"], "tokenGeneration": generation });
+        serde_json::from_value(spec).unwrap()
+    }
+
+    #[test]
+    fn old_token_expires_only_an_overlap_after_the_new_one_is_published() {
+        let first = advance(&spec(1), None, b"seed", 0);
+        assert_eq!(advance(&spec(1), Some(&first), b"seed", 9), first);
+        let second = advance(&spec(2), Some(&first), b"seed", 10);
+        let mut third = advance(&spec(3), Some(&second), b"seed", 1_000_000);
+        assert_eq!(third.retiring, [first.sha256, second.sha256]);
+        third.published_at = Some(2_000_000);
+        assert_eq!(advance(&spec(3), Some(&third), b"seed", 2_003_599), third);
+        let settled = advance(&spec(3), Some(&third), b"seed", 2_003_600);
+        assert_eq!((settled.retiring.len(), settled.sha256), (0, third.sha256));
+    }
+
+    #[test]
+    fn outdated_gateway_gets_the_published_token_and_no_new_syntax() {
+        let first = advance(&spec(1), None, b"seed", 0);
+        let second = advance(&spec(2), Some(&first), b"seed", 1);
+        let mut third = advance(&spec(3), Some(&second), b"seed", 2);
+        third.spec.roles = serde_json::from_value(json!(["submit", "monitor"])).unwrap();
+        for published in [first, second] {
+            let file = tokens_file(downgraded(&third, &published.token(b"seed")).as_slice());
+            assert_eq!(file, tokens_file(&[Issued { retiring: Vec::new(), ..published }]));
+        }
+    }
+
+    #[test]
+    fn gateway_without_prefixes_gets_the_client_with_its_named_topics_only() {
+        for (topics, expected) in [(json!(["audit"]), r#"["audit"]"#), (json!(null), "[]")] {
+            let mut spec = json!({ "name": "a", "roles": ["read"], "topicPrefixes": ["t-"] });
+            spec["topics"] = topics;
+            let client = advance(&serde_json::from_value(spec).unwrap(), None, b"seed", 0);
+            let file = tokens_file(std::slice::from_ref(&client));
+            assert!(file.ends_with(r#"topic_prefixes = ["t-"]"#), "{file}");
+            for older in [without_prefixes(&client), downgraded(&client, "").unwrap()] {
+                let file = tokens_file(&[older]);
+                assert!(file.ends_with(&format!("\ntopics = {expected}")), "{file}");
+            }
+        }
+    }
+
+    #[test]
+    fn client_that_is_added_again_gets_a_new_token_and_the_gateway_only_its_hash() {
+        let [old, new] = [(); 2].map(|()| advance(&spec(1), None, b"seed", 0));
+        assert_ne!(old.token(b"seed"), new.token(b"seed"));
+        let file = tokens_file(std::slice::from_ref(&new));
+        assert!(file.contains(&new.sha256) && !file.contains(&new.token(b"seed")));
+    }
+}

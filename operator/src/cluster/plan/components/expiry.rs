@@ -1,0 +1,74 @@
+//! `spec.backup.records.maxAgeDays`: whether the archiver may expire records.
+
+use crate::{
+    cluster::{backups::is_held, validate::Cluster},
+    resources::parts::variable,
+};
+use cretoai_crds::CretoBackup;
+use k8s_openapi::api::core::v1::{EnvVar, Pod};
+use kube::ResourceExt;
+
+const VARIABLE: &str = "CRETO_RECORDS_MAX_AGE_DAYS";
+const ANCESTORS: &str = "CRETO_RECORDS_EXPIRE_ANCESTORS";
+
+/// A warning about a pod that still has the setting after it was withheld.
+pub(crate) fn still_enabled(pod: &Pod) -> Option<String> {
+    let containers = pod.spec.iter().flat_map(|spec| &spec.containers);
+    containers.flat_map(|it| it.env.iter().flatten()).find(|it| it.name == VARIABLE)?;
+    Some(format!("{} still expires records; check spec.paused and its rollout", pod.name_any()))
+}
+
+pub(crate) fn max_age_days(cluster: &Cluster) -> Option<i32> {
+    cluster.spec.backup.as_ref()?.records.as_ref()?.max_age_days
+}
+
+/// The archiver's settings, or the reason why they are withheld. The archiver itself sees only the
+/// holds in the bucket.
+pub(crate) fn setting(
+    cluster: &Cluster,
+    days: i32,
+    backups: &[CretoBackup],
+) -> Result<Vec<EnvVar>, String> {
+    if let Some(held) = backups.iter().find(|it| is_held(it)) {
+        return Err(format!("no records expire: CretoBackup {} is held", held.name_any()));
+    }
+    if cluster.has_unsaved_key() {
+        return Err("no records expire until the recovery file is saved".to_owned());
+    }
+    if !cluster.nodes_support_watermarks() || cluster.status.protocol_version < Some(2) {
+        return Err("no records expire until all nodes run 0.3.0 and protocol 2".to_owned());
+    }
+    let records = cluster.spec.backup.as_ref().and_then(|backup| backup.records.as_ref());
+    let mut variables = vec![variable(VARIABLE, days.to_string())];
+    if records.is_some_and(|records| records.expire_ancestors == Some(true)) {
+        variables.push(variable(ANCESTORS, "true"));
+    }
+    Ok(variables)
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use super::*;
+    use cretoai_crds::HOLD_ANNOTATION;
+    use serde_json::json;
+
+    #[test]
+    fn expiry_waits_for_capable_nodes_and_for_holds() {
+        let mut cluster = crate::testing::cluster(json!({ "replicas": 4 }));
+        cluster.status.version = Some("0.2.0".into());
+        assert!(setting(&cluster, 400, &[]).unwrap_err().contains("0.3.0"));
+        cluster.status.version = Some("0.3.0".into());
+        setting(&cluster, 400, &[]).unwrap_err();
+        cluster.status.protocol_version = Some(2);
+        let spec = serde_json::from_value(json!({ "cluster": "prod" })).unwrap();
+        let mut backups = [CretoBackup::new("case-17", spec)];
+        assert_eq!(setting(&cluster, 400, &backups).unwrap(), [variable(VARIABLE, "400")]);
+        let backup = json!({ "destination": {}, "records": { "expireAncestors": true } });
+        cluster.spec.backup = serde_json::from_value(backup).unwrap();
+        assert_eq!(setting(&cluster, 400, &backups).unwrap()[1], variable(ANCESTORS, "true"));
+        backups[0].annotations_mut().insert(HOLD_ANNOTATION.into(), "yes".into());
+        assert!(setting(&cluster, 400, &backups).unwrap_err().contains("case-17 is held"));
+    }
+}

@@ -1,0 +1,179 @@
+//! Searches the backup destination for other ledgers of a cluster: the condition EarlierLedger.
+//!
+//! Invariant: the condition is False only after a Job has listed this destination. An unreadable
+//! bucket or result never counts as empty.
+
+use super::{Component, Planner, Write};
+use crate::{
+    cluster::{Finding, snapshot::require, validate::Cluster},
+    job::Run,
+    resources::backup::jobs::{JobBuilder, SEARCHES},
+    version,
+};
+use anyhow::{Result, ensure};
+use cretoai_crds::{Backup, CretoClusterStatus, Destination, conditions::kind::EARLIER_LEDGER};
+use k8s_openapi::{api::batch::v1::Job, jiff::SignedDuration};
+use kube::ResourceExt;
+use serde::Deserialize;
+
+const FAILED: &str = "CheckFailed";
+
+/// The result of `cretoai-backup ledgers`.
+#[derive(Deserialize)]
+struct Found {
+    ledgers: Vec<Ledger>,
+    omitted: usize,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Ledger {
+    chain_id: String,
+    sequence: Option<u64>,
+    made_at: Option<String>,
+}
+
+/// The finding for a destination without another ledger. The message names all inputs of the
+/// search, so an equal message needs no new one.
+pub(crate) fn clear(backup: &Backup) -> Finding {
+    let abandoned: Vec<String> =
+        backup.abandoned_chains.iter().map(|chain| format!("{chain:.12}")).collect();
+    let except = match abandoned.as_slice() {
+        [] => String::new(),
+        chains => format!(", except the abandoned chains {}", chains.join(", ")),
+    };
+    let place = backup.destination.place();
+    ("False", "NoneFound", format!("{place} had no other ledger of this cluster{except}"))
+}
+
+pub(crate) fn failed(backup: &Backup, why: &str) -> Finding {
+    let place = backup.destination.place();
+    let message = format!("cannot search {place} for an earlier ledger: {}", why.trim_end());
+    ("Unknown", FAILED, message)
+}
+
+fn judge(cluster: &Cluster, backup: &Backup, status: &CretoClusterStatus, result: &str) -> Finding {
+    let Ok(Found { ledgers, omitted }) = serde_json::from_str(result) else {
+        return failed(backup, "the result of its Job is gone");
+    };
+    if ledgers.is_empty() {
+        return clear(backup);
+    }
+    let chains = ledgers.iter().map(|Ledger { chain_id, sequence, made_at }| {
+        match sequence.zip(made_at.as_ref()) {
+            Some((sequence, time)) => format!("{chain_id} (up to sequence {sequence}, at {time})"),
+            None => format!("{chain_id} (no readable manifest)"),
+        }
+    });
+    let more = (omitted > 0).then(|| format!("{omitted} more"));
+    let message = format!(
+        "{} has an earlier ledger of this cluster; continue it with `kubectl creto restore \
+         --recovery-file {}.recovery.age`, or give it up by listing its chains in \
+         spec.backup.abandonedChains: {}",
+        backup.destination.place(),
+        cluster.names.cluster,
+        chains.chain(more).collect::<Vec<_>>().join(", ")
+    );
+    // An upgrade must not degrade a cluster that has long been running beside another ledger.
+    let is_new = status.bootstrap_version.as_ref().is_some_and(|nodes| is_capable(nodes));
+    let reason = if is_new || !status.bootstrapped { "LedgerFound" } else { "OlderLedger" };
+    ("True", reason, message)
+}
+
+fn is_capable(versions: &str) -> bool {
+    version::at_least(versions, (0, 4))
+}
+
+fn is_owned(job: &Job, cluster: &Cluster) -> bool {
+    job.owner_references().iter().any(|owner| owner.uid == cluster.uid)
+}
+
+/// How far the search is.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Phase {
+    /// The cluster is paused or hibernates, so the last result stands.
+    Suspended,
+    NotNeeded,
+    /// This destination has been found to hold no other ledger.
+    Done,
+    VersionUnknown,
+    ImageTooOld,
+    Searching,
+}
+
+pub(crate) fn phase(cluster: &Cluster, chain: &CretoClusterStatus) -> Phase {
+    if cluster.spec.paused || cluster.refuses_clients() {
+        return Phase::Suspended;
+    }
+    let is_restored = cluster.spec.bootstrap.is_some() || chain.restored.is_some();
+    let applies = !is_restored && (chain.bootstrapped || cluster.waits_for_restore());
+    let Some(backup) = cluster.spec.backup.as_ref().filter(|_| applies) else {
+        return Phase::NotNeeded;
+    };
+    if cluster.condition(EARLIER_LEDGER).is_some_and(|last| last.message == clear(backup).2) {
+        return Phase::Done;
+    }
+    let nodes = if chain.image.is_some() { &chain.image_version } else { &chain.version };
+    match nodes.as_deref().map(is_capable) {
+        Some(true) => Phase::Searching,
+        _ if chain.bootstrapped => Phase::NotNeeded,
+        Some(false) => Phase::ImageTooOld,
+        None => Phase::VersionUnknown,
+    }
+}
+
+/// Whether there is a Job to run, or one to delete.
+pub(crate) fn is_due(cluster: &Cluster, chain: &CretoClusterStatus) -> bool {
+    match phase(cluster, chain) {
+        Phase::NotNeeded => cluster.condition(EARLIER_LEDGER).is_some(),
+        phase => phase == Phase::Searching,
+    }
+}
+
+pub(super) fn plan(planner: &mut Planner<'_>, chain: &CretoClusterStatus) -> Result<()> {
+    let Planner { cluster, settings, snapshot, .. } = *planner;
+    let (name, live) = (cluster.names.ledger_search(), require(snapshot.search.as_ref())?);
+    let delete = |job: &Job| Write::DeleteJob(Box::new(job.clone()));
+    let is_searching = phase(cluster, chain) == Phase::Searching;
+    let Some(backup) = cluster.spec.backup.as_ref().filter(|_| is_searching) else {
+        if let Some(live) = live.as_ref().filter(|live| is_owned(&live.job, cluster)) {
+            planner.write(Component::Cleanup, delete(&live.job));
+        }
+        return Ok(());
+    };
+    // Manifests are not encrypted, and the key may have been lost with the namespace.
+    let destination = Destination { encryption_secret: None, ..backup.destination.clone() };
+    let chain_id = chain.chain_id.as_deref().unwrap_or_default();
+    let builder =
+        JobBuilder { name: &name, ..JobBuilder::new(cluster, settings, &destination, chain_id) };
+    let wanted = builder.ledgers(chain.chain_id.iter().chain(&backup.abandoned_chains));
+    let Some(live) = live else {
+        planner.write(Component::LedgerSearch, Write::CreateJob(Box::new(wanted)));
+        return Ok(());
+    };
+    ensure!(live.annotation(SEARCHES).is_some(), "Job {name} has another owner; delete it");
+    if live.job.metadata.deletion_timestamp.is_some() {
+        return Ok(());
+    }
+    let differs = |key| live.annotation(key) != wanted.annotations().get(key);
+    if !is_owned(&live.job, cluster) || differs(SEARCHES) || builder.is_outdated(&live.job) {
+        planner.write(Component::LedgerSearch, delete(&live.job));
+        return Ok(());
+    }
+    let finding = match (&live.run, &live.blocker) {
+        (Run::Succeeded(result), _) => judge(cluster, backup, chain, result),
+        (Run::Failed(why), _) | (Run::Active, Some(why)) => failed(backup, why),
+        (Run::Active, None) => return Ok(()),
+    };
+    let interval = match (chain.bootstrapped, finding.1 == FAILED) {
+        (false, true) => SignedDuration::from_secs(30),
+        (false, false) | (true, true) => SignedDuration::from_mins(5),
+        (true, false) => SignedDuration::from_hours(1),
+    };
+    let is_stale = live.finished_at.is_some_and(|at| snapshot.now.duration_since(at) > interval);
+    if is_stale || finding.0 == "False" {
+        planner.write(Component::LedgerSearch, delete(&live.job));
+    }
+    planner.plan.search_result = Some(finding);
+    Ok(())
+}

@@ -1,0 +1,183 @@
+//! The plan for the components: a pure function of the spec and a [`Snapshot`].
+//!
+//! A component that fails holds up neither the chain nor the other components.
+
+pub(crate) mod admin_record;
+mod archive;
+pub(crate) mod certificate;
+mod clients;
+mod expiry;
+mod keyring;
+pub(crate) mod ledger_search;
+pub(crate) mod schedule;
+pub(crate) mod secrets;
+pub(crate) mod watermark;
+
+use crate::{
+    cluster::{
+        Finding,
+        notice::Notice,
+        snapshot::{RecordedSettings, Snapshot},
+        validate::{Cluster, Settings},
+    },
+    resources::{self, Key, Kind, Owner, Wanted, backup::Desired},
+};
+use anyhow::{Result, anyhow};
+pub(crate) use clients::TokenFiles;
+use cretoai_control::archiver::Watermark;
+use cretoai_crds::{CretoBackup, CretoClusterStatus};
+use cretoai_types::Hash;
+use k8s_openapi::api::batch::v1::Job;
+use secrets::{SecretWrite, Secrets};
+use serde_json::{Map, Value};
+
+/// The unit in which writes fail and are reported.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Component {
+    LedgerSearch,
+    Certificate,
+    Clients,
+    KeyRing,
+    ArchiverKey,
+    Archiver,
+    History,
+    Schedule,
+    AdminRecord,
+    Watermark,
+    /// Deletions that no condition depends on.
+    Cleanup,
+}
+
+/// A write to the API server or to the validators. Each is safe to repeat.
+pub(crate) enum Write {
+    Apply {
+        wanted: Wanted,
+        live: Option<Value>,
+    },
+    Delete {
+        key: Key,
+        uid: String,
+    },
+    CreateJob(Box<Job>),
+    DeleteJob(Box<Job>),
+    CreateBackup(Box<CretoBackup>),
+    /// Tells the validators which key may read their records. They forget it when they restart.
+    AuthorizeArchiver(Option<Hash>),
+    SetWatermark(Option<Watermark>),
+    LogAdminEvents(Vec<Map<String, Value>>),
+}
+
+/// A failure that a retry will not fix.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub(crate) struct Permanent(pub(crate) String);
+
+/// The writes, and the facts that the status needs besides their results.
+#[derive(Default)]
+pub(crate) struct Plan {
+    /// If there are any, the rest is provisional: the plan is made again once they are written.
+    pub(crate) secrets: Vec<(String, SecretWrite)>,
+    pub(crate) writes: Vec<(Component, Write)>,
+    pub(crate) errors: Vec<(Component, anyhow::Error)>,
+    pub(crate) notices: Vec<Notice>,
+    pub(crate) token_files: TokenFiles,
+    /// The IDs of the backup keys that a new Job gets.
+    pub(crate) key_ids: Vec<String>,
+    /// The digest of the Secrets that an up-to-date archiver has read, and that of a reader.
+    pub(crate) archiver_inputs: Option<String>,
+    pub(crate) history_inputs: Option<String>,
+    /// Why records do not expire as the spec asks.
+    pub(crate) expiry_note: Option<String>,
+    /// The result of the ledger search, if its Job has one.
+    pub(crate) search_result: Option<Finding>,
+    /// What `creto.admin` has once [`Write::LogAdminEvents`] has succeeded.
+    pub(crate) recorded: Option<RecordedSettings>,
+}
+
+struct Planner<'a> {
+    cluster: &'a Cluster,
+    settings: &'a Settings,
+    snapshot: &'a Snapshot,
+    secrets: Secrets<'a>,
+    plan: Plan,
+}
+
+/// Plans the checks that are due. `chain` is the status of the chain in this reconcile.
+pub(crate) fn plan(
+    cluster: &Cluster,
+    settings: &Settings,
+    chain: &CretoClusterStatus,
+    snapshot: &Snapshot,
+) -> Plan {
+    let (secrets, due) = (Secrets::new(cluster, snapshot), &snapshot.due);
+    let mut planner = Planner { cluster, settings, snapshot, secrets, plan: Plan::default() };
+    if due.ledger_search {
+        planner.run(Component::LedgerSearch, |planner| ledger_search::plan(planner, chain));
+    }
+    // A restore brings its own credentials.
+    if due.credentials && !cluster.awaits_destination() {
+        planner.run(Component::Certificate, certificate::plan);
+        planner.run(Component::Clients, clients::plan);
+    }
+    if due.credentials || due.archive || due.backups {
+        planner.run(Component::KeyRing, keyring::plan);
+    }
+    if due.archive {
+        planner.run(Component::Archiver, archive::plan_archiver);
+        planner.run(Component::History, archive::plan_history);
+    }
+    if due.backups {
+        planner.run(Component::Schedule, schedule::plan);
+        planner.run(Component::AdminRecord, admin_record::plan);
+        planner.run(Component::Watermark, watermark::plan);
+    }
+    Plan { secrets: planner.secrets.writes, notices: planner.secrets.notices, ..planner.plan }
+}
+
+impl Plan {
+    /// The first error of a component.
+    pub(crate) fn error(&self, component: Component) -> Option<String> {
+        let (_, error) = self.errors.iter().find(|(of, _)| *of == component)?;
+        Some(format!("{error:#}"))
+    }
+}
+
+impl Planner<'_> {
+    fn run(&mut self, component: Component, plan: impl FnOnce(&mut Self) -> Result<()>) {
+        if let Err(error) = plan(self) {
+            self.plan.errors.push((component, error));
+        }
+    }
+
+    fn write(&mut self, component: Component, write: Write) {
+        self.plan.writes.push((component, write));
+    }
+
+    /// Plans the write that brings an object into its desired state, unless it has another owner.
+    fn converge(&mut self, component: Component, Desired { key, object }: Desired) -> Result<()> {
+        let live = self.snapshot.object(&key)?;
+        // A pause has to suspend the CronJob.
+        if self.cluster.spec.paused && key.kind != Kind::CronJob {
+            return Ok(());
+        }
+        match (object, live.map(|live| resources::owner_of(live, self.cluster))) {
+            (Some(_), Some(Owner::Foreign)) => {
+                let why = "exists but does not belong to this CretoCluster; delete or rename it";
+                return Err(anyhow!(Permanent(format!("{key} {why}"))));
+            }
+            (Some(object), None | Some(Owner::Ours)) => {
+                let wanted = resources::seal(key.kind, object);
+                if !live.is_some_and(|live| resources::as_wanted(&wanted, live)) {
+                    self.write(component, Write::Apply { wanted, live: live.cloned() });
+                }
+            }
+            (None, Some(Owner::Ours)) => {
+                if let Some(uid) = live.and_then(|live| live["metadata"]["uid"].as_str()) {
+                    self.write(component, Write::Delete { key, uid: uid.into() });
+                }
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+}

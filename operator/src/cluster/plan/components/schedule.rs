@@ -1,0 +1,62 @@
+//! Plans the CronJob with its rights, and the backup that a new chain takes at once.
+
+use super::{Component, Permanent, Planner, Write};
+use crate::{
+    cluster::validate::Cluster,
+    resources::{
+        Kind,
+        backup::{image, schedule},
+        metadata,
+    },
+};
+use anyhow::Result;
+use cretoai_crds::{CretoBackup, CretoBackupSpec};
+use kube::ResourceExt;
+
+/// Whether the chain has a record, and no verified backup yet.
+pub(crate) fn is_first_backup_due(cluster: &Cluster) -> bool {
+    let (spec, status) = (&cluster.spec, &cluster.status);
+    let is_scheduled = spec.backup.iter().any(|it| it.schedule.is_some() && !it.suspend);
+    let opening = status.restored.as_ref().map_or(0, |restored| restored.sequence);
+    let is_new = status.bootstrap_version.is_some() && status.last_backup.is_none();
+    is_scheduled && is_new && !spec.paused && !spec.hibernate && status.sequence > Some(opening)
+}
+
+pub(super) fn plan(planner: &mut Planner<'_>) -> Result<()> {
+    let Planner { cluster, settings, snapshot, .. } = *planner;
+    let mut has_foreign_rights = false;
+    for mut desired in schedule::objects(cluster, settings, image(cluster, settings)) {
+        // The pods of the CronJob would have the rights of somebody else's account or role, and
+        // whoever writes the CretoCluster names their image.
+        let kind = desired.key.kind;
+        if has_foreign_rights && matches!(kind, Kind::RoleBinding | Kind::CronJob) {
+            desired.object = None;
+        }
+        match planner.converge(Component::Schedule, desired) {
+            Err(error) if error.is::<Permanent>() => {
+                has_foreign_rights |= kind != Kind::NetworkPolicy;
+                planner.plan.errors.push((Component::Schedule, error));
+            }
+            result => result?,
+        }
+    }
+    // The name is fixed, so a retry adds no backup.
+    let chain = &cluster.status.chain_id;
+    let name =
+        format!("{}-first-{:.8}", cluster.names.cluster, chain.as_deref().unwrap_or_default());
+    let is_of_chain = |backup: &CretoBackup| {
+        backup.name_any() == name || backup.status.iter().any(|status| status.chain_id == *chain)
+    };
+    if !snapshot.backups()?.iter().any(is_of_chain) && is_first_backup_due(cluster) {
+        planner.write(Component::Schedule, request(cluster, &name));
+    }
+    Ok(())
+}
+
+fn request(cluster: &Cluster, name: &str) -> Write {
+    Write::CreateBackup(Box::new(CretoBackup {
+        metadata: metadata::named(cluster, name, [].into(), [].into()),
+        spec: CretoBackupSpec { cluster: cluster.names.cluster.clone() },
+        status: None,
+    }))
+}

@@ -1,0 +1,177 @@
+//! Plans the writes to the Secrets that the operator generates.
+//!
+//! Invariant: nothing is derived from a value before it is stored. [`Secrets::put`] fails until the
+//! snapshot has the value, so a crash cannot lose a key that is in use.
+//!
+//! A Secret that others depend on has a copy, `NAME-copy`, from which it is rebuilt after its
+//! deletion. The copy is deleted with the CretoCluster.
+
+use crate::{
+    cluster::{
+        notice::Notice,
+        snapshot::{Snapshot, text},
+        validate::Cluster,
+    },
+    names::{CLUSTER, MANAGER, copy_of},
+    resources::metadata,
+};
+use anyhow::{Result, bail, ensure};
+use cretoai_crds::recovery_file::{ORIGINAL_UID, original_uid};
+use k8s_openapi::{ByteString, api::core::v1::Secret};
+use kube::{ResourceExt, api::ObjectMeta};
+
+/// A write to a Secret. It creates one that the snapshot lacks, and otherwise patches that version.
+pub(crate) enum SecretWrite {
+    Put(Secret),
+    /// Like `Put`, with a new CA.
+    GenerateCa(Secret),
+    /// Like `Put`, with a new certificate.
+    Issue {
+        secret: Secret,
+        ca_key: String,
+        hosts: Vec<String>,
+    },
+    Delete,
+}
+
+pub(super) struct Secrets<'a> {
+    cluster: &'a Cluster,
+    snapshot: &'a Snapshot,
+    pub(super) writes: Vec<(String, SecretWrite)>,
+    pub(super) notices: Vec<Notice>,
+}
+
+impl<'a> Secrets<'a> {
+    pub(super) const fn new(cluster: &'a Cluster, snapshot: &'a Snapshot) -> Self {
+        Self { cluster, snapshot, writes: Vec::new(), notices: Vec::new() }
+    }
+
+    pub(super) fn get(&self, name: &str) -> Result<Option<&'a Secret>> {
+        self.snapshot.secret(name)
+    }
+
+    pub(super) fn random(&self, purpose: &str) -> String {
+        self.snapshot.random(purpose).to_string()
+    }
+
+    /// Whether the operator generated `secret` for a cluster of this name.
+    pub(super) fn owns(&self, secret: &Secret) -> bool {
+        let label = |key: &str| secret.labels().get(key).map(String::as_str);
+        label("app.kubernetes.io/managed-by") == Some(MANAGER)
+            && label(CLUSTER) == Some(&self.cluster.names.cluster)
+    }
+
+    /// Like [`Self::get`], but fails if the Secret belongs to somebody else.
+    pub(super) fn get_owned(&self, name: &str) -> Result<Option<&'a Secret>> {
+        let secret = self.get(name)?;
+        ensure!(
+            secret.is_none_or(|secret| self.owns(secret)),
+            "Secret {name} exists but does not belong to this CretoCluster; delete or rename it"
+        );
+        Ok(secret)
+    }
+
+    fn is_copy(&self, secret: &Secret) -> bool {
+        secret.owner_references().iter().any(|owner| owner.uid == self.cluster.uid)
+    }
+
+    fn copy(&self, name: &str) -> Result<Option<&'a Secret>> {
+        Ok(self.get(&copy_of(name))?.filter(|copy| self.is_copy(copy)))
+    }
+
+    /// The Secret, or else its copy, from which the caller has to rebuild it.
+    pub(super) fn get_or_copy(&mut self, name: &str) -> Result<Option<&'a Secret>> {
+        if let Some(live) = self.get_owned(name)? {
+            return Ok(Some(live));
+        }
+        let copy = self.copy(name)?;
+        if copy.is_some() {
+            let note = format!(
+                "Secret {name} was deleted, and is rebuilt from {name}-copy; to replace its \
+                 content, set spec.paused while you delete both"
+            );
+            self.announce("SecretRebuilt", note);
+        }
+        Ok(copy)
+    }
+
+    fn announce(&mut self, reason: &'static str, note: String) {
+        // A paused operator writes nothing, and would repeat the Event in every reconcile.
+        if !self.cluster.spec.paused {
+            self.notices.push(Notice {
+                reason,
+                action: "Create",
+                note,
+                warning: true,
+                related: None,
+            });
+        }
+    }
+
+    /// Records an Event about a Secret that cannot be rebuilt.
+    pub(super) fn announce_loss(&mut self, name: &str, effect: &str) {
+        self.announce("SecretLost", format!("Secret {name} and its copy are gone, so {effect}"));
+    }
+
+    /// Updates the copy of a valid Secret. Nothing waits for that, least of all a revocation.
+    pub(super) fn update_copy(&mut self, name: &str) {
+        let (Ok(Some(live)), Ok(copy)) = (self.get(name), self.get(&copy_of(name))) else { return };
+        let (name, uid) = (copy_of(name), original_uid(live));
+        let is_current =
+            |copy: &Secret| copy.data == live.data && copy.annotations().get(ORIGINAL_UID) == uid;
+        let metadata = match copy {
+            Some(copy) if is_current(copy) || !self.is_copy(copy) => return,
+            Some(_) => ObjectMeta::default(),
+            None => metadata::owned(self.cluster, &name, self.cluster.names.labels()),
+        };
+        let mut copy = Secret { metadata, data: live.data.clone(), ..Secret::default() };
+        copy.annotations_mut().extend(uid.map(|uid| (ORIGINAL_UID.into(), uid.clone())));
+        drop(self.write(&name, SecretWrite::Put(copy)));
+    }
+
+    /// The new Secret or the patch that sets `data`. A new one outlives the CretoCluster.
+    pub(super) fn with_data(&self, name: &str, data: &[(&str, &str)]) -> Result<Secret> {
+        let data = data.iter().map(|&(key, value)| (key.into(), ByteString(value.into())));
+        let mut secret = Secret { data: Some(data.collect()), ..Secret::default() };
+        if self.get_owned(name)?.is_none() {
+            secret.metadata = metadata::retained(self.cluster, name);
+            // Only some Secrets have a copy.
+            let uid = self
+                .copy(name)
+                .ok()
+                .flatten()
+                .and_then(|copy| copy.annotations().get(ORIGINAL_UID));
+            secret.annotations_mut().extend(uid.map(|uid| (ORIGINAL_UID.into(), uid.clone())));
+        }
+        Ok(secret)
+    }
+
+    /// Succeeds if the Secret has `data`, and otherwise plans to write it.
+    pub(super) fn put(&mut self, name: &str, data: &[(&str, &str)]) -> Result<()> {
+        let live = self.get_owned(name)?;
+        if live.is_some() && data.iter().all(|(key, value)| text(live, key) == *value) {
+            return Ok(());
+        }
+        self.write(name, SecretWrite::Put(self.with_data(name, data)?))
+    }
+
+    /// Succeeds if the cluster has no such Secret, and otherwise plans to delete it.
+    pub(super) fn delete(&mut self, name: &str) -> Result<()> {
+        if self.get(name)?.is_some_and(|live| self.owns(live)) {
+            self.write(name, SecretWrite::Delete)?;
+        }
+        Ok(())
+    }
+
+    /// Plans a write, and fails because it is not done. A paused cluster skips it.
+    pub(super) fn write(&mut self, name: &str, write: SecretWrite) -> Result<()> {
+        if self.cluster.spec.paused {
+            return Ok(());
+        }
+        if let Some(error) = self.snapshot.unwritable.get(name) {
+            bail!("{error}");
+        }
+        self.writes.push((name.into(), write));
+        bail!("Secret {name} is not written yet; retrying")
+    }
+}

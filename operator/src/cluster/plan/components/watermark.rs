@@ -1,0 +1,88 @@
+//! Tells the nodes which records the newest verified CretoBackup holds, so that they may prune
+//! them. The archiver sends a watermark of its own.
+
+use super::{Component, Planner, Write};
+use crate::cluster::{
+    backups::{FAILED, newest_verified},
+    validate::Cluster,
+};
+use anyhow::Result;
+use cretoai_control::archiver::Watermark;
+use cretoai_crds::CretoBackup;
+use kube::ResourceExt;
+
+/// The newest verified backup in the present destination, if one of `keys` decrypts it. A later
+/// backup that failed may have found damage in shared objects.
+fn select(cluster: &Cluster, backups: &[CretoBackup], keys: &[String]) -> Option<Watermark> {
+    let spec = cluster.spec.backup.as_ref()?;
+    let last = newest_verified(Some(spec), cluster.status.chain_id.as_deref(), backups)?;
+    let later =
+        backups.iter().filter(|it| it.creation_timestamp().is_some_and(|at| at > last.time));
+    let has_failed = later.flat_map(|it| &it.status).any(|it| it.phase.as_deref() == Some(FAILED));
+    let status = backups.iter().find(|it| it.name_any() == last.name)?.status.as_ref()?;
+    let is_readable = status.destination.as_ref()?.encryption_secret.is_none()
+        || status.key_id.as_ref().is_some_and(|id| keys.contains(id));
+    // Nodes need not wait for a backup of expired records.
+    let first = status.first_sequence?;
+    let follows_cutoff = status.expired_sequence >= Some(first.saturating_sub(1));
+    (is_readable && !has_failed).then_some(Watermark {
+        first: if follows_cutoff { 1 } else { first.try_into().ok()? },
+        sequence: last.sequence.try_into().ok()?,
+        chain_hash: status.chain_hash.clone()?,
+        archive: None,
+    })
+}
+
+/// Whether pruning depends on backups.
+pub(crate) fn is_required(cluster: &Cluster) -> bool {
+    cluster.limits_records() && cluster.requires_archived() && cluster.status.bootstrapped
+}
+
+pub(super) fn plan(planner: &mut Planner<'_>) -> Result<()> {
+    let cluster = planner.cluster;
+    if is_required(cluster) && !cluster.has_unsaved_key() && cluster.nodes_support_watermarks() {
+        let watermark = select(cluster, planner.snapshot.backups()?, &planner.plan.key_ids);
+        planner.write(Component::Watermark, Write::SetWatermark(watermark));
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use super::*;
+    use crate::{golden, testing};
+    use serde_json::json;
+
+    #[test]
+    fn backup_counts_only_with_its_key_in_the_present_destination_and_until_a_failure() {
+        let mut cluster = testing::cluster(golden::full());
+        let destination = cluster.spec.backup.clone().unwrap().destination;
+        let backup = |day: u8, status| -> CretoBackup {
+            let time = format!("2026-01-0{day}T00:00:00Z");
+            let metadata = json!({ "name": format!("day-{day}"), "creationTimestamp": time });
+            let spec = json!({ "cluster": "prod" });
+            serde_json::from_value(json!({ "metadata": metadata, "spec": spec, "status": status }))
+                .unwrap()
+        };
+        let verified = json!({
+            "id": "a", "firstSequence": 3, "sequence": 9, "chainHash": "h", "keyId": "k1",
+            "place": destination.place(), "destination": destination,
+            "verifiedAt": "2026-01-01T01:00:00Z",
+        });
+        let backups = [backup(1, verified), backup(2, json!({ "phase": FAILED }))];
+        let ring = ["k1".to_owned(), "k2".to_owned()];
+        let expected = Watermark { first: 3, sequence: 9, chain_hash: "h".into(), archive: None };
+        assert_eq!(select(&cluster, &backups[..1], &ring), Some(expected));
+        assert_eq!(select(&cluster, &backups[..1], &ring[1..]), None);
+        assert_eq!(select(&cluster, &backups, &ring), None);
+        for (expired, first) in [(1, 3), (2, 1)] {
+            let mut backup = backups[0].clone();
+            backup.status.as_mut().unwrap().expired_sequence = Some(expired);
+            assert_eq!(select(&cluster, &[backup], &ring).unwrap().first, first);
+        }
+        cluster.spec.backup.as_mut().unwrap().destination.s3.as_mut().unwrap().prefix = None;
+        assert_eq!(select(&cluster, &backups[..1], &ring), None);
+    }
+}

@@ -1,0 +1,395 @@
+//! The bootstrap of a chain that continues an old one: `spec.bootstrap.recovery`.
+//!
+//! Invariant: the genesis is made only when *every* validator has all records, replayed up to the
+//! same checkpoint that a quorum of the old chain signed. The chain id comes from the spec or from
+//! the CretoBackup, never from the bucket, and no single node is believed. The new chain has an id
+//! of its own, so that it is never taken for the old one, should that be alive. What the nodes have
+//! counts only once the Job for the backup and the point in the spec has succeeded.
+
+use super::{Plan, Restore, Stage, Step};
+use crate::{
+    api,
+    cluster::{
+        snapshot::RestoreSnapshot,
+        validate::{Cluster, Settings},
+        view::View,
+    },
+    job::Run,
+    quantity::thousandths,
+    resources::backup::jobs::{JobBuilder, RESTORES, restore_name},
+    text::bytes,
+};
+use cretoai_control::{
+    archive::Restored,
+    bootstrap::agreed_origin,
+    client::ControlError,
+    keys::{KeyError, SecretKey},
+};
+use cretoai_crds::{Destination, Recovery};
+use cretoai_types::{Hash, NotAHash, Origin};
+use k8s_openapi::api::{batch::v1::Job, core::v1::Secret};
+use std::time::Duration;
+
+/// How long a finished Job stays before it is retried.
+const RETRY_DELAY: Duration = Duration::from_secs(60);
+
+/// The end of the old chain, and a warning if restoring it is a rollback.
+pub(crate) type Complete = (Origin, Option<String>);
+
+pub(crate) enum RestoreStep {
+    CreateKey(Box<Secret>),
+    /// Lets the Job's key write the old chain into every node.
+    Authorize {
+        writer: Hash,
+        chain_id: Hash,
+    },
+    CreateJob(Box<Job>),
+    DeleteJob(Box<Job>),
+}
+
+/// The backup that is restored.
+pub(crate) struct Target {
+    /// The arguments that name the backup, and the point in it.
+    what: Vec<String>,
+    chain_id: Hash,
+    destination: Destination,
+}
+
+/// Why the bootstrap waits.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Pending {
+    /// The API server did not do what was asked.
+    #[error("{}", api::message(.0))]
+    Api(#[from] kube::Error),
+    #[error("Secret {0} with the control key is not usable")]
+    ControlKey(String),
+    #[error(transparent)]
+    Key(#[from] KeyError),
+    /// A node does not take the records.
+    #[error("{pod}: {source}")]
+    Node { pod: String, source: ControlError },
+    /// A payload of the old chain could execute again.
+    #[error(
+        "all nodes have it; waits {0} s more, until no payload of the old chain can execute again"
+    )]
+    Payloads(u64),
+    /// The nodes take the records from the Job.
+    #[error("the slowest node has {sequence} sequences; see `kubectl logs job/{job}`")]
+    Records { sequence: u64, job: String },
+    /// The Job cannot, or its pod does not begin. It is tried again.
+    #[error("Job {job}: {why}")]
+    Job { job: String, why: String },
+    /// The Job failed. Another one is created after a delay.
+    #[error("Job {job} failed: {why}")]
+    Failed { job: String, why: String },
+    /// The spec names no bucket.
+    #[error("neither spec.bootstrap.recovery.destination nor spec.backup says where the backup is")]
+    NoDestination,
+    /// The CretoBackup is not in the spec's destination, and does not record its own.
+    #[error("the backup is in {0}; set spec.bootstrap.recovery.destination to that location")]
+    Elsewhere(String),
+    /// The spec names no backup.
+    #[error("spec.bootstrap.recovery names no backup")]
+    NoBackup,
+    /// The spec or the CretoBackup names no chain.
+    #[error("the chain id: {0}")]
+    ChainId(#[from] NotAHash),
+    /// The volumes cannot hold the backup.
+    #[error(
+        "the backup needs at least {needed} on each volume, and spec.storage.size is {size}; raise \
+         it, or set spec.storage.records to restore only the newest records"
+    )]
+    TooSmall { needed: String, size: String },
+    /// Only a verified backup is restored.
+    #[error("CretoBackup {0} is not there, or was not verified")]
+    Unverified(String),
+}
+
+/// The restore that has to complete before the genesis in `plan` is created, if there is one.
+pub(crate) fn pending<'a>(cluster: &'a Cluster, plan: &Plan) -> Option<&'a Recovery> {
+    plan.steps.iter().find(|step| matches!(step, Step::CreateGenesis(_)))?;
+    Some(&cluster.spec.bootstrap.as_ref()?.recovery)
+}
+
+/// Makes the genesis in `plan` continue the old chain, or withholds it.
+pub(crate) fn gate_genesis(plan: &mut Plan, result: Result<Complete, Pending>) {
+    match result {
+        Ok((origin, rollback)) => {
+            plan.rollback = rollback;
+            for step in &mut plan.steps {
+                let Step::CreateGenesis(genesis) = step else { continue };
+                // The genesis was planned before its nodes were asked.
+                genesis.created_ms = genesis.created_ms.max(origin.time_ms);
+                genesis.origin = Some(origin.clone());
+            }
+        }
+        Err(waits) => {
+            plan.steps.retain(|step| !matches!(step, Step::CreateGenesis(_)));
+            plan.restore = Some(match waits {
+                Pending::Records { sequence: 0, .. } => Restore::Starting,
+                Pending::Records { .. } | Pending::Payloads(_) => Restore::Running,
+                Pending::Api(_)
+                | Pending::ControlKey(_)
+                | Pending::Key(_)
+                | Pending::Node { .. }
+                | Pending::Job { .. } => Restore::Hindered,
+                _ => Restore::Failed,
+            });
+            plan.stage = Stage::Unborn(format!("restores the old chain: {waits}"));
+        }
+    }
+}
+
+/// The next steps, and the state of the restore if they succeed.
+pub(crate) fn plan(
+    cluster: &Cluster,
+    settings: &Settings,
+    target: &Target,
+    snapshot: &RestoreSnapshot,
+) -> (Vec<RestoreStep>, Result<Complete, Pending>) {
+    let (chain_id, mut steps) = (target.chain_id.to_string(), Vec::new());
+    let builder = JobBuilder::new(cluster, settings, &target.destination, &chain_id);
+    let result = advance(&builder, target, snapshot, &mut steps);
+    (steps, result)
+}
+
+fn advance(
+    builder: &JobBuilder<'_>,
+    target: &Target,
+    snapshot: &RestoreSnapshot,
+    steps: &mut Vec<RestoreStep>,
+) -> Result<Complete, Pending> {
+    let (job, live, now) = (restore_name(builder.name), snapshot.job.as_ref(), snapshot.now);
+    let sequences = snapshot
+        .responses
+        .iter()
+        .map(|response| response.as_ref().map_or(0, |restored| restored.sequence));
+    let sequence = sequences.min().unwrap_or_default();
+    if let Some(live) = live {
+        let Some(restores) = live.annotation(RESTORES) else {
+            let why = "it exists but does not belong to this CretoCluster; delete or rename it";
+            return Err(Pending::Job { job, why: why.to_owned() });
+        };
+        if *restores != builder.restores(&target.what) {
+            steps.push(RestoreStep::DeleteJob(Box::new(live.job.clone())));
+            return Err(Pending::Records { sequence, job });
+        }
+    }
+    let run = live.map(|live| &live.run);
+    if let Some(origin) = agreed(run, &snapshot.responses, target.chain_id) {
+        return match origin.time_ms.saturating_sub(now.as_millisecond().unsigned_abs()) {
+            0 => Ok((origin, rollback(run))),
+            left => Err(Pending::Payloads(left.div_ceil(1000))),
+        };
+    }
+    let Some(seed) = snapshot.key.as_ref().map_or(Some(snapshot.entropy), |key| builder.seed(key))
+    else {
+        let why = format!("Secret {job} is not of this CretoCluster; delete it, if it stays");
+        return Err(Pending::Job { job, why });
+    };
+    if snapshot.key.is_none() {
+        steps.push(RestoreStep::CreateKey(Box::new(builder.key(&job, &seed))));
+    }
+    let writer = SecretKey::from_seed(&seed)?.public_key().fingerprint();
+    steps.push(RestoreStep::Authorize { writer, chain_id: target.chain_id });
+    let Some(live) = live else {
+        let nodes = Vec::from_iter(snapshot.nodes.iter().map(|(node, _)| node.clone()));
+        steps.push(RestoreStep::CreateJob(Box::new(builder.restore(&target.what, &nodes))));
+        return Err(Pending::Records { sequence, job });
+    };
+    if live.finished_at.is_some_and(|at| now.duration_since(at).unsigned_abs() > RETRY_DELAY) {
+        steps.push(RestoreStep::DeleteJob(Box::new(live.job.clone())));
+    }
+    Err(match (&live.run, live.blocker.clone().or_else(|| live.last_failure())) {
+        (Run::Failed(why), _) => Pending::Failed { job, why: why.clone() },
+        (_, Some(why)) => Pending::Job { job, why },
+        (_, None) => Pending::Records { sequence, job },
+    })
+}
+
+/// A warning if the Job found a newer backup of this cluster than the one that it restored.
+fn rollback(ran: Option<&Run>) -> Option<String> {
+    let Some(Run::Succeeded(result)) = ran else { return None };
+    let result: serde_json::Value = serde_json::from_str(result).ok()?;
+    Some(format!(
+        "spec.bootstrap rolled this cluster back: it has the newer {}; to keep those payloads, \
+         stop the clients and restore that backup instead",
+        result.get("newerBackup")?.as_str()?
+    ))
+}
+
+/// The end of the old chain, if the Job for it ended well, every node has it and all have the same.
+fn agreed(ran: Option<&Run>, answers: &[Option<Restored>], chain_id: Hash) -> Option<Origin> {
+    matches!(ran, Some(Run::Succeeded(_))).then_some(())?;
+    agreed_origin(answers, chain_id)
+}
+
+/// Refuses volumes that are smaller than a whole backup. The Job checks the size of a partial one.
+fn check_size(cluster: &Cluster, recovery: &Recovery, needed: Option<i64>) -> Result<(), Pending> {
+    let storage = &cluster.spec.storage;
+    let is_whole =
+        storage.records.is_none() && recovery.sequence.is_none() && recovery.time.is_none();
+    let size = thousandths(&storage.size).and_then(|size| i64::try_from(size / 1000).ok());
+    match needed.zip(size).filter(|(needed, size)| is_whole && needed > size) {
+        Some((needed, _)) => {
+            Err(Pending::TooSmall { needed: bytes(needed), size: storage.size.clone() })
+        }
+        None => Ok(()),
+    }
+}
+
+pub(crate) fn target(view: &View, recovery: &Recovery) -> Result<Target, Pending> {
+    let cluster = &view.cluster;
+    let own = cluster.spec.backup.as_ref().map(|backup| &backup.destination);
+    let named = recovery.destination.clone();
+    let mut what = Vec::new();
+    what.extend(recovery.sequence.map(|sequence| format!("--sequence={sequence}")));
+    what.extend(recovery.time.as_ref().map(|time| format!("--time={}", time.0)));
+    if let (Some(id), Some(chain_id)) = (&recovery.id, &recovery.chain_id) {
+        let destination = named.or_else(|| own.cloned()).ok_or(Pending::NoDestination)?;
+        what.extend(recovery.chain_hash.iter().map(|hash| format!("--chain-hash={hash}")));
+        what.push(id.clone());
+        return Ok(Target { what, chain_id: chain_id.parse()?, destination });
+    }
+    let name = recovery.backup.as_deref().ok_or(Pending::NoBackup)?;
+    let status = view.recovery_backup.clone().unwrap_or_default();
+    let destination = named.or_else(|| status.source(own));
+    check_size(cluster, recovery, status.restore_bytes)?;
+    match (status.id, status.chain_id, status.chain_hash, status.verified_at) {
+        (Some(id), Some(chain_id), chain_hash, Some(_)) => {
+            let destination = destination.ok_or_else(|| match status.place {
+                Some(place) => Pending::Elsewhere(place),
+                None => Pending::NoDestination,
+            })?;
+            what.extend(chain_hash.map(|hash| format!("--chain-hash={hash}")));
+            what.push(id);
+            Ok(Target { what, chain_id: chain_id.parse()?, destination })
+        }
+        _ => Err(Pending::Unverified(name.to_owned())),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use super::*;
+    use crate::{
+        job::{JOB_NAME, ObservedJob},
+        testing,
+    };
+    use cretoai_control::api::encode_base64;
+    use cretoai_types::{
+        CheckpointCertificate, CheckpointState, Epoch, REMEMBERED_MS, Sequence, encode,
+    };
+    use k8s_openapi::jiff::Timestamp;
+    use serde_json::{Value, json};
+
+    /// The steps and the message for a Job after `edit`, whose pods' containers have these `states`.
+    fn planned(edit: fn(&mut Job), states: &[Value]) -> (Vec<RestoreStep>, String) {
+        let (cluster, settings) = (testing::cluster(crate::golden::plain()), testing::settings());
+        let builder = testing::builder(&cluster, &settings);
+        let target = Target {
+            what: vec!["id".into()],
+            chain_id: Hash::ZERO,
+            destination: builder.destination.clone(),
+        };
+        let (mut job, now) = (builder.restore(&target.what, &[]), Timestamp::UNIX_EPOCH);
+        edit(&mut job);
+        let pods = Vec::from_iter(states.iter().map(|state| {
+            let status = json!({ "containerStatuses": [{ "name": "backup", "state": state }] });
+            let pod =
+                json!({ "metadata": { "labels": { JOB_NAME: "b-restore" } }, "status": status });
+            serde_json::from_value(pod).unwrap()
+        }));
+        let job = Some(ObservedJob::new(job, &pods, now));
+        let snapshot = RestoreSnapshot {
+            now,
+            entropy: [7; 32],
+            nodes: vec![],
+            responses: vec![],
+            job,
+            key: None,
+        };
+        let mut steps = Vec::new();
+        let message = advance(&builder, &target, &snapshot, &mut steps).unwrap_err().to_string();
+        (steps, message)
+    }
+
+    #[test]
+    fn foreign_job_is_left_alone() {
+        let (steps, message) = planned(|job| job.metadata.annotations = None, &[]);
+        assert!(steps.is_empty() && message.contains("does not belong"), "{message}");
+    }
+
+    #[test]
+    fn failed_pod_does_not_hide_that_the_next_one_restores() {
+        let failed = |why: &str| json!({ "terminated": { "exitCode": 1, "message": why } });
+        let message = |next| planned(|_| (), &[failed("connection reset"), next]).1;
+        assert!(message(json!({ "running": {} })).contains("the slowest node"));
+        assert!(message(failed("the bucket is empty")).ends_with("the bucket is empty"));
+    }
+
+    fn answer(sequence: u64, complete: bool) -> Option<Restored> {
+        let state = CheckpointState {
+            epoch: Epoch(0),
+            sequence: Sequence(sequence),
+            chain_hash: Hash([3; 32]),
+            tips: Vec::new(),
+            root: Hash::ZERO,
+            successor: None,
+        };
+        let certificate = CheckpointCertificate { state, signatures: Vec::new() };
+        Some(Restored {
+            chain_id: Hash([1; 32]).to_string(),
+            sequence,
+            chain_hash: Hash([3; 32]).to_string(),
+            time_ms: 5,
+            checkpoint: complete.then(|| encode_base64(&encode(&certificate))),
+        })
+    }
+
+    #[test]
+    fn a_chain_is_born_again_only_when_every_node_has_all_of_it() {
+        let ended = Run::Succeeded(String::new());
+        let agreed = |answers: &[_], chain| agreed(Some(&ended), answers, chain);
+        let chain = Hash([1; 32]);
+        let origin = agreed(&[answer(9, true), answer(9, true)], chain).unwrap();
+        assert_eq!((origin.sequence(), origin.time_ms), (Sequence(9), 5 + REMEMBERED_MS));
+        let odd = answer(9, true).map(|answer| Restored { time_ms: u64::MAX, ..answer });
+        assert_eq!(agreed(std::slice::from_ref(&odd), chain).unwrap().time_ms, u64::MAX);
+        for other in [None, answer(9, false), answer(8, true), odd] {
+            assert_eq!(agreed(&[answer(9, true), other], chain), None);
+        }
+        assert_eq!(agreed(&[answer(9, true)], Hash([2; 32])), None);
+        assert_eq!(agreed(&[], chain), None);
+    }
+
+    #[test]
+    fn newer_backup_in_the_result_of_the_job_is_a_warning() {
+        let warning = |result: &str| rollback(Some(&Run::Succeeded(result.into())));
+        assert!(warning(r#"{"newerBackup":"backup friday"}"#).unwrap().contains("backup friday"));
+        assert_eq!((warning(r#"{"newerBackup":null}"#), warning("{}")), (None, None));
+    }
+
+    #[test]
+    fn whole_backup_that_exceeds_the_volume_is_refused() {
+        let check = |storage: serde_json::Value, needed: i64| {
+            let spec = serde_json::json!({ "replicas": 4, "storage": storage });
+            check_size(&crate::testing::cluster(spec), &Recovery::default(), Some(needed))
+        };
+        let small = serde_json::json!({ "size": "2Gi" });
+        check(small.clone(), 2 << 30).unwrap();
+        assert!(matches!(check(small, 3 << 30), Err(Pending::TooSmall { .. })));
+        let pruning = serde_json::json!({ "size": "2Gi", "records": { "maxAgeHours": 24 } });
+        check(pruning, 3 << 30).unwrap();
+    }
+
+    #[test]
+    fn what_another_job_restored_does_not_count() {
+        // The nodes may have a whole backup from before the spec named a point in it.
+        for ran in [None, Some(Run::Active), Some(Run::Failed("empty volume".into()))] {
+            assert_eq!(agreed(ran.as_ref(), &[answer(9, true)], Hash([1; 32])), None, "{ran:?}");
+        }
+    }
+}

@@ -1,0 +1,162 @@
+//! Paces the checks of the components, and keeps their results for the status and the metrics.
+//!
+//! An operator that has restarted runs all checks at once.
+
+use crate::{
+    cluster::{
+        plan::components::{admin_record, ledger_search, schedule::is_first_backup_due},
+        snapshot::{Due, RecordedSettings},
+        status::{awaits_credentials, backups::Health, components::Assessment, credentials},
+        validate::Cluster,
+    },
+    metrics::Metrics,
+    timing::Timing,
+};
+use cretoai_crds::CretoClusterStatus;
+use serde_json::Value;
+use std::{
+    collections::HashMap,
+    sync::{Mutex, PoisonError},
+    time::{Duration, Instant},
+};
+
+/// A cluster that was not reconciled for this long is gone.
+const EXPIRY: Duration = Duration::from_secs(600);
+
+/// The last checks of all clusters, by UID.
+#[derive(Debug, Default)]
+pub(crate) struct Checks(Mutex<HashMap<String, LastChecks>>);
+
+/// The last checks of one cluster.
+#[derive(Debug, Default)]
+pub(crate) struct LastChecks {
+    /// Namespace and name.
+    pub(crate) cluster: [String; 2],
+    pub(crate) generation: i64,
+    used_at: Option<Instant>,
+    pub(crate) credentials_at: Option<Instant>,
+    pub(crate) credentials_inputs: Value,
+    pub(crate) archive_at: Option<Instant>,
+    pub(crate) backups_at: Option<Instant>,
+    was_first_backup_due: bool,
+    pub(crate) assessment: Assessment,
+    /// The settings that `creto.admin` has, while the access record is on.
+    pub(crate) recorded: RecordedSettings,
+}
+
+impl LastChecks {
+    /// Returns the checks that are due, and restarts their intervals.
+    pub(super) fn start(
+        &mut self,
+        cluster: &Cluster,
+        chain: &CretoClusterStatus,
+        timing: &Timing,
+    ) -> Due {
+        let (spec, Assessment { health, failed, lag, .. }) = (&cluster.spec, &self.assessment);
+        let is_edited =
+            std::mem::replace(&mut self.generation, cluster.generation) != cluster.generation;
+        let start = |last: &mut Option<Instant>, interval: Duration, is_urgent: bool| {
+            let is_due =
+                is_edited || is_urgent || last.is_none_or(|last| last.elapsed() >= interval);
+            if is_due {
+                *last = Some(Instant::now());
+            }
+            is_due
+        };
+        let is_urgent = awaits_credentials(chain)
+            || self.credentials_inputs != credentials::inputs(cluster, chain);
+        let credentials = start(&mut self.credentials_at, timing.check_credentials, is_urgent);
+
+        let known = lag.as_ref().map(|lag| &lag.status).or(cluster.status.archive.as_ref());
+        let archive = if cluster.continuous().is_some() {
+            let is_calm = lag.as_ref().is_some_and(|lag| lag.is_healthy()) && !spec.hibernate;
+            let interval =
+                if is_calm { timing.poll_healthy_archiver } else { timing.poll_archiver };
+            start(&mut self.archive_at, interval, lag.is_none())
+        } else {
+            !spec.paused && known.is_some_and(|archive| !archive.place.is_empty())
+        };
+
+        // Otherwise nothing changes without an edit of the spec.
+        let is_polled = spec.backup.is_some()
+            || spec.bootstrap.is_some()
+            || health.as_ref().is_some_and(|health| health.last.is_some())
+            || *failed
+            || cluster.requires_archived()
+            || admin_record::is_enabled(cluster)
+            || !self.recorded.is_empty();
+        let interval = if is_polled { timing.check_backups } else { Duration::MAX };
+        let is_first = is_first_backup_due(cluster);
+        let is_urgent = std::mem::replace(&mut self.was_first_backup_due, is_first) != is_first;
+        self.cluster = [cluster.names.namespace.clone(), cluster.names.cluster.clone()];
+        Due {
+            credentials,
+            archive,
+            backups: start(&mut self.backups_at, interval, is_urgent),
+            ledger_search: ledger_search::is_due(cluster, chain),
+            destinations: known.map(|known| known.destinations.clone()).unwrap_or_default(),
+            recorded: self.recorded.clone(),
+        }
+    }
+}
+
+impl Checks {
+    /// Accesses the entry of a cluster, which keeps it from expiring.
+    pub(crate) fn of<T>(&self, uid: &str, access: impl FnOnce(&mut LastChecks) -> T) -> T {
+        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let last = all.entry(uid.to_owned()).or_default();
+        last.used_at = Some(Instant::now());
+        access(last)
+    }
+
+    /// Makes the next reconcile check the backups.
+    pub(crate) fn invalidate_backups(&self, uid: &str) {
+        self.of(uid, |last| last.backups_at = None);
+    }
+
+    /// Updates the metrics of backups.
+    pub fn count(&self, metrics: &Metrics) {
+        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        all.retain(|_, last| last.used_at.is_some_and(|at| at.elapsed() < EXPIRY));
+        let ill = all
+            .values()
+            .filter(|last| last.assessment.health.as_ref().is_some_and(Health::is_unhealthy));
+        metrics.backups_unhealthy.set(i64::try_from(ill.count()).unwrap_or(i64::MAX));
+        metrics.backup_verified.reset();
+        metrics.backup_max_age.reset();
+        // A deleted cluster lingers here, and its successor of the same name overwrites it.
+        let mut clusters: Vec<&LastChecks> = all.values().collect();
+        clusters.sort_by_key(|last| last.used_at);
+        metrics.archived_until.reset();
+        metrics.archive_max_lag.reset();
+        metrics.archive_degraded.reset();
+        metrics.anchors_unwitnessed.reset();
+        metrics.history_unavailable.reset();
+        for LastChecks { cluster, assessment: Assessment { health, lag, .. }, .. } in clusters {
+            if let Some(lag) = lag
+                && let Some((until, max_lag)) = lag.metrics()
+            {
+                metrics.archive_degraded.with_label_values(cluster).set(lag.is_degraded().into());
+                metrics
+                    .anchors_unwitnessed
+                    .with_label_values(cluster)
+                    .set(lag.is_unwitnessed().into());
+                metrics
+                    .history_unavailable
+                    .with_label_values(cluster)
+                    .set(lag.is_history_unavailable().into());
+                metrics.archived_until.with_label_values(cluster).set(until);
+                metrics.archive_max_lag.with_label_values(cluster).set(max_lag);
+            }
+            let Some(health) = health.as_ref().filter(|it| it.finding.is_some()) else { continue };
+            let verified = health.last.as_ref().map_or(0, |backup| backup.time.0.as_second());
+            metrics.backup_verified.with_label_values(cluster).set(verified);
+            if let Some(deadline) = health.deadline {
+                metrics
+                    .backup_max_age
+                    .with_label_values(cluster)
+                    .set(deadline.as_second() - verified);
+            }
+        }
+    }
+}

@@ -1,0 +1,66 @@
+//! Reconciles the components: credentials, key ring, archiver, history reader and schedule.
+
+use crate::{
+    cluster::{
+        apply::components::{apply, write_secrets},
+        notice::Notice,
+        observe::components::observe,
+        plan::components::{Component, plan},
+        status::{components::derive, credentials},
+        validate::Cluster,
+    },
+    context::Context,
+};
+use cretoai_crds::CretoClusterStatus;
+use k8s_openapi::jiff::Timestamp;
+
+/// More than the longest chain of dependent Secrets: seed, list, client, list again, its copy.
+const MAX_SECRET_ROUNDS: usize = 8;
+
+/// Runs the checks that are due, and completes `status`, which has the chain's part. Returns Events.
+pub(crate) async fn reconcile(
+    context: &Context,
+    cluster: &Cluster,
+    status: &mut CretoClusterStatus,
+    now: Timestamp,
+) -> Vec<Notice> {
+    let Context { client, connector, settings, checks, .. } = context;
+    let due = checks.of(&cluster.uid, |last| last.start(cluster, status, &settings.timing));
+    let mut snapshot = observe(client, connector.as_ref(), cluster, settings, due, now).await;
+
+    let (mut planned, mut notices) = (plan(cluster, settings, status, &snapshot), Vec::new());
+    for _ in 0..MAX_SECRET_ROUNDS {
+        if planned.secrets.is_empty() {
+            break;
+        }
+        planned.notices.retain(|notice| !notices.contains(notice));
+        notices.extend(planned.notices);
+        write_secrets(client, cluster, &mut snapshot, planned.secrets).await;
+        planned = plan(cluster, settings, status, &snapshot);
+    }
+    let applied = apply(client, cluster, &snapshot, &mut planned).await;
+
+    checks.of(&cluster.uid, |last| {
+        notices.extend(derive(
+            cluster,
+            &snapshot,
+            &planned,
+            &applied,
+            &mut last.assessment,
+            status,
+        ));
+        last.credentials_inputs = credentials::inputs(cluster, status);
+        if planned.error(Component::AdminRecord).is_none()
+            && let Some(recorded) = planned.recorded
+        {
+            last.recorded = recorded;
+        }
+    });
+    if applied.changed_schedule {
+        // The next backup is due by the new schedule.
+        checks.invalidate_backups(&cluster.uid);
+        context.news.tell(&cluster.names.namespace, &cluster.names.cluster);
+    }
+    notices.extend(applied.notices);
+    notices
+}

@@ -1,0 +1,139 @@
+//! The observed state of a cluster's components: all that it owns besides the chain.
+//!
+//! Each read fails on its own, so that an unreadable CronJob delays no revocation. What was not
+//! read is an error, never an absent object: a plan would replace an absent key.
+
+use super::gateways::Gateways;
+use crate::{
+    job::ObservedJob,
+    resources::{Key, backup::jobs::Source},
+};
+use anyhow::{Context, Result, anyhow};
+use cretoai_control::archive::Restored;
+use cretoai_crds::{CretoBackup, Destination};
+use cretoai_types::Hash;
+use k8s_openapi::{
+    api::core::v1::{Pod, Secret},
+    jiff::Timestamp,
+};
+use kube::ResourceExt;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+use std::{collections::BTreeMap, net::IpAddr};
+
+/// The result of a read, with its error as a condition shows it.
+pub(crate) type Read<T> = Result<T, String>;
+/// Settings of a cluster, by the action in `creto.admin` that records a change of them.
+pub(crate) type RecordedSettings = BTreeMap<&'static str, Value>;
+/// The names of the cluster's pods on each lost Node.
+pub(crate) type LostHosts = BTreeMap<String, Vec<String>>;
+
+/// The checks that are due in a reconcile, and what they know from earlier ones.
+#[derive(Default)]
+pub(crate) struct Due {
+    /// Nodes, certificate, tokens and recovery file.
+    pub(crate) credentials: bool,
+    /// The archiver and the history reader.
+    pub(crate) archive: bool,
+    /// The schedule, the pruning watermark and `creto.admin`.
+    pub(crate) backups: bool,
+    pub(crate) ledger_search: bool,
+    /// `status.archive.destinations`, which may not be written yet.
+    pub(crate) destinations: Vec<Destination>,
+    /// The settings that `creto.admin` has.
+    pub(crate) recorded: RecordedSettings,
+}
+
+/// All input of the components' plan and status.
+pub(crate) struct Snapshot {
+    pub(crate) due: Due,
+    pub(crate) now: Timestamp,
+    /// The secret from which the plan derives new keys and nonces.
+    pub(crate) entropy: [u8; 32],
+    pub(crate) secrets: BTreeMap<String, Read<Option<Secret>>>,
+    /// The Secrets that this reconcile has failed to write, with the error.
+    pub(crate) unwritable: BTreeMap<String, String>,
+    pub(crate) objects: BTreeMap<Key, Read<Option<Value>>>,
+    pub(crate) pods: Option<Read<Vec<Pod>>>,
+    pub(crate) backups: Option<Read<Vec<CretoBackup>>>,
+    pub(crate) search: Option<Read<Option<ObservedJob>>>,
+    /// The responses of archivers and readers, by pod and path.
+    pub(crate) reports: BTreeMap<(String, &'static str), Read<Option<Value>>>,
+    pub(crate) gateways: Gateways,
+    pub(crate) lost_hosts: Option<LostHosts>,
+    pub(crate) schedule: ScheduleRuns,
+}
+
+/// The Jobs of the CronJob.
+#[derive(Default)]
+pub(crate) struct ScheduleRuns {
+    /// The newest first.
+    pub(crate) jobs: Vec<ObservedJob>,
+    /// Why the CronJob cannot create another one.
+    pub(crate) refusal: Option<String>,
+}
+
+/// The value of a read that has to have succeeded.
+pub(crate) fn require<T>(read: Option<&Read<T>>) -> Result<&T> {
+    read.context("an object was not read; retrying")?.as_ref().map_err(|error| anyhow!("{error}"))
+}
+
+impl Snapshot {
+    pub(crate) fn secret(&self, name: &str) -> Result<Option<&Secret>> {
+        require(self.secrets.get(name)).map(Option::as_ref)
+    }
+
+    pub(crate) fn object(&self, key: &Key) -> Result<Option<&Value>> {
+        require(self.objects.get(key)).map(Option::as_ref)
+    }
+
+    pub(crate) fn backups(&self) -> Result<&Vec<CretoBackup>> {
+        require(self.backups.as_ref())
+    }
+
+    /// The pods that have all of `labels`.
+    pub(crate) fn pods(&self, labels: &BTreeMap<String, String>) -> Result<Vec<&Pod>> {
+        let matches =
+            |pod: &&Pod| labels.iter().all(|(key, value)| pod.labels().get(key) == Some(value));
+        Ok(require(self.pods.as_ref())?.iter().filter(matches).collect())
+    }
+
+    /// The response of a running pod, which is `None` if its image has no such route.
+    pub(crate) fn report<T: DeserializeOwned>(
+        &self,
+        pod: &Pod,
+        path: &'static str,
+    ) -> Result<Option<T>> {
+        let response = require(self.reports.get(&(pod.name_any(), path)))?;
+        Ok(response.as_ref().map(T::deserialize).transpose()?)
+    }
+
+    /// A secret random value. Each `purpose` gets an independent one.
+    pub(crate) fn random(&self, purpose: &str) -> Hash {
+        Hash::of_bytes(&[&self.entropy, purpose.as_bytes()].concat())
+    }
+}
+
+/// The text under `key`, which is empty if the Secret or the key is missing.
+pub(crate) fn text(secret: Option<&Secret>, key: &str) -> String {
+    let value = secret.and_then(|secret| secret.data.as_ref()?.get(key));
+    value.map(|value| String::from_utf8_lossy(&value.0).into_owned()).unwrap_or_default()
+}
+
+pub(crate) fn running_ip(pod: &Pod) -> Option<IpAddr> {
+    let status = pod.status.as_ref().filter(|it| it.phase.as_deref() == Some("Running"))?;
+    status.pod_ip.as_ref()?.parse().ok()
+}
+
+/// All input of the plan for a restore.
+pub(crate) struct RestoreSnapshot {
+    pub(crate) now: Timestamp,
+    /// The seed for the Job's key, if it has none yet.
+    pub(crate) entropy: [u8; 32],
+    /// The future validators, each with the fingerprint of its key.
+    pub(crate) nodes: Vec<(Source, Hash)>,
+    /// What each of them has restored, if it responds.
+    pub(crate) responses: Vec<Option<Restored>>,
+    pub(crate) job: Option<ObservedJob>,
+    pub(crate) key: Option<Secret>,
+}

@@ -1,0 +1,196 @@
+//! The part of the status that is about the components.
+
+use super::{
+    archive, backups::Health, condition, credentials, find, lag::Lag, missed_backup, pruning, set,
+};
+use crate::{
+    cluster::{
+        Finding,
+        apply::components::Applied,
+        destinations,
+        notice::Notice,
+        plan::components::{
+            Component, Permanent, Plan,
+            ledger_search::{self, Phase},
+        },
+        snapshot::Snapshot,
+        validate::{Cluster, never_comes},
+    },
+    resources::backup::schedule,
+    text::shorten,
+    version,
+};
+use anyhow::{Result, ensure};
+use cretoai_crds::CretoClusterStatus;
+use k8s_openapi::jiff::Timestamp;
+
+const CHECKING: &str = "Checking";
+
+const OUTDATED: &str = "the key ring needs a node image of 0.3.0 or later: until then only the \
+                        current backup key decrypts, and history is not re-encrypted";
+
+/// The results of the last checks, which stand until the next ones are due.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Assessment {
+    pub(crate) health: Option<Health>,
+    /// Whether the check of the backups has to be retried.
+    pub(crate) failed: bool,
+    pub(crate) pruning: Option<Finding>,
+    pub(crate) lag: Option<Lag>,
+}
+
+/// Updates `last` with the checks that were due, and completes `status`. Returns an Event, if any.
+pub(crate) fn derive(
+    cluster: &Cluster,
+    snapshot: &Snapshot,
+    plan: &Plan,
+    applied: &Applied,
+    last: &mut Assessment,
+    status: &mut CretoClusterStatus,
+) -> Option<Notice> {
+    let (due, now, mut notice) = (&snapshot.due, snapshot.now, None);
+    earlier_ledger(cluster, plan, status, now);
+    if due.credentials {
+        credentials::derive(cluster, snapshot, plan, status);
+    }
+    if due.archive || cluster.continuous().is_none() {
+        last.lag = archive::assess(cluster, snapshot, plan, last.lag.as_ref());
+    }
+    let findings = last.lag.as_ref().map(Lag::findings).unwrap_or_default();
+    for (kind, finding) in
+        [condition::ARCHIVING, condition::WITNESSED, condition::HISTORY].into_iter().zip(findings)
+    {
+        set(status, kind, finding.map(|(value, reason, why)| (*value, *reason, shorten(why))), now);
+    }
+    if let Some(lag) = &last.lag {
+        status.archive = Some(lag.status.clone());
+    } else if due.archive
+        && plan.error(Component::Archiver).or(plan.error(Component::History)).is_none()
+    {
+        // The place stays until the archiver is gone, so that a failure is retried.
+        status.archive = status.archive.take().and_then(destinations::remembered);
+    }
+    if due.backups {
+        match backup_health(cluster, snapshot, plan) {
+            Ok(mut health) => {
+                if let Some((_, _, message)) = &mut health.finding {
+                    notice = check_image(cluster, plan.key_ids.len(), message);
+                }
+                last.pruning =
+                    pruning::finding(cluster, plan.error(Component::Watermark), &applied.pruning);
+                (last.failed, last.health) = (health.is_unhealthy(), Some(health));
+            }
+            Err(error) => {
+                let expire = |health: Health| health.unobserved(&error.to_string(), now);
+                (last.failed, last.health) = (true, last.health.take().map(expire));
+            }
+        }
+    }
+    if let Some(health) = last.health.clone() {
+        set(status, condition::BACKUP, health.finding, now);
+        set(status, condition::PRUNING, last.pruning.clone(), now);
+        status.last_backup = health.last;
+    }
+    notice
+}
+
+/// Fails after a transient error, which says nothing about the backups.
+fn backup_health(cluster: &Cluster, snapshot: &Snapshot, plan: &Plan) -> Result<Health> {
+    let mut refusals = Vec::new();
+    for (_, error) in plan.errors.iter().filter(|(of, _)| *of == Component::Schedule) {
+        ensure!(error.is::<Permanent>(), "{error:#}");
+        refusals.push(error.to_string());
+    }
+    refusals.extend(plan.error(Component::KeyRing));
+    let spec = cluster.spec.backup.as_ref();
+    let text = spec.and_then(|spec| spec.schedule.as_deref());
+    // The API server accepts such a schedule.
+    if let Some(text) =
+        text.filter(|text| spec.is_some_and(|spec| !spec.suspend) && never_comes(text))
+    {
+        refusals.push(format!("the time of spec.backup.schedule {text:?} never comes; correct it"));
+    }
+    let cron_job = text.and(snapshot.object(&schedule::key(cluster))?);
+    let health = missed_backup::assess(
+        cluster,
+        cron_job,
+        &snapshot.schedule,
+        snapshot.backups()?,
+        snapshot.now,
+    );
+    Ok(if refusals.is_empty() { health } else { health.without(&refusals) })
+}
+
+fn earlier_ledger(cluster: &Cluster, plan: &Plan, status: &mut CretoClusterStatus, now: Timestamp) {
+    let finding = match (ledger_search::phase(cluster, status), &cluster.spec.backup) {
+        (Phase::Suspended, _) => return,
+        (Phase::NotNeeded, _) | (_, None) => None,
+        (Phase::Done, Some(backup)) => Some(ledger_search::clear(backup)),
+        (Phase::ImageTooOld, _) => {
+            let why = "spec.backup.waitForRestore needs a node image of 0.4.0 or later";
+            Some(("Unknown", "WaitingForImage", why.to_owned()))
+        }
+        (phase, Some(backup)) => {
+            let error = plan.error(Component::LedgerSearch);
+            let result =
+                error.map(|why| ledger_search::failed(backup, &why)).or(plan.search_result.clone());
+            let has_last =
+                cluster.earlier_ledger().is_some_and(|last| last.reason != "WaitingForImage");
+            if result.is_none() && has_last && phase == Phase::Searching {
+                // The last result stands while the search is repeated.
+                return;
+            }
+            let why = format!("searching {} for an earlier ledger", backup.destination.place());
+            result.or(Some(("Unknown", CHECKING, why)))
+        }
+    };
+    set(status, condition::EARLIER_LEDGER, finding, now);
+}
+
+/// Whether a search has no result yet.
+#[must_use]
+pub fn is_searching(status: &CretoClusterStatus) -> bool {
+    find(&status.conditions, condition::EARLIER_LEDGER)
+        .is_some_and(|found| found.reason == CHECKING)
+}
+
+/// Adds a note to a condition's message if the ring has earlier keys that the node image ignores.
+/// Returns an Event unless the status has the note already.
+fn check_image(cluster: &Cluster, key_count: usize, message: &mut String) -> Option<Notice> {
+    if key_count < 2 || version::at_least(cluster.status.version.as_ref()?, (0, 3)) {
+        return None;
+    }
+    *message = format!("{message}; {OUTDATED}");
+    let is_new = !cluster.status.conditions.iter().any(|it| it.message.contains(OUTDATED));
+    is_new.then(|| Notice {
+        reason: "WaitingForImage",
+        action: "Backup",
+        note: OUTDATED.to_owned(),
+        warning: true,
+        related: None,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn earlier_keys_warn_once_of_an_old_image() {
+        for (version, keys, warns) in [
+            (Some("0.2.0"), 2, true),
+            (Some("0.2.0, 0.3.0"), 2, true),
+            (Some("0.2.0"), 1, false),
+            (Some("0.3.0"), 2, false),
+            (None, 2, false),
+        ] {
+            let mut cluster = crate::testing::cluster(serde_json::json!({ "replicas": 4 }));
+            cluster.status.version = version.map(str::to_owned);
+            let mut message = String::new();
+            assert_eq!(check_image(&cluster, keys, &mut message).is_some(), warns, "{version:?}");
+            let finding = Some(("True", "BackupVerified", message));
+            set(&mut cluster.status, condition::BACKUP, finding, Timestamp::UNIX_EPOCH);
+            assert_eq!(check_image(&cluster, keys, &mut String::new()), None);
+        }
+    }
+}

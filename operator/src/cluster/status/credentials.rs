@@ -1,0 +1,111 @@
+//! The conditions about Nodes, certificate, tokens and recovery file.
+//!
+//! One about the gateway is True only if every running gateway pod confirms it.
+
+use super::{Reason, condition, find, recovery_file, set};
+use crate::cluster::{
+    Finding,
+    plan::components::{Component, Plan, TokenFiles},
+    snapshot::{LostHosts, Snapshot},
+    validate::Cluster,
+};
+use cretoai_crds::{CretoClusterStatus, conditions::out_of_service_command};
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
+use serde_json::{Value, json};
+
+/// The kubelet refreshes a mounted Secret within two minutes.
+const DEADLINE: SignedDuration = SignedDuration::from_mins(5);
+
+/// A check is due when this changes. It has the conditions,
+/// so that an unwritten one is derived again.
+pub(crate) fn inputs(cluster: &Cluster, status: &CretoClusterStatus) -> Value {
+    let kinds = [
+        condition::CREDENTIALS,
+        condition::CERTIFICATE,
+        condition::RECOVERY_FILE,
+        condition::TOKENS,
+        condition::HOSTS,
+    ];
+    let found = kinds.map(|kind| find(&status.conditions, kind));
+    let participating = status.quorum.as_ref().map(|quorum| quorum.participating);
+    let spec = json!([cluster.generation, cluster.recovery_file, cluster.awaits_destination()]);
+    json!([spec, status.api, participating, found])
+}
+
+pub(super) fn derive(
+    cluster: &Cluster,
+    snapshot: &Snapshot,
+    plan: &Plan,
+    status: &mut CretoClusterStatus,
+) {
+    let (gateways, now) = (&snapshot.gateways, snapshot.now);
+    if let Some(lost) = &snapshot.lost_hosts {
+        set(status, condition::HOSTS, hosts(lost), now);
+    }
+    if cluster.awaits_destination() {
+        return;
+    }
+    let failure = |component| Some(("False", "ReconcileFailed", plan.error(component)?));
+    let certificate = failure(Component::Certificate).or_else(|| {
+        let tls = cluster.spec.api.as_ref()?.tls.as_ref()?;
+        Some(gateways.certificate(&tls.secret(&cluster.names.cluster), now))
+    });
+    let TokenFiles { sources, hashes, withholds_prefixes } = &plan.token_files;
+    let loaded = match gateways.credentials(sources, hashes) {
+        ("True", ..) if *withholds_prefixes => {
+            let why = "topicPrefixes needs a gateway image of 0.4.0 or later; until then those \
+                       clients have only their topics";
+            ("Unknown", "WaitingForImage", why.to_owned())
+        }
+        finding => check_deadline(finding, status, now),
+    };
+    let credentials = failure(Component::Clients).or(cluster.authenticates().then_some(loaded));
+    let recovery = recovery_file::check(cluster, snapshot, plan).unwrap_or_else(|error| {
+        let reason = if cluster.has_unsaved_key() { "KeyNotSaved" } else { "ReconcileFailed" };
+        Some(("Unknown", reason, format!("{error:#}")))
+    });
+    set(status, condition::CERTIFICATE, certificate, now);
+    set(status, condition::CREDENTIALS, credentials, now);
+    set(status, condition::TOKENS, gateways.retiring_tokens(), now);
+    set(status, condition::RECOVERY_FILE, recovery, now);
+}
+
+/// The condition HostsAvailable. It is present only while it is False.
+fn hosts(lost: &LostHosts) -> Option<Finding> {
+    let sentences = lost.iter().map(|(host, pods)| {
+        format!(
+            "Node {host} does not respond; start it, or if it is surely powered off, run `{}` to \
+             release {}",
+            out_of_service_command(host),
+            pods.join(", ")
+        )
+    });
+    let message = sentences.collect::<Vec<_>>().join("; ");
+    (!lost.is_empty()).then_some(("False", Reason::HostLost.as_str(), message))
+}
+
+/// A change that has not reached all gateways in time is a failure: a revoked token still works.
+fn check_deadline(finding: Finding, status: &CretoClusterStatus, now: Timestamp) -> Finding {
+    let before = find(&status.conditions, condition::CREDENTIALS);
+    let since = before.filter(|it| it.status == "False").map(|it| it.last_transition_time.0);
+    if finding.1 != "Propagating" || since.is_none_or(|it| now.duration_since(it) < DEADLINE) {
+        return finding;
+    }
+    let why =
+        "a gateway still admits the earlier callers; check spec.paused and the gateway's rollout";
+    ("False", "NotApplied", why.to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn revocation_that_does_not_propagate_becomes_a_failure() {
+        let (mut status, finding) =
+            (CretoClusterStatus::default(), ("False", "Propagating", String::new()));
+        set(&mut status, condition::CREDENTIALS, Some(finding.clone()), Timestamp::now());
+        let after = |delay| check_deadline(finding.clone(), &status, Timestamp::now() + delay).1;
+        assert_eq!((after(DEADLINE / 2), after(DEADLINE)), ("Propagating", "NotApplied"));
+    }
+}

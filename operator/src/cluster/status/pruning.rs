@@ -1,0 +1,60 @@
+//! The condition PruningBlocked, from the nodes' responses to the watermark.
+
+use crate::cluster::{Finding, plan::components::watermark, validate::Cluster};
+use cretoai_control::archiver::PruningStatus;
+
+/// `error` says why the watermark was not sent.
+pub(super) fn finding(
+    cluster: &Cluster,
+    error: Option<String>,
+    nodes: &[(String, PruningStatus)],
+) -> Option<Finding> {
+    if !watermark::is_required(cluster) {
+        return None;
+    }
+    if cluster.has_unsaved_key() {
+        let why = "nothing is pruned until `kubectl creto recovery-file` has saved the backup key";
+        return Some(("True", "KeyNotSaved", why.to_owned()));
+    }
+    if !cluster.nodes_support_watermarks() {
+        let why = "nothing is pruned until all nodes run the same image of 0.3.0 or later, because \
+                   spec.storage.records.requireArchived is in force";
+        return Some(("True", "WaitingForImage", why.to_owned()));
+    }
+    Some(error.map_or_else(|| judge(nodes), |error| ("Unknown", "NodesUnreachable", error)))
+}
+
+fn judge(nodes: &[(String, PruningStatus)]) -> Finding {
+    let blocked: Vec<&str> =
+        nodes.iter().filter(|it| it.1.blocked).map(|it| it.0.as_str()).collect();
+    if !blocked.is_empty() {
+        let why = format!(
+            "{} exceed spec.storage.records, but no verified backup has their oldest records; \
+             check BackupHealthy and ContinuousArchiving, or create a backup",
+            blocked.join(", ")
+        );
+        ("True", "NotArchived", why)
+    } else if nodes.is_empty() {
+        ("Unknown", "NodesUnreachable", "no node responded".to_owned())
+    } else if nodes.iter().all(|(_, node)| node.required) {
+        ("False", "AsExpected", "nodes prune only what a verified backup holds".to_owned())
+    } else {
+        ("Unknown", "RollingOut", "not all nodes have loaded requireArchived yet".to_owned())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn condition_is_false_only_if_every_response_confirms_the_guard() {
+        let node = |required, blocked| {
+            ("prod-0".to_owned(), PruningStatus { required, blocked, ..PruningStatus::default() })
+        };
+        assert_eq!(judge(&[node(true, false)]).0, "False");
+        assert_eq!(judge(&[node(true, false), node(true, true)]).0, "True");
+        assert_eq!(judge(&[node(true, false), node(false, false)]).0, "Unknown");
+        assert_eq!(judge(&[]).0, "Unknown");
+    }
+}

@@ -1,0 +1,159 @@
+//! The state of a Job, derived from the Job and its pods.
+
+use k8s_openapi::{
+    api::{
+        batch::v1::Job,
+        core::v1::{ContainerStateTerminated, ContainerStatus, Pod},
+    },
+    jiff::{SignedDuration, Timestamp},
+};
+use kube::ResourceExt;
+
+/// The label on a pod with the name of its Job.
+pub(crate) const JOB_NAME: &str = "batch.kubernetes.io/job-name";
+/// The container that does the work. Webhooks may add others, such as a service mesh's.
+pub(crate) const CONTAINER: &str = "backup";
+/// The same in the pods of the CronJob.
+pub(crate) const REQUEST_CONTAINER: &str = "request";
+/// A kubelet removes a pod within this time after its grace period.
+const TERMINATION_SLACK: SignedDuration = SignedDuration::from_mins(1);
+
+/// The state of a Job's work.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Run {
+    /// It is running or pending.
+    Active,
+    /// It succeeded, with this termination message.
+    Succeeded(String),
+    /// It failed, for this reason.
+    Failed(String),
+}
+
+/// A Job with its pods.
+#[derive(Clone, Debug)]
+pub(crate) struct ObservedJob {
+    pub(crate) job: Job,
+    pub(crate) pods: Vec<Pod>,
+    pub(crate) run: Run,
+    pub(crate) finished_at: Option<Timestamp>,
+    /// Why a pod is not created, does not start or does not terminate.
+    pub(crate) blocker: Option<String>,
+}
+
+impl ObservedJob {
+    /// Selects the pods of `job` among `pods`. Those of a deleted Job may have the same label.
+    pub(crate) fn new(job: Job, pods: &[Pod], now: Timestamp) -> Self {
+        let name = job.name_any();
+        let is_own = |pod: &&Pod| {
+            let mut jobs = pod.owner_references().iter().filter(|owner| owner.kind == "Job");
+            pod.labels().get(JOB_NAME) == Some(&name)
+                && jobs.all(|owner| Some(&owner.uid) == job.metadata.uid.as_ref())
+        };
+        let pods: Vec<Pod> = pods.iter().filter(is_own).cloned().collect();
+        let (run, finished_at) = outcome(&job, &pods).unwrap_or((Run::Active, None));
+        let stuck = pods.iter().find_map(|pod| stuck_terminating(&name, pod, now));
+        let blocker = stuck.or_else(|| pods.iter().find_map(start_failure));
+        Self { job, pods, run, finished_at, blocker }
+    }
+
+    pub(crate) fn annotation(&self, key: &str) -> Option<&String> {
+        self.job.annotations().get(key)
+    }
+
+    /// Whether the working container of a pod is running.
+    pub(crate) fn is_running(&self) -> bool {
+        self.pods
+            .iter()
+            .filter_map(worker)
+            .flat_map(|worker| &worker.state)
+            .any(|state| state.running.is_some())
+    }
+
+    /// The message of a pod that failed, unless another one has taken its place.
+    pub(crate) fn last_failure(&self) -> Option<String> {
+        last_message(&self.pods, false).filter(|_| !self.is_running())
+    }
+
+    /// Why the working container was last restarted.
+    pub(crate) fn last_restart(&self) -> Option<String> {
+        self.pods
+            .iter()
+            .find_map(|pod| worker(pod)?.last_state.as_ref()?.terminated.as_ref())
+            .map(message)
+    }
+}
+
+fn containers(pod: &Pod) -> impl Iterator<Item = &ContainerStatus> {
+    pod.status.iter().flat_map(|status| status.container_statuses.iter().flatten())
+}
+
+fn worker(pod: &Pod) -> Option<&ContainerStatus> {
+    containers(pod).find(|container| [CONTAINER, REQUEST_CONTAINER].contains(&&*container.name))
+}
+
+fn exit(pod: &Pod) -> Option<&ContainerStateTerminated> {
+    worker(pod)?.state.as_ref()?.terminated.as_ref()
+}
+
+fn message(exit: &ContainerStateTerminated) -> String {
+    exit.message.clone().or_else(|| exit.reason.clone()).unwrap_or_default()
+}
+
+fn last_message(pods: &[Pod], succeeded: bool) -> Option<String> {
+    pods.iter().filter_map(exit).rfind(|exit| (exit.exit_code == 0) == succeeded).map(message)
+}
+
+/// How and when the Job controller saw the Job finish.
+fn outcome(job: &Job, pods: &[Pod]) -> Option<(Run, Option<Timestamp>)> {
+    let conditions = job.status.as_ref()?.conditions.iter().flatten();
+    conditions.filter(|condition| condition.status == "True").find_map(|condition| {
+        let run = match condition.type_.as_str() {
+            "Complete" => Run::Succeeded(last_message(pods, true).unwrap_or_default()),
+            "Failed" => {
+                let why = last_message(pods, false).or_else(|| condition.message.clone());
+                Run::Failed(why.unwrap_or_else(|| "its pod said nothing".into()))
+            }
+            _ => return None,
+        };
+        Some((run, condition.last_transition_time.as_ref().map(|time| time.0)))
+    })
+}
+
+/// Whether a pod is still there long after its kubelet should have removed it.
+pub(crate) fn is_overdue(pod: &Pod, now: Timestamp) -> bool {
+    let due = pod.metadata.deletion_timestamp.as_ref();
+    due.is_some_and(|due| now.duration_since(due.0) > TERMINATION_SLACK)
+}
+
+/// How to go on if a pod of `job` that is being deleted stays, as on a host that is lost. The Job
+/// makes no other pod before this one has ended. It also holds this one by a finalizer, so that
+/// `--force` for the pod alone changes nothing.
+fn stuck_terminating(job: &str, pod: &Pod, now: Timestamp) -> Option<String> {
+    let host = pod.spec.as_ref()?.node_name.as_ref()?;
+    let is_late = is_overdue(pod, now) && exit(pod).is_none();
+    let name = pod.name_any();
+    is_late.then(|| {
+        format!(
+            "host {host} does not end pod {name}: if that host is lost and surely off, `kubectl \
+             delete job/{job} pod/{name} --force` lets others take their place"
+        )
+    })
+}
+
+/// Why a pod does not start: its image or a Secret is missing, or it cannot be scheduled.
+pub(crate) fn start_failure(pod: &Pod) -> Option<String> {
+    let status = pod.status.as_ref()?;
+    let waiting = status.container_statuses.iter().flatten().find_map(|container| {
+        let waiting = container.state.as_ref()?.waiting.as_ref()?;
+        let reason = waiting.reason.as_deref().filter(|reason| *reason != "ContainerCreating")?;
+        Some(format!("{reason}: {}", waiting.message.as_deref().unwrap_or("no reason given")))
+    });
+    let unscheduled = || {
+        let mut conditions = status.conditions.iter().flatten();
+        let condition = conditions
+            .find(|condition| condition.type_ == "PodScheduled" && condition.status == "False")?;
+        condition.message.clone()
+    };
+    let why = waiting.or_else(unscheduled)?;
+    Some(format!("pod {} does not start: {why}", pod.name_any()))
+}

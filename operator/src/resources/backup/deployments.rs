@@ -1,0 +1,203 @@
+//! The archiver and the history reader: `spec.backup.continuous`.
+//!
+//! The archiver's key lets it read certified records from the validators, and nothing else. The
+//! reader admits only the gateway, with which it shares a key that opens nothing at the validators.
+
+use super::{
+    Desired, desired,
+    environment::{anchoring_variables, attach_source, variables},
+    jobs::{JobBuilder, PLACE},
+    labels,
+};
+use crate::{
+    cluster::validate::Cluster,
+    names::{API_PORT, CONTROL_PORT, METRICS_PORT, Names, SEED_KEY},
+    resources::{
+        Key, Kind, gateway, metadata,
+        parts::{
+            all_pods, container_port, one_at_a_time, pods, policy, probe, selecting, spread,
+            variable, way_in,
+        },
+        pod::{Workload, annotate},
+    },
+};
+use cretoai_control::archiver::ARCHIVER_STATUS_PATH;
+use cretoai_crds::{Continuous, Destination, History};
+use cretoai_types::Hash;
+use k8s_openapi::api::{
+    apps::v1::{Deployment, DeploymentSpec},
+    core::v1::{EnvVar, PodTemplateSpec, SecretKeySelector, Service, ServicePort, ServiceSpec},
+};
+use kube::api::ObjectMeta;
+use std::{collections::BTreeMap, net::SocketAddr};
+
+/// Annotation on the archiver's pods: the fingerprint of their key.
+const READER: &str = "cretoai.io/reader";
+
+/// Annotation on pods: a digest of the Secrets and the CA that they read at startup.
+pub(crate) const INPUTS: &str = "cretoai.io/inputs";
+/// The status route of the history reader.
+pub(crate) const HISTORY_STATUS_PATH: &str = "/status";
+/// The archiver's route with the state of its anchors.
+pub(crate) const ANCHORS_STATUS_PATH: &str = "/status/anchors";
+
+type Labels = BTreeMap<String, String>;
+
+/// The labels of the pods of `component`: "archiver" or "history".
+pub(crate) fn selector(names: &Names, component: &str) -> Labels {
+    let mut labels = labels(names);
+    labels.insert("app.kubernetes.io/component".into(), component.into());
+    labels
+}
+
+pub(crate) fn archiver_keys(names: &Names) -> [Key; 3] {
+    [Kind::Deployment, Kind::NetworkPolicy, Kind::Service]
+        .map(|kind| Key { kind, name: names.archiver() })
+}
+
+pub(crate) fn history_keys(names: &Names) -> [Key; 4] {
+    [Kind::Service, Kind::Deployment, Kind::NetworkPolicy, Kind::PodDisruptionBudget]
+        .map(|kind| Key { kind, name: names.history() })
+}
+
+/// The keys of Secrets that [`INPUTS`] covers, sorted by Secret.
+pub(crate) fn secret_inputs(
+    cluster: &Cluster,
+    destination: &Destination,
+) -> Vec<SecretKeySelector> {
+    let extra = cluster.spec.backup.as_ref().map_or(&[][..], |backup| &backup.env);
+    let mut variables = variables(&cluster.names, destination, "", extra);
+    variables.extend(
+        cluster.continuous().iter().flat_map(|spec| &spec.anchoring).flat_map(anchoring_variables),
+    );
+    let mut sources: Vec<_> =
+        variables.into_iter().filter_map(|variable| variable.value_from?.secret_key_ref).collect();
+    sources.sort_by(|left, right| left.name.cmp(&right.name));
+    sources
+}
+
+fn deployment(
+    metadata: ObjectMeta,
+    selector: &Labels,
+    replicas: i32,
+    mut template: PodTemplateSpec,
+) -> Option<Deployment> {
+    let pod = template.spec.as_mut()?;
+    pod.restart_policy = Some("Always".into());
+    pod.topology_spread_constraints = Some(spread(selector));
+    pod.containers.first_mut()?.termination_message_policy = Some("FallbackToLogsOnError".into());
+    let (replicas, selector) = (Some(replicas), selecting(selector.clone()));
+    let spec = DeploymentSpec { replicas, selector, template, ..DeploymentSpec::default() };
+    Some(Deployment { metadata, spec: Some(spec), status: None })
+}
+
+fn service_spec(selector: &Labels, name: &str, port: u16) -> ServiceSpec {
+    let port = ServicePort { name: Some(name.into()), port: port.into(), ..ServicePort::default() };
+    ServiceSpec { selector: Some(selector.clone()), ports: Some(vec![port]), ..Default::default() }
+}
+
+/// The objects of an archiver whose key has the fingerprint `reader`, and that receives the
+/// history of `source`.
+pub(crate) fn archiver(
+    builder: &JobBuilder<'_>,
+    spec: &Continuous,
+    (reader, inputs): (Hash, Hash),
+    expiry: &[EnvVar],
+    source: Option<&Destination>,
+) -> [Desired; 3] {
+    let (cluster, names) = (builder.cluster, &builder.cluster.names);
+    let (name, selector) = (names.archiver(), selector(names, "archiver"));
+    let arguments = vec![
+        "archive".to_owned(),
+        format!("--node={}.{}.svc:{CONTROL_PORT}", names.headless(), names.namespace),
+        format!("--reader=/etc/key/{SEED_KEY}"),
+        format!("--cluster={}", names.chain()),
+        format!("--max-lag={}s", spec.max_lag_seconds),
+        format!("--listen={}", SocketAddr::new(builder.settings.listen_ip, METRICS_PORT)),
+    ];
+    let mut template = builder.pod(Workload::Archiver, selector.clone(), arguments, Some(&name));
+    annotate(&mut template, PLACE, builder.destination.place());
+    annotate(&mut template, READER, reader);
+    annotate(&mut template, INPUTS, inputs);
+    for container in template.spec.iter_mut().flat_map(|pod| &mut pod.containers) {
+        container.env.get_or_insert_default().extend(
+            spec.anchoring.iter().flat_map(anchoring_variables).chain(expiry.iter().cloned()),
+        );
+        container.ports = Some(vec![container_port("status", METRICS_PORT, "TCP")]);
+        container.liveness_probe = Some(probe(ARCHIVER_STATUS_PATH, 20, 10, 6));
+        let summaries = spec.history.as_ref().map(|_| variable("CRETO_SUMMARIES", "true"));
+        container.env.get_or_insert_default().extend(summaries);
+    }
+    if let Some(source) = source {
+        attach_source(&mut template, source);
+    }
+    let metadata = || metadata::owned(cluster, &name, selector.clone());
+    // Two archivers do no harm, so a rollout starts the new pod first.
+    let deployment = deployment(metadata(), &selector, i32::from(!cluster.hibernates()), template);
+    // The gateway reads the anchors through it.
+    let service = spec.anchoring.as_ref().map(|_| {
+        let spec = service_spec(&selector, "anchors", METRICS_PORT);
+        let spec = Some(ServiceSpec { cluster_ip: Some("None".into()), ..spec });
+        Service { metadata: metadata(), spec, status: None }
+    });
+    let ingress = vec![way_in(Some(all_pods()), METRICS_PORT, "TCP")];
+    [
+        desired(Kind::Deployment, &name, deployment),
+        desired(Kind::NetworkPolicy, &name, Some(policy(metadata(), selector.clone(), ingress))),
+        desired(Kind::Service, &name, service),
+    ]
+}
+
+/// The bucket with the reader's own identity, if it has one. That replaces the writer's entirely.
+pub(crate) fn history_destination(backups: &Destination, spec: &History) -> Destination {
+    let mut own = backups.clone();
+    if spec.credentials_secret.is_some() || spec.service_account_name.is_some() {
+        own.service_account_name.clone_from(&spec.service_account_name);
+        let s3 = own.s3.iter_mut().map(|it| &mut it.credentials_secret);
+        let azure = own.azure.iter_mut().map(|it| &mut it.access.credentials_secret);
+        let gcs = own.gcs.iter_mut().map(|it| &mut it.access.credentials_secret);
+        s3.chain(azure).chain(gcs).for_each(|it| it.clone_from(&spec.credentials_secret));
+    }
+    own
+}
+
+pub(crate) fn history(builder: &JobBuilder<'_>, spec: &History, inputs: Hash) -> [Desired; 4] {
+    let (cluster, names) = (builder.cluster, &builder.cluster.names);
+    let (name, selector) = (names.history(), selector(names, "history"));
+    let address = |port: u16| SocketAddr::new(builder.settings.listen_ip, port);
+    let arguments = vec![
+        "serve".to_owned(),
+        format!("--history-key=/etc/key/{SEED_KEY}"),
+        format!("--listen={}", address(API_PORT)),
+        format!("--metrics-listen={}", address(METRICS_PORT)),
+    ];
+    let mut template = builder.pod(Workload::History, selector.clone(), arguments, Some(&name));
+    annotate(&mut template, INPUTS, inputs);
+    for container in template.spec.iter_mut().flat_map(|pod| &mut pod.containers) {
+        container.ports = Some(vec![
+            container_port("history", API_PORT, "TCP"),
+            container_port("status", METRICS_PORT, "TCP"),
+        ]);
+        container.liveness_probe = Some(probe(HISTORY_STATUS_PATH, 20, 10, 6));
+        container.readiness_probe = Some(probe("/ready", 5, 5, 6));
+    }
+    let metadata = || metadata::owned(cluster, &name, selector.clone());
+    let replicas = if cluster.hibernates() { 0 } else { spec.replicas };
+    let deployment = deployment(metadata(), &selector, replicas, template);
+    let service = service_spec(&selector, "history", API_PORT);
+    let service = Service { metadata: metadata(), spec: Some(service), status: None };
+    let ingress = vec![
+        way_in(Some(pods(selecting(gateway::selector(names)))), API_PORT, "TCP"),
+        way_in(Some(all_pods()), METRICS_PORT, "TCP"),
+    ];
+    [
+        desired(Kind::NetworkPolicy, &name, Some(policy(metadata(), selector.clone(), ingress))),
+        desired(Kind::Deployment, &name, deployment),
+        desired(Kind::Service, &name, Some(service)),
+        desired(
+            Kind::PodDisruptionBudget,
+            &name,
+            Some(one_at_a_time(metadata(), selector.clone())),
+        ),
+    ]
+}

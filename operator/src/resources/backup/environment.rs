@@ -1,0 +1,165 @@
+//! The environment of a Job that accesses a destination.
+//!
+//! New settings are variables and not flags: a Job may run an older image, which ignores unknown
+//! variables and rejects unknown flags.
+
+use crate::{
+    names::Names,
+    resources::{
+        parts::{read_only, variable},
+        pod::annotate,
+    },
+};
+use cretoai_crds::{Anchoring, BackupVariable, Destination};
+use k8s_openapi::api::core::v1::{
+    ConfigMapVolumeSource, EnvVar, EnvVarSource, PodTemplateSpec, SecretKeySelector, Volume,
+};
+
+/// The variable, and the key of `encryptionSecret`, with the key that encrypts.
+pub(crate) const KEY: &str = "CRETO_BACKUP_KEY";
+
+/// The variable, and the key of the ring's Secret, with the keys that decrypt.
+pub(crate) const OLD_KEYS: &str = "CRETO_BACKUP_OLD_KEYS";
+
+/// Annotation on the archiver's pods: the place whose history they receive.
+pub(crate) const SOURCE: &str = "cretoai.io/source";
+const SOURCE_CA_DIRECTORY: &str = "/etc/source-ca";
+const ANCHOR_KEY: &str = "CRETO_ANCHOR_KEY";
+
+/// The directory where the destination's `caConfigMap` is mounted.
+pub(crate) const CA_DIRECTORY: &str = "/etc/ca";
+
+pub(crate) fn from_secret(name: &str, secret: &str, key: &str, optional: bool) -> EnvVar {
+    let key = SecretKeySelector { name: secret.into(), key: key.into(), optional: Some(optional) };
+    let source = EnvVarSource { secret_key_ref: Some(key), ..EnvVarSource::default() };
+    EnvVar { name: name.into(), value: None, value_from: Some(source) }
+}
+
+/// The variables for `destination`, and those of `extra` that do not collide with them.
+pub(crate) fn variables(
+    names: &Names,
+    destination: &Destination,
+    chain_id: &str,
+    extra: &[BackupVariable],
+) -> Vec<EnvVar> {
+    let (store, s3) = (destination.store(), destination.s3.as_ref());
+    let keys = destination.credential_keys();
+    let mut variables = Vec::new();
+    if let Some(secret) = store.credentials_secret {
+        variables
+            .extend(keys.iter().map(|(key, optional)| from_secret(key, secret, key, *optional)));
+    }
+    if let Some(secret) = &destination.encryption_secret {
+        variables.push(from_secret(KEY, secret, KEY, false));
+        variables.push(from_secret(OLD_KEYS, &names.key_ring(), OLD_KEYS, true));
+    }
+    let ca = format!("{CA_DIRECTORY}/ca.crt");
+    let flag = |is_set: bool| is_set.then_some("true");
+    let values = [
+        ("CRETO_CHAIN_ID", Some(chain_id)),
+        ("CRETO_BACKUP_BUCKET", Some(store.bucket.as_str())),
+        ("CRETO_BACKUP_PREFIX", store.prefix),
+        ("CRETO_BACKUP_ENDPOINT", store.endpoint),
+        ("CRETO_BACKUP_REGION", s3.map(|s3| s3.region.as_str())),
+        ("CRETO_BACKUP_CA", store.ca_config_map.map(|_| ca.as_str())),
+        ("CRETO_BACKUP_VIRTUAL_HOSTED", flag(s3.is_some_and(|s3| s3.virtual_hosted))),
+        ("CRETO_BACKUP_KMS_KEY", s3.and_then(|s3| s3.kms_key_id.as_deref())),
+        ("CRETO_BACKUP_INSTANCE_METADATA", flag(destination.instance_metadata == Some(true))),
+        ("AZURE_STORAGE_ACCOUNT", destination.azure.as_ref().map(|azure| azure.account.as_str())),
+    ];
+    variables.extend(values.into_iter().filter_map(|(name, value)| Some(variable(name, value?))));
+    for BackupVariable { name, value, value_from } in extra {
+        if variables.iter().all(|set| set.name != *name) {
+            variables.push(match value_from.as_ref().map(|source| &source.secret_key_ref) {
+                Some(secret) => from_secret(name, &secret.name, &secret.key, false),
+                None => variable(name, value.clone().unwrap_or_default()),
+            });
+        }
+    }
+    variables
+}
+
+/// An older image ignores these, and a missing Secret does not keep the pod from archiving.
+pub(crate) fn anchoring_variables(spec: &Anchoring) -> Vec<EnvVar> {
+    let witnesses: Vec<_> =
+        spec.witnesses.iter().map(|it| format!("{} {}", it.key.trim(), it.url)).collect();
+    let mut variables = vec![
+        variable("CRETO_WITNESSES", witnesses.join("\n")),
+        from_secret(ANCHOR_KEY, &spec.key_secret, ANCHOR_KEY, true),
+    ];
+    variables.extend(spec.take_over_from.iter().map(|it| variable("CRETO_TAKE_OVER_FROM", it)));
+    let number = spec.origin_number.map(|number| number.to_string());
+    variables.extend(number.map(|number| variable("CRETO_ORIGIN_NUMBER", number)));
+    variables
+}
+
+/// Makes an archiver's pod receive the history of `source`. The pod also starts if the Secret or the
+/// CA of that destination is gone. Variables of `spec.backup.env` take precedence.
+pub(crate) fn attach_source(template: &mut PodTemplateSpec, source: &Destination) {
+    annotate(template, SOURCE, source.place());
+    let (store, s3) = (source.store(), source.s3.as_ref());
+    let ca = store.ca_config_map.map(|_| format!("{SOURCE_CA_DIRECTORY}/ca.crt"));
+    let is_virtual_hosted = s3.is_some_and(|s3| s3.virtual_hosted).to_string();
+    let uses_metadata = (source.instance_metadata == Some(true)).to_string();
+    let settings = [
+        ("BUCKET", Some(store.bucket.as_str())),
+        ("PREFIX", store.prefix),
+        ("ENDPOINT", store.endpoint),
+        ("REGION", s3.map(|s3| s3.region.as_str())),
+        ("CA", ca.as_deref()),
+        ("VIRTUAL_HOSTED", Some(is_virtual_hosted.as_str())),
+        ("CRETO_BACKUP_INSTANCE_METADATA", Some(uses_metadata.as_str())),
+    ];
+    let name = |setting: &str| format!("CRETO_FROM_{setting}");
+    // An empty variable keeps the present destination's value from being inherited.
+    let mut variables = Vec::from(settings.map(|(setting, value)| EnvVar {
+        name: name(setting),
+        value: value.map(str::to_owned),
+        value_from: None,
+    }));
+    let account = source.azure.as_ref().map(|azure| azure.account.as_str());
+    variables.extend(account.map(|account| variable(&name("AZURE_STORAGE_ACCOUNT"), account)));
+    if let Some(secret) = store.credentials_secret {
+        let keys = source.credential_keys().iter();
+        variables.extend(keys.map(|(key, _)| from_secret(&name(key), secret, key, true)));
+    }
+    let Some(pod) = &mut template.spec else { return };
+    if let Some(name) = store.ca_config_map {
+        let ca =
+            ConfigMapVolumeSource { name: name.into(), optional: Some(true), ..Default::default() };
+        let volume = Volume { name: "source-ca".into(), config_map: Some(ca), ..Volume::default() };
+        pod.volumes.get_or_insert_default().push(volume);
+    }
+    for container in &mut pod.containers {
+        let env = container.env.get_or_insert_default();
+        variables.retain(|variable| env.iter().all(|set| set.name != variable.name));
+        env.append(&mut variables);
+        let mount = ca.as_ref().map(|_| read_only("source-ca", SOURCE_CA_DIRECTORY));
+        container.volume_mounts.get_or_insert_default().extend(mount);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn pod_inherits_no_setting_and_starts_without_the_earlier_secret() {
+        let s3 = json!({ "bucket": "old", "credentialsSecret": "gone", "caConfigMap": "ca" });
+        let own = json!({ "name": "CRETO_FROM_AWS_SESSION_TOKEN", "value": "from the spec" });
+        let pod = json!({ "spec": { "containers": [{ "name": "backup", "env": [own] }] } });
+        let mut template = serde_json::from_value(pod).unwrap();
+        attach_source(&mut template, &serde_json::from_value(json!({ "s3": s3 })).unwrap());
+        let pod = &json!(template)["spec"];
+        let env = pod["containers"][0]["env"].as_array().unwrap();
+        let named = |name: &str| Vec::from_iter(env.iter().filter(|set| set["name"] == name));
+        assert_eq!(named("CRETO_FROM_PREFIX"), [&json!({ "name": "CRETO_FROM_PREFIX" })]);
+        assert_eq!(named("CRETO_FROM_AWS_SESSION_TOKEN"), [&own]);
+        let key = &named("CRETO_FROM_AWS_ACCESS_KEY_ID")[0]["valueFrom"]["secretKeyRef"];
+        assert_eq!((&key["name"], &key["optional"]), (&json!("gone"), &json!(true)));
+        assert_eq!(pod["volumes"][0]["configMap"]["optional"], true);
+    }
+}

@@ -1,0 +1,44 @@
+//! The objects that `spec.backup` and `spec.bootstrap` need.
+
+pub(crate) mod deployments;
+pub(crate) mod environment;
+pub(crate) mod jobs;
+pub(crate) mod schedule;
+
+use super::{Key, Kind};
+use crate::{
+    cluster::validate::{Cluster, Settings},
+    names::Names,
+};
+use serde::Serialize;
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+
+/// The label `app.kubernetes.io/name` of the pods that make and verify backups.
+pub const BACKUP: &str = "cretoai-backup";
+
+/// The program in the nodes' image.
+const PROGRAM: &str = "/usr/bin/cretoai-backup";
+
+/// Labels of the objects of a cluster's backups. They do not select the nodes' pods.
+fn labels(names: &Names) -> BTreeMap<String, String> {
+    let mut labels = names.labels();
+    labels.insert("app.kubernetes.io/name".into(), BACKUP.into());
+    labels
+}
+
+/// The image that all nodes ran last. A newer one in the spec may not even exist.
+pub(crate) fn image<'a>(cluster: &'a Cluster, settings: &'a Settings) -> &'a str {
+    cluster.status.image.as_ref().or(cluster.spec.image.as_ref()).unwrap_or(&settings.node_image)
+}
+
+/// The desired state of an object.
+pub(crate) struct Desired {
+    pub(crate) key: Key,
+    /// `None` if it should not exist.
+    pub(crate) object: Option<Value>,
+}
+
+fn desired(kind: Kind, name: &str, object: Option<impl Serialize>) -> Desired {
+    Desired { key: Key { kind, name: name.into() }, object: object.map(|object| json!(object)) }
+}

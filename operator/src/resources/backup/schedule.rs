@@ -1,0 +1,185 @@
+//! The objects of a cluster with `spec.backup`: pure functions from the validated cluster.
+//!
+//! The rule: the CronJob's pod may create CretoBackups in its namespace, and nothing else.
+
+use super::{BACKUP, Desired, PROGRAM, desired, jobs::resources, labels};
+use crate::{
+    cluster::validate::{self, Cluster, Settings},
+    job::REQUEST_CONTAINER,
+    names::{CLUSTER, CONTROL_PORT},
+    resources::{
+        Key, Kind, metadata,
+        parts::{field, pods, policy, selecting, way_in},
+        pod::{self, Workload},
+    },
+};
+use cretoai_crds::Backup;
+use cronexpr::MakeTimestamp;
+use k8s_openapi::{
+    api::{
+        batch::v1::{CronJob, CronJobSpec, JobSpec, JobTemplateSpec},
+        core::v1::{Container, PodSpec, ServiceAccount},
+        networking::v1::NetworkPolicy,
+        rbac::v1::{PolicyRule, Role, RoleBinding, RoleRef, Subject},
+    },
+    apimachinery::pkg::apis::meta::v1::ObjectMeta,
+    jiff::{SignedDuration, Timestamp},
+};
+use serde_json::Value;
+
+/// How long a Job may take to ask for a backup. One whose pod never begins, because its image was
+/// misspelt when it was made, would otherwise stay, and no other Job begins beside it.
+const LIMIT_SECONDS: i64 = 1800;
+
+/// The UTC offsets of all time zones, in quarter hours. The zone in which a CronJob runs is not
+/// always known to the operator.
+const OFFSETS: std::ops::RangeInclusive<i64> = -48..=56;
+
+/// The name of the CronJob and of what belongs to it.
+#[must_use]
+pub fn name(cluster: &Cluster) -> String {
+    format!("{}-backup", cluster.names.cluster)
+}
+
+/// The key of the CronJob.
+pub(crate) fn key(cluster: &Cluster) -> Key {
+    Key { kind: Kind::CronJob, name: name(cluster) }
+}
+
+/// The objects for the backups of `cluster`, with `image` as that of its nodes.
+#[must_use]
+pub fn objects(cluster: &Cluster, settings: &Settings, image: &str) -> Vec<Desired> {
+    let backup = cluster.spec.backup.as_ref();
+    let schedule = backup.and_then(|backup| Some((backup, backup.schedule.as_deref()?)));
+    let (name, names) = (name(cluster), &cluster.names);
+    let metadata = || metadata::owned(cluster, &name, labels(names));
+    let scheduled = schedule.is_some();
+    // A restore speaks to port 9000, too.
+    let speaks = backup.is_some() || cluster.spec.bootstrap.is_some();
+    let account = || ServiceAccount {
+        metadata: metadata(),
+        automount_service_account_token: Some(false),
+        ..ServiceAccount::default()
+    };
+    let role = || Role {
+        metadata: metadata(),
+        rules: Some(vec![PolicyRule {
+            api_groups: Some(vec!["cretoai.io".into()]),
+            resources: Some(vec!["cretobackups".into()]),
+            verbs: vec!["create".into()],
+            ..PolicyRule::default()
+        }]),
+    };
+    let binding = || RoleBinding {
+        metadata: metadata(),
+        role_ref: RoleRef {
+            api_group: "rbac.authorization.k8s.io".into(),
+            kind: "Role".into(),
+            name: name.clone(),
+        },
+        subjects: Some(vec![Subject {
+            kind: "ServiceAccount".into(),
+            name: name.clone(),
+            namespace: Some(names.namespace.clone()),
+            api_group: None,
+        }]),
+    };
+    vec![
+        desired(Kind::ServiceAccount, &name, scheduled.then(account)),
+        desired(Kind::Role, &name, scheduled.then(role)),
+        desired(Kind::RoleBinding, &name, scheduled.then(binding)),
+        desired(Kind::NetworkPolicy, &name, speaks.then(|| way_to_archives(cluster, metadata()))),
+        desired(
+            Kind::CronJob,
+            &name,
+            schedule.map(|(backup, schedule)| CronJob {
+                metadata: metadata(),
+                spec: Some(cron_job(cluster, settings, image, backup, schedule)),
+                status: None,
+            }),
+        ),
+    ]
+}
+
+/// The time by which the first scheduled backup after the `verified` one is due, in any time zone.
+/// Without a verified backup it counts from the CronJob's creation. Later runs of the schedule
+/// never postpone it.
+#[must_use]
+pub fn due(cron_job: &Value, verified: Option<Timestamp>) -> Option<Timestamp> {
+    let text = |pointer: &str| cron_job.pointer(pointer)?.as_str();
+    let since = verified.or_else(|| text("/metadata/creationTimestamp")?.parse().ok())?;
+    let started = text("/status/lastScheduleTime").and_then(|time| time.parse::<Timestamp>().ok());
+    let next = || -> Option<Timestamp> {
+        let schedule = text("/spec/schedule")?.trim();
+        if let Some(interval) = schedule.strip_prefix("@every ") {
+            return since.checked_add(interval.parse::<SignedDuration>().ok()?).ok();
+        }
+        let schedule = validate::schedule(schedule).ok()?;
+        let in_zone = |quarters: i64| {
+            let offset = quarters * 15 * 60;
+            let local = MakeTimestamp::from_second(since.as_second() + offset).ok()?;
+            Some(schedule.find_next(local).ok()?.timestamp().as_second() - offset)
+        };
+        Timestamp::from_second(OFFSETS.filter_map(in_zone).max()?).ok()
+    };
+    started.filter(|started| *started > since).into_iter().chain(next()).min()
+}
+
+/// Lets readers of the archive reach port 9000, as another policy does for the operator.
+fn way_to_archives(cluster: &Cluster, metadata: ObjectMeta) -> NetworkPolicy {
+    let readers = [("app.kubernetes.io/name", BACKUP), (CLUSTER, cluster.names.cluster.as_str())];
+    let readers = readers.map(|(key, value)| (key.to_string(), value.to_string()));
+    let way = way_in(Some(pods(selecting(readers.into()))), CONTROL_PORT, "TCP");
+    policy(metadata, cluster.names.selector(), vec![way])
+}
+
+fn cron_job(
+    cluster: &Cluster,
+    settings: &Settings,
+    image: &str,
+    backup: &Backup,
+    schedule: &str,
+) -> CronJobSpec {
+    let cluster_name = cluster.names.cluster.as_str();
+    let container = Container {
+        name: REQUEST_CONTAINER.into(),
+        image: Some(image.into()),
+        command: Some(vec![PROGRAM.into()]),
+        // The name of a scheduled Job is new for each run, and the same for each try of it. A person
+        // may take the same name again, so the program also gets the Job's uid.
+        args: Some(
+            ["request", "--cluster", cluster_name, "--name", "$(JOB)"].map(String::from).into(),
+        ),
+        env: Some(vec![
+            field("JOB", "metadata.labels['batch.kubernetes.io/job-name']"),
+            field("JOB_UID", "metadata.labels['batch.kubernetes.io/controller-uid']"),
+        ]),
+        termination_message_policy: Some("FallbackToLogsOnError".into()),
+        resources: Some(resources(cluster, "10m", "32Mi")),
+        ..Container::default()
+    };
+    let pod = PodSpec {
+        restart_policy: Some("OnFailure".into()),
+        service_account_name: Some(name(cluster)),
+        automount_service_account_token: Some(true),
+        containers: vec![container],
+        ..PodSpec::default()
+    };
+    let job = JobSpec {
+        backoff_limit: Some(6),
+        active_deadline_seconds: Some(LIMIT_SECONDS),
+        template: pod::template(cluster, settings, Workload::Job, labels(&cluster.names), pod),
+        ..JobSpec::default()
+    };
+    CronJobSpec {
+        schedule: crate::schedule::for_cron_job(schedule),
+        time_zone: Some(backup.time_zone.clone().unwrap_or_else(|| "Etc/UTC".into())),
+        suspend: Some(backup.suspend || cluster.spec.paused || cluster.spec.hibernate),
+        concurrency_policy: Some("Forbid".into()),
+        // A backup that could not be asked for within an hour is the next one's business.
+        starting_deadline_seconds: Some(3600),
+        successful_jobs_history_limit: Some(1),
+        failed_jobs_history_limit: Some(1),
+        job_template: JobTemplateSpec { metadata: None, spec: Some(job) },
+    }
+}

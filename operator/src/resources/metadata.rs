@@ -1,0 +1,39 @@
+//! The metadata of every object and template that the operator creates.
+
+use super::parts::{filled, owner};
+use crate::{cluster::validate::Cluster, names::retained_annotations};
+use kube::api::ObjectMeta;
+use std::collections::BTreeMap;
+
+type Map = BTreeMap<String, String>;
+
+/// The metadata of a template. That of all objects derives from it.
+pub(crate) fn template(_: &Cluster, labels: Map, annotations: Map) -> ObjectMeta {
+    ObjectMeta {
+        labels: filled(&labels),
+        annotations: filled(&annotations),
+        ..ObjectMeta::default()
+    }
+}
+
+/// The metadata of an object without an owner.
+pub(crate) fn named(cluster: &Cluster, name: &str, labels: Map, annotations: Map) -> ObjectMeta {
+    ObjectMeta {
+        name: Some(name.into()),
+        namespace: Some(cluster.names.namespace.clone()),
+        ..template(cluster, labels, annotations)
+    }
+}
+
+/// The metadata of an object that is deleted with the CretoCluster.
+pub(crate) fn owned(cluster: &Cluster, name: &str, labels: Map) -> ObjectMeta {
+    ObjectMeta {
+        owner_references: Some(vec![owner(cluster)]),
+        ..named(cluster, name, labels, Map::new())
+    }
+}
+
+/// The metadata of an object that outlives the CretoCluster.
+pub(crate) fn retained(cluster: &Cluster, name: &str) -> ObjectMeta {
+    named(cluster, name, cluster.names.retained_labels(), retained_annotations())
+}

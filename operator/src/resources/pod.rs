@@ -1,0 +1,112 @@
+//! The pod template of every workload. Each meets the restricted Pod Security Standard.
+
+use super::{metadata, parts::filled};
+use crate::{
+    cluster::validate::{Cluster, Settings},
+    names::NODE_USER,
+};
+use k8s_openapi::api::core::v1::{
+    Capabilities, LocalObjectReference, PodSecurityContext, PodSpec, PodTemplateSpec,
+    SeccompProfile, SecurityContext, Toleration,
+};
+use std::collections::BTreeMap;
+
+/// What a pod runs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Workload {
+    Validator,
+    Gateway,
+    Archiver,
+    History,
+    Job,
+}
+
+/// Completes `pod`, which has its containers and volumes, with metadata, security and placement.
+pub(super) fn template(
+    cluster: &Cluster,
+    settings: &Settings,
+    workload: Workload,
+    labels: BTreeMap<String, String>,
+    mut pod: PodSpec,
+) -> PodTemplateSpec {
+    let (common, is_validator) = (&cluster.spec.pod_template, workload == Workload::Validator);
+    for container in &mut pod.containers {
+        container.image_pull_policy = Some(cluster.spec.image_pull_policy.as_str().into());
+        container.security_context = Some(container_security());
+    }
+    pod.automount_service_account_token.get_or_insert(false);
+    pod.enable_service_links = Some(false);
+    pod.security_context = Some(PodSecurityContext {
+        fs_group_change_policy: is_validator.then(|| "OnRootMismatch".into()),
+        ..pod_security(settings)
+    });
+    let pull_secrets = common.image_pull_secrets.iter().cloned();
+    pod.image_pull_secrets =
+        filled(&pull_secrets.map(|name| LocalObjectReference { name }).collect());
+    pod.affinity = cluster.spec.affinity.clone().filter(|_| is_validator);
+    pod.node_selector = filled(&common.node_selector);
+    pod.priority_class_name =
+        common.priority_class_name.clone().filter(|_| workload != Workload::Job);
+    let tolerations = &common.tolerations;
+    pod.tolerations = match workload {
+        Workload::Validator | Workload::Job => filled(tolerations),
+        _ => Some(stateless_tolerations(tolerations)),
+    };
+    let labels = common.labels.clone().into_iter().chain(labels).collect();
+    let metadata = metadata::template(cluster, labels, common.annotations.clone());
+    PodTemplateSpec { metadata: Some(metadata), spec: Some(pod) }
+}
+
+/// Adds an annotation to the pods, so that a change of `value` replaces them.
+pub(super) fn annotate(template: &mut PodTemplateSpec, key: &str, value: impl ToString) {
+    let metadata = template.metadata.get_or_insert_default();
+    metadata.annotations.get_or_insert_default().insert(key.into(), value.to_string());
+}
+
+/// The spec's tolerations for a pod without a volume. Unless they say otherwise, the pod is evicted
+/// 30 s after its Node is tainted as lost, instead of Kubernetes' five minutes.
+fn stateless_tolerations(own: &[Toleration]) -> Vec<Toleration> {
+    let is_tolerated = |taint: &&str| {
+        own.iter().any(|toleration| {
+            toleration.key.as_deref().is_none_or(|key| key.is_empty() || key == *taint)
+                && matches!(toleration.effect.as_deref(), None | Some("" | "NoExecute"))
+        })
+    };
+    let taints = ["node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable"];
+    let added = taints.into_iter().filter(|taint| !is_tolerated(taint)).map(|taint| Toleration {
+        key: Some(taint.into()),
+        operator: Some("Exists".into()),
+        effect: Some("NoExecute".into()),
+        toleration_seconds: Some(30),
+        value: None,
+    });
+    own.iter().cloned().chain(added).collect()
+}
+
+/// The security context of a pod. The kubelet gives the volumes to the pod's group, whether the
+/// operator or the platform chose it.
+pub(super) fn pod_security(settings: &Settings) -> PodSecurityContext {
+    let user = (!settings.platform_users).then_some(NODE_USER);
+    PodSecurityContext {
+        run_as_non_root: Some(true),
+        run_as_user: user,
+        run_as_group: user,
+        fs_group: user,
+        seccomp_profile: Some(SeccompProfile {
+            type_: "RuntimeDefault".into(),
+            ..SeccompProfile::default()
+        }),
+        ..PodSecurityContext::default()
+    }
+}
+
+/// The security context of a container.
+fn container_security() -> SecurityContext {
+    SecurityContext {
+        allow_privilege_escalation: Some(false),
+        read_only_root_filesystem: Some(true),
+        run_as_non_root: Some(true),
+        capabilities: Some(Capabilities { add: None, drop: Some(vec!["ALL".into()]) }),
+        ..SecurityContext::default()
+    }
+}
