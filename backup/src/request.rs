@@ -69,13 +69,18 @@ async fn create(
     cluster: &str,
     name: &str,
 ) -> Result<bool, BackupError> {
+    let wrong = |why: String| BackupError::Kubernetes(format!("CretoBackup {name}: {why}"));
+    // The cluster's `spec.inheritedMetadata`, which an admission policy may require.
+    let inherited = std::env::var("CRETO_BACKUP_METADATA").unwrap_or_else(|_| "{}".into());
+    let mut metadata: serde_json::Map<String, Value> = serde_json::from_str(&inherited)
+        .map_err(|error| wrong(format!("CRETO_BACKUP_METADATA: {error}")))?;
+    metadata.insert("name".into(), name.into());
     let backup = json!({
         "apiVersion": "cretoai.io/v1alpha1",
         "kind": "CretoBackup",
-        "metadata": { "name": name },
+        "metadata": metadata,
         "spec": { "cluster": cluster },
     });
-    let wrong = |why: String| BackupError::Kubernetes(format!("CretoBackup {name}: {why}"));
     let request = Request::builder()
         .method(Method::POST)
         .uri(uri)

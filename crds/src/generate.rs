@@ -16,6 +16,12 @@ const QUANTITY: &str = concat!(
     r"(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$"
 );
 
+/// Keeps Argo CD and Flux from deleting a definition, which would delete every ledger.
+const NEVER_PRUNE: [(&str, &str); 2] = [
+    ("argocd.argoproj.io/sync-options", "Prune=false,Delete=false"),
+    ("kustomize.toolkit.fluxcd.io/prune", "disabled"),
+];
+
 const HEADER: &str = "# Generated from crds/src by `make crds`. Do not edit.\n";
 
 /// The CustomResourceDefinition of CretoCluster.
@@ -31,9 +37,15 @@ pub fn crd() -> Result<CustomResourceDefinition> {
     let spec = crd
         .pointer_mut("/spec/versions/0/schema/openAPIV3Schema/properties/spec/properties")
         .context("the CRD has no spec")?;
-    for kubernetes_type in
-        ["/affinity", "/topologySpreadConstraints", "/podTemplate/properties/tolerations"]
-    {
+    for kubernetes_type in [
+        "/affinity",
+        "/topologySpreadConstraints",
+        "/podTemplate/properties/tolerations",
+        "/placement/properties/gateway/properties/tolerations",
+        "/placement/properties/archiver/properties/tolerations",
+        "/placement/properties/history/properties/tolerations",
+        "/placement/properties/jobs/properties/tolerations",
+    ] {
         let schema = spec
             .pointer_mut(kubernetes_type)
             .with_context(|| format!("the CRD lacks {kubernetes_type}"))?;
@@ -118,7 +130,9 @@ fn drop_descriptions(schema: &mut Value) {
 /// If a file is larger than [`MAX_YAML_BYTES`], or if Helm would take part of it for a template.
 pub fn files() -> Result<Vec<(String, String)>> {
     let mut files = Vec::new();
-    for crd in [crd()?, backup_crd()?] {
+    for mut crd in [crd()?, backup_crd()?] {
+        let annotations = crd.metadata.annotations.get_or_insert_default();
+        annotations.extend(NEVER_PRUNE.map(|(key, value)| (key.into(), value.into())));
         let name = format!("{}.yaml", crd.spec.names.plural);
         files.push((format!("crds/yaml/{name}"), to_yaml(&crd)?));
         let yaml = chart_yaml(crd)?;

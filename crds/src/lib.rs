@@ -21,6 +21,7 @@ mod generate;
 mod history;
 mod members;
 pub mod ownership;
+mod platform;
 pub mod recovery_file;
 mod resources;
 mod rules;
@@ -45,6 +46,7 @@ pub use gateway::{
 pub use generate::{MAX_YAML_BYTES, backup_crd, crd, files};
 pub use history::History;
 pub use members::{ExternalMember, Members};
+pub use platform::{INHERITED_KEYS, InheritedMetadata, Placement, Placements};
 pub use resources::{GatewayResources, Resources};
 pub use spec::{
     AutoExpand, Byzantine, Consensus, CretoCluster, CretoClusterSpec, ImagePullPolicy, KeptRecords,
@@ -62,3 +64,6 @@ pub const PROTOCOL_VERSION: &str = "cretoai.io/protocol-version";
 /// The annotation of a node's pod that lets it rejoin from a snapshot. Its value is the node's
 /// newest sequence, so it has no effect once the node has moved on.
 pub const REJOIN_AT: &str = "cretoai.io/rejoin-at";
+
+/// The loopback port of `cretoai-operator relay`.
+pub const RELAY_PORT: u16 = 3128;

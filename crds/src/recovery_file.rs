@@ -29,13 +29,14 @@ const SETTINGS: &str = "settings";
 
 /// The fields of the spec that only size, place, schedule or tune the cluster. A restore with older
 /// values loses no record and locks out no client.
-const TUNING: [&str; 27] = [
+const TUNING: [&str; 28] = [
     "/replicas",
     "/imagePullPolicy",
     "/resources",
     "/affinity",
     "/topologySpreadConstraints",
     "/podTemplate",
+    "/placement",
     "/storage/size",
     "/storage/autoExpand",
     "/remediation",

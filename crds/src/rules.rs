@@ -77,3 +77,25 @@ pub(crate) fn memory(field: &str) -> Rule {
         &format!("{field}.memory is less than 1M ('m' means milli); add a unit, such as 512Mi"),
     )
 }
+
+/// The rule for further labels in `field`.
+pub(crate) fn labels(field: &str) -> Rule {
+    Rule::new(
+        "self.all(key, !key.startsWith('cretoai.io/') && !(key in ['app.kubernetes.io/name', \
+         'app.kubernetes.io/instance', 'app.kubernetes.io/component', \
+         'app.kubernetes.io/managed-by']))",
+    )
+    .message(
+        format!(
+            "{field} must not have cretoai.io/* or app.kubernetes.io/name, instance, component or \
+         managed-by, which the operator sets; use a prefix of your own"
+        )
+        .as_str(),
+    )
+}
+
+/// The rule for further annotations in `field`.
+pub(crate) fn annotations(field: &str) -> Rule {
+    let message = format!("{field} must not have cretoai.io/*; use a prefix of your own");
+    Rule::new("self.all(key, !key.startsWith('cretoai.io/'))").message(message.as_str())
+}

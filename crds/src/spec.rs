@@ -5,6 +5,7 @@ use crate::{
     backup::{Backup, Bootstrap},
     gateway::Gateway,
     members::{ExternalMember, Members},
+    platform::{InheritedMetadata, Placements},
     resources::Resources,
     rules,
     status::CretoClusterStatus,
@@ -178,6 +179,15 @@ pub struct CretoClusterSpec {
     /// Additions to the pods of nodes, gateway and backups.
     #[serde(default)]
     pub pod_template: PodTemplate,
+
+    /// Labels and annotations of every object that the operator creates, including existing volume
+    /// claims. A change restarts no validator.
+    #[serde(default, skip_serializing_if = "InheritedMetadata::is_empty")]
+    pub inherited_metadata: InheritedMetadata,
+
+    /// Where the pods other than the validators run. Each field replaces that of `podTemplate`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub placement: Option<Placements>,
 
     /// The volume of each node.
     #[serde(default)]
@@ -400,9 +410,6 @@ impl ImagePullPolicy {
     }
 }
 
-const OWN_KEYS: &str =
-    "self.all(key, !key.startsWith('app.kubernetes.io/') && !key.startsWith('cretoai.io/'))";
-
 /// Additions to the pods.
 #[derive(KubeSchema, Clone, Debug, Default, Deserialize, Serialize, PartialEq)]
 #[serde(rename_all = "camelCase")]
@@ -410,16 +417,12 @@ pub struct PodTemplate {
     /// Further labels.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(extend("maxProperties" = 32))]
-    #[x_kube(validation = Rule::new(OWN_KEYS).message("spec.podTemplate.labels must not use the \
-        prefixes app.kubernetes.io/ and cretoai.io/, which the operator sets; use a prefix of \
-        your own"))]
+    #[x_kube(validation = rules::labels("spec.podTemplate.labels"))]
     pub labels: BTreeMap<String, String>,
     /// Further annotations.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(extend("maxProperties" = 32))]
-    #[x_kube(validation = Rule::new(OWN_KEYS).message("spec.podTemplate.annotations must not use \
-        the prefixes app.kubernetes.io/ and cretoai.io/, which the operator sets; use a prefix of \
-        your own"))]
+    #[x_kube(validation = rules::annotations("spec.podTemplate.annotations"))]
     pub annotations: BTreeMap<String, String>,
     /// Labels that a host must have to run the pods.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -442,10 +445,6 @@ pub struct PodTemplate {
 /// The volume of each node.
 #[derive(KubeSchema, Clone, Debug, Deserialize, Serialize, PartialEq)]
 #[serde(rename_all = "camelCase")]
-#[x_kube(validation = Rule::new("has(self.storageClassName) == has(oldSelf.storageClassName) && \
-    (!has(self.storageClassName) || self.storageClassName == oldSelf.storageClassName)")
-    .message("spec.storage.storageClassName is immutable: a volume cannot change its class; set \
-        it back to what it was").field_path(".storageClassName"))]
 pub struct Storage {
     /// Size of each volume. Volumes grow if the storage class allows expansion, and never shrink.
     /// After a failed expansion the size can be lowered to `status.storageSize` or more.
@@ -460,7 +459,7 @@ pub struct Storage {
     ))]
     pub size: String,
     /// Storage class of the volumes. The default is the default class of the Kubernetes cluster.
-    /// Immutable.
+    /// A change applies to new claims; `kubectl creto migrate-storage` moves the others.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 253))]
     pub storage_class_name: Option<String>,
@@ -623,9 +622,7 @@ pub struct Monitoring {
     /// Labels of these objects. A Prometheus selects its objects by labels.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(extend("maxProperties" = 16))]
-    #[x_kube(validation = Rule::new(OWN_KEYS).message("spec.monitoring.labels must not use the \
-        prefixes app.kubernetes.io/ and cretoai.io/, which the operator sets; use those that your \
-        Prometheus selects by, such as release"))]
+    #[x_kube(validation = rules::labels("spec.monitoring.labels"))]
     pub labels: BTreeMap<String, String>,
     /// Seconds between two scrapes.
     #[serde(default = "default_interval_seconds")]

@@ -80,6 +80,10 @@ pub struct CretoClusterStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 32))]
     pub storage_size: Option<String>,
+    /// Claims of validators that have another class than `spec.storage.storageClassName`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 31), inner(length(max = 63)))]
+    pub outdated_claims: Vec<String>,
     /// Growth of the validators' volumes, as far as it is known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub storage: Option<StorageStatus>,
@@ -242,7 +246,7 @@ pub struct Summary {
     pub nodes: String,
     /// Whether a quorum is available and how many validators it needs, such as "yes (needs 3)".
     pub quorum: String,
-    /// Faults that the chain tolerates, such as "1 faulty".
+    /// Further faults that the chain tolerates now, such as "1 faulty".
     pub tolerates: String,
     /// "none", or the suspected members joined by commas.
     #[serde(default)]

@@ -1,13 +1,18 @@
 //! Requests to the API server that both controllers make, and the meaning of its errors.
 
-use crate::names::{CLUSTER, MANAGER, Names};
-use cretoai_crds::CretoBackup;
+use crate::{
+    job::ObservedJob,
+    names::{CLUSTER, MANAGER, Names},
+    resources::{Key, Kind},
+};
+use cretoai_crds::{CretoBackup, conditions::REFUSAL};
 use k8s_openapi::api::{batch::v1::Job, core::v1::Pod};
 use kube::{
     Api, Client, Resource, ResourceExt,
-    api::{DeleteParams, ListParams, PostParams, Preconditions},
+    api::{DeleteParams, DynamicObject, ListParams, Patch, PatchParams, PostParams, Preconditions},
     core::DeserializeGuard,
 };
+use serde_json::Value;
 
 /// Whether the API server would refuse the same request again: because of a quota, an admission
 /// policy or an invalid field.
@@ -18,6 +23,7 @@ pub(crate) fn is_refusal(error: &kube::Error) -> bool {
 /// The error in plain text. Its `Display` includes a dump of the response.
 pub(crate) fn message(error: &kube::Error) -> String {
     match error {
+        kube::Error::Api(status) if is_refusal(error) => format!("{REFUSAL}: {}", status.message),
         kube::Error::Api(status) => status.message.clone(),
         other => other.to_string(),
     }
@@ -69,4 +75,30 @@ pub(crate) async fn list_backups(
     let listed = backups.list(&ListParams::default()).await?.items.into_iter();
     let readable = listed.filter_map(|backup| backup.0.ok());
     Ok(readable.filter(|backup| backup.spec.cluster == names.cluster).collect())
+}
+
+/// Applies a merge patch to an object.
+pub(crate) async fn patch(
+    client: &Client,
+    namespace: &str,
+    key: &Key,
+    patch: &Value,
+) -> kube::Result<()> {
+    let api: Api<DynamicObject> =
+        Api::namespaced_with(client.clone(), namespace, &key.kind.resource());
+    let parameters = PatchParams { field_manager: Some(MANAGER.into()), ..PatchParams::default() };
+    match api.patch_metadata(&key.name, &parameters, &Patch::Merge(patch)).await {
+        Err(kube::Error::Api(status)) if status.is_not_found() => Ok(()),
+        result => result.map(drop),
+    }
+}
+
+/// Applies the patch of [`ObservedJob::stop_sidecars`]. The result does not depend on it.
+pub(crate) async fn stop_sidecars(client: &Client, namespace: &str, job: &ObservedJob) {
+    let key = Key { kind: Kind::Job, name: job.job.name_any() };
+    if let Some(stop) = job.stop_sidecars()
+        && let Err(error) = patch(client, namespace, &key, &stop).await
+    {
+        tracing::warn!(namespace, job = key.name, %error, "cannot stop the sidecars");
+    }
 }

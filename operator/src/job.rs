@@ -1,13 +1,19 @@
 //! The state of a Job, derived from the Job and its pods.
+//!
+//! Work ends when its container does. An injected sidecar keeps such a pod running for ever, so the
+//! operator records the result on the Job and suspends it, which deletes the pod.
 
 use k8s_openapi::{
     api::{
         batch::v1::Job,
         core::v1::{ContainerStateTerminated, ContainerStatus, Pod},
     },
+    apimachinery::pkg::apis::meta::v1::Time,
     jiff::{SignedDuration, Timestamp},
 };
 use kube::ResourceExt;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
 
 /// The label on a pod with the name of its Job.
 pub(crate) const JOB_NAME: &str = "batch.kubernetes.io/job-name";
@@ -15,11 +21,15 @@ pub(crate) const JOB_NAME: &str = "batch.kubernetes.io/job-name";
 pub(crate) const CONTAINER: &str = "backup";
 /// The same in the pods of the CronJob.
 pub(crate) const REQUEST_CONTAINER: &str = "request";
+/// Annotation on a Job: the hash of all that its pod derives from the spec.
+pub(crate) const REVISION: &str = "cretoai.io/revision";
+/// Annotation on a Job that was suspended to stop its sidecars: its [`Run`] and when that ended.
+const RESULT: &str = "cretoai.io/result";
 /// A kubelet removes a pod within this time after its grace period.
 const TERMINATION_SLACK: SignedDuration = SignedDuration::from_mins(1);
 
 /// The state of a Job's work.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
 pub enum Run {
     /// It is running or pending.
     Active,
@@ -50,7 +60,15 @@ impl ObservedJob {
                 && jobs.all(|owner| Some(&owner.uid) == job.metadata.uid.as_ref())
         };
         let pods: Vec<Pod> = pods.iter().filter(is_own).cloned().collect();
-        let (run, finished_at) = outcome(&job, &pods).unwrap_or((Run::Active, None));
+        let recorded = job
+            .annotations()
+            .get(RESULT)
+            .and_then(|text| serde_json::from_str::<(Run, Option<Time>)>(text).ok());
+        let recorded = recorded.map(|(run, at)| (run, at.map(|time| time.0)));
+        let (run, finished_at) = recorded
+            .or_else(|| outcome(&job, &pods))
+            .or_else(|| pods.iter().find_map(outcome_beside_sidecar))
+            .unwrap_or((Run::Active, None));
         let stuck = pods.iter().find_map(|pod| stuck_terminating(&name, pod, now));
         let blocker = stuck.or_else(|| pods.iter().find_map(start_failure));
         Self { job, pods, run, finished_at, blocker }
@@ -67,6 +85,26 @@ impl ObservedJob {
             .filter_map(worker)
             .flat_map(|worker| &worker.state)
             .any(|state| state.running.is_some())
+    }
+
+    /// Whether the Job has to be replaced by one of this `revision`. Work that runs or has
+    /// succeeded is kept.
+    pub(crate) fn is_outdated(&self, revision: &str) -> bool {
+        let has_succeeded =
+            matches!(self.run, Run::Succeeded(_)) || last_message(&self.pods, true).is_some();
+        self.annotation(REVISION).is_none_or(|own| own != revision)
+            && !self.is_running()
+            && !has_succeeded
+    }
+
+    /// The patch that records the result and suspends the Job, if only sidecars keep it active.
+    pub(crate) fn stop_sidecars(&self) -> Option<Value> {
+        let is_due = self.run != Run::Active
+            && self.annotation(RESULT).is_none()
+            && outcome(&self.job, &self.pods).is_none();
+        let result = json!([self.run, self.finished_at.map(Time)]).to_string();
+        let metadata = json!({ "uid": self.job.uid(), "annotations": { RESULT: result } });
+        is_due.then(|| json!({ "metadata": metadata, "spec": { "suspend": true } }))
     }
 
     /// The message of a pod that failed, unless another one has taken its place.
@@ -101,6 +139,23 @@ fn message(exit: &ContainerStateTerminated) -> String {
 
 fn last_message(pods: &[Pod], succeeded: bool) -> Option<String> {
     pods.iter().filter_map(exit).rfind(|exit| (exit.exit_code == 0) == succeeded).map(message)
+}
+
+/// How and when the work of a pod ended, if another container outlives it.
+fn outcome_beside_sidecar(pod: &Pod) -> Option<(Run, Option<Timestamp>)> {
+    let exit = exit(pod)?;
+    containers(pod)
+        .flat_map(|container| &container.state)
+        .find(|state| state.terminated.is_none())?;
+    // An evicted pod is replaced, and the container of the CronJob is restarted.
+    let is_retried =
+        pod.metadata.deletion_timestamp.is_some() || worker(pod)?.name == REQUEST_CONTAINER;
+    let run = match exit.exit_code {
+        0 => Run::Succeeded(message(exit)),
+        _ if is_retried => return None,
+        _ => Run::Failed(message(exit)),
+    };
+    Some((run, exit.finished_at.as_ref().map(|time| time.0)))
 }
 
 /// How and when the Job controller saw the Job finish.

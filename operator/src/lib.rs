@@ -3,7 +3,8 @@
 //! A reconcile of a CretoCluster, [`cluster::reconcile`], has four stages: [`cluster::observe`]
 //! reads, [`cluster::plan`] decides, [`cluster::apply`] writes, and [`cluster::status`] reports.
 //! Plan and status are pure, and take the time as an argument. Memory only paces the work, so the
-//! operator may be killed at any moment. The CretoBackup controller, [`backup`], has the same stages.
+//! operator may be killed at any moment. The CretoBackup controller, [`backup`], has the same
+//! stages.
 //!
 //! [`backup`] depends on [`cluster`], and both on the pure builders in [`resources`].
 //!
@@ -24,6 +25,7 @@ pub mod metrics;
 pub mod names;
 pub mod nodes;
 pub mod quantity;
+pub mod relay;
 pub mod resources;
 pub mod run;
 pub mod schedule;

@@ -1,4 +1,4 @@
-//! A model of the operator's watermark: it renews that of
+//! A model of the operator's watermark, after its `plan/components/watermark.rs`: it renews that of
 //! the newest verified backup without a look at the bucket, until a later backup fails. Beside
 //! an archiver, which does look, it stops after one lease.
 

@@ -29,7 +29,7 @@ rules:
     verbs: [get, create, update, patch, delete]
   - apiGroups: [batch]
     resources: [jobs]
-    verbs: [get, list, watch, create, delete]
+    verbs: [get, list, watch, create, patch, delete]
   - apiGroups: [rbac.authorization.k8s.io]
     resources: [roles, rolebindings]
     verbs: [get, create, update, patch, delete]
@@ -65,9 +65,10 @@ rules:
   - apiGroups: [""]
     resources: [secrets]
     verbs: [get, create, patch, delete]
+  # `patch` gives running validators the labels of spec.inheritedMetadata.
   - apiGroups: [""]
     resources: [pods]
-    verbs: [list, watch, delete]
+    verbs: [list, watch, patch, delete]
   # A pod whose vote counts is evicted, so that the PodDisruptionBudget is asked.
   - apiGroups: [""]
     resources: [pods/eviction]

@@ -13,6 +13,10 @@ pub use table::RULES;
 use k8s_openapi::{apimachinery::pkg::apis::meta::v1::Condition, jiff::Timestamp};
 use serde::Serialize;
 
+/// Introduces, in a message, a refusal that a retry will not overcome: a quota, an admission
+/// policy, a missing right or an invalid field.
+pub const REFUSAL: &str = "the API server refuses";
+
 /// How serious a condition is. The most serious one sorts first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub enum Severity {

@@ -22,7 +22,7 @@ pub const RULES: &[Rule] = &[
     Rule {
         kind: kind::EARLIER_LEDGER,
         meaning: "the backup destination holds [another \
-            ledger](../how-to/disaster-recovery.md#under-gitops) of this cluster",
+            ledger](../how-to/gitops.md#after-a-disaster) of this cluster",
         healthy: "False",
         severity: Degraded,
         deadline_minutes: 0,

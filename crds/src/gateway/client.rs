@@ -2,6 +2,7 @@
 
 use kube::KubeSchema;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 
 /// A caller of the gateway.
 #[derive(KubeSchema, Clone, Debug, Deserialize, Serialize, PartialEq, Eq)]
@@ -43,6 +44,11 @@ pub struct ApiClient {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 0, max = 2_592_000))]
     pub overlap_seconds: Option<i32>,
+    /// Annotations of the client's Secret, such as those that copy it into another namespace.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[schemars(extend("maxProperties" = 16))]
+    #[x_kube(validation = crate::rules::annotations("spec.api.clients[].secretAnnotations"))]
+    pub secret_annotations: BTreeMap<String, String>,
 }
 
 impl ApiClient {

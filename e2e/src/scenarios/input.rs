@@ -77,9 +77,9 @@ fn all() -> Vec<Bad> {
             &["spec.storage.size never shrinks", "or more"],
         ),
         change(
-            "another storage class",
-            json!({"storage": {"storageClassName": "other"}}),
-            &["spec.storage.storageClassName is immutable", "set it back"],
+            "a reserved label",
+            json!({"inheritedMetadata": {"labels": {"app.kubernetes.io/name": "other"}}}),
+            &["spec.inheritedMetadata.labels", "prefix of your own"],
         ),
         change(
             "two validators after birth",

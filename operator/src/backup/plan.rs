@@ -62,6 +62,8 @@ pub(super) struct Attempts {
 
 #[derive(Default)]
 pub(super) struct Plan {
+    /// The Jobs that only sidecars keep active. They are stopped before the step.
+    pub(super) lingering: Vec<ObservedJob>,
     pub(super) step: Option<Step>,
     pub(super) halt: Option<Halt>,
     /// The chain, once it is this backup's turn.
@@ -147,6 +149,8 @@ pub(super) fn plan(backup: &CretoBackup, builder: &JobBuilder<'_>, snapshot: &Sn
         plan.halt = Some(suspended(backup, "earlier Jobs of this name are not gone yet".into()));
         return plan;
     }
+    plan.lingering =
+        snapshot.jobs.values().filter(|job| job.stop_sidecars().is_some()).cloned().collect();
     let attempts = attempts(builder, snapshot);
     match &attempts.next {
         Next::Upload { .. } => {
@@ -210,8 +214,7 @@ fn obsolete_job<'a>(builder: &JobBuilder<'_>, snapshot: &'a Snapshot) -> Option<
             // It may have started before a restore or a hold that needs an old backup.
             let may_prune = snapshot.restoring.is_none()
                 && jobs::knows_holds(&job.job, &held(&snapshot.backups));
-            (prunes(&job.job) && !may_prune)
-                || (job.blocker.is_some() && builder.is_outdated(&job.job))
+            (prunes(&job.job) && !may_prune) || job.is_outdated(&builder.revision())
         }
     };
     orphan.or_else(|| snapshot.jobs.values().find(is_obsolete))

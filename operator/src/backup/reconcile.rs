@@ -74,7 +74,7 @@ async fn reconcile_backup(
                 outcome.plan.halt = Some(Halt::Waiting(match error {
                     StepError::Unavailable(why) => why,
                     StepError::Api(error) if api::is_refusal(&error) && !completes => {
-                        format!("the API server refuses: {}", api::message(&error))
+                        api::message(&error)
                     }
                     StepError::Api(error) => return Err(error.into()),
                 }));
@@ -124,6 +124,9 @@ async fn advance(
     };
     let snapshot = observe(&context.client, cluster, name, now).await?;
     outcome.plan = plan::plan(backup, &builder, &snapshot);
+    for job in &outcome.plan.lingering {
+        api::stop_sidecars(&context.client, &cluster.names.namespace, job).await;
+    }
     if let Some(step) = &outcome.plan.step {
         outcome.started = apply(context, &builder, step).await?;
     } else if let (Some(attempts), None) = (&outcome.plan.attempts, &outcome.plan.halt)

@@ -23,8 +23,8 @@ pub(crate) fn phase(backup: &CretoBackup) -> &str {
     backup.status.as_ref().and_then(|status| status.phase.as_deref()).unwrap_or_default()
 }
 
-/// Whether a backup is of another chain than `chain_id`. The CretoBackups of a deleted cluster stay,
-/// and the next one of the same name may have a new chain.
+/// Whether a backup is of another chain than `chain_id`. The CretoBackups of a deleted cluster
+/// stay, and the next one of the same name may have a new chain.
 pub(crate) fn is_foreign(backup: &CretoBackup, chain_id: Option<&str>) -> bool {
     let of = backup.status.as_ref().and_then(|status| status.chain_id.as_deref());
     of.is_some() && of != chain_id

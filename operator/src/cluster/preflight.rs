@@ -74,11 +74,7 @@ pub fn preflight(view: &View) -> Option<Preflight> {
             "datagrams of 1200 bytes are lost between them, and QUIC needs these; give the network \
              of the pods an MTU of at least 1280",
         ),
-        (
-            &slow,
-            "10 ms are expected; create another CretoCluster with a faster \
-             spec.storage.storageClassName, which is immutable",
-        ),
+        (&slow, "10 ms are expected; choose a faster spec.storage.storageClassName"),
         (&off, "synchronise the clocks of the hosts"),
     ];
     let told = fixes.iter().filter(|(found, _)| !found.is_empty());

@@ -7,7 +7,7 @@
 use crate::{
     cluster::{
         identity::ChainIdentity,
-        plan::{downgrade::held_image, step::Step},
+        plan::{downgrade::held_image, stateful_set, step::Step},
         validate::Settings,
         view::{Report, StatefulSet, View},
     },
@@ -73,6 +73,10 @@ pub fn objects(
     };
     resources::all(&blueprint)
         .into_iter()
+        .map(|wanted| match wanted.key.kind {
+            Kind::StatefulSet => stateful_set::wanted(view, &blueprint),
+            _ => wanted,
+        })
         .filter_map(|wanted| {
             let api = wanted.key.kind.optional_api();
             if api.is_some_and(|api| !view.apis.contains(api)) {
@@ -96,8 +100,10 @@ pub fn objects(
                         .unwrap_or_else(|| "something was added".to_string())
                 }),
             };
-            Some(Step::Apply { wanted: Box::new(wanted), drift })
+            let steps = stateful_set::instead_of_apply(view, &blueprint, &wanted);
+            Some(steps.unwrap_or_else(|| vec![Step::Apply { wanted: Box::new(wanted), drift }]))
         })
+        .flatten()
         .collect()
 }
 

@@ -6,7 +6,7 @@
 use super::gateways::Gateways;
 use crate::{
     job::ObservedJob,
-    resources::{Key, backup::jobs::Source},
+    resources::{Key, Kind, backup::jobs::Source},
 };
 use anyhow::{Context, Result, anyhow};
 use cretoai_control::archive::Restored;
@@ -16,7 +16,7 @@ use k8s_openapi::{
     api::core::v1::{Pod, Secret},
     jiff::Timestamp,
 };
-use kube::ResourceExt;
+use kube::{ResourceExt, api::ObjectMeta};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use std::{collections::BTreeMap, net::IpAddr};
@@ -38,6 +38,8 @@ pub(crate) struct Due {
     /// The schedule, the pruning watermark and `creto.admin`.
     pub(crate) backups: bool,
     pub(crate) ledger_search: bool,
+    /// The inherited metadata of existing objects.
+    pub(crate) metadata: bool,
     /// `status.archive.destinations`, which may not be written yet.
     pub(crate) destinations: Vec<Destination>,
     /// The settings that `creto.admin` has.
@@ -62,6 +64,8 @@ pub(crate) struct Snapshot {
     pub(crate) gateways: Gateways,
     pub(crate) lost_hosts: Option<LostHosts>,
     pub(crate) schedule: ScheduleRuns,
+    /// The objects that are created once and never applied again.
+    pub(crate) unapplied: Option<Read<Vec<(Kind, ObjectMeta)>>>,
 }
 
 /// The Jobs of the CronJob.

@@ -4,7 +4,7 @@
 //! a CRD may be older or newer than this operator, and it must never act on a number that it does
 //! not understand.
 
-use crate::{names::Names, timing::Timing, version};
+use crate::{drift, names::Names, timing::Timing, version};
 use cretoai_control::{api::decode_base64, keys::MlDsa87, peer_address::PeerAddress};
 use cretoai_crds::{
     AdminSigner, ApiClient, Continuous, CretoCluster, CretoClusterSpec, CretoClusterStatus,
@@ -17,7 +17,8 @@ use cretoai_roster::budget::ACCEPT_DISRUPTION;
 use cretoai_types::{
     FaultModel, Genesis, GenesisMember, MAX_MEMBERS, PublicKey, Quorum, Signature, Verifier,
 };
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
+use k8s_openapi::{api::core::v1::Affinity, apimachinery::pkg::apis::meta::v1::Condition};
+use serde_json::json;
 use std::net::{IpAddr, SocketAddr, SocketAddrV4};
 
 pub use crate::schedule::{cron as schedule, never_fires as never_comes};
@@ -146,6 +147,11 @@ pub enum Invalid {
         /// How many of them are pods.
         pods: usize,
     },
+    /// An affinity in `spec.placement` that a pod cannot have.
+    #[error(
+        "spec.placement.{0}.affinity is not valid: {1}; see `kubectl explain pod.spec.affinity`"
+    )]
+    Affinity(String, String),
     /// A name that does not fit its pods.
     #[error("metadata.name {0:?} has more than 40 characters; choose a shorter name")]
     Name(String),
@@ -170,6 +176,7 @@ impl Cluster {
             other => return Err(Invalid::Replicas(other)),
         };
         let spec = &cluster.spec;
+        check_affinities(spec)?;
         let exchanges = spec.keys.replaces_admin();
         if spec.owners().is_some() && (spec.api.is_some() || spec.bootstrap.is_some() || exchanges)
         {
@@ -403,6 +410,22 @@ impl Cluster {
     pub const fn quorum(&self) -> Quorum {
         Quorum::new(self.replicas + self.external.len(), FaultModel::Byzantine)
     }
+}
+
+/// The CRD has no schema for the affinities in `spec.placement`.
+fn check_affinities(spec: &CretoClusterSpec) -> Result<(), Invalid> {
+    for (component, placement) in json!(spec.placement).as_object().into_iter().flatten() {
+        let Some(given) = placement.get("affinity") else { continue };
+        let fault = match serde_path_to_error::deserialize::<_, Affinity>(given) {
+            Ok(parsed) => drift::difference(given, &json!(parsed))
+                .map(|lost| lost.replace("is missing", "is unknown")),
+            Err(error) => Some(error.to_string()),
+        };
+        if let Some(fault) = fault {
+            return Err(Invalid::Affinity(component.clone(), fault));
+        }
+    }
+    Ok(())
 }
 
 /// The key that a signer has, as the spec says.

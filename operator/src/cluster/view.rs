@@ -2,7 +2,7 @@
 
 use crate::{
     cluster::validate::Cluster,
-    names::{CONFIG_HASH, MANAGER, NODE_CONTAINER},
+    names::{BASE_TEMPLATE, CONFIG_HASH, MANAGER, NODE_CONTAINER},
     resources::key::{Key, Kind},
 };
 use cretoai_control::{
@@ -158,6 +158,8 @@ pub struct Ceremony {
 /// A volume claim.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Volume {
+    /// Its StorageClass.
+    pub class: Option<String>,
     /// Its name.
     pub name: String,
     /// Its UID.
@@ -183,6 +185,8 @@ pub struct Volume {
 /// A pod of the live StatefulSet.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Pod {
+    /// Its annotation [`BASE_TEMPLATE`].
+    pub stamp: Option<String>,
     /// Its name.
     pub name: String,
     /// Its UID: the precondition of everything that we do to it.
@@ -280,6 +284,19 @@ pub struct Attested {
 }
 
 impl View {
+    /// Gives the newest revision to the pods whose template differs from it only in inherited
+    /// metadata.
+    pub(crate) fn adopt_stamped_pods(&mut self) {
+        let Some(set) = self.stateful_set() else { return };
+        let Some((base, revision)) = set.annotation(BASE_TEMPLATE).zip(set.revision()) else {
+            return;
+        };
+        let (base, revision) = (base.to_owned(), revision.to_owned());
+        for pod in self.pods.values_mut().filter(|pod| pod.stamp == Some(pod.stamp_for(&base))) {
+            pod.revision = Some(revision.clone());
+        }
+    }
+
     /// The image that the nodes of the living chain ran last, and not one that somebody wrote into
     /// the template. Before birth no node ran the one in the template.
     #[must_use]
@@ -490,6 +507,13 @@ impl View {
     pub fn stateful_set(&self) -> Option<StatefulSet<'_>> {
         let key = Key { kind: Kind::StatefulSet, name: self.cluster.names.cluster.clone() };
         self.live.get(&key).map(StatefulSet)
+    }
+}
+
+impl Pod {
+    /// The value of [`BASE_TEMPLATE`]. With the UID in it, no edited template can supply it.
+    pub(crate) fn stamp_for(&self, base: &str) -> String {
+        format!("{base}/{}", self.uid)
     }
 }
 

@@ -16,6 +16,7 @@ use crate::{
 use cretoai_crds::{
     EnvKey, Gateway, GatewayEnv, GatewayStatus, ServiceType,
     client_list::{TOKENS_KEY, list_secret},
+    conditions::REFUSAL,
 };
 use cretoai_types::Hash;
 use k8s_openapi::{
@@ -207,8 +208,9 @@ pub fn unready(
         Some(now_ms.saturating_sub(since_ms) >= PATIENCE_MS)
     };
     let lacks_pods = find("Available", "False").and_then(lasts) == Some(true);
-    let refused = || find("ReplicaFailure", "True")?["message"].as_str();
-    let cause = trouble.or_else(refused).map(|why| format!(": {why}")).unwrap_or_default();
+    let refused = find("ReplicaFailure", "True").and_then(|failure| failure["message"].as_str());
+    let refused = refused.map(|why| format!("{REFUSAL} the pod: {why}"));
+    let cause = trouble.or(refused.as_deref()).map(|why| format!(": {why}")).unwrap_or_default();
     let what = if ready < replicas {
         format!("{ready} of {replicas} pods of the gateway are ready")
     } else {
@@ -216,7 +218,7 @@ pub fn unready(
     };
     Some(Unready {
         why: format!("{what}{cause}"),
-        stalls: lacks_pods || find("Progressing", "False").is_some(),
+        stalls: lacks_pods || refused.is_some() || find("Progressing", "False").is_some(),
         is_closed: ready == 0 && leads_to_it(cluster, live),
     })
 }

@@ -2,8 +2,8 @@
 
 use k8s_openapi::api::{
     apps::v1::{Deployment, StatefulSet},
-    batch::v1::CronJob,
-    core::v1::{ConfigMap, Service, ServiceAccount},
+    batch::v1::{CronJob, Job},
+    core::v1::{ConfigMap, PersistentVolumeClaim, Pod, Secret, Service, ServiceAccount},
     networking::v1::NetworkPolicy,
     policy::v1::PodDisruptionBudget,
     rbac::v1::{Role, RoleBinding},
@@ -46,6 +46,14 @@ pub enum Kind {
     RoleBinding,
     /// The schedule of backups.
     CronJob,
+    /// A backup, search or restore. Of this and the following kinds, only the metadata is patched.
+    Job,
+    /// A validator.
+    Pod,
+    /// A key or a token.
+    Secret,
+    /// A validator's volume.
+    PersistentVolumeClaim,
 }
 
 impl Kind {
@@ -92,6 +100,10 @@ impl Kind {
             Self::Deployment => ApiResource::erase::<Deployment>(&()),
             Self::Role => ApiResource::erase::<Role>(&()),
             Self::RoleBinding => ApiResource::erase::<RoleBinding>(&()),
+            Self::Job => ApiResource::erase::<Job>(&()),
+            Self::Pod => ApiResource::erase::<Pod>(&()),
+            Self::Secret => ApiResource::erase::<Secret>(&()),
+            Self::PersistentVolumeClaim => ApiResource::erase::<PersistentVolumeClaim>(&()),
             Self::CronJob => ApiResource::erase::<CronJob>(&()),
         }
     }

@@ -7,13 +7,16 @@ use std::collections::BTreeMap;
 
 type Map = BTreeMap<String, String>;
 
-/// The metadata of a template. That of all objects derives from it.
-pub(crate) fn template(_: &Cluster, labels: Map, annotations: Map) -> ObjectMeta {
-    ObjectMeta {
+/// The metadata of a template. That of all objects derives from it. `labels` and `annotations`
+/// take precedence over `spec.inheritedMetadata`.
+pub(crate) fn template(cluster: &Cluster, labels: Map, annotations: Map) -> ObjectMeta {
+    let mut metadata = ObjectMeta {
         labels: filled(&labels),
         annotations: filled(&annotations),
         ..ObjectMeta::default()
-    }
+    };
+    cluster.spec.inherited_metadata.except(&labels, &annotations).add_to(&mut metadata);
+    metadata
 }
 
 /// The metadata of an object without an owner.

@@ -24,7 +24,7 @@ use crate::{
     drift,
     names::{ADMITTED, CLUSTER, MANAGER, WANTED},
 };
-use cretoai_crds::Gateway;
+use cretoai_crds::{Gateway, INHERITED_KEYS, InheritedMetadata};
 use cretoai_types::{EpochPin, Hash, Quorum};
 use kube::api::ObjectMeta;
 use serde_json::{Value, json};
@@ -41,6 +41,7 @@ pub use key::{GATEWAY_API, Key, Kind, MONITORING_API};
 pub(crate) use network::api_port;
 pub use network::lacks_load_balancer_class;
 pub use route::unrouted;
+pub(crate) use workload::stateful_set;
 
 /// An object as we want it.
 #[derive(Clone, Debug, PartialEq)]
@@ -244,7 +245,7 @@ fn part_of(ours: &Value, found: &Value) -> Value {
     Value::Object(fields.collect())
 }
 
-fn short_hash(text: &str) -> String {
+pub(crate) fn short_hash(text: &str) -> String {
     Hash::of_bytes(text.as_bytes()).to_string().chars().take(16).collect()
 }
 
@@ -308,7 +309,7 @@ fn wrote(live: &Value, list: &str, key: &str) -> bool {
     let mut ours = notes.into_iter().flatten().filter(|note| note["manager"] == MANAGER);
     let (list, field) = (format!("f:{list}"), format!("f:{key}"));
     // The operator's own notes on the object have this prefix, and the spec cannot use it.
-    !key.starts_with("cretoai.io/")
+    (key == INHERITED_KEYS || !key.starts_with("cretoai.io/"))
         && ours.any(|note| note["fieldsV1"]["f:metadata"][&list].get(&field).is_some())
 }
 
@@ -336,9 +337,10 @@ pub fn replacement(wanted: &Wanted, live: &Value) -> Value {
         map.remove("managedFields");
     }
     // Those that the spec asked for before go, unless it still does.
+    let inherited = json!(InheritedMetadata::of(&metadata_of(live)));
     for list in ["labels", "annotations"] {
         if let Some(map) = metadata.get_mut(list).and_then(Value::as_object_mut) {
-            map.retain(|key, _| !wrote(live, list, key));
+            map.retain(|key, _| !wrote(live, list, key) && inherited[list].get(key).is_none());
         }
     }
     for (key, value) in wanted.object["metadata"].as_object().into_iter().flatten() {
@@ -354,6 +356,11 @@ pub fn replacement(wanted: &Wanted, live: &Value) -> Value {
     }
     object["metadata"] = metadata;
     object
+}
+
+/// The metadata of an object or a template.
+pub(crate) fn metadata_of(object: &Value) -> ObjectMeta {
+    serde_json::from_value(object["metadata"].clone()).unwrap_or_default()
 }
 
 /// The owner of a live object.

@@ -43,11 +43,21 @@ pub(super) fn template(
     let pull_secrets = common.image_pull_secrets.iter().cloned();
     pod.image_pull_secrets =
         filled(&pull_secrets.map(|name| LocalObjectReference { name }).collect());
-    pod.affinity = cluster.spec.affinity.clone().filter(|_| is_validator);
-    pod.node_selector = filled(&common.node_selector);
-    pod.priority_class_name =
-        common.priority_class_name.clone().filter(|_| workload != Workload::Job);
-    let tolerations = &common.tolerations;
+    let own = cluster.spec.placement.as_ref().and_then(|placement| match workload {
+        Workload::Validator => None,
+        Workload::Gateway => placement.gateway.clone(),
+        Workload::Archiver => placement.archiver.clone(),
+        Workload::History => placement.history.clone(),
+        Workload::Job => placement.jobs.clone(),
+    });
+    let own = own.unwrap_or_default();
+    // `Cluster::new` has validated it.
+    let affinity = own.affinity.and_then(|affinity| serde_json::from_value(affinity).ok());
+    pod.affinity = if is_validator { cluster.spec.affinity.clone() } else { affinity };
+    pod.node_selector = filled(own.node_selector.as_ref().unwrap_or(&common.node_selector));
+    let priority = common.priority_class_name.clone().filter(|_| workload != Workload::Job);
+    pod.priority_class_name = own.priority_class_name.or(priority).as_ref().and_then(filled);
+    let tolerations = own.tolerations.as_ref().unwrap_or(&common.tolerations);
     pod.tolerations = match workload {
         Workload::Validator | Workload::Job => filled(tolerations),
         _ => Some(stateless_tolerations(tolerations)),

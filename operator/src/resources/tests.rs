@@ -78,7 +78,13 @@ fn every_field_is_known_to_kubernetes() {
                 | Kind::PodMonitor
                 | Kind::PrometheusRule
                 | Kind::HTTPRoute => {}
-                Kind::Role | Kind::RoleBinding | Kind::CronJob => panic!("{key} is of backups"),
+                Kind::Role
+                | Kind::RoleBinding
+                | Kind::CronJob
+                | Kind::Job
+                | Kind::Pod
+                | Kind::Secret
+                | Kind::PersistentVolumeClaim => panic!("{key} is not applied with the nodes"),
             }
         }
     }

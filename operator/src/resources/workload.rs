@@ -67,7 +67,7 @@ pub(super) fn disruption_budget(blueprint: &Blueprint<'_>) -> PodDisruptionBudge
 }
 
 /// The pods start together. Only the operator replaces them, one at a time.
-pub(super) fn stateful_set(blueprint: &Blueprint<'_>) -> StatefulSet {
+pub(crate) fn stateful_set(blueprint: &Blueprint<'_>) -> StatefulSet {
     let names = &blueprint.cluster.names;
     StatefulSet {
         metadata: blueprint.metadata(&names.cluster),

@@ -77,7 +77,7 @@ impl World {
             Step::AdmitGateway { to, key } => {
                 self.disks.get_mut(&ordinal(&to.pod)).unwrap().gateway = *key;
             }
-            Step::Apply { wanted, .. } => {
+            Step::Apply { wanted, .. } | Step::RecreateStatefulSet { wanted, .. } => {
                 let mut object = wanted.object.clone();
                 let hash = resources::admitted_hash(wanted.key.kind, &object);
                 object["metadata"]["annotations"][ADMITTED] = json!(hash);
@@ -95,7 +95,10 @@ impl World {
             Step::Remove { key, .. } => {
                 self.live.remove(key);
             }
-            Step::RetryPods { .. } | Step::RestoreGenesis { .. } | Step::KeepProtocol(_) => {}
+            Step::StampPod { .. }
+            | Step::RetryPods { .. }
+            | Step::RestoreGenesis { .. }
+            | Step::KeepProtocol(_) => {}
             Step::CreateGenesis(genesis) => {
                 let admin = &self.admin.as_ref().unwrap().0;
                 if self.genesis.is_some() {

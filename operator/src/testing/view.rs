@@ -45,6 +45,7 @@ impl World {
             (
                 *ordinal,
                 Volume {
+                    class: cluster.spec.storage.storage_class_name.clone(),
                     name,
                     uid: disk.key.public_key().fingerprint().to_string(),
                     cluster_uid: disk.cluster_uid.clone(),
@@ -60,6 +61,7 @@ impl World {
         });
         let pods = self.pods.iter().map(|(ordinal, pod)| {
             let pod = Pod {
+                stamp: None,
                 name: cluster.names.pod(*ordinal),
                 uid: pod.uid.clone(),
                 ip: Some([10, 0, 0, u8::try_from(*ordinal).unwrap()].into()),

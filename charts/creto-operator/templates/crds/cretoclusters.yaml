@@ -4,7 +4,9 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   annotations:
+    argocd.argoproj.io/sync-options: Prune=false,Delete=false
     helm.sh/resource-policy: keep
+    kustomize.toolkit.fluxcd.io/prune: disabled
   name: cretoclusters.cretoai.io
 spec:
   group: cretoai.io
@@ -522,6 +524,19 @@ spec:
                           maxItems: 8
                           minItems: 1
                           type: array
+                        secretAnnotations:
+                          additionalProperties:
+                            type: string
+                          description: >-
+                            Annotations of the client's Secret, such as those that copy it into another
+                            namespace.
+                          maxProperties: 16
+                          type: object
+                          x-kubernetes-validations:
+                          - message: >-
+                              spec.api.clients[].secretAnnotations must not have cretoai.io/*; use a prefix
+                              of your own
+                            rule: self.all(key, !key.startsWith('cretoai.io/'))
                         tokenGeneration:
                           description: Changing this number rotates the token.
                           format: int32
@@ -1914,6 +1929,38 @@ spec:
                 - Never
                 - IfNotPresent
                 type: string
+              inheritedMetadata:
+                description: |-
+                  Labels and annotations of every object that the operator creates, including existing volume
+                  claims. A change restarts no validator.
+                properties:
+                  annotations:
+                    additionalProperties:
+                      type: string
+                    description: Annotations.
+                    maxProperties: 32
+                    type: object
+                    x-kubernetes-validations:
+                    - message: >-
+                        spec.inheritedMetadata.annotations must not have cretoai.io/*; use a prefix of
+                        your own
+                      rule: self.all(key, !key.startsWith('cretoai.io/'))
+                  labels:
+                    additionalProperties:
+                      type: string
+                    description: Labels.
+                    maxProperties: 32
+                    type: object
+                    x-kubernetes-validations:
+                    - message: >-
+                        spec.inheritedMetadata.labels must not have cretoai.io/* or
+                        app.kubernetes.io/name, instance, component or managed-by, which the operator sets; use a prefix of
+                        your own
+                      rule: >-
+                        self.all(key, !key.startsWith('cretoai.io/') && !(key in
+                        ['app.kubernetes.io/name', 'app.kubernetes.io/instance', 'app.kubernetes.io/component',
+                        'app.kubernetes.io/managed-by']))
+                type: object
               keys:
                 default:
                   rotation: {}
@@ -2249,12 +2296,12 @@ spec:
                     type: object
                     x-kubernetes-validations:
                     - message: >-
-                        spec.monitoring.labels must not use the prefixes app.kubernetes.io/ and
-                        cretoai.io/, which the operator sets; use those that your Prometheus selects by, such as
-                        release
+                        spec.monitoring.labels must not have cretoai.io/* or app.kubernetes.io/name,
+                        instance, component or managed-by, which the operator sets; use a prefix of your own
                       rule: >-
-                        self.all(key, !key.startsWith('app.kubernetes.io/') &&
-                        !key.startsWith('cretoai.io/'))
+                        self.all(key, !key.startsWith('cretoai.io/') && !(key in
+                        ['app.kubernetes.io/name', 'app.kubernetes.io/instance', 'app.kubernetes.io/component',
+                        'app.kubernetes.io/managed-by']))
                   prometheusRule:
                     default: false
                     description: "Whether Prometheus knows the alerts: the operator creates a PrometheusRule."
@@ -2295,6 +2342,173 @@ spec:
                 default: false
                 description: "Whether reconciliation is paused: the operator only reports status. The nodes keep running."
                 type: boolean
+              placement:
+                description: >-
+                  Where the pods other than the validators run. Each field replaces that of
+                  `podTemplate`.
+                nullable: true
+                properties:
+                  archiver:
+                    description: The archiver.
+                    nullable: true
+                    properties:
+                      affinity:
+                        description: Affinity, as in a pod. The operator validates it.
+                        type: object
+                        x-kubernetes-preserve-unknown-fields: true
+                      nodeSelector:
+                        additionalProperties:
+                          type: string
+                        description: Labels that a Node must have.
+                        maxProperties: 32
+                        nullable: true
+                        type: object
+                      priorityClassName:
+                        description: PriorityClass of the pods.
+                        maxLength: 253
+                        nullable: true
+                        type: string
+                      tolerations:
+                        description: Tolerations of the pods.
+                        items:
+                          properties:
+                            effect:
+                              type: string
+                            key:
+                              type: string
+                            operator:
+                              type: string
+                            tolerationSeconds:
+                              format: int64
+                              type: integer
+                            value:
+                              type: string
+                          type: object
+                        maxItems: 32
+                        nullable: true
+                        type: array
+                    type: object
+                  gateway:
+                    description: The gateway.
+                    nullable: true
+                    properties:
+                      affinity:
+                        description: Affinity, as in a pod. The operator validates it.
+                        type: object
+                        x-kubernetes-preserve-unknown-fields: true
+                      nodeSelector:
+                        additionalProperties:
+                          type: string
+                        description: Labels that a Node must have.
+                        maxProperties: 32
+                        nullable: true
+                        type: object
+                      priorityClassName:
+                        description: PriorityClass of the pods.
+                        maxLength: 253
+                        nullable: true
+                        type: string
+                      tolerations:
+                        description: Tolerations of the pods.
+                        items:
+                          properties:
+                            effect:
+                              type: string
+                            key:
+                              type: string
+                            operator:
+                              type: string
+                            tolerationSeconds:
+                              format: int64
+                              type: integer
+                            value:
+                              type: string
+                          type: object
+                        maxItems: 32
+                        nullable: true
+                        type: array
+                    type: object
+                  history:
+                    description: The history readers.
+                    nullable: true
+                    properties:
+                      affinity:
+                        description: Affinity, as in a pod. The operator validates it.
+                        type: object
+                        x-kubernetes-preserve-unknown-fields: true
+                      nodeSelector:
+                        additionalProperties:
+                          type: string
+                        description: Labels that a Node must have.
+                        maxProperties: 32
+                        nullable: true
+                        type: object
+                      priorityClassName:
+                        description: PriorityClass of the pods.
+                        maxLength: 253
+                        nullable: true
+                        type: string
+                      tolerations:
+                        description: Tolerations of the pods.
+                        items:
+                          properties:
+                            effect:
+                              type: string
+                            key:
+                              type: string
+                            operator:
+                              type: string
+                            tolerationSeconds:
+                              format: int64
+                              type: integer
+                            value:
+                              type: string
+                          type: object
+                        maxItems: 32
+                        nullable: true
+                        type: array
+                    type: object
+                  jobs:
+                    description: The Jobs of backups and restores.
+                    nullable: true
+                    properties:
+                      affinity:
+                        description: Affinity, as in a pod. The operator validates it.
+                        type: object
+                        x-kubernetes-preserve-unknown-fields: true
+                      nodeSelector:
+                        additionalProperties:
+                          type: string
+                        description: Labels that a Node must have.
+                        maxProperties: 32
+                        nullable: true
+                        type: object
+                      priorityClassName:
+                        description: PriorityClass of the pods.
+                        maxLength: 253
+                        nullable: true
+                        type: string
+                      tolerations:
+                        description: Tolerations of the pods.
+                        items:
+                          properties:
+                            effect:
+                              type: string
+                            key:
+                              type: string
+                            operator:
+                              type: string
+                            tolerationSeconds:
+                              format: int64
+                              type: integer
+                            value:
+                              type: string
+                          type: object
+                        maxItems: 32
+                        nullable: true
+                        type: array
+                    type: object
+                type: object
               podTemplate:
                 default: {}
                 description: Additions to the pods of nodes, gateway and backups.
@@ -2307,11 +2521,9 @@ spec:
                     type: object
                     x-kubernetes-validations:
                     - message: >-
-                        spec.podTemplate.annotations must not use the prefixes app.kubernetes.io/ and
-                        cretoai.io/, which the operator sets; use a prefix of your own
-                      rule: >-
-                        self.all(key, !key.startsWith('app.kubernetes.io/') &&
-                        !key.startsWith('cretoai.io/'))
+                        spec.podTemplate.annotations must not have cretoai.io/*; use a prefix of your
+                        own
+                      rule: self.all(key, !key.startsWith('cretoai.io/'))
                   imagePullSecrets:
                     description: Names of the Secrets with which the image is pulled.
                     items:
@@ -2328,11 +2540,13 @@ spec:
                     type: object
                     x-kubernetes-validations:
                     - message: >-
-                        spec.podTemplate.labels must not use the prefixes app.kubernetes.io/ and
-                        cretoai.io/, which the operator sets; use a prefix of your own
+                        spec.podTemplate.labels must not have cretoai.io/* or app.kubernetes.io/name,
+                        instance, component or managed-by, which the operator sets; use a prefix of your
+                        own
                       rule: >-
-                        self.all(key, !key.startsWith('app.kubernetes.io/') &&
-                        !key.startsWith('cretoai.io/'))
+                        self.all(key, !key.startsWith('cretoai.io/') && !(key in
+                        ['app.kubernetes.io/name', 'app.kubernetes.io/instance', 'app.kubernetes.io/component',
+                        'app.kubernetes.io/managed-by']))
                   nodeSelector:
                     additionalProperties:
                       type: string
@@ -2525,17 +2739,11 @@ spec:
                   storageClassName:
                     description: |-
                       Storage class of the volumes. The default is the default class of the Kubernetes cluster.
-                      Immutable.
+                      A change applies to new claims; `kubectl creto migrate-storage` moves the others.
                     maxLength: 253
                     nullable: true
                     type: string
                 type: object
-                x-kubernetes-validations:
-                - fieldPath: .storageClassName
-                  message: "spec.storage.storageClassName is immutable: a volume cannot change its class; set it back to what it was"
-                  rule: >-
-                    has(self.storageClassName) == has(oldSelf.storageClassName) &&
-                    (!has(self.storageClassName) || self.storageClassName == oldSelf.storageClassName)
               topologySpreadConstraints:
                 description: |-
                   Constraints on how the pods spread. If omitted, the pods spread over hosts and zones where
@@ -2912,6 +3120,15 @@ spec:
                 format: int64
                 nullable: true
                 type: integer
+              outdatedClaims:
+                description: >-
+                  Claims of validators that have another class than
+                  `spec.storage.storageClassName`.
+                items:
+                  maxLength: 63
+                  type: string
+                maxItems: 31
+                type: array
               owners:
                 description: Present and former owners of a multi-owner chain.
                 items:
@@ -3060,7 +3277,7 @@ spec:
                     description: "\"none\", or the suspected members joined by commas."
                     type: string
                   tolerates:
-                    description: Faults that the chain tolerates, such as "1 faulty".
+                    description: Further faults that the chain tolerates now, such as "1 faulty".
                     type: string
                 required:
                 - nodes

@@ -104,7 +104,7 @@ fn whoever_asked_for_too_large_volumes_hears_how_to_take_it_back_before_birth() 
 }
 
 #[test]
-fn the_storage_class_is_immutable_also_when_added_or_removed() {
+fn storage_class_can_be_changed_added_and_removed() {
     let with = |class: Option<&str>| {
         cluster(
             "prod",
@@ -112,7 +112,7 @@ fn the_storage_class_is_immutable_also_when_added_or_removed() {
         )
     };
     for (old, new) in [(Some("fast"), Some("slow")), (Some("fast"), None), (None, Some("slow"))] {
-        refused(&with(new), Some(&with(old)), &["spec.storage.storageClassName", "immutable"]);
+        assert_eq!(refusal(&with(new), Some(&with(old))), None);
     }
     assert_eq!(refusal(&with(Some("fast")), Some(&with(Some("fast")))), None);
     assert_eq!(refusal(&with(None), Some(&with(None))), None);
@@ -196,23 +196,29 @@ fn machines_outside_of_kubernetes_belong_to_one_owner_and_come_and_go() {
 }
 
 #[test]
-fn labels_of_the_operator_are_not_overridden() {
-    for map in ["labels", "annotations"] {
-        refused(
-            &cluster(
-                "prod",
-                json!({"replicas": 4, "podTemplate": {map: {"app.kubernetes.io/name": "x"}}}),
-            ),
-            None,
-            &["spec.podTemplate", map, "prefix of your own"],
-        );
-        assert_eq!(
-            refusal(
-                &cluster("prod", json!({"replicas": 4, "podTemplate": {map: {"team": "x"}}})),
-                None
-            ),
-            None
-        );
+fn only_the_keys_of_the_operator_are_reserved() {
+    for field in ["podTemplate", "inheritedMetadata"] {
+        let with = |map: &str, key: &str| {
+            cluster("prod", json!({"replicas": 4, field: {map: {key: "x"}}}))
+        };
+        refused(&with("labels", "app.kubernetes.io/name"), None, &[field, "prefix of your own"]);
+        for map in ["labels", "annotations"] {
+            refused(&with(map, "cretoai.io/cluster"), None, &[field, map, "prefix of your own"]);
+            for key in ["team", "app.kubernetes.io/part-of"] {
+                assert_eq!(refusal(&with(map, key), None), None);
+            }
+        }
+    }
+}
+
+#[test]
+fn no_gitops_tool_prunes_a_definition() {
+    let mut files = cretoai_crds::files().unwrap();
+    files.retain(|(path, _)| !path.starts_with("docs/"));
+    assert_eq!(files.len(), 6);
+    for (path, yaml) in files {
+        assert!(yaml.contains("kustomize.toolkit.fluxcd.io/prune: disabled"), "{path}");
+        assert!(yaml.contains("Prune=false,Delete=false"), "{path}");
     }
 }
 
@@ -243,9 +249,10 @@ fn everything_of_ours_is_bounded() {
     let mut found = Vec::new();
     walk("spec", &schema()["properties"]["spec"], &mut found);
     found.retain(|path| {
-        ["spec.affinity", "spec.topologySpreadConstraints[]", "spec.podTemplate.tolerations[]"]
+        ["spec.affinity", "spec.topologySpreadConstraints[]"]
             .iter()
             .all(|k8s| !path.starts_with(k8s))
+            && !path.contains(".tolerations[].")
     });
     assert_eq!(found, Vec::<String>::new(), "unbounded");
 }
@@ -306,11 +313,13 @@ fn every_field_of_the_spec_has_a_description_and_no_other_kind_of_field_exists()
         "hibernate",
         "image",
         "imagePullPolicy",
+        "inheritedMetadata",
         "keys",
         "maintenanceWindows",
         "members",
         "monitoring",
         "paused",
+        "placement",
         "podTemplate",
         "preflight",
         "remediation",
@@ -324,9 +333,15 @@ fn every_field_of_the_spec_has_a_description_and_no_other_kind_of_field_exists()
     for name in names {
         assert!(spec[name]["description"].is_string(), "{name}");
     }
-    assert!(
-        !serde_json::to_string(&schema).unwrap().contains("x-kubernetes-preserve-unknown-fields")
-    );
+    // The schemas of these four would exceed the size limit, so the operator validates them.
+    let open = "x-kubernetes-preserve-unknown-fields";
+    for component in ["archiver", "gateway", "history", "jobs"] {
+        assert_eq!(
+            spec["placement"]["properties"][component]["properties"]["affinity"][open],
+            true
+        );
+    }
+    assert_eq!(serde_json::to_string(&schema).unwrap().matches(open).count(), 4);
 }
 
 #[test]

@@ -87,8 +87,9 @@ fn resources_and_env_apply_and_outdate_earlier_jobs() {
     assert!(found.contains("HTTPS_PROXY<proxy NO_PROXY=.svc"), "{found}");
     assert_eq!(job["spec"].get("activeDeadlineSeconds"), None);
     let after = cluster(spec);
-    assert!(builder(&after, &settings).is_outdated(&earlier));
-    assert!(!builder(&after, &settings).is_outdated(&serde_json::from_value(job).unwrap()));
+    let revision = builder(&after, &settings).revision();
+    assert_ne!(json!(earlier)["metadata"]["annotations"][REVISION], revision);
+    assert_eq!(job["metadata"]["annotations"][REVISION], revision);
 }
 
 #[test]

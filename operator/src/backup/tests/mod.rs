@@ -10,7 +10,7 @@ use crate::{
     cluster::{reconcile::components, status::backups as health, validate::Settings},
     context::{Context, ReconcileError},
     health::Health,
-    job::JOB_NAME as JOB,
+    job::{JOB_NAME as JOB, REVISION},
     metrics::Metrics,
     names::ADMITTED,
     nodes::Network,

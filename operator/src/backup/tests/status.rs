@@ -7,10 +7,15 @@ fn ended(name: &str, owner: &str, result: &str) -> (Value, Value) {
     let owner = json!({
         "apiVersion": "cretoai.io/v1alpha1", "kind": "CretoBackup", "name": "tonight", "uid": owner,
     });
+    let (cluster, settings) = (cluster(spec()), settings());
+    let destination = &cluster.spec.backup.as_ref().unwrap().destination;
+    let revision =
+        JobBuilder { name: "tonight", ..JobBuilder::new(&cluster, &settings, destination, "ff") }
+            .revision();
     let job = json!({
         "metadata": {
             "name": name, "ownerReferences": [owner],
-            "annotations": { (WITNESS): r#"{"end":[9,"ff"]}"# },
+            "annotations": { (WITNESS): r#"{"end":[9,"ff"]}"#, (REVISION): revision },
         },
         "status": { "conditions": [{ "type": "Complete", "status": "True" }] },
     });
@@ -176,7 +181,8 @@ async fn a_restore_for_which_outdated_backups_stay_is_named() {
 #[tokio::test]
 async fn a_verification_that_began_before_a_restore_removes_no_backup() {
     let is_stopped = async |bootstrapped: bool| {
-        let (mut job, pod) = ended("tonight-verify-0", "new", "");
+        let (mut job, mut pod) = ended("tonight-verify-0", "new", "");
+        pod["status"]["containerStatuses"][1]["state"] = json!({ "running": {} });
         let container = json!({ "name": "backup", "args": ["verify", "--prune"] });
         job["spec"] = json!({ "template": { "spec": { "containers": [container] } } });
         job["status"] = Value::Null;
@@ -196,7 +202,8 @@ async fn verification_that_began_before_a_hold_is_stopped() {
         "spec": { "cluster": "prod" }, "status": { "phase": "Completed", "id": "audit-1" },
     })];
     for (given, is_stopped) in [("other", true), ("other,audit-1", false)] {
-        let (mut job, pod) = ended("tonight-verify-0", "new", "");
+        let (mut job, mut pod) = ended("tonight-verify-0", "new", "");
+        pod["status"]["containerStatuses"][1]["state"] = json!({ "running": {} });
         let env = [json!({ "name": "CRETO_BACKUPS_HELD", "value": given })];
         let container = json!({ "name": "backup", "args": ["verify", "--prune"], "env": env });
         job["spec"] = json!({ "template": { "spec": { "containers": [container] } } });
@@ -284,17 +291,30 @@ async fn a_backup_whose_pod_stays_on_a_lost_host_says_what_to_do() {
 
 #[tokio::test]
 async fn a_backup_begins_anew_once_the_spec_names_a_secret_that_exists() {
-    let message = async |place: &str| {
+    let message = async |edit: fn(&mut CretoCluster)| {
         let (mut job, mut pod) = ended("tonight-upload-0", "new", "");
-        job["metadata"]["annotations"] = json!({ (PLACE): place });
+
         job["status"] = Value::Null;
         let waits = json!({ "reason": "CreateContainerConfigError", "message": "no such Secret" });
         pod["status"]["containerStatuses"][1]["state"] = json!({ "waiting": waits });
-        status_after(vec![(job, pod)], &[]).await["message"].to_string()
+        status_with(vec![(job, pod)], &[], |cluster, _| edit(cluster)).await["message"].to_string()
     };
-    let place = json!(cluster(spec()).spec.backup.unwrap().destination).to_string();
-    assert!(message(&place).await.contains("no such Secret"));
-    assert!(message("that of before").await.contains("earlier Jobs of this name"));
+    assert!(message(|_| ()).await.contains("no such Secret"));
+    let edits: [fn(&mut CretoCluster); 2] = [
+        |cluster| cluster.spec.backup.as_mut().unwrap().destination.encryption_secret = None,
+        |cluster| cluster.spec.pod_template.node_selector = [("a".into(), "b".into())].into(),
+    ];
+    for edit in edits {
+        assert!(message(edit).await.contains("earlier Jobs of this name"));
+    }
+}
+
+#[tokio::test]
+async fn backup_completes_although_sidecars_keep_its_jobs_active() {
+    let mut jobs =
+        vec![ended("tonight-upload-0", "new", CREATED), ended("tonight-verify-0", "new", "{}")];
+    jobs.iter_mut().for_each(|(job, _)| job["status"] = Value::Null);
+    assert_eq!(status_after(jobs, &[]).await["phase"], "Completed");
 }
 
 #[tokio::test]

@@ -1,6 +1,6 @@
 //! Writes this owner's files into the ConfigMap that holds the files of all owners.
 
-use super::{Notice, StepError, api_error, birth::metadata, created_by, merging, sign::sign};
+use super::{Notice, StepError, api_error, bootstrap::metadata, created_by, merging, sign::sign};
 use crate::cluster::{observe::Observation, view::View};
 use cretoai_control::api::encode_base64;
 use cretoai_types::{Genesis, Offer, encode};

@@ -135,8 +135,9 @@ pub(crate) async fn apply(
             Err(error) => {
                 let (namespace, cluster) = (&cluster.names.namespace, &cluster.names.cluster);
                 warn!(namespace, cluster, ?component, "a write failed; retrying: {error:#}");
-                // Later writes depend on earlier ones, but the CronJob has to follow the spec.
-                stopped.extend((!is_schedule).then_some(component));
+                // Otherwise a later write depends on the earlier ones.
+                let is_independent = is_schedule || component == Component::Metadata;
+                stopped.extend((!is_independent).then_some(component));
                 plan.errors.push((component, error));
             }
         }
@@ -159,6 +160,11 @@ async fn execute(
         }
         Write::Delete { key, uid } => {
             remove(client, namespace, &key, &uid).await.map_err(classify)?
+        }
+        Write::Patch(key, patch) => {
+            api::patch(client, namespace, &key, &patch)
+                .await
+                .map_err(failed(format!("patching {key}")))?;
         }
         Write::CreateJob(job) => {
             let what = format!("creating Job {}", job.name_any());

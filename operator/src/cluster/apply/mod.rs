@@ -2,7 +2,7 @@
 //! is there, a pod is taken away only by its UID, and evicted where the quorum depends on it. So a
 //! second operator, or this one after a crash, does no harm.
 
-mod birth;
+mod bootstrap;
 mod ceremony;
 mod certificate;
 pub(crate) mod components;
@@ -22,9 +22,9 @@ use crate::{
     },
     names::{BOOTSTRAP_PROTOCOL, IMAGE, MANAGER, RETRY},
     nodes::NodeError,
-    resources::Key,
+    resources::{Key, Kind},
 };
-use birth::{
+use bootstrap::{
     create_admin_key, create_control_key, create_gateway_key, create_genesis, keep_genesis,
     restore_genesis, set_retention,
 };
@@ -160,6 +160,14 @@ pub async fn apply(
         Step::CreateGatewayKey => create_gateway_key(client, &seen.view).await,
         Step::Apply { wanted, .. } => {
             put(client, namespace, wanted, seen.view.live.get(&wanted.key)).await
+        }
+        Step::RecreateStatefulSet { wanted, uid } => {
+            put::recreate(client, namespace, wanted, uid).await
+        }
+        Step::StampPod { pod, patch } => {
+            let key = Key { kind: Kind::Pod, name: pod.clone() };
+            let patched = crate::api::patch(client, namespace, &key, patch).await;
+            patched.map(|()| None).map_err(api_error(format!("patching {key}")))
         }
         Step::Remove { key, uid } => {
             remove(client, namespace, key, uid).await?;

@@ -9,12 +9,16 @@ use crate::{
 use k8s_openapi::api::core::v1::ObjectReference;
 use kube::{
     Api, Client,
-    api::{DeleteParams, DynamicObject, Patch, Preconditions},
+    api::{DeleteParams, DynamicObject, Patch, PostParams, Preconditions},
 };
 use serde_json::{Value, json};
+use std::time::Duration;
 
 /// How often a write is tried again because somebody else wrote in between.
 const CONFLICTS: usize = 3;
+/// The garbage collector gets this many polls to orphan the dependents of an object.
+const ORPHAN_POLLS: usize = 50;
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Makes an object as it is wanted, exactly: creates it, or replaces all of it that is ours. Then
 /// notes on it what the API server made of that, so that any later change is seen.
@@ -73,6 +77,35 @@ pub(crate) async fn put(
     Ok(edit_notice(namespace, wanted, before.as_ref(), &after)
         .or_else(|| conflict_notice(namespace, wanted, before.as_ref()))
         .or_else(|| admission_notice(namespace, wanted, &after)))
+}
+
+/// Deletes the object `uid` without its dependents, and creates `wanted`, which adopts them. After
+/// a crash in between, the next reconcile creates it.
+pub(super) async fn recreate(
+    client: &Client,
+    namespace: &str,
+    wanted: &Wanted,
+    uid: &str,
+) -> Result<Option<Notice>, StepError> {
+    let Key { kind, name } = &wanted.key;
+    let api: Api<DynamicObject> = Api::namespaced_with(client.clone(), namespace, &kind.resource());
+    let what = || api_error(format!("recreating {}", wanted.key));
+    // Validation and admission come before the check of the name. The old object frees its quota.
+    let dry_run = PostParams { dry_run: true, ..created_by() };
+    match api.create(&dry_run, &serde_json::from_value(wanted.object.clone())?).await {
+        Err(kube::Error::Api(status))
+            if status.is_already_exists() || status.message.contains("exceeded quota") => {}
+        result => drop(result.map_err(what())?),
+    }
+    let same = Preconditions { uid: Some(uid.into()), resource_version: None };
+    api.delete(name, &DeleteParams::orphan().preconditions(same)).await.map_err(what())?;
+    for _ in 0..ORPHAN_POLLS {
+        if api.get_opt(name).await.map_err(what())?.is_none() {
+            return put(client, namespace, wanted, None).await;
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+    Ok(None)
 }
 
 /// Deletes an object if it is still this one.

@@ -36,6 +36,7 @@ pub(crate) async fn apply(
         RestoreStep::CreateJob(job) => {
             api::create(client, &*job).await?;
         }
+        RestoreStep::StopSidecars(job) => api::stop_sidecars(client, &names.namespace, &job).await,
         RestoreStep::DeleteJob(job) => api::delete_job(client, &names.namespace, &job).await?,
     }
     Ok(())

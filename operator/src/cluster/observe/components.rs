@@ -1,6 +1,6 @@
 //! Reads what the due checks of the components need. Secrets are read by name, never listed.
 
-use super::{get, hosts, jobs};
+use super::{get, hosts, jobs, metadata};
 use crate::{
     api,
     cluster::{
@@ -14,6 +14,7 @@ use crate::{
         Key, Kind,
         backup::{
             deployments::{self, ANCHORS_STATUS_PATH, HISTORY_STATUS_PATH},
+            jobs::upload_name,
             schedule,
         },
         gateway_managed_selector,
@@ -148,6 +149,7 @@ pub(crate) async fn observe(
         reports: BTreeMap::new(),
         gateways: Gateways::default(),
         lost_hosts: None,
+        unapplied: None,
         schedule: ScheduleRuns::default(),
     };
     if snapshot.due.credentials {
@@ -160,6 +162,15 @@ pub(crate) async fn observe(
             }
         }
         snapshot.gateways = poll_gateways(connector, cluster, &snapshot).await;
+    }
+    if snapshot.due.metadata {
+        let uploads = snapshot.backups().into_iter().flatten().flat_map(|backup| {
+            let failures = backup.status.as_ref().map_or(0, |status| status.failures.len());
+            (0..=failures).map(|number| upload_name(&backup.name_any(), number))
+        });
+        let uploads = uploads.collect();
+        snapshot.unapplied =
+            Some(read("metadata", metadata::unapplied(client, cluster, uploads).await));
     }
     if snapshot.due.archive {
         poll_archive(connector, cluster, &mut snapshot).await;

@@ -7,6 +7,7 @@ mod events;
 mod gateway;
 mod hosts;
 pub(crate) mod jobs;
+mod metadata;
 mod nodes;
 mod objects;
 pub(crate) mod restore;
@@ -168,6 +169,7 @@ pub async fn observe(
         .iter()
         .filter_map(|pod| read_pod(pod, &view.cluster, stateful_set.as_deref()))
         .collect();
+    view.adopt_stamped_pods();
     read_zones(client, &mut view).await?;
     let mut told = hindrances(client, &view.cluster.names.namespace, &pods.items).await;
     for pod in view.pods.values_mut() {

@@ -184,7 +184,7 @@ enum Unattested {
     #[error(transparent)]
     Node(#[from] NodeError),
     /// The API server did not judge the token.
-    #[error("the API server did not review its token: {0}")]
+    #[error("the TokenReview of its token failed: {}", crate::api::message(.0))]
     Review(#[source] kube::Error),
     /// The answer is not that of the pod at the address.
     #[error(transparent)]

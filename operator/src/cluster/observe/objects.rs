@@ -6,7 +6,10 @@ use crate::{
         validate::Cluster,
         view::{AdminKey, Ceremony, ForeignPod, GenesisFound, Pod, Volume},
     },
-    names::{CLUSTER_UID, GENESIS_KEY, IMAGE, NODE_CONTAINER, RETIRED, SEED_KEY, VALIDATORS, ZONE},
+    names::{
+        BASE_TEMPLATE, CLUSTER_UID, GENESIS_KEY, IMAGE, NODE_CONTAINER, RETIRED, SEED_KEY,
+        VALIDATORS, ZONE,
+    },
     quantity,
 };
 use cretoai_control::{
@@ -177,6 +180,7 @@ pub(super) fn read_volume(
     let capacity = capacity.and_then(|capacity| Some(capacity.get("storage")?.0.clone()));
     let has = capacity.as_deref().and_then(quantity::thousandths);
     let volume = Volume {
+        class: claim.spec.as_ref().and_then(|spec| spec.storage_class_name.clone()),
         cluster_uid: claim.labels().get(CLUSTER_UID).cloned(),
         ungrown: has.zip(quantity::thousandths(&size)).is_some_and(|(has, asks)| has < asks),
         size,
@@ -216,6 +220,7 @@ pub(super) fn read_pod(
         .find(|condition| condition.type_ == "Ready" && condition.status == "True");
     let phase = status.and_then(|status| status.phase.as_deref());
     let read = Pod {
+        stamp: pod.annotations().get(BASE_TEMPLATE).cloned(),
         uid: pod.metadata.uid.clone()?,
         ip: status
             .and_then(|status| status.pod_ip.as_deref())

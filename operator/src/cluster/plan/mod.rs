@@ -21,6 +21,7 @@ mod rejoin;
 pub(crate) mod restore;
 mod rollout;
 mod rotation;
+pub(super) mod stateful_set;
 pub(super) mod step;
 mod volumes;
 mod window;
@@ -181,6 +182,10 @@ pub struct Plan {
     pub volume_size: Option<String>,
     /// Volume claims whose volumes have not grown yet.
     pub ungrown: Vec<String>,
+    /// Claims of validators that have another class than the spec names.
+    pub outdated_claims: Vec<String>,
+    /// The conflict with another operator, while it lasts.
+    pub operator_conflict: Option<String>,
 }
 
 /// Plans the next steps. `now_ms` is written into a genesis, and members are timed by it.
@@ -254,6 +259,8 @@ pub fn plan(view: &View, settings: &Settings, now_ms: u64) -> Plan {
         unavailable: repair::unavailable(view),
         volume_size: volumes::smallest(view),
         ungrown: volumes::ungrown(view),
+        outdated_claims: volumes::of_another_class(view),
+        operator_conflict: None,
     };
     match decision {
         Err(Blocker::NoAdminKey) => {
@@ -396,9 +403,10 @@ fn with_identity(
             return;
         }
     }
-    let settled = !applied.iter().any(
-        |step| matches!(step, Step::Apply { wanted, .. } if wanted.key.kind == Kind::StatefulSet),
-    );
+    let settled = !applied.iter().any(|step| match step {
+        Step::Apply { wanted, .. } => wanted.key.kind == Kind::StatefulSet,
+        other => matches!(other, Step::RecreateStatefulSet { .. } | Step::StampPod { .. }),
+    });
     if let Some(epoch) = &view.epoch {
         plan.steps.extend(protocol::cancel(view, epoch));
         plan.steps.extend(door::steps(view, epoch));

@@ -14,7 +14,7 @@ use crate::{
         validate::{Cluster, Settings},
         view::View,
     },
-    job::Run,
+    job::{ObservedJob, Run},
     quantity::thousandths,
     resources::backup::jobs::{JobBuilder, RESTORES, restore_name},
     text::bytes,
@@ -45,6 +45,7 @@ pub(crate) enum RestoreStep {
     },
     CreateJob(Box<Job>),
     DeleteJob(Box<Job>),
+    StopSidecars(Box<ObservedJob>),
 }
 
 /// The backup that is restored.
@@ -170,10 +171,15 @@ fn advance(
             let why = "it exists but does not belong to this CretoCluster; delete or rename it";
             return Err(Pending::Job { job, why: why.to_owned() });
         };
-        if *restores != builder.restores(&target.what) {
+        if without_settings(restores) != builder.restores(&target.what)
+            || live.is_outdated(&builder.revision())
+        {
             steps.push(RestoreStep::DeleteJob(Box::new(live.job.clone())));
             return Err(Pending::Records { sequence, job });
         }
+        steps.extend(
+            live.stop_sidecars().map(|_| RestoreStep::StopSidecars(Box::new(live.clone()))),
+        );
     }
     let run = live.map(|live| &live.run);
     if let Some(origin) = agreed(run, &snapshot.responses, target.chain_id) {
@@ -205,6 +211,14 @@ fn advance(
         (_, Some(why)) => Pending::Job { job, why },
         (_, None) => Pending::Records { sequence, job },
     })
+}
+
+/// Operators up to 0.4 added a hash of the pod's settings. An upgrade must not restart their Job.
+fn without_settings(restores: &str) -> String {
+    match restores.rsplit_once("} with ").and_then(|(start, end)| Some((start, end.get(64..)?))) {
+        Some((start, end)) => format!("{start}}}{end}"),
+        None => restores.to_owned(),
+    }
 }
 
 /// A warning if the Job found a newer backup of this cluster than the one that it restored.
@@ -285,7 +299,8 @@ mod tests {
     use k8s_openapi::jiff::Timestamp;
     use serde_json::{Value, json};
 
-    /// The steps and the message for a Job after `edit`, whose pods' containers have these `states`.
+    /// The steps and the message for a Job after `edit`, whose pods' containers have these
+    /// `states`.
     fn planned(edit: fn(&mut Job), states: &[Value]) -> (Vec<RestoreStep>, String) {
         let (cluster, settings) = (testing::cluster(crate::golden::plain()), testing::settings());
         let builder = testing::builder(&cluster, &settings);
@@ -314,6 +329,19 @@ mod tests {
         let mut steps = Vec::new();
         let message = advance(&builder, &target, &snapshot, &mut steps).unwrap_err().to_string();
         (steps, message)
+    }
+
+    #[test]
+    fn job_of_release_0_4_is_replaced_only_if_it_has_not_started() {
+        let released = |job: &mut Job| {
+            let annotations = job.metadata.annotations.as_mut().unwrap();
+            annotations.remove(crate::job::REVISION);
+            *annotations.get_mut(RESTORES).unwrap() += &format!(" with {}", Hash::ZERO);
+        };
+        for (state, is_replaced) in [("waiting", true), ("running", false), ("terminated", false)] {
+            let (steps, _) = planned(released, &[json!({ state: {} })]);
+            assert_eq!(matches!(steps[0], RestoreStep::DeleteJob(_)), is_replaced, "{state}");
+        }
     }
 
     #[test]

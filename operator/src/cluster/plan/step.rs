@@ -26,6 +26,20 @@ pub enum Step {
         /// The edit by hand that it undoes, if there was one.
         drift: Option<String>,
     },
+    /// Replace the StatefulSet, whose claim template is immutable. Its pods keep running.
+    RecreateStatefulSet {
+        /// The new one.
+        wanted: Box<Wanted>,
+        /// The UID of the old one.
+        uid: String,
+    },
+    /// Mark a pod as up to date, before a change of inherited metadata outdates its revision.
+    StampPod {
+        /// Its name.
+        pod: String,
+        /// The merge patch.
+        patch: serde_json::Value,
+    },
     /// Delete an object that there is no more reason for.
     Remove {
         /// The object.
@@ -195,7 +209,11 @@ impl Step {
     #[must_use]
     pub const fn precedes_replacement(&self) -> bool {
         match self {
-            Self::CreateAdminKey | Self::CreateControlKey | Self::CreateGenesis(_) => true,
+            Self::CreateAdminKey
+            | Self::CreateControlKey
+            | Self::RecreateStatefulSet { .. }
+            | Self::StampPod { .. }
+            | Self::CreateGenesis(_) => true,
             Self::Apply { wanted, .. } => wanted.key.kind.precedes_replacement(),
             _ => false,
         }
@@ -232,6 +250,8 @@ impl Step {
             Self::CreateControlKey => "create_control_key",
             Self::CreateGatewayKey => "create_gateway_key",
             Self::Apply { .. } => "apply",
+            Self::RecreateStatefulSet { .. } => "recreate_stateful_set",
+            Self::StampPod { .. } => "stamp_pod",
             Self::Remove { .. } => "remove",
             Self::SetRetention { .. } => "set_retention",
             Self::RetryPods { .. } => "retry_pods",
@@ -298,6 +318,8 @@ impl std::fmt::Display for Step {
                 write!(f, "mark {claim} as retired in epoch {epoch}")
             }
             Self::MarkVolume { claim, retired: None } => write!(f, "{claim} is in use again"),
+            Self::RecreateStatefulSet { wanted, .. } => write!(f, "recreate {}", wanted.key),
+            Self::StampPod { pod, .. } => write!(f, "mark {pod} as up to date"),
             Self::Remove { key, .. } => write!(f, "remove {key}"),
             Self::ExpandVolume { claim, size } => write!(f, "grow {claim} to {size}"),
             Self::ReplacePod { pod, uid, volume: None, .. } => write!(f, "replace {pod} ({uid})"),

@@ -25,7 +25,7 @@ fn bytes(size: &str) -> u64 {
 
 /// The size that all volumes are to have. Under `autoExpand`, the largest claim records how far
 /// they have grown.
-fn wanted_size(view: &View) -> String {
+pub(super) fn wanted_size(view: &View) -> String {
     let storage = &view.cluster.spec.storage;
     let Some(auto) = &storage.auto_expand else { return storage.size.clone() };
     let claims = view.volumes.values().filter(|it| !it.retired).map(|volume| &volume.size);
@@ -90,6 +90,16 @@ pub(super) fn smallest(view: &View) -> Option<String> {
     let sizes = volumes.map(|(_, volume)| size_of(volume));
     let known = sizes.filter_map(|size| Some((quantity::thousandths(size)?, size)));
     known.min().map(|(_, size)| size.clone())
+}
+
+/// The claims of validators that have another class than the spec names.
+pub(super) fn of_another_class(view: &View) -> Vec<String> {
+    let class = &view.cluster.spec.storage.storage_class_name;
+    let claims = view.validators().into_iter().filter_map(|ordinal| view.volumes.get(&ordinal));
+    claims
+        .filter(|claim| class.is_some() && claim.class != *class)
+        .map(|claim| claim.name.clone())
+        .collect()
 }
 
 /// The claims of pods whose volumes are smaller than the spec or the claim asks. A volume without a

@@ -23,6 +23,9 @@ use std::{
 /// A cluster that was not reconciled for this long is gone.
 const EXPIRY: Duration = Duration::from_secs(600);
 
+/// The interval at which inherited metadata that somebody has removed is restored.
+const METADATA_INTERVAL: Duration = Duration::from_secs(600);
+
 /// The last checks of all clusters, by UID.
 #[derive(Debug, Default)]
 pub(crate) struct Checks(Mutex<HashMap<String, LastChecks>>);
@@ -38,6 +41,7 @@ pub(crate) struct LastChecks {
     pub(crate) credentials_inputs: Value,
     pub(crate) archive_at: Option<Instant>,
     pub(crate) backups_at: Option<Instant>,
+    metadata_at: Option<Instant>,
     was_first_backup_due: bool,
     pub(crate) assessment: Assessment,
     /// The settings that `creto.admin` has, while the access record is on.
@@ -77,11 +81,14 @@ impl LastChecks {
             !spec.paused && known.is_some_and(|archive| !archive.place.is_empty())
         };
 
+        let inherits = !spec.inherited_metadata.is_empty();
         // Otherwise nothing changes without an edit of the spec.
         let is_polled = spec.backup.is_some()
             || spec.bootstrap.is_some()
             || health.as_ref().is_some_and(|health| health.last.is_some())
             || *failed
+            || self.assessment.metadata_error.is_some()
+            || inherits
             || cluster.requires_archived()
             || admin_record::is_enabled(cluster)
             || !self.recorded.is_empty();
@@ -89,10 +96,16 @@ impl LastChecks {
         let is_first = is_first_backup_due(cluster);
         let is_urgent = std::mem::replace(&mut self.was_first_backup_due, is_first) != is_first;
         self.cluster = [cluster.names.namespace.clone(), cluster.names.cluster.clone()];
+        let backups = start(&mut self.backups_at, interval, is_urgent);
+        let interval = if inherits { METADATA_INTERVAL } else { Duration::MAX };
+        let has_failed = self.assessment.metadata_error.is_some();
+        let metadata =
+            backups && !spec.paused && start(&mut self.metadata_at, interval, has_failed);
         Due {
             credentials,
             archive,
-            backups: start(&mut self.backups_at, interval, is_urgent),
+            backups,
+            metadata,
             ledger_search: ledger_search::is_due(cluster, chain),
             destinations: known.map(|known| known.destinations.clone()).unwrap_or_default(),
             recorded: self.recorded.clone(),

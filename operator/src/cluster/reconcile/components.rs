@@ -17,7 +17,8 @@ use k8s_openapi::jiff::Timestamp;
 /// More than the longest chain of dependent Secrets: seed, list, client, list again, its copy.
 const MAX_SECRET_ROUNDS: usize = 8;
 
-/// Runs the checks that are due, and completes `status`, which has the chain's part. Returns Events.
+/// Runs the checks that are due, and completes `status`, which has the chain's part. Returns
+/// Events.
 pub(crate) async fn reconcile(
     context: &Context,
     cluster: &Cluster,

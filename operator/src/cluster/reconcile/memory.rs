@@ -23,6 +23,8 @@ const FORGET: Duration = Duration::from_secs(600);
 const FIRST_RETRY: Duration = Duration::from_secs(2);
 /// But never later than this, since its cause may be gone.
 const LAST_RETRY: Duration = Duration::from_secs(60);
+/// A conflict with another operator is over after this long without a reverted write.
+const CONFLICT_WINDOW: Duration = Duration::from_secs(120);
 /// A step that has failed for so long hardly succeeds by itself.
 const LASTING: Duration = Duration::from_secs(60);
 
@@ -81,6 +83,8 @@ pub(super) struct Memory {
     /// The cluster's names while it hibernates, for the metric that silences its alerts.
     pub(super) hibernating: Option<Names>,
 
+    /// When another operator's write was last reverted, and the Event's note if that was a repeat.
+    conflict: Option<(Instant, Option<String>)>,
     /// Generation of the spec that the failures are about.
     generation: i64,
     /// Steps that failed, by what they are about.
@@ -107,9 +111,23 @@ impl Memory {
             rest: None,
             hibernating: None,
 
+            conflict: None,
             generation: 0,
             failures: BTreeMap::new(),
         }
+    }
+
+    /// Records that another operator's write was reverted. One such write follows each move of the
+    /// operator to another namespace.
+    pub(super) fn record_conflict(&mut self, note: &str) {
+        let is_repeat =
+            self.conflict.as_ref().is_some_and(|(at, _)| at.elapsed() < CONFLICT_WINDOW);
+        self.conflict = Some((Instant::now(), is_repeat.then(|| note.to_owned())));
+    }
+
+    /// Describes a conflict with another operator, while it lasts.
+    pub(super) fn conflict(&self) -> Option<String> {
+        self.conflict.clone().filter(|(at, _)| at.elapsed() < CONFLICT_WINDOW)?.1
     }
 
     /// A new spec is tried at once.

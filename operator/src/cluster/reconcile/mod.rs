@@ -1,4 +1,5 @@
-//! One pass over one CretoCluster: observe -> validate -> plan -> apply -> status.
+//! Reconciles one CretoCluster: observe, plan, apply, status. The chain comes first, then the
+//! components.
 
 pub(crate) mod checks;
 pub(crate) mod components;
@@ -41,15 +42,15 @@ use std::{
 };
 use tracing::{debug, info, warn};
 
-/// How often a cluster is looked at whose spec makes no chain, or that is being deleted: only a
-/// change of it helps. Without any pass `/health` would call for a restart.
-const REFUSED_PACE: Duration = Duration::from_secs(60);
-/// A pass repeats at once while steps open the way to further steps, at most this often.
+/// Requeue interval for a cluster that is invalid, hibernated or being deleted. `/health` fails
+/// without any reconcile.
+const SLOW_REQUEUE: Duration = Duration::from_secs(60);
+/// A reconcile repeats at once while steps open the way to further steps, at most this often.
 const MAX_ROUNDS: usize = 6;
 /// The most characters that the API server takes as the note of an Event.
 const MAX_NOTE: usize = 1000;
 
-/// One pass.
+/// The entry point of the controller.
 ///
 /// # Errors
 /// If the API server does not answer; the status says so if it can be written.
@@ -62,27 +63,27 @@ where
     let place = Place::of(cached.meta());
     context.checks.of(&place.uid, |_| ());
     let look = async {
-        if rests(&context, &place, cached.meta().resource_version.as_deref()).await {
+        if is_idle(&context, &place, cached.meta().resource_version.as_deref()).await {
             return Ok(Done {
                 action: Action::requeue(context.settings.timing.poll_idle),
-                whole: true,
+                is_complete: true,
             });
         }
         // There are no more turns once the operator stops.
         let Ok(_turn) = context.turns.acquire().await else {
             return Ok(Done {
                 action: Action::requeue(context.settings.timing.reconcile),
-                whole: false,
+                is_complete: false,
             });
         };
         // In a box, because hundreds may wait for their turn.
-        let pass = Box::pin(pass(&place, &context));
-        tokio::time::timeout(context.pass_limit, pass).await.unwrap_or(Err(ReconcileError::Late))
+        let work = Box::pin(reconcile_cluster(&place, &context));
+        tokio::time::timeout(context.pass_limit, work).await.unwrap_or(Err(ReconcileError::Late))
     };
     let result = contained(look).await;
     timer.observe_duration();
     context.health.pass_ended(match &result {
-        Ok(done) if done.whole => PassEnd::Ok,
+        Ok(done) if done.is_complete => PassEnd::Ok,
         Ok(_) => PassEnd::Incomplete,
         Err(_) => PassEnd::Error,
     });
@@ -90,7 +91,7 @@ where
 }
 
 /// Whether the cluster, whose newest known version this is, is at rest still.
-async fn rests(context: &Context, place: &Place, version: Option<&str>) -> bool {
+async fn is_idle(context: &Context, place: &Place, version: Option<&str>) -> bool {
     let rest = context.memories.of(&place.uid, |memory| memory.rest.clone());
     let rest = rest.filter(|rest| rest.holds(version, context.news.count(place)));
     let Some(rest) = rest else { return false };
@@ -101,7 +102,7 @@ async fn rests(context: &Context, place: &Place, version: Option<&str>) -> bool 
     stays
 }
 
-/// The action after a pass that failed.
+/// Requeues a cluster whose reconcile failed.
 pub fn on_error<K>(cluster: Arc<K>, error: &ReconcileError, context: Arc<Context>) -> Action
 where
     K: Resource<DynamicType = ()>,
@@ -192,24 +193,30 @@ async fn find(client: &Client, place: &Place) -> Result<Found, kube::Error> {
     }
 }
 
-/// How a pass ended that came to its end.
+/// The result of a reconcile that did not fail.
 struct Done {
     action: Action,
     /// Whether all that was to do was done.
-    whole: bool,
+    is_complete: bool,
 }
 
-async fn pass(place: &Place, context: &Context) -> Result<Done, ReconcileError> {
-    // Count the news before reading anything. This pass may miss whatever changes from now on.
+async fn reconcile_cluster(place: &Place, context: &Context) -> Result<Done, ReconcileError> {
+    // Count the news before reading anything. This reconcile may miss whatever changes from now on.
     let news = context.news.count(place);
     let resource = match find(&context.client, place).await? {
         Found::Gone => {
             context.memories.forget(&place.uid);
-            return Ok(Done { action: Action::requeue(REFUSED_PACE), whole: true });
+            return Ok(Done { action: Action::requeue(SLOW_REQUEUE), is_complete: true });
         }
         Found::Unreadable { metadata, status, why } => {
-            return refuse(context, &Place::of(&metadata), metadata.generation, &status, &why)
-                .await;
+            return report_invalid_spec(
+                context,
+                &Place::of(&metadata),
+                metadata.generation,
+                &status,
+                &why,
+            )
+            .await;
         }
         Found::Here(resource) => resource,
     };
@@ -219,21 +226,25 @@ async fn pass(place: &Place, context: &Context) -> Result<Done, ReconcileError> 
         Ok(cluster) => cluster,
         Err(invalid) => {
             let (generation, why) = (resource.metadata.generation, invalid.to_string());
-            return refuse(context, place, generation, &previous, &why).await;
+            return report_invalid_spec(context, place, generation, &previous, &why).await;
         }
     };
     context.memories.of(&place.uid, |memory| {
         memory.generation(cluster.generation);
         memory.hibernating = cluster.hibernates().then(|| cluster.names.clone());
     });
-    let mut outcome = rounds(context, place, cluster).await;
+    let mut outcome = reconcile_chain(context, place, cluster).await;
     let now = Timestamp::now();
     let (mut status, done) = match &outcome {
         Ok(round) => (
             status::derive(&round.cluster, &round.plan, &round.errors, now),
-            Done { action: round.next(&context.settings.timing), whole: round.errors.is_empty() },
+            Done {
+                action: round.next(&context.settings.timing),
+                is_complete: round.errors.is_empty(),
+            },
         ),
         Err(error) => {
+            let error = crate::api::message(error);
             let message = format!(
                 "the operator cannot read its objects from the API server: {error}; retrying"
             );
@@ -242,7 +253,10 @@ async fn pass(place: &Place, context: &Context) -> Result<Done, ReconcileError> 
             let status = status::without_look(&known, &message, now);
             (
                 status,
-                Done { action: Action::requeue(context.settings.timing.reconcile), whole: false },
+                Done {
+                    action: Action::requeue(context.settings.timing.reconcile),
+                    is_complete: false,
+                },
             )
         }
     };
@@ -272,8 +286,8 @@ async fn pass(place: &Place, context: &Context) -> Result<Done, ReconcileError> 
     outcome.map(|_| done).map_err(ReconcileError::from)
 }
 
-/// Says in the status of a CretoCluster that its spec makes no chain, and does nothing else.
-async fn refuse(
+/// Reports an invalid spec in the status, and does nothing else.
+async fn report_invalid_spec(
     context: &Context,
     place: &Place,
     generation: Option<i64>,
@@ -298,10 +312,10 @@ async fn refuse(
         publish(context, place, notice).await;
     }
     write_status(context, place, previous, &status).await?;
-    Ok(Done { action: Action::requeue(REFUSED_PACE), whole: true })
+    Ok(Done { action: Action::requeue(SLOW_REQUEUE), is_complete: true })
 }
 
-/// The result of the last round of a pass.
+/// The result of the last round of a reconcile.
 struct Round {
     cluster: Cluster,
     plan: Plan,
@@ -311,15 +325,15 @@ struct Round {
 }
 
 impl Round {
-    /// When to look again.
+    /// When to requeue.
     fn next(&self, timing: &Timing) -> Action {
-        let restless = !self.errors.is_empty()
+        let is_changing = !self.errors.is_empty()
             || !self.plan.steps.is_empty()
             || self.plan.stage != Stage::Born;
         match &self.plan.stage {
             Stage::Refused(_) => Action::requeue(timing.reconcile),
-            _ if !restless && self.plan.hibernation == Some(0) => Action::requeue(REFUSED_PACE),
-            _ if restless || self.plan.roll.participating() < self.plan.roll.quorum.n => {
+            _ if !is_changing && self.plan.hibernation == Some(0) => Action::requeue(SLOW_REQUEUE),
+            _ if is_changing || self.plan.roll.participating() < self.plan.roll.quorum.n => {
                 Action::requeue(timing.reconcile_changing)
             }
             _ => Action::requeue(timing.reconcile),
@@ -329,7 +343,7 @@ impl Round {
 
 /// Observes, plans and applies, again while steps open the way to further steps. Each round reads
 /// the CretoCluster anew: it may have been changed or paused meanwhile.
-async fn rounds(
+async fn reconcile_chain(
     context: &Context,
     place: &Place,
     mut cluster: Cluster,
@@ -345,7 +359,7 @@ async fn rounds(
         seen.view.unordered =
             context.memories.of(&place.uid, |memory| memory.unordered(Instant::now()));
         let mut plan = plan(&seen.view, &context.settings, now_ms());
-        // The round after the birth sees no measurements any more.
+        // The round after the bootstrap sees no measurements any more.
         preflight = plan.preflight.take().or(preflight);
         plan.preflight.clone_from(&preflight);
         if let Some(recovery) = restore::pending(&seen.view.cluster, &plan) {
@@ -353,8 +367,9 @@ async fn rounds(
         }
         rollback = plan.rollback.take().or(rollback);
         plan.rollback.clone_from(&rollback);
-        let (errors, fenced) = take_steps(context, place, &seen, &plan).await?;
+        let (errors, fenced) = apply_steps(context, place, &seen, &plan).await?;
         plan.eviction_waits = fenced;
+        plan.operator_conflict = context.memories.of(&place.uid, |memory| memory.conflict());
         plan.retries = context.memories.of(&place.uid, |memory| {
             let now = Instant::now();
             !plan.steps.iter().any(|step| memory.lasts(&step.subject(), now))
@@ -391,14 +406,14 @@ async fn reconcile_restore(
     result
 }
 
-/// The CretoCluster as it is now, if it is still this one and still makes a chain.
+/// The CretoCluster as it is now, if it is still this one and still valid.
 async fn newest(context: &Context, place: &Place) -> Result<Option<Cluster>, kube::Error> {
     let Found::Here(resource) = find(&context.client, place).await? else { return Ok(None) };
     Ok(Cluster::new(&resource).ok().filter(|cluster| cluster.uid == place.uid))
 }
 
 /// Whether a step cannot be taken back, so that it needs the newest spec.
-const fn is_final(step: &Step) -> bool {
+const fn is_irreversible(step: &Step) -> bool {
     matches!(
         step,
         Step::CreateGenesis(_)
@@ -414,7 +429,7 @@ const fn is_final(step: &Step) -> bool {
 }
 
 /// Takes the steps of a plan. Returns those that failed, and why a pod was not evicted.
-async fn take_steps(
+async fn apply_steps(
     context: &Context,
     place: &Place,
     seen: &Observation,
@@ -425,7 +440,7 @@ async fn take_steps(
     let (mut unprepared, mut ordered, mut fenced) = (false, false, None);
     for step in &plan.steps {
         // No node has to start again while what its pod is made from or guarded by fails, or after
-        // an order in the same pass. Nothing else blocks.
+        // a reconfiguration in the same reconcile. Nothing else blocks.
         if step.restarts_a_node() && (unprepared || ordered) {
             continue;
         }
@@ -438,7 +453,7 @@ async fn take_steps(
             continue;
         }
         ordered |= matches!(step, Step::Reconfigure(_));
-        if is_final(step) {
+        if is_irreversible(step) {
             let newest = newest(context, place).await?;
             let wanted = |cluster: &Cluster| (cluster.generation, cluster.protocol);
             if newest.is_none_or(|newest| wanted(&newest) != wanted(&seen.view.cluster)) {
@@ -452,14 +467,19 @@ async fn take_steps(
         match result {
             Ok(notice) => {
                 if matches!(step, Step::AdmitLearners { .. }) {
-                    // In every pass until they join.
+                    // In every reconcile until they join.
                     debug!(cluster, namespace, %step, "done");
                 } else {
                     info!(cluster, namespace, %step, "done");
                 }
                 context.memories.of(&place.uid, |memory| memory.succeeded(&subject));
-                // At once, because the rest of the pass may fail.
+                // At once, because the rest of the reconcile may fail.
                 if let Some(notice) = notice {
+                    if notice.reason == Reason::OperatorConflict.as_str() {
+                        context
+                            .memories
+                            .of(&place.uid, |memory| memory.record_conflict(&notice.note));
+                    }
                     publish(context, place, notice).await;
                 }
             }

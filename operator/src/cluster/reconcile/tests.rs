@@ -12,6 +12,7 @@ mod nodes;
 mod optional;
 mod owners;
 
+mod platform;
 mod production;
 mod protocol;
 mod quiet;
@@ -184,6 +185,11 @@ impl Server {
         {
             return failure(StatusCode::FORBIDDEN, "Forbidden", "a label is required");
         }
+        if let Some(group) = path.strip_suffix("/rolebindings")
+            && !self.objects.contains_key(&format!("{group}/roles/prod-backup"))
+        {
+            return failure(StatusCode::NOT_FOUND, "NotFound", "its Role does not exist");
+        }
         let lacks = |api: &str| path.starts_with(api) && !self.objects.contains_key(api);
         if [MONITORING, ROUTES].into_iter().any(lacks) {
             let text = Body::from(b"404 page not found\n".to_vec());
@@ -207,7 +213,7 @@ impl Server {
                     let items: Vec<&Value> = self
                         .objects
                         .iter()
-                        .filter(|(key, _)| key.starts_with(&prefix))
+                        .filter(|(key, _)| key.starts_with(&prefix) && !key.contains("/eviction/"))
                         .map(|(_, object)| object)
                         .collect();
                     let list = json!({

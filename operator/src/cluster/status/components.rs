@@ -37,6 +37,8 @@ pub(crate) struct Assessment {
     pub(crate) failed: bool,
     pub(crate) pruning: Option<Finding>,
     pub(crate) lag: Option<Lag>,
+    /// Why existing objects lack inherited metadata.
+    pub(crate) metadata_error: Option<String>,
 }
 
 /// Updates `last` with the checks that were due, and completes `status`. Returns an Event, if any.
@@ -91,6 +93,10 @@ pub(crate) fn derive(
         set(status, condition::PRUNING, last.pruning.clone(), now);
         status.last_backup = health.last;
     }
+    if due.metadata {
+        last.metadata_error = plan.error(Component::Metadata);
+    }
+    super::escalation::stall_on_refusal(cluster, status, last.metadata_error.as_ref(), now);
     notice
 }
 
@@ -98,7 +104,8 @@ pub(crate) fn derive(
 fn backup_health(cluster: &Cluster, snapshot: &Snapshot, plan: &Plan) -> Result<Health> {
     let mut refusals = Vec::new();
     for (_, error) in plan.errors.iter().filter(|(of, _)| *of == Component::Schedule) {
-        ensure!(error.is::<Permanent>(), "{error:#}");
+        // After a refused Role, its RoleBinding fails with NotFound.
+        ensure!(error.is::<Permanent>() || !refusals.is_empty(), "{error:#}");
         refusals.push(error.to_string());
     }
     refusals.extend(plan.error(Component::KeyRing));

@@ -20,7 +20,10 @@ use crate::{
     names::CLUSTER,
     resources::{self, GATEWAY_API, MONITORING_API, Unready},
 };
-use cretoai_crds::{CretoClusterStatus, conditions::rule};
+use cretoai_crds::{
+    CretoClusterStatus,
+    conditions::{REFUSAL, rule},
+};
 use cretoai_roster::budget::Denial;
 use k8s_openapi::{
     apimachinery::pkg::apis::meta::v1::{Condition, Time},
@@ -289,6 +292,16 @@ fn progressing(cluster: &Cluster, plan: &Plan, errors: &[Arc<StepError>]) -> Fin
         let message = format!("retrying: {}", told(errors));
         return finding(truth(plan.retries), Reason::ReconcileFailed, message);
     }
+    // The StatefulSet controller reports a claim that is being deleted in the same way.
+    let is_lasting =
+        |why: &&String| ["forbidden", "invalid", "denied"].iter().any(|word| why.contains(word));
+    if let Some(why) = plan.pods_refused.as_ref().filter(is_lasting)
+        && plan.refusal().is_none()
+        && !plan.unseen
+        && plan.hibernation.is_none()
+    {
+        return finding("False", Reason::PodsRefused, format!("{REFUSAL} pods: {why}"));
+    }
     match &plan.stage {
         Stage::Refused(refusal) => {
             finding("False", Reason::Refused(refusal.reason), refusal.message.clone())
@@ -301,6 +314,9 @@ fn progressing(cluster: &Cluster, plan: &Plan, errors: &[Arc<StepError>]) -> Fin
             }
             match restore_failure(cluster, plan, waits) {
                 Some(why) => finding("False", Reason::RestoreFailed, why),
+                None if waits.contains(REFUSAL) => {
+                    finding("False", Reason::ReconcileFailed, waits.clone())
+                }
                 None => finding("True", Reason::Attesting, waits.clone()),
             }
         }
@@ -519,7 +535,7 @@ fn degraded(
         return finding("True", reason, message);
     }
     if let Some(why) = &plan.pods_refused {
-        return finding("True", Reason::PodsRefused, format!("the API server rejects pods: {why}"));
+        return finding("True", Reason::PodsRefused, format!("{REFUSAL} pods: {why}"));
     }
     let gateway = plan.unready.as_ref().filter(|gateway| gateway.stalls || gateway.is_closed);
     // Without a quorum the gateway has nothing to follow, and is not the cause.

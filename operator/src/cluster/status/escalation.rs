@@ -2,14 +2,22 @@
 //! Their severities are in [`cretoai_crds::conditions::RULES`].
 
 use super::{Reason, condition, conditions::sentence, find, since};
+use crate::cluster::validate::Cluster;
 use cretoai_crds::{
     CretoClusterStatus,
-    conditions::{Severity, problems, rule},
+    conditions::{REFUSAL, Severity, problems, rule},
 };
 use k8s_openapi::{
     apimachinery::pkg::apis::meta::v1::{Condition, Time},
     jiff::Timestamp,
 };
+
+/// The conditions of a change that cannot proceed.
+const STALL: [(&str, &str); 3] = [
+    (condition::PROGRESSING, "False"),
+    (condition::RECONCILING, "False"),
+    (condition::STALLED, "True"),
+];
 
 /// Whether the gateways have yet to confirm the current credentials.
 #[must_use]
@@ -51,6 +59,38 @@ fn restart_deadlines(status: &mut CretoClusterStatus, before: &[Condition], now:
     }
 }
 
+/// Sets Stalled if the API server refuses an object of a component: the spec cannot be applied.
+/// `other` is an error that no condition reports.
+pub(super) fn stall_on_refusal(
+    cluster: &Cluster,
+    status: &mut CretoClusterStatus,
+    other: Option<&String>,
+    now: Timestamp,
+) {
+    let kinds = [
+        condition::EARLIER_LEDGER,
+        condition::CERTIFICATE,
+        condition::CREDENTIALS,
+        condition::BACKUP,
+        condition::ARCHIVING,
+        condition::HISTORY,
+    ];
+    let causes = kinds.iter().filter_map(|kind| find(&status.conditions, kind));
+    // These describe an earlier backup, whose cause may be gone.
+    let causes = causes.filter(|cause| !["BackupFailed", "BackupLate"].contains(&&*cause.reason));
+    let refusal = causes.map(|cause| &cause.message).chain(other).find(|why| why.contains(REFUSAL));
+    let is_reported =
+        cluster.spec.paused || super::has(&status.conditions, condition::STALLED, "True");
+    let Some(message) = refusal.filter(|_| !is_reported).cloned() else { return };
+    for general in &mut status.conditions {
+        if let Some((kind, value)) = STALL.iter().find(|(kind, _)| *kind == general.type_) {
+            (general.status, general.message) = ((*value).into(), message.clone());
+            general.reason = Reason::ReconcileFailed.as_str().into();
+            general.last_transition_time = since(&cluster.status.conditions, kind, value, now);
+        }
+    }
+}
+
 /// Escalates the conditions of `status`. A problem that is reported already keeps its place.
 pub fn escalate(status: &mut CretoClusterStatus, before: &CretoClusterStatus, now: Timestamp) {
     restart_deadlines(status, &before.conditions, now);
@@ -62,11 +102,7 @@ pub fn escalate(status: &mut CretoClusterStatus, before: &CretoClusterStatus, no
         let mut effects = effects(problem.severity).to_vec();
         if is_rolling && cause.type_ == condition::HOSTS {
             // No rollout ends while its pods are on a lost Node.
-            effects.extend([
-                (condition::PROGRESSING, "False"),
-                (condition::RECONCILING, "False"),
-                (condition::STALLED, "True"),
-            ]);
+            effects.extend(STALL);
         }
         for (kind, value) in effects {
             let general = status.conditions.iter_mut().find(|general| general.type_ == kind);

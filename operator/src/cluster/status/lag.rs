@@ -116,8 +116,8 @@ impl Lag {
         }
     }
 
-    /// Says that the earlier destination at `place` is still needed. A rollback or a lagging archive
-    /// keeps its reason.
+    /// Says that the earlier destination at `place` is still needed. A rollback or a lagging
+    /// archive keeps its reason.
     pub(crate) fn await_history(&mut self, cluster: &Cluster, place: &str) {
         let is_current =
             self.status.lag_seconds.zip(self.limit).is_some_and(|(lag, max)| lag <= max);

@@ -139,6 +139,7 @@ pub fn derive(
         status.unproven_since = plan.unproven_since.and_then(time);
     }
     status.storage_size.clone_from(&plan.volume_size);
+    status.outdated_claims.clone_from(&plan.outdated_claims);
     status.ungrown_since = (!plan.ungrown.is_empty()).then(|| {
         // The next generation of the spec waits anew.
         let is_known = previous.observed_generation == Some(cluster.generation);
@@ -151,10 +152,17 @@ pub fn derive(
     set(&mut status, condition::HISTORY_COMPLETE, history, now);
     set(&mut status, condition::SEARCH, storage::search(&plan.storage), now);
     set(&mut status, condition::FILLING, storage::filling(cluster, &plan.storage), now);
+    // A suspected validator may stop at any moment.
+    let suspected = roll
+        .members
+        .iter()
+        .filter(|member| member.votes() && status.suspected.contains(&member.name));
+    let spare = roll.participating().saturating_sub(suspected.count());
+    let spare = (count(spare) - quorum.required).min(quorum.fault_tolerance).max(0);
     status.summary = Some(Summary {
         nodes: format!("{}/{}", quorum.participating, quorum.size),
         quorum: quorum_column(&status.conditions, quorum.required),
-        tolerates: format!("{} faulty", quorum.fault_tolerance),
+        tolerates: format!("{spare} faulty"),
         suspected: if status.suspected.is_empty() {
             "none".to_string()
         } else {

@@ -132,6 +132,8 @@ pub enum Reason {
     BootstrapUnguarded,
     /// Removing a field from the manifest would not remove it from the spec.
     SpecNotOwned,
+    /// Another operator reconciles the same cluster.
+    OperatorConflict,
     /// A person has to decide.
     Refused(RefusalReason),
 }
@@ -204,6 +206,7 @@ impl Reason {
             Self::WaitingForRestore => "WaitingForRestore",
             Self::BootstrapUnguarded => "BootstrapUnguarded",
             Self::SpecNotOwned => "SpecNotOwned",
+            Self::OperatorConflict => "OperatorConflict",
             Self::Refused(reason) => reason.as_str(),
         }
     }

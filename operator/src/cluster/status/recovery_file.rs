@@ -11,7 +11,8 @@ use crate::{
     version,
 };
 use anyhow::{Result, bail};
-use cretoai_crds::recovery_file::{References, digests, outdated};
+use cretoai_crds::recovery_file::{ANNOTATION, References, digests, outdated};
+use kube::ResourceExt;
 
 /// Compares the last recovery file with the cluster, if there is one or the cluster needs one.
 pub(crate) fn check(
@@ -35,7 +36,10 @@ pub(crate) fn check(
     for secret in references.secrets {
         secrets.extend(snapshot.secret(&secret)?.cloned());
     }
-    let saved = cluster.recovery_file.clone().unwrap_or_default();
+    let ring = secrets.iter().find(|secret| secret.name_any() == cluster.names.key_ring());
+    let retained =
+        ring.and_then(|ring| serde_json::from_str(ring.annotations().get(ANNOTATION)?).ok());
+    let saved = cluster.recovery_file.clone().or(retained).unwrap_or_default();
     let changed = outdated(&saved, &digests(&cluster.spec, &secrets, &config_maps));
     let key = backup.destination.encryption_secret.as_ref().map(|name| format!("Secret {name}"));
     let is_outdated =

@@ -30,6 +30,7 @@ pub(super) fn warning(cluster: &Cluster, plan: &Plan, status: &CretoClusterStatu
         let kind = condition::CONFIG_WARNING;
         return Finding { kind, status: "True", reason: Reason::RolledBack, message };
     }
+    warnings.extend(plan.operator_conflict.clone().map(|note| (Reason::OperatorConflict, note)));
     warnings.extend(cluster.ownership_fault.clone().map(|fault| (Reason::SpecNotOwned, fault)));
     let was_shared = before.is_some_and(|before| before.reason == Reason::SharedIssuer.as_str());
     if plan.gateway_warnings.map_or(was_shared, |count| count > 0) {

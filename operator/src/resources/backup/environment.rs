@@ -93,8 +93,8 @@ pub(crate) fn anchoring_variables(spec: &Anchoring) -> Vec<EnvVar> {
     variables
 }
 
-/// Makes an archiver's pod receive the history of `source`. The pod also starts if the Secret or the
-/// CA of that destination is gone. Variables of `spec.backup.env` take precedence.
+/// Makes an archiver's pod receive the history of `source`. The pod also starts if the Secret or
+/// the CA of that destination is gone. Variables of `spec.backup.env` take precedence.
 pub(crate) fn attach_source(template: &mut PodTemplateSpec, source: &Destination) {
     annotate(template, SOURCE, source.place());
     let (store, s3) = (source.store(), source.s3.as_ref());

@@ -11,7 +11,7 @@ use super::{
 };
 use crate::{
     cluster::validate::{Cluster, Settings},
-    job::CONTAINER,
+    job::{CONTAINER, REVISION},
     names::SEED_KEY,
     quantity::thousandths,
     resources::{
@@ -43,6 +43,7 @@ use k8s_openapi::{
     },
     jiff::Timestamp,
 };
+use kube::ResourceExt;
 use serde_json::json;
 use std::{collections::BTreeMap, net::SocketAddr};
 
@@ -54,8 +55,6 @@ pub const NODE: &str = "cretoai.io/node";
 pub const REACHES: &str = "cretoai.io/reaches";
 /// Annotation on the Jobs of a backup: its place, as in the spec.
 pub const PLACE: &str = "cretoai.io/place";
-/// Annotation on the Jobs of a backup: `spec.backup.resources` and `env`, if set.
-pub const SETTINGS: &str = "cretoai.io/settings";
 /// Annotation on a Job that uploads: what the live validators reported when the archive was opened.
 pub const WITNESS: &str = "cretoai.io/witness";
 /// Annotation on a verification: the result of its upload, whose Job and pod may go before it ends.
@@ -289,6 +288,10 @@ impl<'a> JobBuilder<'a> {
     /// The Job that reads the archive of `source` and uploads it.
     #[must_use]
     pub fn upload(&self, number: usize, source: &Source) -> Job {
+        self.with_revision(self.upload_job(number, source))
+    }
+
+    fn upload_job(&self, number: usize, source: &Source) -> Job {
         let name = upload_name(self.name, number);
         let cluster = format!("{}/{}", self.cluster.names.namespace, self.cluster.names.cluster);
         let arguments = vec![
@@ -314,34 +317,26 @@ impl<'a> JobBuilder<'a> {
         json!(self.destination).to_string()
     }
 
-    /// The pod settings of `spec.backup`, so that a Job with outdated ones can be replaced.
-    fn pod_settings(&self) -> Option<String> {
-        let backup = self.cluster.spec.backup.as_ref()?;
-        let is_set = backup.resources.is_some() || !backup.env.is_empty();
-        let settings = json!([backup.resources, backup.env]).to_string();
-        is_set.then(|| Hash::of_bytes(settings.as_bytes()).to_string())
+    /// The value of [`REVISION`]: a hash of whole Jobs, with placeholders for what does not follow
+    /// from the spec. What only a search or a restore has is in [`SEARCHES`] and [`RESTORES`].
+    pub(crate) fn revision(&self) -> String {
+        let source = Source { pod: String::new(), address: ([0; 4], 0).into(), key: String::new() };
+        let retention = self.cluster.spec.backup.as_ref().map(|backup| &backup.retention);
+        let jobs = [self.upload_job(0, &source), self.verify_job(0, "", "", retention)];
+        crate::resources::short_hash(&json!(jobs.map(|job| job.spec)).to_string())
     }
 
-    /// Whether `job` was created for another destination or with other pod settings.
-    #[must_use]
-    pub fn is_outdated(&self, job: &Job) -> bool {
-        let annotation = |name| job.metadata.annotations.as_ref()?.get(name).cloned();
-        annotation(PLACE).is_some_and(|place| place != self.place())
-            || annotation(SETTINGS) != self.pod_settings()
+    fn with_revision(&self, mut job: Job) -> Job {
+        job.annotations_mut().insert(REVISION.into(), self.revision());
+        job
     }
 
     /// Tells a restore from one of another backup, up to another point, or from another place.
     #[must_use]
     pub fn restores(&self, what: &[String]) -> String {
-        let settings = self.pod_settings().map(|hash| format!(" with {hash}")).unwrap_or_default();
         let variables = self.restore_variables();
         let variables = variables.map(|(name, value)| format!(" {name}={value}"));
-        format!(
-            "{} from {}{settings}{}",
-            what.join(" "),
-            self.place(),
-            String::from_iter(variables)
-        )
+        format!("{} from {}{}", what.join(" "), self.place(), String::from_iter(variables))
     }
 
     /// The settings of a restore that older images ignore.
@@ -369,12 +364,12 @@ impl<'a> JobBuilder<'a> {
         arguments.extend_from_slice(what);
         let name = restore_name(self.name);
         let mut job = self.job(&name, arguments, 3, Some(&name));
-        job.metadata.annotations = Some([(RESTORES.to_string(), self.restores(what))].into());
+        job.annotations_mut().insert(RESTORES.into(), self.restores(what));
         set_env(&mut job, "CRETO_RESTORE_CLUSTER", &self.cluster.names.chain());
         for (name, value) in self.restore_variables() {
             set_env(&mut job, name, &value);
         }
-        job
+        self.with_revision(job)
     }
 
     /// The Job that lists the cluster's chains in the destination, without those in `except`.
@@ -386,13 +381,23 @@ impl<'a> JobBuilder<'a> {
         let inputs = format!("{} {}", self.image, arguments.join(" "));
         let mut job = self.job(self.name, arguments, 0, None);
         job.metadata.annotations.get_or_insert_default().insert(SEARCHES.into(), inputs);
-        job
+        self.with_revision(job)
     }
 
     /// The Job that downloads the backup `id` of try `number` again, replays it, and removes those
     /// that `retention` does not keep. Without it, all stay.
     #[must_use]
     pub fn verify(
+        &self,
+        number: usize,
+        id: &str,
+        chain_hash: &str,
+        retention: Option<&Retention>,
+    ) -> Job {
+        self.with_revision(self.verify_job(number, id, chain_hash, retention))
+    }
+
+    fn verify_job(
         &self,
         number: usize,
         id: &str,
@@ -421,9 +426,7 @@ impl<'a> JobBuilder<'a> {
     fn job(&self, name: &str, mut arguments: Vec<String>, retries: i32, key: Option<&str>) -> Job {
         arguments.push(format!("--result={RESULT}"));
         let mut metadata = self.metadata(name);
-        let annotations = [(PLACE, Some(self.place())), (SETTINGS, self.pod_settings())];
-        let annotations = annotations.into_iter().filter_map(|(key, of)| Some((key.into(), of?)));
-        metadata.annotations = Some(annotations.collect());
+        metadata.annotations.get_or_insert_default().insert(PLACE.into(), self.place());
         let template = self.pod(Workload::Job, self.labels(), arguments, key);
         Job {
             metadata,

@@ -5,11 +5,11 @@
 use super::{BACKUP, Desired, PROGRAM, desired, jobs::resources, labels};
 use crate::{
     cluster::validate::{self, Cluster, Settings},
-    job::REQUEST_CONTAINER,
+    job::{REQUEST_CONTAINER, REVISION},
     names::{CLUSTER, CONTROL_PORT},
     resources::{
         Key, Kind, metadata,
-        parts::{field, pods, policy, selecting, way_in},
+        parts::{field, pods, policy, selecting, variable, way_in},
         pod::{self, Workload},
     },
 };
@@ -25,7 +25,7 @@ use k8s_openapi::{
     apimachinery::pkg::apis::meta::v1::ObjectMeta,
     jiff::{SignedDuration, Timestamp},
 };
-use serde_json::Value;
+use serde_json::{Value, json};
 
 /// How long a Job may take to ask for a backup. One whose pod never begins, because its image was
 /// misspelt when it was made, would otherwise stay, and no other Job begins beside it.
@@ -141,12 +141,12 @@ fn cron_job(
     schedule: &str,
 ) -> CronJobSpec {
     let cluster_name = cluster.names.cluster.as_str();
-    let container = Container {
+    let mut container = Container {
         name: REQUEST_CONTAINER.into(),
         image: Some(image.into()),
         command: Some(vec![PROGRAM.into()]),
-        // The name of a scheduled Job is new for each run, and the same for each try of it. A person
-        // may take the same name again, so the program also gets the Job's uid.
+        // The name of a scheduled Job is new for each run, and the same for each try of it. A
+        // person may take the same name again, so the program also gets the Job's uid.
         args: Some(
             ["request", "--cluster", cluster_name, "--name", "$(JOB)"].map(String::from).into(),
         ),
@@ -158,6 +158,14 @@ fn cron_job(
         resources: Some(resources(cluster, "10m", "32Mi")),
         ..Container::default()
     };
+    if !cluster.spec.inherited_metadata.is_empty() {
+        let metadata = json!(cluster.spec.inherited_metadata).to_string();
+        // The kubelet expands `$(NAME)` and `$$`.
+        container
+            .env
+            .get_or_insert_default()
+            .push(variable("CRETO_BACKUP_METADATA", metadata.replace('$', "$$")));
+    }
     let pod = PodSpec {
         restart_policy: Some("OnFailure".into()),
         service_account_name: Some(name(cluster)),
@@ -171,6 +179,8 @@ fn cron_job(
         template: pod::template(cluster, settings, Workload::Job, labels(&cluster.names), pod),
         ..JobSpec::default()
     };
+    let revision = [(REVISION.into(), crate::resources::short_hash(&json!(job).to_string()))];
+    let metadata = Some(metadata::template(cluster, labels(&cluster.names), revision.into()));
     CronJobSpec {
         schedule: crate::schedule::for_cron_job(schedule),
         time_zone: Some(backup.time_zone.clone().unwrap_or_else(|| "Etc/UTC".into())),
@@ -180,6 +190,6 @@ fn cron_job(
         starting_deadline_seconds: Some(3600),
         successful_jobs_history_limit: Some(1),
         failed_jobs_history_limit: Some(1),
-        job_template: JobTemplateSpec { metadata: None, spec: Some(job) },
+        job_template: JobTemplateSpec { metadata, spec: Some(job) },
     }
 }

@@ -1,13 +1,17 @@
 //! Remembers each backup key, so that replacing one in its Secret strands no history.
 
-use super::Planner;
+use super::{Planner, secrets::SecretWrite};
 use crate::{
     cluster::snapshot::text,
     resources::backup::environment::{KEY, OLD_KEYS},
 };
 use anyhow::Result;
 use cretoai_control::archiver::backup_key_id;
+use cretoai_crds::recovery_file::ANNOTATION;
 use cretoai_types::Hash;
+use k8s_openapi::api::core::v1::Secret;
+use kube::ResourceExt;
+use serde_json::json;
 
 fn parse(text: &str) -> impl Iterator<Item = Hash> {
     text.split(|letter: char| !letter.is_ascii_hexdigit()).filter_map(|key| key.parse().ok())
@@ -36,6 +40,16 @@ pub(super) fn plan(Planner { cluster, secrets, plan, .. }: &mut Planner<'_>) -> 
         let lines: Vec<String> = ring.iter().map(Hash::to_string).collect();
         secrets.put(&name, &[(OLD_KEYS, &lines.join("\n"))])?;
         secrets.update_copy(&name);
+        // The ring outlives the CretoCluster, so the next one learns here that its keys are saved.
+        if let Some(saved) = cluster.recovery_file.as_ref().map(|saved| json!(saved).to_string())
+            && secrets
+                .get(&name)?
+                .is_some_and(|ring| ring.annotations().get(ANNOTATION) != Some(&saved))
+        {
+            let mut patch = Secret::default();
+            patch.annotations_mut().insert(ANNOTATION.into(), saved);
+            drop(secrets.write(&name, SecretWrite::Put(patch)));
+        }
     }
     if cluster.spec.backup.iter().any(|backup| backup.destination.encryption_secret.is_some()) {
         plan.key_ids = ring.iter().map(|key| format!("{:016x}", backup_key_id(&key.0))).collect();

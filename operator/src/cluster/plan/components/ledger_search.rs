@@ -7,7 +7,10 @@ use super::{Component, Planner, Write};
 use crate::{
     cluster::{Finding, snapshot::require, validate::Cluster},
     job::Run,
-    resources::backup::jobs::{JobBuilder, SEARCHES},
+    resources::{
+        Key, Kind,
+        backup::jobs::{JobBuilder, PLACE, SEARCHES},
+    },
     version,
 };
 use anyhow::{Result, ensure};
@@ -156,7 +159,11 @@ pub(super) fn plan(planner: &mut Planner<'_>, chain: &CretoClusterStatus) -> Res
         return Ok(());
     }
     let differs = |key| live.annotation(key) != wanted.annotations().get(key);
-    if !is_owned(&live.job, cluster) || differs(SEARCHES) || builder.is_outdated(&live.job) {
+    if !is_owned(&live.job, cluster)
+        || differs(SEARCHES)
+        || differs(PLACE)
+        || live.is_outdated(&builder.revision())
+    {
         planner.write(Component::LedgerSearch, delete(&live.job));
         return Ok(());
     }
@@ -173,6 +180,8 @@ pub(super) fn plan(planner: &mut Planner<'_>, chain: &CretoClusterStatus) -> Res
     let is_stale = live.finished_at.is_some_and(|at| snapshot.now.duration_since(at) > interval);
     if is_stale || finding.0 == "False" {
         planner.write(Component::LedgerSearch, delete(&live.job));
+    } else if let Some(patch) = live.stop_sidecars() {
+        planner.write(Component::Cleanup, Write::Patch(Key { kind: Kind::Job, name }, patch));
     }
     planner.plan.search_result = Some(finding);
     Ok(())

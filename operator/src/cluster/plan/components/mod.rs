@@ -9,6 +9,7 @@ mod clients;
 mod expiry;
 mod keyring;
 pub(crate) mod ledger_search;
+pub(crate) mod metadata;
 pub(crate) mod schedule;
 pub(crate) mod secrets;
 pub(crate) mod watermark;
@@ -44,6 +45,7 @@ pub(crate) enum Component {
     Schedule,
     AdminRecord,
     Watermark,
+    Metadata,
     /// Deletions that no condition depends on.
     Cleanup,
 }
@@ -58,6 +60,8 @@ pub(crate) enum Write {
         key: Key,
         uid: String,
     },
+    /// A merge patch.
+    Patch(Key, Value),
     CreateJob(Box<Job>),
     DeleteJob(Box<Job>),
     CreateBackup(Box<CretoBackup>),
@@ -111,6 +115,9 @@ pub(crate) fn plan(
 ) -> Plan {
     let (secrets, due) = (Secrets::new(cluster, snapshot), &snapshot.due);
     let mut planner = Planner { cluster, settings, snapshot, secrets, plan: Plan::default() };
+    if due.metadata {
+        planner.run(Component::Metadata, metadata::plan);
+    }
     if due.ledger_search {
         planner.run(Component::LedgerSearch, |planner| ledger_search::plan(planner, chain));
     }

@@ -3,6 +3,7 @@
 use super::{Component, Permanent, Planner, Write};
 use crate::{
     cluster::validate::Cluster,
+    job::{REVISION, Run},
     resources::{
         Kind,
         backup::{image, schedule},
@@ -32,6 +33,9 @@ pub(super) fn plan(planner: &mut Planner<'_>) -> Result<()> {
         if has_foreign_rights && matches!(kind, Kind::RoleBinding | Kind::CronJob) {
             desired.object = None;
         }
+        if let Some(cron_job) = desired.object.as_ref().filter(|_| kind == Kind::CronJob) {
+            unblock(planner, &cron_job["spec"]);
+        }
         match planner.converge(Component::Schedule, desired) {
             Err(error) if error.is::<Permanent>() => {
                 has_foreign_rights |= kind != Kind::NetworkPolicy;
@@ -51,6 +55,28 @@ pub(super) fn plan(planner: &mut Planner<'_>) -> Result<()> {
         planner.write(Component::Schedule, request(cluster, &name));
     }
     Ok(())
+}
+
+/// Deletes a Job that would keep the CronJob with this `spec` from starting the next one.
+fn unblock(planner: &mut Planner<'_>, spec: &serde_json::Value) {
+    let revision = spec["jobTemplate"]["metadata"]["annotations"][REVISION].as_str();
+    let Planner { cluster, snapshot, .. } = *planner;
+    for run in snapshot
+        .schedule
+        .jobs
+        .iter()
+        .filter(|run| !cluster.spec.paused && run.job.metadata.deletion_timestamp.is_none())
+    {
+        let is_outdated =
+            run.run == Run::Active && revision.is_some_and(|new| run.is_outdated(new));
+        if is_outdated {
+            // The CronJob would not repeat this run, so the operator does its work.
+            planner.write(Component::Cleanup, request(cluster, &run.job.name_any()));
+        }
+        if is_outdated || run.stop_sidecars().is_some() {
+            planner.write(Component::Cleanup, Write::DeleteJob(Box::new(run.job.clone())));
+        }
+    }
 }
 
 fn request(cluster: &Cluster, name: &str) -> Write {

@@ -6,6 +6,7 @@
 //! A Secret that others depend on has a copy, `NAME-copy`, from which it is rebuilt after its
 //! deletion. The copy is deleted with the CretoCluster.
 
+use super::metadata::inherited;
 use crate::{
     cluster::{
         notice::Notice,
@@ -13,7 +14,7 @@ use crate::{
         validate::Cluster,
     },
     names::{CLUSTER, MANAGER, copy_of},
-    resources::metadata,
+    resources::{Kind, metadata},
 };
 use anyhow::{Result, bail, ensure};
 use cretoai_crds::recovery_file::{ORIGINAL_UID, original_uid};
@@ -135,6 +136,7 @@ impl<'a> Secrets<'a> {
         let mut secret = Secret { data: Some(data.collect()), ..Secret::default() };
         if self.get_owned(name)?.is_none() {
             secret.metadata = metadata::retained(self.cluster, name);
+            inherited(self.cluster, Kind::Secret, name).add_to(&mut secret.metadata);
             // Only some Secrets have a copy.
             let uid = self
                 .copy(name)

@@ -138,6 +138,6 @@ async fn a_deleted_resource_is_left_alone() {
     let next = reconcile(Arc::new(resource), context).await.unwrap();
     assert!(server.lock().unwrap().log.iter().all(|(method, _)| *method == Method::GET));
     // A finalizer may hold it for hours, and there may be no other cluster.
-    assert_eq!(next, Action::requeue(REFUSED_PACE));
-    assert!(REFUSED_PACE < crate::health::LONGEST_SILENCE);
+    assert_eq!(next, Action::requeue(SLOW_REQUEUE));
+    assert!(SLOW_REQUEUE < crate::health::LONGEST_SILENCE);
 }

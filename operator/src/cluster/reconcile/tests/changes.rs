@@ -235,7 +235,7 @@ async fn no_volume_grows_to_a_size_that_was_corrected_meanwhile() {
     let (place, seen, plan) = planned(&context, &resource).await;
     assert!(plan.steps.iter().any(|step| matches!(step, Step::ExpandVolume { .. })), "{plan:?}");
     ask("20Gi", 3);
-    take_steps(&context, &place, &seen, &plan).await.unwrap();
+    apply_steps(&context, &place, &seen, &plan).await.unwrap();
     assert_eq!(server.lock().unwrap().writes(), []);
 }
 
@@ -260,7 +260,7 @@ async fn a_pause_that_comes_during_a_pass_counts() {
         object["metadata"]["generation"] = json!(2);
         server.log.clear();
     }
-    take_steps(&context, &place, &seen, &plan).await.unwrap();
+    apply_steps(&context, &place, &seen, &plan).await.unwrap();
     assert_eq!(server.lock().unwrap().writes(), []);
 }
 

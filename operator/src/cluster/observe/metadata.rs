@@ -1,0 +1,72 @@
+//! Reads the metadata of the objects that are created once and never applied again.
+
+use crate::{
+    cluster::validate::Cluster,
+    names::{CLUSTER, MANAGER, copy_of},
+    resources::{Kind, backup::jobs::restore_name},
+};
+use cretoai_crds::{
+    ApiClient,
+    client_list::{list_secret, seed_secret},
+};
+use futures::future::try_join_all;
+use kube::{
+    Api, Client, ResourceExt,
+    api::{DynamicObject, ListParams, ObjectMeta},
+};
+use std::collections::BTreeSet;
+
+/// The names that the cluster's generated Secrets may have, apart from the keys of uploads.
+fn secret_names(cluster: &Cluster) -> BTreeSet<String> {
+    let (names, name) = (&cluster.names, &cluster.names.cluster);
+    let mut all = BTreeSet::from([names.admin_key(), names.control_key(), names.gateway_key()]);
+    let mut with_copy = Vec::new();
+    if let Some(api) = &cluster.spec.api {
+        all.extend(api.tls.iter().map(|tls| tls.secret(name)));
+        all.extend(cluster.clients().map(|client| ApiClient::secret_name(name, &client.name)));
+        with_copy.extend(api.tls.iter().filter_map(|tls| tls.ca_secret(name)));
+        with_copy.extend([seed_secret(name), list_secret(name)]);
+    }
+    if cluster.spec.backup.is_some() || cluster.status.restored.is_some() {
+        all.extend(cluster.encryption_secrets().into_iter().chain([restore_name(name)]));
+        with_copy.extend([names.key_ring(), names.archiver(), names.history()]);
+    }
+    all.extend(with_copy.into_iter().flat_map(|name| [copy_of(&name), name]));
+    all
+}
+
+/// `uploads` are the names of the Secrets that belong to CretoBackups.
+pub(super) async fn unapplied(
+    client: &Client,
+    cluster: &Cluster,
+    uploads: Vec<String>,
+) -> kube::Result<Vec<(Kind, ObjectMeta)>> {
+    let names = &cluster.names;
+    let api = |kind: Kind| {
+        Api::<DynamicObject>::namespaced_with(client.clone(), &names.namespace, &kind.resource())
+    };
+    let selector = format!("{CLUSTER}={},app.kubernetes.io/managed-by={MANAGER}", names.cluster);
+    let mut found = Vec::new();
+    for kind in [Kind::PersistentVolumeClaim, Kind::Pod, Kind::Job] {
+        let listed = api(kind).list_metadata(&ListParams::default().labels(&selector)).await?;
+        // Other pods are replaced when their template changes.
+        let kept = listed
+            .into_iter()
+            .filter(|object| kind != Kind::Pod || names.ordinal(&object.name_any()).is_some());
+        found.extend(kept.map(|object| (kind, object.metadata)));
+    }
+    let secrets = secret_names(cluster).into_iter().chain(uploads).map(|name| (Kind::Secret, name));
+    let config_maps = [names.genesis(), names.ceremony()].map(|name| (Kind::ConfigMap, name));
+    let reads = secrets.chain(config_maps).map(|(kind, name)| async move {
+        let object = api(kind).get_metadata_opt(&name).await?.filter(|object| {
+            object.labels().get(CLUSTER) == Some(&names.cluster)
+                && object
+                    .labels()
+                    .get("app.kubernetes.io/managed-by")
+                    .is_some_and(|by| by == MANAGER)
+        });
+        kube::Result::<_>::Ok(object.map(|object| (kind, object.metadata)))
+    });
+    found.extend(try_join_all(reads).await?.into_iter().flatten());
+    Ok(found)
+}
