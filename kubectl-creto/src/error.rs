@@ -197,6 +197,9 @@ pub enum Error {
     /// There is no way to the gateway, or the command that used it failed.
     #[error("{0}")]
     Connect(String),
+    /// No further validator can be moved to another storage class.
+    #[error("cannot move the volumes: {0}")]
+    Migration(String),
     /// A question needs a person.
     #[error("there is no terminal to ask on; pass --yes to confirm this: {0}")]
     NobodyToAsk(String),

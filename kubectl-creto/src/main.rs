@@ -79,6 +79,8 @@ enum Verb {
     Rotate(Rotate),
     /// Replaces a validator's volume and key. Its pod syncs the chain and comes back with new ones.
     Replace(Replace),
+    /// Moves the validators to spec.storage.storageClassName, one at a time.
+    MigrateStorage(orders::MigrateStorage),
     /// Lets a node that cannot catch up give up its records for a snapshot.
     Rejoin(Rejoin),
     /// Makes a backup now.
@@ -173,6 +175,7 @@ async fn run(arguments: &Arguments) -> Result<(), Error> {
         Verb::Rotate(wanted) => orders::rotate(&scope, wanted).await,
         Verb::Rejoin(wanted) => orders::rejoin(&scope, wanted).await,
         Verb::Replace(wanted) => orders::replace(&scope, wanted).await,
+        Verb::MigrateStorage(wanted) => orders::migrate_storage(&scope, wanted).await,
         Verb::Backup(wanted) => orders::backup(&scope, wanted).await,
         Verb::Restore(wanted) => match &wanted.recovery_file {
             Some(file) => orders::recover(&scope, wanted, file).await,

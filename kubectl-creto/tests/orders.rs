@@ -89,6 +89,10 @@ impl Server {
             }
             "/api/v1/namespaces/team" => json!({ "metadata": { "name": "team" } }),
             PODS => list(self.pods()),
+            "/apis/apps/v1/namespaces/team/statefulsets/prod" => {
+                let claim = json!({ "spec": { "storageClassName": "fast" } });
+                json!({ "spec": { "volumeClaimTemplates": [claim] } })
+            }
             "/api/v1/namespaces/team/configmaps/prod-ceremony" => {
                 json!({ "metadata": { "name": "prod-ceremony" }, "data": self.parts["files"] })
             }
@@ -839,5 +843,68 @@ async fn manifest_owns_the_spec_after_a_rotation_and_after_release_fields() {
         let fields = json!({ "f:spec": expected });
         let manifest = json!({ "manager": "flux", "operation": "Apply", "fieldsV1": fields });
         assert_eq!(patch["metadata"]["managedFields"], json!([manifest]), "{command}");
+    }
+}
+
+/// Sets a condition that has just changed.
+fn set_condition(parts: &mut Value, [kind, status, reason, message]: [&str; 4]) {
+    let conditions = parts["cluster"]["status"]["conditions"].as_array_mut().unwrap();
+    conditions.retain(|condition| condition["type"] != kind);
+    conditions.push(json!({
+        "type": kind, "status": status, "reason": reason, "message": message,
+        "lastTransitionTime": jiff_now(),
+    }));
+}
+
+#[tokio::test]
+async fn first_step_follows_the_cause() {
+    let refused = |why: &str| format!("applying an object: the API server refuses: {why}");
+    let (backup, failed) = (["BackupHealthy", "False"], "ReconcileFailed");
+    let taint = cretoai_crds::conditions::out_of_service_command("host-a");
+    for ([kind, status], reason, message, expected) in [
+        (backup, failed, refused("spec.timeZone: Invalid value"), "correct the spec"),
+        (backup, failed, refused("exceeded quota: secrets"), "describe resourcequota"),
+        (["Degraded", "True"], failed, refused("the label team"), "spec.inheritedMetadata"),
+        (["Ready", "False"], "NotBorn", refused("User \"a\" cannot create"), "clusterroles"),
+        (["Progressing", "True"], "Attesting", "pod a does not start".into(), "nothing progresses"),
+        (["HostsAvailable", "False"], "HostLost", taint, "kubectl get nodes"),
+    ] {
+        let edit = |parts: &mut Value| {
+            parts["pods"][0]["spec"]["nodeName"] = json!("host-a");
+            set_condition(parts, [kind, status, reason, &message]);
+        };
+        let output = World::new(None, edit).await.done(&["status", "prod", "-o", "json"]).await;
+        let steps = serde_json::from_str::<Value>(&output).unwrap()["next"].take();
+        assert!(steps[0].to_string().contains(expected), "{steps}");
+        assert!(!steps.to_string().contains("expected to pass"), "{steps}");
+    }
+}
+
+#[tokio::test]
+async fn storage_migration_deletes_no_volume_unless_that_is_safe() {
+    for (pointer, value, history, expected) in [
+        ("/spec/storage/storageClassName", Value::Null, "True", "set spec.storage"),
+        ("/status/quorum/faultTolerance", json!(0), "True", "tolerates no fault"),
+        ("/status/members/2/role", json!("Down"), "True", "prod-2 is absent"),
+        ("/spec/replicas", json!(4), "False", "copying"),
+        ("/spec/storage/storageClassName", json!("other"), "True", "does not create claims"),
+        // No pod ever starts on this server.
+        ("/spec/replicas", json!(4), "True", "was not mounted"),
+    ] {
+        let edit = |parts: &mut Value| {
+            set_condition(parts, ["HistoryComplete", history, "Backfilling", "copying"]);
+            for kind in ["Reconciling", "Stalled"] {
+                set_condition(parts, [kind, "False", "Settled", ""]);
+            }
+            let cluster = &mut parts["cluster"];
+            cluster["spec"]["storage"]["storageClassName"] = json!("fast");
+            cluster["status"]["outdatedClaims"] = json!(["data-prod-1"]);
+            cluster["status"]["image"] = json!("node");
+            *cluster.pointer_mut(pointer).unwrap() = value;
+        };
+        let world = World::new(None, edit).await;
+        let error = world.refused(&["migrate-storage", "prod", "--yes", "--timeout=1s"]).await;
+        assert!(error.contains(expected), "{error}");
+        assert!(world.writes().iter().all(|(_, path, _)| !path.contains("prod-1")), "{expected}");
     }
 }

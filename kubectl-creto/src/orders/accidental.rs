@@ -129,9 +129,11 @@ async fn drain(scope: &Scope, trial: Trial, cluster: &CretoCluster) -> Result<Cr
 }
 
 /// Replays the chain of `file` from the bucket, which must have the records 1 to `sequence`.
-async fn verify(file: &RecoveryFile, sequence: u64) -> Result<(), String> {
+async fn verify(file: &RecoveryFile, sequence: u64, proxy: Option<&str>) -> Result<(), String> {
     let backup = file.spec.backup.as_ref().ok_or("it has no backups")?;
-    let reader = Reader::with(&backup.destination, &file.secrets, &file.config_maps).patient();
+    let reader = Reader::with(&backup.destination, &file.secrets, &file.config_maps)
+        .through(proxy)
+        .patient();
     let chain = file.chain_id.parse().map_err(|_| "its ID is malformed")?;
     let repository = reader.repository(chain).map_err(|error| error.to_string())?;
     let verified = restore(&repository, LATEST, None, None, Vec::new()).await;
@@ -172,6 +174,7 @@ pub(super) async fn retire(
     trial: Trial,
     (cluster, chain): (&CretoCluster, &str),
     (path, passphrase): (&Path, &SecretString),
+    proxy: Option<&str>,
 ) -> Result<(), Error> {
     let (name, saved) = (cluster.name_any(), path.with_added_extension(format!("{chain:.8}")));
     let (config_maps, genesis) = (scope.api::<ConfigMap>(), format!("{name}-genesis"));
@@ -180,9 +183,13 @@ pub(super) async fn retire(
             let stopped = drain(scope, trial, cluster).await?;
             let sequence = stopped.status.as_ref().and_then(|status| status.sequence);
             let file = RecoveryFile::collect(scope, stopped).await?;
-            verify(&file, sequence.unwrap_or_default().unsigned_abs()).await.map_err(|why| {
-                failed(format!("chain {chain} is not deleted: its backup does not verify: {why}"))
-            })?;
+            verify(&file, sequence.unwrap_or_default().unsigned_abs(), proxy).await.map_err(
+                |why| {
+                    failed(format!(
+                        "chain {chain} is not deleted: its backup does not verify: {why}"
+                    ))
+                },
+            )?;
             file.write(&saved, passphrase, true)
         };
         secure.await.inspect_err(|_| {

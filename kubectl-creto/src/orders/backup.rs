@@ -37,7 +37,8 @@ pub async fn backup(scope: &Scope, wanted: &Backup) -> Result<(), Error> {
     }
     tell_pause(&cluster);
     let name = format!("{}-{}", wanted.name, now?.strftime("%Y%m%dt%H%M%Sz"));
-    let backup = CretoBackup::new(&name, CretoBackupSpec { cluster: wanted.name.clone() });
+    let mut backup = CretoBackup::new(&name, CretoBackupSpec { cluster: wanted.name.clone() });
+    cluster.spec.inherited_metadata.add_to(&mut backup.metadata);
     let api = scope.api::<CretoBackup>();
     let parameters = wanted.trial.post();
     let created = api.create(&parameters, &backup);

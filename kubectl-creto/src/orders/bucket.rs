@@ -21,6 +21,10 @@ use tempfile::NamedTempFile;
 /// The retry period and response timeout. The endpoint may be reachable only inside the cluster.
 const TIMEOUT: Duration = Duration::from_secs(3);
 
+/// `object_store` has no error variants for these.
+const UNREACHABLE: [&str; 5] =
+    ["(Connect)", "cannot be reached", "does not resolve", "timed out", "took longer than"];
+
 /// The destination's credentials and encryption key in this process's environment.
 pub fn local_credentials(destination: &Destination) -> BTreeMap<String, String> {
     let names = destination.credential_keys().iter().map(|(name, _)| *name).chain([KEY, OLD_KEYS]);
@@ -31,7 +35,7 @@ pub fn local_credentials(destination: &Destination) -> BTreeMap<String, String> 
 /// A bucket with credentials.
 pub struct Reader {
     bucket: Bucket,
-    environment: Environment,
+    variables: BTreeMap<String, String>,
     /// The file that `bucket.ca` names.
     _ca: Option<NamedTempFile>,
 }
@@ -106,11 +110,35 @@ impl Reader {
                 name.into_string().ok().filter(|it| it.to_uppercase().ends_with("_PROXY"))?;
             Some((name, value.into_string().ok()?))
         }));
-        Self { bucket, environment: variables.into_iter().collect(), _ca: ca }
+        Self { bucket, variables, _ca: ca }
+    }
+
+    fn environment(&self) -> Environment {
+        self.variables.iter().collect()
+    }
+
+    /// Uses `proxy`, if there is one, instead of the proxies of this machine.
+    pub fn through(mut self, proxy: Option<&str>) -> Self {
+        if let Some(proxy) = proxy {
+            self.variables.retain(|name, _| !name.to_uppercase().ends_with("_PROXY"));
+            self.variables.insert("ALL_PROXY".into(), proxy.into());
+        }
+        self
+    }
+
+    /// Whether a request gets no response at all. A refusal is a response.
+    pub async fn is_unreachable(&self) -> bool {
+        let Ok(store) = self.bucket.open_with(&self.environment()) else { return false };
+        let listed = Repository::chains(&*store, &self.bucket.bucket, &self.bucket.prefix).await;
+        listed.is_err_and(|error| {
+            let text = error.to_string();
+            UNREACHABLE.iter().any(|sign| text.contains(sign))
+                && !text.contains("invalid peer cert")
+        })
     }
 
     pub fn repository(&self, chain: Hash) -> Result<Repository, BackupError> {
-        self.bucket.repository_with(chain, &self.environment)
+        self.bucket.repository_with(chain, &self.environment())
     }
 
     /// Waits longer for the bucket, for a caller that cannot do without it.
@@ -121,7 +149,7 @@ impl Reader {
 
     /// The chains with newer backups than `chain`.
     pub async fn later(&self, chain: Hash) -> Result<LaterChains, BackupError> {
-        let store = self.bucket.open_with(&self.environment)?;
+        let store = self.bucket.open_with(&self.environment())?;
         let mut repositories = Vec::new();
         for id in Repository::chains(&*store, &self.bucket.bucket, &self.bucket.prefix).await? {
             repositories.push((id, self.repository(id)?));
@@ -132,7 +160,7 @@ impl Reader {
     /// The verified backups of each chain, one in a line.
     pub async fn list(&self) -> Result<String, BackupError> {
         let Bucket { bucket, prefix, .. } = &self.bucket;
-        let store = self.bucket.open_with(&self.environment)?;
+        let store = self.bucket.open_with(&self.environment())?;
         let mut text = String::new();
         for chain in Repository::chains(&*store, bucket, prefix).await? {
             let repository = self.repository(chain)?;

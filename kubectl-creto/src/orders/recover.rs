@@ -1,8 +1,9 @@
 //! `kubectl creto restore --recovery-file`: recreates a cluster so that its clients resume
 //! unchanged.
 //!
-//! Everything is checked before anything is changed, and the restore request comes last, so a run
-//! that fails can be repeated. A CretoCluster that exists keeps its spec, which its manifest owns.
+//! Everything is checked before anything but a relay is created, and the restore request comes
+//! last, so a run that fails can be repeated. A CretoCluster that exists keeps its spec, which its
+//! manifest owns.
 
 use super::{
     accidental,
@@ -12,6 +13,7 @@ use super::{
     existing::{
         check_unchanged, client_list, create_missing, is_regenerated, value, write_secrets,
     },
+    relay::Relay,
     restore::{
         Restore, check_not_continued, continued, inspect, prepare_namespace, recovery, volume_size,
     },
@@ -248,6 +250,21 @@ fn is_running(cluster: &CretoCluster) -> bool {
 
 /// Restores the cluster of the recovery file at `path`.
 pub async fn recover(scope: &Scope, wanted: &Restore, path: &Path) -> Result<(), Error> {
+    let mut relay = None;
+    let result = recover_with(scope, wanted, path, &mut relay).await;
+    if let Some(relay) = relay {
+        relay.stop().await;
+    }
+    result
+}
+
+/// Sets `relay` if it has to start one.
+async fn recover_with(
+    scope: &Scope,
+    wanted: &Restore,
+    path: &Path,
+    relay: &mut Option<Relay>,
+) -> Result<(), Error> {
     let (mut file, passphrase) = RecoveryFile::read(path)?;
     let (scope, name, trial) = (&scope.or_within(&file.namespace), file.name.clone(), wanted.trial);
     if !wanted.new.is_empty() && wanted.new != name {
@@ -276,7 +293,21 @@ pub async fn recover(scope: &Scope, wanted: &Restore, path: &Path) -> Result<(),
     let destination =
         file.spec.backup.clone().ok_or_else(|| Error::NoDestination(name.clone()))?.destination;
     let secrets = [&kept[..], &file.secrets, &regenerated].concat();
-    let reader = Reader::with(&destination, &secrets, &config_maps).patient();
+    let reader = Reader::with(&destination, &secrets, &config_maps);
+    if reader.is_unreachable().await {
+        eprintln!("this machine cannot reach {}", destination.place());
+        let spec = existing.as_ref().map_or(&file.spec, |cluster| &cluster.spec);
+        if trial.dry_run {
+            eprintln!("without --dry-run, a temporary pod reads it");
+        } else {
+            match Relay::start(scope, wanted, spec, &secrets).await {
+                Ok(started) => *relay = Some(started),
+                Err(error) => eprintln!("warning: cannot read it through the cluster: {error}"),
+            }
+        }
+    }
+    let proxy = relay.as_ref().map(|relay| relay.url.as_str());
+    let reader = reader.through(proxy).patient();
     let [mut chains, claimed] = lineage(&reader, &file, scope).await?;
     let named = wanted.chain_id.as_ref().and_then(|id| id.parse::<Hash>().ok());
     chains.extend(named.filter(|id| !chains.contains(id)));
@@ -340,7 +371,7 @@ pub async fn recover(scope: &Scope, wanted: &Restore, path: &Path) -> Result<(),
         if trial.dry_run {
             return trial.done(&format!("cretocluster/{name} replaced"), "");
         }
-        accidental::retire(scope, trial, (cluster, chain), (path, &passphrase)).await?;
+        accidental::retire(scope, trial, (cluster, chain), (path, &passphrase), proxy).await?;
     }
     if let Some(bootstrap) = new.spec.bootstrap.as_mut().filter(|_| overrules) {
         // The Job refuses to leave out a backup that is newer than the request.
@@ -349,6 +380,13 @@ pub async fn recover(scope: &Scope, wanted: &Restore, path: &Path) -> Result<(),
     }
     let mut verb = "created";
     if prepare_namespace(scope, wanted, None).await? {
+        let secrets = file.secrets.iter_mut().map(|secret| &mut secret.metadata);
+        let config_maps = file.config_maps.iter_mut().map(|map| &mut map.metadata);
+        let accounts = file.service_accounts.iter_mut().map(|account| &mut account.metadata);
+        secrets
+            .chain(config_maps)
+            .chain(accounts)
+            .for_each(|metadata| new.spec.inherited_metadata.add_to(metadata));
         write_secrets(scope, trial, &mut file.secrets, (&kept, &Backup::key_ring(&name))).await?;
         for config_map in &mut file.config_maps {
             create_missing(scope, trial, config_map).await?;

@@ -49,6 +49,11 @@ pub struct Restore {
     /// Keeps a seed, CA or tokens file of the namespace that differs from the saved one.
     #[arg(long, requires = "recovery_file", help_heading = "From a recovery file")]
     pub keep_secrets: bool,
+    /// The image of the pod that reads the bucket if this machine cannot reach it. The default is
+    /// that of the running operator.
+    #[arg(long, value_name = "IMAGE", requires = "recovery_file")]
+    #[arg(help_heading = "From a recovery file")]
+    pub relay_image: Option<String>,
     /// Rehearse a recovery: restore a copy without backups, read the whole ledger from the bucket,
     /// verify an extract across it, and print a verdict. Exits with 1 if a part fails.
     #[arg(long, requires = "recovery_file", help_heading = "From a recovery file")]

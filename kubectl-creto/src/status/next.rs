@@ -1,13 +1,14 @@
 //! The commands to type next, the most urgent first.
 
 use super::{Account, Member, Trouble, Wait, Word, condition};
-use crate::seen::Seen;
+use crate::seen::{OPERATOR, Seen};
 use cretoai_crds::{
     LostVolume,
-    conditions::{Severity, kind, lost_nodes, out_of_service_command, rule},
+    conditions::{REFUSAL, Severity, kind, lost_nodes, out_of_service_command, rule},
     ownership::is_restorer,
 };
 use cretoai_types::owner_of;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::ResourceExt;
 use serde::Serialize;
 
@@ -17,6 +18,9 @@ const MOST: usize = 4;
 /// Reasons that need no step of their own if there is one for a Node or a member.
 const SYMPTOMS: [&str; 6] =
     ["HostLost", "Unconfirmed", "QuorumLost", "NotConnected", "MembersAbsent", "MemberSuspected"];
+
+/// The operator's words for a pod that is stuck.
+const BLOCKED: [&str; 3] = ["does not start", "cannot be scheduled", "its container is waiting"];
 
 /// One thing to do.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -39,18 +43,33 @@ impl Step {
 
 pub(super) fn steps(seen: &Seen, account: &Account, word: &Word) -> Vec<Step> {
     let conditions = seen.cluster.status.as_ref().map_or(&[][..], |status| &status.conditions);
-    let lost = lost_nodes(conditions);
+    let mut lost = lost_nodes(conditions);
+    // After an outage of the API server, a Node counts as lost until its kubelet reports.
+    lost.retain(|node| {
+        !account
+            .members
+            .iter()
+            .any(|member| member.takes_part && member.host.as_deref() == Some(node))
+    });
+    let refusal = refusal(seen, conditions);
     // The pods of a hibernating cluster are absent on purpose, and those of a lost Node are silent.
     let members = account.members.iter().filter(|member| {
         !seen.cluster.spec.hibernate
             && member.host.as_deref().is_none_or(|host| !lost.contains(&host))
     });
+    // A refusal explains why a pod is missing or not attested.
+    let members = members.filter(|member| {
+        refusal.is_none()
+            || !(member.trouble == Some(Trouble::Absent) || member.note.contains(REFUSAL))
+    });
     let mut causes: Vec<Step> = lost.iter().map(|node| about_lost_node(seen, node)).collect();
     causes.extend(members.filter_map(|member| about_member(seen, account, member)));
+    causes.splice(lost.len()..lost.len(), refusal.clone());
     let has_cause = !causes.is_empty();
     let about = |wanted: fn(Severity) -> bool| {
         let waits = account.waits.iter().filter(move |wait| wanted(wait.severity));
         let waits = waits.filter(move |wait| !(has_cause && SYMPTOMS.contains(&&*wait.reason)));
+        let waits = waits.filter(|wait| !is_refusal(&wait.reason, &wait.message));
         waits.filter_map(move |wait| about_wait(seen, account, wait))
     };
     let mut steps = Vec::from_iter(operator(seen, word));
@@ -76,6 +95,33 @@ pub(super) fn steps(seen: &Seen, account: &Account, word: &Word) -> Vec<Step> {
         unique.push(Step::nothing());
     }
     unique
+}
+
+/// Whether a condition reports a refusal that still stands. That of a failed backup may be gone.
+fn is_refusal(reason: &str, message: &str) -> bool {
+    message.contains(REFUSAL) && reason != "BackupFailed"
+}
+
+/// The step for a request that the API server refuses, whichever condition reports it.
+fn refusal(seen: &Seen, conditions: &[Condition]) -> Option<Step> {
+    let found = conditions.iter().filter(|found| is_refusal(&found.reason, &found.message));
+    // Of several refusals, the one that stalls the cluster comes first.
+    let quote = &found.min_by_key(|found| found.type_ != kind::STALLED)?.message;
+    let (name, flags) = (seen.cluster.name_any(), &seen.flags);
+    let (command, fix) = if quote.contains("exceeded quota") {
+        (format!("kubectl describe resourcequota{flags}"), "raise the quota, or request less")
+    } else if quote.contains("\" cannot ") {
+        let roles = format!("kubectl get clusterroles,roles -A -l {OPERATOR}{}", seen.way);
+        (roles, "give the operator the rights that its chart defines")
+    } else if quote.contains("label") || quote.contains("annotation") {
+        (
+            format!("kubectl edit creto {name}{flags}"),
+            "check spec.inheritedMetadata and podTemplate",
+        )
+    } else {
+        (format!("kubectl edit creto {name}{flags}"), "correct the spec")
+    };
+    Some(Step::new(command, format!("{fix}: {quote}")))
 }
 
 fn about_lost_node(seen: &Seen, node: &str) -> Step {
@@ -250,6 +296,18 @@ fn about_reason(seen: &Seen, account: &Account, reason: &str) -> Option<Step> {
             format!("kubectl describe job {name}-ledgers{flags}"),
             "correct spec.backup.destination or its credentials; the search is retried",
         ),
+        "HostLost" => Step::new(
+            format!("kubectl get nodes{}", seen.way),
+            "a Node does not report, but its validators participate: check its kubelet",
+        ),
+        "OperatorConflict" => Step::new(
+            format!("kubectl get pods -A -l {OPERATOR}{}", seen.way),
+            "two operators manage this cluster: uninstall one, or separate their watchNamespaces",
+        ),
+        "InvalidSpec" => Step::new(
+            format!("kubectl edit creto {name}{flags}"),
+            "correct the field that the message names",
+        ),
         "OlderLedger" => Step::new(
             format!("kubectl edit creto {name}{flags}"),
             "if the other chains are obsolete, list them in spec.backup.abandonedChains",
@@ -362,6 +420,13 @@ fn in_progress(seen: &Seen, account: &Account) -> Option<Step> {
         return wait(format!("jsonpath='{{.status.observedGeneration}}'={}", generation?));
     }
     let passing = || account.waits.iter().filter(|wait| wait.severity == Severity::Progress);
+    let is_blocked = |wait: &&Wait| {
+        wait.reason == "ReconcileFailed" || BLOCKED.iter().any(|sign| wait.message.contains(sign))
+    };
+    if let Some(blocked) = passing().find(is_blocked) {
+        let command = format!("kubectl describe creto {name}{flags}");
+        return Some(Step::new(command, format!("nothing progresses: {}", blocked.message)));
+    }
     if passing().any(|wait| wait.condition == kind::PROGRESSING) {
         return wait(format!("condition={}=False", kind::RECONCILING));
     }
@@ -380,6 +445,10 @@ fn upkeep(seen: &Seen, account: &Account) -> Option<Step> {
         return None;
     }
     let status = seen.cluster.status.as_ref();
+    if let Some(status) = status.filter(|status| !status.outdated_claims.is_empty()) {
+        let why = format!("moves {} to the new storage class", status.outdated_claims.join(", "));
+        return Some(Step::new(format!("kubectl creto migrate-storage {name}{flags}"), why));
+    }
     let progressing = status.and_then(|status| condition(status, "Progressing"));
     let spoken = seen.answers.values().flatten().filter_map(|node| node.protocol).min();
     let days = status.and_then(|status| status.storage.as_ref()?.days_until_full);

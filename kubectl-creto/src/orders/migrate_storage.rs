@@ -1,0 +1,197 @@
+//! `kubectl creto migrate-storage`: moves the validators to `spec.storage.storageClassName`.
+//!
+//! Invariant: a volume is deleted only while all validators participate and have their history. The
+//! command keeps no state, so it can be interrupted and run again.
+
+use super::{Replace, Trial, confirm, replace, status_of, temporary_pod};
+use crate::{
+    access::{Scope, limited},
+    error::Error,
+    logs::age,
+    seen::{self, Seen},
+    status::{account, condition},
+};
+use cretoai_crds::{CretoCluster, LostVolume, MemberStatus, conditions::kind};
+use k8s_openapi::{
+    api::{apps::v1::StatefulSet, core::v1::PersistentVolumeClaim},
+    jiff::SignedDuration,
+};
+use kube::{Resource, ResourceExt, api::ObjectMeta};
+use serde_json::json;
+use std::time::{Duration, Instant};
+
+const POLL_INTERVAL: Duration = Duration::from_secs(3);
+
+/// The arguments.
+#[derive(clap::Args, Clone, Debug)]
+pub struct MigrateStorage {
+    /// The CretoCluster.
+    pub name: String,
+    /// How long to wait for each validator and its backfill.
+    #[arg(long, value_name = "AGE", value_parser = age, default_value = "24h")]
+    pub timeout: SignedDuration,
+    /// Skip the confirmation prompt.
+    #[arg(long, short)]
+    pub yes: bool,
+    #[command(flatten)]
+    pub trial: Trial,
+}
+
+/// The class to move to, unless no wait can make the move safe.
+fn target_class(cluster: &CretoCluster) -> Result<String, Error> {
+    let (spec, quorum) =
+        (&cluster.spec, cluster.status.as_ref().and_then(|status| status.quorum.as_ref()));
+    let why = match &spec.storage.storage_class_name {
+        None => "set spec.storage.storageClassName to the new class first",
+        _ if quorum.is_none_or(|quorum| quorum.fault_tolerance == 0) => {
+            "the chain tolerates no fault; raise spec.replicas to 4 first"
+        }
+        _ if spec.paused || spec.hibernate => "set spec.paused and spec.hibernate to false first",
+        _ if spec.remediation.lost_volume == LostVolume::Alert => {
+            "set spec.remediation.lostVolume to Replace first"
+        }
+        Some(class) => return Ok(class.clone()),
+    };
+    Err(Error::Migration(why.into()))
+}
+
+/// Why no volume may be deleted now. `moved` is the last validator, as it was before its move.
+fn obstacle(seen: &Seen, moved: Option<&MemberStatus>) -> Option<String> {
+    let status = seen.cluster.status.as_ref();
+    let Some(status) =
+        status.filter(|status| status.observed_generation == seen.cluster.metadata.generation)
+    else {
+        return Some("the operator has not seen the spec yet".into());
+    };
+    if let Some(old) = moved
+        && status.members.iter().any(|member| member.key_fingerprint == old.key_fingerprint)
+    {
+        return Some(format!("{} has not rejoined yet", old.name));
+    }
+    if let Some(absent) =
+        account(seen).members.iter().find(|member| !member.takes_part || member.suspected)
+    {
+        return Some(format!("{} is absent or suspected", absent.pod));
+    }
+    [(kind::HISTORY_COMPLETE, "True"), (kind::RECONCILING, "False"), (kind::STALLED, "False")]
+        .into_iter()
+        .find_map(|(kind, healthy)| match condition(status, kind) {
+            Some(found) => (found.status != healthy).then(|| found.message.clone()),
+            None => Some(format!("the condition {kind} is not reported yet")),
+        })
+}
+
+async fn wait_until_settled(
+    scope: &Scope,
+    wanted: &MigrateStorage,
+    class: &str,
+    moved: Option<&MemberStatus>,
+) -> Result<CretoCluster, Error> {
+    let (started, mut shown) = (Instant::now(), String::new());
+    loop {
+        let seen = seen::look(scope, &wanted.name).await?;
+        if target_class(&seen.cluster)? != class {
+            return Err(Error::Migration("the class was changed meanwhile; run this again".into()));
+        }
+        let Some(why) = obstacle(&seen, moved) else { return Ok(seen.cluster) };
+        if wanted.trial.dry_run || started.elapsed() > wanted.timeout.unsigned_abs() {
+            return Err(Error::Migration(format!("{why}; run this again to continue")));
+        }
+        if why != shown {
+            eprintln!("waiting: {why}");
+            shown = why;
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Checks that a claim like the validators' next ones binds. Most classes wait for a pod.
+async fn check_binding(
+    scope: &Scope,
+    cluster: &CretoCluster,
+    class: &str,
+    trial: Trial,
+) -> Result<(), Error> {
+    let name = cluster.name_any();
+    let set =
+        json!(limited("reading the StatefulSet", scope.api::<StatefulSet>().get(&name)).await?);
+    let template = &set["spec"]["volumeClaimTemplates"][0];
+    let image = cluster.status.as_ref().and_then(|status| status.image.as_ref());
+    let Some(image) = image.filter(|_| template["spec"]["storageClassName"] == class) else {
+        return Err(Error::Migration(format!(
+            "StatefulSet {name} does not create claims of class {class}; upgrade the operator"
+        )));
+    };
+    let prefix = format!("{name}-storage-check-");
+    let mut claim: PersistentVolumeClaim = serde_json::from_value(template.clone())?;
+    let owner_references = cluster.owner_ref(&()).map(|owner| vec![owner]);
+    claim.metadata = ObjectMeta {
+        generate_name: Some(prefix.clone()),
+        owner_references,
+        ..ObjectMeta::default()
+    };
+    cluster.spec.inherited_metadata.add_to(&mut claim.metadata);
+    let claims = scope.api::<PersistentVolumeClaim>();
+    let claim = limited("creating a claim", claims.create(&trial.post(), &claim)).await?;
+    if trial.dry_run {
+        return Ok(());
+    }
+    let mut pod = temporary_pod::manifest(&cluster.spec, &prefix, image, "--version");
+    pod["metadata"]["ownerReferences"] = json!(claim.owner_references());
+    pod["spec"]["affinity"]["nodeAffinity"] = json!(cluster.spec.affinity)["nodeAffinity"].take();
+    pod["spec"]["volumes"] =
+        json!([{ "name": "data", "persistentVolumeClaim": { "claimName": claim.name_any() } }]);
+    pod["spec"]["containers"][0]["volumeMounts"] =
+        json!([{ "name": "data", "mountPath": "/data" }]);
+    let started = temporary_pod::start(scope, pod).await;
+    if let Ok(pod) = &started {
+        temporary_pod::delete(scope, pod).await;
+    }
+    limited("deleting a claim", claims.delete(&claim.name_any(), &trial.delete(claim.uid())))
+        .await?;
+    started.map(drop).map_err(|error| {
+        Error::Migration(format!("a test volume of class {class} was not mounted: {error}"))
+    })
+}
+
+/// The validators whose claims have another class.
+fn outdated(cluster: &CretoCluster) -> Vec<MemberStatus> {
+    let mut status = cluster.status.clone().unwrap_or_default();
+    status
+        .members
+        .retain(|member| status.outdated_claims.contains(&format!("data-{}", member.name)));
+    status.members
+}
+
+/// Replaces each validator whose claim has another class, one at a time.
+pub async fn migrate_storage(scope: &Scope, wanted: &MigrateStorage) -> Result<(), Error> {
+    let (class, trial) = (target_class(&scope.cluster(&wanted.name).await?)?, wanted.trial);
+    let cluster = wait_until_settled(scope, wanted, &class, None).await?;
+    let pods = Vec::from_iter(outdated(&cluster).into_iter().map(|member| member.name));
+    if !pods.is_empty() {
+        let risk = format!(
+            "The volumes of {} are deleted one at a time. Each validator copies the chain onto a \
+             volume of class {class} and gets a new key; the chain tolerates one fault less \
+             meanwhile.",
+            pods.join(", ")
+        );
+        confirm(wanted.yes, trial, &risk)?;
+        check_binding(scope, &cluster, &class, trial).await?;
+    }
+    for pod in pods.iter().filter(|_| !trial.dry_run) {
+        let find = |cluster| outdated(&cluster).into_iter().find(|member| member.name == *pod);
+        let Some(member) = find(wait_until_settled(scope, wanted, &class, None).await?) else {
+            continue;
+        };
+        replace(scope, &Replace { pod: pod.clone(), force: false, yes: true, trial }).await?;
+        if find(wait_until_settled(scope, wanted, &class, Some(&member)).await?).is_some() {
+            return Err(Error::Migration(format!(
+                "the new claim of {pod} is not of class {class}"
+            )));
+        }
+    }
+    trial.done(
+        &format!("{} validators moved to class {class}", pods.len()),
+        &status_of(scope, &wanted.name),
+    )
+}

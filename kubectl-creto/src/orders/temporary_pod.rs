@@ -1,0 +1,126 @@
+//! A pod that a command runs for a while, and that the namespace's policies admit.
+
+use crate::{
+    access::{Scope, limited},
+    error::Error,
+};
+use cretoai_crds::CretoClusterSpec;
+use k8s_openapi::api::core::v1::Pod;
+use kube::{
+    ResourceExt,
+    api::{DeleteParams, PostParams},
+};
+use serde_json::{Value, json};
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+
+const CONTAINER: &str = "main";
+const START_TIMEOUT: Duration = Duration::from_secs(300);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// A restricted pod with the metadata, resources and Nodes of the validators.
+pub(super) fn manifest(
+    spec: &CretoClusterSpec,
+    prefix: &str,
+    image: &str,
+    argument: &str,
+) -> Value {
+    let (template, mut inherited) = (&spec.pod_template, spec.inherited_metadata.clone());
+    inherited.labels.extend(template.labels.clone());
+    inherited.annotations.extend(template.annotations.clone());
+    let mut metadata = json!(inherited);
+    metadata["generateName"] = json!(prefix);
+    let pull_secrets =
+        Vec::from_iter(template.image_pull_secrets.iter().map(|name| json!({ "name": name })));
+    json!({
+        "metadata": metadata,
+        "spec": {
+            "restartPolicy": "Never",
+            "terminationGracePeriodSeconds": 1,
+            "automountServiceAccountToken": false,
+            "imagePullSecrets": pull_secrets,
+            "nodeSelector": template.node_selector,
+            "tolerations": template.tolerations,
+            "securityContext": {
+                "runAsNonRoot": true,
+                "seccompProfile": { "type": "RuntimeDefault" },
+            },
+            "containers": [{
+                "name": CONTAINER,
+                "image": image,
+                "imagePullPolicy": spec.image_pull_policy,
+                "args": [argument],
+                "resources": spec.resources,
+                "securityContext": {
+                    "allowPrivilegeEscalation": false,
+                    "readOnlyRootFilesystem": true,
+                    "capabilities": { "drop": ["ALL"] },
+                },
+            }],
+        },
+    })
+}
+
+/// Creates the pod, and returns its name once its container has started. Otherwise deletes it.
+pub(super) async fn start(scope: &Scope, manifest: Value) -> Result<String, Error> {
+    let (pod, deadline) = (serde_json::from_value(manifest)?, Instant::now() + START_TIMEOUT);
+    let name = loop {
+        match limited("creating a pod", scope.api::<Pod>().create(&PostParams::default(), &pod))
+            .await
+        {
+            // A new namespace gets its ServiceAccount a moment later.
+            Err(error)
+                if error.to_string().contains("error looking up service account")
+                    && Instant::now() < deadline =>
+            {
+                sleep(POLL_INTERVAL).await
+            }
+            created => break created?.name_any(),
+        }
+    };
+    eprintln!("waiting for pod/{name}");
+    let started = wait_for_start(scope, &name, deadline).await;
+    if started.is_err() {
+        delete(scope, &name).await;
+    }
+    started.map(|()| name)
+}
+
+async fn wait_for_start(scope: &Scope, name: &str, deadline: Instant) -> Result<(), Error> {
+    loop {
+        let status = limited("reading a pod", scope.api::<Pod>().get(name))
+            .await?
+            .status
+            .unwrap_or_default();
+        let mut containers = status.container_statuses.into_iter().flatten();
+        let state = containers
+            .find(|container| container.name == CONTAINER)
+            .and_then(|own| own.state)
+            .unwrap_or_default();
+        let why = match state.terminated.map(|exit| exit.exit_code) {
+            Some(0) => return Ok(()),
+            Some(code) => {
+                Some(format!("exit code {code}; its image may be older than this plugin"))
+            }
+            None if state.running.is_some() => return Ok(()),
+            None if Instant::now() < deadline => {
+                sleep(POLL_INTERVAL).await;
+                continue;
+            }
+            None => state.waiting.and_then(|waiting| waiting.message.or(waiting.reason)),
+        };
+        let why =
+            why.or_else(|| status.conditions?.into_iter().find_map(|condition| condition.message));
+        let why = why.unwrap_or_else(|| "see the Events of the namespace".into());
+        return Err(Error::Connect(format!("pod/{name} does not start: {why}")));
+    }
+}
+
+pub(super) async fn delete(scope: &Scope, name: &str) {
+    let what = format!("deleting pod {name}");
+    if let Err(error) =
+        limited(&what, scope.api::<Pod>().delete(name, &DeleteParams::default())).await
+    {
+        eprintln!("warning: {error}");
+    }
+}
