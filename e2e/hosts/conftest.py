@@ -42,13 +42,13 @@ class Manifest:
         run("helm", "upgrade", "--install", "ledger", self.chart, f"--namespace={NAMESPACE}")
 
 
-def install_operator():
+def install_operator(*extra):
     images = {"image": "OPERATOR", "nodeImage": "NODE", "gatewayImage": "API"}
     flags = ["--namespace=creto-system", "--create-namespace", "--wait", "--set=crds.install=true"]
     for value, image in images.items():
         repository, tag = os.environ[f"CRETO_{image}_IMAGE"].rsplit(":", 1)
         flags.append(f"--set-string={value}.repository={repository},{value}.tag={tag}")
-    run("helm", "upgrade", "--install", "creto", ROOT / "charts/creto-operator", *flags)
+    run("helm", "upgrade", "--install", "creto", ROOT / "charts/creto-operator", *flags, *extra)
 
 
 @pytest.fixture(scope="session")
