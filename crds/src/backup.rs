@@ -438,6 +438,12 @@ pub struct CretoBackupStatus {
     /// Earlier records that the destination must hold, but could not supply at the verification.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub missing_records: Option<String>,
+    /// IDs by which the nodes recognize the archive that holds the backup.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub archive_ids: Vec<String>,
+    /// Whether that archive held the whole ledger, so that it may replace an earlier destination.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub archive_complete: Option<bool>,
     /// Time at which the first attempt started.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub started_at: Option<Time>,

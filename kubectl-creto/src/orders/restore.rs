@@ -311,8 +311,17 @@ pub(super) async fn inspect(
     }
     let (sequence, time) = (timeline.manifest.sequence, timeline.manifest.made_at);
     let first = timeline.manifest.first();
-    let end = timeline.end_time(&repository).await?;
-    eprintln!("the backup has records {first} to {sequence}, as of {end}");
+    match timeline.end_time(&repository).await {
+        Ok(end) => eprintln!("the backup has records {first} to {sequence}, as of {end}"),
+        // An earlier point or another copy may do. If not, the Job names the sequence to pass.
+        Err(error)
+            if error.is_lost()
+                && (id == "latest" || recovery.sequence.is_some() || recovery.time.is_some()) =>
+        {
+            eprintln!("warning: the backup has records {first} to {sequence}, but {error}");
+        }
+        Err(error) => return Err(error),
+    }
     let is_later = recovery.sequence.is_some_and(|wanted| wanted.unsigned_abs() > sequence)
         || recovery.time.as_ref().is_some_and(|wanted| wanted.0 > time);
     if is_later {

@@ -86,6 +86,10 @@ fn record(
             status.verified_at = Some(Time(now));
             status.reread_overdue_bytes = checked.reread_overdue;
             status.missing_records.clone_from(&checked.missing_records);
+            status.archive_complete =
+                checked.archive.as_ref().map(|archive| archive.replaces_others);
+            status.archive_ids =
+                checked.archive.into_iter().flat_map(|archive| archive.ids).collect();
             let notes = checked.missing_records.into_iter();
             let notes = notes.chain(checked.pruned.trouble().or(kept));
             let notes = notes.chain(reread_overdue(status)).chain(created.warnings);

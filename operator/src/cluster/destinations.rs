@@ -3,6 +3,7 @@
 //! The archiver receives the history of one earlier destination at a time. Invariant: a destination
 //! leaves the list only once an archiver reports its history as copied, or the spec abandons it.
 
+use super::validate::Cluster;
 use cretoai_crds::{ArchiveStatus, Backup, Destination, MAX_DESTINATIONS};
 
 fn is_at(destination: &Destination, place: &str) -> bool {
@@ -17,6 +18,14 @@ fn is_earlier(destination: &Destination, backup: &Backup) -> bool {
 /// Returns the oldest of the `known` destinations whose history is yet to be copied.
 pub(crate) fn source<'a>(known: &'a [Destination], backup: &Backup) -> Option<&'a Destination> {
     known.iter().find(|destination| is_earlier(destination, backup))
+}
+
+/// Whether a person has given up the earlier destinations, so that pruning need not wait for them.
+pub(crate) fn are_abandoned(cluster: &Cluster) -> bool {
+    let known = cluster.status.archive.as_ref().map_or(&[][..], |archive| &archive.destinations);
+    cluster.spec.backup.as_ref().is_some_and(|backup| {
+        !backup.abandoned_destinations.is_empty() && source(known, backup).is_none()
+    })
 }
 
 /// Whether a destination after the [`source`] may have a longer anchor log. Signing would fork it.

@@ -5,6 +5,7 @@
 
 use crate::{job::Run, resources::backup::jobs::Source, text::shorten};
 use cretoai_control::api::{NodeStatus, Role};
+use cretoai_control::archiver::ArchiveIdentity;
 use cretoai_crds::BackupFailure;
 use cretoai_types::believed;
 use serde::{Deserialize, Serialize};
@@ -75,6 +76,8 @@ pub struct Checked {
     pub reread_overdue: Option<i64>,
     /// Describes a hole in the ledger before this backup.
     pub missing_records: Option<String>,
+    /// The archive that holds the backup. Images before 0.5 name none.
+    pub archive: Option<ArchiveIdentity>,
     /// The backups that were removed from the bucket.
     pub pruned: Removed,
 }

@@ -20,14 +20,18 @@ fn supported(view: &View, image: &str) -> Option<u32> {
     let seen = view.cluster.status.image_history.iter().find(|seen| seen.image == image);
     match seen {
         Some(seen) => u32::try_from(seen.protocol_version).ok(),
-        None => is_release_0_1(image).then_some(1),
+        None => supported_by_tag(image),
     }
 }
 
-fn is_release_0_1(image: &str) -> bool {
+fn supported_by_tag(image: &str) -> Option<u32> {
     let name = image.split('@').next().and_then(|name| name.rsplit('/').next());
     let tag = name.and_then(|name| name.split_once(':')).map(|(_, tag)| tag);
-    tag.is_some_and(|tag| tag.trim_start_matches('v').starts_with("0.1."))
+    match tag?.trim_start_matches('v').get(..4)? {
+        "0.1." => Some(1),
+        "0.2." | "0.3." | "0.4." => Some(2),
+        _ => None,
+    }
 }
 
 /// The hold on the image that the pods would get, if it is too old.
@@ -51,15 +55,16 @@ pub(crate) fn held_image(view: &View) -> Option<HeldImage> {
 
 #[cfg(test)]
 mod tests {
-    use super::is_release_0_1;
+    use super::supported_by_tag;
 
     #[test]
     fn only_the_tag_names_the_release() {
         for image in ["node:0.1.0", "r.example:5000/a/node:v0.1.0-arm64", "node:0.1.0@sha256:ab"] {
-            assert!(is_release_0_1(image), "{image}");
+            assert_eq!(supported_by_tag(image), Some(1), "{image}");
         }
-        for image in ["node", "node:0.2.0", "node:0.10.1", "node:10.1.0", "10.0.1.2:5000/node"] {
-            assert!(!is_release_0_1(image), "{image}");
+        assert_eq!(["node:0.2.0", "node:0.4.1"].map(supported_by_tag), [Some(2); 2]);
+        for image in ["node", "node:0.5.0", "node:0.10.1", "node:10.1.0", "10.0.1.2:5000/node"] {
+            assert_eq!(supported_by_tag(image), None, "{image}");
         }
     }
 }

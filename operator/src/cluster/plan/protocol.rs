@@ -39,20 +39,21 @@ pub(super) fn told(protocol: u32) -> String {
     format!("protocol version {protocol} comes into force, and no older release runs the chain")
 }
 
-/// The version that a new chain is still to be raised to.
+/// The version that a new chain is still to be raised to: the highest that all validators support.
 fn pending(view: &View, epoch: &ProvenEpoch) -> Option<u32> {
-    view.bootstrap_protocol.filter(|pending| *pending > epoch.validators.protocol)
+    let supported = spoken(view, epoch).filter_map(|(_, newest)| newest);
+    Some(supported.fold(view.bootstrap_protocol?, u32::min))
+        .filter(|pending| *pending > epoch.validators.protocol)
 }
 
-/// Cancels the raise at bootstrap if the chain starts its life with an older release, an external
+/// Limits the raise at bootstrap to what an older release supports, and cancels it for an external
 /// validator or a pinned version. It is an existing chain by the time that any of these changes.
 pub(super) fn cancel(view: &View, epoch: &ProvenEpoch) -> Option<Step> {
-    let pending = pending(view, epoch)?;
-    let is_lower = |version: Option<u32>| version.is_some_and(|version| version < pending);
-    let cancels = is_lower(view.cluster.protocol)
-        || spoken(view, epoch)
-            .any(|(name, newest)| is_lower(newest) || view.cluster.names.ordinal(name).is_none());
-    cancels.then_some(Step::KeepProtocol(epoch.validators.protocol))
+    let (recorded, present) = (view.bootstrap_protocol?, epoch.validators.protocol);
+    let cancels = view.cluster.protocol.is_some_and(|pinned| pinned < recorded)
+        || spoken(view, epoch).any(|(name, _)| view.cluster.names.ordinal(name).is_none());
+    let limit = pending(view, epoch).filter(|_| !cancels).unwrap_or(present);
+    (limit < recorded).then_some(Step::KeepProtocol(limit))
 }
 
 /// The higher protocol version that a user asks for, or that a new chain can get now. `decides` is

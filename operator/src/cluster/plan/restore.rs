@@ -221,15 +221,19 @@ fn without_settings(restores: &str) -> String {
     }
 }
 
-/// A warning if the Job found a newer backup of this cluster than the one that it restored.
+/// A warning if the Job found a newer backup of this cluster than the one that it restored, or had to
+/// leave records out.
 fn rollback(ran: Option<&Run>) -> Option<String> {
     let Some(Run::Succeeded(result)) = ran else { return None };
     let result: serde_json::Value = serde_json::from_str(result).ok()?;
-    Some(format!(
-        "spec.bootstrap rolled this cluster back: it has the newer {}; to keep those payloads, \
-         stop the clients and restore that backup instead",
-        result.get("newerBackup")?.as_str()?
-    ))
+    let newer = result["newerBackup"].as_str().map(|newer| {
+        format!(
+            "spec.bootstrap rolled this cluster back: it has the newer {newer}; to keep those \
+             payloads, stop the clients and restore that backup instead"
+        )
+    });
+    let omitted = result["warning"].as_str().map(str::to_owned);
+    newer.into_iter().chain(omitted).reduce(|newer, omitted| format!("{newer}; {omitted}"))
 }
 
 /// The end of the old chain, if the Job for it ended well, every node has it and all have the same.
@@ -397,6 +401,7 @@ mod tests {
     fn newer_backup_in_the_result_of_the_job_is_a_warning() {
         let warning = |result: &str| rollback(Some(&Run::Succeeded(result.into())));
         assert!(warning(r#"{"newerBackup":"backup friday"}"#).unwrap().contains("backup friday"));
+        assert_eq!(warning(r#"{"warning":"it starts late"}"#).unwrap(), "it starts late");
         assert_eq!((warning(r#"{"newerBackup":null}"#), warning("{}")), (None, None));
     }
 

@@ -27,7 +27,14 @@ pub(super) fn finding(
 fn judge(nodes: &[(String, PruningStatus)]) -> Finding {
     let blocked: Vec<&str> =
         nodes.iter().filter(|it| it.1.blocked).map(|it| it.0.as_str()).collect();
-    if !blocked.is_empty() {
+    // The archiver's watermark may count although that of an older backup is refused.
+    let unarchived = nodes.iter().map(|(_, node)| node).filter(|node| node.archived.is_none());
+    if PruningStatus::refusal(unarchived).is_some() {
+        let why = "pruning waits, because the destination lacks the history of the earlier one; run \
+                   `cretoai-backup copy` and make a backup, or list that one in \
+                   spec.backup.abandonedDestinations";
+        ("True", "OtherArchive", why.to_owned())
+    } else if !blocked.is_empty() {
         let why = format!(
             "{} exceed spec.storage.records, but no verified backup has their oldest records; \
              check BackupHealthy and ContinuousArchiving, or create a backup",
@@ -55,6 +62,9 @@ mod tests {
         assert_eq!(judge(&[node(true, false)]).0, "False");
         assert_eq!(judge(&[node(true, false), node(true, true)]).0, "True");
         assert_eq!(judge(&[node(true, false), node(false, false)]).0, "Unknown");
+        let mut refusing = node(true, true);
+        refusing.1.awaited_archives.insert("a".repeat(16));
+        assert_eq!(judge(&[refusing]).1, "OtherArchive");
         assert_eq!(judge(&[]).0, "Unknown");
     }
 }

@@ -120,7 +120,7 @@ pub enum Reason {
     SharedIssuer,
     /// The gateway is too old for some intake rules.
     GatewayOutdated,
-    /// The restore left out a newer backup of this cluster.
+    /// The restore left out a newer backup of this cluster, or records that it could not read.
     RolledBack,
     /// A Node with pods of the cluster does not respond.
     HostLost,

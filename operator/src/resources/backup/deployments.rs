@@ -127,6 +127,13 @@ pub(crate) fn archiver(
         container.liveness_probe = Some(probe(ARCHIVER_STATUS_PATH, 20, 10, 6));
         let summaries = spec.history.as_ref().map(|_| variable("CRETO_SUMMARIES", "true"));
         container.env.get_or_insert_default().extend(summaries);
+        let abandons = cluster.spec.backup.iter().any(|it| !it.abandoned_destinations.is_empty());
+        if abandons && source.is_none() {
+            container
+                .env
+                .get_or_insert_default()
+                .push(variable("CRETO_BACKUP_ABANDON_EARLIER", "true"));
+        }
     }
     if let Some(source) = source {
         attach_source(&mut template, source);

@@ -65,6 +65,8 @@ pub(crate) fn variables(
         ("CRETO_BACKUP_VIRTUAL_HOSTED", flag(s3.is_some_and(|s3| s3.virtual_hosted))),
         ("CRETO_BACKUP_KMS_KEY", s3.and_then(|s3| s3.kms_key_id.as_deref())),
         ("CRETO_BACKUP_INSTANCE_METADATA", flag(destination.instance_metadata == Some(true))),
+        // A spec without a key is a decision, unlike a forgotten variable.
+        ("CRETO_BACKUP_ALLOW_PLAINTEXT", flag(destination.encryption_secret.is_none())),
         ("AZURE_STORAGE_ACCOUNT", destination.azure.as_ref().map(|azure| azure.account.as_str())),
     ];
     variables.extend(values.into_iter().filter_map(|(name, value)| Some(variable(name, value?))));

@@ -4,16 +4,27 @@
 use super::{Component, Planner, Write};
 use crate::cluster::{
     backups::{FAILED, newest_verified},
+    destinations,
     validate::Cluster,
 };
 use anyhow::Result;
-use cretoai_control::archiver::Watermark;
+use cretoai_control::archiver::{ArchiveIdentity, Watermark};
 use cretoai_crds::CretoBackup;
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::ResourceExt;
+
+/// How long after its verification a backup counts beside an archiver. The operator does not read the
+/// bucket, and must not vouch for an object that the archiver has since found lost.
+const MAX_AGE: SignedDuration = SignedDuration::from_hours(2);
 
 /// The newest verified backup in the present destination, if one of `keys` decrypts it. A later
 /// backup that failed may have found damage in shared objects.
-fn select(cluster: &Cluster, backups: &[CretoBackup], keys: &[String]) -> Option<Watermark> {
+fn select(
+    cluster: &Cluster,
+    backups: &[CretoBackup],
+    keys: &[String],
+    now: Timestamp,
+) -> Option<Watermark> {
     let spec = cluster.spec.backup.as_ref()?;
     let last = newest_verified(Some(spec), cluster.status.chain_id.as_deref(), backups)?;
     let later =
@@ -25,11 +36,17 @@ fn select(cluster: &Cluster, backups: &[CretoBackup], keys: &[String]) -> Option
     // Nodes need not wait for a backup of expired records.
     let first = status.first_sequence?;
     let follows_cutoff = status.expired_sequence >= Some(first.saturating_sub(1));
-    (is_readable && !has_failed).then_some(Watermark {
+    let is_stale =
+        spec.continuous.is_some() && now.duration_since(status.verified_at.as_ref()?.0) > MAX_AGE;
+    let archive = status.archive_complete.map(|is_complete| ArchiveIdentity {
+        ids: status.archive_ids.iter().cloned().collect(),
+        replaces_others: is_complete || destinations::are_abandoned(cluster),
+    });
+    (is_readable && !has_failed && !is_stale).then_some(Watermark {
         first: if follows_cutoff { 1 } else { first.try_into().ok()? },
         sequence: last.sequence.try_into().ok()?,
         chain_hash: status.chain_hash.clone()?,
-        archive: None,
+        archive,
     })
 }
 
@@ -41,7 +58,12 @@ pub(crate) fn is_required(cluster: &Cluster) -> bool {
 pub(super) fn plan(planner: &mut Planner<'_>) -> Result<()> {
     let cluster = planner.cluster;
     if is_required(cluster) && !cluster.has_unsaved_key() && cluster.nodes_support_watermarks() {
-        let watermark = select(cluster, planner.snapshot.backups()?, &planner.plan.key_ids);
+        let watermark = select(
+            cluster,
+            planner.snapshot.backups()?,
+            &planner.plan.key_ids,
+            planner.snapshot.now,
+        );
         planner.write(Component::Watermark, Write::SetWatermark(watermark));
     }
     Ok(())
@@ -72,6 +94,10 @@ mod tests {
             "verifiedAt": "2026-01-01T01:00:00Z",
         });
         let backups = [backup(1, verified), backup(2, json!({ "phase": FAILED }))];
+        let now: Timestamp = "2026-01-01T02:00:00Z".parse().unwrap();
+        let select = |cluster: &Cluster, backups: &[CretoBackup], keys: &[String]| {
+            select(cluster, backups, keys, now)
+        };
         let ring = ["k1".to_owned(), "k2".to_owned()];
         let expected = Watermark { first: 3, sequence: 9, chain_hash: "h".into(), archive: None };
         assert_eq!(select(&cluster, &backups[..1], &ring), Some(expected));
@@ -81,6 +107,22 @@ mod tests {
             let mut backup = backups[0].clone();
             backup.status.as_mut().unwrap().expired_sequence = Some(expired);
             assert_eq!(select(&cluster, &[backup], &ring).unwrap().first, first);
+        }
+        let mut named = [backups[0].clone()];
+        let status = named[0].status.as_mut().unwrap();
+        (status.archive_ids, status.archive_complete) = (vec!["a".into()], Some(false));
+        for abandoned in [vec![], vec!["s3://old".to_owned()]] {
+            let expected = ArchiveIdentity {
+                ids: ["a".into()].into(),
+                replaces_others: !abandoned.is_empty(),
+            };
+            cluster.spec.backup.as_mut().unwrap().abandoned_destinations = abandoned;
+            assert_eq!(select(&cluster, &named, &ring).unwrap().archive, Some(expected));
+        }
+        for (continuous, counts) in [(json!(null), true), (json!({}), false)] {
+            cluster.spec.backup.as_mut().unwrap().continuous =
+                serde_json::from_value(continuous).unwrap();
+            assert_eq!(super::select(&cluster, &named, &ring, now + MAX_AGE).is_some(), counts);
         }
         cluster.spec.backup.as_mut().unwrap().destination.s3.as_mut().unwrap().prefix = None;
         assert_eq!(select(&cluster, &backups[..1], &ring), None);

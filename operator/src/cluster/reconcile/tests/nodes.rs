@@ -41,6 +41,8 @@ pub(super) struct Nodes {
     pub(super) suspected: Arc<Mutex<Vec<String>>>,
     /// How many nodes, the first ones, speak the protocol version after the present one.
     pub(super) newer: Arc<Mutex<usize>>,
+    /// The version that those speak.
+    pub(super) newest: Arc<Mutex<u32>>,
     pub(super) version: &'static str,
     /// The node that is still opening its store.
     pub(super) opening: Option<usize>,
@@ -72,6 +74,7 @@ impl Nodes {
             genesis: Arc::default(),
             suspected: Arc::default(),
             newer: Arc::default(),
+            newest: Arc::new(Mutex::new(2)),
             version: "0.1.0",
             opening: None,
             storage: None,
@@ -94,7 +97,11 @@ impl Nodes {
 
     /// The newest protocol version that a node speaks.
     fn speaks(&self, ordinal: usize) -> u32 {
-        GENESIS_PROTOCOL + u32::from(ordinal < *self.newer.lock().unwrap())
+        if ordinal < *self.newer.lock().unwrap() {
+            *self.newest.lock().unwrap()
+        } else {
+            GENESIS_PROTOCOL
+        }
     }
 
     /// The protocol version in force.

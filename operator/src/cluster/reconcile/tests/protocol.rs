@@ -57,15 +57,25 @@ fn image(name: &str) -> Value {
 async fn new_cluster_is_raised_by_the_reconcile_that_reports_it_ready() {
     let spec = json!({ "spec": { "storage": { "retentionPolicy": "Delete" } } });
     let mut setup = Setup::new(4, spec).await;
+    *setup.nodes.newest.lock().unwrap() = 3;
     reconcile(Arc::clone(&setup.resource), Arc::clone(&setup.context)).await.unwrap();
     let status = setup.server.lock().unwrap().objects[CLUSTER]["status"].clone();
-    assert_eq!((reason(&status, "Ready").0, setup.nodes.protocol()), ("True", 2));
+    assert_eq!((reason(&status, "Ready").0, setup.nodes.protocol()), ("True", 3));
     assert_eq!(setup.nodes.genesis.lock().unwrap().as_ref().unwrap().genesis.protocol, 1);
     let status = setup.settle().await;
-    assert_eq!((&status["protocolVersion"], &status["epoch"]), (&json!(2), &json!(1)));
+    assert_eq!((&status["protocolVersion"], &status["epoch"]), (&json!(3), &json!(1)));
     assert_eq!(reason(&status, "Progressing"), ("False", "Settled"));
     let log = setup.server.lock().unwrap().writes();
     assert!(!log.contains(&(Method::PATCH, GENESIS.into())), "the genesis is written once");
+}
+
+#[tokio::test]
+async fn new_cluster_with_an_image_of_0_4_reaches_version_2_and_keeps_it_after_an_upgrade() {
+    let mut setup = Setup::new(4, json!({})).await;
+    assert_eq!(setup.settle().await["protocolVersion"], 2);
+    *setup.nodes.newest.lock().unwrap() = 3;
+    let status = setup.settle().await;
+    assert_eq!((setup.nodes.protocol(), reason(&status, "Progressing").1), (2, "ProtocolPending"));
 }
 
 #[tokio::test]
