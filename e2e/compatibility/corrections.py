@@ -51,14 +51,20 @@ FIELDS = {
         Correction("kv/data/db", "action", "read"),
         Correction('"type":"finding"', "action", "Create"),
         Correction('"action":"Allowed"', "action", None),
-        Correction('"type":"syslog"', "action", "login"),
+        Correction('"type":"syslog"', "action", "authenticate"),
         Correction('"type":"journal"', "action", "export"),
         Correction('"type":"postgres"', "action", None),
         # A log level is no outcome.
         Correction('"status":"info"', "outcome", "failure"),
     ],
-    # An ECS event has the values of 0.3.
     "78b17372": [
+        # Only the verdict of an attempt is a login.
+        Correction('"message":"Invalid user eve', "action", "authenticate"),
+        Correction("Invalid user eve from 2001:db8::1", "action", "authenticate"),
+        Correction('"type":"syslog"', "action", "authenticate"),
+        Correction("pam_unix(sshd:auth): authentication failure", "action", "authenticate"),
+        Correction("fatal: Access denied for user", "action", "authenticate"),
+        # An ECS event has the values of 0.3.
         Correction('"user_id":"u-1"', "actor", "u-1"),
         Correction('"user_id":"u-1"', "actorIds", ["u-1"]),
         Correction('"user_id":"u-1"', "eventTime", NOON),

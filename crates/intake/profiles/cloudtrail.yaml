@@ -23,6 +23,8 @@ actor:
     path: [userIdentity.accountId, userIdentity.userName]
     join: ':user/'
     value: 'arn:aws:iam::{}'
+  # Identity Center names a session after its user. In any other role, the caller chooses the name.
+  - {also: true, path: userIdentity.arn, pattern: ':assumed-role/AWSReservedSSO_[^/]+/(.+)'}
 action: eventName
 result:
   - {path: [errorCode, errorMessage], pattern: 'AccessDenied|Unauthorized',
@@ -57,6 +59,36 @@ target:
   - [resources.ARN, requestParameters.roleArn, requestParameters.secretId]
   - {when: {eventSource: iam.amazonaws.com},
     path: [requestParameters.userName, requestParameters.roleName, requestParameters.groupName]}
+  # Each service has its own parameter. A part comes before what contains it.
+  - when: {eventName: {pattern: '^(?:Batch)?(?:Delete|Terminate|Deregister|Remove)|Deletion$'}}
+    path: [requestParameters.dBSnapshotIdentifier, requestParameters.dBClusterSnapshotIdentifier,
+      requestParameters.dBInstanceIdentifier, requestParameters.dBClusterIdentifier,
+      requestParameters.snapshotIdentifier, requestParameters.clusterIdentifier,
+      requestParameters.cacheClusterId, requestParameters.replicationGroupId,
+      requestParameters.tableName, requestParameters.functionName, requestParameters.layerName,
+      requestParameters.logStreamName, requestParameters.logGroupName, requestParameters.alarmNames,
+      requestParameters.trailName, requestParameters.configRuleName,
+      requestParameters.configurationRecorderName, requestParameters.deliveryChannelName,
+      requestParameters.detectorId, requestParameters.analyzerName, requestParameters.stackName,
+      requestParameters.stackSetName, requestParameters.keyId, requestParameters.aliasName,
+      requestParameters.queueUrl, requestParameters.topicArn, requestParameters.streamName,
+      requestParameters.deliveryStreamName, requestParameters.repositoryName,
+      requestParameters.nodegroupName, requestParameters.service, requestParameters.cluster,
+      requestParameters.autoScalingGroupName, requestParameters.loadBalancerArn,
+      requestParameters.loadBalancerName, requestParameters.targetGroupArn,
+      requestParameters.certificateArn, requestParameters.recoveryPointArn,
+      requestParameters.backupVaultName, requestParameters.fileSystemId,
+      requestParameters.domainName, requestParameters.policyArn, requestParameters.policyId,
+      requestParameters.policyName, requestParameters.accessKeyId, requestParameters.serialNumber,
+      requestParameters.instanceProfileName, requestParameters.sAMLProviderArn,
+      requestParameters.openIDConnectProviderArn, requestParameters.instancesSet.items.instanceId,
+      requestParameters.DeleteFlowLogsRequest.FlowLogId.content, requestParameters.snapshotId,
+      requestParameters.volumeId, requestParameters.imageId, requestParameters.keyName,
+      requestParameters.userId, requestParameters.groupId, requestParameters.groupName,
+      requestParameters.networkAclId, requestParameters.networkInterfaceId,
+      requestParameters.routeTableId, requestParameters.internetGatewayId,
+      requestParameters.subnetId, requestParameters.vpcId, requestParameters.resourceArn,
+      requestParameters.name, requestParameters.Name, requestParameters.id]
 address: sourceIPAddress
 time: eventTime
 message: [errorMessage, eventSource]

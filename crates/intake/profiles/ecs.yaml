@@ -15,6 +15,8 @@ program: [process.name, log.syslog.appname]
 actor:
   - actor
   - [actor.name, actor.email, actor.id]
+  - [actor_user_name, actor_username, actor_user_id]
+  - [performed_by, performed_by.name, performed_by.email, performed_by.id, performedBy]
   - user
   - [user.name, user.username, user.email, user.id]
   - [username, userName]
@@ -23,11 +25,12 @@ actor:
   - [user.audit.name, user.audit.id]
   - [client.user.name, client.user.email, client.user.id]
   - [source.user.name, source.user.email, source.user.id]
-action: [action, event.action, eventName, event.name, verb, operation, api.name, type]
+action: [action, event.action, eventName, event.name, verb, operation, api.name, event_type, type]
 outcome: [outcome, event.outcome, result, status, api.status]
 result:
   - {when: {event.type: denied}, value: denied}
   - [outcome, event.outcome, result]
-target: [user.target.name, file.path, url.path, auditd.summary.object.primary]
+target: [user.target.name, file.path, url.path, auditd.summary.object.primary,
+  user.target.id, orchestrator.resource.name, registry.path]
 address: [source.ip, client.ip, source.address]
 time: [requestReceivedTimestamp, eventTime, '@timestamp']

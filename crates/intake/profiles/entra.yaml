@@ -47,6 +47,7 @@ outcome: [result, Result]
 result:
   - {path: [result, Result], map: {'0': success, '1': failure, timeout: failure}}
   - [result, Result, provisioningStatusInfo.status, resultType]
-target: [targetResources.0.userPrincipalName, targetResources.0.displayName, targetResources.0.id]
+target: [targetResources.0.userPrincipalName, targetResources.0.displayName, targetResources.0.id,
+  TargetResources.0.userPrincipalName, TargetResources.0.displayName, TargetResources.0.id]
 address: [initiatedBy.user.ipAddress, InitiatedBy.user.ipAddress, callerIpAddress]
 time: [time, activityDateTime, ActivityDateTime]

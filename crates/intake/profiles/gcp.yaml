@@ -10,6 +10,8 @@ when:
 actor:
   - [authenticationInfo.principalEmail, authenticationInfo.principalSubject]
   - [authentication_info.principal_email, authentication_info.principal_subject]
+  - {also: true, path: authenticationInfo.principalSubject,
+    pattern: '^(?:user:|principal://.*/workforcePools/[^/]+/subject/)(.+@.+)'}
 action: [methodName, method_name]
 result:
   # A policy in dry-run mode reports a violation, and lets the request pass.

@@ -13,8 +13,14 @@ actor:
     actor_email, actorEmail, actor.id, actor.uid, actor_id, actorId]
   - [actor.user.name, actor.user.email, actor.user.uid, actor.user.id]
   - [Actor, ACTOR]
-  # Beside an actor, a user is the one who was acted on.
-  - {when: {actor: true}, value: ''}
+  - [actor_user_name, actor_username, actor_user_id]
+  - [performed_by, performed_by.name, performed_by.email, performed_by.id, performedBy]
+  # Box. Elsewhere the creator may be that of the target.
+  - {when: {type: event, event_type: true}, path: [created_by.login, created_by.id]}
+  # Beside a member that may name the actor, a user may be the one who was acted on.
+  - when: {$names: {pattern: ['(?i)^(?:actor|acting|admin|initiator|operator|impersonator|',
+      '\w+ed_?by)(?:[_.]?(?:user|id|uid|name|email|login))*$']}}
+    value: ''
   - user
   - [user.name, user.username, user.email, user.id]
   - username
@@ -25,8 +31,8 @@ actor:
   - principal
   - accessKey
   - [User, USER, Username, UserName, USERNAME]
-action: [action, event.action, eventName, event.name, verb, operation, api.name, type, Action,
-  ACTION]
+action: [action, event.action, eventName, event.name, verb, operation, api.name, event_type,
+  eventType, type, Action, ACTION]
 outcome: [outcome, event.outcome, result, status, api.status, Outcome, OUTCOME, Result, RESULT,
   Status, STATUS]
 target: [target, target.name, target.id, target_id, resource, Target, TARGET]

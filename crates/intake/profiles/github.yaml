@@ -10,7 +10,10 @@ when:
   - {'@timestamp': true, org: true, action: {pattern: '^[a-z_]+\.[a-z0-9_.]+$'}, actor: true,
     actor.id: false, actor.name: false, actor.email: false}
 # `user` is the account that was acted on.
-actor: [[actor, actor_id], {when: [{user: true}, {user_id: true}], value: ''}]
+actor:
+  - [actor, actor_id]
+  - {when: [{user: true}, {user_id: true}], value: ''}
+  - {also: true, path: [external_identity_nameid, external_identity_username]}
 action: action
 outcome: [outcome, result, status]
 result:

@@ -6,8 +6,8 @@ unwrap: [MESSAGE, message]
 program: [SYSLOG_IDENTIFIER, _COMM]
 actor:
   # These programs log as root on behalf of others.
-  - {when: {SYSLOG_IDENTIFIER: [sshd, sshd-session, sshd-auth, sudo, su, login, systemd-logind]},
-    value: ''}
+  - {when: {SYSLOG_IDENTIFIER: [sshd, sshd-session, sshd-auth, sudo, su, doas, login,
+    systemd-logind]}, value: ''}
   # So do container runtimes and PAM. A record of the audit system names its own actor.
   - when:
       - {CONTAINER_NAME: true}

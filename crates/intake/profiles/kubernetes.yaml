@@ -4,7 +4,10 @@ events: items
 when:
   - {auditID: true, verb: true}
   - {objectRef.resource: true}
-actor: [[user.username, user.uid]]
+actor:
+  - [user.username, user.uid]
+  # A user of Identity Center in EKS.
+  - {also: true, path: user.extra.arn, pattern: ':assumed-role/AWSReservedSSO_[^/]+/(.+)'}
 action: verb
 result:
   path: responseStatus.code

@@ -6,6 +6,11 @@ pairs: true
 empty: ['-', 'null', <nil>]
 actor:
   - [actor, actor.name, actor_name, actor.email, actor_email, actor.id, actor_id]
+  - [actor_user_name, actor_user_id, performed_by]
+  # As in the generic profile.
+  - when: {$names: {pattern: ['(?i)^(?:actor|acting|admin|initiator|operator|impersonator|',
+      '\w+ed_?by)(?:[_.]?(?:user|id|uid|name|email|login))*$']}}
+    value: ''
   - user
   - [user.name, user.email, user.id]
   - [username, user_name, uname]
@@ -13,7 +18,7 @@ actor:
   - {when: {userId: '0', orgId: true}, value: ''}
   - [user_id, userId, userID]
   - principal
-action: [action, event.action, event, operation, verb]
+action: [action, event.action, event, operation, verb, event_type]
 outcome: [outcome, event.outcome, result, status]
 target: [target, resource, object]
 address: [client_ip, remote_addr, remote_ip, source_ip, src_ip, ip]

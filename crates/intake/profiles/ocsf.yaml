@@ -16,6 +16,8 @@ actor:
   - [actor.process.user.name, actor.process.user.uid]
   - [actor.invoked_by, actor.app_name, actor.app_uid]
   - {when: {user: true}, value: ''}
+  - {also: true, path: [actor.user.uid, actor.user.uid_alt],
+    pattern: ':assumed-role/AWSReservedSSO_[^/]+/(.+)'}
 action:
   - [api.operation, activity_name]
   # The ids 0 and 99 mean Unknown and Other.

@@ -11,3 +11,17 @@ target: [target.0.alternateId, target.0.displayName, target.0.id]
 address: client.ipAddress
 time: published
 message: displayMessage
+---
+# The CSV export of the Admin Console.
+name: okta
+when:
+  - {event_type: true, actor.alternate_id: true}
+  - {event_type: true, display_message: true, outcome.result: true}
+empty: [unknown, 'null']
+actor: [[actor.alternate_id, actor.id]]
+action: event_type
+result: outcome.result
+target: [target0.alternate_id, target0.display_name, target0.id]
+address: client.ip_address
+time: timestamp
+message: display_message

@@ -1,37 +1,46 @@
 # The messages of OpenSSH's server. A client chooses the name that it tries, so each pattern takes
-# the address from the end of the line.
+# the address from the end of the line. An attempt writes several lines, and only its verdict is a
+# `login`.
 name: sshd
 when:
-  - {$program: [sshd, sshd-session, sshd-auth]}
+  - {$program: [sshd, sshd-session, sshd-auth, sshd(pam_unix)]}
   - {$program: false, $text: {pattern: '^(Accepted|Failed) \S+ for .* ssh2|^pam_\w+\(sshd:'}}
 patterns:
   - {action: login, result: success,
     pattern: '^Accepted \S+ for (?P<user>.+?) from (?P<from>\S+) port \d+'}
+  # With this method, only PAM's error is logged for every attempt.
+  - {action: authenticate, result: failure,
+    pattern: ['^Failed keyboard-interactive/pam for (?:(?:invalid|illegal) user )?(?P<user>.*) ',
+      'from (?P<from>\S+) port \d+']}
+  - {action: login, result: failure,
+    pattern: ['^(?:error: )?PAM: (?:[Aa]uthentication (?:failure|error)|User not known.*?|',
+      'unknown user|Permission denied) for (?:(?:invalid|illegal) user )?(?P<user>.*) from ',
+      '(?P<from>\S+)']}
   - {action: login, result: failure,
     pattern: ['^Failed \S+ for (?:(?:invalid|illegal) user )?(?P<user>.*) from ',
       '(?P<from>\S+) port \d+']}
-  - {action: login, result: failure,
+  - {action: authenticate, result: failure,
     pattern: '^(?:Invalid|Illegal) user (?P<user>.*) from (?P<from>\S+)(?: port \d+)?\s*$'}
-  - {action: login, result: failure,
-    pattern: ['^(?:error: )?(?:maximum authentication attempts exceeded|PAM: ',
-      '(?:Authentication failure|User not known.*?)) for (?:(?:invalid|illegal) user )?',
+  - {action: authenticate, result: failure,
+    pattern: ['^(?:error: )?maximum authentication attempts exceeded for ',
+      '(?:(?:invalid|illegal) user )?',
       '(?P<user>.*) from (?P<from>\S+)']}
-  - {action: login, result: failure,
-    pattern: ['^(?:pam_\w+\(sshd:auth\):|PAM \d+ more) authentication failures?;.*? rhost=',
+  - {action: authenticate, result: failure,
+    pattern: ['^(?:pam_\w+\(sshd:auth\): |(?:PAM )?\d+ more )?authentication failures?;.*? rhost=',
       '(?P<from>\S*)(?: +user=(?P<user>\S+))?']}
-  - {action: login, result: failure,
+  - {action: authenticate, result: failure,
     pattern: ['^(?:input_userauth_request: invalid user|',
       'Disconnecting: Too many authentication failures for) (?P<user>\S+)']}
-  - {action: login, result: denied,
+  - {action: authenticate, result: denied,
     pattern: '^User (?P<user>\S+) (?:from (?P<from>\S+) )?not allowed because'}
-  - {action: login, result: denied,
+  - {action: authenticate, result: denied,
     pattern: '^fatal: Access denied for user (?P<user>.+) by PAM account configuration'}
-  - {action: login, result: denied, user: root,
+  - {action: authenticate, result: denied, user: root,
     pattern: '^ROOT LOGIN REFUSED FROM (?P<from>\S+)'}
   - {action: session-open, result: success,
-    pattern: '^pam_\w+\(sshd:session\): session opened for user (?P<user>[^\s(]+)'}
+    pattern: '^(?:pam_\w+\(sshd:session\): )?session opened for user (?P<user>[^\s(]+)'}
   - {action: session-close, result: success,
-    pattern: '^pam_\w+\(sshd:session\): session closed for user (?P<user>[^\s(]+)'}
+    pattern: '^(?:pam_\w+\(sshd:session\): )?session closed for user (?P<user>[^\s(]+)'}
   - {action: disconnect,
     pattern: ['^(?:Disconnected from|Disconnecting|Connection (?:closed|reset) by|',
       'Received disconnect from) (?:(?:authenticating |invalid )?user (?P<user>.*) )?',

@@ -7,7 +7,8 @@ patterns:
   - '^(?P<time>\d{4}-\d\d-\d\dT\S+) std(?:out|err) F (?P<message>.*)'
   - ['^(?:<\d{1,3}>)?(?P<time>[A-Z][a-z]{2} [ \d]?\d (?:\d{4} )?\d\d:\d\d:\d\d',
     '(?:\.\d+)?|\d{4}-\d\d-\d\dT\S+) (?:[^\s=]+ )??(?:[^\s:\[]*/)?(?P<program>[^\s:\[=]+)',
-    '(?:\[\d+\])?: +(?:message repeated \d+ times: \[ (?P<repeated>.*)\]$|(?P<message>.*))']
+    '(?:\[\d+\])?(?: <\w+>)?: +',
+    '(?:message repeated \d+ times: \[ (?P<repeated>.*)\]$|(?P<message>.*))']
 empty: ['-']
 unwrap: [repeated, message]
 program: program

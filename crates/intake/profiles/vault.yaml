@@ -3,7 +3,7 @@ name: vault
 when:
   - {request.operation: true, type: [request, response]}
   - {request.operation: true, request.path: true, auth: true}
-actor: [[auth.display_name, auth.metadata.username, auth.entity_id]]
+actor: [[auth.display_name, auth.metadata.username, auth.entity_id, auth.metadata.email]]
 action: request.operation
 result:
   - {path: error, pattern: permission denied, value: denied}

@@ -27,6 +27,8 @@ const FORMAT_STEPS: usize = 512;
 const MAX_ACTOR_BYTES: usize = 4 << 10;
 /// The shipped profiles that go by common names, and know no source.
 const GENERIC: [&str; 2] = ["generic", "logfmt"];
+/// What those take for no actor. As an outcome, such a word is a value.
+const PLACEHOLDERS: [&str; 4] = ["unknown", "-", "null", "n/a"];
 
 /// The normalized form of an outcome, if its meaning is certain. A number's is not.
 pub(crate) fn result_of(outcome: &str) -> Option<&'static str> {
@@ -254,8 +256,11 @@ impl Derivation<'_> {
 
     fn read(self, scope: &Scope<'_>, is_generic: bool) -> Fields {
         let profile = scope.profile;
-        let (actor_ids, outcome) =
+        let (mut actor_ids, outcome) =
             (scope.identifiers(&profile.actor), scope.value(&profile.outcome));
+        if is_generic {
+            actor_ids.retain(|id| !PLACEHOLDERS.iter().any(|word| word.eq_ignore_ascii_case(id)));
+        }
         let result = if profile.result.is_empty() {
             outcome.as_deref().and_then(result_of)
         } else {

@@ -166,8 +166,23 @@ impl<'a> Document<'a> {
         self.members.is_empty() && self.attributes.is_empty()
     }
 
+    /// The number of its members and attributes.
+    pub(crate) const fn width(&self) -> usize {
+        self.members.len() + self.attributes.len()
+    }
+
     pub(crate) fn member(&self, name: &str) -> Option<&'a [u8]> {
         self.members.iter().find(|(own, _)| own == name).map(|(_, value)| *value)
+    }
+
+    /// The names of the values at the top of the event, except for nulls, booleans and empty texts.
+    pub(crate) fn valued_names(&self) -> impl Iterator<Item = Cow<'_, str>> {
+        let body = self.json_body().into_iter().flat_map(|body| json::members(body.as_bytes()));
+        let own = self.members.iter().map(|(name, value)| (Cow::Borrowed(&**name), *value));
+        own.chain(body)
+            .filter(|(_, value)| !matches!(value, [b'n' | b't' | b'f', ..] | [b'"', b'"']))
+            .map(|(name, _)| name)
+            .chain(self.attributes.iter().map(|(key, _)| key.into()))
     }
 
     fn add_record(&mut self, request: Encoded<'_>) -> Option<()> {
@@ -245,7 +260,7 @@ impl<'a> Document<'a> {
 
     /// As [`Self::any`], without its shortcut for absent paths.
     pub(crate) fn search(&self, steps: &[String], budget: &Budget<'_>, visit: Visit<'_>) -> bool {
-        if !budget.spend(ITEM_STEPS * (self.members.len() + self.attributes.len())) {
+        if !budget.spend(ITEM_STEPS * self.width()) {
             return true;
         }
         let initial = steps.first().and_then(|step| step.bytes().next());

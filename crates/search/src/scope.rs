@@ -171,6 +171,13 @@ impl<'a> Scope<'a> {
         }
         if path.name.starts_with('$') {
             let special = match path.name.as_str() {
+                "$names" => {
+                    let steps = ITEM_STEPS * document.width()
+                        + document.body.as_ref().map_or(0, String::len);
+                    let captured = self.captured.iter().map(|(name, _)| name.into());
+                    let mut names = document.valued_names().chain(captured);
+                    return !self.budget.spend(steps) || names.any(|name| visit(Leaf::Text(&name)));
+                }
                 "$text" => Some(text.as_deref()),
                 "$program" => Some(*program),
                 "$body" => Some(document.body.as_deref()),

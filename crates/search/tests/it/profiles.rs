@@ -138,7 +138,10 @@ fn own_profile_decides_the_fields_that_it_defines() {
 fn own_profile_supplies_the_zone_and_year_of_a_shipped_one() {
     let own = "{name: office, zone: Europe/Berlin, year: recorded}";
     let line = "Mar  1 13:00:00 web sshd[7]: Invalid user eve from 192.0.2.1";
-    assert_eq!(row(derive(line, own)), "sshd | eve | login | failure | - | 192.0.2.1 | noon");
+    assert_eq!(
+        row(derive(line, own)),
+        "sshd | eve | authenticate | failure | - | 192.0.2.1 | noon"
+    );
     for event in [
         r#"{"EventTime":"2024-03-01 13:00:00","EventID":4608,"Channel":"Security"}"#,
         r#"{"CreationTime":"2024-03-01T12:00:00","Operation":"FileAccessed"}"#,
@@ -155,7 +158,7 @@ fn change_of_the_shipped_profiles_needs_a_new_version() {
     let text: String = profiles.filter(|line| !line.trim_start().starts_with('#')).collect();
     assert_eq!(
         (SUMMARY_FORMAT, &cretoai_entry::sha256(text.as_bytes())[..16]),
-        (&b"CRETOSI4"[..], "65d7a03dfaf03c5c"),
+        (&b"CRETOSI4"[..], "2b46fafb5f523f78"),
         "if this version is released, raise it, and add its format to EARLIER_SUMMARY_FORMATS"
     );
 }
