@@ -87,7 +87,7 @@ pub(crate) struct Filter {
 /// The entries that `search` prints and `count` counts.
 #[derive(Args)]
 struct Selection {
-    /// A query in Lucene's syntax: words, "phrases", field:value, prefix*, field:>=5, AND, OR, NOT
+    /// A query in Lucene or KQL: words, "phrases", field:value, prefix*, field:>=5, AND, OR, NOT
     /// and parentheses.
     #[arg(value_name = "QUERY", conflicts_with = "query")]
     text: Option<String>,
@@ -123,6 +123,9 @@ pub(crate) struct Options {
     /// Prints the newest entry first.
     #[arg(long, help_heading = "Output")]
     newest_first: bool,
+    /// Sorts by the times that the events name. Those without one come last.
+    #[arg(long, help_heading = "Output")]
+    by_event_time: bool,
     /// Ends after this many entries. The default is all.
     #[arg(long, value_name = "COUNT", help_heading = "Output")]
     limit: Option<u64>,
@@ -175,6 +178,9 @@ impl Filter {
 fn explain(error: Error, query: &Query) -> anyhow::Error {
     let text = query.parameters().find(|(name, _)| *name == "q").map(|(_, text)| text);
     let Error::Refused { code, .. } = &error else { return error.into() };
+    if code == "bad_query" && query.parameters().any(|(name, _)| name == "sort") {
+        return anyhow!("--by-event-time needs servers of release 0.5 or later");
+    }
     if code == "no_such_path" || (code == "bad_query" && text.is_some()) {
         return anyhow!("queries and counts need servers of release 0.4 or later ({code})");
     }
@@ -329,7 +335,8 @@ impl Printer {
 
 /// The filters as they were understood.
 fn no_match(query: &Query) -> String {
-    let filters = query.parameters().filter(|(name, _)| !matches!(*name, "related" | "order"));
+    let filters =
+        query.parameters().filter(|(name, _)| !matches!(*name, "related" | "order" | "sort"));
     let mut text = "no entries match".to_owned();
     text.extend(filters.map(|(name, value)| format!(" {name}={value:?}")));
     text
@@ -355,6 +362,7 @@ fn no_match_with_hints(query: &Query) -> String {
 pub(crate) async fn run(client: &Client, options: &Options, json: bool) -> Result<()> {
     let own = [
         ("order", options.newest_first.then(|| "desc".into())),
+        ("sort", options.by_event_time.then(|| "eventTime".into())),
         ("cursor", options.cursor.clone()),
     ];
     let query = with(options.selection.query(), own);

@@ -13,7 +13,7 @@ import audit_trail
 import pytest
 from harness import API, HOST, ROOT, Programs, background, request, wait_for
 from history import GATEWAY
-from releases import since
+from releases import RELEASES, since
 
 OCTETS = {"Content-Type": "application/octet-stream"}
 NODES = range(4)
@@ -312,3 +312,23 @@ def test_mixed_readers_serve_the_pruned_history(programs, released, history, tmp
                 history.monitor(gateway)
             assert {audit["verdict"] for audit in history.audits(build, extract)} == {"witnessed"}
     released.run("cretoai-backup", "verify", *history.place, "latest")
+
+
+@pytest.mark.parametrize("release", [RELEASES["0.4"]])
+def test_query_on_nodes_of_another_revision_is_warned_of_or_refused(programs, released, saved):
+    def ask(server, query):
+        return request("GET", f"{server}/v1/{query}", {}).json()
+
+    def await_counts(server):
+        wait_for("the index", lambda: "total" in ask(server, "counts?q=actor:u"))
+
+    chain = saved / "chain"
+    with released.chain(chain), programs.gateway(chain) as server:
+        await_counts(server)
+        for query in ("counts?q=a:b", "counts?by=actor", "entries?result=denied", "entries?q=u"):
+            assert "another release" in ask(server, query)["warning"], query
+        for query in ("q=ip:10.0.0.0/8", "q=NOT+a+:+b", "q=a:*b", "sort=eventTime"):
+            assert ask(server, f"entries?{query}")["code"] == "older_nodes", query
+    with programs.chain(chain), released.gateway(chain) as server:
+        await_counts(server)
+        assert ask(server, "counts?q=ip:10.0.0.0/8")["code"] == "older_nodes"

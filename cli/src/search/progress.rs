@@ -37,7 +37,8 @@ impl Progress {
         self.is_shown = self.is_terminal;
         let end = if self.is_terminal { "  \r" } else { "\n" };
         let percent = (share * 100.0).floor();
-        eprint!("cretoai: searched {percent} % of the records, {matches} matches so far{end}");
+        let searched = (share > 0.0).then(|| format!("searched {percent} % of the records, "));
+        eprint!("cretoai: {}{matches} matches so far{end}", searched.unwrap_or_default());
     }
 
     /// Makes room for other output.

@@ -37,6 +37,7 @@ import { Refused, UnexpectedResponse, Unreachable, pause } from "./transport.js"
  * @property {Time} [eventUntil]
  * @property {string} [cursor] Continues after the entry with this `cursor`.
  * @property {boolean} [newestFirst]
+ * @property {"recordTime" | "eventTime"} [sort] It needs a server of 0.5.
  * @property {boolean} [exactIntegers] Gives the integers of `event` that a number would round, such
  *   as 64-bit ids, as `bigint`.
  * @property {(message: string) => void} [onWarning] Hears why the result may be incomplete, which
@@ -60,7 +61,7 @@ import { Refused, UnexpectedResponse, Unreachable, pause } from "./transport.js"
  * @property {AbortSignal} [signal]
  */
 /**
- * @typedef {Omit<Filters, "newestFirst" | "exactIntegers"> & {
+ * @typedef {Omit<Filters, "newestFirst" | "sort" | "exactIntegers"> & {
  *   by?: string | string[], top?: number, intervalMs?: number, time?: "record" | "event",
  * }} CountOptions
  */
@@ -247,7 +248,7 @@ export class Events {
    * @returns {AsyncGenerator<LogEntry, void, void>}
    */
   async *entries(options, follows) {
-    const names = [...FILTERS, "onWarning", ...(follows ? [] : ["until", "newestFirst"])];
+    const names = [...FILTERS, "onWarning", ...(follows ? [] : ["until", "newestFirst", "sort"])];
     const given = only(options, [...names, "exactIntegers"]);
     const { signal, newestFirst, exactIntegers, onWarning = console.warn, ...filters } = given;
     const parseJson = exactIntegers ? parseExactly : JSON.parse;
@@ -321,7 +322,7 @@ export class Events {
    * @returns {AsyncGenerator<Uint8Array, void, void>}
    */
   async *export(options) {
-    const names = [...FILTERS, "until", "onWarning", "newestFirst", "format", "columns"];
+    const names = [...FILTERS, "until", "onWarning", "newestFirst", "sort", "format", "columns"];
     const given = only(options, names);
     const { signal, onWarning = console.warn, newestFirst, columns, ...filters } = given;
     const order = newestFirst ? "desc" : undefined;
@@ -334,6 +335,8 @@ export class Events {
     const parse = (_, type, head) => (isExport(type) ? head : undefined);
     const head = await this.#get("/v1/export", query, parse, waiting);
     if (head.get("x-creto-complete") === "false") onWarning("records of the period are pruned");
+    const warning = head.get("x-creto-warning");
+    if (warning) onWarning(decodeURIComponent(warning));
     try {
       yield* body;
     } catch (cause) {

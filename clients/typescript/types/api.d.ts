@@ -1310,6 +1310,8 @@ export interface components {
             fields: {
                 [key: string]: string[];
             };
+            /** @description The first matches by event time, each as `TIME-SEQUENCE-INDEX`. */
+            keys?: string[];
         };
         /** @description The entries of one sender in one topic. */
         Source: {
@@ -1602,7 +1604,7 @@ export interface operations {
                 /** @description Leaves this topic out. May be repeated. */
                 excludeTopic?: string;
                 /**
-                 * @description A query in Lucene's syntax, such as `actor:alice AND NOT result:success`. A refusal has the
+                 * @description A query in Lucene or KQL, such as `actor:alice AND NOT result:success`. A refusal has the
                  *     `position` of the mistake.
                  * @example actor:alice AND NOT result:success
                  */
@@ -1647,6 +1649,8 @@ export interface operations {
                 profile?: string;
                 /** @description Refuses the search unless the server's shipped profiles have this version. */
                 fieldsVersion?: number;
+                /** @description Refuses the search unless the server has exactly these corrections of profiles and queries. */
+                revision?: number;
                 /** @description Only this sender. */
                 sender?: string;
                 /** @description Only events with this SHA-256, or with this HMAC in a topic that stores digests only. */
@@ -1752,7 +1756,7 @@ export interface operations {
                 /** @description Leaves this topic out. May be repeated. */
                 excludeTopic?: string;
                 /**
-                 * @description A query in Lucene's syntax, such as `actor:alice AND NOT result:success`. A refusal has the
+                 * @description A query in Lucene or KQL, such as `actor:alice AND NOT result:success`. A refusal has the
                  *     `position` of the mistake.
                  * @example actor:alice AND NOT result:success
                  */
@@ -1797,6 +1801,8 @@ export interface operations {
                 profile?: string;
                 /** @description Refuses the search unless the server's shipped profiles have this version. */
                 fieldsVersion?: number;
+                /** @description Refuses the search unless the server has exactly these corrections of profiles and queries. */
+                revision?: number;
                 /** @description Only this sender. */
                 sender?: string;
                 /** @description Only events with this SHA-256, or with this HMAC in a topic that stores digests only. */
@@ -1820,6 +1826,8 @@ export interface operations {
                 to?: number;
                 /** @description `asc` for the oldest first, the default; `desc` for the newest first. */
                 order?: string;
+                /** @description `recordTime`, the default, or `eventTime`, with the events that name no time at the end. */
+                sort?: string;
                 /** @description The most entries in the page. The default is 100. */
                 limit?: number;
                 /** @description Lets events in parts pass `field` and `contains` unread, for the caller to check. */
@@ -2150,7 +2158,7 @@ export interface operations {
                 /** @description Leaves this topic out. May be repeated. */
                 excludeTopic?: string;
                 /**
-                 * @description A query in Lucene's syntax, such as `actor:alice AND NOT result:success`. A refusal has the
+                 * @description A query in Lucene or KQL, such as `actor:alice AND NOT result:success`. A refusal has the
                  *     `position` of the mistake.
                  * @example actor:alice AND NOT result:success
                  */
@@ -2195,6 +2203,8 @@ export interface operations {
                 profile?: string;
                 /** @description Refuses the search unless the server's shipped profiles have this version. */
                 fieldsVersion?: number;
+                /** @description Refuses the search unless the server has exactly these corrections of profiles and queries. */
+                revision?: number;
                 /** @description Only this sender. */
                 sender?: string;
                 /** @description Only events with this SHA-256, or with this HMAC in a topic that stores digests only. */
@@ -2218,6 +2228,8 @@ export interface operations {
                 to?: number;
                 /** @description `asc` for the oldest first, the default; `desc` for the newest first. */
                 order?: string;
+                /** @description `recordTime`, the default, or `eventTime`, with the events that name no time at the end. */
+                sort?: string;
                 /**
                  * @description `jsonl`, the default; `csv`, which escapes formulas; `csv-excel`, which also cuts long cells;
                  *     or `csv-exact`.
@@ -2237,6 +2249,8 @@ export interface operations {
                 headers: {
                     /** @description False if records of the period are pruned */
                     "X-Creto-Complete"?: boolean;
+                    /** @description Why the query may not mean what is expected, percent-encoded */
+                    "X-Creto-Warning"?: string | null;
                     [name: string]: unknown;
                 };
                 content: {
@@ -3389,7 +3403,7 @@ export interface operations {
                 /** @description Leaves this topic out. May be repeated. */
                 excludeTopic?: string;
                 /**
-                 * @description A query in Lucene's syntax, such as `actor:alice AND NOT result:success`. A refusal has the
+                 * @description A query in Lucene or KQL, such as `actor:alice AND NOT result:success`. A refusal has the
                  *     `position` of the mistake.
                  * @example actor:alice AND NOT result:success
                  */
@@ -3434,6 +3448,8 @@ export interface operations {
                 profile?: string;
                 /** @description Refuses the search unless the server's shipped profiles have this version. */
                 fieldsVersion?: number;
+                /** @description Refuses the search unless the server has exactly these corrections of profiles and queries. */
+                revision?: number;
                 /** @description Only this sender. */
                 sender?: string;
                 /** @description Only events with this SHA-256, or with this HMAC in a topic that stores digests only. */
@@ -3452,6 +3468,13 @@ export interface operations {
                 skipParts?: boolean;
                 /** @description What the page holds. The default is `entries`. */
                 goal?: string;
+                /** @description With `goal=keys`, the key after which they start. */
+                after?: string;
+                /**
+                 * @description `near` for near misses instead of matches; or only the matches that are `untimed`, have the
+                 *     event times `START..END`, or are at positions that each end with `_`.
+                 */
+                select?: string;
                 /**
                  * @description A node's page ends with the record that brings it to so many entries, matching or not. An
                  *     entry counts once more for each KiB of its event.
@@ -3713,7 +3736,7 @@ export interface operations {
                 /** @description Leaves this topic out. May be repeated. */
                 excludeTopic?: string;
                 /**
-                 * @description A query in Lucene's syntax, such as `actor:alice AND NOT result:success`. A refusal has the
+                 * @description A query in Lucene or KQL, such as `actor:alice AND NOT result:success`. A refusal has the
                  *     `position` of the mistake.
                  * @example actor:alice AND NOT result:success
                  */
@@ -3758,6 +3781,8 @@ export interface operations {
                 profile?: string;
                 /** @description Refuses the search unless the server's shipped profiles have this version. */
                 fieldsVersion?: number;
+                /** @description Refuses the search unless the server has exactly these corrections of profiles and queries. */
+                revision?: number;
                 /** @description Only this sender. */
                 sender?: string;
                 /** @description Only events with this SHA-256, or with this HMAC in a topic that stores digests only. */

@@ -73,10 +73,10 @@ export class Client {
      * The entries that match, from the start of the iteration on, or from `since` or `cursor`. It
      * waits for new ones until `signal` aborts. Once a server has responded, it waits out any outage.
      *
-     * @param {Omit<Filters, "until" | "newestFirst">} [filters]
+     * @param {Omit<Filters, "until" | "newestFirst" | "sort">} [filters]
      * @returns {AsyncGenerator<LogEntry, void, void>}
      */
-    follow(filters?: Omit<Filters, "until" | "newestFirst">): AsyncGenerator<LogEntry, void, void>;
+    follow(filters?: Omit<Filters, "until" | "newestFirst" | "sort">): AsyncGenerator<LogEntry, void, void>;
     /**
      * The number of matches, and the `top` values of each field in `by`. `intervalMs` adds a
      * histogram by the records' or the events' `time`.

@@ -94,6 +94,10 @@ export type Filters = {
     cursor?: string | undefined;
     newestFirst?: boolean | undefined;
     /**
+     * It needs a server of 0.5.
+     */
+    sort?: "recordTime" | "eventTime" | undefined;
+    /**
      * Gives the integers of `event` that a number would round, such
      * as 64-bit ids, as `bigint`.
      */
@@ -126,7 +130,7 @@ export type LogOptions = {
     validUntil?: number | undefined;
     signal?: AbortSignal | undefined;
 };
-export type CountOptions = Omit<Filters, "newestFirst" | "exactIntegers"> & {
+export type CountOptions = Omit<Filters, "newestFirst" | "sort" | "exactIntegers"> & {
     by?: string | string[];
     top?: number;
     intervalMs?: number;

@@ -131,6 +131,11 @@ impl Query {
         self.with("field", format_args!("{path}={value}"))
     }
 
+    /// Sorts by the times that the events name. Those without one come last.
+    pub fn by_event_time(self) -> Self {
+        self.with("sort", "eventTime")
+    }
+
     /// Reverses the order.
     pub fn newest_first(self) -> Self {
         self.with("order", "desc")

@@ -2,9 +2,10 @@
 
 use crate::{
     ApiError, TopicGrant,
+    advice::{FirstPage, joined},
     cancel::end_with_caller,
     filter::{Filter, bad},
-    matches::UNEVALUATED_WARNING,
+    matches::{OLDER_WARNING, UNEVALUATED_WARNING},
     openapi::Refusal,
     parameters::{LARGEST, number, period, sequence},
     request::{Api, Shared},
@@ -16,6 +17,7 @@ use cretoai_search::{Field, Grouping, Search};
 use cretoai_serve::Caller;
 use futures::future::join;
 use std::{num::NonZeroU64, sync::Arc};
+use tokio::time::Instant;
 use utoipa::IntoParams;
 use utoipa_axum::{router::OpenApiRouter, routes};
 
@@ -77,18 +79,22 @@ async fn count(
     period: [Option<u64>; 2],
     grouping: &Grouping,
 ) -> Result<Counts, ApiError> {
+    let started = Instant::now();
     let (may_skip, is_first) = (search.from == 0, search.from == 0 && search.cursor.is_none());
     let is_held = api.resolve(&mut search, period).await?;
     let lacking = async { if is_first { api.lacking(&search).await } else { Vec::new() } };
     let (scanned, lacking) = join(api.scan_counts(&search, grouping), lacking).await;
     let scanned = scanned?;
     let mut counts = scanned.counts;
-    counts.warning = match scanned.unreadable {
+    let warning = match scanned.unreadable {
         Some(sequence) if !may_skip => return Err(api.ledger.unreadable_error(sequence)),
         Some(sequence) => Some(format!("damaged records were skipped, first {sequence}")),
         None if counts.unevaluated > 0 => Some(UNEVALUATED_WARNING.into()),
-        None => api.advice(&search, period, is_held, counts.total == 0),
+        None => scanned.is_other_revision.then(|| OLDER_WARNING.into()),
     };
+    let is_empty = counts.total == 0;
+    let first = FirstPage { started, since_ms: period[0], has_from: !may_skip, is_held, is_empty };
+    counts.warning = joined(warning.into_iter().chain(api.advice(&search, first).await));
     (counts.from, counts.to, counts.lacking) = (search.from, search.to, lacking);
     counts.complete = is_held && scanned.unreadable.is_none();
     counts.next = scanned.next.map(|cursor| cursor.to_string());

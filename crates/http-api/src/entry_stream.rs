@@ -2,6 +2,7 @@
 
 use crate::{
     ApiError, Rights, Search, TopicGrant,
+    advice::{joined, query_warnings},
     filter::{Filter, cursor},
     history::ends_stream,
     matches::{Matches, OLDER_WARNING},
@@ -86,6 +87,10 @@ async fn follow_entries(
         .ok_or_else(|| ApiError::overloaded("this server has reached its limit of streams"))?;
     let rights = rights.map(|Extension(rights)| rights);
     let deadline = Instant::now() + MAX_AGE;
+    let mut start = format!("id: {position}\n\n");
+    if let Some(warning) = joined(query_warnings(&search)) {
+        start += &format!(": {}\n\n", warning.replace(['\r', '\n'], " "));
+    }
     let follower = Follower {
         api: api.detached(),
         search,
@@ -107,7 +112,7 @@ async fn follow_entries(
             }
         })
     });
-    let events = stream::iter([Bytes::from(format!("id: {position}\n\n"))]).chain(events);
+    let events = stream::iter([Bytes::from(start)]).chain(events);
     let head = [
         (header::CONTENT_TYPE, "text/event-stream"),
         (HeaderName::from_static("x-accel-buffering"), "no"),

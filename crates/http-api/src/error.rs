@@ -48,7 +48,8 @@ impl ApiError {
     }
 
     /// Whether the request reaches before the oldest record.
-    pub(crate) fn is_before_first(&self) -> bool {
+    #[must_use]
+    pub fn is_before_first(&self) -> bool {
         matches!(self.code, "pruned" | "records_expired")
     }
 

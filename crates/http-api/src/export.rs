@@ -5,16 +5,18 @@
 
 use crate::{
     ApiError, Rights, TopicGrant,
+    advice::{FirstPage, joined},
     cancel::end_with_caller,
     counts::check_names,
     filter::{Filter, bad},
     large_line::LargeLine,
-    matches::{Described, Matches},
+    matches::{Described, OLDER_WARNING},
     openapi::Refusal,
     parameters::{LARGEST, period, sequence},
     request::{Api, Shared, of},
     search::{MAX_LIMIT, Period, is_descending, retry_from_first},
     streams::Place,
+    timeline::{Position, SortedPage},
 };
 use axum::{
     Extension,
@@ -22,17 +24,21 @@ use axum::{
     http::{HeaderName, StatusCode, Uri, header},
     response::{IntoResponse, Response},
 };
-use cretoai_client::api::Problem;
-use cretoai_entry::Cursor;
+use cretoai_client::{api::Problem, encoded};
 use cretoai_search::{Search, Table, TableFormat};
 use cretoai_serve::{Caller, Charge};
 use futures::{StreamExt, TryStreamExt, stream};
 use std::{collections::VecDeque, io, sync::Arc, time::Duration};
-use tokio::{task::JoinHandle, time::sleep};
+use tokio::{
+    task::JoinHandle,
+    time::{Instant, sleep},
+};
 use utoipa::IntoParams;
 use utoipa_axum::{router::OpenApiRouter, routes};
 
 const MAX_COLUMNS: usize = 64;
+/// Encoding may triple a warning, and proxies allow 4 KiB for all headers.
+const MAX_WARNING_BYTES: usize = 1_000;
 /// A chunk of the body ends with the part of a line that brings it to this size.
 const CHUNK_BYTES: usize = 1 << 20;
 /// The most that a large event is charged, because the largest exceeds one caller's share.
@@ -51,6 +57,9 @@ struct Layout {
     /// `asc` for the oldest first, the default; `desc` for the newest first.
     #[param(pattern = "^(asc|desc)$")]
     order: Option<String>,
+    /// `recordTime`, the default, or `eventTime`, with the events that name no time at the end.
+    #[param(pattern = "^(recordTime|eventTime)$")]
+    sort: Option<String>,
     /// `jsonl`, the default; `csv`, which escapes formulas; `csv-excel`, which also cuts long cells;
     /// or `csv-exact`.
     #[param(pattern = "^(jsonl|csv|csv-excel|csv-exact)$")]
@@ -72,7 +81,9 @@ struct Layout {
         (status = 200, description = "The lines",
             content((String = "application/x-ndjson"), (String = "text/csv")),
             headers(("X-Creto-Complete" = bool,
-                description = "False if records of the period are pruned"))),
+                description = "False if records of the period are pruned"),
+                ("X-Creto-Warning" = Option<String>,
+                description = "Why the query may not mean what is expected, percent-encoded"))),
         Refusal<400>, Refusal<404>, Refusal<410>, Refusal<500>, Refusal<503>,
     )
 )]
@@ -90,9 +101,11 @@ async fn export_entries(
         ("until", &mut range.until),
         ("to", &mut range.to),
         ("order", &mut layout.order),
+        ("sort", &mut layout.sort),
         ("format", &mut layout.format),
     ];
-    let filter = Filter::parse_with(&uri, &mut single, Some(("column", &mut layout.column)))?;
+    let mut filter = Filter::parse_with(&uri, &mut single, Some(("column", &mut layout.column)))?;
+    let (started, position) = (Instant::now(), filter.position(layout.sort.as_deref())?);
     let now_ms = filter.now_ms()?;
     let mut search = filter.search(topics.as_deref(), &api.rules())?;
     search.to = sequence("to", range.to.as_deref())?.map_or(LARGEST, |to| to.0);
@@ -113,9 +126,19 @@ async fn export_entries(
     let (first, search, complete) = retry_from_first(|| async {
         let mut search = search.clone();
         let complete = api.resolve(&mut search, period).await?;
-        Ok((api.locate(&search).await?, search, complete))
+        Ok((api.locate_sorted(&search, position.clone()).await?, search, complete))
     })
     .await?;
+    // Pruned records have their own header.
+    let (since_ms, is_empty) = (period[0], first.0.found.entries.is_empty());
+    let page = FirstPage { started, since_ms, has_from: false, is_held: true, is_empty };
+    let older = first.0.is_other_version.then(|| OLDER_WARNING.to_owned());
+    let warning = joined(older.into_iter().chain(api.advice(&search, page).await)).map(|text| {
+        [(
+            "x-creto-warning",
+            encoded(&text[..text.floor_char_boundary(MAX_WARNING_BYTES)]).to_string(),
+        )]
+    });
     let table = Arc::new(Table::new(format, &layout.column));
     let (header, rights) = (Bytes::from(table.header()), rights.map(|Extension(rights)| rights));
     let (api, pending, large, next) = (api.detached(), VecDeque::new(), None, None);
@@ -154,25 +177,25 @@ async fn export_entries(
         (HeaderName::from_static("x-accel-buffering"), "no"),
         (HeaderName::from_static("x-creto-complete"), if complete { "true" } else { "false" }),
     ];
-    Ok((head, Body::from_stream(start.chain(chunks))).into_response())
+    Ok((head, warning, Body::from_stream(start.chain(chunks))).into_response())
 }
 
 /// The request for the next page, which ends when the client leaves.
-struct Prefetch(JoinHandle<Result<Matches, ApiError>>);
+struct Prefetch(JoinHandle<Result<SortedPage, ApiError>>);
 
 impl Prefetch {
-    fn start(api: &Api, search: &Search, cursor: Cursor) -> Self {
-        let (api, search) = (api.clone(), Search { cursor: Some(cursor), ..search.clone() });
+    fn start(api: &Api, search: &Search, position: Position) -> Self {
+        let (api, search) = (api.clone(), search.clone());
         Self(tokio::spawn(async move {
             for _ in 0..RETRIES {
-                match api.locate(&search).await {
+                match api.locate_sorted(&search, position.clone()).await {
                     Err(error) if error.status() == StatusCode::SERVICE_UNAVAILABLE => {
                         sleep(BACKOFF).await;
                     }
                     page => return page,
                 }
             }
-            api.locate(&search).await
+            api.locate_sorted(&search, position).await
         }))
     }
 }
@@ -201,7 +224,7 @@ struct Export {
 
 impl Export {
     /// Makes a page the current one, and requests the next while this one is written.
-    async fn take(&mut self, page: Matches) -> Result<(), ApiError> {
+    async fn take(&mut self, (page, next): SortedPage) -> Result<(), ApiError> {
         if let Some(sequence) = page.found.unreadable {
             return Err(self.api.ledger.unreadable_error(sequence));
         }
@@ -215,7 +238,7 @@ impl Export {
                     "simplify the profile, or use GET /v1/entries, which leaves such events out",
                 ));
         }
-        self.next = page.found.next.map(|cursor| Prefetch::start(&self.api, &self.search, cursor));
+        self.next = next.map(|position| Prefetch::start(&self.api, &self.search, position));
         // The runtime would otherwise start that task only after this thread's work.
         tokio::task::yield_now().await;
         self.pending = self.api.describe(&self.search, page.found.entries).await?.into();

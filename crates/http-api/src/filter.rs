@@ -12,7 +12,7 @@ use axum::{
 };
 use cretoai_entry::{Cursor, clip_subject};
 use cretoai_intake::{Field, FieldRule, Rules, profile::Profile};
-use cretoai_search::{Cancellation, EventFilter, FIELDS_VERSION};
+use cretoai_search::{Cancellation, EventFilter, FIELDS_VERSION, REVISION};
 use cretoai_types::Topic;
 use cretoai_verify::time::parse_at;
 use std::{collections::BTreeSet, sync::Arc};
@@ -37,7 +37,7 @@ pub(crate) struct Filter {
     /// Leaves this topic out. May be repeated.
     #[param(value_type = Option<String>, min_length = 1, max_length = 64)]
     exclude_topic: Vec<String>,
-    /// A query in Lucene's syntax, such as `actor:alice AND NOT result:success`. A refusal has the
+    /// A query in Lucene or KQL, such as `actor:alice AND NOT result:success`. A refusal has the
     /// `position` of the mistake.
     #[param(example = "actor:alice AND NOT result:success", max_length = 2048)]
     q: Option<String>,
@@ -84,6 +84,9 @@ pub(crate) struct Filter {
     /// Refuses the search unless the server's shipped profiles have this version.
     #[param(value_type = Option<u8>)]
     fields_version: Option<String>,
+    /// Refuses the search unless the server has exactly these corrections of profiles and queries.
+    #[param(value_type = Option<u8>)]
+    revision: Option<String>,
     /// Only this sender.
     sender: Option<String>,
     /// Only events with this SHA-256, or with this HMAC in a topic that stores digests only.
@@ -93,11 +96,11 @@ pub(crate) struct Filter {
     #[param(value_type = Option<u64>, minimum = 1)]
     from: Option<String>,
     /// Continues after this position: the `next` of a page, or `SEQUENCE-INDEX` of an entry.
-    #[param(pattern = "^[0-9]{1,18}-[0-9]{1,10}$")]
-    cursor: Option<String>,
+    #[param(pattern = "^([0-9]{1,18}-[0-9]{1,10}|[tu][0-9_-]*)$")]
+    pub(crate) cursor: Option<String>,
     /// Whether a count or a query may need any rule and any profile.
     #[param(ignore)]
-    is_for_scan: bool,
+    pub(crate) is_for_scan: bool,
 }
 
 pub(crate) fn bad(field: &'static str, value: &str, why: &str, fix: &str) -> ApiError {
@@ -146,6 +149,7 @@ impl Filter {
                 "q" => Some(&mut filter.q),
                 "now" => Some(&mut filter.now),
                 "fieldsVersion" => Some(&mut filter.fields_version),
+                "revision" => Some(&mut filter.revision),
                 "result" => Some(&mut filter.result),
                 "target" => Some(&mut filter.target),
                 "address" => Some(&mut filter.address),
@@ -185,6 +189,20 @@ impl Filter {
             return Err(ApiError::new(StatusCode::BAD_REQUEST, "bad_query", detail)
                 .field("fieldsVersion")
                 .fix("run one release on all servers, or leave out fieldsVersion"));
+        }
+        let is_other_revision = match &filter.revision {
+            Some(text) => *text != REVISION.to_string(),
+            // A gateway of 0.4 would take the page of either release.
+            None => {
+                filter.fields_version.is_some()
+                    && filter.query()?.is_some_and(|query| query.needs_revision())
+            }
+        };
+        if is_other_revision {
+            let detail = format!("the queries of this server have revision {REVISION}");
+            return Err(ApiError::new(StatusCode::BAD_REQUEST, "bad_query", detail)
+                .field("revision")
+                .fix("run one release on all servers, or leave out fieldsVersion and revision"));
         }
         Ok(filter)
     }

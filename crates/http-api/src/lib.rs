@@ -7,6 +7,7 @@
 //! Everything that a caller can make a server hold is bounded, by caller and in all.
 
 mod absent;
+mod advice;
 mod anchor_log;
 mod anchors;
 mod batch;
@@ -48,6 +49,7 @@ mod relay;
 mod request;
 mod router;
 mod scan;
+mod scan_loop;
 mod search;
 mod shipper;
 mod sign_in;
@@ -55,6 +57,7 @@ mod sources;
 mod spelling;
 mod streams;
 mod submit;
+mod timeline;
 mod writer;
 
 pub use cancel::cancel_on_drop;

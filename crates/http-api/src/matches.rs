@@ -28,7 +28,7 @@ const LISTING_LIMIT: usize = 500;
 const SCAN_BACKOFF_MS: u64 = 10_000;
 
 pub(crate) const OLDER_WARNING: &str = "some nodes or the history reader run another release, so \
-    the filters matched by its source profiles; finish the upgrade";
+    the filters matched by its source profiles and query rules; finish the upgrade";
 
 pub(crate) const UNEVALUATED_WARNING: &str = "a source profile exceeded its budget on some events, \
     which are left out; try it on them with `cretoai fields`";
@@ -75,7 +75,7 @@ impl Api {
     }
 
     /// Serves a search by a scan if it needs one, or if that is faster.
-    async fn scanned(&self, search: &Search) -> Result<Option<Found>, ApiError> {
+    async fn scanned(&self, search: &Search) -> Result<Option<Matches>, ApiError> {
         if search.event.query.is_some() {
             return self.scan_entries(search).await.map(Some);
         }
@@ -98,18 +98,21 @@ impl Api {
         if search.is_empty() {
             return Ok(Matches::default());
         }
-        if let Some(found) = self.scanned(search).await? {
-            return Ok(Matches { found, is_other_version: false });
+        if let Some(matches) = self.scanned(search).await? {
+            return Ok(matches);
         }
+        let (mut search, mut is_other_version) = (search.clone(), false);
         let mut found = self.ledger.search(search.clone()).await;
         // A search that worked before an upgrade keeps working during it, with a warning.
-        let is_other_version = search.event.is_versioned()
-            && !search.event.needs_profiles()
-            && found.as_ref().is_err_and(|error| error.code() == "older_nodes");
-        if is_other_version {
-            let mut search = search.clone();
-            search.event.accepts_any_version = true;
-            found = self.ledger.search(search).await;
+        while found.as_ref().is_err_and(|error| error.code() == "older_nodes") {
+            match &mut search.event {
+                event if event.is_revised() => event.accepts_any_revision = true,
+                event if event.is_versioned() && !event.needs_profiles() => {
+                    event.accepts_any_version = true;
+                }
+                _ => break,
+            }
+            (found, is_other_version) = (self.ledger.search(search.clone()).await, true);
         }
         Ok(Matches { found: found?, is_other_version })
     }
@@ -162,7 +165,7 @@ impl Api {
     }
 
     /// Runs work that would delay the other tasks of the runtime.
-    async fn evaluate<T: Send + 'static>(
+    pub(crate) async fn evaluate<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, ApiError> {

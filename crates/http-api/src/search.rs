@@ -5,12 +5,14 @@
 
 use crate::{
     ApiError, TopicGrant,
+    advice::{FirstPage, joined},
     cancel::end_with_caller,
-    filter::{Filter, bad, hidden_topic},
+    filter::{Filter, bad},
     matches::{Described, Matches, OLDER_WARNING, UNEVALUATED_WARNING, unevaluated_error},
     openapi::Refusal,
     parameters::{LARGEST, number, period, sequence},
-    request::{Api, Shared, unix_ms},
+    request::{Api, Shared},
+    timeline::Position,
 };
 use axum::{
     Extension,
@@ -26,11 +28,11 @@ use cretoai_verify::time::parse_at;
 use futures::future::join;
 use serde::Serialize;
 use std::{num::NonZeroU64, sync::Arc};
+use tokio::time::Instant;
 use utoipa::IntoParams;
 use utoipa_axum::{router::OpenApiRouter, routes};
 
 pub(crate) const MAX_LIMIT: u64 = 1_000;
-pub(crate) const FUTURE_WARNING: &str = "the period starts in the future";
 
 pub(crate) fn documented() -> OpenApiRouter<Arc<Shared>> {
     OpenApiRouter::new().routes(routes!(search_entries))
@@ -57,6 +59,9 @@ struct Paging {
     /// `asc` for the oldest first, the default; `desc` for the newest first.
     #[param(pattern = "^(asc|desc)$")]
     order: Option<String>,
+    /// `recordTime`, the default, or `eventTime`, with the events that name no time at the end.
+    #[param(pattern = "^(recordTime|eventTime)$")]
+    sort: Option<String>,
     /// The most entries in the page. The default is 100.
     #[param(value_type = Option<u64>, minimum = 1, maximum = 1000)]
     limit: Option<String>,
@@ -93,13 +98,6 @@ pub(crate) fn is_descending(order: Option<&str>) -> Result<bool, ApiError> {
 pub(crate) fn boolean(name: &'static str, text: Option<&str>) -> Result<bool, ApiError> {
     let text = text.unwrap_or("false");
     text.parse().map_err(|_| bad(name, text, "is not a boolean", "send true or false"))
-}
-
-/// Clients show a warning instead of their own about pruned records, so it names the `first` too.
-fn digest_warning(topic: &str, first: Option<u64>) -> String {
-    let pruned = first.map(|first| format!("the server holds no records before {first}, and "));
-    let pruned = pruned.unwrap_or_default();
-    format!("{pruned}topic {topic:?} stores digests only; search it by the HMAC of a subject")
 }
 
 impl Api {
@@ -151,46 +149,38 @@ impl Api {
         Ok(complete)
     }
 
-    /// Why the first response to a search may have fewer matches than its caller expects.
-    pub(crate) fn advice(
+    async fn page(
         &self,
-        search: &Search,
+        mut search: Search,
         period: [Option<u64>; 2],
-        is_held: bool,
-        is_empty: bool,
-    ) -> Option<String> {
-        if search.cursor.is_some() {
-            return None;
-        }
-        if is_empty && period[0].max(search.event.since_ms) > Some(unix_ms()) {
-            return Some(FUTURE_WARNING.into());
-        }
-        hidden_topic(search, &self.rules())
-            .map(|topic| digest_warning(topic, (!is_held).then_some(search.from)))
-    }
-
-    async fn page(&self, mut search: Search, period: [Option<u64>; 2]) -> Result<Page, ApiError> {
+        position: &Position,
+    ) -> Result<Page, ApiError> {
+        let started = Instant::now();
         // Readers that name their first record rely on getting every later one.
         let may_skip = search.from == 0;
         let is_held = self.resolve(&mut search, period).await?;
-        let is_first = may_skip && search.cursor.is_none();
+        let is_first = may_skip && position.is_start();
         let lacking = async { if is_first { self.lacking(&search).await } else { Vec::new() } };
-        let (matches, lacking) = join(self.locate(&search), lacking).await;
-        let Matches { found, is_other_version } = matches?;
+        let (matches, lacking) = join(self.locate_sorted(&search, position.clone()), lacking).await;
+        let (Matches { found, is_other_version }, next) = matches?;
         let warning = match found.unreadable {
             Some(sequence) if !may_skip => return Err(self.ledger.unreadable_error(sequence)),
             Some(sequence) => Some(format!("damaged records were skipped, first {sequence}")),
             None if found.unevaluated > 0 => Some(UNEVALUATED_WARNING.into()),
             None if is_other_version => Some(OLDER_WARNING.into()),
-            None => self.advice(&search, period, is_held, found.entries.is_empty()),
+            None => None,
         };
+        let is_empty = found.entries.is_empty();
+        let first =
+            FirstPage { started, since_ms: period[0], has_from: !may_skip, is_held, is_empty };
+        let advice = if position.is_start() { self.advice(&search, first).await } else { None };
         Ok(Page {
             entries: self.describe(&search, found.entries).await?,
-            next: found.next.map(|cursor| cursor.to_string()),
+            next: next.map(|position| position.to_string()),
             from: search.from,
             to: search.to,
             complete: is_held && found.unreadable.is_none(),
-            warning,
+            warning: joined(warning.into_iter().chain(advice)),
             lacking,
             unevaluated: NonZeroU64::new(found.unevaluated),
         })
@@ -220,16 +210,18 @@ async fn search_entries(
 ) -> Result<Response, ApiError> {
     end_with_caller();
     let Period { mut since, mut until, mut to } = Period::default();
-    let Paging { mut order, mut limit, mut skip_parts } = Paging::default();
+    let Paging { mut order, mut sort, mut limit, mut skip_parts } = Paging::default();
     let mut paging = [
         ("since", &mut since),
         ("until", &mut until),
         ("to", &mut to),
         ("order", &mut order),
+        ("sort", &mut sort),
         ("limit", &mut limit),
         ("skipParts", &mut skip_parts),
     ];
-    let filter = Filter::parse(&uri, &mut paging)?;
+    let mut filter = Filter::parse(&uri, &mut paging)?;
+    let position = filter.position(sort.as_deref())?;
     let (now_ms, hides_unevaluated) = (filter.now_ms()?, filter.hides_unevaluated(&headers));
     let mut search = filter.search(rights.as_deref(), &api.rules())?;
     search.to = sequence("to", to.as_deref())?.map_or(LARGEST, |to| to.0);
@@ -239,7 +231,7 @@ async fn search_entries(
         search.limit = number("limit", &limit, 1..=MAX_LIMIT)? as usize;
     }
     let period = period([("since", since.as_deref()), ("until", until.as_deref())], now_ms)?;
-    let page = retry_from_first(|| api.page(search.clone(), period)).await?;
+    let page = retry_from_first(|| api.page(search.clone(), period, &position)).await?;
     if let Some(count) = page.unevaluated.filter(|_| hides_unevaluated) {
         return Err(unevaluated_error(count.get()));
     }

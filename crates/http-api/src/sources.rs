@@ -2,12 +2,13 @@
 
 use crate::{
     ApiError, ReadBackend, Search, TopicGrant,
+    advice::FUTURE_WARNING,
     cancel::end_with_caller,
     filter::{Filter, bad},
     openapi::Refusal,
     parameters::{LARGEST, number, period, sequence},
     request::{Api, Shared, unix_ms},
-    search::{FUTURE_WARNING, retry_from_first},
+    search::retry_from_first,
 };
 use axum::{Extension, http::Uri, response::Response};
 use cretoai_entry::{ExpectedSender, SourceList};

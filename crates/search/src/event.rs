@@ -4,13 +4,13 @@ use crate::{
     Field, Fields, Mapping, Pager, Search,
     budget::{Budget, Cancellation},
     document::{ATTRIBUTES, Document, Leaf},
-    language::{Number, Predicate, Test},
+    language::{Number, Predicate, Test, address},
     time::{rfc3339, utc_ms},
     words,
 };
 use cretoai_entry::EntryView;
 use cretoai_intake::decoded;
-use std::cell::OnceCell;
+use std::{cell::OnceCell, ops::RangeBounds};
 
 pub(crate) struct Event<'a> {
     pub(crate) entry: &'a EntryView,
@@ -22,7 +22,8 @@ pub(crate) struct Event<'a> {
     cancellation: &'a Cancellation,
     document: OnceCell<Document<'a>>,
     pub(crate) fields: OnceCell<Fields>,
-    phrase_text: OnceCell<String>,
+    /// Without the names of members, and with them.
+    phrase_text: [OnceCell<String>; 2],
 }
 
 impl Predicate {
@@ -32,9 +33,12 @@ impl Predicate {
             Self::Equals(wanted) => value == wanted,
             Self::Prefix(start) => value.starts_with(start),
             Self::Phrase(phrase) => phrase.is_in(&words::plain(value)),
-            Self::Numbers(low, high) => {
-                Number::parse(value).is_some_and(|number| number.is_within(*low, *high))
-            }
+            Self::Wildcard(pattern) => pattern.matches(value),
+            Self::WordWildcard(pattern) => pattern.matches_word(&words::plain(value)),
+            Self::Addresses(network) => address(value).is_some_and(|own| network.contains(&own)),
+            Self::Number(_) => false,
+            Self::Numbers(low, high) => Number::parse(value)
+                .is_some_and(|number| (low.as_ref(), high.as_ref()).contains(&number)),
             Self::Times(_) => self.fits_time(utc_ms(value)),
         }
     }
@@ -82,9 +86,18 @@ impl Event<'_> {
         Some(match test {
             _ if self.cancellation.is_set() => return None,
             Test::Field(field, _) if self.is_unknown(field) => return None,
-            Test::Phrase(phrase) => phrase.is_in(
-                self.phrase_text.get_or_init(|| words::phrase_text(self.content_type(), self.text)),
-            ),
+            Test::Phrase(phrase) => {
+                let has_names = phrase.has_member_name();
+                let text = || words::phrase_text(self.content_type(), self.text, has_names);
+                phrase.is_in(self.phrase_text[usize::from(has_names)].get_or_init(text))
+            }
+            Test::Positions(positions) => positions.binary_search(&self.entry.cursor()).is_ok(),
+            Test::Field(field, Predicate::Number(wanted)) => {
+                self.any(field, &mut |value| match value {
+                    Leaf::Json(value) => Number::from_json(value).as_ref() == Some(wanted),
+                    Leaf::Text(_) => false,
+                })
+            }
             Test::Contains(wanted) => self.bytes.is_some() && words::contains(self.text, wanted),
             Test::Object { subject, is_prefix, related } => {
                 let mut search = Search::default();

@@ -13,9 +13,13 @@ use std::sync::Arc;
 /// The version of the shipped profiles and of their evaluation.
 ///
 /// A gateway compares the pages of its nodes, so queries carry this number, and a server refuses
-/// another. Raising it stops queries during an upgrade, so a correction for few events raises only
-/// the version in [`crate::SUMMARY_FORMAT`]. Of two releases, one always has a weak quorum.
+/// another. Raising it stops queries during an upgrade, so a correction raises only [`REVISION`]
+/// and the version in [`crate::SUMMARY_FORMAT`]. Of two releases, one always has a weak quorum.
 pub const FIELDS_VERSION: u8 = 3;
+
+/// Counts the corrections of profiles and queries within [`FIELDS_VERSION`]; 0.4 has none. If too
+/// few nodes accept it, a gateway asks again without it, and warns its caller.
+pub const REVISION: u8 = 1;
 
 /// The attributes in which an entry whose event is in parts carries the fields that the intake
 /// derived. They stand in where the parts cannot be read.

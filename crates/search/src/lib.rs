@@ -33,7 +33,7 @@ pub use bloom::{FilterSize, WordMatches};
 pub use budget::{Cancellation, footprint};
 pub use builder::{Builder, IndexedRecord};
 pub use document::readable;
-pub use fields::{FIELDS_VERSION, Fields, Mapping};
+pub use fields::{FIELDS_VERSION, Fields, Mapping, REVISION};
 pub use keys::records_with_key;
 pub use language::{Field, Query, SyntaxError};
 pub use large::Reassembly;
@@ -41,7 +41,8 @@ pub use pager::{Found, Pager, assemble};
 pub use query::{EventFilter, Search};
 pub use rows::{EncodedGroup, GroupHead};
 pub use scan::{
-    Goal, Grouping, Plan, ReadRecord, RecordMatches, Scan, ScanPager, Scanned, Scanner, Task,
+    Goal, Grouping, Plan, ReadRecord, RecordMatches, Scan, ScanPager, Scanned, Scanner, Selection,
+    SortKey, Task,
 };
 pub use sources::Census;
 pub use summary::{EARLIER_SUMMARY_FORMATS, Extent, Part, ReadAt, SUMMARY_FORMAT, Summary};

@@ -1,7 +1,7 @@
 //! What a search asks for.
 
 use crate::{
-    FIELDS_VERSION, Fields, Mapping, Query,
+    FIELDS_VERSION, Fields, Mapping, Query, REVISION, Selection,
     budget::{Budget, Cancellation},
     document::{ATTRIBUTES, Document},
     words,
@@ -77,12 +77,16 @@ pub struct EventFilter {
     pub contains: Option<String>,
     /// A query. Only a [`crate::Scan`] evaluates it.
     pub query: Option<Arc<Query>>,
+    /// What the server adds. Only a [`crate::Scan`] evaluates it.
+    pub selection: Option<Selection>,
     /// The topics' rules for these fields. Nodes know only the rules that a search carries.
     pub rules: Vec<FieldRule>,
     /// The server's own profiles, which a search carries likewise.
     pub profiles: Vec<Arc<Profile>>,
     /// Whether nodes may match by the shipped profiles of any release.
     pub accepts_any_version: bool,
+    /// Whether they may lack the corrections of [`REVISION`].
+    pub accepts_any_revision: bool,
 }
 
 impl EventFilter {
@@ -118,6 +122,14 @@ impl EventFilter {
     pub fn is_versioned(&self) -> bool {
         let names_attribute = self.values.iter().any(|(path, _)| path.starts_with(ATTRIBUTES));
         (self.reads_fields() || names_attribute) && !self.accepts_any_version
+    }
+
+    /// Whether its query names [`REVISION`], so that other releases refuse it.
+    #[must_use]
+    pub fn is_revised(&self) -> bool {
+        let Self { actor, action, outcome, result, target, address, .. } = self;
+        let is_derived = [actor, action, outcome, result, target, address].map(Option::is_some);
+        (self.query.is_some() || is_derived.contains(&true)) && !self.accepts_any_revision
     }
 
     /// `fields` are the entry's by the shipped profiles. Returns `None` if an own one exceeds its
@@ -265,7 +277,9 @@ impl Search {
             ("contains", event.contains),
             ("q", event.query.as_ref().map(|query| query.text.clone())),
             ("now", event.query.and_then(|query| query.clock_ms()).map(|ms| ms.to_string())),
+            ("select", event.selection.map(|selection| selection.to_string())),
             ("skipParts", self.skip_parts.then(|| "true".into())),
+            ("revision", self.event.is_revised().then(|| REVISION.to_string())),
             ("fieldsVersion", self.event.is_versioned().then(|| FIELDS_VERSION.to_string())),
         ];
         single

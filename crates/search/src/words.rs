@@ -6,7 +6,7 @@
 
 use crate::{
     document::{Document, readable, strip_colours},
-    language::Phrase,
+    language::{Number, Phrase, Wildcard},
 };
 use cretoai_entry::json;
 use cretoai_intake::otlp::PROTOBUF;
@@ -45,6 +45,11 @@ impl Phrase {
         Self { period: period.unwrap_or(0), text, is_prefix }
     }
 
+    /// Whether it is a piece of JSON with the name of a member. No other phrase matches names.
+    pub(crate) fn has_member_name(&self) -> bool {
+        self.text.contains("\":")
+    }
+
     /// `text` is in lower case. This takes linear time, also if occurrences overlap.
     pub(crate) fn is_in(&self, text: &str) -> bool {
         let opens_word = self.text.starts_with(is_word);
@@ -70,25 +75,74 @@ impl Phrase {
     }
 }
 
+impl Wildcard {
+    pub(crate) fn lowercase(&self) -> Self {
+        Self(self.0.iter().map(|piece| lowercase(piece)).collect())
+    }
+
+    /// Whether it matches one word of a text, or all of it if the pattern spans words.
+    pub(crate) fn matches_word(&self, text: &str) -> bool {
+        text.split(|character| !is_word(character)).any(|word| self.matches(word))
+            || (self.matches(text) && !self.0.iter().all(|piece| piece.chars().all(is_word)))
+    }
+}
+
 /// A text as phrases see it: in lower case and without colour codes.
 pub(crate) fn plain(text: &str) -> String {
     lowercase(strip_colours(text).as_deref().unwrap_or(text))
 }
 
 /// The text in which phrases are searched. `text` is the event in UTF-8, unless it is protobuf.
-pub(crate) fn phrase_text(content_type: &str, text: &[u8]) -> String {
+pub(crate) fn phrase_text(content_type: &str, text: &[u8], has_names: bool) -> String {
     if content_type == PROTOBUF {
         let document = Document::parse(content_type, text);
-        return document.attribute_texts().map(|text| plain(&unescaped(text, 0)) + "\n").collect();
+        let values = document.attribute_texts().skip(1).step_by(2);
+        return values.map(|text| plain(&unescaped(text, 0)) + "\n").collect();
     }
-    plain(&unescaped(&lenient(text), MAX_NESTING - 1))
+    let mut text = lenient(text);
+    if !has_names && is_json(&text) {
+        text = without_names(&text).into();
+    }
+    if let Cow::Owned(decoded) = unescaped(&text, MAX_NESTING - 1) {
+        text = decoded.into();
+    }
+    plain(&text)
+}
+
+fn is_json(text: &str) -> bool {
+    text.trim_start().starts_with('{') || json::is_valid(text.as_bytes())
+}
+
+/// JSON in which the name of each member is empty.
+fn without_names(json: &str) -> String {
+    let mut text = String::with_capacity(json.len());
+    let (mut copied, mut opening, mut escaped) = (0, None, None);
+    for at in memchr::memchr2_iter(b'"', b'\\', json.as_bytes()) {
+        if escaped == Some(at) {
+            continue;
+        }
+        if json.as_bytes()[at] == b'\\' {
+            escaped = Some(at + 1);
+        } else if let Some(start) = opening.take() {
+            if json[at + 1..].trim_ascii_start().starts_with(':') {
+                text.push_str(&json[copied..=start]);
+                copied = at;
+            }
+        } else {
+            opening = Some(at);
+        }
+    }
+    text + &json[copied..]
 }
 
 /// Decodes the escapes of JSON. A log line may start with a bracket or a quote too, and keeps its
 /// backslashes.
 fn unescaped(text: &str, depth: usize) -> Cow<'_, str> {
-    let is_json = || text.trim_start().starts_with('{') || json::is_valid(text.as_bytes());
-    if text.contains('\\') && is_json() { json::unescaped(text, depth).into() } else { text.into() }
+    if text.contains('\\') && is_json(text) {
+        json::unescaped(text, depth).into()
+    } else {
+        text.into()
+    }
 }
 
 /// Whether an event has a substring in any case. `wanted` is in lower case, and `text` in UTF-8.
@@ -114,6 +168,9 @@ pub(crate) fn event_hashes(content_type: &str, text: &[u8], hashes: &mut Vec<u64
 
 fn nested_hashes(text: &str, depth: usize, hashes: &mut Vec<u64>) {
     text_hashes(text, hashes);
+    for number in Number::with_exponent_in(text.as_bytes()) {
+        text_hashes(&number.integer_part(), hashes);
+    }
     if memchr::memchr2(b'\\', 0x1b, text.as_bytes()).is_none() {
         return;
     }

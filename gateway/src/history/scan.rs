@@ -7,7 +7,7 @@ use super::{
 };
 use crate::quorum::search::scan_path;
 use cretoai_http_api::{ApiError, ReadBackend, ScanPage, cancel_on_drop};
-use cretoai_search::{RecordMatches, Scan, ScanPager, Scanned, Scanner, Search};
+use cretoai_search::{RecordMatches, Scan, ScanPager, Scanned, Scanner, Search, SortKey};
 use tokio::{runtime::Handle, task::spawn_blocking};
 
 impl TieredBackend {
@@ -61,6 +61,8 @@ impl TieredBackend {
             }
             let own = pager.finish();
             page.counts.add(own.counts);
+            page.keys.extend(own.keys);
+            SortKey::keep_first(&mut page.keys, scan.search.limit, scan.search.descending);
             Ok(Scanned { entries: own.entries, next: own.next.or(page.next), ..page })
         });
         checked.await.map_err(|error| ApiError::internal(error.to_string()))?

@@ -14,7 +14,7 @@ from datetime import date, timedelta
 from decimal import Decimal
 from pathlib import Path
 from typing import Any, cast
-from urllib.parse import quote
+from urllib.parse import quote, unquote
 from uuid import UUID
 
 import httpx
@@ -106,6 +106,8 @@ def warn_if_pruned(export: httpx.Response) -> None:
     """Warns the caller of `export`."""
     if export.headers.get("x-creto-complete") == "false":
         warnings.warn("records of the period are pruned", IncompleteResult, stacklevel=3)
+    if warning := export.headers.get("x-creto-warning"):
+        warnings.warn(unquote(warning), IncompleteResult, stacklevel=3)
 
 
 def warn_if_incomplete(page: dict[str, Any]) -> None:
@@ -132,6 +134,8 @@ class Pages:
         self.query = parameters(filters) | ({"order": "desc"} if newest_first else {})
         if follows and "until" in self.query:
             raise TypeError("follow has no until; use search")
+        if follows and "sort" in self.query:
+            raise TypeError("follow has no sort; use search")
         self.follows = follows
         # `follow` waits out outages only after a first response, so a wrong address still fails.
         self.is_endless = False

@@ -1058,3 +1058,7 @@ class ScanPage(TypedDict):
     """
     For each topic, the filtered fields that one of its entries has.
     """
+    keys: NotRequired[list[str]]
+    """
+    The first matches by event time, each as `TIME-SEQUENCE-INDEX`.
+    """

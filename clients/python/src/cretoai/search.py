@@ -5,7 +5,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from datetime import UTC, date, datetime, timedelta
 from email.message import Message
-from typing import Any, TypedDict
+from typing import Any, Literal, TypedDict
 
 from .api import EntryView
 
@@ -39,6 +39,8 @@ class Filters(TypedDict, total=False):
     until: Time | None
     event_since: Time | None
     event_until: Time | None
+    sort: Literal["recordTime", "eventTime"] | None
+    """The order of `search` and `export`. It needs a server of 0.5."""
     cursor: str | None
     """Continues after the entry with this `cursor`."""
 

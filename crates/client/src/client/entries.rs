@@ -140,10 +140,14 @@ impl Entries {
         self.unevaluated
     }
 
-    /// The share of the records that the pages so far cover, from 0 to 1.
+    /// The share of the records that the pages so far cover, from 0 to 1. In the order of event
+    /// times it is 0 until the end.
     #[must_use]
     pub fn progress(&self) -> f64 {
         let Some(query) = &self.query else { return 1.0 };
+        if query.get("sort") == Some("eventTime") {
+            return 0.0;
+        }
         let Some((cursor, (from, to))) = query.get("cursor").zip(self.range) else { return 0.0 };
         let share = share_before(cursor, from, to);
         if query.get("order") == Some("desc") { 1.0 - share } else { share }
@@ -239,7 +243,7 @@ impl Client {
 
     async fn page(&self, query: &Query) -> Result<Answer, Error> {
         let path = format!("/v1/entries?{query}");
-        let scans = ["q", "contains", "field"].iter().any(|name| query.get(name).is_some());
+        let scans = ["q", "contains", "field", "sort"].iter().any(|name| query.get(name).is_some());
         if scans { self.get_slow(&path).await } else { self.get(&path).await }
     }
 
@@ -269,7 +273,9 @@ impl Client {
     /// # Errors
     /// The query has an end or an order, or no server responds.
     pub async fn follow_entries(&self, mut query: Query) -> Result<Entries, Error> {
-        if let Some(name) = ["until", "to", "order"].iter().find(|name| query.get(name).is_some()) {
+        if let Some(name) =
+            ["until", "to", "order", "sort"].iter().find(|name| query.get(name).is_some())
+        {
             return Err(Error::Request(format!("{name} does not apply to following entries")));
         }
         let starts_now = ["since", "from", "cursor"].iter().all(|name| query.get(name).is_none());

@@ -126,11 +126,15 @@ pub fn event(rng: &mut StdRng, most: usize) -> Vec<u8> {
 
 /// A query that tests a derived field and up to 60 other things.
 pub fn query(rng: &mut StdRng) -> String {
-    let term = |rng: &mut StdRng| match rng.random_range(0..6) {
+    let term = |rng: &mut StdRng| match rng.random_range(0..8) {
         0 => format!("{}:>1", PATHS.choose(rng).unwrap()),
         1 => format!("contains:{}", repeat(rng, &["x", "xy"], 8)),
         2 => repeat(rng, &["x", "never"], 4),
         3 => format!("k1:{}", rng.random_range(0..3)),
+        4 => format!("{}:{}z*", PATHS.choose(rng).unwrap(), repeat(rng, &["*x", "*xy"], 5)),
+        5 => {
+            format!("{}:{}", PATHS.choose(rng).unwrap(), ["1e3", "10.0.0.0/8"].choose(rng).unwrap())
+        }
         _ => format!("NOT {}:x*", FIELDS[..5].choose(rng).unwrap()),
     };
     let mut text = format!("{}:*", FIELDS[..5].choose(rng).unwrap());

@@ -3,7 +3,7 @@ use crate::{
     model::{Event, TOPICS, random_query},
 };
 use cretoai_entry::{Counts, Cursor, EntryView};
-use cretoai_search::{Field, Goal, Grouping, Query, Scan, Scanned, Search};
+use cretoai_search::{Field, Goal, Grouping, Query, Scan, Scanned, Search, Selection, SortKey};
 use cretoai_verify::time::parse_at;
 use rand::{Rng, SeedableRng, rngs::StdRng};
 use std::{collections::BTreeMap, num::NonZeroU64, sync::Arc};
@@ -114,6 +114,43 @@ fn queries_equal_the_model_and_end_their_pages_alike_with_any_index_explored() {
             } else {
                 assert_counts(&sum(found), &by, &matches, &text);
             }
+        }
+    }
+}
+
+#[test]
+fn keys_are_the_first_by_event_time_with_any_index() {
+    let rng = &mut StdRng::seed_from_u64(6);
+    let history = History::random(rng, 100, 1);
+    let events: Vec<Event> = history.events.iter().map(|(_, event)| event.clone()).collect();
+    let indexes =
+        [history.index(2, &[Kind::Stored]), history.index(7, &[Kind::Outdated, Kind::WithHole])];
+    let key = |(at, event): &(Cursor, Event)| SortKey { time_ms: event.time_ms(), at: *at };
+    for descending in [false, true].repeat(6) {
+        let query = random_query(rng, &events, 1);
+        let after = key(&history.events[rng.random_range(0..100)]);
+        let mut scan = scan_of(&history, &query.text, Goal::Keys(Some(after)));
+        (scan.search.descending, scan.search.limit) = (descending, 7);
+        let matches = history.events.iter().filter(|(_, event)| (query.holds)(event)).map(key);
+        let mut expected: Vec<_> =
+            matches.filter(|key| *key != after && (*key < after) == descending).collect();
+        expected.sort();
+        if descending {
+            expected.reverse();
+        }
+        expected.truncate(7);
+        let mut named: Vec<_> = expected.iter().map(|key| key.at).collect();
+        named.sort();
+        let mut listing = scan_of(&history, "*", Goal::Entries);
+        listing.search.event.selection = Some(Selection::Positions(named.clone()));
+        for index in &indexes {
+            assert_eq!(
+                cretoai_ledger::scan(index, &scan).unwrap().keys,
+                expected,
+                "{}",
+                query.text
+            );
+            assert_eq!(positions(&pages(index, listing.clone())), named);
         }
     }
 }

@@ -1,14 +1,19 @@
-//! The query language: the subset of Lucene's syntax that `docs/reference/queries.md` describes.
+//! The query language: the subset of Lucene and KQL that `docs/reference/queries.md` describes.
 
 mod outline;
+mod number;
 mod parse;
+mod token;
+mod value;
 
+use cretoai_entry::Cursor;
+pub(crate) use number::Number;
 pub use parse::SyntaxError;
 use std::{
-    cmp::Ordering,
     fmt,
-    ops::{Bound, Range},
+    ops::{Bound, Range, RangeInclusive},
 };
+pub(crate) use value::{Wildcard, address};
 
 /// A parsed query. Its text and its clock reproduce it on another server.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -16,6 +21,7 @@ pub struct Query {
     pub(crate) text: String,
     pub(crate) now_ms: u64,
     pub(crate) expr: Expr<Test>,
+    notes: parse::Notes,
 }
 
 impl Query {
@@ -28,8 +34,20 @@ impl Query {
         now_ms: u64,
         parse_time: fn(&str, u64) -> Result<u64, String>,
     ) -> Result<Self, SyntaxError> {
-        let expr = parse::query(text, &|time| parse_time(time, now_ms))?;
-        Ok(Self { text: text.into(), now_ms, expr })
+        let (expr, notes) = parse::query(text, &|time| parse_time(time, now_ms))?;
+        Ok(Self { text: text.into(), now_ms, expr, notes })
+    }
+
+    /// The forms that Kibana reads differently, each with the one that was probably meant.
+    #[must_use]
+    pub fn warnings(&self) -> &[String] {
+        &self.notes.warnings
+    }
+
+    /// Whether it has a form that 0.4 accepts with an unrelated meaning, such as a CIDR.
+    #[must_use]
+    pub const fn needs_revision(&self) -> bool {
+        self.notes.needs_revision
     }
 
     /// Whether it tests the subject.
@@ -120,6 +138,8 @@ pub(crate) enum Test {
     },
     /// Holds if any value of the field fits.
     Field(Field, Predicate),
+    /// Holds at these positions, which are sorted.
+    Positions(Vec<Cursor>),
 }
 
 /// Text that starts and ends at word boundaries.
@@ -139,40 +159,15 @@ pub(crate) enum Predicate {
     Equals(String),
     Prefix(String),
     Phrase(Phrase),
+    Wildcard(Wildcard),
+    /// A pattern in lower case, for one word. With other characters, it is for the whole value.
+    WordWildcard(Wildcard),
+    Addresses(RangeInclusive<u128>),
+    /// A JSON number in any spelling, but no string.
+    Number(Number),
     Numbers(Bound<Number>, Bound<Number>),
     /// Unix milliseconds.
     Times(Range<u64>),
-}
-
-/// A finite number. Integers compare exactly, also beyond the precision of a float.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Number {
-    integer: Option<i128>,
-    float_bits: u64,
-}
-
-impl Number {
-    pub(crate) fn parse(text: &str) -> Option<Self> {
-        let float = text.parse::<f64>().ok().filter(|float| float.is_finite())?;
-        Some(Self { integer: text.parse().ok(), float_bits: float.to_bits() })
-    }
-
-    fn compare(self, other: Self) -> Ordering {
-        let [left, right] = [self, other].map(|number| f64::from_bits(number.float_bits));
-        match self.integer.zip(other.integer) {
-            Some((left, right)) => left.cmp(&right),
-            None => left.partial_cmp(&right).unwrap_or(Ordering::Equal),
-        }
-    }
-
-    pub(crate) fn is_within(self, low: Bound<Self>, high: Bound<Self>) -> bool {
-        let holds = |bound, outside: Ordering| match bound {
-            Bound::Included(limit) => self.compare(limit) != outside,
-            Bound::Excluded(limit) => self.compare(limit) == outside.reverse(),
-            Bound::Unbounded => true,
-        };
-        holds(low, Ordering::Less) && holds(high, Ordering::Greater)
-    }
 }
 
 /// What a query, a count or an export can name.

@@ -1,25 +1,37 @@
 //! The grammar. `NOT` binds tighter than `AND`, and `AND` tighter than `OR`.
 //!
-//! Invariant: syntax that Lucene or Kibana would read differently is an error, never a word.
+//! Invariant: syntax that Lucene or Kibana would read differently is an error or has a warning.
 
-use super::{Expr, Field, Number, Phrase, Predicate, Test};
+use super::{
+    Expr, Field, Number, Phrase, Predicate, Test, Wildcard,
+    token::{
+        Literal, Mistake, NESTED_FIELD, Parsed, compared_name, field_name, keyword, literal,
+        mistake, operator, space, unescape,
+    },
+    value::{network, period, precision_ms, typed},
+};
+use crate::time::rfc3339;
 use cretoai_entry::clip_subject;
 use nom::{
-    Err, IResult, Parser,
+    Err, Parser,
     branch::alt,
-    bytes::complete::{tag, take_while},
-    character::complete::{anychar, char, none_of, one_of, satisfy},
-    combinator::{cut, eof, not, opt, peek, recognize},
-    error::{ErrorKind, ParseError},
-    multi::{many0, many0_count, many1_count, separated_list1},
-    sequence::{delimited, preceded, terminated},
+    bytes::complete::tag,
+    character::complete::{char, one_of},
+    combinator::{cut, eof, not, opt},
+    multi::{many0, separated_list1},
+    sequence::preceded,
 };
-use std::{cell::Cell, fmt, ops::Bound};
+use std::{
+    cell::{Cell, RefCell},
+    fmt,
+    ops::Bound,
+};
 
 const MAX_BYTES: usize = 2_048;
 const MAX_DEPTH: usize = 16;
 /// Each may be evaluated for every entry of a scan.
 const MAX_TERMS: usize = 64;
+const MAX_WARNINGS: usize = 4;
 
 /// Why a text is no query.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -38,38 +50,28 @@ impl fmt::Display for SyntaxError {
 
 impl std::error::Error for SyntaxError {}
 
-struct Mistake {
-    /// The number of bytes from the mistake to the end.
-    remaining: usize,
-    message: String,
-}
-
-impl ParseError<&str> for Mistake {
-    fn from_error_kind(input: &str, _: ErrorKind) -> Self {
-        Self { remaining: input.len(), message: String::new() }
-    }
-
-    fn append(_: &str, _: ErrorKind, other: Self) -> Self {
-        other
-    }
-}
-
-type Parsed<'a, T> = IResult<&'a str, T, Mistake>;
 type ParseTime<'c> = &'c dyn Fn(&str) -> Result<u64, String>;
 
-fn mistake(at: &str, message: impl Into<String>) -> Err<Mistake> {
-    Err::Failure(Mistake { remaining: at.len(), message: message.into() })
+/// What the spelling of a query tells beside its meaning.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Notes {
+    pub(super) warnings: Vec<String>,
+    pub(super) needs_revision: bool,
 }
 
-pub(super) fn query(text: &str, parse_time: ParseTime<'_>) -> Result<Expr<Test>, SyntaxError> {
+pub(super) fn query(
+    text: &str,
+    parse_time: ParseTime<'_>,
+) -> Result<(Expr<Test>, Notes), SyntaxError> {
     let position = |bytes: usize| text[..text.floor_char_boundary(bytes)].chars().count();
     if text.len() > MAX_BYTES {
         let message = format!("a query has at most {MAX_BYTES} bytes");
         return Err(SyntaxError { position: position(MAX_BYTES), message });
     }
-    let grammar = Grammar { depth: 0, field: None, terms: &Cell::new(0), parse_time };
+    let notes = &RefCell::default();
+    let grammar = Grammar { depth: 0, field: None, terms: &Cell::new(0), notes, parse_time };
     let parsed = grammar.any(text).and_then(|(rest, expr)| match rest.trim_start() {
-        "" => Ok(expr),
+        "" => Ok((expr, notes.take())),
         rest => Err(mistake(rest, "this parenthesis closes nothing")),
     });
     parsed.map_err(|error| match error {
@@ -83,125 +85,6 @@ pub(super) fn query(text: &str, parse_time: ParseTime<'_>) -> Result<Expr<Test>,
     })
 }
 
-fn space(input: &str) -> Parsed<'_, &str> {
-    take_while(char::is_whitespace)(input)
-}
-
-fn keyword<'a>(word: &'static str) -> impl Parser<&'a str, Output = &'a str, Error = Mistake> {
-    let boundary = satisfy(|next| next.is_whitespace() || "()\"".contains(next));
-    preceded(space, terminated(tag(word), peek(alt((eof, recognize(boundary))))))
-}
-
-fn operator<'a>(
-    word: &'static str,
-    symbol: &'static str,
-) -> impl Parser<&'a str, Output = &'a str, Error = Mistake> {
-    alt((keyword(word), preceded(space, tag(symbol))))
-}
-
-/// Unquoted text up to a space, a bracket or one of `ends`, with its escapes.
-fn unquoted<'a>(ends: &'static str) -> impl Parser<&'a str, Output = &'a str, Error = Mistake> {
-    let is_plain = move |next: char| {
-        !next.is_whitespace() && !"()[]{}\"\\".contains(next) && !ends.contains(next)
-    };
-    recognize(many1_count(alt((preceded(char('\\'), anychar), satisfy(is_plain)))))
-}
-
-const NESTED_FIELD: &str =
-    "a value is expected, not a field; put one with a colon in double quotes";
-
-/// The rest after a name and its colon, and the name.
-fn field_name(input: &str) -> Option<(&str, &str)> {
-    terminated(unquoted(":"), char(':'))
-        .parse(input)
-        .ok()
-        .filter(|_| !input.starts_with(['<', '>']))
-}
-
-/// A word, a value or a quoted text, without its escapes.
-struct Literal {
-    text: String,
-    is_prefix: bool,
-}
-
-impl Literal {
-    const fn is_wildcard(&self) -> bool {
-        self.is_prefix && self.text.is_empty()
-    }
-}
-
-/// Removes the escapes of the unquoted text `raw`, with which `input` starts.
-fn unescape(input: &str, raw: &str) -> Result<Literal, Err<Mistake>> {
-    let (mut text, mut characters) = (String::new(), raw.char_indices());
-    while let Some((offset, character)) = characters.next() {
-        let problem = match character {
-            '\\' => {
-                text.extend(characters.next().map(|(_, escaped)| escaped));
-                continue;
-            }
-            '*' if offset + 1 == raw.len() => return Ok(Literal { text, is_prefix: true }),
-            '*' => "* is allowed only at the end; use contains:\"text\" for a part of a word",
-            '?' | '~' | '^' => "?, ~ and ^ are not supported; put the text in double quotes",
-            '=' | '!' | '<' | '>' => {
-                "write field:value, NOT field:value or field:>=5, or put the text in double quotes"
-            }
-            '&' | '|' => "write AND or OR between spaces, or put the text in double quotes",
-            '\'' | '‘' | '“' | '”' | '„' | '«' if offset == 0 => {
-                "use straight double quotes"
-            }
-            _ => {
-                text.push(character);
-                continue;
-            }
-        };
-        return Err(mistake(&input[offset..], problem));
-    }
-    Ok(Literal { text, is_prefix: false })
-}
-
-fn quoted(input: &str) -> Parsed<'_, Literal> {
-    let content = many0_count(alt((preceded(char('\\'), anychar), none_of("\"\\"))));
-    let (rest, (raw, star)): (_, (&str, _)) =
-        (delimited(char('"'), recognize(content), char('"')), opt(char('*')))
-            .parse(input)
-            .map_err(|_: Err<Mistake>| mistake(input, "this quote is not closed"))?;
-    // Other backslashes stay, as in a Windows path.
-    let pieces: Vec<String> = raw.split("\\\\").map(|piece| piece.replace("\\\"", "\"")).collect();
-    Ok((rest, Literal { text: pieces.join("\\"), is_prefix: star.is_some() }))
-}
-
-fn literal(input: &str) -> Parsed<'_, Literal> {
-    let (rest, literal) = if input.starts_with('"') {
-        quoted(input)?
-    } else {
-        let (rest, raw) = unquoted("").parse(input).map_err(|_| match input.chars().next() {
-            None => mistake(input, "the query ends where a term is expected"),
-            Some(other) => mistake(input, format!("a term is expected, not {other}")),
-        })?;
-        if ["AND", "OR", "NOT", "TO"].contains(&&*raw.to_ascii_uppercase()) {
-            let problem =
-                if raw.starts_with(char::is_lowercase) || raw.ends_with(char::is_lowercase) {
-                    format!("write the operator in capitals, or \"{raw}\" for the word")
-                } else {
-                    format!("a term is expected, not {raw}")
-                };
-            // "to" is no operator outside a range.
-            if !raw.eq_ignore_ascii_case("to") || raw == "TO" {
-                return Err(mistake(input, problem));
-            }
-        }
-        if raw.len() > 2 && raw.starts_with('/') && raw.ends_with('/') {
-            let problem = "regular expressions are not supported; put a path in double quotes";
-            return Err(mistake(input, problem));
-        }
-        (rest, unescape(input, raw)?)
-    };
-    match rest.chars().next().filter(|next| !next.is_whitespace() && !")]}".contains(*next)) {
-        Some(next) => Err(mistake(rest, format!("put a space or a backslash before {next}"))),
-        None => Ok((rest, literal)),
-    }
-}
-
 /// Whether a text is a number with a unit, such as `5s`, which would pass for an age.
 fn is_quantity(text: &str) -> bool {
     let text = text.trim_start_matches(['-', '+']);
@@ -209,10 +92,10 @@ fn is_quantity(text: &str) -> bool {
     unit.len() < text.len() && !unit.starts_with('-')
 }
 
-#[derive(Clone, Copy)]
 enum Limit {
     Number(Number),
-    Time(u64),
+    /// Unix milliseconds, and the length of the last unit that its text names.
+    Time(u64, u64),
 }
 
 #[derive(Clone, Copy)]
@@ -221,6 +104,7 @@ struct Grammar<'c> {
     /// The name before the colon, inside its value.
     field: Option<&'c str>,
     terms: &'c Cell<usize>,
+    notes: &'c RefCell<Notes>,
     parse_time: ParseTime<'c>,
 }
 
@@ -228,7 +112,24 @@ fn combined(mut operands: Vec<Expr<Test>>, with: fn(Vec<Expr<Test>>) -> Expr<Tes
     if operands.len() == 1 { operands.swap_remove(0) } else { with(operands) }
 }
 
+/// The field of which an expression demands a value.
+fn valued_field(expr: &Expr<Test>) -> Option<&Field> {
+    use Predicate::{Equals, Prefix, Wildcard};
+    match expr {
+        Expr::Leaf(Test::Field(field, Equals(_) | Prefix(_) | Wildcard(_))) => Some(field),
+        Expr::Any(operands) => valued_field(operands.first()?),
+        _ => None,
+    }
+}
+
 impl Grammar<'_> {
+    fn warn(self, warning: String) {
+        let warnings = &mut self.notes.borrow_mut().warnings;
+        if warnings.len() < MAX_WARNINGS && !warnings.contains(&warning) {
+            warnings.push(warning);
+        }
+    }
+
     fn any(self, input: &str) -> Parsed<'_, Expr<Test>> {
         let operands = separated_list1(operator("OR", "||"), cut(|input| self.all(input)));
         operands.map(|operands| combined(operands, Expr::Any)).parse(input)
@@ -236,11 +137,20 @@ impl Grammar<'_> {
 
     fn all(self, input: &str) -> Parsed<'_, Expr<Test>> {
         let end = alt((operator("OR", "||"), preceded(space, alt((eof, tag(")"))))));
-        let further = preceded((not(end), opt(operator("AND", "&&"))), |input| self.unary(input));
-        let (rest, (first, mut others)) =
-            (|input| self.unary(input), many0(further)).parse(input)?;
-        others.insert(0, first);
-        Ok((rest, combined(others, Expr::All)))
+        let further = (preceded(not(end), opt(operator("AND", "&&"))), |input| self.unary(input));
+        let (rest, (first, others)) = (|input| self.unary(input), many0(further)).parse(input)?;
+        let mut operands = vec![first];
+        for (operator, operand) in others {
+            if let Some(field) = valued_field(&operand).filter(|_| operator.is_none())
+                && operands.iter().any(|earlier| valued_field(earlier) == Some(field))
+            {
+                self.warn(format!(
+                    "two values of {field} must both match; write {field}:(a OR b) for either"
+                ));
+            }
+            operands.push(operand);
+        }
+        Ok((rest, combined(operands, Expr::All)))
     }
 
     fn nested(self, at: &str) -> Result<Self, Err<Mistake>> {
@@ -265,14 +175,15 @@ impl Grammar<'_> {
             let (rest, operand) = self.nested(input)?.unary(rest)?;
             return Ok((rest, Expr::Not(Box::new(operand))));
         }
-        match field_name(input) {
+        match field_name(input).or_else(|| compared_name(input).filter(|_| self.field.is_none())) {
             Some(_) if self.field.is_some() => Err(mistake(input, NESTED_FIELD)),
             Some((rest, _)) if rest.starts_with(' ') && field_name(rest.trim_start()).is_some() => {
                 Err(mistake(rest.trim_start(), NESTED_FIELD))
             }
             Some((rest, raw)) => {
+                self.notes.borrow_mut().needs_revision |= !input[raw.len()..].starts_with(':');
                 let name = unescape(input, raw)?;
-                if name.is_prefix && !(raw == "*" && rest.starts_with('*')) {
+                if name.has_star() && !(raw == "*" && rest.starts_with('*')) {
                     return Err(mistake(input, "the name of a field cannot have a wildcard"));
                 }
                 let field = Some(name.text.as_str()).filter(|_| !name.is_prefix);
@@ -306,15 +217,39 @@ impl Grammar<'_> {
         Ok((rest, self.term(literal).map_err(|problem| mistake(input, problem))?))
     }
 
+    fn wildcard(self, literal: Literal) -> Result<Test, &'static str> {
+        let Literal { mut pieces, text, is_prefix } = literal;
+        pieces.push(text);
+        pieces.extend(is_prefix.then(String::new));
+        let name = self.field.filter(|name| !["contains", "_exists_"].contains(name));
+        let name =
+            name.ok_or("this * needs a field; use contains:\"text\" for a part of a word")?;
+        let (field, pattern) = (Field::named(name), Wildcard(pieces));
+        let predicate = match field {
+            Field::RecordTime | Field::EventTime => return Err("a time cannot have a wildcard"),
+            Field::Message | Field::Sha256 => Predicate::WordWildcard(pattern.lowercase()),
+            _ => Predicate::Wildcard(pattern),
+        };
+        Ok(Test::Field(field, predicate))
+    }
+
     fn term(self, literal: Literal) -> Result<Expr<Test>, &'static str> {
-        let (is_wildcard, Literal { text, is_prefix }) = (literal.is_wildcard(), literal);
+        if !literal.pieces.is_empty() {
+            return self.wildcard(literal).map(Expr::Leaf);
+        }
+        let (is_wildcard, Literal { text, is_prefix, .. }) = (literal.is_wildcard(), literal);
         let phrase = Phrase::new(&text, is_prefix);
         let field = match self.field {
             None if is_wildcard => return Ok(Expr::All(Vec::new())),
             None | Some("contains" | "_exists_") if text.is_empty() => {
                 return Err("this term is empty");
             }
-            None => return Ok(Expr::Leaf(Test::Phrase(phrase))),
+            None => {
+                if network(&text).is_some() {
+                    self.warn(format!("a network needs a field; write address:\"{text}\""));
+                }
+                return Ok(Expr::Leaf(Test::Phrase(phrase)));
+            }
             Some("contains") => return Ok(Expr::Leaf(Test::Contains(text.to_lowercase()))),
             Some("_exists_") if is_prefix => return Err("a field's name cannot have a wildcard"),
             Some("_exists_") => {
@@ -328,7 +263,10 @@ impl Grammar<'_> {
         let text = match field {
             _ if is_wildcard => return Ok(Expr::Leaf(Test::Field(field, Predicate::Exists))),
             Field::RecordTime | Field::EventTime => {
-                return Err("compare a time, as in >=2026-03-01 or [2026-03-01 TO 2026-03-02}");
+                let period = period(&text).filter(|_| !is_prefix);
+                let period =
+                    period.ok_or("name a day, as in 2026-03-01, or compare, as in >now-1h")?;
+                return Ok(Expr::Leaf(Test::Field(field, Predicate::Times(period))));
             }
             Field::Result if !is_prefix && !["success", "failure", "denied"].contains(&&*text) => {
                 return Err(
@@ -345,8 +283,11 @@ impl Grammar<'_> {
             Field::Path(..) => text,
             _ => clip_subject(&text).to_owned(),
         };
+        self.notes.borrow_mut().needs_revision |= network(&text).is_some();
+        let typed = typed(&field, &text).filter(|_| !is_prefix);
         let predicate = if is_prefix { Predicate::Prefix(text) } else { Predicate::Equals(text) };
-        Ok(Expr::Leaf(Test::Field(field, predicate)))
+        let test = |predicate| Expr::Leaf(Test::Field(field.clone(), predicate));
+        Ok(combined([predicate].into_iter().chain(typed).map(test).collect(), Expr::Any))
     }
 
     /// Returns `None` for the open end of a range.
@@ -358,7 +299,9 @@ impl Grammar<'_> {
         }
         let is_time = matches!(field, Field::RecordTime | Field::EventTime);
         let limit = match Number::parse(&literal.text).filter(|_| !is_time) {
-            _ if literal.is_prefix => return Err(mistake(input, "a limit cannot have a wildcard")),
+            _ if literal.has_star() => {
+                return Err(mistake(input, "a limit cannot have a wildcard"));
+            }
             Some(number) => Limit::Number(number),
             None if !is_time && is_quantity(&literal.text) => {
                 return Err(mistake(
@@ -366,14 +309,17 @@ impl Grammar<'_> {
                     "write a number without a unit, a date, or an age as now-15m",
                 ));
             }
-            // Kibana writes an age as now-15m.
-            None => Limit::Time(
-                (self.parse_time)(literal.text.strip_prefix("now-").unwrap_or(&literal.text))
-                    .map_err(|why| {
-                        let kind = if is_time { "a time" } else { "a number or a time" };
-                        mistake(input, format!("this is not {kind}: {why}"))
-                    })?,
-            ),
+            None => {
+                // Kibana writes an age as now-15m, and one in months as now-1M.
+                let age = literal.text.strip_prefix("now-");
+                let months = age.and_then(|age| Some(format!("{}mo", age.strip_suffix('M')?)));
+                let time = (self.parse_time)(months.as_deref().or(age).unwrap_or(&literal.text));
+                let time = time.map_err(|why| {
+                    let kind = if is_time { "a time" } else { "a number or a time" };
+                    mistake(input, format!("this is not {kind}: {why}"))
+                })?;
+                Limit::Time(time, precision_ms(&literal.text).unwrap_or(1))
+            }
         };
         Ok((rest, Some(limit)))
     }
@@ -399,31 +345,48 @@ impl Grammar<'_> {
                 (rest, bound(first, sign == '['), bound(second, closing == ']'))
             }
         };
-        let predicate = range(low, high).map_err(|problem| mistake(input, problem))?;
+        if let Bound::Excluded(Limit::Time(start, length @ 2..)) = low {
+            self.warn(rounding_warning(field, ">=", start, length));
+        }
+        if let Bound::Included(Limit::Time(start, length @ 2..)) = high {
+            self.warn(rounding_warning(field, "<", start, length));
+        }
+        let predicate =
+            range(low.as_ref(), high.as_ref()).map_err(|problem| mistake(input, problem))?;
         Ok((rest, predicate))
     }
 }
 
-fn range(low: Bound<Limit>, high: Bound<Limit>) -> Result<Predicate, &'static str> {
+/// After `>` and `<=`, Kibana takes the end of the day, minute or second that a limit names.
+fn rounding_warning(field: &Field, operator: &str, start_ms: u64, length_ms: u64) -> String {
+    let (start, end) = (rfc3339(start_ms), rfc3339(start_ms.saturating_add(length_ms)));
+    let end = end.trim_end_matches("T00:00:00.000Z");
+    format!(
+        "a limit is the instant {start}, which Kibana rounds up; for that, write \
+         {field}:{operator}{end}"
+    )
+}
+
+fn range(low: Bound<&Limit>, high: Bound<&Limit>) -> Result<Predicate, &'static str> {
     use Bound::{Excluded, Included, Unbounded};
     const EMPTY: &str = "this range is empty; write the lower limit first";
-    let number = |bound| match bound {
-        Included(Limit::Number(number)) => Some(Included(number)),
-        Excluded(Limit::Number(number)) => Some(Excluded(number)),
+    let number = |bound: Bound<&Limit>| match bound {
+        Included(Limit::Number(number)) => Some(Included(number.clone())),
+        Excluded(Limit::Number(number)) => Some(Excluded(number.clone())),
         Unbounded => Some(Unbounded),
         _ => None,
     };
     // A range of times includes its start, and excludes its end.
-    let time = |bound, is_end: bool| match bound {
-        Included(Limit::Time(ms)) => Some(ms.saturating_add(is_end.into())),
-        Excluded(Limit::Time(ms)) => Some(ms.saturating_add((!is_end).into())),
+    let time = |bound: Bound<&Limit>, is_end: bool| match bound {
+        Included(Limit::Time(ms, _)) => Some(ms.saturating_add(is_end.into())),
+        Excluded(Limit::Time(ms, _)) => Some(ms.saturating_add((!is_end).into())),
         Unbounded => Some(if is_end { u64::MAX } else { 0 }),
         _ => None,
     };
     match (number(low).zip(number(high)), time(low, false).zip(time(high, true))) {
         (Some((Unbounded, Unbounded)), _) => Ok(Predicate::Exists),
         (Some((Included(low) | Excluded(low), Included(high) | Excluded(high))), _)
-            if low.compare(high).is_gt() =>
+            if low > high =>
         {
             Err(EMPTY)
         }

@@ -6,19 +6,23 @@
 //! Invariant: the page of a scan depends only on the chain and the [`Scan`]. Its budget counts all
 //! entries that it passes, whether or not an index has let it skip them.
 
+mod leaf;
+mod near_miss;
 mod page;
 mod plan;
 mod prefilter;
 mod scanner;
+mod selection;
 mod tally;
 mod task;
 
 pub use page::ScanPager;
 pub use scanner::{ReadRecord, RecordMatches, Scanner};
+pub use selection::{Selection, SortKey};
 pub use task::{Plan, Task};
 
 use crate::{
-    FIELDS_VERSION, Field, Search,
+    FIELDS_VERSION, Field, REVISION, Search,
     language::{Expr, Predicate, Test},
 };
 use cretoai_entry::{Counts, Cursor, EntryView};
@@ -46,6 +50,8 @@ pub enum Goal {
     Entries,
     /// Their numbers.
     Counts(Grouping),
+    /// The keys of the first matches by event time, up to the search's limit, after a given key.
+    Keys(Option<SortKey>),
     /// Which of the [`Search::filtered_fields`] each topic has, in any of its entries.
     Fields,
 }
@@ -71,18 +77,34 @@ pub struct Scanned {
     pub counts: Counts,
     /// For [`Goal::Fields`], the names of the fields by topic.
     pub fields: BTreeMap<String, BTreeSet<String>>,
+    /// For [`Goal::Keys`], the keys.
+    pub keys: Vec<SortKey>,
     /// The cursor from which the scan continues, unless it has reached the end of its range.
     pub next: Option<Cursor>,
     /// The first record that was skipped because it is damaged.
     pub unreadable: Option<u64>,
+    /// Whether nodes of another [`REVISION`] may have made it.
+    pub is_other_revision: bool,
 }
 
 impl Scan {
+    /// Whether its query names [`REVISION`].
+    #[must_use]
+    pub fn is_revised(&self) -> bool {
+        match &self.goal {
+            Goal::Counts(grouping) if grouping.by.iter().any(Field::is_derived) => {
+                !self.search.event.accepts_any_revision
+            }
+            _ => self.search.event.is_revised(),
+        }
+    }
+
     /// The query parameters of `GET /v1/scan`.
     #[must_use]
     pub fn parameters(&self) -> Vec<(&'static str, String)> {
         let mut parameters = self.search.parameters();
-        parameters.retain(|(name, _)| *name != "fieldsVersion");
+        parameters.retain(|(name, _)| !["fieldsVersion", "revision"].contains(name));
+        parameters.extend(self.is_revised().then(|| ("revision", REVISION.to_string())));
         parameters.extend([
             ("fieldsVersion", FIELDS_VERSION.to_string()),
             ("budget", self.budget.to_string()),
@@ -90,6 +112,11 @@ impl Scan {
         ]);
         match &self.goal {
             Goal::Entries => parameters.push(("limit", self.search.limit.to_string())),
+            Goal::Keys(after) => {
+                parameters
+                    .extend([("goal", "keys".into()), ("limit", self.search.limit.to_string())]);
+                parameters.extend(after.map(|key| ("after", key.to_string())));
+            }
             Goal::Fields => parameters.push(("goal", "fields".into())),
             Goal::Counts(Grouping { by, interval_ms, is_by_event_time }) => {
                 parameters.push(("goal", "counts".into()));
@@ -133,7 +160,7 @@ impl Test {
     fn reads_content(&self) -> bool {
         match self {
             Self::Phrase(_) | Self::Contains(_) => true,
-            Self::Object { .. } => false,
+            Self::Object { .. } | Self::Positions(_) => false,
             Self::Field(field, _) => field.reads_members(),
         }
     }
@@ -168,7 +195,11 @@ impl Search {
             .chain(event.contains.as_ref().map(|text| Test::Contains(text.to_lowercase())));
         let query = event.query.as_ref().map(|query| query.expr.clone());
         let expr = Expr::All(tests.map(Expr::Leaf).chain(query).collect());
-        if event.related { expr.map(&mut Test::with_related) } else { expr }
+        let expr = if event.related { expr.map(&mut Test::with_related) } else { expr };
+        match &event.selection {
+            Some(selection) => selection.apply(expr),
+            None => expr,
+        }
     }
 
     /// The fields of events that its filters and its query name.

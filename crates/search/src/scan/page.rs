@@ -1,6 +1,6 @@
 //! Fills one page of a scan. Where it ends is part of the protocol between a gateway and its nodes.
 
-use super::{Goal, Plan, RecordMatches, Scanned, Scanner, tally::Tally};
+use super::{Goal, Plan, RecordMatches, Scanned, Scanner, SortKey, tally::Tally};
 use crate::{assemble, event::Event, pager::PAGE_BYTES};
 use cretoai_entry::{Cursor, EntryView};
 use cretoai_types::{Hash, Payload};
@@ -100,6 +100,17 @@ impl<'a> ScanPager<'a> {
             }
         }
         self.tally.add_record(record.tally, PAGE_VALUE_BYTES);
+        if let Goal::Keys(after) = self.scanner.scan.goal {
+            let (search, keys) = (&self.scanner.scan.search, &mut self.scanned.keys);
+            keys.extend(record.keys.into_iter().filter(|key| {
+                after
+                    .is_none_or(|after| if search.descending { *key < after } else { *key > after })
+            }));
+            // The slack makes sorting rare.
+            if keys.len() > 2 * search.limit {
+                SortKey::keep_first(keys, search.limit, search.descending);
+            }
+        }
         self.unevaluated.extend(record.unevaluated);
         if is_unreadable {
             self.scanned.unreadable.get_or_insert(record.sequence);
@@ -144,11 +155,12 @@ impl<'a> ScanPager<'a> {
     #[must_use]
     pub fn finish(mut self) -> Scanned {
         match &self.scanner.scan.goal {
-            Goal::Entries => {}
+            Goal::Entries | Goal::Keys(_) => {}
             Goal::Counts(grouping) => self.scanned.counts = self.tally.finish(grouping),
             Goal::Fields => self.scanned.fields = self.scanner.fields_by_topic(),
         }
         let (search, next) = (&self.scanner.scan.search, self.scanned.next);
+        SortKey::keep_first(&mut self.scanned.keys, search.limit, search.descending);
         // A full page ends with its last match, and the next one counts what follows.
         let is_in_page = |at: &&Cursor| {
             next.is_none_or(|next| if search.descending { **at >= next } else { **at <= next })

@@ -1,8 +1,8 @@
 //! What a scan reads of one part of an index, and what it has to look at there.
 
 use super::{
-    Goal, Scanner,
-    scanner::Leaf,
+    Goal, Scanner, Selection,
+    leaf::Leaf,
     task::{Plan, Task, Work},
 };
 use crate::{
@@ -78,6 +78,10 @@ impl Scanner<'_> {
     /// The search, with the subject and the digest that its query requires.
     fn keyed(&self) -> Search {
         let mut search = self.scan.search.clone();
+        // A near miss fails the filters by which postings would select it.
+        if search.event.selection == Some(Selection::NearMisses) {
+            search.event.actor = None;
+        }
         for leaf in self.expr.required() {
             let (slot, value) = match &leaf.test {
                 Test::Field(Field::Subject, Predicate::Equals(value)) => {
@@ -100,6 +104,10 @@ impl Scanner<'_> {
     ) -> io::Result<Vec<RangeInclusive<Cursor>>> {
         if self.scan.goal == Goal::Fields {
             return Ok(vec![positions(records)]);
+        }
+        if let Some(Selection::Positions(named)) = &self.scan.search.event.selection {
+            let own = named.iter().filter(|at| records.contains(&at.sequence));
+            return Ok(own.map(|at| *at..=*at).collect());
         }
         let keyed = self.keyed();
         if keyed.subject.is_some() || keyed.sha256.is_some() {

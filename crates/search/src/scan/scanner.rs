@@ -1,10 +1,8 @@
 //! Finds the matches in the records of one task. Several threads share a scanner.
 
 use super::{
-    Goal, Grouping, Plan, Scan, Task,
-    prefilter::{Haystack, needle},
-    tally::Tally,
-    task::Work,
+    Goal, Grouping, Plan, Scan, Selection, SortKey, Task, leaf::Leaf, prefilter::Haystack,
+    tally::Tally, task::Work,
 };
 use crate::{
     Field, Fields, Mapping,
@@ -12,10 +10,8 @@ use crate::{
     language::{Expr, Predicate, Test},
     pager::PAGE_BYTES,
     rows::{Kind, Row, RowGroup, weight},
-    words::required_hashes,
 };
 use cretoai_entry::{Cursor, EntryView, ExecutedPayload};
-use memchr::memmem::Finder;
 use std::{
     collections::{BTreeMap, BTreeSet},
     ops::RangeInclusive,
@@ -32,81 +28,6 @@ const TASK_BYTES: usize = 2 << 20;
 pub type ReadRecord<'r, E> =
     &'r dyn Fn(u64, Option<&[u32]>, &mut dyn FnMut(ExecutedPayload<'_>)) -> Result<(), E>;
 
-/// A test, with what rules it out early.
-pub(super) struct Leaf {
-    pub(super) test: Test,
-    /// Its position among the leaves.
-    pub(super) number: usize,
-    /// Words that each entry which passes has.
-    pub(super) hashes: Vec<u64>,
-    /// Text that the payload of each such entry has.
-    needle: Option<Finder<'static>>,
-}
-
-impl Leaf {
-    fn new(test: Test, number: usize, has_own_profiles: bool) -> Self {
-        let (hashes, needle) = match &test {
-            Test::Phrase(phrase) => {
-                (required_hashes(&phrase.text, false, phrase.is_prefix), needle(&phrase.text))
-            }
-            Test::Contains(text) => (required_hashes(text, true, true), needle(text)),
-            Test::Field(field, predicate @ (Predicate::Equals(text) | Predicate::Prefix(text))) => {
-                let hashes =
-                    required_hashes(text, false, matches!(predicate, Predicate::Prefix(_)));
-                match field {
-                    Field::Path(..) => (hashes, needle(text)),
-                    Field::Subject => (Vec::new(), needle(text)),
-                    Field::Target | Field::Address if !has_own_profiles => (hashes, None),
-                    _ => (Vec::new(), None),
-                }
-            }
-            Test::Field(Field::Path(_, steps), _) => {
-                // A number may be the index of an element.
-                let name = steps.iter().rfind(|step| step.parse::<usize>().is_err());
-                let name = name.filter(|name| *name != "attributes").map_or("", String::as_str);
-                (required_hashes(name, false, false), needle(name))
-            }
-            Test::Field(..) | Test::Object { .. } => (Vec::new(), None),
-        };
-        Self { test, number, hashes, needle }
-    }
-
-    /// `is_exact` says whether the row's derived fields are those of the scan.
-    fn judge_row(&self, group: &RowGroup, row: &Row, is_exact: bool) -> Option<bool> {
-        let Test::Field(field, predicate) = &self.test else { return None };
-        let by_value = || group.value(row, field).is_some_and(|value| predicate.fits(value));
-        match field {
-            Field::Topic | Field::Sender => Some(by_value()),
-            Field::RecordTime => Some(predicate.fits_time(Some(row.time_ms))),
-            _ if !is_exact => None,
-            Field::Action | Field::Outcome | Field::Result => Some(by_value()),
-            Field::Actor => Some(group.actors[row.actor].iter().any(|id| predicate.fits(id))),
-            Field::EventTime => Some(predicate.fits_time(row.event_ms)),
-            _ => None,
-        }
-    }
-
-    fn judge_bytes(&self, haystack: Option<&[u8]>) -> Option<bool> {
-        self.needle.as_ref()?.find(haystack?).is_none().then_some(false)
-    }
-}
-
-impl RowGroup {
-    /// The value of a field that rows have. That of an actor is its most readable identifier.
-    pub(super) fn value(&self, row: &Row, field: &Field) -> Option<&str> {
-        let kind = &self.kinds[row.kind];
-        match field {
-            Field::Topic => Some(&kind.topic),
-            Field::Sender => kind.sender.as_deref(),
-            Field::Action => kind.action.as_deref(),
-            Field::Outcome => kind.outcome.as_deref(),
-            Field::Result => kind.result.as_deref(),
-            Field::Actor => self.actors[row.actor].first().map(String::as_str),
-            _ => None,
-        }
-    }
-}
-
 /// What a scan found in one record.
 pub struct RecordMatches<E> {
     pub(super) sequence: u64,
@@ -115,6 +36,7 @@ pub struct RecordMatches<E> {
     /// The matches of a search, and the unchecked events in parts. In the order of the scan.
     pub(super) entries: Vec<EntryView>,
     pub(super) tally: Tally,
+    pub(super) keys: Vec<SortKey>,
     /// The events that may match or count, but on which a profile exceeded its budget.
     pub(super) unevaluated: Vec<Cursor>,
     /// The records that its task has left for a further run.
@@ -127,8 +49,8 @@ impl<E> RecordMatches<E> {
     /// Entries in parts that a node has returned unchecked.
     #[must_use]
     pub fn unchecked(sequence: u64, entries: Vec<EntryView>) -> Self {
-        let (tally, unevaluated) = Default::default();
-        Self { sequence, weight: 0, entries, tally, unevaluated, rest: None, error: None }
+        let (tally, keys, unevaluated) = Default::default();
+        Self { sequence, weight: 0, entries, tally, keys, unevaluated, rest: None, error: None }
     }
 
     /// Counts an event according to its verdict. Returns whether the page has to list it.
@@ -143,6 +65,10 @@ impl<E> RecordMatches<E> {
             (Some(true), Goal::Entries | Goal::Fields) => return true,
             (Some(true), Goal::Counts(grouping)) if grouping.is_known_for(event) => {
                 self.tally.add_event(grouping, event);
+            }
+            (Some(true), Goal::Keys(_)) if !event.is_unknown(&Field::EventTime) => {
+                let at = event.entry.cursor();
+                self.keys.extend(event.fields().time_ms.map(|time_ms| SortKey { time_ms, at }));
             }
             _ => self.unevaluated.push(event.entry.cursor()),
         }
@@ -216,10 +142,12 @@ impl<'a> Scanner<'a> {
     pub(super) fn needs_event(&self, reads_content: bool) -> bool {
         let needs = |leaf: &&Leaf| match &leaf.test {
             Test::Field(field, _) if field.is_of_entry() => false,
+            Test::Positions(_) => false,
             test => reads_content || !test.reads_content(),
         };
         let is_counted = |grouping: &Grouping| reads_content && grouping.reads_derived_fields();
         self.expr.leaves().iter().any(needs)
+            || matches!(self.scan.goal, Goal::Keys(_))
             || matches!(&self.scan.goal, Goal::Counts(grouping) if is_counted(grouping))
     }
 
@@ -231,6 +159,9 @@ impl<'a> Scanner<'a> {
         };
         let verdict = self.expr.eval(&passes);
         let filter = &self.scan.search.event;
+        if filter.selection == Some(Selection::NearMisses) {
+            return verdict;
+        }
         let differs = |wanted: &Option<String>, value: fn(&Fields) -> &Option<String>| {
             wanted.is_some() && !event.fields().is_unevaluated && wanted != value(event.fields())
         };
@@ -412,7 +343,7 @@ impl<E> Worker<'_, E> {
         results
     }
 
-    /// Counts a match, if this is a count and the row suffices for it.
+    /// Counts a match or takes its key, if that is the goal and the row suffices for it.
     fn count_row(
         &self,
         group: &RowGroup,
@@ -420,6 +351,10 @@ impl<E> Worker<'_, E> {
         is_exact: bool,
         result: &mut RecordMatches<E>,
     ) -> bool {
+        if is_exact && matches!(self.scanner.scan.goal, Goal::Keys(_)) {
+            result.keys.extend(row.event_ms.map(|time_ms| SortKey { time_ms, at: row.at }));
+            return true;
+        }
         let Scan { search, goal: Goal::Counts(grouping), .. } = self.scanner.scan else {
             return false;
         };

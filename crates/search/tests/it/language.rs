@@ -142,6 +142,34 @@ fn operators_fields_and_comparisons() {
 }
 
 #[test]
+fn numbers_compare_exactly_and_strings_as_text() {
+    let event =
+        br#"{"a":4.03e2,"b":9007199254740993.0,"c":"7.0","d":0.10000000000000000001,"e":-0}"#;
+    let matching =
+        ["a:403", "b:9007199254740993", "b>9007199254740992.5", "c:7.0", "d > 0.1", "e:0"];
+    assert_matches(JSON, event, &matching, &["a:4", "b:9007199254740992", "c:7", "d:0.1", "e<0"]);
+    assert_matches(JSON, br#"{"event":"{\"a\":\n 1e3}"}"#, &["a:1000"], &["a:1"]);
+}
+
+#[test]
+fn word_matches_no_name_of_a_member() {
+    let event = br#"{"granted" : true,"a\"b":"c\\","d":"e\": f"}"#;
+    let matching = ["true", "c", "e", "contains:granted", r#""\"d\":\"e""#];
+    assert_matches(JSON, event, &matching, &["granted", "b", "d"]);
+}
+
+#[test]
+fn only_forms_that_kibana_reads_differently_have_a_warning() {
+    for text in ["t:[2024-03-01 TO 2024-03-31]", "t > 2024-03-31", "a:(1 2)", "a:b c a:d", "::/0"] {
+        assert_eq!(parse(text).unwrap().warnings().len(), 1, "{text}");
+    }
+    assert!(parse("t<=2024-03-31").unwrap().warnings()[0].ends_with(" t:<2024-04-01"));
+    for text in ["a b", "a:1 and a:2", "a>1 a<5", "a:1 -a:2", "message:(a b)", "t<2024-03-31"] {
+        assert_eq!(parse(text).unwrap().warnings(), [""; 0], "{text}");
+    }
+}
+
+#[test]
 fn words_are_found_in_any_encoding() {
     let text = "\x1b[1mFai\x1b[0mled for ΟΔΟΣ in C:\\new, 東京都 \u{212a}elvin";
     let matching = ["failed", "\"failed for\"", "οδος", "new", "\"c:\\new\"", "京都", "kelvin"];
@@ -190,8 +218,8 @@ fn what_is_not_understood_is_refused_at_its_position() {
         "^AND a",
         "a OR ^OR b",
         "NOT^",
-        "^not a",
-        "a ^and b",
+        "a:^or",
+        "\"a\" ^: b",
         "^(a b",
         "a^) b",
         "(^)",
@@ -199,10 +227,10 @@ fn what_is_not_understood_is_refused_at_its_position() {
         "a:^",
         "a^=b",
         "a^!=b",
-        "a^>5",
+        "a > ^5*5",
         "^>5",
         "^*a",
-        "a^*b",
+        "^a*b",
         "a^?",
         "a^~2",
         "\"a b\"^~2",
@@ -218,7 +246,7 @@ fn what_is_not_understood_is_refused_at_its_position() {
         "a:^[5 TO 1]",
         "a:^[1 TO 2024-01-01]",
         "a:>^b",
-        "eventTime:^2024-01-01",
+        "eventTime:^2024-01",
         "eventTime:>^2024",
         "result:^ok",
         "since:^1h",

@@ -1,0 +1,97 @@
+//! One test of a scan, judged without its event: by filters of words, by a row, or by raw bytes.
+
+use super::prefilter::needle;
+use crate::{
+    Field,
+    language::{Number, Predicate, Test},
+    rows::{Row, RowGroup},
+    words::required_hashes,
+};
+use memchr::memmem::Finder;
+
+/// A test, with what rules it out early.
+pub(super) struct Leaf {
+    pub(super) test: Test,
+    /// Its position among the leaves.
+    pub(super) number: usize,
+    /// Words that each entry which passes has.
+    pub(super) hashes: Vec<u64>,
+    /// Text that the payload of each such entry has.
+    pub(super) needle: Option<Finder<'static>>,
+}
+
+impl Leaf {
+    pub(super) fn new(test: Test, number: usize, has_own_profiles: bool) -> Self {
+        let (hashes, needle) = match &test {
+            Test::Phrase(phrase) => {
+                (required_hashes(&phrase.text, false, phrase.is_prefix), needle(&phrase.text))
+            }
+            Test::Contains(text) => (required_hashes(text, true, true), needle(text)),
+            Test::Field(field, predicate @ (Predicate::Equals(text) | Predicate::Prefix(text))) => {
+                let hashes =
+                    required_hashes(text, false, matches!(predicate, Predicate::Prefix(_)));
+                match field {
+                    Field::Path(..) => (hashes, needle(text)),
+                    Field::Subject => (Vec::new(), needle(text)),
+                    Field::Target | Field::Address if !has_own_profiles => (hashes, None),
+                    _ => (Vec::new(), None),
+                }
+            }
+            Test::Field(Field::Path(..), Predicate::Wildcard(pattern)) => {
+                let piece = pattern.longest_piece();
+                (required_hashes(piece, true, true), needle(piece))
+            }
+            Test::Field(_, Predicate::Number(number)) => {
+                let word = number.integer_part();
+                (required_hashes(&word, false, false), needle(&word))
+            }
+            Test::Field(Field::Path(_, steps), _) => {
+                // A number may be the index of an element.
+                let name = steps.iter().rfind(|step| step.parse::<usize>().is_err());
+                let name = name.filter(|name| *name != "attributes").map_or("", String::as_str);
+                (required_hashes(name, false, false), needle(name))
+            }
+            Test::Field(..) | Test::Object { .. } | Test::Positions(_) => (Vec::new(), None),
+        };
+        Self { test, number, hashes, needle }
+    }
+
+    /// `is_exact` says whether the row's derived fields are those of the scan.
+    pub(super) fn judge_row(&self, group: &RowGroup, row: &Row, is_exact: bool) -> Option<bool> {
+        let Test::Field(field, predicate) = &self.test else { return None };
+        let by_value = || group.value(row, field).is_some_and(|value| predicate.fits(value));
+        match field {
+            Field::Topic | Field::Sender => Some(by_value()),
+            Field::RecordTime => Some(predicate.fits_time(Some(row.time_ms))),
+            _ if !is_exact => None,
+            Field::Action | Field::Outcome | Field::Result => Some(by_value()),
+            Field::Actor => Some(group.actors[row.actor].iter().any(|id| predicate.fits(id))),
+            Field::EventTime => Some(predicate.fits_time(row.event_ms)),
+            _ => None,
+        }
+    }
+
+    pub(super) fn judge_bytes(&self, haystack: Option<&[u8]>) -> Option<bool> {
+        let haystack = haystack?;
+        let may_pass = self.needle.as_ref()?.find(haystack).is_some()
+            || matches!(&self.test, Test::Field(_, Predicate::Number(wanted))
+                if Number::with_exponent_in(haystack).any(|number| number == *wanted));
+        (!may_pass).then_some(false)
+    }
+}
+
+impl RowGroup {
+    /// The value of a field that rows have. That of an actor is its most readable identifier.
+    pub(super) fn value(&self, row: &Row, field: &Field) -> Option<&str> {
+        let kind = &self.kinds[row.kind];
+        match field {
+            Field::Topic => Some(&kind.topic),
+            Field::Sender => kind.sender.as_deref(),
+            Field::Action => kind.action.as_deref(),
+            Field::Outcome => kind.outcome.as_deref(),
+            Field::Result => kind.result.as_deref(),
+            Field::Actor => self.actors[row.actor].first().map(String::as_str),
+            _ => None,
+        }
+    }
+}

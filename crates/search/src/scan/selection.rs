@@ -1,0 +1,99 @@
+//! What a server adds to its caller's filters, to sort their matches or to warn about them.
+
+use crate::{
+    Field,
+    language::{Expr, Predicate, Test},
+};
+use cretoai_entry::Cursor;
+use std::{fmt, ops::Range, str::FromStr};
+
+/// Changes which entries a scan matches. Its text is the parameter `select` of `GET /v1/scan`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Selection {
+    /// Instead of the matches, the entries that a looser reading of a term would judge otherwise.
+    NearMisses,
+    /// The matches with these event times, in Unix milliseconds.
+    Period(Range<u64>),
+    /// The matches without an event time.
+    Untimed,
+    /// The matches at these positions, in ascending order.
+    Positions(Vec<Cursor>),
+}
+
+impl Selection {
+    pub(super) fn apply(&self, expr: Expr<Test>) -> Expr<Test> {
+        let time = |predicate| Expr::Leaf(Test::Field(Field::EventTime, predicate));
+        let test = match self {
+            Self::NearMisses => return expr.near_misses().unwrap_or(Expr::Any(Vec::new())),
+            Self::Period(period) => time(Predicate::Times(period.clone())),
+            Self::Untimed => Expr::Not(time(Predicate::Exists).into()),
+            Self::Positions(positions) => Expr::Leaf(Test::Positions(positions.clone())),
+        };
+        Expr::All(vec![expr, test])
+    }
+}
+
+impl fmt::Display for Selection {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::NearMisses => f.write_str("near"),
+            Self::Period(Range { start, end }) => write!(f, "{start}..{end}"),
+            Self::Untimed => f.write_str("untimed"),
+            Self::Positions(positions) => positions.iter().try_for_each(|at| write!(f, "{at}_")),
+        }
+    }
+}
+
+impl FromStr for Selection {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let number = |text: &str| text.parse().map_err(|_| "is not a period");
+        Ok(match (text, text.split_once("..")) {
+            ("near", _) => Self::NearMisses,
+            ("untimed", _) => Self::Untimed,
+            (_, Some((start, end))) => Self::Period(number(start)?..number(end)?),
+            (_, None) => {
+                let positions = text.split_terminator('_').map(str::parse);
+                let mut positions = positions.collect::<Result<Vec<Cursor>, _>>()?;
+                positions.sort_unstable();
+                positions.dedup();
+                Self::Positions(positions)
+            }
+        })
+    }
+}
+
+/// The place of an entry in the order of event times. Its text is `TIME-SEQUENCE-INDEX`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct SortKey {
+    /// The event time, in Unix milliseconds.
+    pub time_ms: u64,
+    /// The position, which orders events of the same time.
+    pub at: Cursor,
+}
+
+impl SortKey {
+    /// Sorts keys, and keeps the first `limit`.
+    pub fn keep_first(keys: &mut Vec<Self>, limit: usize, descending: bool) {
+        keys.sort_by(|one, other| if descending { other.cmp(one) } else { one.cmp(other) });
+        keys.truncate(limit);
+    }
+}
+
+impl fmt::Display for SortKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}-{}", self.time_ms, self.at)
+    }
+}
+
+impl FromStr for SortKey {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let parse = |(time, at): (&str, &str)| {
+            Some(Self { time_ms: time.parse().ok()?, at: at.parse().ok()? })
+        };
+        text.split_once('-').and_then(parse).ok_or("is not TIME-SEQUENCE-INDEX")
+    }
+}
