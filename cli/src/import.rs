@@ -9,9 +9,11 @@ mod preview;
 mod progress;
 mod scan;
 mod send;
+mod stored;
 
 use crate::{
     print,
+    search::output::printable,
     source::{Doubt, Flags, Settings, list},
 };
 use anyhow::{Context, Result, bail, ensure};
@@ -50,6 +52,13 @@ pub(crate) struct Options {
     /// Leaves out files that have exactly the events of another.
     #[arg(long)]
     skip_copies: bool,
+    /// Asks the ledger for each event, and leaves out those that the topic has. Use it on a second
+    /// machine, after the loss of the journal, or for exports that overlap.
+    #[arg(long)]
+    skip_stored: bool,
+    /// Says that nothing appends to the files any more, so a last line needs no line end.
+    #[arg(long)]
+    finished: bool,
     /// The file that remembers what is imported. The default is one for each chain and topic, under
     /// --home.
     #[arg(long, value_name = "FILE")]
@@ -95,7 +104,7 @@ impl Destination {
         if let Some(earlier) = self.origin.map(of).filter(|path| path.exists() && !own.exists()) {
             bail!(
                 "this chain was restored, and may lack the end of earlier imports; if it has them \
-                 all, pass --journal {}, and otherwise a new file, which imports everything again",
+                 all, pass --journal {}, and otherwise a new file and --skip-stored",
                 earlier.display()
             );
         }
@@ -111,20 +120,11 @@ fn confirm() -> Result<()> {
     Ok(())
 }
 
-/// What earlier runs have imported, as far as that can be known without waiting for a server.
-async fn earlier(client: &Client, options: &Options, home: Option<&Path>) -> Result<State> {
-    if let Some(path) = &options.journal {
-        return State::read(path);
-    }
-    let Some(topic) = &options.topic else { return Ok(State::default()) };
-    let found = tokio::time::timeout(DRY_RUN_TIMEOUT, Destination::find(client, topic.as_str()));
-    match found.await.context("no server responds").flatten() {
-        Ok(destination) => State::read(&destination.journal(options, home)?),
-        Err(error) => {
-            eprintln!("cretoai: the counts ignore earlier imports: {error:#}");
-            Ok(State::default())
-        }
-    }
+/// The destination of a dry run, if that can be known without waiting for a server.
+async fn reachable(client: &Client, topic: Option<&str>) -> Option<Destination> {
+    let found = tokio::time::timeout(DRY_RUN_TIMEOUT, Destination::find(client, topic?)).await;
+    let warn = |error: &_| eprintln!("cretoai: the counts may ignore earlier imports: {error:#}");
+    found.context("no server responds").flatten().inspect_err(warn).ok()
 }
 
 pub(crate) async fn run(
@@ -136,6 +136,7 @@ pub(crate) async fn run(
     let topic = options.topic.as_ref().map(Topic::as_str);
     let settings = Settings::new(&options.flags, topic, &options.accept)?;
     let mut inputs = list(&options.paths, &options.flags.exclude)?;
+    inputs.iter_mut().for_each(|input| input.reading.may_grow = !options.finished);
     let mut target = None;
     if let Some(topic) = topic.filter(|_| !options.dry_run) {
         let destination = Destination::find(client, topic).await?;
@@ -143,11 +144,18 @@ pub(crate) async fn run(
         inputs.retain(|input| !journal.owns(&input.path));
         target = Some((destination, journal));
     }
-    let state = match &target {
-        Some((_, journal)) => journal.state.clone(),
-        None => earlier(client, options, home).await?,
+    let previewed = reachable(client, topic.filter(|_| options.dry_run)).await;
+    let state = match (&target, &previewed, &options.journal) {
+        (Some((_, journal)), ..) => journal.state.clone(),
+        (_, Some(destination), _) => State::read(&destination.journal(options, home)?)?,
+        (.., Some(path)) => State::read(path)?,
+        _ => State::default(),
     };
-    let files = plan::files(inputs, &state, &settings, options.skip_copies)?;
+    let mut files =
+        plan::files(inputs, &state, &settings, options.skip_copies, options.skip_stored)?;
+    if let Some(topic) = topic.filter(|_| target.is_some() || previewed.is_some()) {
+        stored::check(client, topic, &mut files, &state, &settings, options.skip_stored).await?;
+    }
     drop(state);
     let (events, new) = preview::totals(&files);
     let mut summary = json!({ "files": files.len(), "events": events, "newEvents": new });
@@ -157,6 +165,16 @@ pub(crate) async fn run(
         // A reader that has left must not make an import that never ran look successful.
         print(preview::text(&files).as_bytes()).map_err(|error| anyhow::anyhow!("{error}"))?;
     }
+    let waiting: Vec<_> =
+        files.iter().filter(|file| file.has_tail).map(|file| &file.input.name).collect();
+    for name in &waiting {
+        eprintln!(
+            "cretoai: warning: the end of {} may be incomplete, and waits for the next import; \
+             pass --finished if nothing appends to the file",
+            printable(name)
+        );
+    }
+    summary["waiting"] = json!(waiting);
     let mut text = "Nothing was written.".to_owned();
     if let Some((destination, journal)) = target {
         if new > 0 && !options.yes && io::stdin().is_terminal() && io::stderr().is_terminal() {

@@ -10,7 +10,7 @@ mod json;
 mod tests;
 mod text;
 
-pub(crate) use input::{Input, list};
+pub(crate) use input::{Input, Reading, list};
 
 use anyhow::{Result, anyhow, bail};
 use clap::{Args, ValueEnum};
@@ -18,6 +18,7 @@ use cretoai_intake::profile::{Profile, shipped_profiles};
 use cretoai_search::{Fields, Mapping};
 use encoding_rs::Encoding;
 use input::Opened;
+use regex::bytes::Regex;
 use std::{path::PathBuf, sync::Arc, time::SystemTime};
 
 /// An event must fit into a request.
@@ -31,7 +32,8 @@ pub(crate) enum Format {
     Csv,
     /// Each line is an event.
     Lines,
-    /// An indented line continues an event. Each becomes the member `message` of a JSON object.
+    /// An event goes on until the next timestamp, or without one while its lines are indented. Each
+    /// becomes the member `message` of a JSON object.
     Multiline,
 }
 
@@ -50,7 +52,8 @@ pub(crate) enum Doubt {
     RaggedRows,
     /// Rows of CSV whose time cannot be read.
     UnreadTimes,
-    /// Files that begin like an imported one, or are a changed one. All their events are imported.
+    /// Files that begin like an imported one, are a changed one, or have stored events.
+    /// Those are stored again.
     Repeats,
 }
 
@@ -60,6 +63,9 @@ pub(crate) struct Flags {
     /// The format. The default is to detect it in each file.
     #[arg(long, value_enum)]
     format: Option<Format>,
+    /// A regular expression for the lines that start an event. It implies --format multiline.
+    #[arg(long, value_name = "PATTERN", allow_hyphen_values = true)]
+    record_start: Option<Regex>,
     /// Where a JSON document has its array of events, such as /hits/hits. Profiles know the usual
     /// ones.
     #[arg(long, value_name = "/PATH")]
@@ -119,7 +125,12 @@ impl Settings {
         if let Some(path) = flags.events.as_ref().filter(|path| !path.starts_with('/')) {
             bail!("--events {path:?} is not a JSON Pointer, such as /Records");
         }
-        let (flags, topic) = (flags.clone(), topic.unwrap_or_default().to_owned());
+        let (mut flags, topic) = (flags.clone(), topic.unwrap_or_default().to_owned());
+        if flags.record_start.is_some()
+            && *flags.format.get_or_insert(Format::Multiline) != Format::Multiline
+        {
+            bail!("--record-start applies only to --format multiline");
+        }
         Ok(Self { flags, accepted: accepted.to_vec(), topic, profiles })
     }
 
@@ -156,6 +167,8 @@ pub(crate) struct Ending {
     pub(crate) description: String,
     /// The SHA-256 of the file as it is stored, in hexadecimal.
     pub(crate) sha256: String,
+    /// Whether an unterminated last record was left out.
+    pub(crate) has_tail: bool,
 }
 
 impl<'a> Reader<'a> {
@@ -168,15 +181,15 @@ impl<'a> Reader<'a> {
 
     pub(crate) fn read(self, sink: Sink<'_>) -> Result<Ending> {
         let Self { format, mut opened, settings } = self;
-        let (head, text) = (&opened.head, &mut *opened.text);
-        let layout = match format {
-            Format::Json => json::read(text, settings, sink)?,
-            Format::Csv => csv::read(text, head, settings, sink)?,
-            Format::Lines | Format::Multiline => text::read(text, head, settings, sink)?,
+        let (head, text, reading) = (&opened.head, &mut *opened.text, opened.reading);
+        let (layout, has_tail) = match format {
+            Format::Json => json::read(text, settings, reading, sink)?,
+            Format::Csv => csv::read(text, head, settings, reading, sink)?,
+            Format::Lines | Format::Multiline => text::read(text, head, settings, reading, sink)?,
         };
         let sha256 = opened.sha256()?;
         opened.layers.insert(0, layout);
-        Ok(Ending { description: opened.layers.join(", "), sha256 })
+        Ok(Ending { description: opened.layers.join(", "), sha256, has_tail })
     }
 }
 

@@ -29,6 +29,9 @@ pub(super) struct Source {
     pub(super) next: u64,
     /// The count in its latest file entry.
     pub(super) recorded: Option<u64>,
+    /// Whether its latest import left out events that the ledger had.
+    #[serde(default)]
+    pub(super) skips_stored: bool,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -104,8 +107,8 @@ impl State {
             let applied = serde_json::from_slice(&line).ok().and_then(|record| state.apply(record));
             ensure!(
                 applied.is_some(),
-                "{} is no journal, or is damaged at line {number}; restore it, because a new \
-                 --journal imports everything again",
+                "{} is no journal, or is damaged at line {number}; restore it, or pass a new \
+                 --journal and --skip-stored",
                 path.display()
             );
         }

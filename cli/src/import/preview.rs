@@ -35,6 +35,25 @@ fn paragraph(files: &[&File]) -> String {
     text
 }
 
+/// What the import has concluded about a file, and the user may know better.
+fn notes(file: &File) -> impl Iterator<Item = String> {
+    let renamed = file.renamed_from.as_ref().map(|path| {
+        format!(
+            "is taken for {} under a new name, so its first {} events are left out; if they are \
+             new, pass a new --journal and --accept repeats",
+            printable(path),
+            file.next
+        )
+    });
+    let completed = file.completes.map(|_| {
+        format!("had only a part of its event {} imported; it is now stored whole", file.next + 1)
+    });
+    let stored = (!file.stored.is_empty())
+        .then(|| format!("has {} events that are stored already", file.stored.len()));
+    let notes = [renamed, completed, stored].into_iter().flatten();
+    notes.map(|note| format!("{} {note}.\n", printable(&file.input.name)))
+}
+
 pub(super) fn text(files: &[File]) -> String {
     let profile = |file: &File| file.sample.first().map(|fields| fields.profile.clone());
     let mut groups: Vec<Vec<&File>> = Vec::new();
@@ -52,6 +71,7 @@ pub(super) fn text(files: &[File]) -> String {
     if groups.len() > PARAGRAPHS {
         text += &format!("{} more kinds of files are not shown.\n", groups.len() - PARAGRAPHS);
     }
+    text.extend(files.iter().flat_map(notes));
     let copies = files.iter().filter(|file| file.copy_of.is_some()).count();
     if copies > 0 {
         text += &format!("{copies} files are copies, and are left out.\n");

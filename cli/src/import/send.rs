@@ -40,7 +40,7 @@ fn read(files: &[File], settings: &Settings, out: &mpsc::Sender<Result<Message>>
     let send = |message| out.blocking_send(Ok(message)).map_err(|_| anyhow!("the import ended"));
     for (number, file) in files.iter().enumerate().filter(|(_, file)| file.copy_of.is_none()) {
         send(Message::Start(number))?;
-        if file.new > 0 {
+        if file.new > 0 || !file.stored.is_empty() {
             let (mut expected, changed) = (file.chunks.iter(), "it changed during the import");
             let take = |chunk: Chunk| {
                 ensure!(expected.next() == Some(&chunk.digest), changed);
@@ -164,23 +164,35 @@ impl Sender<'_> {
         let journal = &mut *self.journal.borrow_mut();
         let id = file.source.unwrap_or(journal.state.sources.len());
         let earlier = journal.state.sources.get(id).cloned().unwrap_or_default();
-        if (&earlier.path, &earlier.sha256) != (&file.path(), &file.sha256)
+        let skips_stored = !file.stored.is_empty();
+        if earlier.skips_stored != skips_stored
+            || (&earlier.path, &earlier.sha256) != (&file.path(), &file.sha256)
             || earlier.fingerprint != file.fingerprint
             || earlier.content_type != file.format.content_type()
         {
             let (sha256, fingerprint) = (file.sha256.clone(), file.fingerprint.clone());
-            let (path, size) = (file.path(), file.input.size);
+            let (path, size) = (file.path(), file.size());
             let content_type = file.format.content_type().to_owned();
+            let (next, recorded) = (file.next, earlier.recorded.map(|count| count.min(file.next)));
             journal.append(Record::Source(
                 id,
-                Source { path, size, sha256, fingerprint, content_type, ..earlier },
+                Source {
+                    path,
+                    size,
+                    sha256,
+                    fingerprint,
+                    content_type,
+                    next,
+                    recorded,
+                    skips_stored,
+                },
             ))?;
         }
         Ok(id)
     }
 
     /// The batches within a chunk: those that an earlier run left pending, and one of new events.
-    fn batches(&self, source: usize, chunk: &Chunk) -> Result<Vec<Batch>> {
+    fn batches(&self, source: usize, chunk: &Chunk, stored: &[u64]) -> Result<Vec<Batch>> {
         let (numbers, journal) = (chunk.numbers(), self.journal.borrow());
         let is_within = |batch: &&Batch| {
             batch.source == source
@@ -190,8 +202,16 @@ impl Sender<'_> {
             journal.state.pending.values().filter(is_within).cloned().collect();
         let new = numbers.start.max(journal.state.sources[source].next)..numbers.end;
         drop(journal);
-        if !new.is_empty() {
-            batches.push(self.begin(source, Content::Events(vec![new]), None)?);
+        let absent: Vec<u64> = new.filter(|number| stored.binary_search(number).is_err()).collect();
+        if !absent.is_empty() {
+            let runs = absent.chunk_by(|one, next| one + 1 == *next);
+            let ranges = runs.map(|run| run[0]..run[0] + run.len() as u64).collect();
+            batches.push(self.begin(source, Content::Events(ranges), None)?);
+        }
+        let journal = &mut *self.journal.borrow_mut();
+        if journal.state.sources[source].next < numbers.end {
+            let skipped = Source { next: numbers.end, ..journal.state.sources[source].clone() };
+            journal.append(Record::Source(source, skipped))?;
         }
         Ok(batches)
     }
@@ -205,8 +225,9 @@ impl Sender<'_> {
         }
         let entry = json!({
             "action": "creto.import", "subject": file.input.name, "file": file.input.name,
-            "sha256": file.sha256, "bytes": file.input.size, "format": file.description,
-            "events": count, "newEvents": count - recorded.unwrap_or(0),
+            "sha256": file.sha256, "bytes": file.size(), "format": file.description,
+            "events": count, "newEvents":
+                count.saturating_sub(recorded.unwrap_or(0) + file.stored.len() as u64),
         });
         self.begin(source, Content::FileEntry(count, entry.to_string()), None).map(Some)
     }
@@ -268,7 +289,7 @@ pub(super) async fn run(
                     Some(Message::Chunk(chunk)) => {
                         let (file, waits) = open.get_mut(&current).context("no file is open")?;
                         let chunk = Rc::new(chunk);
-                        for batch in sender.batches(current, &chunk)? {
+                        for batch in sender.batches(current, &chunk, &file.stored)? {
                             flights.push(sender.deliver(batch, Rc::clone(&chunk), file.format));
                             *waits += 1;
                         }

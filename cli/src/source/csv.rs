@@ -2,7 +2,7 @@
 
 mod rows;
 
-use super::{Doubt, Settings, Sink};
+use super::{Doubt, Reading, Settings, Sink};
 use anyhow::{Result, bail, ensure};
 use rows::{Row, Rows};
 use std::{collections::HashSet, io::BufRead};
@@ -178,8 +178,13 @@ pub(super) fn read(
     text: &mut dyn BufRead,
     head: &[u8],
     settings: &Settings,
+    reading: Reading,
     sink: Sink<'_>,
-) -> Result<String> {
+) -> Result<(String, bool)> {
+    let head = match memchr::memrchr2(b'\n', b'\r', head) {
+        Some(end) if reading.may_grow => &head[..=end],
+        _ => head,
+    };
     let sample = Sample::detect(head, settings)?;
     let (names, line, has_header) = header(&sample, settings)?;
     let names: Vec<String> = names.iter().map(|name| name.trim().to_owned()).collect();
@@ -188,6 +193,7 @@ pub(super) fn read(
         bail!("two columns are named {name:?}; pass --skip-lines {line} and name the --columns");
     }
     let mut rows = Rows::new(text, sample.separator, line)?;
+    rows.may_grow = reading.may_grow;
     let mut count = 0;
     while let Some(row) = rows.next()? {
         // Concatenated files repeat their header.
@@ -220,5 +226,5 @@ pub(super) fn read(
         sink(&event)?;
     }
     let place = if has_header { format!("header in line {line}") } else { "no header".into() };
-    Ok(format!("CSV separated by {:?}, {place}", char::from(sample.separator)))
+    Ok((format!("CSV separated by {:?}, {place}", char::from(sample.separator)), rows.has_tail))
 }

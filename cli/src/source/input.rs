@@ -13,6 +13,7 @@ use std::{
     io::{self, BufRead, BufReader, Read},
     path::{Path, PathBuf},
     rc::Rc,
+    sync::Arc,
 };
 use tempfile::NamedTempFile;
 use walkdir::{DirEntry, WalkDir};
@@ -33,6 +34,7 @@ const CONTAINERS: [(usize, &[u8], &str); 7] = [
 ];
 
 /// A file, up to the size that it had when it was listed.
+#[derive(Clone)]
 pub(crate) struct Input {
     /// Its path as the user gave it.
     pub(crate) name: String,
@@ -40,7 +42,19 @@ pub(crate) struct Input {
     pub(crate) path: PathBuf,
     pub(crate) size: u64,
     /// A pipe can be read only once.
-    copy: Option<NamedTempFile>,
+    copy: Option<Arc<NamedTempFile>>,
+    pub(crate) reading: Reading,
+}
+
+/// How one file is cut into events, beside the flags.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct Reading {
+    /// Whether a program may still append to it, unless it is compressed or a pipe.
+    pub(crate) may_grow: bool,
+    /// The number of bytes to read, after decompression.
+    pub(crate) limit: Option<u64>,
+    /// Whether each line without indentation starts an event, as in the imports of 0.4.
+    pub(crate) ignores_timestamps: bool,
 }
 
 fn is_hidden(entry: &DirEntry) -> bool {
@@ -71,7 +85,13 @@ pub(crate) fn list(paths: &[PathBuf], excluded: &[String]) -> Result<Vec<Input>>
             if entry.file_type().is_file() && !is_excluded {
                 let (path, size) = (fs::canonicalize(entry.path())?, entry.metadata()?.len());
                 if seen.insert(path.clone()) {
-                    inputs.push(Input { name, path, size, copy: None });
+                    inputs.push(Input {
+                        name,
+                        path,
+                        size,
+                        copy: None,
+                        reading: Reading::default(),
+                    });
                 }
             }
         }
@@ -136,6 +156,7 @@ pub(super) struct Opened {
     pub(super) head: Vec<u8>,
     /// The names of the compressions and the encoding that were removed.
     pub(super) layers: Vec<String>,
+    pub(super) reading: Reading,
     file: Digested,
 }
 
@@ -150,7 +171,8 @@ impl Input {
     fn spool(name: &Path, mut pipe: impl Read) -> io::Result<Self> {
         let mut copy = NamedTempFile::new()?;
         let size = io::copy(&mut pipe, &mut copy)?;
-        Ok(Self { name: name.display().to_string(), path: "-".into(), size, copy: Some(copy) })
+        let (copy, reading) = (Some(Arc::new(copy)), Reading::default());
+        Ok(Self { name: name.display().to_string(), path: "-".into(), size, copy, reading })
     }
 
     /// With `may_be_binary`, NUL bytes are no reason to refuse the file.
@@ -159,7 +181,7 @@ impl Input {
         encoding: Option<&'static Encoding>,
         may_be_binary: bool,
     ) -> Result<Opened> {
-        let file = File::open(self.copy.as_ref().map_or(&*self.path, NamedTempFile::path))?;
+        let file = File::open(self.copy.as_deref().map_or(&*self.path, NamedTempFile::path))?;
         let state = (file.take(self.size), digest::Context::new(&digest::SHA256));
         let (file, mut layers) = (Digested(Rc::new(RefCell::new(state))), Vec::new());
         let (mut start, mut stream) = peek(Box::new(file.clone()), 512)?;
@@ -175,6 +197,9 @@ impl Input {
             (start, stream) =
                 peek(decoder, 512).with_context(|| format!("its {name} is damaged"))?;
         }
+        let is_plain_file = layers.is_empty() && self.copy.is_none();
+        let may_grow = self.reading.may_grow && (is_plain_file || self.reading.limit.is_some());
+        stream = Box::new(stream.take(self.reading.limit.unwrap_or(u64::MAX)));
         for (offset, signature, what) in CONTAINERS {
             let fits = start.get(offset..).is_some_and(|rest| rest.starts_with(signature));
             ensure!(!fits, "it is {what}");
@@ -195,6 +220,6 @@ impl Input {
             "it has NUL bytes; leave it out with --exclude, or pass --format lines if it is text"
         );
         let text = Box::new(BufReader::with_capacity(BUFFER_BYTES, stream));
-        Ok(Opened { text, head, layers, file })
+        Ok(Opened { text, head, layers, reading: Reading { may_grow, ..self.reading }, file })
     }
 }

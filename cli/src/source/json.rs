@@ -2,7 +2,7 @@
 //!
 //! An event keeps its bytes. Arrays are streamed, so only one event has to fit into memory.
 
-use super::{Doubt, MAX_EVENT_BYTES, Settings, Sink, not_utf8};
+use super::{Doubt, MAX_EVENT_BYTES, Reading, Settings, Sink, not_utf8};
 use anyhow::{Result, anyhow, bail, ensure};
 use cretoai_entry::json;
 use cretoai_intake::profile::Profile;
@@ -23,6 +23,7 @@ struct Window<'a> {
     at: usize,
     /// The number of the line on which `buffer` starts.
     first_line: u64,
+    is_cut: bool,
 }
 
 fn line_feeds(bytes: &[u8]) -> u64 {
@@ -95,7 +96,10 @@ impl Window<'_> {
                     return Err(self.invalid(error.line().saturating_sub(1) as u64, why));
                 }
                 _ if self.rest().len() > limit => return Ok(None),
-                _ if !self.grow()? => return Err(self.invalid(0, "the file ends within a value")),
+                _ if !self.grow()? => {
+                    self.is_cut = true;
+                    return Err(self.invalid(0, "the file ends within a value"));
+                }
                 _ => {}
             }
         }
@@ -105,6 +109,11 @@ impl Window<'_> {
     fn ends_at(&self, error: &serde_json::Error) -> bool {
         let mut lines = self.rest().split(|byte| *byte == b'\n').skip(error.line().max(1) - 1);
         lines.next().is_some_and(|line| error.column() >= line.len()) && lines.next().is_none()
+    }
+
+    /// Whether the text has ended within a value, and on the line where that starts.
+    fn is_cut_line(&self) -> bool {
+        self.is_cut && !self.rest().contains(&b'\n')
     }
 
     fn size(&mut self) -> Result<usize> {
@@ -216,7 +225,12 @@ fn check_single(document: &[u8], line: u64, settings: &Settings) -> Result<()> {
     Ok(())
 }
 
-pub(super) fn read(text: &mut dyn BufRead, settings: &Settings, sink: Sink<'_>) -> Result<String> {
+pub(super) fn read(
+    text: &mut dyn BufRead,
+    settings: &Settings,
+    reading: Reading,
+    sink: Sink<'_>,
+) -> Result<(String, bool)> {
     let named = settings.flags.events.as_deref();
     let known = settings.all_profiles().filter(|_| named.is_none()).flat_map(|profile| {
         profile.events.iter().map(move |pointer| (pointer.as_str(), Some(profile)))
@@ -233,7 +247,7 @@ pub(super) fn read(text: &mut dyn BufRead, settings: &Settings, sink: Sink<'_>) 
     let names: Vec<_> = names.map(|name| regex::escape(&format!("\"{name}\""))).collect();
     // Most events lack all of these names, and need not be taken apart.
     let names = regex::bytes::Regex::new(&names.join("|"))?;
-    let mut window = Window { text, buffer: Vec::new(), at: 0, first_line: 1 };
+    let mut window = Window { text, buffer: Vec::new(), at: 0, first_line: 1, is_cut: false };
     let (mut layout, mut documents) = ("JSON objects".to_owned(), 0);
     while let Some(first) = window.peek()? {
         if first == b'[' {
@@ -252,7 +266,17 @@ pub(super) fn read(text: &mut dyn BufRead, settings: &Settings, sink: Sink<'_>) 
             })?;
             continue;
         }
-        let size = window.measure(WRAPPER_BYTES)?;
+        let size = match window.measure(WRAPPER_BYTES) {
+            // A wrapper that is cut short is a damaged download, and no log that grows.
+            Err(_)
+                if reading.may_grow
+                    && window.is_cut_line()
+                    && (documents > 0 || !names.is_match(window.rest())) =>
+            {
+                return Ok((layout, true));
+            }
+            size => size?,
+        };
         let document = &window.rest()[..size.unwrap_or(window.rest().len())];
         let members: Vec<_> =
             if names.is_match(document) { json::members(document).collect() } else { Vec::new() };
@@ -281,5 +305,5 @@ pub(super) fn read(text: &mut dyn BufRead, settings: &Settings, sink: Sink<'_>) 
         }
         window.emit(size, sink)?;
     }
-    Ok(layout)
+    Ok((layout, false))
 }

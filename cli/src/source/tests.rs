@@ -123,6 +123,24 @@ fn text_has_an_event_in_each_line() {
 }
 
 #[test]
+fn stack_trace_belongs_to_the_line_with_the_timestamp() {
+    let trace = "failed\nTraceback:\n  File a\n\nOSError: due 2024-03-01\nCaused by: b\n\tat c\n";
+    for start in [
+        "2024-03-01 12:00:00,1",
+        "[12:00:00]",
+        "Mar  1 12:00:00",
+        "ERROR [2024-03-01]",
+        "E0301 12:00:00.1",
+        "01-Mar-2024 12:00:00",
+    ] {
+        let found = events("log --format multiline", format!("{start} {trace}").repeat(2));
+        assert_eq!(found.unwrap().len(), 2, "{start}");
+    }
+    assert_eq!(events("log --record-start ^failed", trace.repeat(3)).unwrap().len(), 3);
+    assert!(events("log --record-start ^absent", trace).is_err());
+}
+
+#[test]
 fn doubt_names_the_flag_that_resolves_it() {
     let cases: [(&str, &[u8], &str, usize); 12] = [
         ("log", br#"{"hits":{"hits":[{"a":1},{"a":2}]}}"#, "--events /hits/hits", 2),

@@ -1,28 +1,67 @@
 //! Text, by lines.
 
-use super::{Format, MAX_EVENT_BYTES, Settings, Sink, not_utf8};
+use super::{Format, MAX_EVENT_BYTES, Reading, Settings, Sink, not_utf8};
 use anyhow::{Result, ensure};
-use std::io::{BufRead, Read};
+use regex::bytes::Regex;
+use std::{
+    io::{BufRead, Read},
+    sync::LazyLock,
+};
+
+/// A line that starts with a date or a time, perhaps after a priority or a level.
+static TIMESTAMP: LazyLock<Result<Regex, regex::Error>> = LazyLock::new(|| {
+    Regex::new(concat!(
+        r"(?-u)^(?:<\d+>(?:1 )?|\[?[A-Z]{1,8} *\]?[ :,]*)?\[?",
+        r"(?:\d{4}[-/.]\d\d[-/.]\d\d|\d\d?[-/.]\w{2,3}[-/.]\d{2,4}[ :]\d|(?:\d{4} )?\d\d:\d\d:\d\d",
+        r"|(?:[A-Z][a-z]{2} ){1,2} ?\d\d?,? (?:\d{4} )?\d\d?:\d\d)"
+    ))
+});
+/// A text whose size is a multiple of this probably ends where its writer's buffer did.
+const WRITE_BUFFER_BYTES: usize = 4_096;
 
 pub(super) fn read(
     text: &mut dyn BufRead,
     head: &[u8],
     settings: &Settings,
+    reading: Reading,
     sink: Sink<'_>,
-) -> Result<String> {
+) -> Result<(String, bool)> {
     let end = if head.contains(&b'\r') && !head.contains(&b'\n') { b'\r' } else { b'\n' };
     let (format, mut buffer, mut message) = (settings.flags.format, Vec::new(), String::new());
     let is_multiline = format == Some(Format::Multiline);
+    let layout = if is_multiline { "text with continuation lines joined" } else { "lines of text" };
+    let starts_event = |line: &[u8], open: &str, is_indented: bool| {
+        let timestamp = TIMESTAMP.as_ref().map_err(Clone::clone)?;
+        Ok::<_, regex::Error>(match &settings.flags.record_start {
+            Some(pattern) => pattern.is_match(line),
+            None if reading.ignores_timestamps || !timestamp.is_match(open.as_bytes()) => {
+                !is_indented
+            }
+            None => timestamp.is_match(line),
+        })
+    };
+    let (mut bytes, mut has_start) = (0, false);
     for number in 1_u64.. {
         buffer.clear();
         let size = (&mut *text).take(MAX_EVENT_BYTES as u64 + 1).read_until(end, &mut buffer)?;
         let line = buffer.strip_suffix(&[end]).unwrap_or(&buffer);
         let line = line.strip_suffix(b"\r").unwrap_or(line);
         let is_indented = matches!(line, [b' ' | b'\t', ..]);
+        bytes += size;
+        let is_cut = match buffer.last() {
+            Some(last) => *last != end && size <= MAX_EVENT_BYTES,
+            None => !message.is_empty() && bytes.is_multiple_of(WRITE_BUFFER_BYTES),
+        };
+        if is_cut && reading.may_grow {
+            return Ok((layout.into(), true));
+        }
         if size > 0 && line.trim_ascii().is_empty() {
             continue;
         }
-        if !is_indented && !message.is_empty() {
+        has_start = has_start
+            || settings.flags.record_start.as_ref().is_none_or(|start| start.is_match(line));
+        ensure!(size > 0 || has_start || message.is_empty(), "no line matches --record-start");
+        if !message.is_empty() && (size == 0 || starts_event(line, &message, is_indented)?) {
             let event = serde_json::json!({ "message": std::mem::take(&mut message) }).to_string();
             ensure!(
                 event.len() <= MAX_EVENT_BYTES,
@@ -44,10 +83,10 @@ pub(super) fn read(
             ensure!(
                 !is_indented && !matches!(line, b"{" | b"[" | b"[{"),
                 "line {number} seems to belong to an event of several lines; pass --format \
-                 multiline to join indented lines, or --format lines"
+                 multiline to join them, or --format lines"
             );
         }
         sink(line)?;
     }
-    Ok(if is_multiline { "text with indented lines joined" } else { "lines of text" }.into())
+    Ok((layout.into(), false))
 }

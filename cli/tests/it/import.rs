@@ -1,5 +1,8 @@
 //! `cretoai import` against an intake that can lose part of a request.
 
+mod lives;
+
+use cretoai_entry::{EntryView, sha256};
 use serde_json::{Value, json};
 use std::{
     collections::{BTreeSet, HashMap},
@@ -19,13 +22,39 @@ struct Intake {
     keys: HashMap<String, BTreeSet<usize>>,
     /// While it is set, a request stores two of three events, reports here, and gets no response.
     failing: Option<mpsc::Sender<TcpStream>>,
+    refuses_reads: bool,
+}
+
+/// The response to a search by a digest, for the entries of files, or for any entry.
+fn search(request: &str, intake: &Intake) -> String {
+    if intake.refuses_reads {
+        return "HTTP/1.1 403 Forbidden\r\nconnection: close\r\n\r\n".into();
+    }
+    let matches = intake.events.iter().rev().filter(|event| match request.split_once("sha256=") {
+        Some((_, digest)) => digest.starts_with(&sha256(event.as_bytes())),
+        None => !request.contains("action=") || event.contains("creto.import"),
+    });
+    let view = |event: &String| EntryView {
+        data: Some(cretoai_control::api::encode_base64(event.as_bytes())),
+        sha256: Some(sha256(event.as_bytes())),
+        action: event.contains("creto.import").then(|| "creto.import".into()),
+        ..EntryView::default()
+    };
+    let entries: Vec<_> = matches.take(100).map(view).collect();
+    let page = json!({ "entries": entries, "from": 1, "to": 1, "complete": true });
+    format!("HTTP/1.1 200 OK\r\nconnection: close\r\n\r\n{page}")
 }
 
 fn respond(mut stream: TcpStream, intake: &Mutex<Intake>) -> io::Result<()> {
     let mut reader = BufReader::new(&stream);
+    let mut request = String::new();
+    reader.read_line(&mut request)?;
     let lines = reader.by_ref().lines().map_while(Result::ok).take_while(|line| !line.is_empty());
     let pair = |line: String| line.split_once(": ").map(|(a, b)| (a.to_owned(), b.to_owned()));
     let headers: HashMap<_, _> = lines.filter_map(pair).collect();
+    if request.starts_with("GET /v1/entries") {
+        return stream.write_all(search(&request, &intake.lock().unwrap()).as_bytes());
+    }
     let mut body = vec![0; headers.get("content-length").map_or(0, |size| size.parse().unwrap())];
     reader.read_exact(&mut body)?;
     let events: Vec<&[u8]> = match headers.get("content-type").map(String::as_str) {
@@ -113,7 +142,7 @@ const IMPORT: &str = "import logs --topic audit";
 fn killed_import_continues_without_a_gap_or_a_copy() {
     let lab = Lab::new();
     let mut lines: Vec<String> = (0..5_500).map(|number| format!("line {}", number / 2)).collect();
-    let text = lines.join("\n");
+    let text = lines.join("\n") + "\n";
     lab.write("logs/a.log", &text);
     for requests in [1, 3, 4] {
         let (failing, arrivals) = mpsc::channel();
@@ -131,7 +160,7 @@ fn killed_import_continues_without_a_gap_or_a_copy() {
     lines.sort();
     assert!(events == lines, "{} events", events.len());
     let [entry] = &files[..] else { panic!("{files:?}") };
-    let digest = cretoai_entry::sha256(text.as_bytes());
+    let digest = sha256(text.as_bytes());
     assert_eq!(
         [&entry["file"], &entry["sha256"], &entry["events"]],
         [&json!("logs/a.log"), &json!(digest), &json!(5_500)]
@@ -180,7 +209,7 @@ fn preview_or_doubt_writes_nothing() {
     lab.write("logs/a.json", "[\n {\"actor\": \"ada\"},\n {\"actor\": \"bob\"}\n]");
     let preview = lab.run(&format!("{IMPORT} --dry-run")).unwrap();
     assert!(preview.contains("a JSON array; 2 events") && preview.contains(" ada "), "{preview}");
-    lab.write("logs/z.json", "{\"actor\":");
+    lab.write("logs/z.json", "{\"actor\":\n");
     assert!(lab.run(IMPORT).unwrap_err().contains("logs/z.json: line 1"));
     lab.write("logs/z.json", "{\"actor\": \"ada\"}{\"actor\": \"bob\"}");
     assert!(lab.run(IMPORT).unwrap_err().contains("--skip-copies"));
@@ -198,6 +227,66 @@ fn preview_or_doubt_writes_nothing() {
             .contains("no journal")
     );
     assert_eq!(lab.take().0.len(), 0);
+}
+
+#[test]
+fn unterminated_record_waits_and_an_imported_fragment_blocks_nothing() {
+    for (name, flags, start, rest) in [
+        ("logs/a.log", "", "one\ntw", "o\nthree\n"),
+        ("logs/a.csv", "", "n,word\n1,one\n2,tw", "o\n3,three\n"),
+        ("logs/a.log", " --format multiline", "one\nx\n tw", "o\nthree\n"),
+    ] {
+        let lab = Lab::new();
+        let import = |more: &str| {
+            let summary = lab.run(&format!("-o json {IMPORT}{flags}{more}")).unwrap();
+            (lab.take().0.len(), summary.contains(name))
+        };
+        lab.write(name, start);
+        assert_eq!(import(""), (1, true), "{start}");
+        // This leaves the journal as 0.4 did.
+        assert_eq!([import(" --finished"), import("")], [(1, false), (0, false)], "{start}");
+        lab.write(name, &format!("{start}o"));
+        assert_eq!(import(""), (0, true), "{start}");
+        lab.write(name, &format!("{start}{rest}"));
+        assert_eq!([import(""), import("")], [(2, false), (0, false)], "{start}");
+    }
+}
+
+#[test]
+fn file_that_was_cut_by_indentation_goes_on_so() {
+    let (lab, record) = (Lab::new(), |second| format!("12:00:0{second} failed\nError\n at a\n"));
+    lab.write("logs/a.log", &record(1));
+    lab.run(&format!("{IMPORT} --record-start ^\\S")).unwrap();
+    assert_eq!(lab.take().0.len(), 2);
+    lab.write("logs/a.log", &(record(1) + &record(2)[..25]));
+    lab.run(&format!("{IMPORT} --format multiline")).unwrap();
+    lab.write("logs/a.log", &(record(1) + &record(2)));
+    lab.run(&format!("{IMPORT} --format multiline")).unwrap();
+    assert!(matches!(&lab.take().0[..], [first, _] if first.contains("12:00:02")));
+}
+
+#[test]
+fn scattered_events_of_an_import_whose_journal_is_lost_are_a_doubt() {
+    let lab = Lab::new();
+    lab.intake.lock().unwrap().events = vec!["c".into()];
+    lab.write("logs/a.log", "a\nb\nc\nd\n");
+    assert!(lab.run(IMPORT).unwrap_err().contains("its event 3"));
+    lab.run(&format!("{IMPORT} --skip-stored")).unwrap();
+    assert_eq!(lab.take().0, ["a", "b", "c", "d"]);
+}
+
+#[test]
+fn rename_and_a_token_that_cannot_read_are_reported() {
+    let lab = Lab::new();
+    lab.intake.lock().unwrap().refuses_reads = true;
+    lab.write("logs/a.log", "a\n");
+    assert!(lab.run(&format!("{IMPORT} --skip-stored")).unwrap_err().contains("may not read"));
+    let output = lab.command(IMPORT).output().unwrap();
+    assert!(String::from_utf8_lossy(&output.stderr).contains("may be stored twice"));
+    assert_eq!(lab.take().0, ["a"]);
+    let logs = lab.directory.path().join("logs");
+    fs::rename(logs.join("a.log"), logs.join("b.log")).unwrap();
+    assert!(lab.run(IMPORT).unwrap().contains("a.log under a new name"));
 }
 
 #[test]

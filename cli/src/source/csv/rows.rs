@@ -38,12 +38,23 @@ pub(super) struct Rows<R> {
     separator: u8,
     line: u64,
     previous: u8,
+    /// Whether a row needs its line end.
+    pub(super) may_grow: bool,
+    /// Whether a row was left out for that.
+    pub(super) has_tail: bool,
 }
 
 impl<R: BufRead> Rows<R> {
     /// The rows from a line on. Earlier lines need not be CSV.
     pub(super) fn new(text: R, separator: u8, first_line: u64) -> Result<Self> {
-        let mut rows = Self { bytes: Read::bytes(text), separator, line: 1, previous: 0 };
+        let mut rows = Self {
+            bytes: Read::bytes(text),
+            separator,
+            line: 1,
+            previous: 0,
+            may_grow: false,
+            has_tail: false,
+        };
         while rows.line < first_line && rows.byte()?.is_some() {}
         Ok(rows)
     }
@@ -63,6 +74,11 @@ impl<R: BufRead> Rows<R> {
             size += 1;
             ensure!(size <= MAX_ROW_BYTES, "the row at line {line} exceeds 2 MiB; close its quote");
             match (state, byte) {
+                // A quote that has swallowed further lines may never be closed.
+                (_, None) if self.may_grow && (state != State::Quoted || line == self.line) => {
+                    self.has_tail = size > 1;
+                    return Ok(None);
+                }
                 (State::Quoted, None) => bail!("a quote in the row at line {line} is never closed"),
                 (State::Quoted, Some(b'"')) => state = State::Closed,
                 (State::Quoted, Some(byte)) => cell.push(byte),
