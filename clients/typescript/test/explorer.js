@@ -37,8 +37,9 @@ const kubernetes = Array.from({ length: 90 }, (_, nth) => ({
 // These have no actor and no time.
 const shop = [{ note: ODD, "cart id": "c-1", trace: "long ".repeat(200) }, { note: "plain" }, { order: 7 }];
 
+const timezoneId = "Asia/Tokyo";
 const browser = await launch();
-const page = await browser.newPage({ viewport: { width: 1440, height: 900 } });
+const page = await browser.newPage({ viewport: { width: 1440, height: 900 }, timezoneId });
 page.setDefaultTimeout(20_000);
 const faults = [];
 page.on("pageerror", (error) => faults.push(`${error}`));
@@ -104,6 +105,56 @@ async function zoomByEventTime() {
   // No record is that old.
   await page.locator("[name=time]").selectOption("record");
   await total(0);
+}
+
+async function followTimeline() {
+  const text = (ms) => new Date(ms).toJSON().slice(0, -1).replace("T", " ");
+  const times = Array.from({ length: 250 }, (_, nth) => timeOf(nth)).sort((a, b) => b - a);
+  const picture = (name) =>
+    page.screenshot({ path: process.env.CRETO_PICTURE?.replace(".png", `-${name}.png`) });
+  await page.goto(`${server}/#search?time=event&q=topic : (aws or kubernetes)`);
+  await listed(page, times.slice(0, 50).map(text));
+  await page.locator("#entries-older").click();
+  await listed(page, times.slice(50, 100).map(text));
+  await page.getByLabel("Local time").check();
+  await shows("#entries tr:first-child td:first-child", text(times[50] + 9 * HOUR));
+  await page.getByLabel("Local time").uncheck();
+  await shows("#log", "Event time (UTC)");
+
+  await bar.fill("topic:aws awsr");
+  const completion = await page.locator("#completions option").getAttribute("value");
+  assert.equal(completion, "topic:aws awsRegion:");
+  await search(page, { text: "topic:aws action : *Bucket not actor:bob" });
+  await page.waitForFunction(() => {
+    const texts = new Set([...CSS.highlights.get("rows")].map((range) => `${range}`.toLowerCase()));
+    return [...texts].sort().join() === "aws,bucket";
+  });
+  for (const width of [390, 1440]) {
+    await page.setViewportSize({ width, height: 900 });
+    for (const column of [2, 3]) {
+      const box = await page.locator(`#entries td:nth-child(${column})`).first().boundingBox();
+      assert.ok(box.width > 60 && box.x + box.width < width, `column ${column} at ${width} px`);
+    }
+    await page.evaluate(() => scrollTo(0, 0));
+    await picture(width);
+  }
+
+  await page.locator("#entries td:first-child a").nth(8).click();
+  await page.getByRole("button", { name: "Surrounding events" }).click();
+  await page.locator("#neighbors li:nth-child(6)[aria-current]").waitFor();
+  const around = await page.locator("#neighbors a").allTextContents();
+  const all = aws.map(({ eventTime }) => text(eventTime)).sort().reverse();
+  assert.deepEqual(around, all.slice(all.indexOf(around[0])).slice(0, 11));
+  // axe takes a link to a fragment outside the viewport for a skip link.
+  await page.setViewportSize({ width: 1440, height: 1800 });
+  await assertAccessible(page);
+  await picture("details");
+  await page.locator("#derived").getByRole("link", { name: "Exclude action" }).click();
+  await total(0);
+
+  await search(page, { text: "topic:aws eventSource:s3" });
+  await shows("#entries-warning", "eventSource:*s3*");
+  await page.locator("[name=time]").selectOption("record");
 }
 
 async function chooseColumnsAndExport() {
@@ -207,6 +258,7 @@ try {
   await narrowBySidebar();
   await page.reload();
   await zoomByEventTime();
+  await followTimeline();
   await chooseColumnsAndExport();
   await showFaultOfQuery();
   await openReleasedLinks();

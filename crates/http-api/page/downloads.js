@@ -6,8 +6,8 @@
 
 import { typedView } from "./form.js";
 import { fetchCounts, fetchExport, ledger } from "./ledger.js";
-import { filtersOf } from "./query.js";
-import { at, count, save, showResult } from "./text.js";
+import { clockOf, filtersOf, timeFieldOf } from "./query.js";
+import { at, count, escaped, save, showResult } from "./text.js";
 
 const ONLY_A_TOPIC = /^topic:(?:"([^"\\]+)"|([\w.-]+))$/;
 
@@ -24,8 +24,9 @@ async function exportMatches(format) {
   exporting = new AbortController();
   const [{ signal }, view, name] = [exporting, typedView(), `entries.${format}`];
   const query = new URLSearchParams([...filtersOf(view), ["format", format], ["order", "desc"]]);
+  if (clockOf(view) === "event") query.set("sort", "eventTime");
   if (format === "csv" && view.has("column")) {
-    const columns = new Set(["recordTime", ...view.getAll("column"), "id"]);
+    const columns = new Set([timeFieldOf(view), ...view.getAll("column"), "id"]);
     for (const column of columns) query.append("column", column);
   }
   at("export-cancel").hidden = false;
@@ -45,7 +46,9 @@ async function exportMatches(format) {
     save(name, await new Response(body).blob());
     const isComplete = response.headers.get("X-Creto-Complete") !== "false";
     const gap = isComplete ? "" : " It omits the records of this period that the server lacks.";
-    const note = "An export proves nothing; an extract does.";
+    const warning = response.headers.get("X-Creto-Warning");
+    const advice = warning ? `Note: ${escaped(decodeURIComponent(warning))}. ` : "";
+    const note = `${advice}An export proves nothing; an extract does.`;
     show(isComplete ? "good" : "waits", `Saved ${name}`, `${count(bytes, "byte")}.${gap}`, note);
   } catch (error) {
     if (signal !== exporting.signal) return;

@@ -46,6 +46,8 @@ async function load(path, from) {
   const [{ signal }, sequence, filters] = [loading, head, filtersOf(view)];
   const query = new URLSearchParams([...filters, ["order", "desc"]]);
   if (from) query.set("from", from);
+  const isTimeline = clockOf(view) === "event";
+  if (isTimeline && !from) query.set("sort", "eventTime");
   let page = { entries: [], next: path.at(-1) };
   let failure;
   try {
@@ -57,6 +59,10 @@ async function load(path, from) {
       page = { ...more, ...page, next: more.next, entries: page.entries.concat(more.entries) };
       page.complete &&= more.complete;
       if (page.entries.length >= PAGE_SIZE || !page.next) break;
+    }
+    // A new entry may belong anywhere in a timeline.
+    if (from && isTimeline && (page.entries.length || page.next) && !signal.aborted) {
+      return await load([]);
     }
     if (from && !page.next) page = prepended(page);
   } catch (error) {
@@ -73,15 +79,14 @@ async function load(path, from) {
   rendered = ids;
   const notes = [
     !failure && !ids && !page.next && `No ${path.length ? "older " : ""}entries match.`,
-    ids && clockOf(view) === "event" && "The rows are in the order in which they were recorded.",
     page.next && page.entries.length < PAGE_SIZE && "The search paused here; Older continues it.",
-    page.warning && `Note: ${page.warning}.`,
-    page.unevaluated && `Events left out for that reason: ${page.unevaluated}.`,
+    page.unevaluated && `Events left out as too costly for a profile: ${page.unevaluated}.`,
     page.entries.some((entry) => entry.unevaluated) &&
       "Some rows have no fields, because a source profile exceeded its budget on them.",
     page.complete === false && "This server lacks some records of this period.",
   ];
   showMessage("entries-note", notes.filter(Boolean).join(" "));
+  showMessage("entries-warning", page.warning && `Note: ${page.warning}.`);
   // The page asks for a token itself.
   showFailure(failure?.problem?.status === 401 ? undefined : failure);
   if (failure) clearCounts(view);
@@ -92,6 +97,8 @@ async function load(path, from) {
   at("entries-newer").ariaDisabled = !path.length;
   at("entries-older").ariaDisabled = !page.next;
 }
+
+export const currentView = () => view;
 
 /** The fragment of the search that is shown. */
 export const currentSearch = () => fragment(view);

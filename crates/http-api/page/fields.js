@@ -5,7 +5,7 @@
  */
 
 import { plain } from "./content.js";
-import { element, escaped, fromBase64, utc } from "./text.js";
+import { element, escaped, fromBase64, wallClock } from "./text.js";
 
 /** The built-in fields that have values to count, in the order of the sidebar. */
 export const BUILT_IN = [
@@ -64,8 +64,8 @@ function atPointer(value, pointer) {
 export const isTime = (field) => Object.hasOwn(TIMES, field);
 
 /** The values of a field in an entry, as text. */
-export function valuesOf(entry, field) {
-  if (isTime(field)) return scalars(entry[TIMES[field]]).map((ms) => utc(+ms).replace(" UTC", ""));
+export function valuesOf(entry, field, isLocal = false) {
+  if (isTime(field)) return scalars(entry[TIMES[field]]).map((ms) => wallClock(+ms, isLocal));
   if (field === "actor") return scalars(entry.actorIds?.[0] ?? entry.actor);
   const isOwn = OPTIONAL.includes(field) ? entry[field] != null : RESERVED.includes(field);
   if (isOwn) return scalars(entry[field]);

@@ -4,12 +4,30 @@
  * @module
  */
 
-import { clockOf, fragment, otherFilters, periodOf } from "./query.js";
+import { clockOf, escapedName, fragment, isLocal, otherFilters, periodOf } from "./query.js";
 import { at, element, escaped, showMessage } from "./text.js";
+
+const MAX_COMPLETIONS = 12;
 
 const form = at("filters");
 const { query: bar, since, until, period, time } = form.elements;
 let current = new URLSearchParams();
+/** The names that complete, as a query spells them. */
+let names = [];
+
+export function completeFields(fields) {
+  // A search without matches has no fields, and is when completion helps most.
+  names = [...new Set([...fields.map(escapedName), ...names.slice(0, 1_000)])];
+}
+
+/** Offers the query with each name that its last word may become, unless that is in quotes. */
+function complete() {
+  const [, before, word] = /^(.*[\s(]-?|-?)([^\s():"]+)$/.exec(bar.value) ?? [];
+  const isName = word && before.split('"').length % 2 === 1 && !/:\s*$/.test(before);
+  const fits = (name) => isName && name.toLowerCase().startsWith(word.toLowerCase());
+  const option = (name) => element("option", "", { value: `${before}${name}:` });
+  at("completions").replaceChildren(...names.filter(fits).slice(0, MAX_COMPLETIONS).map(option));
+}
 
 function chip([name, value]) {
   const rest = [...current].filter((pair) => pair[0] !== name || pair[1] !== value);
@@ -23,6 +41,7 @@ export function showForm(view) {
   current = view;
   [bar.value, bar.ariaInvalid] = [view.get("q") ?? "", null];
   time.value = clockOf(view);
+  at("local").checked = isLocal(view);
   [since.value, until.value] = periodOf(time.value).map((name) => view.get(name) ?? "");
   period.value = since.value;
   if (until.value || period.selectedIndex < 0) period.value = "custom";
@@ -62,6 +81,10 @@ export function showFailure(error) {
   if (isNew && bar.value === text) bar.setSelectionRange(before.length, before.length);
 }
 
+bar.addEventListener("input", complete);
+at("local").addEventListener("change", ({ target }) => {
+  location.hash = fragment(current, { zone: target.checked && "local" });
+});
 period.addEventListener("change", () => {
   if (period.value === "custom") return since.focus();
   [since.value, until.value] = [period.value, ""];
@@ -69,6 +92,6 @@ period.addEventListener("change", () => {
 });
 time.addEventListener("change", () => form.requestSubmit());
 form.addEventListener("reset", () => {
-  current = new URLSearchParams([...current].filter(([name]) => name === "column"));
+  current = new URLSearchParams([...current].filter(([name]) => ["column", "zone"].includes(name)));
   setTimeout(() => form.requestSubmit());
 });

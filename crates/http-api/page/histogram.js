@@ -4,8 +4,8 @@
  * @module
  */
 
-import { clockOf, fragment, periodOf } from "./query.js";
-import { at, count, element, utc } from "./text.js";
+import { clockOf, fragment, isLocal, periodOf } from "./query.js";
+import { at, count, element, wallClock } from "./text.js";
 
 export const BARS = 120;
 const LEAST_BARS = 40;
@@ -31,7 +31,7 @@ export function intervalFor(spanMs, parts) {
 export const spanOf = ({ histogram, interval }) =>
   histogram.length ? histogram.at(-1).startMs - histogram[0].startMs + interval : 0;
 
-const timeText = (ms) => utc(ms).replace(/(\.000)? UTC$/, "");
+const timeText = (ms, local) => wallClock(ms, local).replace(/\.000$/, "");
 
 function duration(ms) {
   const units = Object.entries({ day: DAY, hour: 3_600, minute: 60, second: 1 });
@@ -62,14 +62,16 @@ export function showHistogram(view, counts) {
     return fragment(view, { [since]: timeText(period[0]), [until]: timeText(period[1]) });
   };
   const most = Math.max(...heights);
+  const label = (nth) => timeText(start(nth), isLocal(view));
+  plot.dataset.most = most.toLocaleString("en");
   const bars = heights.map((height, nth) => {
-    const title = `${timeText(start(nth))}: ${count(height, "event")}`;
+    const title = `${label(nth)}: ${count(height, "event")}`;
     const bar = element("span", "", { title });
     bar.style.setProperty("--height", `${height && 4 + (96 * height) / most}%`);
     return bar;
   });
   const scale = `By ${clockOf(view)} time, ${duration(interval)} a bar. Drag to zoom.`;
-  const labels = [timeText(start(0)), scale, timeText(start(heights.length))];
+  const labels = [label(0), scale, label(heights.length)];
   plot.replaceChildren(...bars);
   caption.replaceChildren(...labels.map((text) => element("span", text)));
 }

@@ -38,6 +38,11 @@ export async function searchEntries(query, signal) {
   try {
     return await (await getRelated("v1/entries", query, limited(signal))).json();
   } catch (error) {
+    if (error.problem?.code === "older_nodes" && query.has("sort")) {
+      const unsorted = new URLSearchParams([...query].filter(([name]) => name !== "sort"));
+      const warning = "until the nodes are upgraded, rows are in the order of their records";
+      return { ...(await searchEntries(unsorted, signal)), warning };
+    }
     if (error.problem?.code !== "older_nodes" || query.has("q")) throw error;
     const page = await (await get(`v1/entries?${query}`, limited(signal))).json();
     return { ...page, warning: "nodes of 0.2 match only exact subjects" };

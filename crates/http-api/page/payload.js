@@ -7,6 +7,7 @@
 import { sha256 } from "@noble/hashes/sha2.js";
 import { bytesToHex } from "@noble/hashes/utils.js";
 import { readable } from "./content.js";
+import { showEntry } from "./details.js";
 import { decodeEnvelope } from "./envelope.js";
 import { decodeReceipt } from "./files.js";
 import { fetchEvent, ledger } from "./ledger.js";
@@ -160,6 +161,7 @@ async function showPayload(id, isNewest) {
   at("downloads").replaceChildren(...downloads.filter(Boolean));
   at("entry-hint").hidden = !envelope;
   [at("payload").hidden, at("record").hidden, current] = [false, true, id];
+  showEntry(id, payload, isNewest);
   if (isOrdered) return prove(id, payload, isNewest);
   showResult(at("receipt"), "waits", "No receipt yet", "It exists once the payload is ordered.");
 }

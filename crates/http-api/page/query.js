@@ -1,11 +1,11 @@
 /**
  * The view of a search, as the URL's fragment holds it: the parameters of `GET /v1/entries`, and
- * `time` and `column`, which only the page reads. Only the server parses the query text `q`.
+ * `time`, `zone` and `column`, which only the page reads. Only the server parses the query `q`.
  *
  * @module
  */
 
-const PRESENTATION = ["time", "column"];
+const PRESENTATION = ["time", "zone", "column"];
 /** Counts cut a value at the last character within 512 bytes, so one this long may be a prefix. */
 const CUT_BYTES = 509;
 const PERIODS = { record: ["since", "until"], event: ["eventSince", "eventUntil"] };
@@ -24,11 +24,16 @@ export function fragment(view, changes = {}) {
 export const filtersOf = (view) =>
   new URLSearchParams([...view].filter(([name]) => !PRESENTATION.includes(name)));
 
-/** Whether the period and the histogram go by `record` time or by `event` time. */
+/** Whether the rows, the period and the histogram go by `record` time or by `event` time. */
 export function clockOf(view) {
   if (Object.hasOwn(PERIODS, view.get("time"))) return view.get("time");
   return PERIODS.event.some((name) => view.has(name)) ? "event" : "record";
 }
+
+/** The field of the time by which a view is sorted. */
+export const timeFieldOf = (view) => `${clockOf(view)}Time`;
+
+export const isLocal = (view) => view.get("zone") === "local";
 
 /** The names of the parameters for the start and the end of a clock's period. */
 export const periodOf = (clock) => PERIODS[clock];
@@ -39,9 +44,11 @@ export function otherFilters(view) {
   return [...filtersOf(view)].filter(([name]) => !shown.includes(name));
 }
 
+export const escapedName = (field) => field.replace(/^-|[^\p{L}\p{N}_./@-]/gu, "\\$&");
+
 /** The query for one whole value of a field, or for any value. */
 function term(field, value) {
-  const name = field.replace(/^-|[^\p{L}\p{N}_./@-]/gu, "\\$&");
+  const name = escapedName(field);
   if (value === undefined) return `${name}:*`;
   const mayBeCut = new TextEncoder().encode(value).length >= CUT_BYTES;
   return `${name}:"${value.replace(/["\\]/g, "\\$&")}"${mayBeCut ? "*" : ""}`;
@@ -49,7 +56,7 @@ function term(field, value) {
 
 function narrowed(view, added) {
   const text = view.get("q") ?? "";
-  const terms = /\bOR\b|\|\|/.test(text) ? `(${text})` : text;
+  const terms = /\bOR\b|\|\|/i.test(text) ? `(${text})` : text;
   return fragment(view, { q: text === added ? text : `${terms} ${added}`.trim() });
 }
 

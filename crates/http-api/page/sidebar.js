@@ -5,7 +5,8 @@
  */
 
 import { BUILT_IN, eventFields, valueLink } from "./fields.js";
-import { excluding, fragment, including } from "./query.js";
+import { completeFields } from "./form.js";
+import { excluding, fragment, including, timeFieldOf } from "./query.js";
 import { columnsOf } from "./table.js";
 import { at, element, escaped, showItems } from "./text.js";
 
@@ -14,7 +15,7 @@ const MAX_OPEN = 8;
 const MAX_LISTED = 300;
 const FIRST_VALUES = 5;
 /** These are columns, but have no values to count. */
-const UNCOUNTED = ["eventTime", "event"];
+const UNCOUNTED = ["eventTime", "recordTime", "event"];
 
 /** The open fields, in the order in which they were opened. */
 const open = new Set(BUILT_IN.slice(0, 4));
@@ -30,7 +31,7 @@ function toggleColumn(field) {
   const others = columns.filter((name) => name !== field);
   const isShown = others.length < columns.length;
   if (!isShown) others.splice(others.at(-1) === "event" ? -1 : others.length, 0, field);
-  location.hash = fragment(view, { column: others.length ? others : "recordTime" });
+  location.hash = fragment(view, { column: others.length ? others : timeFieldOf(view) });
 }
 
 function toggleValues(field) {
@@ -117,7 +118,8 @@ function showList() {
     if (!items.has(field)) items.set(field, newItem(field));
     const [item, there] = [items.get(field), at("fields").children[nth] ?? null];
     if (item !== there) at("fields").insertBefore(item, there);
-    item.children[1].checked = columns.includes(field);
+    item.children[1].disabled = field === timeFieldOf(view);
+    item.children[1].checked = item.children[1].disabled || columns.includes(field);
   });
   showValues(counts);
 }
@@ -127,6 +129,7 @@ export function showFields(newView, entries) {
   [view, columns] = [newView, columnsOf(newView, entries)];
   const others = [...new Set([...open, ...columns, ...eventFields(entries)])].sort();
   names = [...new Set([...BUILT_IN, ...UNCOUNTED, ...others])];
+  completeFields([...names.filter((name) => name !== "event"), "message"]);
   showList();
 }
 

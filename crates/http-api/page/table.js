@@ -6,7 +6,8 @@
 
 import { plain, withoutColours } from "./content.js";
 import { BUILT_IN, isTime, valueLink, valuesOf } from "./fields.js";
-import { clockOf, fragment, including } from "./query.js";
+import { highlight } from "./highlight.js";
+import { fragment, including, isLocal, timeFieldOf } from "./query.js";
 import { at, count, element, escaped, fromBase64, showItems, tableRow } from "./text.js";
 
 const PREVIEW = 240;
@@ -14,20 +15,21 @@ const PREVIEW = 240;
 const [WIDEST, TIME_WIDTH, EVENT_WIDTH] = [22, 23, 14];
 /** An event time that differs more from the record's gets a column. */
 const LATE_MS = 60_000;
-const TITLES = { recordTime: "Time (UTC)", eventTime: "Event time", event: "Event" };
+const TITLES = { recordTime: "Time", eventTime: "Event time", event: "Event" };
 
-/** The columns after the record's time. */
+/** The columns after the time by which the rows are sorted. */
 export function columnsOf(view, entries) {
-  if (view.has("column")) return view.getAll("column").filter((name) => name !== "recordTime");
+  const first = timeFieldOf(view);
+  if (view.has("column")) return view.getAll("column").filter((name) => name !== first);
   const isLate = entries.some((entry) => Math.abs(entry.timeMs - entry.eventTimeMs) > LATE_MS);
   const isUseful = (field) =>
     entries.some((entry) => entry[field] && (field !== "target" || entry.target !== entry.subject));
   const fields = ["actor", "action", "subject", "target", "outcome", "topic"].filter(isUseful);
-  if (clockOf(view) === "event") return ["eventTime", ...fields, "event"];
+  if (first === "eventTime") return [...fields, "event"];
   return [...fields, ...(isLate ? ["eventTime"] : []), "event"];
 }
 
-function preview({ data = "", message, contentType, parts, hmacSha256 }) {
+export function preview({ data = "", message, contentType, parts, hmacSha256 }) {
   if (hmacSha256) return "Only a digest is stored";
   if (parts) return `Stored in ${count(parts, "part")}`;
   const text = message ? withoutColours(message) : plain(fromBase64(data), contentType);
@@ -36,7 +38,7 @@ function preview({ data = "", message, contentType, parts, hmacSha256 }) {
 
 function cell(view, entry, field) {
   if (field === "event") return preview(entry);
-  const values = valuesOf(entry, field);
+  const values = valuesOf(entry, field, isLocal(view));
   const isFilter = values.length === 1 && values[0].length <= PREVIEW;
   if (!isFilter || isTime(field) || field === "id") {
     return escaped(values.join(", ").slice(0, PREVIEW));
@@ -49,11 +51,13 @@ function cell(view, entry, field) {
 
 function row(view, entry, columns) {
   const href = fragment(view, { entry: entry.id });
-  const opener = element("a", valuesOf(entry, "recordTime")[0], { href });
+  const [time = "no event time"] = valuesOf(entry, timeFieldOf(view), isLocal(view));
+  const opener = element("a", time, { href });
   const line = tableRow([opener, ...columns.map((field) => cell(view, entry, field))]);
   const isBad = /^(denied|fail|error)/i.test(entry.result ?? entry.outcome);
   columns.forEach((field, nth) => {
-    const { classList } = line.cells[nth + 1];
+    const { classList, dataset } = line.cells[nth + 1];
+    dataset.column = field;
     classList.toggle("bad", isBad && ["outcome", "result"].includes(field));
     classList.toggle("hint", field === "event" || isTime(field));
   });
@@ -81,8 +85,9 @@ const length = (characters, cells) => `calc(${characters} * .57em + ${cells} * 1
 export function showTable(view, entries) {
   const columns = columnsOf(view, entries);
   let total = 0;
-  const headings = ["recordTime", ...columns].map((field) => {
-    const heading = element("th", titleOf(field), { title: titleOf(field) });
+  const headings = [timeFieldOf(view), ...columns].map((field) => {
+    const zone = isTime(field) ? ` (${isLocal(view) ? "local" : "UTC"})` : "";
+    const heading = element("th", titleOf(field) + zone, { title: titleOf(field) });
     const width = widthOf(field, entries);
     if (field !== "event") heading.style.width = length(width, 1);
     total += width;
@@ -94,4 +99,5 @@ export function showTable(view, entries) {
     at("entries"),
     entries.map((entry) => row(view, entry, columns)),
   );
+  highlight("rows", view, at("entries").querySelectorAll("td + td"));
 }

@@ -13,6 +13,9 @@ export const at = (id) => document.getElementById(id);
 export const count = (number, noun) =>
   `${number.toLocaleString("en")} ${noun}${number === 1 ? "" : "s"}`;
 export const utc = (ms) => new Date(ms).toISOString().replace("T", " ").replace("Z", " UTC");
+/** A time without its zone, which is UTC or that of the browser. */
+export const wallClock = (ms, isLocal) =>
+  utc(isLocal ? ms - 60_000 * new Date(ms).getTimezoneOffset() : ms).replace(" UTC", "");
 export const fromBase64 = (text) => Uint8Array.from(atob(text), (char) => char.charCodeAt(0));
 
 /** One line of text, with its hidden characters escaped. */

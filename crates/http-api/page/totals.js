@@ -86,7 +86,7 @@ function show(failure) {
     complete === false && "Records that this server lacks are not counted.",
     unevaluated && `The counts omit ${count(unevaluated, "event")} too costly for a profile.`,
     untimed && `The histogram omits ${count(untimed, "event")} without an event time.`,
-    warning && !at("entries-note").textContent.includes(warning) && `Note: ${warning}.`,
+    warning && !at("entries-warning").textContent.includes(warning) && `Note: ${warning}.`,
   ];
   showMessage("counts-note", notes.filter(Boolean).join(" "));
   at("count-more").hidden = Boolean(running) || !(next || failure);

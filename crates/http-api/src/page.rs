@@ -27,6 +27,8 @@ const FILES: &[(&str, &str, &str)] = &[
     ("/page/totals.js", SCRIPT, include_str!("../page/totals.js")),
     ("/page/downloads.js", SCRIPT, include_str!("../page/downloads.js")),
     ("/page/fields.js", SCRIPT, include_str!("../page/fields.js")),
+    ("/page/details.js", SCRIPT, include_str!("../page/details.js")),
+    ("/page/highlight.js", SCRIPT, include_str!("../page/highlight.js")),
     ("/page/form.js", SCRIPT, include_str!("../page/form.js")),
     ("/page/sidebar.js", SCRIPT, include_str!("../page/sidebar.js")),
     ("/page/table.js", SCRIPT, include_str!("../page/table.js")),
