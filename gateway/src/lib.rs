@@ -9,6 +9,7 @@ mod auth;
 mod history;
 mod kept;
 mod metrics;
+mod named_queries;
 mod probes;
 mod quorum;
 mod run;

@@ -31,6 +31,9 @@ pub struct Metrics {
     not_after: IntGauge,
     log_lines_dropped: IntCounter,
     pub(crate) sender_silent: IntGaugeVec,
+    pub(crate) query_matches: IntCounterVec,
+    pub(crate) query_recent: IntGaugeVec,
+    pub(crate) query_up: IntGaugeVec,
     pub(crate) intake: IntakeMetrics,
     /// Whether clients are served.
     pub(crate) ready: IntGauge,
@@ -99,7 +102,7 @@ impl Metrics {
             &["file"],
         )?;
         // Prometheus sees no increase in a series that begins with 1.
-        for file in ["certificate", "oidc", "pin", "tokens"] {
+        for file in ["certificate", "oidc", "pin", "queries", "tokens"] {
             reload_failures.with_label_values(&[file]).inc_by(0);
         }
         let sender_silent = Opts::new(
@@ -114,7 +117,25 @@ impl Metrics {
         );
         let retiring_token = IntGaugeVec::new(retiring_token, &["client"])?;
         registry.register(Box::new(retiring_token.clone()))?;
+        let by_query = |name: &str, help: &str| {
+            let gauges = IntGaugeVec::new(Opts::new(name, help), &["query"])?;
+            registry.register(Box::new(gauges.clone()))?;
+            Ok::<_, prometheus::Error>(gauges)
+        };
         Ok(Self {
+            query_matches: counters(
+                "cretoai_api_query_matches_total",
+                "Entries that match a named query; every gateway counts all of them",
+                &["query"],
+            )?,
+            query_recent: by_query(
+                "cretoai_api_query_recent_matches",
+                "Entries that match a named query within its window",
+            )?,
+            query_up: by_query(
+                "cretoai_api_query_up",
+                "1 if the count of a named query is current, and its window has no gap",
+            )?,
             sender_silent,
             retiring_token,
             requests: counters(

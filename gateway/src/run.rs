@@ -19,6 +19,7 @@ use crate::{
     history::{HistoryClient, TieredBackend},
     kept::Kept,
     metrics::Metrics,
+    named_queries::{self, NamedQueries, Source},
     probes::{self, Probes},
     quorum::{
         backend::{QuorumBackend, Settings},
@@ -76,7 +77,8 @@ pub struct Arguments {
     #[arg(long, env = "CRETO_PIN_FILE", value_name = "FILE", conflicts_with = "pin")]
     #[arg(help_heading = "Chain and nodes")]
     pub pin_file: Option<PathBuf>,
-    /// A directory, one for each gateway, that keeps the proved epochs across restarts.
+    /// A directory, one for each gateway, that keeps the proved epochs and the counts of named
+    /// queries across restarts.
     #[arg(long, env = "CRETO_STATE_DIR", value_name = "DIR", help_heading = "Chain and nodes")]
     pub state_dir: Option<PathBuf>,
     /// The address of every node, with {name} in place of the validator's name.
@@ -191,6 +193,13 @@ pub struct Arguments {
     #[arg(long, env = "CRETO_RELOAD_INTERVAL_MS", value_name = "MS", default_value_t = 5000,
         value_parser = clap::value_parser!(u64).range(10..=3_600_000))]
     pub reload_interval_ms: u64,
+    /// A file (TOML) of named queries, whose matches become Prometheus metrics. It is reloaded when
+    /// it changes.
+    #[arg(long, env = "CRETO_QUERIES", value_name = "FILE")]
+    pub queries: Option<PathBuf>,
+    /// The content of such a file.
+    #[arg(long, env = "CRETO_QUERIES_TOML", value_name = "TOML", conflicts_with = "queries")]
+    pub queries_toml: Option<String>,
     /// The rules of intake topics.
     #[command(flatten, next_help_heading = "Intake")]
     pub intake: IntakeArguments,
@@ -319,7 +328,7 @@ pub async fn run_until(
         }
         None => PinSource::Fixed(arguments.pin),
     };
-    let store = arguments.state_dir.map(|directory| Store::new(&directory, chain.id));
+    let store = arguments.state_dir.as_ref().map(|directory| Store::new(directory, chain.id));
     let epochs = EpochSync::new(&chain.genesis, addresses, pin, store).context("--state-dir")?;
     let files = arguments.tokens.map(|file| [file].into_iter().chain(arguments.extra_tokens));
     let tokens = files.map(|files| Kept::open("tokens", files.collect(), Tokens::parse));
@@ -403,6 +412,20 @@ pub async fn run_until(
         };
         Backends { reads, writes: live }
     };
+    let inline = arguments.queries_toml.map(|text| named_queries::parse(&[text.into()]));
+    let mut queries =
+        inline.transpose().context("--queries-toml")?.map(Arc::new).map(Source::Fixed);
+    if let Some(file) = arguments.queries {
+        let file = Kept::open("queries", vec![file], named_queries::parse).context("--queries")?;
+        tasks.spawn(Arc::clone(&file).follow(arguments.reload_interval_ms, Arc::clone(&metrics)));
+        queries = Some(Source::File(file));
+    }
+    if let Some(queries) = queries {
+        let state_file = arguments.state_dir.map(|path| path.join(format!("{}.queries", chain.id)));
+        let queries = NamedQueries::open(queries, state_file).context("--state-dir")?;
+        let open = open.clone();
+        tasks.spawn(queries.run(move || open(&Extensions::new()), Arc::clone(&metrics)));
+    }
     let api = api_router(open, arguments.wait_ms, description);
     let api = api.within(move |api, request| guard(Arc::clone(&state), api, request));
     let probes = Arc::new(Probes {

@@ -1,0 +1,132 @@
+//! The count of one named query.
+//!
+//! Invariant: the numbers and the position change together, so each record is counted once.
+
+use super::file::NamedQuery;
+use cretoai_http_api::{ApiError, ReadBackend};
+use cretoai_intake::Rules;
+use cretoai_search::{EventFilter, Goal, Grouping, Scan, Search};
+use serde::{Deserialize, Serialize};
+use std::{collections::BTreeMap, num::NonZeroU64};
+
+/// The entries of one scan, and of one with own profiles, which may be far more costly.
+const BUDGET: u64 = 1 << 16;
+const PROFILE_BUDGET: u64 = 1 << 11;
+/// A window is counted in so many intervals.
+const INTERVALS: u64 = 60;
+/// A query is up while its count was current this recently.
+const MAX_LAG_MS: u64 = 30_000;
+
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct Counter {
+    pub(super) text: String,
+    pub(super) total: u64,
+    /// The first record that is not counted.
+    next: u64,
+    /// The newest record at its start. Those up to there only fill the window.
+    start: u64,
+    /// The matches by the time at which they leave the window.
+    recent: BTreeMap<u64, u64>,
+    /// Until when the window lacks records or events.
+    incomplete_until_ms: u64,
+    /// When it last reached the newest record.
+    #[serde(skip)]
+    current_ms: u64,
+}
+
+impl Counter {
+    /// A counter that starts one window ago.
+    pub(super) async fn start(
+        query: &NamedQuery,
+        ledger: &dyn ReadBackend,
+        newest: u64,
+        now_ms: u64,
+    ) -> Result<Self, ApiError> {
+        let since_ms = now_ms.saturating_sub(query.window_ms);
+        let next = match ledger.first_since(ledger.first()?, since_ms).await {
+            // The first scan notes the gap.
+            Err(error) if error.is_before_first() => 1,
+            found => found?.0,
+        };
+        let (text, recent) = (query.text.clone(), BTreeMap::new());
+        Ok(Self {
+            text,
+            total: 0,
+            next,
+            start: newest,
+            recent,
+            incomplete_until_ms: 0,
+            current_ms: 0,
+        })
+    }
+
+    /// Counts one page of records. Returns whether it has reached `newest`.
+    pub(super) async fn advance(
+        &mut self,
+        query: &NamedQuery,
+        ledger: &dyn ReadBackend,
+        rules: &Rules,
+        newest: u64,
+        now_ms: u64,
+    ) -> Result<bool, ApiError> {
+        self.recent = self.recent.split_off(&now_ms);
+        let first = ledger.first()?.0;
+        if self.next < first {
+            self.note_gap(query, now_ms, "records are pruned");
+            self.next = first;
+        }
+        if self.next <= newest {
+            let is_backfill = self.next <= self.start;
+            let to = if is_backfill { self.start.min(newest) } else { newest };
+            let page = ledger.scan(scan(query, rules, self.next, to)).await?;
+            if page.unreadable.is_some() || page.counts.unevaluated > 0 {
+                self.note_gap(query, now_ms, "records are lost, or a profile exceeded its budget");
+            }
+            let interval_ms = query.window_ms / INTERVALS;
+            for interval in page.counts.histogram {
+                // A match that is counted late, as after an outage, still gets its window.
+                let is_late = !is_backfill && interval.start_ms + interval_ms + MAX_LAG_MS < now_ms;
+                let start_ms =
+                    if is_late { now_ms - now_ms % interval_ms } else { interval.start_ms };
+                *self.recent.entry(start_ms + interval_ms + query.window_ms).or_default() +=
+                    interval.count;
+            }
+            self.total += if is_backfill { 0 } else { page.counts.total };
+            // The page of a count ends with a whole record.
+            self.next = page.next.map_or(to, |cursor| cursor.sequence) + 1;
+        }
+        if self.next > newest {
+            self.current_ms = now_ms;
+        }
+        Ok(self.next > newest)
+    }
+
+    fn note_gap(&mut self, query: &NamedQuery, now_ms: u64, reason: &str) {
+        tracing::warn!(query = query.name, from = self.next, reason, "a named query has a gap");
+        self.incomplete_until_ms = now_ms + query.window_ms;
+    }
+
+    pub(super) fn recent(&self, now_ms: u64) -> u64 {
+        self.recent.range(now_ms..).map(|(_, count)| count).sum()
+    }
+
+    pub(super) const fn is_up(&self, now_ms: u64) -> bool {
+        now_ms <= self.current_ms + MAX_LAG_MS && now_ms >= self.incomplete_until_ms
+    }
+}
+
+fn scan(query: &NamedQuery, rules: &Rules, from: u64, to: u64) -> Scan {
+    let event = EventFilter {
+        query: Some(query.query.clone()),
+        rules: rules.fields.to_vec(),
+        profiles: rules.profiles.to_vec(),
+        ..EventFilter::default()
+    };
+    let interval_ms = NonZeroU64::new(query.window_ms / INTERVALS);
+    Scan {
+        budget: if event.profiles.is_empty() { BUDGET } else { PROFILE_BUDGET },
+        search: Search { event, from, to, limit: 1, ..Search::default() },
+        goal: Goal::Counts(Grouping { interval_ms, ..Grouping::default() }),
+    }
+}
