@@ -125,6 +125,12 @@ applications: ## gunicorn with the spool, and slog with the Collector, while the
 import: ## an import of a million events, killed 20 times; its rate and memory
 	@scripts/build/binaries && scripts/long/import
 
+log-lives: ## 500 seeded lives of an imported log
+	@CRETO_SEEDS=500 scripts/cargo test -p cretoai-cli --test it each_event_of_a_log
+
+opensearch: ## 2,000 generated queries, compared with a real OpenSearch
+	@$(TEST_BINARIES) && scripts/long/opensearch
+
 shippers: applications ## kube-apiserver, OTel, MinIO and syslog-ng write to the intake while the quorum is lost
 	@$(TEST_BINARIES) && scripts/long/shippers
 

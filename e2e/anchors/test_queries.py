@@ -3,11 +3,15 @@
 import csv
 import io
 import json
+import tomllib
 from collections import Counter
 from pathlib import Path
 
+import pytest
 from conftest import GATEWAY, HOST, get
-from harness import request, wait_for
+from cretoai import Client, IncompleteResult
+from derived_fields import samples
+from harness import ROOT, request, wait_for
 
 EVENTS = [
     {"user": f"user{n % 3}", "action": "get", "status": 403 if n % 4 else 200, "n": n}
@@ -40,6 +44,9 @@ def test_queries_counts_and_exports_agree_with_the_events(lab):
     denied = [event for event in EVENTS if event["status"] == 403]
     assert numbers("actor:* NOT outcome:200") == [event["n"] for event in denied]
 
+    timeline = sorted(range(len(EVENTS)), key=lambda n: EVENTS[n]["time"])
+    assert numbers("--topic=app", "--by-event-time") == timeline
+
     grouping = "--by=actor", "--by=n", "--top=3", "--interval=1d", "--event-time"
     counted = lab.attempt(*cli, "-ojson", "count", "status:>=400", *grouping)
     assert "no entry has the field status in these topics: os" in counted.stderr
@@ -58,9 +65,92 @@ def test_queries_counts_and_exports_agree_with_the_events(lab):
     rows = list(csv.reader(io.StringIO(exported.removeprefix("\ufeff"))))
     assert (len(rows), rows[0], rows[8]) == (2101, ["actor", "note"], ["user1", "'=1+1"])
 
-    refused = lab.attempt(*cli, "search", "a not b", *table)
+    refused = lab.attempt(*cli, "search", "a ~ b", *table)
     assert (refused.returncode, refused.stdout) == (1, "")
-    assert "  a not b\n    ^" in refused.stderr
-    problem = request("GET", f"{GATEWAY}/v1/counts?q=a+not+b", {}).json()
+    assert "  a ~ b\n    ^" in refused.stderr
+    problem = request("GET", f"{GATEWAY}/v1/counts?q=a+~+b", {}).json()
     assert (problem["field"], problem["position"]) == ("q", 2)
     assert "panic" not in Path("gateway.log").read_text()
+
+
+NODE = f"http://{HOST}:8080"
+
+
+@pytest.fixture
+def client(lab):
+    lab.init()
+    lab.start_node(0)
+    wait_for("the node", lambda: bool(get(f"http://{HOST}:9090/ready")))
+    with Client(NODE) as client:
+        yield client
+
+
+def ingest(topic, lines):
+    url, headers = f"{NODE}/v1/intake/{topic}", {"Content-Type": "text/plain"}
+    assert request("POST", url, headers, "\n".join(lines)).status == 200
+
+
+def test_timeline_continues_at_any_cursor_and_ends_with_untimed_events(client):
+    times = {n: 1_700_000_000 + n * 7 % 10 for n in range(30) if n % 8}
+    for n in range(30):
+        # Together they overfill a page, and one is stored in parts.
+        padding = "x" * (150_000 if n == 3 else 70_000)
+        ingest("app", [json.dumps({"user": n, "time": times.get(n), "padding": padding})])
+    ingest("other", ["secret"])
+    for is_reversed in (False, True):
+        expected = sorted(times, key=lambda n: (times[n], n), reverse=is_reversed)
+        expected += sorted(range(0, 30, 8), reverse=is_reversed)
+        order = {"topic": "app", "sort": "eventTime", "newest_first": is_reversed}
+        entries = list(client.search(**order))
+        assert [int(entry.actor) for entry in entries] == expected
+        for nth in (20, 25, 27):
+            rest = b"".join(client.export(**order, cursor=entries[nth].cursor, columns="user"))
+            assert [json.loads(line)["user"] for line in rest.splitlines()] == expected[nth + 1 :]
+
+    def resumed(cursor):
+        return request("GET", f"{NODE}/v1/entries?topic=app&sort=eventTime&cursor={cursor}", {})
+
+    # A pass that ran out of time after event 15, and had kept event 10 as one of two.
+    at = {int(entry.actor): entry.cursor for entry in entries}
+    page = resumed(f"t_{at[15]}_2_{times[10]}000-{at[10]}").json()
+    assert [entry["actor"] for entry in page["entries"]] == ["10", "20"]
+    [other] = client.search(topic="other")
+    for forged in (other.cursor, f"t__1_0-{other.cursor}", "t__0", "t__1_0-0-0", "tx"):
+        assert resumed(forged).status == 400, forged
+
+
+@pytest.mark.filterwarnings("error::cretoai.IncompleteResult")
+def test_value_outside_its_field_is_reported(lab, client):
+    ingest("app", ['{"user":"ada","action":"drop","database":"orders"}'])
+    for filters in ({"query": "target:orders"}, {"target": "orders"}, {"actor": "orders"}):
+        with pytest.warns(IncompleteResult, match="but not as its"):
+            assert client.count(**filters).total == 0
+    with pytest.warns(IncompleteResult, match="in another case"):
+        assert b"".join(client.export(query="database:Orders")) == b""
+    for query in ("actor:ada", "NOT target:orders", "target:orders action:get", "target:database"):
+        client.count(query=query)
+    assert "not as its" in lab.attempt("cretoai", "-s", NODE, "search", "target:orders").stderr
+
+
+@pytest.mark.filterwarnings("ignore::cretoai.LackingField")
+def test_documented_query_finds_the_failed_sign_ins_of_each_source(client):
+    named = tomllib.loads((ROOT / "config/samples/queries/queries.toml").read_text())["query"]
+    [query] = (one["q"] for one in named if one["name"] == "failed-sign-ins")
+    assert query in (ROOT / "docs/reference/profiles.md").read_text()
+    ingest("samples", samples())
+    found = Counter(entry.profile for entry in client.search(query=query))
+    once = "gcp entra microsoft-365 google-workspace github gitlab vault ecs".split()
+    twice = "windows auditd pgaudit keycloak ocsf".split()
+    assert found == Counter(once + 2 * twice) + Counter(cloudtrail=3, okta=3, sshd=4)
+
+
+def test_second_machine_imports_only_what_the_ledger_lacks(lab, client):
+    command = "cretoai", "-s", NODE, "import", "--topic=app", "app.log"
+    Path("app.log").write_bytes(b"a \r\nb\n")
+    lab.run(*command)
+    assert "already has an import of it" in lab.attempt(*command).stderr
+    Path("app.log").write_bytes(b"c\nb\nb\na \r\n")
+    assert "already has its event 2" in lab.attempt(*command).stderr
+    lab.run(*command, "--skip-stored")
+    stored = client.search(query="NOT action:creto.import")
+    assert [entry.event.strip() for entry in stored] == ["a", "b", "c", "b"]
