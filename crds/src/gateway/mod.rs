@@ -61,6 +61,11 @@ pub struct Gateway {
     /// Rules of the topics that log shippers write to.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub intake: Option<Intake>,
+    /// Named queries in TOML, whose matches become Prometheus metrics. A gateway does not start
+    /// with an invalid one. Gateways before 0.5 ignore them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 32768))]
+    pub queries: Option<String>,
     /// Log every API request with its caller, URI and status. The default is false.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub access_log: Option<bool>,

@@ -30,6 +30,7 @@ pub(super) fn variables(gateway: &Gateway) -> Vec<EnvVar> {
         ("CRETO_INTAKE_EXPECTED_INTERVALS", intervals.collect::<Vec<_>>().join("\n")),
         // The kubelet expands `$(NAME)` and `$$`, which patterns may contain.
         ("CRETO_INTAKE_PROFILES", profiles.unwrap_or_default().replace('$', "$$")),
+        ("CRETO_QUERIES_TOML", gateway.queries.as_deref().unwrap_or_default().replace('$', "$$")),
     ];
     let literal = |(name, value): (&str, String)| {
         (!value.is_empty()).then(|| EnvVar {
@@ -89,6 +90,12 @@ mod tests {
         let api = json!({ "intake": { "profiles": "patterns: 'a$(b)$$'" } });
         let value = "patterns: 'a$$(b)$$$$'";
         assert_eq!(of(api), json!([{ "name": "CRETO_INTAKE_PROFILES", "value": value }]));
+    }
+
+    #[test]
+    fn queries_are_escaped_for_the_kubelet() {
+        let expected = json!([{ "name": "CRETO_QUERIES_TOML", "value": "q = 'actor:DC1$$'" }]);
+        assert_eq!(of(json!({ "queries": "q = 'actor:DC1$'" })), expected);
     }
 
     #[test]

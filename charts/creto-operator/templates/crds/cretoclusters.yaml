@@ -827,6 +827,13 @@ spec:
                       rule: >-
                         has(self.saltSecretRef) || !has(self.topics) || self.topics.all(topic,
                         !has(topic.digestOnly) || !topic.digestOnly)
+                  queries:
+                    description: |-
+                      Named queries in TOML, whose matches become Prometheus metrics. A gateway does not start
+                      with an invalid one. Gateways before 0.5 ignore them.
+                    maxLength: 32768
+                    nullable: true
+                    type: string
                   replicas:
                     default: 2
                     description: Number of pods. With two, one may be unavailable at any time.
