@@ -1,7 +1,7 @@
 //! The query language: the subset of Lucene and KQL that `docs/reference/queries.md` describes.
 
-mod outline;
 mod number;
+mod outline;
 mod parse;
 mod token;
 mod value;
