@@ -47,12 +47,25 @@ impl Archiver {
         loop {
             let interval = if self.state().inventory.error.is_some() { 1 } else { INTERVAL_LAGS };
             timeout(self.max_lag * interval, self.needs_inventory.notified()).await.unwrap_or(());
+            self.check_base().await;
             self.take_inventory().await;
             // Validators with full disks log nothing, so the acceptance does not wait for this.
             let failure = self.log_losses().await.err();
             let warning = failure.map(|error| format!("an accepted loss is not logged: {error:#}"));
             warning.iter().for_each(|warning| warn!("{warning}"));
             self.state().loss_warning = warning;
+        }
+    }
+
+    /// Withdraws the watermark if its backup is not intact. The inventory may follow another one.
+    async fn check_base(&self) {
+        let id = self.state().timeline.as_ref().map(|timeline| timeline.id.clone());
+        let Some(id) = id else { return };
+        let checked =
+            async { self.repository.check_present(&self.repository.manifest(&id).await?).await };
+        if let Err(error) = checked.await {
+            info!(%error, "opening the newest backup again");
+            self.state().base = None;
         }
     }
 

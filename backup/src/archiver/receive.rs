@@ -63,7 +63,7 @@ impl Archiver {
 
     async fn receive_once(&self, source: &Repository, settle: Duration) -> Result<()> {
         if self.state().reception.awaits_anchor_logs {
-            let inventory = Inventory::open(source).await?;
+            let inventory = Inventory::open_source(source).await?;
             inventory.record_start_in(&self.repository).await?;
             copy_settled_anchor_logs(&inventory, &self.repository, settle).await?;
             self.state().reception.awaits_anchor_logs = false;

@@ -80,8 +80,15 @@ impl Simulation {
                 self.shared.lock().violate((Invariant::Heals, actor, cause), detail);
                 break;
             }
-            let may_have_hole = self.victim.is_some() || self.shared.lock().has_directories;
-            if day == 2 && may_have_hole && self.shared.lock().earlier.is_some() {
+            let may_be_incomplete = self.victim.is_some()
+                || self.shared.with(|world| {
+                    let markers = format!("{}/verified/", world.ledger.chain_id);
+                    world.has_directories
+                        || world.earlier.is_some_and(|earlier| {
+                            world.buckets[earlier].listed(&markers).next().is_none()
+                        })
+                });
+            if day == 2 && may_be_incomplete && self.shared.lock().earlier.is_some() {
                 self.abandon_earlier_destination();
             }
             if cause == Cause::Orphan {

@@ -78,6 +78,7 @@ impl Simulation {
     fn register(&self, actor: Actor, command: &str, launch: &Launch) -> (Process, Repository) {
         let process = self.scheduler.register(actor, launch.trigger);
         process.log(format_args!("starts: {command}, with keys {:?}", launch.keys));
+        self.shared.lock().programs[process.id].has_all_keys = launch.keys == self.keys;
         let destination = self.shared.lock().destination;
         let repository = repository(&process, destination, &launch.keys);
         (process, repository)

@@ -42,6 +42,7 @@ pub struct Trigger {
 pub struct Program {
     pub actor: Actor,
     pub trigger: Option<Trigger>,
+    pub has_all_keys: bool,
     pub started: u64,
     /// The tick at which its current job or merge began to look at the bucket.
     pub job_started: u64,
@@ -149,6 +150,7 @@ impl Scheduler {
         world.programs.push(Program {
             actor,
             trigger,
+            has_all_keys: true,
             started: tick,
             job_started: tick,
             listed: tick,

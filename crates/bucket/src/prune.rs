@@ -386,6 +386,7 @@ mod tests {
     #![allow(clippy::unwrap_used)]
 
     use super::*;
+    use crate::manifest::Manifest;
     use crate::manifest::{Object, Segment, Summary, VERSION};
     use cretoai_types::Hash;
     use object_store::memory::InMemory;
@@ -530,11 +531,10 @@ mod tests {
             let id = bucket.publish(&manifest).await.unwrap();
             bucket.mark_verified(&id).await.unwrap();
         }
-        let (mut pruned, now) = (Pruned::default(), Timestamp::now());
+        let now = Timestamp::now();
         let retention = Retention { count: Some(1), max_age: None };
-        remove(&bucket, retention, None, Tracked::default(), now + DAY * 2, &mut pruned)
-            .await
-            .unwrap();
+        let pruned = prune_at(&bucket, retention, None, Tracked::default(), now + DAY * 2).await;
+        assert_eq!(pruned.failure, None);
         assert_eq!((pruned.backups.len(), pruned.objects), (1, 2));
         let left = bucket.objects().await.unwrap();
         assert_eq!(left.len(), 3, "with the certificates");
@@ -566,8 +566,9 @@ mod tests {
         bucket.note(&manifest(1, object)).await.unwrap();
         let retention = Retention { count: None, max_age: None };
         for (days, objects) in [(5, 0), (7, 1)] {
-            let (mut pruned, now) = (Pruned::default(), Timestamp::now() + DAY * days);
-            remove(&bucket, retention, None, Tracked::default(), now, &mut pruned).await.unwrap();
+            let now = Timestamp::now() + DAY * days;
+            let pruned = prune_at(&bucket, retention, None, Tracked::default(), now).await;
+            assert_eq!(pruned.failure, None);
             assert_eq!(pruned.objects, objects, "after {days} days");
         }
         assert!(bucket.notes().await.unwrap().is_empty());

@@ -17,6 +17,8 @@ pub struct Checked {
     marks: u64,
     /// The damaged objects that it has read itself.
     met: Vec<String>,
+    /// Whether the action requires a read, which no damage escapes.
+    must_read: bool,
 }
 
 impl Checked {
@@ -28,7 +30,7 @@ impl Checked {
                 && object.was_read
                 && damage.shown.is_none_or(|shown| shown > self.marks)
                 && self.met.iter().all(|met| met != path);
-            damage.tick > self.objects || is_hidden
+            damage.tick > self.objects || (is_hidden && !self.must_read)
         })
     }
 }
@@ -39,7 +41,7 @@ impl World {
         // The archiver's tasks run side by side, and tell each other by marks.
         let met = program.met.iter().filter(|_| program.actor != Actor::Archiver);
         let met = met.map(|(_, path, _)| path.clone()).collect();
-        Checked { objects, marks: program.marks_listed.max(objects), met }
+        Checked { objects, marks: program.marks_listed.max(objects), met, must_read: false }
     }
 
     /// The check that precedes a watermark which `program` sends now.
@@ -90,11 +92,9 @@ impl World {
         let is_copy = object.is_intact() && archive.contains(&bucket);
         let Some(records) = object.contents.records().filter(|_| is_copy) else { return };
         let records = records.clone().filter(|sequence| !self.is_kept_by_a_node(*sequence));
-        if let Some((sequence, cause)) = self.given_up(
-            records,
-            &archive,
-            &self.checked_at(program, self.programs[program].job_started),
-        ) {
+        let Program { job_started, has_all_keys, .. } = self.programs[program];
+        let checked = Checked { must_read: has_all_keys, ..self.checked_at(program, job_started) };
+        if let Some((sequence, cause)) = self.given_up(records, &archive, &checked) {
             let is_own = split(path).0 == self.ledger.chain_id.to_string();
             let actor = if is_own { Actor::Prune } else { Actor::Expiry };
             let detail = format!("{path} had the last intact copy of record {sequence}");

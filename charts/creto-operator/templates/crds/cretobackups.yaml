@@ -82,6 +82,17 @@ spec:
             description: The observed state of a backup.
             nullable: true
             properties:
+              archiveComplete:
+                description: >-
+                  Whether that archive held the whole ledger, so that it may replace an earlier
+                  destination.
+                nullable: true
+                type: boolean
+              archiveIds:
+                description: IDs by which the nodes recognize the archive that holds the backup.
+                items:
+                  type: string
+                type: array
               blockedSince:
                 description: Time since which the backup cannot proceed. `message` has the cause.
                 format: date-time

@@ -248,7 +248,7 @@ pub(super) async fn copy_with(
     to: &Repository,
     plaintext: Plaintext,
 ) -> Result<(Copied, Inventory), BackupError> {
-    let inventory = Inventory::open(from).await?.recheck().await?;
+    let inventory = Inventory::open_source(from).await?.recheck().await?;
     let (head, chains) = (&inventory.head, inventory.chain_ids());
     let present = anchor_paths(to, &chains).await?.into_iter().collect();
     let mut transfer = Transfer { from, to, present };

@@ -93,6 +93,20 @@ impl Inventory {
         }
     }
 
+    /// As [`Self::open`], for the earlier destination of a copy.
+    ///
+    /// # Errors
+    /// The same. One for a chain without a backup names the way to its ancestor's.
+    pub async fn open_source(repository: &Repository) -> Result<Self, BackupError> {
+        Self::open(repository).await.map_err(|error| match error {
+            BackupError::Settings(why) => BackupError::Settings(format!(
+                "if this chain was restored and never backed up there, run `cretoai-backup copy` \
+                 with its ancestor's --chain-id, and abandon that destination; {why}"
+            )),
+            other => other,
+        })
+    }
+
     async fn open_once(repository: &Repository) -> Result<Self, BackupError> {
         let (id, _) = select(repository, &repository.backups().await?).await?;
         let Timeline { manifest, lineage, .. } =
