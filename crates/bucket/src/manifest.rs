@@ -459,9 +459,9 @@ mod tests {
         assert!(Manifest::read(&id, &manifest.encode()).unwrap_err().contains("id"));
         manifest.lineage.bytes = MAX_OBJECT + 1;
         assert!(Manifest::read(&manifest.id(), &manifest.encode()).unwrap_err().contains("large"));
-        manifest.version = 3;
+        manifest.version = 4;
         assert!(
-            Manifest::read(&manifest.id(), &manifest.encode()).unwrap_err().contains("version 3")
+            Manifest::read(&manifest.id(), &manifest.encode()).unwrap_err().contains("version 4")
         );
     }
 }

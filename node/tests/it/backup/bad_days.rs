@@ -67,7 +67,9 @@ async fn whatever_breaks_off_leaves_nothing_that_looks_like_a_backup() {
     // Halves of objects arrive as if they were whole.
     let read = through.repository(chain.id).unwrap();
     proxy.always("GET", Some(Fault::Half));
-    let damaged = verify(&read, &made.id, None).await.unwrap_err();
+    // The listing that would find the manifest's second copy is cut too.
+    verify(&read, &made.id, None).await.unwrap_err();
+    let damaged = read.get(&good.manifest(&made.id).await.unwrap().lineage).await.unwrap_err();
     assert!(matches!(damaged, BackupError::Damaged { .. }), "{damaged}");
     proxy.always("GET", None);
     proxy.next(&[Fault::Half, Fault::Half]);
