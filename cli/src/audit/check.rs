@@ -42,6 +42,9 @@ impl Options {
         exports: &mut Exports<'_>,
         notes: &mut Vec<String>,
     ) -> Result<Vec<Audit>> {
+        notes.extend(
+            own.ignored.iter().map(|name| format!("ignored: the directory's {}", quoted(name))),
+        );
         own.check_conflict(&self.directory)?;
         let (mut bundle, mut evidence) = (Bundle::open(&self.bundle)?, Evidence::new(unix_ms()));
         for origin in &own.settings.origins {
@@ -49,7 +52,7 @@ impl Options {
             evidence.warnings.extend(origin.warning()?);
         }
         let witnessed = bundle.anchors(&own, notes)?;
-        let Directory { settings, genesis, policies, anchors, test_events, ignored, .. } = own;
+        let Directory { settings, genesis, policies, anchors, test_events, .. } = own;
         (evidence.anchors, evidence.are_anchors_kept) = (anchors, true);
         evidence.anchors.extend(witnessed);
         evidence.expects_witnesses = !policies.is_empty();
@@ -64,9 +67,6 @@ impl Options {
         let used = settings.topics.iter().filter_map(|topic| Some(&extracts.get(topic)?.0));
         let unused = bundle.ignored(&used.collect::<Vec<_>>());
         notes.extend(unused.iter().map(|name| format!("ignored: {}", label(name))));
-        notes.extend(
-            ignored.iter().map(|name| format!("ignored: the directory's {}", quoted(name))),
-        );
         for event in test_events.iter().filter(|event| !settings.topics.contains(&event.topic)) {
             notes.push(format!("ignored: test event {} of another topic", quoted(&event.text)));
         }

@@ -34,6 +34,7 @@ def test_strict_check_needs_witnessed_anchors_that_span_the_period(
     monkeypatch.chdir(BUNDLES)
     codes = {"witnesses": 0, "monitors-in-turn": 0, "policy-without-anchors": 3, "log-cut": 3}
     codes |= {"origins-overlap": 0, "origin-undated": 3, "test-event-late": 3}
+    codes |= {"test-event-early": 3}
     assert {name: run(name, "--strict")[0] for name in codes} == codes
 
 

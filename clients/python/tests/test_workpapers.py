@@ -62,6 +62,7 @@ def test_report_reconciles_with_its_files(check, name: str, tmp_path: Path) -> N
     assert {file["name"]: file["sha256"] for file in report["outputs"]} == tables
     assert bool(tables) == (INDEX[name]["code"] != 1)
     inputs = [Path(f"{name}.zip"), *filter(Path.is_file, Path(name).rglob("*"))]
+    inputs = [path for path in inputs if path != Path("kept-conflict/notes.txt")]  # It is ignored.
     assert sorted(file["sha256"] for file in report["inputs"]) == sorted(map(digest, inputs))
 
     for topic in report["topics"]:

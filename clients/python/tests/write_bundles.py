@@ -84,7 +84,8 @@ def main() -> None:
     case("no-anchors", 3, "audit: unanchored", {})
     fork = monitored(base.add(31, event("hidden")).seen(32))
     case("conflict-in-one", 1, "conflict with b.anchors", whole | {"b.anchors": fork})
-    case("kept-conflict", 1, "kept the proofs", whole | {"b.anchors.conflict/served.record": "x"})
+    kept = {"b.anchors.conflict/served.record": "x", "notes.txt": "x"}
+    case("kept-conflict", 1, "kept the proofs", whole | kept)
     backdated = Fork(chain).add(0.5).add(0.6, event("hidden"))
     shown = {"b.anchors": monitored([*steady[:5], (32, backdated.newest())])}
     case("backdated-fork-in-one", 3, "audit: late", whole | shown)
@@ -171,7 +172,7 @@ def main() -> None:
     case("not-a-zip", 1, "not a ZIP file", whole, true.file())
     case("cut-short", 1, "cut short", whole, bundle(honest)[:-30])
     repacked = {"march/1.extract": true.file(), "__MACOSX/march/._1.extract": b"x", "a.txt": b""}
-    case("repacked", 0, "ignored: the bundle's \"a.txt\"", whole, bundle(repacked, ZIP_STORED))
+    case("repacked", 0, 'ignored: the bundle\'s "a.txt"', whole, bundle(repacked, ZIP_STORED))
     case("bzip2", 1, "compress", whole, bundle(honest, ZIP_BZIP2))
     packed, stored = bundle(honest), bundle(honest, ZIP_STORED)
     twice = bundle(honest | {"2.extract": true.file()}).replace(b"2.extract", b"1.extract")
@@ -186,7 +187,7 @@ def main() -> None:
     strays = whole | {"test-events.jsonl.txt": "x", "b/b.anchors": fork, "a.anchors.lock": "x"}
     strays["test-events.jsonl"] = '{"topic": "Audit", "text": "probe-7f3a", "timeMs": 1}'
     extra = bundle(honest | {"2.extract": true.file(topic="other"), "Pr\u00fcfung.csv": b"x"})
-    case("ignored-files", 0, "ignored: the directory's \"b\"", strays, extra + bytes(512))
+    case("ignored-files", 0, 'ignored: the directory\'s "b"', strays, extra + bytes(512))
     case("blank-lines", 1, "blank or short lines", policy, logged(log + "\n" * 1000))
     case("oversized-anchors", 1, "the period allows", policy, logged(log + " " * (18 << 20)))
 
@@ -218,6 +219,10 @@ def main() -> None:
     case("test-event-at-the-end", 0, "may be stored after", probe("probe-0000", 59))
     case("test-event-outside", 0, "outside the period", probe("probe-0000", 5))
     case("test-event-late", 0, "stored 31 min later, which exceeds", probe("logout", 14))
+    case("test-event-early", 0, "stored 25 min earlier, which exceeds", probe("probe-7f3a", 40))
+    # This text is in the entries of the minutes 15 and 45.
+    case("test-event-repeated", 0, "stored 20 min later", probe("log", 25), maxDelayMs=540_000)
+    case("test-event-noted-after", 0, "stored 10 min earlier\n", probe("log", 25))
     wide = "Z\u00fcrich-0008".encode("utf-16-le")
     spellings = {
         "REF/77/0001": rb'{"ref":"REF\/77\/0001"}',

@@ -76,7 +76,7 @@ const EVIDENCE = ["pin", "epochs", "earlier", "restored", "nowMs"];
  */
 
 /**
- * What became of a test event: `found`, `late`, `missing`, `pending` or `outside`.
+ * What became of a test event: `found`, `early`, `late`, `missing`, `pending` or `outside`.
  *
  * @typedef {TestEvent & { status: string, delayMs: number | null, message: string }} TestResult
  */
@@ -215,13 +215,15 @@ function* timeWarnings(timeMs, isChecked, nowMs = Date.now()) {
  * @returns {TestResult[]}
  */
 function judgeTestEvents({ testEvents, start, end }, maxDelayMs) {
-  return testEvents.map(({ text, timeMs, delayMs }) => {
+  return testEvents.map(({ text, timeMs, earlierMs, laterMs }) => {
+    const isEarlier = earlierMs <= Math.min(laterMs, maxDelayMs) || laterMs === Infinity;
+    const delayMs = isEarlier ? -earlierMs : laterMs;
     const isStored = Number.isFinite(delayMs);
     let [status, fate] = ["missing", "is in no entry"];
     if (timeMs < start || timeMs >= end) {
       [status, fate] = ["outside", "does not count: it is outside the period"];
     } else if (isStored) {
-      status = delayMs > maxDelayMs ? "late" : "found";
+      status = Math.abs(delayMs) <= maxDelayMs ? "found" : isEarlier ? "early" : "late";
       fate = `was stored ${span(Math.abs(delayMs))} ${delayMs < 0 ? "earlier" : "later"}`;
     } else if (end - timeMs <= maxDelayMs) {
       [status, fate] = ["pending", "does not count: it may be stored after the period"];
@@ -311,13 +313,14 @@ export function judge(scan, files, { maxDelayMs, nowMs, notes, warnings, isKept 
     }
   }
   const testEvents = judgeTestEvents(scan, maxDelayMs);
-  const due = testEvents.filter(({ status }) => ["found", "late", "missing"].includes(status));
+  const due = testEvents.filter(({ status }) => !["outside", "pending"].includes(status));
   const missing = due.filter(({ status }) => status === "missing");
   if (due.length > 0) {
     notes.push(`test events found: ${due.length - missing.length} of ${due.length}`);
   }
   for (const { status, message } of testEvents) {
-    if (status === "late") warnings.push(`${message}, which exceeds the maximum delay`);
+    const isUntimely = status === "early" || status === "late";
+    if (isUntimely) warnings.push(`${message}, which exceeds the maximum delay`);
     else if (status !== "missing") notes.push(message);
   }
   if (scan.start < scan.beganMs) {

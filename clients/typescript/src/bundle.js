@@ -264,6 +264,7 @@ export function progressOf(directory, file, onProgress) {
  * @returns {Promise<BundleAudit>}
  */
 export async function judgeBundle(own, file, notes, { nowMs, onEntry, onRead }) {
+  notes.push(...own.ignored.map((name) => `ignored: the directory's ${quoted(name)}`));
   if (own.conflict) throw Conflict.kept(own.conflict);
   const { topics, genesis, policies, maxDelayMs, events } = own;
   const [[policy], files] = [policies, [...own.anchors]];
@@ -298,7 +299,6 @@ export async function judgeBundle(own, file, notes, { nowMs, onEntry, onRead }) 
   used.push(...bundle.members(".genesis"));
   const unused = bundle.all.filter((member) => !used.includes(member) && !/\/$/.test(member.name));
   notes.push(...unused.map((member) => `ignored: ${label(member)}`));
-  notes.push(...own.ignored.map((name) => `ignored: the directory's ${quoted(name)}`));
   for (const { text } of events.filter(({ topic }) => !topics.includes(topic))) {
     notes.push(`ignored: test event ${quoted(text)} of another topic`);
   }

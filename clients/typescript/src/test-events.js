@@ -46,9 +46,9 @@ function decodings({ contentType = "", data }) {
 export class TestSearch {
   /** @param {{ text: string, timeMs: number }[]} events */
   constructor(events) {
-    /** `delayMs` leads to the matching entry that is nearest in time, and is infinite if none. */
+    /** The distances to the nearest earlier and later match, which are infinite if none. */
     this.events = events.map(({ text, timeMs }) => {
-      return { text, timeMs, folded: folded(text), delayMs: Infinity };
+      return { text, timeMs, folded: folded(text), earlierMs: Infinity, laterMs: Infinity };
     });
   }
 
@@ -57,10 +57,11 @@ export class TestSearch {
     let texts;
     for (const event of this.events) {
       const delayMs = entry.timeMs - event.timeMs;
-      if (Math.abs(delayMs) >= Math.abs(event.delayMs)) continue;
+      const side = delayMs < 0 ? "earlierMs" : "laterMs";
+      if (Math.abs(delayMs) >= event[side]) continue;
       const { subject = "", attributes = {} } = entry;
       texts ??= [...decodings(entry), subject, ...Object.values(attributes)].map(folded);
-      if (texts.some((text) => text.includes(event.folded))) event.delayMs = delayMs;
+      if (texts.some((text) => text.includes(event.folded))) event[side] = Math.abs(delayMs);
     }
   }
 }

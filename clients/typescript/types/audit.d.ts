@@ -133,7 +133,7 @@ export type Audit = {
     report: string;
 };
 /**
- * What became of a test event: `found`, `late`, `missing`, `pending` or `outside`.
+ * What became of a test event: `found`, `early`, `late`, `missing`, `pending` or `outside`.
  */
 export type TestResult = TestEvent & {
     status: string;

@@ -26,7 +26,8 @@ export function scanExtract(source: Source, genesis: Chain, wanted: Set<bigint>,
         text: string;
         timeMs: number;
         folded: string;
-        delayMs: number;
+        earlierMs: number;
+        laterMs: number;
     }[];
     /**
      * As `History.relate`, which does not know the hash before the first record.

@@ -65,7 +65,8 @@ export class Comparison {
             text: string;
             timeMs: number;
             folded: string;
-            delayMs: number;
+            earlierMs: number;
+            laterMs: number;
         }[];
         relate(anchor: Anchor): "lost" | "foreign" | "conflict" | "outside" | "same";
         withheld: number;

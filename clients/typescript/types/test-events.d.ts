@@ -4,12 +4,13 @@ export class TestSearch {
         text: string;
         timeMs: number;
     }[]);
-    /** `delayMs` leads to the matching entry that is nearest in time, and is infinite if none. */
+    /** The distances to the nearest earlier and later match, which are infinite if none. */
     events: {
         text: string;
         timeMs: number;
         folded: string;
-        delayMs: number;
+        earlierMs: number;
+        laterMs: number;
     }[];
     /** @param {Entry} entry */
     add(entry: Entry): void;

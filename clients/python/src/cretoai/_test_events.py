@@ -45,17 +45,25 @@ def decodings(entry: Entry) -> list[str]:
 class TestSearch:
     def __init__(self, events: Sequence[tuple[str, int]]) -> None:
         self._sought = [(folded(text), time_ms) for text, time_ms in events]
-        self.delays: list[int | None] = [None] * len(events)
-        """For each event, the milliseconds until the matching entry that is nearest in time."""
+        # For each event, the delays of its nearest matches, by whether they are earlier than it.
+        self._nearest: list[dict[bool, int]] = [{} for _ in events]
+
+    def delays(self, max_delay_ms: int) -> list[int | None]:
+        """For each event, the delay of its nearest match. One that is too early ranks last."""
+        return [
+            min(sides.values(), key=lambda ms: (-ms > max_delay_ms, abs(ms), ms), default=None)
+            for sides in self._nearest
+        ]
 
     def add(self, entry: Entry) -> None:
         texts: list[str] = []
         for nth, (wanted, time_ms) in enumerate(self._sought):
-            delay, nearest = entry.time_ms - time_ms, self.delays[nth]
+            delay = entry.time_ms - time_ms
+            nearest = self._nearest[nth].get(delay < 0)
             if nearest is not None and abs(delay) >= abs(nearest):
                 continue
             if not texts:
                 named = entry.subject or "", *entry.attributes.values()
                 texts = [folded(text) for text in (*decodings(entry), *named)]
             if any(wanted in text for text in texts):
-                self.delays[nth] = delay
+                self._nearest[nth][delay < 0] = delay

@@ -63,7 +63,7 @@ class Expected(NamedTuple):
 
 
 class TestResult(NamedTuple):
-    """What became of a test event: `found`, `late`, `missing`, `pending` or `outside`."""
+    """What became of a test event: `found`, `early`, `late`, `missing`, `pending` or `outside`."""
 
     text: str
     time_ms: int
@@ -73,12 +73,12 @@ class TestResult(NamedTuple):
 
 
 def judge_test_events(scan: Scan, max_delay_ms: int) -> list[TestResult]:
-    results = []
-    for (text, time_ms), delay in zip(scan.test_events, scan.test_search.delays, strict=True):
+    results, delays = [], scan.test_search.delays(max_delay_ms)
+    for (text, time_ms), delay in zip(scan.test_events, delays, strict=True):
         if not scan.start <= time_ms < scan.end:
             status, fate = "outside", "does not count: it is outside the period"
         elif delay is not None:
-            status = "late" if delay > max_delay_ms else "found"
+            status = "found" if abs(delay) <= max_delay_ms else "early" if delay < 0 else "late"
             fate = f"was stored {span(abs(delay))} {'earlier' if delay < 0 else 'later'}"
         elif scan.end - time_ms <= max_delay_ms:
             status, fate = "pending", "does not count: it may be stored after the period"
@@ -307,10 +307,10 @@ def judge(
             warnings.append("the policy has disjoint quorums, which can vouch for two histories")
     tests = judge_test_events(scan, max_delay_ms)
     missing = [(test.text, test.time_ms) for test in tests if test.status == "missing"]
-    if due := sum(test.status in ("found", "late", "missing") for test in tests):
+    if due := sum(test.status in ("found", "early", "late", "missing") for test in tests):
         notes.append(f"test events found: {due - len(missing)} of {due}")
     for test in tests:
-        if test.status == "late":
+        if test.status in ("early", "late"):
             warnings.append(f"{test.message}, which exceeds the maximum delay")
         elif test.status != "missing":
             notes.append(test.message)

@@ -244,13 +244,14 @@ def open_and_check(
     notes: list[str],
 ) -> BundleAudit:
     """Adds to `notes` as it goes, so that the report of a failure has them too."""
+    notes += [f"ignored: the directory's {quoted(name)}" for name in own.ignored]
     if own.conflicts:
         raise Conflict(f"conflict: a monitor kept the proofs of one in {own.conflicts[0]}")
     if isinstance(bundle, str | os.PathLike):
         if Path(bundle).is_dir():
             refuse("it is a directory; name the ZIP file itself")
-        with open(bundle, "rb") as file:
-            return open_and_check(own, file, now_ms, on_entry, notes)
+        with open(bundle, "rb") as file, open_zip(file) as archive:
+            return check(own, Bundle(archive), now_ms, on_entry, notes)
     with open_zip(bundle) as archive:
         return check(own, Bundle(archive), now_ms, on_entry, notes)
 
@@ -294,7 +295,6 @@ def check(
     used = {extracts[topic][0] for topic in own.topics if topic in extracts}
     unused = bundle.files.keys() - {*used, *logs, *bundle.members(".genesis")}
     notes += [f"ignored: {label(name)}" for name in sorted(unused) if not name.endswith("/")]
-    notes += [f"ignored: the directory's {quoted(name)}" for name in own.ignored]
     strays = (text for topic, text, _ in own.events if topic not in own.topics)
     notes += [f"ignored: test event {quoted(text)} of another topic" for text in strays]
     hint = "; it holds a ZIP file, so unpack it once" if bundle.members(".zip") else ""

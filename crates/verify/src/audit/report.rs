@@ -153,7 +153,8 @@ fn list_test_events(
     warnings: &mut Vec<String>,
 ) -> Vec<TestEvent> {
     let count = |status| results.iter().filter(|result| result.status == status).count();
-    let (found, mut missing) = (count(Status::Found) + count(Status::Late), Vec::new());
+    let mut missing = Vec::new();
+    let found = count(Status::Found) + count(Status::Early) + count(Status::Late);
     let due = found + count(Status::Missing);
     if due > 0 {
         notes.push(format!("test events found: {found} of {due}"));
@@ -161,7 +162,9 @@ fn list_test_events(
     for result in results {
         match result.status {
             Status::Missing => missing.push(result.event.clone()),
-            Status::Late => warnings.push(format!("{result}, which exceeds the maximum delay")),
+            Status::Early | Status::Late => {
+                warnings.push(format!("{result}, which exceeds the maximum delay"));
+            }
             _ => notes.push(result.to_string()),
         }
     }

@@ -85,8 +85,18 @@ fn decodings(content_type: &str, data: &[u8]) -> Vec<String> {
 struct Sought {
     event: TestEvent,
     folded: String,
-    /// The time of the matching entry that is nearest to the event's.
-    stored_ms: Option<u64>,
+    /// The times of the nearest matching entries: before the event's time, and from it on.
+    nearest_ms: [Option<u64>; 2],
+}
+
+impl Sought {
+    fn side(&self, time_ms: u64) -> usize {
+        usize::from(time_ms >= self.event.time_ms)
+    }
+
+    fn is_early(&self, time_ms: u64, delay: u64) -> bool {
+        self.event.time_ms.saturating_sub(time_ms) > delay
+    }
 }
 
 #[derive(Clone, Debug, Default)]
@@ -97,7 +107,7 @@ impl TestSearch {
         let sought = |event: &TestEvent| Sought {
             event: event.clone(),
             folded: folded(&event.text),
-            stored_ms: None,
+            nearest_ms: [None; 2],
         };
         Self(events.iter().map(sought).collect())
     }
@@ -105,7 +115,8 @@ impl TestSearch {
     pub(super) fn add(&mut self, time_ms: u64, metadata: &Metadata, data: &[u8]) {
         let is_nearer = |sought: &&mut Sought| {
             let distance = |time_ms| sought.event.time_ms.abs_diff(time_ms);
-            sought.stored_ms.is_none_or(|stored_ms| distance(time_ms) < distance(stored_ms))
+            sought.nearest_ms[sought.side(time_ms)]
+                .is_none_or(|stored_ms| distance(time_ms) < distance(stored_ms))
         };
         let mut open = self.0.iter_mut().filter(is_nearer).peekable();
         if open.peek().is_none() {
@@ -116,20 +127,25 @@ impl TestSearch {
         let texts = content.iter().chain(&metadata.subject).chain(metadata.attributes.values());
         let texts: Vec<_> = texts.map(|text| folded(text)).collect();
         for sought in open.filter(|sought| texts.iter().any(|text| text.contains(&sought.folded))) {
-            sought.stored_ms = Some(time_ms);
+            sought.nearest_ms[sought.side(time_ms)] = Some(time_ms);
         }
     }
 
     pub(super) fn results(&self, (start, end): (u64, u64), delay: u64) -> Vec<TestResult> {
-        let result = |Sought { event, stored_ms, .. }: &Sought| {
+        let result = |sought: &Sought| {
+            let event = &sought.event;
+            let rank =
+                |&time_ms: &u64| (sought.is_early(time_ms, delay), event.time_ms.abs_diff(time_ms));
+            let stored_ms = sought.nearest_ms.into_iter().flatten().min_by_key(rank);
             let status = match stored_ms {
                 _ if !(start..end).contains(&event.time_ms) => Status::Outside,
                 Some(stored_ms) if stored_ms.saturating_sub(event.time_ms) > delay => Status::Late,
+                Some(stored_ms) if sought.is_early(stored_ms, delay) => Status::Early,
                 Some(_) => Status::Found,
                 None if end - event.time_ms <= delay => Status::Pending,
                 None => Status::Missing,
             };
-            TestResult { event: event.clone(), status, stored_ms: *stored_ms }
+            TestResult { event: event.clone(), status, stored_ms }
         };
         self.0.iter().map(result).collect()
     }
@@ -138,6 +154,8 @@ impl TestSearch {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Status {
     Found,
+    /// Its only matches are so much older that they may be other events.
+    Early,
     Late,
     Missing,
     /// Noted so near the period's end that it may have arrived after it.
@@ -157,6 +175,7 @@ impl TestResult {
     pub(super) fn to_json(&self) -> Value {
         let status = match self.status {
             Status::Found => "found",
+            Status::Early => "early",
             Status::Late => "late",
             Status::Missing => "missing",
             Status::Pending => "pending",
