@@ -61,9 +61,9 @@ function claimsOf(token) {
 }
 
 /** An access token for another API, such as Microsoft Graph, must not reach the gateway. */
-function isForGateway(access, { acceptsIdToken, clientId, metadata }) {
+function isForGateway(access, { clientId, metadata }) {
   const claims = claimsOf(access);
-  if (!claims || !acceptsIdToken) return Boolean(claims);
+  if (!claims || !metadata.creto_accepts_id_token) return Boolean(claims);
   return claims.iss === metadata.issuer && [claims.aud].flat().includes(clientId);
 }
 
@@ -73,9 +73,9 @@ function keepTokens(session, response) {
   // A provider need not renew the ID token, and then further attempts are useless.
   const isRenewable = bearer === access || response.id_token;
   const refreshToken = isRenewable && (response.refresh_token ?? session.refreshToken);
-  const { exp, iat = 0 } = claimsOf(bearer) ?? {};
-  // `iat` corrects a clock that is behind.
-  const seconds = exp ? exp - Math.max(iat, Date.now() / 1_000) : (response.expires_in ?? 300);
+  const { exp, iat = Date.now() / 1_000 } = claimsOf(bearer) ?? {};
+  // A renewable token has just been issued, so its lifetime does not depend on this clock.
+  const seconds = exp ? exp - iat : (response.expires_in ?? 300);
   const renewAt = Date.now() + Math.max(RENEW_AFTER * 1_000 * seconds, RETRY_MS);
   store("session", { ...session, bearer, idToken, refreshToken, renewAt });
 }

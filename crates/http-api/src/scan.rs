@@ -105,7 +105,7 @@ struct Paging {
     params(Filter, Paging, GroupingParameters),
     responses(
         (status = 200, description = "The page", body = ScanPage),
-        Refusal<400>, Refusal<404>, Refusal<410>, Refusal<500>, Refusal<503>,
+        Refusal<400>, Refusal<403>, Refusal<404>, Refusal<410>, Refusal<500>, Refusal<503>,
     )
 )]
 async fn scan_page(

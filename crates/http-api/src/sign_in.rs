@@ -40,10 +40,9 @@ pub struct SignInProvider {
     pub label: String,
     /// The client's id at the provider.
     pub client_id: String,
-    /// Whether the gateway's audience is this client, to which ID tokens are addressed.
-    pub accepts_id_token: bool,
     /// Further parameters of the authorization request, such as `scope`.
     pub parameters: BTreeMap<String, String>,
-    /// The `issuer` and its endpoints, named as in OpenID Connect Discovery.
+    /// The `issuer` and its endpoints, named as in OpenID Connect Discovery. It also has
+    /// `creto_accepts_id_token` if the gateway's audience is this client, as in an ID token.
     pub metadata: BTreeMap<String, String>,
 }

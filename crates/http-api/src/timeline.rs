@@ -117,8 +117,9 @@ impl fmt::Display for Position {
             Self::Entry(at) => write!(f, "{at}"),
             Self::Untimed(at) => write!(f, "u{}", text_of(*at)),
             Self::Timed(Pass { after, scanned, keys, limit }) => {
-                write!(f, "t{}_{}_{}", text_of(*after), text_of(*scanned), text_of(*limit))?;
-                keys.iter().try_for_each(|key| write!(f, "_{key}"))
+                let limit = limit.map(|limit| limit.min(CURSOR_KEYS));
+                write!(f, "t{}_{}_{}", text_of(*after), text_of(*scanned), text_of(limit))?;
+                keys.iter().take(CURSOR_KEYS).try_for_each(|key| write!(f, "_{key}"))
             }
         }
     }
@@ -198,8 +199,7 @@ impl Api {
                 break;
             }
             if started.elapsed() >= PASS_TIME {
-                keys.truncate(CURSOR_KEYS);
-                let limit = Some(limit.min(CURSOR_KEYS));
+                let limit = Some(limit);
                 return Ok(Position::Timed(Pass { after, scanned: page.next, keys, limit }));
             }
             scan.search.cursor = page.next;
@@ -213,7 +213,7 @@ impl Api {
     }
 
     /// Reads entries in the given order. It removes the last positions if they overfill a page.
-    /// A caller can forge positions, so the search's topics and range still apply.
+    /// A caller can forge positions, so all of the search's filters still apply.
     async fn read_positions(
         &self,
         search: &Search,
@@ -229,9 +229,7 @@ impl Api {
             let Some((&first, &last)) = wanted.first().zip(wanted.last()) else { break };
             let selection = Some(Selection::Positions(wanted));
             let search = Search {
-                event: EventFilter { selection, ..EventFilter::default() },
-                subject: None,
-                sha256: None,
+                event: EventFilter { selection, ..search.event.clone() },
                 from: search.from.max(first.sequence),
                 to: search.to.min(last.sequence),
                 descending: false,
@@ -259,5 +257,19 @@ impl Api {
             bad("cursor", &at.to_string(), "is no entry of this search", "start without a cursor")
         };
         positions.iter().map(|at| read.remove(at).ok_or_else(|| absent(at))).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn cursor_keeps_the_first_keys_of_a_pass_and_lowers_its_limit_to_them() {
+        let pass = |count: usize| {
+            let keys = (1..=count).filter_map(|nth| format!("{nth}-{nth}-0").parse().ok());
+            Position::Timed(Pass { keys: keys.collect(), limit: Some(count), ..Pass::default() })
+        };
+        assert_eq!(Position::decode(&pass(1000).to_string()), Some(pass(CURSOR_KEYS)));
     }
 }

@@ -1,6 +1,8 @@
 //! The access log: who requested what, and with which result.
 
-use super::{principal::Person, redaction::Redaction, selection::is_stream};
+use super::{
+    principal::Person, redaction::Redaction, rejection::RejectedCaller, selection::is_stream,
+};
 use axum::{
     extract::Request,
     http::{Method, StatusCode, Uri},
@@ -31,6 +33,10 @@ impl Access {
         let last_event_id = resumed.map(|id| String::from_utf8_lossy(id.as_bytes()).into_owned());
         let (person, grant) =
             (request.extensions().get().cloned(), request.extensions().get().cloned());
+        let (caller, person) = match request.extensions().get().cloned() {
+            Some(RejectedCaller { name, person }) => (Some(name), person),
+            None => (caller, person),
+        };
         let resolved = ResolvedTopic::default();
         is_api.then_some(Self {
             caller,

@@ -1,6 +1,6 @@
 //! The access record: reads, refusals and changes of principals become entries of the ledger.
 //!
-//! The rule of `required`: the response to a read, and the refusal of an authenticated caller, is
+//! The rule of `required`: the response to a read, and the 403 of an authenticated caller, is
 //! sent only after an entry for it is final. One entry covers a caller's equal requests with equal
 //! results for five minutes, and those that differ only in a later `from`.
 
@@ -30,6 +30,8 @@ const MAX_COVERED: usize = 10_000;
 const REFUSAL_INTERVAL: Duration = Duration::from_mins(1);
 /// Refusals of further callers in an interval count only towards its total.
 const MAX_REFUSED_CALLERS: usize = 32;
+/// Further tokens without rights in an interval are only counted: a shared issuer signs for anyone.
+const MAX_REJECTED_TOKENS: u64 = 100;
 
 /// What a gateway does with a read that it cannot record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum, serde::Serialize)]
@@ -55,6 +57,8 @@ fn is_read(method: &Method, path: &str) -> bool {
 #[derive(Default)]
 struct Refusals {
     total: u64,
+    /// The 401 responses whose caller is known.
+    rejected_tokens: u64,
     /// By caller, address and status.
     counts: BTreeMap<(Option<Arc<str>>, IpAddr, u16), u64>,
 }
@@ -86,8 +90,14 @@ impl AccessRecord {
     ) -> Result<(), ApiError> {
         self.count_refusal(access, status);
         let is_read = is_read(&access.method, access.uri.path());
-        if (is_read && is_admitted) || (access.caller.is_some() && status == StatusCode::FORBIDDEN)
-        {
+        let is_refusal = access.caller.is_some()
+            && match status {
+                StatusCode::UNAUTHORIZED => {
+                    lock(&self.refusals).rejected_tokens <= MAX_REJECTED_TOKENS
+                }
+                status => status == StatusCode::FORBIDDEN,
+            };
+        if (is_read && is_admitted) || is_refusal {
             for decision in decisions(access, is_read, status) {
                 self.write(access, decision, status).await?;
             }
@@ -156,6 +166,8 @@ impl AccessRecord {
             let key = (access.caller.clone(), access.client, status.as_u16());
             let mut refusals = lock(&self.refusals);
             refusals.total += 1;
+            refusals.rejected_tokens +=
+                u64::from(access.caller.is_some() && status == StatusCode::UNAUTHORIZED);
             if refusals.counts.len() < MAX_REFUSED_CALLERS || refusals.counts.contains_key(&key) {
                 *refusals.counts.entry(key).or_default() += 1;
             }
@@ -163,7 +175,7 @@ impl AccessRecord {
     }
 
     fn sum_refusals(&self) {
-        let Refusals { total, counts } = std::mem::take(&mut *lock(&self.refusals));
+        let Refusals { total, counts, .. } = std::mem::take(&mut *lock(&self.refusals));
         let callers = counts.into_iter().map(|((caller, address, status), count)| {
             let actor = caller.as_deref().map(bounded);
             json!({"actor": actor, "address": address, "status": status, "count": count})

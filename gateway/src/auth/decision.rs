@@ -106,8 +106,11 @@ pub(crate) fn decisions(access: &Access, is_read: bool, status: StatusCode) -> V
         && granted.topic_prefixes.is_empty()
         && names_of(&granted).next().is_none();
     let refused = named(names_of(&wanted).filter(|name| !granted.has_topic(name)).cloned());
-    let is_refused = gets_nothing && !(refused.is_empty() && wanted.topic_prefixes.is_empty());
-    if is_refused || status == StatusCode::FORBIDDEN {
+    let wants_more =
+        wanted.topics.is_none() || !wanted.topic_prefixes.is_empty() || !refused.is_empty();
+    if (gets_nothing && wants_more)
+        || matches!(status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN)
+    {
         return vec![describe(&wanted, "denied")];
     }
     let denial = (!refused.is_empty()).then(|| describe(&refused, "denied"));

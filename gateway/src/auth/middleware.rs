@@ -126,7 +126,11 @@ impl Guard {
     }
 
     /// Counts and logs a rejection, and turns it into the response.
-    fn reject(&self, request: &Request, Rejection { check, detail }: Rejection) -> ApiError {
+    fn reject(&self, request: &mut Request, rejection: Rejection) -> ApiError {
+        let Rejection { check, detail, caller } = rejection;
+        if let Some(caller) = caller {
+            request.extensions_mut().insert(caller);
+        }
         self.metrics.auth_failed(check.label());
         if self.log_throttle.permits(check, Instant::now()) {
             let client = IpAddr::from(address(request));
@@ -213,10 +217,11 @@ impl Guard {
         let hides_record = self.access_record.is_some() && role != Role::Submit;
         let default = hides_record.then_some(TopicGrant::AllExcept(RECORD_TOPICS));
         if let Some(grant) = holder.topics.or(default) {
+            let is_confined = matches!(grant, TopicGrant::Only { .. });
             request.extensions_mut().insert(grant);
             // The end of a scan's page tells how many entries of all topics its records have.
-            if request.uri().path() == "/v1/scan" {
-                let detail = "only a caller that may read every topic may scan";
+            if is_confined && request.uri().path() == "/v1/scan" {
+                let detail = "a caller that is limited to some topics may not scan";
                 return Err(ApiError::new(StatusCode::FORBIDDEN, "forbidden_topic", detail)
                     .fix("use GET /v1/entries or GET /v1/counts"));
             }

@@ -9,13 +9,13 @@ use super::{
     jwt::{self, Key},
     principal::{Holder, Person},
     rejection::{Check, Rejection},
-    sign_in::{Endpoints, SignIn},
+    sign_in::{ACCEPTS_ID_TOKEN, Endpoints, SignIn},
     topics::TopicClaim,
 };
 use crate::metrics::Metrics;
 use anyhow::{Context, Result, ensure};
 use cretoai_client::{Credentials, Options, Proxies, Server};
-use cretoai_http_api::{SignInProvider, SignInProviders};
+use cretoai_http_api::SignInProviders;
 use futures::future::join_all;
 use hyper::Uri;
 use serde::{Deserialize, de::DeserializeOwned};
@@ -82,9 +82,6 @@ impl Provider {
             let detail = format!("the token's audience ({claim}) is not this ledger's");
             return Err(Check::Audience.failed(detail));
         }
-        if let Some(violation) = self.claims.violation(claims) {
-            return Err(Check::Claim.failed(violation));
-        }
         let name = format!("{subject} of {}", self.issuer);
         let first = |claim: &str| values(claims, claim).find(|value| !value.is_empty());
         let person = Person {
@@ -95,7 +92,12 @@ impl Provider {
             subject: subject.to_owned(),
             object_id: first("oid"),
         };
-        Ok(Holder { name: name.into(), person: Some(Arc::new(person)), ..self.rights.clone() })
+        let holder =
+            Holder { name: name.into(), person: Some(Arc::new(person)), ..self.rights.clone() };
+        match self.claims.violation(claims) {
+            Some(violation) => Err(Check::Claim.failed(violation).with_caller(&holder)),
+            None => Ok(holder),
+        }
     }
 
     /// Adds the topics of the token's claim. A token that is left without topics is rejected, and
@@ -103,7 +105,9 @@ impl Provider {
     fn with_claimed_topics(&self, holder: Holder, claims: &Claims) -> Result<Holder, Rejection> {
         let Some(rule) = &self.topic_claim else { return Ok(holder) };
         let grant = rule.grant(holder.topics.as_ref(), claims).ok_or_else(|| {
-            Check::Claim.failed(format!("the token's claim {:?} names no topic", rule.claim))
+            Check::Claim
+                .failed(format!("the token's claim {:?} names no topic", rule.claim))
+                .with_caller(&holder)
         })?;
         Ok(Holder { topics: Some(grant), ..holder })
     }
@@ -197,7 +201,7 @@ impl Keys {
 
     /// The providers that the explorer offers. Entries with equal settings share a button.
     pub(crate) fn sign_in_providers(&self, providers: &[Provider]) -> SignInProviders {
-        let mut offers = Vec::new();
+        let (mut offers, mut buttons) = (Vec::new(), Vec::new());
         for Provider { issuer, sign_in, audience, audience_claim, .. } in providers {
             let Some(sign_in) = sign_in else { continue };
             let endpoints = self.known().get(issuer).map(|(.., endpoints)| endpoints.clone());
@@ -209,9 +213,10 @@ impl Keys {
                 .is_none_or(|claim| claim == "aud")
                 .then_some(audience.as_str());
             let offer = sign_in.offer(issuer, audience, endpoints.unwrap_or_default());
-            let twin =
-                SignInProvider { accepts_id_token: !offer.accepts_id_token, ..offer.clone() };
-            if !offers.contains(&offer) && !offers.contains(&twin) {
+            let mut button = offer.clone();
+            button.metadata.remove(ACCEPTS_ID_TOKEN);
+            if !buttons.contains(&button) {
+                buttons.push(button);
                 offers.push(offer);
             }
         }

@@ -4,6 +4,7 @@
 
 use axum::{extract::Query, http::Uri};
 use cretoai_http_api::unix_ms;
+use cretoai_search::Field;
 use cretoai_verify::time::parse_at;
 use std::collections::BTreeMap;
 
@@ -68,8 +69,13 @@ impl Redaction {
         for (name, value) in parameters {
             if [PLAIN, NAMES, SEARCHED].iter().any(|names| is_among(names, name)) {
                 let value = match name.as_str() {
-                    "q" => parse_query(value).map(|query| query.redacted(REDACTED)),
-                    "field" => value.split_once('=').map(|(path, _)| format!("{path}={REDACTED}")),
+                    "q" => {
+                        parse_query(value).map(|query| query.redacted(REDACTED, self.hides_names))
+                    }
+                    "field" => value.split_once('=').map(|(path, _)| {
+                        let field = Field::named(path);
+                        format!("{}={REDACTED}", field.redacted(REDACTED, self.hides_names))
+                    }),
                     _ => self.keeps(name).then(|| value.clone()),
                 };
                 let value = value.unwrap_or_else(|| REDACTED.to_owned());
@@ -83,6 +89,25 @@ impl Redaction {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_topics_and_plausible_field_names_are_copied() {
+        for (name, text, plain, hidden) in [
+            ("q", "ada@example.com:pin", "?:?", "?:?"),
+            ("q", "10.1.2.3:pin", "?:?", "?:?"),
+            ("q", "@meta.tags.0:pin", "@meta.tags.0:?", "?:?"),
+            ("q", "actor:ada", "actor:?", "actor:?"),
+            ("q", "topic:pay*ll", "topic:pay*ll", "topic:pay*ll"),
+            ("field", "ada@example.com=pin", "?=?", "?=?"),
+            ("field", "/user/id=pin", "/user/id=?", "?=?"),
+        ] {
+            let parameters = [(name.to_owned(), text.to_owned())];
+            for (hides_names, expected) in [(false, plain), (true, hidden)] {
+                let filters = Redaction { hides_names }.filters(&parameters);
+                assert_eq!(filters[name], expected.replace('?', REDACTED), "{text}");
+            }
+        }
+    }
 
     #[test]
     fn searched_text_is_never_copied_however_it_is_spelt() {

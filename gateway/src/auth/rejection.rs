@@ -3,10 +3,11 @@
 //! A rejection is sent to the caller and logged. It therefore never contains a token, text from an
 //! unverified token, or a value that a rule expects.
 
+use super::principal::{Holder, Person};
 use std::{
     borrow::Cow,
     collections::BTreeMap,
-    sync::{Mutex, PoisonError},
+    sync::{Arc, Mutex, PoisonError},
     time::{Duration, Instant},
 };
 
@@ -57,7 +58,7 @@ impl Check {
     }
 
     pub(crate) fn failed(self, detail: impl Into<Cow<'static, str>>) -> Rejection {
-        Rejection { check: self, detail: detail.into() }
+        Rejection { check: self, detail: detail.into(), caller: None }
     }
 
     /// What the caller can do about it.
@@ -81,6 +82,22 @@ impl Check {
 pub(crate) struct Rejection {
     pub(crate) check: Check,
     pub(crate) detail: Cow<'static, str>,
+    pub(crate) caller: Option<RejectedCaller>,
+}
+
+/// The subject of a valid token for this ledger, whose claims give it no rights.
+#[derive(Clone, Debug)]
+pub(crate) struct RejectedCaller {
+    pub(crate) name: Arc<str>,
+    pub(crate) person: Option<Arc<Person>>,
+}
+
+impl Rejection {
+    pub(crate) fn with_caller(self, holder: &Holder) -> Self {
+        let caller =
+            RejectedCaller { name: Arc::clone(&holder.name), person: holder.person.clone() };
+        Self { caller: Some(caller), ..self }
+    }
 }
 
 /// When each check was last logged.

@@ -7,6 +7,8 @@ use serde::Deserialize;
 use serde_json::{Map, Value};
 use std::collections::BTreeMap;
 
+/// The key of the metadata that tells the explorer that it may send an ID token.
+pub(crate) const ACCEPTS_ID_TOKEN: &str = "creto_accepts_id_token";
 const DEFAULT_SCOPE: &str = "openid profile email";
 /// Parameters of the authorization request that the explorer sets, or that must not be published.
 const REFUSED_PARAMETERS: &str = "client_id client_secret code_challenge code_challenge_method \
@@ -64,13 +66,9 @@ impl SignIn {
         parameters.insert("scope".into(), self.scope.as_deref().unwrap_or(DEFAULT_SCOPE).into());
         metadata.insert("issuer".into(), issuer.into());
         let label = self.label.as_deref().unwrap_or(host).into();
-        let accepts_id_token = audience == Some(self.client_id.as_str());
-        SignInProvider {
-            label,
-            client_id: self.client_id.clone(),
-            accepts_id_token,
-            parameters,
-            metadata,
+        if audience == Some(self.client_id.as_str()) {
+            metadata.insert(ACCEPTS_ID_TOKEN.into(), "true".into());
         }
+        SignInProvider { label, client_id: self.client_id.clone(), parameters, metadata }
     }
 }

@@ -48,7 +48,7 @@ fn payloads(world: &World, topic: &str) -> Vec<Payload> {
     payloads
 }
 
-fn events(world: &World, topic: &str) -> Vec<Value> {
+pub fn events(world: &World, topic: &str) -> Vec<Value> {
     let event = |payload: Payload| match cretoai_entry::read(&payload.data) {
         Some(Stored::Entry(entry)) => match entry.content {
             Content::Inline(event) => serde_json::from_slice(&event).unwrap(),
@@ -132,4 +132,11 @@ async fn events_of_an_unnamed_request_share_no_key() {
     assert_eq!(keys.len(), 3);
     assert_eq!(server(gateway.clients).get("/v1/records/1", LIMIT).await.unwrap().status, 200);
     assert!(payloads(&world, "creto.access").is_empty(), "the record is off by default");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn record_does_not_forbid_scans() {
+    let (_world, gateway, _directory) = setup(Honest, "required").await;
+    // The route itself refuses the limit.
+    assert_eq!(get(&gateway, "ada", "/v1/scan?limit=0").await.status, 400);
 }

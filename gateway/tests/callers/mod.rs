@@ -1,6 +1,7 @@
 //! Callers that show a token of an OpenID provider, or a certificate.
 
 use crate::{
+    access::events,
     metrics, token,
     world::{Gateway, Manner, World, gateway, server},
 };
@@ -245,7 +246,6 @@ async fn explorer_is_offered_each_sign_in_once_and_may_call_its_token_endpoint()
     let get = async |path| server(gateway.clients).get(path, Duration::from_secs(5)).await.unwrap();
     let expected = json!([{
         "label": "Staff", "clientId": "explorer", "parameters": { "scope": "openid profile email" },
-        "acceptsIdToken": false,
         "metadata": { "issuer": issuer, "token_endpoint": format!("{issuer}/token") },
     }]);
     assert_eq!(get("/page/sign-in.json").await.json::<Value>().unwrap(), expected);
@@ -449,4 +449,36 @@ async fn audience_may_be_in_another_claim() {
     {
         assert_eq!(read(&gateway, provider.token(&provider.key, &claims)).await, status);
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn wrong_group_and_ungranted_wildcard_are_recorded_as_denied_with_the_person() {
+    let (world, provider) = (World::new([Manner::Honest; 4]).await, Provider::new().await);
+    (0..3).for_each(|number| world.decide(number));
+    let entry = format!(
+        "[[oidc]]\nissuer = '{}'\naudience = 'ledger'\nroles = ['read']\nauthorities = '''{}'''\n\
+         topics = ['orders']\nclaims = {{ groups = 'auditors' }}\n",
+        provider.issuer,
+        pem("authority.pem")
+    );
+    let (gateway, _directory) =
+        gateway_with_tokens(&world, &entry, &["--access-record=required"]).await;
+    for (claims, topic) in [
+        (json!({"sub": "bob", "groups": ["staff"]}), "orders"),
+        (json!({"aud": "other"}), "orders"),
+        (json!({}), "pay*ll"),
+        (json!({}), "*roll"),
+    ] {
+        let token = provider.token(&provider.key, &claims);
+        get_with(&gateway, &format!("/v1/entries?q=topic:{topic}"), token).await;
+    }
+    let brief = |event: &Value| {
+        json!([event["actorId"], event["result"], event["topics"], event["topicPrefixes"]])
+    };
+    let expected = json!([
+        ["bob", "denied", ["orders"], null],
+        ["ada", "denied", [], ["pay"]],
+        ["ada", "denied", ["*"], null],
+    ]);
+    assert_eq!(events(&world, "creto.access").iter().map(brief).collect::<Value>(), expected);
 }

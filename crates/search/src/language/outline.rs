@@ -10,6 +10,9 @@ fn topic_tests(expr: &Expr<Test>) -> Option<Vec<&Predicate>> {
             Field::Topic,
             test @ (Predicate::Equals(_) | Predicate::Prefix(_)),
         )) => Some(vec![test]),
+        Expr::Leaf(Test::Field(Field::Topic, test @ Predicate::Wildcard(pattern))) => {
+            (!pattern.0.first()?.is_empty()).then(|| vec![test])
+        }
         Expr::All(operands) => {
             operands.iter().filter_map(topic_tests).reduce(|a, b| [a, b].concat())
         }
@@ -20,12 +23,26 @@ fn topic_tests(expr: &Expr<Test>) -> Option<Vec<&Predicate>> {
     }
 }
 
-fn redacted(expr: &Expr<Test>, mask: &str) -> String {
+impl Field {
+    /// Its name, or `mask` for a path that may be searched text, as in `10.1.2.3:443`.
+    #[must_use]
+    pub fn redacted<'a>(&'a self, mask: &'a str, hides_paths: bool) -> &'a str {
+        let Self::Path(path, _) = self else { return self.name() };
+        let is_plain = |step: &str| {
+            step.trim_start_matches('@').chars().all(|c| c.is_alphanumeric() || "_-".contains(c))
+        };
+        let is_name = path.trim_start_matches(['/', '@', '_']).starts_with(char::is_alphabetic)
+            && path.split(['.', '/']).all(is_plain);
+        if is_name && !hides_paths { path } else { mask }
+    }
+}
+
+fn redacted(expr: &Expr<Test>, mask: &str, hides_paths: bool) -> String {
     let operand = |expr: &Expr<Test>| match expr {
         Expr::All(inner) | Expr::Any(inner) if inner.len() > 1 => {
-            format!("({})", redacted(expr, mask))
+            format!("({})", redacted(expr, mask, hides_paths))
         }
-        _ => redacted(expr, mask),
+        _ => redacted(expr, mask, hides_paths),
     };
     match expr {
         Expr::All(operands) => operands.iter().map(operand).collect::<Vec<_>>().join(" AND "),
@@ -35,7 +52,12 @@ fn redacted(expr: &Expr<Test>, mask: &str) -> String {
         Expr::Leaf(Test::Field(Field::Topic, Predicate::Prefix(start))) => {
             format!("topic:{start}*")
         }
-        Expr::Leaf(Test::Field(field, _)) => format!("{field}:{mask}"),
+        Expr::Leaf(Test::Field(Field::Topic, Predicate::Wildcard(pattern))) => {
+            format!("topic:{}", pattern.0.join("*"))
+        }
+        Expr::Leaf(Test::Field(field, _)) => {
+            format!("{}:{mask}", field.redacted(mask, hides_paths))
+        }
         Expr::Leaf(_) => mask.to_owned(),
     }
 }
@@ -49,6 +71,7 @@ impl Query {
             match test {
                 Predicate::Equals(name) => names.insert(name.clone()),
                 Predicate::Prefix(prefix) if !prefix.is_empty() => prefixes.insert(prefix.clone()),
+                Predicate::Wildcard(pattern) => prefixes.insert(pattern.0.first()?.clone()),
                 _ => return None,
             };
         }
@@ -59,8 +82,7 @@ impl Query {
     #[must_use]
     pub fn may_match_topic(&self, topic: &str) -> bool {
         let decide = |test: &Test| match test {
-            Test::Field(Field::Topic, Predicate::Equals(name)) => Some(name == topic),
-            Test::Field(Field::Topic, Predicate::Prefix(prefix)) => Some(topic.starts_with(prefix)),
+            Test::Field(Field::Topic, predicate) => Some(predicate.fits(topic)),
             _ => None,
         };
         self.expr.eval(&decide) != Some(false)
@@ -68,7 +90,7 @@ impl Query {
 
     /// Its operators, fields and topics, with `mask` in place of every other value.
     #[must_use]
-    pub fn redacted(&self, mask: &str) -> String {
-        redacted(&self.expr, mask)
+    pub fn redacted(&self, mask: &str, hides_paths: bool) -> String {
+        redacted(&self.expr, mask, hides_paths)
     }
 }
