@@ -20,6 +20,19 @@ pub(crate) fn is_refusal(error: &kube::Error) -> bool {
     matches!(error, kube::Error::Api(status) if matches!(status.code, 400 | 403 | 422))
 }
 
+/// The same for the error that a controller quotes in a FailedCreate Event or a ReplicaFailure
+/// condition. These also report a claim that is being deleted, or a webhook that timed out.
+pub(crate) fn is_lasting(why: &str) -> bool {
+    ["forbidden", "invalid", "denied"].iter().any(|word| why.contains(word))
+        && !why.contains("failed calling webhook")
+}
+
+/// Describes a controller's failure to create `what`, as a refusal only if it [`is_lasting`].
+pub(crate) fn creation_failure(what: &str, why: &str) -> String {
+    let prefix = if is_lasting(why) { REFUSAL } else { "Kubernetes cannot yet create" };
+    format!("{prefix} {what}: {why}")
+}
+
 /// The error in plain text. Its `Display` includes a dump of the response.
 pub(crate) fn message(error: &kube::Error) -> String {
     match error {

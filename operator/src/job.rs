@@ -24,7 +24,9 @@ pub(crate) const REQUEST_CONTAINER: &str = "request";
 /// Annotation on a Job: the hash of all that its pod derives from the spec.
 pub(crate) const REVISION: &str = "cretoai.io/revision";
 /// Annotation on a Job that was suspended to stop its sidecars: its [`Run`] and when that ended.
-const RESULT: &str = "cretoai.io/result";
+pub(crate) const RESULT: &str = "cretoai.io/result";
+/// The reasons for which a container waits during a normal start.
+pub(crate) const STARTING: [&str; 2] = ["ContainerCreating", "PodInitializing"];
 /// A kubelet removes a pod within this time after its grace period.
 const TERMINATION_SLACK: SignedDuration = SignedDuration::from_mins(1);
 
@@ -198,9 +200,10 @@ fn stuck_terminating(job: &str, pod: &Pod, now: Timestamp) -> Option<String> {
 /// Why a pod does not start: its image or a Secret is missing, or it cannot be scheduled.
 pub(crate) fn start_failure(pod: &Pod) -> Option<String> {
     let status = pod.status.as_ref()?;
-    let waiting = status.container_statuses.iter().flatten().find_map(|container| {
+    let init = status.init_container_statuses.iter().flatten();
+    let waiting = init.chain(containers(pod)).find_map(|container| {
         let waiting = container.state.as_ref()?.waiting.as_ref()?;
-        let reason = waiting.reason.as_deref().filter(|reason| *reason != "ContainerCreating")?;
+        let reason = waiting.reason.as_deref().filter(|reason| !STARTING.contains(reason))?;
         Some(format!("{reason}: {}", waiting.message.as_deref().unwrap_or("no reason given")))
     });
     let unscheduled = || {

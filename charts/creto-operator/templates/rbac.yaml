@@ -22,7 +22,7 @@ rules:
   # grant rights that it has.
   - apiGroups: [cretoai.io]
     resources: [cretobackups]
-    verbs: [get, list, watch, create, delete]
+    verbs: [get, list, watch, create, patch, delete]
   # Backups: the schedule, the right to ask for one, and the Jobs that upload and verify.
   - apiGroups: [batch]
     resources: [cronjobs]

@@ -343,7 +343,7 @@ fn about_reason(seen: &Seen, account: &Account, reason: &str) -> Option<Step> {
         ),
         "PodsRefused" => Step::new(
             format!("kubectl describe statefulset {name}{flags}"),
-            "the API server rejects pods because of a quota or a policy",
+            "its Events say why pods are not created",
         ),
         "GatewayNotReady" => Step::new(
             format!(

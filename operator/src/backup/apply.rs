@@ -2,17 +2,15 @@
 
 use super::{
     observe,
-    plan::Step,
-    progress::{self, Upload},
+    plan::{Step, UploadPlan},
     witness::Witness,
 };
 use crate::{
     api::{self, create},
     context::Context,
-    job::Run,
     resources::backup::jobs::{self, JobBuilder, REACHES, Source, WITNESS},
 };
-use cretoai_control::{api::NodeStatus, archive::ArchiveClient, keys::SecretKey};
+use cretoai_control::{archive::ArchiveClient, keys::SecretKey};
 use cretoai_crds::CretoBackup;
 use k8s_openapi::{
     api::{batch::v1::Job, core::v1::Secret},
@@ -23,7 +21,6 @@ use kube::{
     api::{DeleteParams, Preconditions},
 };
 use serde_json::json;
-use std::net::SocketAddr;
 
 /// Why a step was not done.
 #[derive(Debug, thiserror::Error)]
@@ -35,22 +32,18 @@ pub(super) enum StepError {
     Unavailable(String),
 }
 
-/// Returns the source node if the step has started an upload.
 pub(super) async fn apply(
     context: &Context,
     builder: &JobBuilder<'_>,
     step: &Step,
-) -> Result<Option<String>, StepError> {
+) -> Result<(), StepError> {
     let (client, namespace) = (&context.client, &builder.cluster.names.namespace);
     match step {
-        Step::Upload { tried, has_quorum } => {
-            return upload(context, builder, tried, *has_quorum).await.map(Some);
-        }
         Step::CreateJob(job) => create_job(client, job).await?,
         Step::DeleteJob(job) => api::delete_job(client, namespace, job).await?,
         Step::DeleteBackups(backups) => delete_backups(client, namespace, backups).await?,
     }
-    Ok(None)
+    Ok(())
 }
 
 pub(super) async fn delete_backups(
@@ -71,28 +64,22 @@ async fn create_job(client: &Client, job: &Job) -> Result<(), StepError> {
     create(client, job).await?.then_some(()).ok_or(StepError::Unavailable(why))
 }
 
-async fn upload(
+/// Opens the archive of a node, and creates the Job that reads it. Returns that node.
+pub(super) async fn upload(
     context: &Context,
     builder: &JobBuilder<'_>,
-    tried: &[Upload],
-    has_quorum: bool,
+    UploadPlan { number, sources, reaches }: UploadPlan,
+    control: Option<SecretKey>,
 ) -> Result<String, StepError> {
-    let (cluster, number) = (builder.cluster, tried.len());
-    let (seen, nodes) = observe::chain(context, cluster).await?;
+    let cluster = builder.cluster;
     let why = format!("Secret {} with the control key is not usable", cluster.names.control_key());
-    let control = seen.control.ok_or(StepError::Unavailable(why))?;
+    let control = control.ok_or(StepError::Unavailable(why))?;
     let name = jobs::upload_name(builder.name, number);
     let why = format!("Secret {name} is not of this backup; delete it, if it stays");
     let seed =
         ensure_key(&context.client, builder, &name).await?.ok_or(StepError::Unavailable(why))?;
-    let sources = progress::sources(&nodes, has_quorum, |name| {
-        let history = cluster.names.ordinal(name).and_then(|at| seen.view.histories.get(&at));
-        history.is_some_and(|history| history.backfill_percent.is_some())
-    });
-    let opened = open_archive(&sources, tried.to_vec(), has_quorum, &control, &seed).await;
+    let opened = open_archive(sources, &control, &seed).await;
     let (source, archive, opened_at) = opened.map_err(StepError::Unavailable)?;
-    let last = cluster.status.last_backup.as_ref().map_or(0, |backup| backup.sequence);
-    let reaches = progress::checkpoint(&nodes, seen.view.quorum().w).max(last);
 
     // The validators can confirm the end of the archive only once it is open.
     let end = archive.progress().await.ok().map(|read| read.end);
@@ -110,18 +97,15 @@ async fn upload(
     Ok(source.pod)
 }
 
-/// Opens the archive of the healthiest node that accepts, for the key with this `seed`.
+/// Opens the archive of the first node that accepts, for the key with this `seed`.
 async fn open_archive(
-    nodes: &[(SocketAddr, NodeStatus)],
-    mut tried: Vec<Upload>,
-    has_quorum: bool,
+    sources: Vec<Source>,
     control: &SecretKey,
     seed: &[u8; 32],
 ) -> Result<(Source, ArchiveClient, Timestamp), String> {
     let reader = SecretKey::from_seed(seed).map_err(|error| error.to_string())?;
     let mut why = "no node votes, so that none has the newest records".to_owned();
-    for _ in nodes {
-        let Some(source) = progress::choose(nodes, &tried, has_quorum) else { break };
+    for source in sources {
         let node = source.pod.clone();
         let key =
             source.key.parse().map_err(|error| format!("{node} has no fingerprint: {error}"))?;
@@ -131,7 +115,6 @@ async fn open_archive(
             Ok(()) => return Ok((source, archive, opened_at)),
             Err(error) => why = format!("{node} does not open its archive: {error}"),
         }
-        tried.push(Upload { node, run: Run::Failed(why.clone()), check: None, is_lost: false });
     }
     Err(why)
 }

@@ -39,9 +39,8 @@ pub(super) async fn observe(
     now: Timestamp,
 ) -> kube::Result<Snapshot> {
     let (names, namespace) = (&cluster.names, &cluster.names.namespace);
-    let selector = ListParams::default().labels(&format!("{OF}={}", label(backup)));
     // Jobs come first, so that the pod of a finished one has its result.
-    let listed = Api::<Job>::namespaced(client.clone(), namespace).list(&selector).await?;
+    let listed = list_jobs(client, namespace, backup).await?;
     let clusters: Api<DeserializeGuard<CretoCluster>> = Api::namespaced(client.clone(), namespace);
     let all = ListParams::default();
     let (pods, backups, clusters) = futures::try_join!(
@@ -66,6 +65,16 @@ pub(super) async fn observe(
         jobs,
         pods,
     })
+}
+
+/// The Jobs of all backups that have had this name.
+pub(super) async fn list_jobs(
+    client: &Client,
+    namespace: &str,
+    backup: &str,
+) -> kube::Result<Vec<Job>> {
+    let selector = ListParams::default().labels(&format!("{OF}={}", label(backup)));
+    Ok(Api::namespaced(client.clone(), namespace).list(&selector).await?.items)
 }
 
 /// Observes the chain. Also returns its nodes that responded, with their addresses.

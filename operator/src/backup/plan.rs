@@ -9,10 +9,14 @@ use crate::{
     cluster::{
         backups::{FAILED, PENDING, created_at, is_held, is_unfinished, phase},
         validate::Cluster,
+        view::View,
     },
-    job::{ObservedJob, Run},
-    resources::backup::jobs::{self, JobBuilder, NODE, PLACE, PRUNE, REACHES, UPLOADED, WITNESS},
+    job::{ObservedJob, RESULT, Run},
+    resources::backup::jobs::{
+        self, JobBuilder, NODE, PLACE, PRUNE, REACHES, Source, UPLOADED, WITNESS,
+    },
 };
+use cretoai_control::api::NodeStatus;
 use cretoai_crds::{
     CretoBackup, CretoCluster, Destination, HOLD_ANNOTATION, conditions::kind::QUORUM,
 };
@@ -22,7 +26,7 @@ use k8s_openapi::{
 };
 use kube::{Resource, ResourceExt, core::DeserializeGuard};
 use serde_json::json;
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, net::SocketAddr};
 
 /// How long a backup may be blocked, or wait for another one.
 pub(super) const MAX_WAIT: SignedDuration = SignedDuration::from_hours(6);
@@ -41,14 +45,18 @@ pub(super) enum Halt {
 }
 
 pub(super) enum Step {
-    /// Opens the archive of a node, preferably an untried one, and creates the Job that reads it.
-    Upload {
-        tried: Vec<Upload>,
-        has_quorum: bool,
-    },
     CreateJob(Box<Job>),
     DeleteJob(Box<Job>),
     DeleteBackups(Vec<CretoBackup>),
+}
+
+/// The next attempt to upload.
+pub(super) struct UploadPlan {
+    pub(super) number: usize,
+    /// The nodes to try, best first.
+    pub(super) sources: Vec<Source>,
+    /// The sequence that the backup has to reach.
+    pub(super) reaches: i64,
 }
 
 /// What the Jobs of a backup have achieved.
@@ -153,11 +161,8 @@ pub(super) fn plan(backup: &CretoBackup, builder: &JobBuilder<'_>, snapshot: &Sn
         snapshot.jobs.values().filter(|job| job.stop_sidecars().is_some()).cloned().collect();
     let attempts = attempts(builder, snapshot);
     match &attempts.next {
-        Next::Upload { .. } => {
-            let has_quorum =
-                builder.cluster.condition(QUORUM).is_none_or(|quorum| quorum.status != "False");
-            plan.step = Some(Step::Upload { tried: attempts.uploads.clone(), has_quorum });
-        }
+        // Only this needs the nodes, so `upload` plans it once they are observed.
+        Next::Upload { .. } => {}
         Next::Verify { number, node, created } => {
             let mut job = verification(builder, snapshot, &attempts, *number, created);
             job.annotations_mut().insert(NODE.into(), node.clone());
@@ -185,6 +190,40 @@ pub(super) fn plan(backup: &CretoBackup, builder: &JobBuilder<'_>, snapshot: &Sn
         }
     }
     Plan { attempts: Some(attempts), ..plan }
+}
+
+/// Plans the attempt that follows those `tried`.
+pub(super) fn upload(
+    view: &View,
+    nodes: &[(SocketAddr, NodeStatus)],
+    tried: &[Upload],
+) -> UploadPlan {
+    let (cluster, number) = (&view.cluster, tried.len());
+    let has_quorum = cluster.condition(QUORUM).is_none_or(|quorum| quorum.status != "False");
+    let eligible = progress::sources(nodes, has_quorum, |name| {
+        let history = cluster.names.ordinal(name).and_then(|at| view.histories.get(&at));
+        history.is_some_and(|history| history.backfill_percent.is_some())
+    });
+    let mut tried = tried.to_vec();
+    let sources = eligible.iter().map_while(|_| {
+        let source = progress::choose(&eligible, &tried, has_quorum)?;
+        let (node, run) = (source.pod.clone(), Run::Failed(String::new()));
+        tried.push(Upload { node, run, check: None, is_lost: false });
+        Some(source)
+    });
+    let last = cluster.status.last_backup.as_ref().map_or(0, |backup| backup.sequence);
+    let reaches = progress::checkpoint(nodes, view.quorum().w).max(last);
+    UploadPlan { number, sources: sources.collect(), reaches }
+}
+
+/// Whether a finished backup has to delete this Job: a suspended one never reaches its TTL.
+pub(super) fn is_leftover(backup: &CretoBackup, job: &Job) -> bool {
+    job.annotations().contains_key(RESULT)
+        && job.metadata.deletion_timestamp.is_none()
+        && job
+            .owner_references()
+            .iter()
+            .any(|owner| Some(&owner.uid) == backup.metadata.uid.as_ref())
 }
 
 /// The upload and the verification of an attempt. A verification that has the result of its upload

@@ -1,8 +1,8 @@
 //! Reconciles one CretoBackup: observe, plan, apply, status.
 
 use super::{
-    apply::{StepError, apply, delete_backups},
-    observe::{observe, upload_progress},
+    apply::{StepError, apply, delete_backups, upload},
+    observe::{chain, list_jobs, observe, upload_progress},
     plan::{self, Halt, Step},
     progress::Next,
     status::{self, Outcome},
@@ -59,7 +59,15 @@ async fn reconcile_backup(
     let (client, namespace) = (&context.client, cached.namespace().unwrap_or_default());
     let backups: Api<DeserializeGuard<CretoBackup>> = Api::namespaced(client.clone(), &namespace);
     let backup = backups.get_opt(&cached.name_any()).await?.and_then(|backup| backup.0.ok());
-    let Some(backup) = backup.filter(is_unfinished) else { return Ok(Action::await_change()) };
+    let Some(backup) = backup else { return Ok(Action::await_change()) };
+    if !is_unfinished(&backup) {
+        // Until the final status is stored, only the Jobs have the result.
+        let jobs = list_jobs(client, &namespace, &backup.name_any()).await?;
+        for job in jobs.iter().filter(|job| plan::is_leftover(&backup, job)) {
+            api::delete_job(client, &namespace, job).await?;
+        }
+        return Ok(Action::await_change());
+    }
     let clusters: Api<DeserializeGuard<CretoCluster>> = Api::namespaced(client.clone(), &namespace);
     let cluster = clusters.get_opt(&backup.spec.cluster).await?;
     let (cluster_uid, now) = (cluster.as_ref().and_then(ResourceExt::uid), Timestamp::now());
@@ -90,21 +98,18 @@ async fn reconcile_backup(
             context.news.tell(&namespace, &backup.spec.cluster);
         }
     }
-    match status.phase.as_deref() {
-        Some(COMPLETED) => {}
-        Some(FAILED) => {
-            let cleanup = async {
-                let all = api::list_backups(client, &Names::new(&namespace, &backup.spec.cluster))
-                    .await?;
-                delete_backups(client, &namespace, &plan::expired(&all, &[])).await
-            };
-            if let Err(error) = cleanup.await {
-                warn!(%error, "older failed CretoBackups stay until another one ends");
-            }
+    if status.phase.as_deref() == Some(FAILED) {
+        let cleanup = async {
+            let all =
+                api::list_backups(client, &Names::new(&namespace, &backup.spec.cluster)).await?;
+            delete_backups(client, &namespace, &plan::expired(&all, &[])).await
+        };
+        if let Err(error) = cleanup.await {
+            warn!(%error, "older failed CretoBackups stay until another one ends");
         }
-        _ => return Ok(Action::requeue(context.settings.timing.reconcile_backup)),
     }
-    Ok(Action::await_change())
+    // Also after the final status, whose write triggers no reconcile that would delete the Jobs.
+    Ok(Action::requeue(context.settings.timing.reconcile_backup))
 }
 
 /// Observes, plans and applies. `outcome` keeps the plan if its step fails.
@@ -128,11 +133,19 @@ async fn advance(
         api::stop_sidecars(&context.client, &cluster.names.namespace, job).await;
     }
     if let Some(step) = &outcome.plan.step {
-        outcome.started = apply(context, &builder, step).await?;
-    } else if let (Some(attempts), None) = (&outcome.plan.attempts, &outcome.plan.halt)
-        && let Next::Uploads { node } = &attempts.next
-    {
-        outcome.progress = upload_progress(context, cluster, node).await;
+        apply(context, &builder, step).await?;
+    } else if let (Some(attempts), None) = (&outcome.plan.attempts, &outcome.plan.halt) {
+        match &attempts.next {
+            Next::Upload { .. } => {
+                let (seen, nodes) = chain(context, cluster).await?;
+                let planned = plan::upload(&seen.view, &nodes, &attempts.uploads);
+                outcome.started = Some(upload(context, &builder, planned, seen.control).await?);
+            }
+            Next::Uploads { node } => {
+                outcome.progress = upload_progress(context, cluster, node).await
+            }
+            _ => {}
+        }
     }
     Ok(())
 }

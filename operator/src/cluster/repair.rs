@@ -7,7 +7,7 @@
 use crate::{
     cluster::{
         identity::ChainIdentity,
-        plan::{downgrade::held_image, stateful_set, step::Step},
+        plan::{downgrade::held_image, stateful_set, step::Step, volumes},
         validate::Settings,
         view::{Report, StatefulSet, View},
     },
@@ -51,6 +51,7 @@ pub fn objects(
     let held = held_image(view);
     let service = view.live.get(&Key { kind: Kind::Service, name: view.cluster.names.api() });
     let target_port = service.and_then(|service| service.pointer("/spec/ports/0/targetPort"));
+    let size = volumes::wanted_size(view);
     let blueprint = Blueprint {
         cluster: &view.cluster,
         identity,
@@ -66,7 +67,7 @@ pub fn objects(
         running_image: view.running_image(),
         kept_image: held.as_ref().map(|held| held.kept.as_str()),
         numeric_target_port: target_port.is_some_and(Value::is_number),
-        claim_size: stateful_set.and_then(StatefulSet::claim_size),
+        claim_size: stateful_set.map_or(Some(&size), StatefulSet::claim_size),
         running_config: stateful_set.and_then(StatefulSet::config),
         // If fewer than w nodes report no configuration, all of these may be faulty.
         nodes_reload: view.reports.values().filter(says_nothing).count() < quorum.w,

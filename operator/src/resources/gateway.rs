@@ -10,13 +10,13 @@ use super::{
     pod::{self, Workload},
 };
 use crate::{
+    api::{creation_failure, is_lasting},
     cluster::validate::Cluster,
     names::{API_PORT, CLUSTER, GATEWAY_KEY, GENESIS_KEY, METRICS_PORT, Names, SEED_KEY},
 };
 use cretoai_crds::{
     EnvKey, Gateway, GatewayEnv, GatewayStatus, ServiceType,
     client_list::{TOKENS_KEY, list_secret},
-    conditions::REFUSAL,
 };
 use cretoai_types::Hash;
 use k8s_openapi::{
@@ -208,9 +208,10 @@ pub fn unready(
         Some(now_ms.saturating_sub(since_ms) >= PATIENCE_MS)
     };
     let lacks_pods = find("Available", "False").and_then(lasts) == Some(true);
-    let refused = find("ReplicaFailure", "True").and_then(|failure| failure["message"].as_str());
-    let refused = refused.map(|why| format!("{REFUSAL} the pod: {why}"));
-    let cause = trouble.or(refused.as_deref()).map(|why| format!(": {why}")).unwrap_or_default();
+    let failure = find("ReplicaFailure", "True").and_then(|failure| failure["message"].as_str());
+    let is_refused = failure.is_some_and(is_lasting);
+    let failure = failure.map(|why| creation_failure("the pod", why));
+    let cause = trouble.or(failure.as_deref()).map(|why| format!(": {why}")).unwrap_or_default();
     let what = if ready < replicas {
         format!("{ready} of {replicas} pods of the gateway are ready")
     } else {
@@ -218,7 +219,7 @@ pub fn unready(
     };
     Some(Unready {
         why: format!("{what}{cause}"),
-        stalls: lacks_pods || refused.is_some() || find("Progressing", "False").is_some(),
+        stalls: lacks_pods || is_refused || find("Progressing", "False").is_some(),
         is_closed: ready == 0 && leads_to_it(cluster, live),
     })
 }

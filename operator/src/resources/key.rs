@@ -1,5 +1,6 @@
 //! The kinds and names of a cluster's objects.
 
+use cretoai_crds::CretoBackup;
 use k8s_openapi::api::{
     apps::v1::{Deployment, StatefulSet},
     batch::v1::{CronJob, Job},
@@ -54,6 +55,8 @@ pub enum Kind {
     Secret,
     /// A validator's volume.
     PersistentVolumeClaim,
+    /// A backup.
+    CretoBackup,
 }
 
 impl Kind {
@@ -104,6 +107,7 @@ impl Kind {
             Self::Pod => ApiResource::erase::<Pod>(&()),
             Self::Secret => ApiResource::erase::<Secret>(&()),
             Self::PersistentVolumeClaim => ApiResource::erase::<PersistentVolumeClaim>(&()),
+            Self::CretoBackup => ApiResource::erase::<CretoBackup>(&()),
             Self::CronJob => ApiResource::erase::<CronJob>(&()),
         }
     }

@@ -84,6 +84,7 @@ fn every_field_is_known_to_kubernetes() {
                 | Kind::Job
                 | Kind::Pod
                 | Kind::Secret
+                | Kind::CretoBackup
                 | Kind::PersistentVolumeClaim => panic!("{key} is not applied with the nodes"),
             }
         }

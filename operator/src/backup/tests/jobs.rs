@@ -194,3 +194,48 @@ fn history_reader_has_its_own_credentials_and_admits_only_the_gateway() {
     assert_eq!(rule["from"], json!([{ "podSelector": { "matchLabels": gateway } }]));
     assert_eq!(rule["ports"][0]["port"], service["spec"]["ports"][0]["port"]);
 }
+
+#[test]
+fn initializing_pod_fails_only_if_an_init_container_does() {
+    let waiting = |reason: &str| json!([{ "state": { "waiting": { "reason": reason } } }]);
+    for (init, fails) in [("PodInitializing", false), ("ImagePullBackOff", true)] {
+        let (init, main) = (waiting(init), waiting("PodInitializing"));
+        let status = json!({ "initContainerStatuses": init, "containerStatuses": main });
+        let pod = serde_json::from_value(json!({ "status": status })).unwrap();
+        assert_eq!(crate::job::start_failure(&pod).is_some(), fails);
+    }
+}
+
+#[tokio::test]
+async fn finished_backup_deletes_only_its_suspended_jobs() {
+    let metadata = json!({ "name": "b", "namespace": "apps", "uid": "new" });
+    let (spec, status) = (json!({ "cluster": "prod" }), json!({ "phase": "Completed" }));
+    let backup = json!({ "metadata": metadata, "spec": spec, "status": status });
+    let result = crate::job::RESULT;
+    let jobs =
+        [("suspended", "new", result), ("complete", "new", NODE), ("foreign", "old", result)];
+    let jobs = jobs.map(|(name, uid, key)| {
+        let (owners, keys) = ([owner("b", uid)], json!({ key: "" }));
+        json!({ "metadata": { "name": name, "ownerReferences": owners, "annotations": keys } })
+    });
+    let ((context, mut server), mut deleted) = (api_server(), Vec::new());
+    let responses = async {
+        while let Some((request, response)) = server.next_request().await {
+            let object = match request.uri().path().rsplit('/').next().unwrap() {
+                name if request.method() == Method::DELETE => {
+                    deleted.push(name.to_owned());
+                    json!({ "kind": "Status", "status": "Success" })
+                }
+                "jobs" => json!({ "metadata": {}, "items": jobs }),
+                _ => backup.clone(),
+            };
+            response.send_response(Response::new(Body::from(object.to_string().into_bytes())));
+        }
+    };
+    let cached = Arc::new(serde_json::from_value(backup.clone()).unwrap());
+    tokio::select! {
+        result = reconcile(cached, context) => assert!(result.is_ok()),
+        () = responses => unreachable!(),
+    }
+    assert_eq!(deleted, ["suspended"]);
+}

@@ -4,7 +4,7 @@
 //! failure.
 
 use super::list;
-use crate::cluster::view::Volume;
+use crate::{cluster::view::Volume, job::STARTING};
 use k8s_openapi::{
     api::core::v1::{Event as KubeEvent, Pod as KubePod},
     jiff::{SignedDuration, Timestamp},
@@ -71,8 +71,8 @@ pub async fn hindrances(
     client: &Client,
     namespace: &str,
     pods: &[KubePod],
+    now: Timestamp,
 ) -> BTreeMap<String, String> {
-    let now = Timestamp::now();
     let waiting: Vec<&KubePod> = pods.iter().filter(|pod| is_being_made(pod, now)).collect();
     if waiting.is_empty() {
         return BTreeMap::new();
@@ -122,6 +122,6 @@ fn is_being_made(pod: &KubePod, now: Timestamp) -> bool {
         .filter_map(|container| container.state.as_ref()?.waiting.as_ref()?.reason.as_deref());
     spec.node_name.is_some()
         && status.phase.as_deref() == Some("Pending")
-        && reasons.all(|reason| reason == "ContainerCreating" || reason == "PodInitializing")
+        && reasons.all(|reason| STARTING.contains(&reason))
         && made.is_some_and(|made| now.duration_since(made.0) > SOON)
 }

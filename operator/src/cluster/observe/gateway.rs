@@ -60,13 +60,17 @@ async fn metrics(client: &Client, view: &View) -> Result<Option<String>, kube::E
 
 /// Whether a draining cluster still has a gateway pod. A terminating one serves for a while, but
 /// one on a lost Node never goes.
-pub(super) async fn remains(client: &Client, cluster: &Cluster) -> Result<bool, kube::Error> {
+pub(super) async fn remains(
+    client: &Client,
+    cluster: &Cluster,
+    now: Timestamp,
+) -> Result<bool, kube::Error> {
     if !cluster.drains() {
         return Ok(false);
     }
     let pods: Api<Pod> = Api::namespaced(client.clone(), &cluster.names.namespace);
     let pods = pods.list(&labelled(&resources::gateway_managed_selector(&cluster.names))).await?;
-    let live = pods.iter().filter(|pod| !is_overdue(pod, Timestamp::now()));
+    let live = pods.iter().filter(|pod| !is_overdue(pod, now));
     Ok(live.flat_map(|pod| &pod.status).any(|status| status.phase.as_deref() == Some("Running")))
 }
 

@@ -2,6 +2,7 @@
 
 use super::events::{hindrances, pods_refused};
 use crate::{
+    api::creation_failure,
     cluster::snapshot::ScheduleRuns,
     job::{JOB_NAME, ObservedJob, Run},
     names::{CLUSTER, Names},
@@ -24,13 +25,13 @@ pub(crate) async fn inspect(
     if observed.blocker.is_some() || matches!(observed.run, Run::Succeeded(_)) {
         return observed;
     }
-    if let Some((pod, why)) = hindrances(client, namespace, &observed.pods).await.pop_first() {
+    if let Some((pod, why)) = hindrances(client, namespace, &observed.pods, now).await.pop_first() {
         observed.blocker = Some(format!("pod {pod} does not start: {why}"));
     } else if let Some(uid) = observed.job.uid().filter(|_| observed.pods.is_empty()) {
         let (name, refusal) =
             (observed.job.name_any(), pods_refused(client, namespace, &uid).await);
         observed.blocker =
-            refusal.map(|why| format!("the API server refuses the pods of Job {name}: {why}"));
+            refusal.map(|why| creation_failure(&format!("the pods of Job {name}"), &why));
     }
     observed
 }

@@ -34,6 +34,7 @@ use futures::future::try_join_all;
 use k8s_openapi::{
     api::core::v1::{ConfigMap, Node, PersistentVolumeClaim, Pod as KubePod, Secret},
     apimachinery::pkg::apis::meta::v1::FieldsV1,
+    jiff::Timestamp,
 };
 use kube::{
     Api, Client, ResourceExt,
@@ -78,7 +79,7 @@ pub async fn observe(
     cluster: Cluster,
     known: &KnownEpoch,
 ) -> Result<Observation, kube::Error> {
-    let namespace = &cluster.names.namespace;
+    let (namespace, now) = (&cluster.names.namespace, Timestamp::now());
     let secrets: Api<Secret> = Api::namespaced(client.clone(), namespace);
     let config_maps: Api<ConfigMap> = Api::namespaced(client.clone(), namespace);
     let claims: Api<PersistentVolumeClaim> = Api::namespaced(client.clone(), namespace);
@@ -139,7 +140,7 @@ pub async fn observe(
         restored_from,
         bootstrap_protocol,
         bootstrap_version,
-        gateway_remains: gateway::remains(client, &cluster).await?,
+        gateway_remains: gateway::remains(client, &cluster, now).await?,
         recovery_backup: recovery_backup(client, &cluster).await?,
         ceremony: Ceremony::default(),
         epoch: None,
@@ -171,7 +172,7 @@ pub async fn observe(
         .collect();
     view.adopt_stamped_pods();
     read_zones(client, &mut view).await?;
-    let mut told = hindrances(client, &view.cluster.names.namespace, &pods.items).await;
+    let mut told = hindrances(client, &view.cluster.names.namespace, &pods.items, now).await;
     for pod in view.pods.values_mut() {
         let hindrance = told.remove(&pod.name);
         let told = hindrance.map(|why| format!("its container does not start: {why}"));
@@ -195,7 +196,7 @@ pub async fn observe(
     {
         view.pods_refused = pods_refused(client, &view.cluster.names.namespace, uid).await;
     }
-    view.gateway_trouble = gateway_trouble(client, &view).await?;
+    view.gateway_trouble = gateway_trouble(client, &view, now).await?;
     gateway::observe(client, &mut view).await?;
 
     // They are large, and the nodes may take seconds to answer.
@@ -306,7 +307,11 @@ fn labelled(labels: &BTreeMap<String, String>) -> ListParams {
 }
 
 /// Why a pod of the gateway is not ready, as Kubernetes tells it.
-async fn gateway_trouble(client: &Client, view: &View) -> Result<Option<String>, kube::Error> {
+async fn gateway_trouble(
+    client: &Client,
+    view: &View,
+    now: Timestamp,
+) -> Result<Option<String>, kube::Error> {
     let (names, status) =
         (&view.cluster.names, resources::gateway_status(&view.cluster, &view.live));
     if status.is_none_or(|status| status.ready >= status.replicas) {
@@ -317,7 +322,7 @@ async fn gateway_trouble(client: &Client, view: &View) -> Result<Option<String>,
     let told = pods.iter().filter_map(|pod| Some((pod.name_any(), trouble(pod)?)));
     let mut told: BTreeMap<String, String> = told.collect();
     if told.is_empty() {
-        told = hindrances(client, &names.namespace, &pods).await;
+        told = hindrances(client, &names.namespace, &pods, now).await;
     }
     Ok(told.pop_first().map(|(pod, why)| format!("{pod}: {why}")))
 }

@@ -202,7 +202,7 @@ async fn what_others_have_in_the_namespace_is_read_page_by_page() {
         "status": {"phase": "Pending"},
     });
     let pods: [KubePod; 1] = [serde_json::from_value(pod).unwrap()];
-    let look = hindrances(&client, "apps", &pods);
+    let look = hindrances(&client, "apps", &pods, "2026-01-01T00:01:00Z".parse().unwrap());
     let answer = async {
         for (token, next, uid) in [("", "more", "of-another"), ("more", "", "u")] {
             let (request, answer) = server.next_request().await.unwrap();

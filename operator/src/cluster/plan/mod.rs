@@ -23,7 +23,7 @@ mod rollout;
 mod rotation;
 pub(super) mod stateful_set;
 pub(super) mod step;
-mod volumes;
+pub(super) mod volumes;
 mod window;
 
 pub(crate) use door::initial_key;

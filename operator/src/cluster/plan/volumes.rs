@@ -25,7 +25,7 @@ fn bytes(size: &str) -> u64 {
 
 /// The size that all volumes are to have. Under `autoExpand`, the largest claim records how far
 /// they have grown.
-pub(super) fn wanted_size(view: &View) -> String {
+pub(in crate::cluster) fn wanted_size(view: &View) -> String {
     let storage = &view.cluster.spec.storage;
     let Some(auto) = &storage.auto_expand else { return storage.size.clone() };
     let claims = view.volumes.values().filter(|it| !it.retired).map(|volume| &volume.size);
@@ -58,12 +58,24 @@ pub(super) fn wanted_size(view: &View) -> String {
     if is_less(&storage.size, capped) { capped.clone() } else { storage.size.clone() }
 }
 
+fn has_another_class(view: &View, volume: &Volume) -> bool {
+    let class = &view.cluster.spec.storage.storage_class_name;
+    class.is_some() && volume.class != *class
+}
+
+/// The claims that follow the wanted size. An earlier class may not allow expansion, and a failed
+/// one would block the migration. `autoExpand` implies a class that does.
+fn resizable(view: &View) -> impl Iterator<Item = (&usize, &Volume)> {
+    let expands = view.cluster.spec.storage.auto_expand.is_some();
+    view.volumes.iter().filter(move |(_, volume)| expands || !has_another_class(view, volume))
+}
+
 /// Claims to resize: those that request less than the spec, and those whose unfinished expansion
 /// can be lowered to it. This never waits for the chain's health. The API server refuses to resize
 /// an unbound claim, and to lower a request to the capacity or below.
 pub(super) fn expansions(view: &View) -> Vec<Step> {
     let (size, places) = (&wanted_size(view), view.places());
-    let small = view.volumes.iter().filter(|(ordinal, volume)| {
+    let small = resizable(view).filter(|(ordinal, volume)| {
         let overshoots = is_less(size, &volume.size)
             && volume.capacity.as_ref().is_some_and(|capacity| is_less(capacity, size));
         **ordinal < places && !volume.pending && (is_less(&volume.size, size) || overshoots)
@@ -94,19 +106,15 @@ pub(super) fn smallest(view: &View) -> Option<String> {
 
 /// The claims of validators that have another class than the spec names.
 pub(super) fn of_another_class(view: &View) -> Vec<String> {
-    let class = &view.cluster.spec.storage.storage_class_name;
     let claims = view.validators().into_iter().filter_map(|ordinal| view.volumes.get(&ordinal));
-    claims
-        .filter(|claim| class.is_some() && claim.class != *class)
-        .map(|claim| claim.name.clone())
-        .collect()
+    claims.filter(|claim| has_another_class(view, claim)).map(|claim| claim.name.clone()).collect()
 }
 
 /// The claims of pods whose volumes are smaller than the spec or the claim asks. A volume without a
 /// pod cannot grow.
 pub(super) fn ungrown(view: &View) -> Vec<String> {
     let size = &wanted_size(view);
-    let claims = view.volumes.iter().filter(|(ordinal, volume)| {
+    let claims = resizable(view).filter(|(ordinal, volume)| {
         // A failed expansion no longer matters once the spec is back at the capacity.
         let is_abandoned = volume.capacity.as_ref().is_some_and(|has| !is_less(has, size));
         let is_small = volume.ungrown && !is_abandoned || is_less(&volume.size, size);

@@ -11,7 +11,7 @@ use self::{
     rest::{Answers, Rest},
 };
 use crate::{
-    clock::now_ms,
+    clock::to_ms,
     cluster::{
         apply::{self, Notice, StepError},
         identity::RefusalReason,
@@ -358,12 +358,17 @@ async fn reconcile_chain(
             observe(&context.client, context.connector.as_ref(), cluster, &known).await?;
         seen.view.unordered =
             context.memories.of(&place.uid, |memory| memory.unordered(Instant::now()));
-        let mut plan = plan(&seen.view, &context.settings, now_ms());
+        // The nodes may take seconds to respond, and no report may be newer than the plan.
+        let now = Timestamp::now();
+        let mut plan = plan(&seen.view, &context.settings, to_ms(now));
         // The round after the bootstrap sees no measurements any more.
         preflight = plan.preflight.take().or(preflight);
         plan.preflight.clone_from(&preflight);
         if let Some(recovery) = restore::pending(&seen.view.cluster, &plan) {
-            restore::gate_genesis(&mut plan, reconcile_restore(context, &seen, recovery).await);
+            restore::gate_genesis(
+                &mut plan,
+                reconcile_restore(context, &seen, recovery, now).await,
+            );
         }
         rollback = plan.rollback.take().or(rollback);
         plan.rollback.clone_from(&rollback);
@@ -396,9 +401,10 @@ async fn reconcile_restore(
     context: &Context,
     seen: &Observation,
     recovery: &cretoai_crds::Recovery,
+    now: Timestamp,
 ) -> Result<restore::Complete, restore::Pending> {
     let target = restore::target(&seen.view, recovery)?;
-    let observed = observe::restore::observe(&context.client, seen, Timestamp::now()).await?;
+    let observed = observe::restore::observe(&context.client, seen, now).await?;
     let (steps, result) = restore::plan(&seen.view.cluster, &context.settings, &target, &observed);
     for step in steps {
         apply::restore::apply(&context.client, seen, &observed, step).await?;

@@ -5,6 +5,7 @@ use super::{
     lag::{Lag, Observed},
 };
 use crate::{
+    api::creation_failure,
     cluster::{
         Finding, destinations,
         plan::components::{Component, Plan},
@@ -55,7 +56,7 @@ fn replica_failure(snapshot: &Snapshot, name: String) -> Option<String> {
     let mut conditions = deployment.pointer("/status/conditions")?.as_array()?.iter();
     let failure =
         conditions.find(|found| found["type"] == "ReplicaFailure" && found["status"] == "True")?;
-    Some(format!("the API server refuses the pod: {}", failure["message"].as_str()?))
+    Some(creation_failure("the pod", failure["message"].as_str()?))
 }
 
 fn archivers(cluster: &Cluster, backup: &Backup, snapshot: &Snapshot, plan: &Plan) -> Observed {

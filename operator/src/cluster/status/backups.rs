@@ -10,7 +10,7 @@ use crate::{
     },
     text::bytes,
 };
-use cretoai_crds::{Backup, CretoBackup, CretoBackupStatus, LastBackup};
+use cretoai_crds::{Backup, CretoBackup, CretoBackupStatus, LastBackup, conditions::REFUSAL};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
 /// How long after its scheduled time a backup may be missing. It covers a change to winter time.
@@ -91,6 +91,12 @@ fn lateness(due: &Due, unfinished: Option<&CretoBackup>) -> (Timestamp, String) 
     // A cause that keeps clearing and returning does not extend the longest grace.
     let after = |time: Timestamp, grace| time.checked_add(grace).unwrap_or(Timestamp::MAX);
     (after(from, grace).min(after(due.at, GRACE_IN_PROGRESS)), why)
+}
+
+/// Why the API server refuses an object of this backup, while the backup waits for that.
+pub(super) fn refusal(backup: &CretoBackup) -> Option<String> {
+    let (name, why) = (backup.metadata.name.as_ref()?, backup.status.as_ref()?.message.as_ref()?);
+    (is_unfinished(backup) && why.contains(REFUSAL)).then(|| format!("backup {name}: {why}"))
 }
 
 /// A message if the byte limit kept a verification from re-reading all that was due.
@@ -203,6 +209,16 @@ mod tests {
 
     fn reason(health: &Health) -> (&'static str, &'static str) {
         health.finding.as_ref().map(|(status, reason, _)| (*status, *reason)).unwrap()
+    }
+
+    #[test]
+    fn refusal_counts_only_while_its_backup_is_unfinished() {
+        for (phase, counts) in [("Pending", true), ("Running", true), ("Failed", false)] {
+            let mut backup = backup(2, phase);
+            assert_eq!(refusal(&backup), None);
+            backup.status.as_mut().unwrap().message = Some(format!("{REFUSAL}: exceeded quota"));
+            assert_eq!(refusal(&backup).is_some(), counts, "{phase}");
+        }
     }
 
     #[test]

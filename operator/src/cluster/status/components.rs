@@ -1,7 +1,11 @@
 //! The part of the status that is about the components.
 
 use super::{
-    archive, backups::Health, condition, credentials, find, lag::Lag, missed_backup, pruning, set,
+    archive,
+    backups::{Health, refusal},
+    condition, credentials, find,
+    lag::Lag,
+    missed_backup, pruning, set,
 };
 use crate::{
     cluster::{
@@ -109,6 +113,7 @@ fn backup_health(cluster: &Cluster, snapshot: &Snapshot, plan: &Plan) -> Result<
         refusals.push(error.to_string());
     }
     refusals.extend(plan.error(Component::KeyRing));
+    refusals.extend(snapshot.backups()?.iter().filter_map(refusal));
     let spec = cluster.spec.backup.as_ref();
     let text = spec.and_then(|spec| spec.schedule.as_deref());
     // The API server accepts such a schedule.

@@ -9,6 +9,7 @@ use super::{
     spec, time,
 };
 use crate::{
+    api::{creation_failure, is_lasting},
     cluster::{
         apply::StepError,
         identity::RefusalReason,
@@ -292,15 +293,12 @@ fn progressing(cluster: &Cluster, plan: &Plan, errors: &[Arc<StepError>]) -> Fin
         let message = format!("retrying: {}", told(errors));
         return finding(truth(plan.retries), Reason::ReconcileFailed, message);
     }
-    // The StatefulSet controller reports a claim that is being deleted in the same way.
-    let is_lasting =
-        |why: &&String| ["forbidden", "invalid", "denied"].iter().any(|word| why.contains(word));
-    if let Some(why) = plan.pods_refused.as_ref().filter(is_lasting)
+    if let Some(why) = plan.pods_refused.as_ref().filter(|why| is_lasting(why))
         && plan.refusal().is_none()
         && !plan.unseen
         && plan.hibernation.is_none()
     {
-        return finding("False", Reason::PodsRefused, format!("{REFUSAL} pods: {why}"));
+        return finding("False", Reason::PodsRefused, creation_failure("pods", why));
     }
     match &plan.stage {
         Stage::Refused(refusal) => {
@@ -535,7 +533,7 @@ fn degraded(
         return finding("True", reason, message);
     }
     if let Some(why) = &plan.pods_refused {
-        return finding("True", Reason::PodsRefused, format!("{REFUSAL} pods: {why}"));
+        return finding("True", Reason::PodsRefused, creation_failure("pods", why));
     }
     let gateway = plan.unready.as_ref().filter(|gateway| gateway.stalls || gateway.is_closed);
     // Without a quorum the gateway has nothing to follow, and is not the cause.

@@ -5,6 +5,7 @@ use super::{
     condition,
 };
 use crate::{
+    api::creation_failure,
     cluster::{backups::newest_verified, snapshot::ScheduleRuns, validate::Cluster},
     job::{ObservedJob, Run},
     resources::backup::schedule,
@@ -48,7 +49,7 @@ fn cause(cluster: &Cluster, runs: &ScheduleRuns, since: Option<Timestamp>) -> Op
     let mut jobs = runs.jobs.iter().filter(is_later).peekable();
     if jobs.peek().is_none() {
         let (key, why) = (schedule::key(cluster), runs.refusal.as_ref()?);
-        return Some(format!("the API server refuses the Jobs of {key}: {why}"));
+        return Some(creation_failure(&format!("the Jobs of {key}"), why));
     }
     jobs.find_map(|job| {
         let (name, blocker) = (job.job.name_any(), job.blocker.as_ref());

@@ -8,7 +8,8 @@ use crate::{
 };
 use anyhow::Result;
 use cretoai_crds::{ApiClient, InheritedMetadata};
-use serde_json::json;
+use kube::{ResourceExt, api::ObjectMeta};
+use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
 /// What an object inherits.
@@ -33,5 +34,46 @@ pub(super) fn plan(planner: &mut Planner<'_>) -> Result<()> {
             planner.write(Component::Metadata, Write::Patch(key, json!({ "metadata": metadata })));
         }
     }
+    for backup in planner.snapshot.backups()? {
+        if let Some(metadata) =
+            backup_patch(&planner.cluster.spec.inherited_metadata, &backup.metadata)
+        {
+            let key = Key { kind: Kind::CretoBackup, name: backup.name_any() };
+            planner.write(Component::Metadata, Write::Patch(key, json!({ "metadata": metadata })));
+        }
+    }
     Ok(())
+}
+
+/// Users create CretoBackups too, and a different value that they set takes precedence.
+fn backup_patch(wanted: &InheritedMetadata, live: &ObjectMeta) -> Option<Value> {
+    let old = InheritedMetadata::of(live);
+    let mut labels = live.labels.clone().unwrap_or_default();
+    labels.retain(|key, value| {
+        !old.labels.contains_key(key) && wanted.labels.get(key) != Some(&*value)
+    });
+    let mut annotations = live.annotations.clone().unwrap_or_default();
+    annotations.retain(|key, value| {
+        !old.annotations.contains_key(key) && wanted.annotations.get(key) != Some(&*value)
+    });
+    wanted.except(&labels, &annotations).patch(live)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn backup_follows_inherited_labels_and_keeps_its_own() {
+        let labelled = |keys: &[&str], value: &str| InheritedMetadata {
+            labels: keys.iter().map(|key| ((*key).into(), value.into())).collect(),
+            ..InheritedMetadata::default()
+        };
+        let labels = Some(labelled(&["own"], "mine").labels);
+        let mut live = ObjectMeta { labels, ..ObjectMeta::default() };
+        labelled(&["team", "removed"], "old").add_to(&mut live);
+        let patch = backup_patch(&labelled(&["team", "own"], "new"), &live).unwrap_or_default();
+        assert_eq!(patch["labels"], json!({ "team": "new", "removed": null }));
+        assert_eq!(backup_patch(&labelled(&["team", "removed", "own"], "old"), &live), None);
+    }
 }

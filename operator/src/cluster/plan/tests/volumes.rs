@@ -180,3 +180,35 @@ fn auto_expansion_makes_room_for_four_weeks_of_the_growth_that_a_weak_quorum_rep
     let expanded = Step::ExpandVolume { claim: "data-prod-0".into(), size: "94Gi".into() };
     assert!(plan(&view, &settings(), world.now_ms).steps.contains(&expanded));
 }
+
+#[test]
+fn claims_of_an_earlier_class_grow_only_under_auto_expansion() {
+    let world = World::alive(4);
+    for (max_size, expected) in [(None, 1), (Some("50Gi"), 4)] {
+        let mut view = world.view();
+        let storage = &mut view.cluster.spec.storage;
+        (storage.size, storage.storage_class_name) = ("20Gi".into(), Some("new".into()));
+        storage.auto_expand =
+            max_size.map(|size| cretoai_crds::AutoExpand { max_size: size.into() });
+        view.volumes.get_mut(&0).unwrap().class = Some("new".into());
+        let plan = plan(&view, &settings(), world.now_ms);
+        let expansions = plan.steps.iter().filter(|step| matches!(step, Step::ExpandVolume { .. }));
+        assert_eq!((expansions.count(), plan.ungrown.len()), (expected, expected));
+    }
+}
+
+#[test]
+fn missing_stateful_set_is_created_with_the_expanded_size() {
+    let world = World::alive(4);
+    let mut view = world.view();
+    view.cluster.spec.storage.auto_expand =
+        Some(cretoai_crds::AutoExpand { max_size: "50Gi".into() });
+    view.volumes.values_mut().for_each(|volume| volume.size = "15Gi".into());
+    view.live.retain(|key, _| key.kind != crate::resources::Kind::StatefulSet);
+    let steps = plan(&view, &settings(), world.now_ms).steps;
+    let size = steps.iter().find_map(|step| {
+        let Step::Apply { wanted, .. } = step else { return None };
+        wanted.object.pointer("/spec/volumeClaimTemplates/0/spec/resources/requests/storage")
+    });
+    assert_eq!(size.unwrap(), "15Gi");
+}

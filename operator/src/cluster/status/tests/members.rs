@@ -182,3 +182,22 @@ fn a_status_has_no_more_members_than_the_api_server_takes() {
     plan.membership.candidates = vec![candidate; 28];
     assert_eq!(derive(&view.cluster, &plan, &[], world.now()).members.len(), 31);
 }
+
+#[test]
+fn transient_failure_to_create_a_pod_is_no_refusal() {
+    let world = World::alive(4);
+    for (why, is_refusal) in [
+        ("pods prod-3 is forbidden: exceeded quota", true),
+        ("admission webhook policy denied the request", true),
+        ("pvc data-prod-3 is being deleted", false),
+        ("failed calling webhook deny-invalid: context deadline exceeded", false),
+    ] {
+        let mut view = world.view();
+        view.pods_refused = Some(why.into());
+        let status = status_of(&view, &[], world.now());
+        let message = is(&status, condition::DEGRADED).2;
+        assert!(message.contains(why), "{message}");
+        assert_eq!(message.contains(cretoai_crds::conditions::REFUSAL), is_refusal, "{why}");
+        assert_eq!(is(&status, condition::STALLED).0 == "True", is_refusal, "{why}");
+    }
+}
