@@ -169,6 +169,9 @@ def tree(rng: Random, depth: int) -> Tree:
     operands = [tree(rng, depth - 1) for _ in range(1 if precedence == 2 else 2)]
     if precedence == 2:
         text = rng.choice(["NOT ", "not ", "-", "!"]) + inside(operands[0], 3)
+        # Before a bare word, the lower case needs a preceding operator.
+        if text.startswith("not ") and not set(text) & set(':<>("'):
+            text = "NOT" + text.removeprefix("not")
     else:
         operator = rng.choice([[" OR ", " or ", " || "], [" AND ", " and ", " && "]][precedence])
         text = operator.join(inside(one, precedence) for one in operands)

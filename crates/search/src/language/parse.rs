@@ -122,6 +122,21 @@ fn valued_field(expr: &Expr<Test>) -> Option<&Field> {
     }
 }
 
+/// Where no operator precedes it, `not` before a word is as likely text, as in `file not found`.
+fn refuse_ambiguous_not(input: &str) -> Parsed<'_, ()> {
+    let is_word = |text: &str| {
+        !text.starts_with('"')
+            && field_name(text).or_else(|| compared_name(text)).is_none()
+            && literal(text).is_ok()
+    };
+    match keyword("NOT").parse(input) {
+        Ok((rest, spelling)) if spelling != "NOT" && is_word(rest.trim_start()) => {
+            Err(mistake(input.trim_start(), "write NOT, or put the text in double quotes"))
+        }
+        _ => Ok((input, ())),
+    }
+}
+
 impl Grammar<'_> {
     fn warn(self, warning: String) {
         let warnings = &mut self.notes.borrow_mut().warnings;
@@ -131,13 +146,15 @@ impl Grammar<'_> {
     }
 
     fn any(self, input: &str) -> Parsed<'_, Expr<Test>> {
+        refuse_ambiguous_not(input)?;
         let operands = separated_list1(operator("OR", "||"), cut(|input| self.all(input)));
         operands.map(|operands| combined(operands, Expr::Any)).parse(input)
     }
 
     fn all(self, input: &str) -> Parsed<'_, Expr<Test>> {
         let end = alt((operator("OR", "||"), preceded(space, alt((eof, tag(")"))))));
-        let further = (preceded(not(end), opt(operator("AND", "&&"))), |input| self.unary(input));
+        let and = alt((operator("AND", "&&").map(Some), refuse_ambiguous_not.map(|()| None)));
+        let further = (preceded(not(end), and), |input| self.unary(input));
         let (rest, (first, others)) = (|input| self.unary(input), many0(further)).parse(input)?;
         let mut operands = vec![first];
         for (operator, operand) in others {

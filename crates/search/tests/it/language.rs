@@ -113,6 +113,9 @@ fn operators_fields_and_comparisons() {
         "subject:prod/*",
         "topic:aud*",
         "NOT to",
+        "get and not absent",
+        "absent or not absent",
+        "not outcome:failure not (absent) not \"absent\" not absent > 5",
     ];
     let others = [
         "NOT outcome:success",
@@ -218,6 +221,9 @@ fn what_is_not_understood_is_refused_at_its_position() {
         "^AND a",
         "a OR ^OR b",
         "NOT^",
+        "file ^not found",
+        "^Not Found",
+        "message:(file ^not found)",
         "a:^or",
         "\"a\" ^: b",
         "^(a b",
