@@ -48,8 +48,9 @@ fn notes(file: &File) -> impl Iterator<Item = String> {
     let completed = file.completes.map(|_| {
         format!("had only a part of its event {} imported; it is now stored whole", file.next + 1)
     });
-    let stored = (!file.stored.is_empty())
-        .then(|| format!("has {} events that are stored already", file.stored.len()));
+    let stored = (!file.stored.is_empty()).then(|| {
+        format!("has {} events that are stored already, or in an earlier file", file.stored.len())
+    });
     let notes = [renamed, completed, stored].into_iter().flatten();
     notes.map(|note| format!("{} {note}.\n", printable(&file.input.name)))
 }

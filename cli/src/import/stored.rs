@@ -1,8 +1,10 @@
 //! Asks the ledger which events it has already. A journal knows only the imports of one machine.
 //!
-//! Equal lines are separate events: the nth of them in a file counts as stored if the topic has n.
+//! Equal lines are separate events: the nth of them in a file counts as stored if the topic has n,
+//! or gets n from another file of the run.
 
 use super::{
+    Destination,
     journal::State,
     plan::{File, refuse},
     progress::Progress,
@@ -18,7 +20,7 @@ use futures::{StreamExt, TryStreamExt, stream};
 use std::{
     cell::RefCell,
     collections::{BTreeSet, HashMap, HashSet},
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 const CONCURRENCY: usize = 8;
@@ -26,6 +28,32 @@ const PAGE: usize = 1_000;
 /// The newest entries that are looked for in the files.
 const RECENT: usize = 100;
 const BACKOFF: Duration = Duration::from_secs(1);
+/// How long a search may fail on a server whose intake responds.
+const SEARCH_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The most occurrences of each event in one file of the run, by the first half of its SHA-256.
+#[derive(Default)]
+struct Planned(HashMap<u128, usize>);
+
+impl Planned {
+    /// Notes that the topic will have an event `count` times, and returns the previous count.
+    fn raise(&mut self, digest: &str, count: usize) -> Result<usize> {
+        let most = self.0.entry(u128::from_str_radix(&digest[..32], 16)?).or_default();
+        Ok(std::mem::replace(most, count.max(*most)))
+    }
+
+    /// Starts with the batches that an interrupted run left pending, which the ledger may lack.
+    fn resume(files: &[File], state: &State, settings: &Settings) -> Result<Self> {
+        let mut planned = Self::default();
+        let is_pending = |file: &&File| file.source.is_some_and(|id| state.unconfirmed(id) > 0);
+        for file in files.iter().filter(is_pending) {
+            for (digest, numbers) in occurrences(file, settings, |_| true)? {
+                planned.raise(&digest, numbers.partition_point(|number| *number < file.next))?;
+            }
+        }
+        Ok(planned)
+    }
+}
 
 struct Ledger<'a> {
     client: &'a Client,
@@ -57,7 +85,13 @@ fn occurrences(
 }
 
 impl Ledger<'_> {
-    /// Visits up to `most` matches, and returns their number. It outlasts any outage.
+    /// Whether a search has failed for another reason than an outage or a rate limit.
+    async fn is_search_failure(&self, error: &Error) -> bool {
+        !matches!(error, Error::Refused { status, .. } if *status == 429)
+            && Destination::find(self.client, self.topic).await.is_ok()
+    }
+
+    /// Visits up to `most` matches, and returns their number. It waits for a server that is down.
     async fn search(
         &self,
         query: Query,
@@ -65,15 +99,24 @@ impl Ledger<'_> {
         mut visit: impl FnMut(EntryView),
     ) -> Result<usize> {
         let mut entries = self.client.search(query.topic(self.topic).with("limit", most.min(PAGE)));
-        let mut count = 0;
+        let (mut count, mut deadline) = (0, None);
         while count < most {
+            let started = Instant::now();
             match entries.next().await {
                 Ok(Some(entry)) => {
                     visit(entry);
-                    count += 1;
+                    (count, deadline) = (count + 1, None);
                 }
                 Ok(None) => break,
                 Err(error) if self.client.may_pass(&error) => {
+                    deadline = match (self.is_search_failure(&error).await, deadline) {
+                        (false, _) => None,
+                        (true, Some(at)) if at <= Instant::now() => anyhow::bail!(
+                            "the server cannot search the topic: {error}; try again later, or \
+                             import unchecked with --accept repeats and without --skip-stored"
+                        ),
+                        (true, at) => at.or(Some(started + SEARCH_TIMEOUT)),
+                    };
                     eprintln!("cretoai: retrying: {error}");
                     tokio::time::sleep(BACKOFF).await;
                 }
@@ -140,16 +183,24 @@ impl Ledger<'_> {
     }
 
     /// Asks for every new event of a file.
-    async fn mark_stored(&self, file: &mut File, settings: &Settings) -> Result<()> {
+    async fn mark_stored(
+        &self,
+        file: &mut File,
+        settings: &Settings,
+        planned: &mut Planned,
+        is_topic_empty: bool,
+    ) -> Result<()> {
         let (mut events, next) = (occurrences(file, settings, |_| true)?, file.next);
         events.retain(|_, numbers| numbers.last() >= Some(&next));
         let mut progress = Progress::new("are looked up", Some(events.len() as u64));
-        let lookups = stream::iter(events).map(async |(digest, mut numbers)| {
-            numbers.truncate(self.count(&digest, numbers.len()).await?);
-            anyhow::Ok(numbers)
+        let lookups = stream::iter(events).map(async |(digest, numbers)| {
+            let stored =
+                if is_topic_empty { 0 } else { self.count(&digest, numbers.len()).await? };
+            anyhow::Ok((digest, numbers, stored))
         });
         let mut lookups = lookups.buffer_unordered(CONCURRENCY);
-        while let Some(numbers) = lookups.try_next().await? {
+        while let Some((digest, mut numbers, stored)) = lookups.try_next().await? {
+            numbers.truncate(planned.raise(&digest, numbers.len())?.max(stored));
             file.stored.extend(numbers.into_iter().filter(|number| *number >= next));
             progress.add(1);
         }
@@ -178,6 +229,9 @@ pub(super) async fn check(
         let source = file.source.map(|id| &state.sources[id]);
         source.is_some_and(|source| source.skips_stored && source.next < source.fingerprint.count)
     };
+    let is_skipping = skips_stored || files.iter().any(was_skipping);
+    let mut planned =
+        if is_skipping { Planned::resume(files, state, settings)? } else { Planned::default() };
     let (skipping, mut sampled): (Vec<_>, Vec<_>) = files
         .iter_mut()
         .filter(|file| file.copy_of.is_none() && file.next < file.fingerprint.count)
@@ -199,23 +253,23 @@ pub(super) async fn check(
         Err(error) if is_forbidden(&error) => Some("this token may not read the topic"),
         Err(error) => return Err(error).context("asking the ledger; nothing was written"),
         Ok(_) if has_only_hmacs == Some(true) => Some("the topic stores only salted digests"),
-        Ok(0) => None,
-        Ok(_) => {
+        Ok(found) => {
             for file in sampled.iter_mut().filter(|_| !recent.is_empty()) {
                 for (digest, numbers) in occurrences(file, settings, |own| recent.contains(own))? {
                     file.probes.extend(numbers.last().map(|number| (*number, digest)));
                 }
                 file.probes.sort();
             }
-            refuse(ledger.doubts(&sampled, settings).await?)?;
+            if found > 0 {
+                refuse(ledger.doubts(&sampled, settings).await?)?;
+            }
             for file in skipping {
-                ledger.mark_stored(file, settings).await?;
+                ledger.mark_stored(file, settings, &mut planned, found == 0).await?;
             }
             None
         }
     };
     if let Some(obstacle) = obstacle {
-        let is_skipping = skips_stored || files.iter().any(was_skipping);
         anyhow::ensure!(!is_skipping, "--skip-stored cannot work, because {obstacle}");
     }
     for why in ledger.warnings.take().iter().map(String::as_str).chain(obstacle) {

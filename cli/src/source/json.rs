@@ -267,12 +267,8 @@ pub(super) fn read(
             continue;
         }
         let size = match window.measure(WRAPPER_BYTES) {
-            // A wrapper that is cut short is a damaged download, and no log that grows.
-            Err(_)
-                if reading.may_grow
-                    && window.is_cut_line()
-                    && (documents > 0 || !names.is_match(window.rest())) =>
-            {
+            // Only an earlier event tells a log that grows from a damaged download.
+            Err(_) if reading.may_grow && window.is_cut_line() && documents > 0 => {
                 return Ok((layout, true));
             }
             size => size?,

@@ -22,13 +22,14 @@ struct Intake {
     keys: HashMap<String, BTreeSet<usize>>,
     /// While it is set, a request stores two of three events, reports here, and gets no response.
     failing: Option<mpsc::Sender<TcpStream>>,
-    refuses_reads: bool,
+    /// The status with which searches fail.
+    search_error: Option<u16>,
 }
 
 /// The response to a search by a digest, for the entries of files, or for any entry.
 fn search(request: &str, intake: &Intake) -> String {
-    if intake.refuses_reads {
-        return "HTTP/1.1 403 Forbidden\r\nconnection: close\r\n\r\n".into();
+    if let Some(status) = intake.search_error {
+        return format!("HTTP/1.1 {status} Error\r\nconnection: close\r\n\r\n");
     }
     let matches = intake.events.iter().rev().filter(|event| match request.split_once("sha256=") {
         Some((_, digest)) => digest.starts_with(&sha256(event.as_bytes())),
@@ -278,7 +279,7 @@ fn scattered_events_of_an_import_whose_journal_is_lost_are_a_doubt() {
 #[test]
 fn rename_and_a_token_that_cannot_read_are_reported() {
     let lab = Lab::new();
-    lab.intake.lock().unwrap().refuses_reads = true;
+    lab.intake.lock().unwrap().search_error = Some(403);
     lab.write("logs/a.log", "a\n");
     assert!(lab.run(&format!("{IMPORT} --skip-stored")).unwrap_err().contains("may not read"));
     let output = lab.command(IMPORT).output().unwrap();
@@ -299,4 +300,49 @@ fn fields_shows_what_an_own_profile_derives() {
     assert_eq!([&shown["profile"], &shown["actor"]], ["shop", "ada"]);
     lab.write("shop.yaml", "name: shop\nacter: who\n");
     assert!(lab.run("fields sample.log --profile shop.yaml").unwrap_err().contains("acter"));
+}
+
+#[test]
+fn exports_that_overlap_in_one_run_are_stored_once() {
+    for stored in [vec![], vec!["c".to_owned()]] {
+        let lab = Lab::new();
+        lab.intake.lock().unwrap().events = stored;
+        lab.write("logs/a.log", "a\nb\nc\nc\n");
+        lab.write("logs/b.log", "b\nc\nd\n");
+        lab.write("logs/c.log", "c\nc\nc\nd\ne\n");
+        lab.run(&format!("{IMPORT} --skip-stored")).unwrap();
+        assert_eq!(lab.take().0, ["a", "b", "c", "c", "c", "d", "e"]);
+    }
+}
+
+#[test]
+fn overlap_with_a_pending_batch_is_stored_once() {
+    let (lab, (failing, arrivals)) = (Lab::new(), mpsc::channel());
+    lab.intake.lock().unwrap().failing = Some(failing);
+    lab.write("logs/a.log", "a\nb\nc\nd\n");
+    let mut import = lab.command(IMPORT).stdout(Stdio::null()).spawn().unwrap();
+    let _held = arrivals.recv().unwrap();
+    import.kill().unwrap();
+    import.wait().unwrap();
+    lab.intake.lock().unwrap().failing = None;
+    lab.write("logs/b.log", "c\nd\ne\n");
+    lab.run(&format!("{IMPORT} --skip-stored")).unwrap();
+    assert_eq!(lab.take().0, ["a", "b", "c", "d", "e"]);
+}
+
+#[test]
+fn server_that_cannot_search_stops_the_import_with_advice() {
+    let lab = Lab::new();
+    lab.intake.lock().unwrap().search_error = Some(503);
+    lab.write("logs/a.log", "a\n");
+    assert!(lab.run(IMPORT).unwrap_err().contains("--accept repeats"));
+    lab.run(&format!("{IMPORT} --accept repeats")).unwrap();
+    assert_eq!(lab.take().0, ["a"]);
+}
+
+#[test]
+fn truncated_document_of_one_line_is_refused() {
+    let lab = Lab::new();
+    lab.write("logs/a.json", r#"{"rows":[{"a":1},{"a""#);
+    assert!(lab.run(IMPORT).unwrap_err().contains("ends within a value"));
 }
