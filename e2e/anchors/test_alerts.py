@@ -78,6 +78,24 @@ def test_event_while_all_gateways_are_down_is_counted_once_and_fires_its_alert(l
     wait_for("the reload", lambda: metric("recent_matches", "ada") == [21, 21])
     assert metric("up") == metric("matches_total") == []
 
+    log(FAILED_LOGIN)
+    wait_for("a further match", lambda: metric("matches_total", "ada") == [1, 1])
+    with Path("queries.toml").open("a") as file:
+        file.write("window_seconds = 3600\n")
+    wait_for("a new count", lambda: metric("matches_total", "ada") == [0, 0])
+    wait_for("the longer window", lambda: metric("recent_matches", "ada") == [22, 22])
+
+
+def test_gateway_runs_without_an_invalid_inline_query(lab: Lab) -> None:
+    lab.init()
+    lab.start_node(0)
+    texts = 'query = [{name = "bad", q = "x AND"}, {name = "good", q = "x"}]', "[[query"
+    for (name, port), text in zip(PORTS.items(), texts, strict=True):
+        flags = [flag for flag in gateway_flags(port) if "queries" not in flag]
+        lab.spawn(name, "cretoai-api", *flags, f"--queries-toml={text}")
+    labels = "good", "bad", r"\(invalid\)"
+    wait_for("the metrics", lambda: [metric("up", label) for label in labels] == [[1], [0], [0]])
+
 
 def test_invalid_file_of_queries_is_refused_with_its_reason(lab: Lab) -> None:
     lab.init()
@@ -89,6 +107,6 @@ def test_invalid_file_of_queries_is_refused_with_its_reason(lab: Lab) -> None:
         ('name = "a"\nquery = "x"', "unknown field"),
         ('name = "a"\nq = "x"\n[[query]]\nname = "a"\nq = "y"', "two queries"),
     ]:
-        flags = [flag for flag in gateway_flags(8001) if "queries" not in flag]
-        result = lab.attempt("cretoai-api", *flags, f"--queries-toml=[[query]]\n{item}")
+        Path("queries.toml").write_text(f"[[query]]\n{item}")
+        result = lab.attempt("cretoai-api", *gateway_flags(8001))
         assert result.returncode == 1 and reason in result.stdout + result.stderr, item

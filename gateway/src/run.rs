@@ -412,9 +412,7 @@ pub async fn run_until(
         };
         Backends { reads, writes: live }
     };
-    let inline = arguments.queries_toml.map(|text| named_queries::parse(&[text.into()]));
-    let mut queries =
-        inline.transpose().context("--queries-toml")?.map(Arc::new).map(Source::Fixed);
+    let mut queries = arguments.queries_toml.map(|text| Source::inline(&text, &metrics));
     if let Some(file) = arguments.queries {
         let file = Kept::open("queries", vec![file], named_queries::parse).context("--queries")?;
         tasks.spawn(Arc::clone(&file).follow(arguments.reload_interval_ms, Arc::clone(&metrics)));

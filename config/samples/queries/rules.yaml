@@ -24,6 +24,8 @@ groups:
       - alert: QueryNotCounted
         expr: |
           max by (namespace, creto, query) (cretoai_api_query_up) == 0
+            or (max by (namespace, creto) (max_over_time(cretoai_api_query_up[1h]))
+              unless max by (namespace, creto) (cretoai_api_query_up))
             or absent(cretoai_api_query_up)
         for: 2m
         labels: {severity: warning}

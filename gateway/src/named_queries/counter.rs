@@ -21,6 +21,7 @@ const MAX_LAG_MS: u64 = 30_000;
 #[serde(rename_all = "camelCase")]
 pub(super) struct Counter {
     pub(super) text: String,
+    pub(super) window_ms: u64,
     pub(super) total: u64,
     /// The first record that is not counted.
     next: u64,
@@ -52,6 +53,7 @@ impl Counter {
         let (text, recent) = (query.text.clone(), BTreeMap::new());
         Ok(Self {
             text,
+            window_ms: query.window_ms,
             total: 0,
             next,
             start: newest,

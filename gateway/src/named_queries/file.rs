@@ -4,19 +4,21 @@ use anyhow::{Context, Result, anyhow, ensure};
 use cretoai_search::Query;
 use cretoai_verify::time::parse_at;
 use serde::Deserialize;
-use std::sync::Arc;
+use std::{collections::HashSet, sync::Arc};
 
 /// Each is a label value, and a scan of every new record.
 const MAX_QUERIES: usize = 64;
 const MAX_NAME_BYTES: usize = 63;
 const DEFAULT_WINDOW_SECONDS: u64 = 900;
 const WINDOW_SECONDS: std::ops::RangeInclusive<u64> = 60..=86_400;
+/// The label of an error that has no name of its own. No query can have it.
+const UNNAMED: &str = "(invalid)";
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct File {
     #[serde(default)]
-    query: Vec<Item>,
+    query: Vec<toml::Table>,
 }
 
 #[derive(Deserialize)]
@@ -55,14 +57,32 @@ fn absolute_time(text: &str, _: u64) -> Result<u64, String> {
     if one == other { one } else { Err("it is relative; set window_seconds instead".into()) }
 }
 
-pub(crate) fn parse(files: &[Vec<u8>]) -> Result<Vec<NamedQuery>> {
-    let file: File = toml::from_str(&crate::text::decode(&files.concat())?)?;
-    ensure!(file.query.len() <= MAX_QUERIES, "there are more than {MAX_QUERIES} queries");
-    let mut queries: Vec<NamedQuery> = Vec::new();
-    for item in file.query {
-        let name = item.name.clone();
-        ensure!(queries.iter().all(|other| other.name != name), "two queries are named {name:?}");
-        queries.push(validate(item).with_context(|| format!("query {name:?}"))?);
+/// The valid queries, and each error with its label in the metrics.
+pub(super) fn parse_each(text: &str) -> (Vec<NamedQuery>, Vec<(String, anyhow::Error)>) {
+    let file: File = match toml::from_str(text) {
+        Ok(file) => file,
+        Err(error) => return (Vec::new(), vec![(UNNAMED.into(), error.into())]),
+    };
+    let (mut queries, mut errors, mut names) = (Vec::new(), Vec::new(), HashSet::new());
+    if file.query.len() > MAX_QUERIES {
+        errors.push((UNNAMED.into(), anyhow!("there are more than {MAX_QUERIES} queries")));
     }
-    Ok(queries)
+    for table in file.query.into_iter().take(MAX_QUERIES) {
+        let name = table.get("name").and_then(toml::Value::as_str).unwrap_or(UNNAMED).to_owned();
+        if !names.insert(name.clone()) {
+            errors.push((UNNAMED.into(), anyhow!("two queries are named {name:?}")));
+            continue;
+        }
+        let query = table.try_into().map_err(anyhow::Error::from).and_then(validate);
+        match query.with_context(|| format!("query {name:?}")) {
+            Ok(query) => queries.push(query),
+            Err(error) => errors.push((name, error)),
+        }
+    }
+    (queries, errors)
+}
+
+pub(crate) fn parse(files: &[Vec<u8>]) -> Result<Vec<NamedQuery>> {
+    let (queries, errors) = parse_each(&crate::text::decode(&files.concat())?);
+    errors.into_iter().next().map_or(Ok(queries), |(_, error)| Err(error))
 }

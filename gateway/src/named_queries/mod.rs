@@ -32,6 +32,16 @@ pub(crate) enum Source {
 }
 
 impl Source {
+    /// Leaves out invalid queries, so that a typo in a cluster's spec cannot stop its intake.
+    pub(crate) fn inline(text: &str, metrics: &Metrics) -> Self {
+        let (queries, errors) = file::parse_each(text);
+        for (label, error) in errors {
+            tracing::error!(error = format!("{error:#}"), "ignoring a part of --queries-toml");
+            metrics.query_up.with_label_values(&[label]).set(0);
+        }
+        Self::Fixed(Arc::new(queries))
+    }
+
     fn get(&self) -> Arc<Vec<NamedQuery>> {
         match self {
             Self::File(file) => file.get(),
@@ -67,11 +77,17 @@ impl NamedQueries {
         let (mut previous, mut has_failed) = (self.queries.get(), false);
         loop {
             let queries = self.queries.get();
-            let is_current = |name: &str, text: &str| {
-                queries.iter().any(|query| query.name == name && query.text == text)
+            let is_current = |name: &str, text: &str, window_ms: u64| {
+                queries.iter().any(|query| {
+                    query.name == name && query.text == text && query.window_ms == window_ms
+                })
             };
-            self.counters.retain(|name, counter| is_current(name, &counter.text));
-            for query in previous.iter().filter(|query| !is_current(&query.name, &query.text)) {
+            self.counters
+                .retain(|name, counter| is_current(name, &counter.text, counter.window_ms));
+            for query in previous
+                .iter()
+                .filter(|query| !is_current(&query.name, &query.text, query.window_ms))
+            {
                 drop(metrics.query_matches.remove_label_values(&[&query.name]));
                 drop(metrics.query_recent.remove_label_values(&[&query.name]));
                 drop(metrics.query_up.remove_label_values(&[&query.name]));
