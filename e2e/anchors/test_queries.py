@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 from conftest import GATEWAY, HOST, get
-from cretoai import Client, IncompleteResult
+from cretoai import Client, QueryAdvice
 from derived_fields import samples
 from harness import ROOT, request, wait_for
 
@@ -117,19 +117,41 @@ def test_timeline_continues_at_any_cursor_and_ends_with_untimed_events(client):
     [other] = client.search(topic="other")
     for forged in (other.cursor, f"t__1_0-{other.cursor}", "t__0", "t__1_0-0-0", "tx"):
         assert resumed(forged).status == 400, forged
+    for excluding in ("q=topic:nothing", "subject=nothing", f"sha256={'0' * 64}"):
+        assert resumed(f"t__1_0-{at[10]}&{excluding}").status == 400, excluding
 
 
-@pytest.mark.filterwarnings("error::cretoai.IncompleteResult")
+@pytest.mark.filterwarnings("error::cretoai.IncompleteResult", "error::cretoai.QueryAdvice")
 def test_value_outside_its_field_is_reported(lab, client):
     ingest("app", ['{"user":"ada","action":"drop","database":"orders"}'])
     for filters in ({"query": "target:orders"}, {"target": "orders"}, {"actor": "orders"}):
-        with pytest.warns(IncompleteResult, match="but not as its"):
+        with pytest.warns(QueryAdvice, match="but not as its"):
             assert client.count(**filters).total == 0
-    with pytest.warns(IncompleteResult, match="in another case"):
+    with pytest.warns(QueryAdvice, match="in another case"):
         assert b"".join(client.export(query="database:Orders")) == b""
     for query in ("actor:ada", "NOT target:orders", "target:orders action:get", "target:database"):
         client.count(query=query)
     assert "not as its" in lab.attempt("cretoai", "-s", NODE, "search", "target:orders").stderr
+    for query in ("action:(a b)", "10.0.0.0/8", "recordTime:>2020-01-01"):
+        with pytest.warns(QueryAdvice):
+            client.count(query=query)
+    ingest("app", ['{"user":"bob","action":"drop","onBehalfOf":"ada"}'])
+    with pytest.warns(QueryAdvice, match="but not as its actor"):
+        assert len(list(client.search(actor="ada"))) == 1
+
+
+def test_documented_query_finds_each_refused_key_once(client):
+    query = "profile:sshd action:disconnect actor:* preauth"
+    assert query in (ROOT / "docs/reference/profiles.md").read_text()
+    messages = [
+        "Connection closed by authenticating user ada 192.0.2.1 port 1 [preauth]",
+        "Invalid user eve from 192.0.2.1 port 2",
+        "Received disconnect from 192.0.2.1 port 2:11: Bye Bye [preauth]",
+        "Disconnected from invalid user eve 192.0.2.1 port 2 [preauth]",
+        "Disconnected from user bob 192.0.2.1 port 3",
+    ]
+    ingest("auth", [f"Mar  1 12:00:00 web sshd[7]: {message}" for message in messages])
+    assert sorted(entry.actor for entry in client.search(query=query)) == ["ada", "eve"]
 
 
 @pytest.mark.filterwarnings("ignore::cretoai.LackingField")

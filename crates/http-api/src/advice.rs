@@ -63,10 +63,8 @@ impl Api {
         let hidden = hidden_topic(search, &self.rules()).map(|topic| {
             format!("topic {topic:?} stores digests only; search it by the HMAC of a subject")
         });
-        // A lookup in the index that has matches is not slowed down by a scan.
-        let is_probed = !page.has_from && (page.is_empty || search.event.query.is_some());
         let mut near_miss = None;
-        if is_probed && self.has_scans() && search.may_have_near_misses() {
+        if !page.has_from && self.has_scans() && search.may_have_near_misses() {
             let probe = self.near_miss(search, page.is_empty);
             near_miss = timeout_at(page.started + DEADLINE, probe).await.ok().flatten();
         }

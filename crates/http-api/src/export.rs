@@ -150,6 +150,7 @@ async fn export_entries(
         place,
         _reserved: reserved,
         has_responded: false,
+        has_version_warning: first.0.is_other_version,
         pending,
         column: 0,
         large,
@@ -214,6 +215,8 @@ struct Export {
     place: Place,
     _reserved: Charge,
     has_responded: bool,
+    /// Whether the headers say that the rules of another release apply.
+    has_version_warning: bool,
     /// The entries of the current page that have no line yet.
     pending: VecDeque<Described>,
     /// The column with which the first one's line continues.
@@ -227,6 +230,9 @@ impl Export {
     async fn take(&mut self, (page, next): SortedPage) -> Result<(), ApiError> {
         if let Some(sequence) = page.found.unreadable {
             return Err(self.api.ledger.unreadable_error(sequence));
+        }
+        if page.is_other_version && !self.has_version_warning {
+            return Err(ApiError::not_ready(OLDER_WARNING));
         }
         if page.found.unevaluated > 0 {
             let count = page.found.unevaluated;

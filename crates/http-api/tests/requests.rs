@@ -60,6 +60,7 @@ struct Backend {
     refuses_times: bool,
     /// The result of every search. Without one, searches are refused.
     found: Option<Found>,
+    has_older_second_page: bool,
     /// If set, searches never end. Each sends its cancellation.
     searches: Option<mpsc::UnboundedSender<Cancellation>>,
 }
@@ -95,6 +96,11 @@ impl ApiBackend for Backend {
             let cancel = cancel_on_drop(&mut search);
             searches.send(search.cancellation).unwrap();
             return pending().map(move |()| Err(ApiError::internal(format!("{cancel:?}")))).boxed();
+        }
+        if self.has_older_second_page && search.cursor.is_some() {
+            let older = ApiError::new(503.try_into().unwrap(), "older_nodes", "");
+            return ready(search.event.accepts_any_revision.then(Found::default).ok_or(older))
+                .boxed();
         }
         ready(self.found.clone().ok_or_else(|| ApiError::not_ready("it has no index"))).boxed()
     }
@@ -572,4 +578,22 @@ async fn export_continues_a_long_line_in_the_next_chunk() {
     let line = |cell: &str| vec![format!("\"{cell}\""); 25].join(",") + "\r\n";
     let text = finding(vec![entry; 2], 0).get(&path).await.text;
     assert!(text == line("event") + &line(&event).repeat(2));
+}
+
+#[tokio::test]
+async fn export_is_aborted_if_only_a_later_page_is_of_another_release() {
+    let entry = EntryView { sequence: 1, ..EntryView::default() };
+    let found =
+        Some(Found { next: Some(entry.cursor()), entries: vec![entry], ..Found::default() });
+    let backend = Backend {
+        found,
+        newest: Some(Sequence(2)),
+        has_older_second_page: true,
+        ..Backend::default()
+    };
+    let description = Description { title: "", tokens: false, rates: false };
+    let request = Request::get("/v1/export?actor=ada").body(Body::empty()).unwrap();
+    let response = router(Arc::new(backend), 0, description).answer(request).await;
+    let error = response.into_body().collect().await.unwrap_err();
+    assert!(error.to_string().contains("another release"), "{error}");
 }

@@ -14,7 +14,7 @@ from .handler import LedgerHandler, SpoolStatus
 from .history import Conflict
 from .proof import fetch_proof, notarize, verify_proof
 from .receipt import InvalidReceipt, Receipt, payload_id, verify
-from .search import IncompleteResult, LackingField, LogEntry
+from .search import IncompleteResult, LackingField, LogEntry, QueryAdvice
 from .trust import fetch_epochs
 
 __all__ = [
@@ -34,6 +34,7 @@ __all__ = [
     "LedgerHandler",
     "LogEntry",
     "OtherHistory",
+    "QueryAdvice",
     "Receipt",
     "Refused",
     "SpoolStatus",

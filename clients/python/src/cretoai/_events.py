@@ -5,6 +5,7 @@ import dataclasses
 import json
 import math
 import os
+import re
 import time
 import warnings
 from collections import deque
@@ -34,7 +35,15 @@ from .api import EntryView, SourceList
 from .counts import Counts, add_up, lacking_in, requested_top
 from .extract import Extract, verify_extract
 from .receipt import InvalidReceipt
-from .search import Filters, IncompleteResult, LackingField, LogEntry, log_entry, parameters
+from .search import (
+    Filters,
+    IncompleteResult,
+    LackingField,
+    LogEntry,
+    QueryAdvice,
+    log_entry,
+    parameters,
+)
 
 # The codes of a server that lags behind the others.
 EARLY = ("receipt_not_ready", "unknown_record", "unknown_payload")
@@ -42,6 +51,12 @@ EARLY = ("receipt_not_ready", "unknown_record", "unknown_payload")
 COUNT_TIMEOUT = httpx.Timeout(30.0, connect=CONNECT)
 # An export is silent while the server reads entries that do not match.
 EXPORT_TIMEOUT = httpx.Timeout(600.0, connect=CONNECT)
+# A server puts advice after its other warnings, so a text that starts with advice has no other.
+ADVICE = re.compile(
+    r"two values of |a network needs |a limit is the instant |entry \S+ has "
+    r"|[^;]* is compared as a whole"
+)
+FUTURE = "the period starts in the future"
 
 
 def to_json(value: object) -> object:
@@ -102,12 +117,18 @@ def names(argument: str, value: str | Sequence[str]) -> list[str]:
     return list(listed)
 
 
+def category(warning: str, *, is_listing: bool) -> type[Warning]:
+    """An unknown warning may mean missing entries. Listings report a future period as that too."""
+    is_advice = ADVICE.match(warning) or (warning == FUTURE and not is_listing)
+    return QueryAdvice if is_advice else IncompleteResult
+
+
 def warn_if_pruned(export: httpx.Response) -> None:
     """Warns the caller of `export`."""
     if export.headers.get("x-creto-complete") == "false":
         warnings.warn("records of the period are pruned", IncompleteResult, stacklevel=3)
-    if warning := export.headers.get("x-creto-warning"):
-        warnings.warn(unquote(warning), IncompleteResult, stacklevel=3)
+    if warning := unquote(export.headers.get("x-creto-warning", "")):
+        warnings.warn(warning, category(warning, is_listing=False), stacklevel=3)
 
 
 def warn_if_incomplete(page: dict[str, Any]) -> None:
@@ -115,7 +136,9 @@ def warn_if_incomplete(page: dict[str, Any]) -> None:
     if page.get("warning") or not page["complete"]:
         pruned = f"the server holds no records before {page['from']}"
         count = f" (unevaluated: {page['unevaluated']})" if page.get("unevaluated") else ""
-        warnings.warn((page.get("warning") or pruned) + count, IncompleteResult, stacklevel=5)
+        text = (page.get("warning") or pruned) + count
+        kind = category(text, is_listing="total" not in page)
+        warnings.warn(text, kind if page["complete"] else IncompleteResult, stacklevel=5)
 
 
 @contextmanager

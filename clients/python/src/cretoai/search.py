@@ -49,6 +49,10 @@ class IncompleteResult(UserWarning):
     """A search may lack entries, for example because old records are pruned."""
 
 
+class QueryAdvice(UserWarning):
+    """A result is complete, but its query may not ask what was meant."""
+
+
 class LackingField(UserWarning):
     """A query names a field that a searched topic does not have. It may be misspelt."""
 
