@@ -159,7 +159,9 @@ fn cron_job(
         ..Container::default()
     };
     if !cluster.spec.inherited_metadata.is_empty() {
-        let metadata = json!(cluster.spec.inherited_metadata).to_string();
+        let mut metadata = kube::api::ObjectMeta::default();
+        cluster.spec.inherited_metadata.add_to(&mut metadata);
+        let metadata = json!(metadata).to_string();
         // The kubelet expands `$(NAME)` and `$$`.
         container
             .env
