@@ -428,7 +428,9 @@ async fn run(command: Command) -> Result<Value> {
         }
         Command::Delete(Named { place, id }) => {
             let repository = place.open()?;
-            if !repository.backups().await?.iter().any(|backup| backup.id == id) {
+            if !repository.backups().await?.iter().any(|backup| backup.id == id)
+                && !repository.markers_without_manifest().await?.contains(&id)
+            {
                 bail!("there is no backup {id}; name an ID from `cretoai-backup list`");
             }
             if repository.held().await?.contains(&id) {

@@ -66,8 +66,8 @@ pub enum Command {
         #[command(flatten)]
         source: Source,
     },
-    /// Let the nodes prune against this archive, although it has not received the history of the one
-    /// that they have pruned against so far. Deletes nothing.
+    /// Let the nodes prune against this archive, although it has not received the history of the
+    /// one that they have pruned against so far. Deletes nothing.
     Adopt {
         #[command(flatten)]
         place: Place,

@@ -94,6 +94,10 @@ impl Simulation {
             if cause == Cause::Orphan {
                 let rebuild = self.rebuild();
                 drop(self.finish(rebuild).await);
+                if let Some(id) = detail.split('`').find_map(|part| part.strip_prefix("delete ")) {
+                    let delete = self.delete(id.to_owned());
+                    self.finish(delete).await.unwrap();
+                }
             }
             self.repair().await;
             let awaited =

@@ -229,6 +229,12 @@ impl Simulation {
         })
     }
 
+    pub fn delete(&mut self, id: String) -> Outcome<()> {
+        self.job((Actor::Repair, "delete"), &self.normal(), async move |_, repository| {
+            Ok(repository.withdraw(&id).await?)
+        })
+    }
+
     pub fn adopt(&mut self, ids: BTreeSet<String>) -> Outcome<()> {
         self.job((Actor::Repair, "adopt"), &self.normal(), async |_, repository| {
             repository.adopt(ids).await?;

@@ -1,9 +1,9 @@
 //! The garbage collector: the only module that deletes objects with records.
 //!
 //! Invariant: such an object goes only if its records have expired, or are in objects of
-//! backups that this run has read back. That also holds for an orphan, which no manifest names. It is
-//! usually the short last segment of a replaced backup, but after the loss of a manifest it may be
-//! the only copy of its records.
+//! backups that this run has read back. That also holds for an orphan, which no manifest names. It
+//! is usually the short last segment of a replaced backup, but after the loss of a manifest it may
+//! be the only copy of its records.
 
 use crate::{
     BackupError,
@@ -150,8 +150,8 @@ impl<'a> Collector<'a> {
         Ok(())
     }
 
-    /// Returns the objects that no backup needs, and why others are kept. `verified` are the backups
-    /// that stay.
+    /// Returns the objects that no backup needs, and why others are kept. `verified` are the
+    /// backups that stay.
     pub(crate) async fn garbage(
         &mut self,
         verified: &[&Listed],
@@ -182,9 +182,9 @@ impl<'a> Collector<'a> {
         Ok((garbage.collect(), warning))
     }
 
-    /// Deletes the result of [`Self::garbage`], and with `metadata` also the unused pages and second
-    /// copies of certificates. A backup that was published after the `known` ones may have taken
-    /// some of that over, and keeps it.
+    /// Deletes the result of [`Self::garbage`], and with `metadata` also the unused pages and
+    /// second copies of certificates. A backup that was published after the `known` ones may have
+    /// taken some of that over, and keeps it.
     pub(crate) async fn remove_objects(
         &mut self,
         mut names: Vec<String>,
@@ -282,19 +282,15 @@ impl<'a> Collector<'a> {
                             && !crate::planted!(OrphansUnjudged)
                         {
                             tracing::warn!(object = name, first, last, "this may be the last copy");
-                            let warning = format!(
-                                "{LAST_COPY_WARNING}: no verified backup has all of records \
-                                 {first} to {last}; recover the manifest with `cretoai-backup \
-                                 undelete` or `rebuild`"
-                            );
+                            let warning = last_copy_warning(repository, first, last).await?;
                             return Ok((BTreeSet::new(), Some(warning)));
                         }
                         true
                     }
                     None => has_successor || !is_certificate(&content),
                 },
-                // It may hold any earlier record, and belong to an owner whose records never expire.
-                // Reading the whole ledger back for each such object would cost too much.
+                // It may hold any earlier record, and belong to an owner whose records never
+                // expire. Reading the whole ledger back for each such object would cost too much.
                 Err(error) if error.is_lost() || matches!(error, BackupError::Key { .. }) => {
                     has_successor && self.lists_all_up_to(end)
                 }
@@ -308,6 +304,20 @@ impl<'a> Collector<'a> {
         }
         Ok((redundant, warning))
     }
+}
+
+async fn last_copy_warning(
+    repository: &Repository,
+    first: u64,
+    last: u64,
+) -> Result<String, BackupError> {
+    // The marker of a lost backup keeps orphans from expiring, even after a rebuild.
+    let lost = repository.markers_without_manifest().await?;
+    let then = lost.first().map_or_else(String::new, |id| format!(", then `delete {id}`"));
+    Ok(format!(
+        "{LAST_COPY_WARNING}: no verified backup has all of records {first} to {last}; run \
+         `cretoai-backup undelete`, or `rebuild`{then}"
+    ))
 }
 
 /// Deletes objects whose records are before a stored cutoff, and so need no other copy.

@@ -129,7 +129,8 @@ pub fn outdated(
     ids.into_iter().take(AT_A_TIME).map(str::to_owned).collect()
 }
 
-/// The outdated backups of a plan whose records remain in a backup that stays, each with that backup.
+/// The outdated backups of a plan whose records remain in a backup that stays, each with that
+/// backup.
 async fn contained<'a>(
     repository: &Repository,
     plan: &Plan<'a>,

@@ -135,7 +135,8 @@ pub struct ArchiveInfo {
     pub first: u64,
     /// The last record.
     pub end: u64,
-    /// Whether the node prunes only archived records, so that some archive has those before `first`.
+    /// Whether the node prunes only archived records, so that some archive has those before
+    /// `first`.
     #[serde(default)]
     pub requires_archived: bool,
 }

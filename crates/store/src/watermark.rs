@@ -47,7 +47,8 @@ impl Storage {
         };
     }
 
-    /// The IDs of the archive that this store prunes against. Empty until a watermark has named one.
+    /// The IDs of the archive that this store prunes against. Empty until a watermark has named
+    /// one.
     ///
     /// # Errors
     /// When the store cannot be read.
@@ -55,7 +56,8 @@ impl Storage {
         Ok(self.get(CONSENSUS, ARCHIVE_IDS)?.unwrap_or_default())
     }
 
-    /// Changes that archive durably, and withdraws all watermarks, which may be of the previous one.
+    /// Changes that archive durably, and withdraws all watermarks, which may be of the previous
+    /// one.
     ///
     /// # Errors
     /// When the store cannot be written.

@@ -77,8 +77,8 @@ impl Archiver {
         })
     }
 
-    /// As [`Self::set_watermark`]. If `archive` has not taken the place of the one that this node prunes
-    /// against, the source's watermark is withdrawn instead.
+    /// As [`Self::set_watermark`]. If `archive` has not taken the place of the one that this node
+    /// prunes against, the source's watermark is withdrawn instead.
     ///
     /// # Errors
     /// When the store cannot be read or written.

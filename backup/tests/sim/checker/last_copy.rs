@@ -153,7 +153,8 @@ impl World {
         }
     }
 
-    /// Whether the bucket had records before the job that wrote `new` began, and only encrypted ones.
+    /// Whether the bucket had records before the job that wrote `new` began, and only encrypted
+    /// ones.
     fn was_encrypted(&self, program: usize, bucket: usize, new: &str) -> bool {
         let is_other = |(path, object): &(&String, &Object)| {
             *path != new && matches!(object.contents, Contents::Records(_))

@@ -29,7 +29,8 @@ use std::{
 pub(super) struct Directory {
     files: Arc<LocalFileSystem>,
     root: PathBuf,
-    /// The top-level directory of the first object that was seen. Deletes leave directories in place.
+    /// The top-level directory of the first object that was seen. Deletes leave directories in
+    /// place.
     sentinel: Arc<OnceLock<PathBuf>>,
 }
 

@@ -35,8 +35,8 @@ pub struct Checked {
     pub objects: usize,
     /// The ranges that cannot be read.
     pub holes: Vec<Hole>,
-    /// The first objects of the newest backup that are not intact. Unless they are in a hole, an older
-    /// copy serves their records until the next backup replaces them.
+    /// The first objects of the newest backup that are not intact. Unless they are in a hole, an
+    /// older copy serves their records until the next backup replaces them.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub damaged_objects: Vec<String>,
 }

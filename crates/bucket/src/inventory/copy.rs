@@ -123,8 +123,8 @@ impl Transfer<'_> {
         }
     }
 
-    /// Copies objects that the ledger can do without, or that have a second copy. Returns the number
-    /// of writes, and whether all could be read.
+    /// Copies objects that the ledger can do without, or that have a second copy. Returns the
+    /// number of writes, and whether all could be read.
     async fn copy_readable(
         &self,
         objects: Vec<(Path, Option<Object>)>,
@@ -142,8 +142,9 @@ impl Transfer<'_> {
         Ok((written, is_whole))
     }
 
-    /// Copies a backup's certificates and manifest. It counts as verified only if all its records are
-    /// among the `copied` paths. Otherwise it counts as damaged, and still names those that are.
+    /// Copies a backup's certificates and manifest. It counts as verified only if all its records
+    /// are among the `copied` paths. Otherwise it counts as damaged, and still names those that
+    /// are.
     async fn copy_backup(
         &self,
         SourceBackup { directory: from, id }: &SourceBackup,

@@ -281,8 +281,9 @@ impl Inventory {
         self.older.iter().cloned().chain(head).collect()
     }
 
-    /// Reads the records from `first` to the end of `segment`, in its format, from whichever objects
-    /// have them. Returns `None` if some have no such copy. The content is not verified yet.
+    /// Reads the records from `first` to the end of `segment`, in its format, from whichever
+    /// objects have them. Returns `None` if some have no such copy. The content is not verified
+    /// yet.
     pub(crate) async fn read(
         &self,
         first: u64,

@@ -90,7 +90,8 @@ impl Walk {
         loop {
             let order = |index: &usize| {
                 let Candidate { span, rank } = &self.current[*index];
-                // A rebuild must prefer an orphan, which stays until a manifest here has its records.
+                // A rebuild must prefer an orphan, which stays until a manifest here has its
+                // records.
                 let is_elsewhere =
                     span.increment.is_some() || !span.source.is_of_chain(&self.chain_id);
                 (span.fault.is_some(), is_elsewhere, *rank, span.first)

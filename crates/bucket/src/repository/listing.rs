@@ -120,8 +120,8 @@ impl Listing<'_> {
         self.first_fault(self.suspects(manifest)).await?.map_or(Ok(()), |(_, fault)| Err(fault))
     }
 
-    /// Returns `object` with its listed size, unless it is known to be bad. This is for objects whose
-    /// size no manifest records yet, which the verification of the new backup reads.
+    /// Returns `object` with its listed size, unless it is known to be bad. This is for objects
+    /// whose size no manifest records yet, which the verification of the new backup reads.
     pub(crate) fn unrecorded(&self, object: &Object) -> Option<Object> {
         let found = self.index.get(object)?;
         let is_marked = !self.unreadable.is_empty()

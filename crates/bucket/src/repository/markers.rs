@@ -71,7 +71,10 @@ impl Repository {
     }
 
     /// Returns the IDs of the verified backups of which only the marker is left.
-    pub(crate) async fn markers_without_manifest(&self) -> Result<BTreeSet<String>, BackupError> {
+    ///
+    /// # Errors
+    /// [`BackupError::Bucket`].
+    pub async fn markers_without_manifest(&self) -> Result<BTreeSet<String>, BackupError> {
         let mut ids = self.names("verified").await?;
         for (name, _) in self.list("backups").await? {
             ids.remove(name.trim_end_matches(".json"));

@@ -98,7 +98,8 @@ impl Repository {
         or_replica(read, self.get_at(self.path_in(REPLICAS, &name), object)).await
     }
 
-    /// As [`Self::get`], for a manifest that may be forged. A false size must not mark a good object.
+    /// As [`Self::get`], for a manifest that may be forged. A false size must not mark a good
+    /// object.
     pub(crate) async fn get_unmarked(&self, object: &Object) -> Result<Bytes, BackupError> {
         let name = object.name();
         let read = self.get_at(self.object(&name), object).await;

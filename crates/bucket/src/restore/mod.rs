@@ -180,8 +180,8 @@ pub async fn restore_into(
     })
 }
 
-/// Drops the segments up to the newest one before `end` that has no intact copy, and describes that.
-/// A node cannot skip records once it has some, so this reads them all before any is sent.
+/// Drops the segments up to the newest one before `end` that has no intact copy, and describes
+/// that. A node cannot skip records once it has some, so this reads them all before any is sent.
 async fn skip_holes(source: &mut Source<'_>, end: u64) -> Result<Option<String>, BackupError> {
     let Some((index, error)) = source.newest_hole(0..source.index_of(end)).await? else {
         return Ok(None);

@@ -102,7 +102,8 @@ impl<'a> Source<'a> {
     /// Finds the last checkpoint up to `point`. `last` is the one at the end of the timeline.
     ///
     /// # Errors
-    /// [`BackupError::Unreadable`] names an earlier one, if that checkpoint may be in a lost object.
+    /// [`BackupError::Unreadable`] names an earlier one, if that checkpoint may be in a lost
+    /// object.
     pub(super) async fn find(
         &self,
         point: Point,

@@ -221,8 +221,8 @@ fn without_settings(restores: &str) -> String {
     }
 }
 
-/// A warning if the Job found a newer backup of this cluster than the one that it restored, or had to
-/// leave records out.
+/// A warning if the Job found a newer backup of this cluster than the one that it restored, or had
+/// to leave records out.
 fn rollback(ran: Option<&Run>) -> Option<String> {
     let Some(Run::Succeeded(result)) = ran else { return None };
     let result: serde_json::Value = serde_json::from_str(result).ok()?;

@@ -13,8 +13,8 @@ use cretoai_crds::CretoBackup;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::ResourceExt;
 
-/// How long after its verification a backup counts beside an archiver. The operator does not read the
-/// bucket, and must not vouch for an object that the archiver has since found lost.
+/// How long after its verification a backup counts beside an archiver. The operator does not read
+/// the bucket, and must not vouch for an object that the archiver has since found lost.
 const MAX_AGE: SignedDuration = SignedDuration::from_hours(2);
 
 /// The newest verified backup in the present destination, if one of `keys` decrypts it. A later
