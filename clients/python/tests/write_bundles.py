@@ -242,6 +242,14 @@ def main() -> None:
     own = {"a.anchors": monitored(spelt.seen(*range(2, 63, 5)))}
     own["test-events.jsonl"] = "\n".join(noted)
     case("test-events-encoded", 0, "found: 9 of 9", own, {"1.extract": spelt.file()})
+    for name, code, phrase, payload in [
+        ("longest", 0, "found: 1 of 1", b"probe-0000".ljust(64 << 10)),
+        ("too-long", 3, "was not searched", b"probe-0000".ljust((64 << 10) + 1)),
+        ("in-parts", 3, "was not searched", envelope(bytes(200_000), f'"parts":"{"0" * 64}"')),
+    ]:
+        long = base.add(30, payload).add(61)
+        own = probe("probe-0000", 29) | {"a.anchors": monitored(long.seen(*range(2, 63, 5)))}
+        case(f"test-event-{name}", code, phrase, own, {"1.extract": long.file()})
 
     # Two months, more senders than a page lists, and events in parts: whole, cut and stray.
     head = b'{"specversion":"1.0","type":"ai.creto.entry.part.v1"'

@@ -174,8 +174,8 @@ function describe(audit, { isAnchored, hasUnsigned }) {
     `Ledger ${quoted(audit.chainName)} holds ${count(audit.entries)} of topic ` +
       `${spelled(extract.topic)} in this period${restored}; ${outside}.`,
     `verdict: ${verdict}`,
-    ...audit.missingTestEvents.map(
-      ({ text, timeMs }) => `missing: test event ${quoted(text)} of ${at(timeMs)} is in no entry`,
+    ...audit.testEvents.flatMap(
+      ({ status, message }) => (status === "missing" ? [`missing: ${message}`] : []),
     ),
     ...(isAnchored ? describeCoverage(audit) : []),
     extract.report,
@@ -214,7 +214,7 @@ function* timeWarnings(timeMs, isChecked, nowMs = Date.now()) {
  * @param {number} maxDelayMs
  * @returns {TestResult[]}
  */
-function judgeTestEvents({ testEvents, start, end }, maxDelayMs) {
+function judgeTestEvents({ testEvents, hasSkipped, start, end }, maxDelayMs) {
   return testEvents.map(({ text, timeMs, earlierMs, laterMs }) => {
     const isEarlier = earlierMs <= Math.min(laterMs, maxDelayMs) || laterMs === Infinity;
     const delayMs = isEarlier ? -earlierMs : laterMs;
@@ -227,6 +227,8 @@ function judgeTestEvents({ testEvents, start, end }, maxDelayMs) {
       fate = `was stored ${span(Math.abs(delayMs))} ${delayMs < 0 ? "earlier" : "later"}`;
     } else if (end - timeMs <= maxDelayMs) {
       [status, fate] = ["pending", "does not count: it may be stored after the period"];
+    } else if (hasSkipped) {
+      fate = "was not found; content over 64 KiB was not searched";
     }
     const message = `test event ${quoted(text)} of ${at(timeMs)} ${fate}`;
     return { text, timeMs, status, delayMs: isStored ? delayMs : null, message };

@@ -136,6 +136,7 @@ export async function scanExtract(source, genesis, wanted, options) {
     hasFloor: heads.before > 0n,
     idle: heads.longestIdle([start, end]),
     testEvents: search.events,
+    hasSkipped: search.hasSkipped,
     /**
      * As `History.relate`, which does not know the hash before the first record.
      *

@@ -46,6 +46,8 @@ function decodings({ contentType = "", data }) {
 export class TestSearch {
   /** @param {{ text: string, timeMs: number }[]} events */
   constructor(events) {
+    /** Whether any content was too long to search. */
+    this.hasSkipped = false;
     /** The distances to the nearest earlier and later match, which are infinite if none. */
     this.events = events.map(({ text, timeMs }) => {
       return { text, timeMs, folded: folded(text), earlierMs: Infinity, laterMs: Infinity };
@@ -54,6 +56,7 @@ export class TestSearch {
 
   /** @param {Entry} entry */
   add(entry) {
+    this.hasSkipped ||= entry.kind === "incomplete" || (entry.data?.length ?? 0) > MAX_SEARCHED;
     let texts;
     for (const event of this.events) {
       const delayMs = entry.timeMs - event.timeMs;

@@ -29,6 +29,7 @@ export function scanExtract(source: Source, genesis: Chain, wanted: Set<bigint>,
         earlierMs: number;
         laterMs: number;
     }[];
+    hasSkipped: boolean;
     /**
      * As `History.relate`, which does not know the hash before the first record.
      *

@@ -68,6 +68,7 @@ export class Comparison {
             earlierMs: number;
             laterMs: number;
         }[];
+        hasSkipped: boolean;
         relate(anchor: Anchor): "lost" | "foreign" | "conflict" | "outside" | "same";
         withheld: number;
         runs: import("./scan.js").Run[];

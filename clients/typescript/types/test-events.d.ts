@@ -4,6 +4,8 @@ export class TestSearch {
         text: string;
         timeMs: number;
     }[]);
+    /** Whether any content was too long to search. */
+    hasSkipped: boolean;
     /** The distances to the nearest earlier and later match, which are infinite if none. */
     events: {
         text: string;

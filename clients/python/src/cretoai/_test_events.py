@@ -47,6 +47,8 @@ class TestSearch:
         self._sought = [(folded(text), time_ms) for text, time_ms in events]
         # For each event, the delays of its nearest matches, by whether they are earlier than it.
         self._nearest: list[dict[bool, int]] = [{} for _ in events]
+        self.has_skipped = False
+        """Whether any content was too long to search."""
 
     def delays(self, max_delay_ms: int) -> list[int | None]:
         """For each event, the delay of its nearest match. One that is too early ranks last."""
@@ -56,6 +58,7 @@ class TestSearch:
         ]
 
     def add(self, entry: Entry) -> None:
+        self.has_skipped |= entry.kind == "incomplete" or len(entry.data or b"") > MAX_SEARCHED
         texts: list[str] = []
         for nth, (wanted, time_ms) in enumerate(self._sought):
             delay = entry.time_ms - time_ms

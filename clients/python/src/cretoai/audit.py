@@ -82,6 +82,8 @@ def judge_test_events(scan: Scan, max_delay_ms: int) -> list[TestResult]:
             fate = f"was stored {span(abs(delay))} {'earlier' if delay < 0 else 'later'}"
         elif scan.end - time_ms <= max_delay_ms:
             status, fate = "pending", "does not count: it may be stored after the period"
+        elif scan.test_search.has_skipped:
+            status, fate = "missing", "was not found; content over 64 KiB was not searched"
         else:
             status, fate = "missing", "is in no entry"
         message = f"test event {quoted(text)} of {date(time_ms)} {fate}"
@@ -131,10 +133,7 @@ class Audit:
     test_events: list[TestResult] = field(default_factory=list)
 
     def _coverage(self) -> list[str]:
-        lines = [
-            f"missing: test event {quoted(text)} of {date(time_ms)} is in no entry"
-            for text, time_ms in self.missing_test_events
-        ]
+        lines = [f"missing: {it.message}" for it in self.test_events if it.status == "missing"]
         if not self.is_anchored:
             return lines
         percent = divmod(self.witnessed_ms * 10_000 // max(self.period_ms, 1), 100)

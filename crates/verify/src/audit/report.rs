@@ -234,9 +234,8 @@ impl Audit {
     }
 
     fn write_coverage(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for TestEvent { text, time_ms } in &self.missing {
-            let (text, time) = (quoted(text), date(*time_ms));
-            writeln!(f, "missing: test event {text} of {time} is in no entry")?;
+        for result in self.test_results.iter().filter(|result| result.status == Status::Missing) {
+            writeln!(f, "missing: {result}")?;
         }
         let Some((witnessed_ms, count)) = self.witnessed else { return Ok(()) };
         let (start, end) = self.scan.period();

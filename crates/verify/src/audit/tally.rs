@@ -99,6 +99,7 @@ impl Tally {
             None => return self.test_events.add(time_ms, &Metadata::default(), &payload.data),
         };
         self.withheld += u64::from(matches!(entry.content, Content::Withheld));
+        self.test_events.has_skipped |= matches!(entry.content, Content::Parts { .. });
         let data = if let Content::Inline(data) = &entry.content { &data[..] } else { &[] };
         self.test_events.add(time_ms, &entry.metadata, data);
         let name = entry.metadata.sender;

@@ -100,7 +100,11 @@ impl Sought {
 }
 
 #[derive(Clone, Debug, Default)]
-pub(super) struct TestSearch(Vec<Sought>);
+pub(super) struct TestSearch {
+    sought: Vec<Sought>,
+    /// Whether any content was too long to search.
+    pub(super) has_skipped: bool,
+}
 
 impl TestSearch {
     pub(super) fn new(events: &[TestEvent]) -> Self {
@@ -109,16 +113,17 @@ impl TestSearch {
             folded: folded(&event.text),
             nearest_ms: [None; 2],
         };
-        Self(events.iter().map(sought).collect())
+        Self { sought: events.iter().map(sought).collect(), has_skipped: false }
     }
 
     pub(super) fn add(&mut self, time_ms: u64, metadata: &Metadata, data: &[u8]) {
+        self.has_skipped |= data.len() > MAX_SEARCHED;
         let is_nearer = |sought: &&mut Sought| {
             let distance = |time_ms| sought.event.time_ms.abs_diff(time_ms);
             sought.nearest_ms[sought.side(time_ms)]
                 .is_none_or(|stored_ms| distance(time_ms) < distance(stored_ms))
         };
-        let mut open = self.0.iter_mut().filter(is_nearer).peekable();
+        let mut open = self.sought.iter_mut().filter(is_nearer).peekable();
         if open.peek().is_none() {
             return;
         }
@@ -145,9 +150,9 @@ impl TestSearch {
                 None if end - event.time_ms <= delay => Status::Pending,
                 None => Status::Missing,
             };
-            TestResult { event: event.clone(), status, stored_ms }
+            TestResult { event: event.clone(), status, stored_ms, has_skipped: self.has_skipped }
         };
-        self.0.iter().map(result).collect()
+        self.sought.iter().map(result).collect()
     }
 }
 
@@ -169,6 +174,7 @@ pub(super) struct TestResult {
     pub(super) event: TestEvent,
     pub(super) status: Status,
     stored_ms: Option<u64>,
+    has_skipped: bool,
 }
 
 impl TestResult {
@@ -200,6 +206,9 @@ impl fmt::Display for TestResult {
             (Status::Outside, _) => f.write_str("does not count: it is outside the period"),
             (Status::Pending, _) => {
                 f.write_str("does not count: it may be stored after the period")
+            }
+            (_, None) if self.has_skipped => {
+                f.write_str("was not found; content over 64 KiB was not searched")
             }
             (_, None) => f.write_str("is in no entry"),
             (_, Some(stored_ms)) => {
