@@ -5,8 +5,8 @@
 use super::{
     Expr, Field, Number, Phrase, Predicate, Test, Wildcard,
     token::{
-        Literal, Mistake, NESTED_FIELD, Parsed, compared_name, field_name, keyword, literal,
-        mistake, operator, space, unescape,
+        Literal, Mistake, NESTED_FIELD, Parsed, compared_name, field_name, keyword, kql_escape,
+        literal, mistake, operator, space, unescape,
     },
     value::{network, period, precision_ms, typed},
 };
@@ -70,6 +70,12 @@ pub(super) fn query(
     }
     let notes = &RefCell::default();
     let grammar = Grammar { depth: 0, field: None, terms: &Cell::new(0), notes, parse_time };
+    if let Some(escape) = kql_escape(text) {
+        grammar.warn(format!(
+            "{escape} is not decoded as in Kibana; write the character itself in double quotes, \
+             or \\\\ for a backslash"
+        ));
+    }
     let parsed = grammar.any(text).and_then(|(rest, expr)| match rest.trim_start() {
         "" => Ok((expr, notes.take())),
         rest => Err(mistake(rest, "this parenthesis closes nothing")),
@@ -90,6 +96,12 @@ fn is_quantity(text: &str) -> bool {
     let text = text.trim_start_matches(['-', '+']);
     let unit = text.trim_start_matches(|next: char| next.is_ascii_digit());
     unit.len() < text.len() && !unit.starts_with('-')
+}
+
+/// Whether a field's name suggests a date. That of a duration, such as `response_time`, does not.
+fn is_timestamp(field: &Field) -> bool {
+    let name = field.name().trim_start_matches('/').to_ascii_lowercase();
+    name.ends_with("timestamp") || name == "time" || name == "date"
 }
 
 enum Limit {
@@ -370,6 +382,12 @@ impl Grammar<'_> {
         }
         let predicate =
             range(low.as_ref(), high.as_ref()).map_err(|problem| mistake(input, problem))?;
+        if matches!(predicate, Predicate::Numbers(..)) && is_timestamp(field) {
+            self.warn(format!(
+                "a number is compared only with numbers; if {field} holds dates, write the limit \
+                 as one, such as 2026-03-01"
+            ));
+        }
         Ok((rest, predicate))
     }
 }

@@ -131,6 +131,24 @@ pub(super) fn unescape(input: &str, raw: &str) -> Result<Literal, Err<Mistake>> 
     Ok(Literal { pieces, text, is_prefix: false })
 }
 
+/// The first escape in `raw` that KQL decodes to another character, and this language does not.
+pub(super) fn kql_escape(mut raw: &str) -> Option<&str> {
+    loop {
+        raw = &raw[raw.find('\\')?..];
+        match raw.as_bytes().get(1)? {
+            b't' | b'r' | b'n' => return raw.get(..2),
+            b'u' if raw
+                .get(2..6)
+                .is_some_and(|code| code.bytes().all(|b| b.is_ascii_hexdigit())) =>
+            {
+                return raw.get(..6);
+            }
+            b'\\' => raw = &raw[2..],
+            _ => raw = &raw[1..],
+        }
+    }
+}
+
 fn quoted(input: &str) -> Parsed<'_, Literal> {
     let content = many0_count(alt((preceded(char('\\'), anychar), none_of("\"\\"))));
     let (rest, (raw, star)): (_, (&str, _)) =

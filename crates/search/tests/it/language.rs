@@ -162,6 +162,27 @@ fn word_matches_no_name_of_a_member() {
 }
 
 #[test]
+fn numeric_limit_of_a_timestamp_has_a_warning() {
+    for text in ["@timestamp>=1772323200000", "@timestamp>=2026", "/time:[2025 TO 2026]"] {
+        assert!(parse(text).unwrap().warnings()[0].contains("only with numbers"), "{text}");
+    }
+    for text in ["@timestamp>=2026-03-01", "response_time>2026"] {
+        assert_eq!(parse(text).unwrap().warnings(), [""; 0], "{text}");
+    }
+}
+
+#[test]
+fn escapes_of_kql_keep_their_meaning_and_have_a_warning() {
+    for text in [r"v:a\tb", r#"v:"a\tb""#, r"name:caf\u00e9", r"a\\\nb"] {
+        assert!(parse(text).unwrap().warnings()[0].contains("not decoded"), "{text}");
+    }
+    for text in [r#"v:"C:\\temp""#, r#"v:"C:\users\é""#, r"a\u123é"] {
+        assert_eq!(parse(text).unwrap().warnings(), [""; 0], "{text}");
+    }
+    assert_matches(JSON, br#"{"v":"C:\\temp","w":"a\tb"}"#, &[r#"v:"C:\temp""#], &[r#"w:"a\tb""#]);
+}
+
+#[test]
 fn only_forms_that_kibana_reads_differently_have_a_warning() {
     for text in ["t:[2024-03-01 TO 2024-03-31]", "t > 2024-03-31", "a:(1 2)", "a:b c a:d", "::/0"] {
         assert_eq!(parse(text).unwrap().warnings().len(), 1, "{text}");
