@@ -1,4 +1,4 @@
-//! `cretoai import`: stores the events of log files, each exactly once.
+//! `cretoai import`: stores the events of log files, and resumes from a journal.
 //!
 //! Nothing can be erased, so every file is read to its end before the first event is sent. A
 //! journal names each batch before it leaves, and a later run continues from there.

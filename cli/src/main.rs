@@ -119,7 +119,7 @@ enum Verb {
         #[arg(long, requires = "lines")]
         subject: Option<String>,
     },
-    /// Stores the events of log files, each exactly once, after a preview.
+    /// Stores the events of log files, after a preview.
     #[command(after_help = "Examples:
   cretoai import --topic cloudtrail --dry-run ./AWSLogs
   cretoai import --topic ssh /var/log/auth.log*")]
