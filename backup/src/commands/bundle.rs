@@ -82,7 +82,7 @@ impl Arguments {
         ensure!(until <= unix_ms(), "the period has not ended; repeat after --until");
         ensure!(!file.exists(), "{} exists; choose another --file", file.display());
         let repository = self.place.open()?;
-        let timeline = Timeline::open(&repository, &self.id).await?;
+        let timeline = Timeline::open_across_gaps(&repository, &self.id).await?;
         let beside = Path::new(".").join(file).with_file_name(".");
         let work = tempfile::Builder::new().prefix(".cretoai-").tempdir_in(beside);
         let work = work.with_context(|| format!("writing {}", file.display()))?;

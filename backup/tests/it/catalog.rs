@@ -2,9 +2,9 @@
 //! and the commands' own output.
 
 use crate::{
-    bucket,
+    KEEP_ONE, bucket,
     chain::Chain,
-    continuous::{Cluster, restored},
+    continuous::{Cluster, restored, started},
     in_memory,
     mock::Mock,
     reader::{Served, chain_of},
@@ -17,12 +17,14 @@ use cretoai_backup::{
     file::{export, import},
     history::Trust,
     point::Point,
+    prune::prune_at,
     repository::Repository,
     restore::restore,
     verify::verify,
 };
 use cretoai_types::Sequence;
 use cretoai_verify::anchor::Anchor;
+use jiff::{SignedDuration, Timestamp};
 
 /// Four objects of one record each, and their paths.
 async fn backed_up() -> (Mock, Chain, Repository, Vec<String>) {
@@ -145,4 +147,72 @@ async fn check_names_the_last_increment_if_only_an_anchor_shows_it() {
     command(&mock, &chain, &["check"]).await.unwrap();
     mock.state().objects.retain(|path, _| !path.contains("/continuous/"));
     assert!(command(&mock, &chain, &["check"]).await.unwrap_err().contains("records 5 to 5"));
+}
+
+#[tokio::test]
+async fn period_after_a_lost_increment_is_extracted_and_one_across_it_is_refused() {
+    let (mock, mut chain, repository, _) = backed_up().await;
+    let nodes = Cluster::of(&chain);
+    let archiver = nodes.archiver(&repository);
+    for _ in 0..2 {
+        nodes.serve(chain.grow(3, 0));
+        archiver.round().await.unwrap();
+    }
+    let lost = mock.state().objects.keys().filter(|it| it.contains("/continuous/")).min().cloned();
+    mock.state().objects.remove(&lost.unwrap());
+    let directory = tempfile::tempdir().unwrap();
+    let file = format!("--file={}/audit.extract", directory.path().display());
+    let since = async |record: u64| {
+        let time = Timestamp::from_millisecond((chain.start_ms + record).cast_signed()).unwrap();
+        let since = format!("--since={time}");
+        command(&mock, &chain, &["extract", "--topic=audit", &file, &since]).await
+    };
+    for record in [3, 6, 8] {
+        assert!(since(record).await.unwrap_err().contains("records 5 to 7"));
+    }
+    since(9).await.unwrap();
+}
+
+#[tokio::test]
+async fn restore_falls_back_to_an_older_backup_if_no_object_has_a_checkpoint() {
+    let mut chain = Chain::raised();
+    let repository = in_memory(&chain);
+    chain.grow(2, 0).drop_certificate().verified_backup(&repository, "prod").await;
+    let newest = chain.grow(2, 0).verified_backup(&repository, "prod").await;
+    let lost = repository.manifest(&newest).await.unwrap().segments.pop().unwrap();
+    repository.remove_object(&lost.object.name()).await.unwrap();
+    let to = |point| restore(&repository, "latest", None, point, Vec::new());
+    let refused = to(None).await;
+    assert!(matches!(refused, Err(BackupError::Unreadable { sequence: 2, .. })), "{refused:?}");
+    assert_eq!(to(Some(Point::Sequence(2))).await.unwrap().payloads, 2);
+}
+
+#[tokio::test]
+async fn prune_without_the_key_keeps_the_certificates_of_the_records_that_it_keeps() {
+    let (mock, mut chain) = (Mock::start("access-key").await, Chain::new());
+    let keyless = bucket("chains", &mock.url);
+    let keyed = Bucket { encryption_key: Some("7".repeat(64)), ..keyless.clone() };
+    let repository = keyed.repository(chain.id).unwrap();
+    let old = chain.grow(1, 0).verified_backup(&repository, "prod").await;
+    let old = repository.manifest(&old).await.unwrap();
+    chain.grow(1, 0).verified_backup(&repository, "prod").await;
+    let later = Timestamp::now() + SignedDuration::from_hours(72);
+    prune_at(&keyless.repository(chain.id).unwrap(), KEEP_ONE, None, <_>::default(), later).await;
+    assert_eq!(repository.backups().await.unwrap().len(), 1);
+    for object in old.objects() {
+        repository.get(object).await.unwrap();
+    }
+}
+
+#[tokio::test]
+async fn increments_stand_in_for_the_start_of_a_lost_object() {
+    let repository = in_memory(&Chain::new());
+    let (mut chain, nodes, archiver) = started(&repository).await;
+    nodes.serve(chain.grow(2, 0));
+    archiver.round().await.unwrap();
+    let newest = chain.drop_certificate().grow(2, 0).verified_backup(&repository, "prod").await;
+    let lost = repository.manifest(&newest).await.unwrap().segments.pop().unwrap();
+    repository.remove_object(&lost.object.name()).await.unwrap();
+    let problem = Served::start(&repository).await.problem().await;
+    assert!(problem.contains("records 5 to 6"), "{problem}");
 }

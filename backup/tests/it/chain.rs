@@ -165,6 +165,12 @@ impl Chain {
         self
     }
 
+    /// Drops the certificate from the last record, as a node does with most of them.
+    pub fn drop_certificate(&mut self) -> &mut Self {
+        self.records.last_mut().unwrap().1.truncate(2);
+        self
+    }
+
     /// Keeps a certificate with the last record.
     fn keep(&mut self, certificate: CheckpointCertificate) {
         let frames = &mut self.records.last_mut().unwrap().1;

@@ -62,7 +62,8 @@ pub enum BackupError {
     /// Continuously archived records are lost.
     #[error(
         "the archive is intact up to sequence {sequence}, but increment {next} is damaged or \
-         follows a missing one; to accept the loss, restore to sequence {sequence}"
+         follows a missing one; `cretoai-backup check` names the lost records. If a restore of \
+         `latest` fails too, accept the loss and restore to sequence {sequence}"
     )]
     Gap {
         /// The last sequence that can be read.

@@ -99,6 +99,24 @@ impl Feed<'_> {
     }
 }
 
+/// Returns the last readable segment with a record before `since_ms`, with which a proof begins.
+async fn segment_before(
+    repository: &Repository,
+    timeline: &Timeline,
+    since_ms: u64,
+) -> Result<Option<usize>, BackupError> {
+    let before = timeline.count_before(repository, since_ms).await?;
+    for index in before..timeline.manifest.segments.len() {
+        match timeline.start_ms(repository, index).await {
+            Ok(Some(start_ms)) if start_ms < since_ms => return Ok(Some(index)),
+            Ok(_) => break,
+            Err(error) if error.is_lost() => {}
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(before.checked_sub(1))
+}
+
 /// Writes the payloads of `scope` with their proof into a file that must not exist. Only the
 /// objects around the period are read. Records before the timeline come from the inventory.
 ///
@@ -131,9 +149,9 @@ pub async fn extract_with_margin(
         return Err(failed(io::ErrorKind::AlreadyExists.into()));
     }
     let Timeline { id, manifest, lineage, .. } = timeline;
-    // The proof begins with a record before the period.
-    let before = timeline.count_before(repository, scope.since_ms).await?;
-    let (index, since_ms) = (before.saturating_sub(1), scope.since_ms);
+    let since_ms = scope.since_ms;
+    let start = segment_before(repository, timeline, since_ms).await?;
+    let index = start.unwrap_or(0);
     let chains: Vec<_> = lineage.0.iter().map(|it| (&it.genesis.genesis, &it.epochs[..])).collect();
     let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty());
     let directory = directory.unwrap_or(Path::new("."));
@@ -143,10 +161,7 @@ pub async fn extract_with_margin(
         payloads: Vec::new(),
         written: Ok(()),
     };
-    if before == 0
-        && manifest.start.is_some()
-        && timeline.start_ms(repository).await?.is_some_and(|start_ms| start_ms >= since_ms)
-    {
+    if start.is_none() && manifest.start.is_some() && !manifest.segments.is_empty() {
         feed.take_older(repository, id, since_ms).await?;
     }
     let mut check = Check::begin(id, manifest, lineage)?.skip(index);

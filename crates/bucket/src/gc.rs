@@ -122,6 +122,11 @@ impl<'a> Collector<'a> {
                 }
             }
         }
+        // Those records can be verified only with the backup's certificates.
+        let certificates = manifest.lineage.name();
+        if !unconfirmed.is_empty() && self.references.get(&certificates) <= Some(&1) {
+            unconfirmed.push(certificates);
+        }
         Ok(unconfirmed)
     }
 

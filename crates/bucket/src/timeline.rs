@@ -88,10 +88,10 @@ impl Timeline {
 
     /// Like [`Self::open`], and continues after lost increments. Each gap is a segment that cannot
     /// be read.
-    pub(crate) async fn open_across_gaps(
-        repository: &Repository,
-        id: &str,
-    ) -> Result<Self, BackupError> {
+    ///
+    /// # Errors
+    /// Those of [`Self::open`].
+    pub async fn open_across_gaps(repository: &Repository, id: &str) -> Result<Self, BackupError> {
         Self::open_with(repository, id, BUFFERED, !crate::planted!(RestoreStopsAtGap)).await
     }
 
@@ -393,13 +393,14 @@ impl Timeline {
         Ok(Timestamp::from_millisecond(time_ms.cast_signed()).unwrap_or(Timestamp::MAX))
     }
 
-    /// The unverified time of the first record, in Unix milliseconds.
+    /// The unverified time of a segment's first record, in Unix milliseconds.
     pub(crate) async fn start_ms(
         &self,
         repository: &Repository,
+        index: usize,
     ) -> Result<Option<u64>, BackupError> {
-        let Some(segment) = self.manifest.segments.first() else { return Ok(None) };
-        let content = self.content(repository, 0, segment).await?;
+        let Some(segment) = self.manifest.segments.get(index) else { return Ok(None) };
+        let content = self.content(repository, index, segment).await?;
         Ok(content.proposals().next().map(|first| first.time_ms))
     }
 

@@ -71,7 +71,9 @@ pub(super) async fn select(
                 None => break,
             },
         };
-        (walk.last, walk.chain_hash) = (span.first - 1, span.has_object().then_some(span.previous));
+        // No manifest states the chain hash before a gap or at the end of an increment.
+        let is_stated = span.fault.is_none() || span.previous != Hash::ZERO;
+        (walk.last, walk.chain_hash) = (span.first - 1, is_stated.then_some(span.previous));
         let is_accepted = span.fault.is_some() && duty.accepts(span.first, span.segment.last);
         spans.push(Span { is_accepted, ..span });
     }
@@ -129,7 +131,9 @@ impl Walk {
     fn yield_start(&self, span: &mut Span) {
         let earlier = self.earlier.iter().rev().map(|candidate| &candidate.span);
         let mut inside = earlier.take_while(|other| other.segment.last >= span.first);
-        let is_better = |other: &&Span| other.fault.is_none() && other.increment.is_none();
+        let is_better = |other: &&Span| {
+            other.fault.is_none() && (other.increment.is_none() || span.fault.is_some())
+        };
         if let Some(other) = inside.find(is_better) {
             (span.first, span.previous) = (other.segment.last + 1, other.segment.chain_hash);
             span.payloads = None;

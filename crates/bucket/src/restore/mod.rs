@@ -125,17 +125,17 @@ pub async fn restore_into(
     retained: Retained,
     nodes: Vec<Box<dyn RestoreSink>>,
 ) -> Result<Verified, BackupError> {
-    let last = last_checkpoint(&timeline.id, &timeline.lineage)?;
     let mut source = Source::new(repository, timeline);
     let mark = match point {
-        Some(point) => Some(source.find(point, &last).await?),
+        Some(point) => Some(source.locate(point).await?),
         None if source.timeline.is_latest => {
             // This fails with the sequence to pass if the newest object is lost.
-            source.find(Point::Sequence(source.timeline.manifest.sequence), &last).await?;
+            source.locate(Point::Sequence(source.timeline.manifest.sequence)).await?;
             None
         }
         None => None,
     };
+    let last = last_checkpoint(&source.timeline.id, &source.timeline.lineage)?;
     match &mark {
         Some(mark) => source.check_linked(&mark.checkpoint).await?,
         None if crate::planted!(RestoreIgnoresGap) => {}

@@ -99,18 +99,60 @@ impl<'a> Source<'a> {
         Ok(None)
     }
 
-    /// Finds the last checkpoint up to `point`. `last` is the one at the end of the timeline.
+    /// Finds the last checkpoint up to `point`. Few objects hold one, so after a loss the end of an
+    /// older backup may be the closest. If `point` names that end, that backup becomes the timeline.
     ///
     /// # Errors
     /// [`BackupError::Unreadable`] names an earlier one, if that checkpoint may be in a lost
     /// object.
-    pub(super) async fn find(
-        &self,
-        point: Point,
-        last: &CheckpointCertificate,
-    ) -> Result<Mark, BackupError> {
+    pub(super) async fn locate(&mut self, point: Point) -> Result<Mark, BackupError> {
+        let found = self.find(point).await;
+        let Point::Sequence(wanted) = point else { return found };
+        let (reached, why) = match &found {
+            Err(BackupError::Unreadable { sequence, why }) => (*sequence, why.clone()),
+            Err(error) if error.is_lost() => (0, error.to_string()),
+            Ok(mark) if mark.checkpoint.state.sequence.0 == wanted => return found,
+            // Nothing is lost, so only a backup that ends at the point can do better.
+            Ok(_) | Err(BackupError::Outside { .. }) => (wanted.saturating_sub(1), String::new()),
+            Err(_) => return found,
+        };
+        if !self.timeline.is_latest || self.timeline.is_confirmed {
+            return found;
+        }
+        let backups = self.repository.backups().await?;
+        let ends = backups.iter().filter(|backup| backup.verified).flat_map(|backup| {
+            backup.manifest.iter().map(|summary| (summary.sequence, &backup.id))
+        });
+        let mut ends: Vec<_> = ends.filter(|(end, _)| reached < *end && *end <= wanted).collect();
+        ends.sort_unstable();
+        for (sequence, id) in ends.into_iter().rev() {
+            match Box::pin(self.end_of(id)).await {
+                Ok((older, mark)) if sequence == wanted => {
+                    *self = older;
+                    return Ok(mark);
+                }
+                Ok(_) => return Err(BackupError::Unreadable { sequence, why }),
+                Err(BackupError::Unreadable { .. } | BackupError::Key { .. }) => {}
+                Err(error) if error.is_lost() => {}
+                Err(error) => return Err(error),
+            }
+        }
+        found
+    }
+
+    /// Opens the backup `id` in the place of `latest`, and reads its last checkpoint.
+    async fn end_of(&self, id: &str) -> Result<(Self, Mark), BackupError> {
+        let mut older = Self::new(self.repository, Timeline::open(self.repository, id).await?);
+        older.timeline.is_latest = true;
+        let mark = older.find(Point::Sequence(older.timeline.manifest.sequence)).await?;
+        Ok((older, mark))
+    }
+
+    /// Like [`Self::locate`], within this timeline.
+    async fn find(&self, point: Point) -> Result<Mark, BackupError> {
         let (timeline, repository) = (&self.timeline, self.repository);
         let Timeline { id, manifest, lineage, .. } = timeline;
+        let last = &super::last_checkpoint(id, lineage)?;
         let search = Search::begin(id, manifest, lineage, point);
         let mut search = search.or_else(|outside| timeline.check_complete().and(Err(outside)))?;
         let count = manifest.segments.len();
