@@ -43,7 +43,7 @@ const MUTANTS: &[(Mutant, &[Fault], u64)] = &[
     (Mutant::NewArchiveOwesNothing, &[Unmount], 12),
     (Mutant::DirectoryReplacesArchive, &[Unmount, Unmount], 18),
     (Mutant::WatermarkWithoutIdentity, &[], 22),
-    (Mutant::WatermarkIgnoresDamage, &[Damage, Damage, Damage], 1),
+    (Mutant::WatermarkIgnoresDamage, &[Damage, Damage, Damage], 259),
     (Mutant::RestoreForgetsMarks, &[Damage, Damage, Disaster, Disaster, Disaster], 24),
     (Mutant::RestoreNeverStartsLate, &[], 0),
     (Mutant::RestoreStopsAtGap, &[], 109),

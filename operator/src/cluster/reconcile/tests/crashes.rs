@@ -1,6 +1,7 @@
 //! The operator is killed after each of its writes in turn, and the next one finishes the work.
 
 use super::{fuse::Fuse, nodes::Nodes, *};
+use futures::{StreamExt, stream};
 
 /// A cluster that is born with four validators, grows by one and shrinks again.
 struct Life {
@@ -76,7 +77,9 @@ async fn an_operator_that_dies_after_any_write_is_followed_by_one_that_finishes_
     let writes = *fuse.writes.lock().unwrap();
     assert!(writes > 50, "{writes}");
     let lives = (1..=writes).map(|fatal| Life::begin(Some(fatal)).live());
-    for (fatal, paths) in (1..).zip(futures::future::join_all(lives).await) {
+    // A reconcile has a deadline, which also counts the time that the other runs take.
+    let ends: Vec<_> = stream::iter(lives).buffered(8).collect().await;
+    for (fatal, paths) in (1..).zip(ends) {
         assert_eq!(paths, expected, "killed after write {fatal}");
     }
 }
