@@ -471,7 +471,7 @@ pub struct Storage {
     /// Records that each node keeps. The default is all.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub records: Option<KeptRecords>,
-    /// Grows the volumes by half when they have less than 14 days or 15% left.
+    /// Grows the volumes by at least half when they have less than 14 days or 15% left.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub auto_expand: Option<AutoExpand>,
 }

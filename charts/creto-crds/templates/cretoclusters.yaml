@@ -828,8 +828,8 @@ spec:
                         !has(topic.digestOnly) || !topic.digestOnly)
                   queries:
                     description: |-
-                      Named queries in TOML, whose matches become Prometheus metrics. A gateway does not start
-                      with an invalid one. Gateways before 0.5 ignore them.
+                      Named queries in TOML, whose matches become Prometheus metrics. A gateway reports an
+                      invalid one as down. Gateways before 0.5 ignore them.
                     maxLength: 32768
                     nullable: true
                     type: string
@@ -2673,7 +2673,7 @@ spec:
                 description: The volume of each node.
                 properties:
                   autoExpand:
-                    description: Grows the volumes by half when they have less than 14 days or 15% left.
+                    description: Grows the volumes by at least half when they have less than 14 days or 15% left.
                     nullable: true
                     properties:
                       maxSize:

@@ -61,8 +61,8 @@ pub struct Gateway {
     /// Rules of the topics that log shippers write to.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub intake: Option<Intake>,
-    /// Named queries in TOML, whose matches become Prometheus metrics. A gateway does not start
-    /// with an invalid one. Gateways before 0.5 ignore them.
+    /// Named queries in TOML, whose matches become Prometheus metrics. A gateway reports an
+    /// invalid one as down. Gateways before 0.5 ignore them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 32768))]
     pub queries: Option<String>,
