@@ -352,7 +352,7 @@ def main() -> None:
     refuse("cut", "cut short", join(frames)[:-1])
     refuse("extra bytes", "extra bytes", join(frames) + b"\n")
     refuse("huge frame", "a frame has", join([]) + b"\xff" * 4)
-    refuse("version 2", "version 2", b"creto extract\2")
+    refuse("version 3", "version 3", b"creto extract\3")
     refuse("receipt", "not an extract", newer)
 
     short = extract((2, 7), until=time_of(6))

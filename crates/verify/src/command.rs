@@ -40,6 +40,9 @@ pub struct Options {
     /// that chain. Repeat it for each restore.
     #[arg(long, value_name = "FILE")]
     pub restored: Vec<PathBuf>,
+    /// Accepts an extract with erased rows. The caller must then check its summary for them.
+    #[arg(skip)]
+    pub allow_erased: bool,
 }
 
 /// The result of a `verify` command. It displays as the command's output.
@@ -59,6 +62,12 @@ impl fmt::Display for Report {
 }
 
 impl Options {
+    /// Sets [`Self::allow_erased`].
+    #[must_use]
+    pub fn allowing_erased(self) -> Self {
+        Self { allow_erased: true, ..self }
+    }
+
     /// Verifies a receipt or proof file.
     ///
     /// # Errors

@@ -65,6 +65,9 @@ pub enum Error {
     /// An extract is malformed, incomplete or changed.
     #[error("{0}")]
     Extract(String),
+    /// An otherwise valid extract has so many erased rows, and the caller has not allowed any.
+    #[error("the content of {0} of its payloads is erased; set allow_erased to accept that")]
+    Erased(u64),
     /// A file of anchors, a policy or a record proof is malformed or changed.
     #[error("{0}")]
     Anchors(String),

@@ -6,6 +6,7 @@
 //! The genesis of a restored chain names the chain hash that it continues, so the run can cross it.
 
 mod bounds;
+mod erased;
 mod format;
 mod page;
 mod verifier;
@@ -13,9 +14,11 @@ mod writer;
 
 pub use crate::restore::Restore;
 pub use bounds::{Bounds, Position};
+pub use erased::{ErasedRow, ErasedRows, Erasure, is_erasable};
 pub use format::{
-    Content, EXTRACT_MAGIC, Header, RecordHead, Scope, frame, parse_time, write_header,
+    Content, EXTRACT_MAGIC, Header, RecordHead, Scope, frame, parse_time, preamble, write_header,
+    write_header_with,
 };
 pub use page::{Cursor, Page};
-pub use verifier::{Extracted, Summary};
+pub use verifier::{ExtractRow, Extracted, Summary};
 pub use writer::{Writer, Written};

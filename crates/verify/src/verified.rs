@@ -1,6 +1,9 @@
 //! A verified receipt or proof file, and the further checks that narrow what it leaves open.
 
-use crate::{Document, Error, Match, Proof, TrustFile, record::RecordHeader, restore::Restore};
+use crate::{
+    Document, Error, Match, Proof, TrustFile, extract::ErasedRows, record::RecordHeader,
+    restore::Restore,
+};
 use cretoai_control::keys::MlDsa87;
 use cretoai_entry::{Content, Stored};
 use cretoai_types::{
@@ -56,6 +59,8 @@ pub struct Verified {
     epoch_times: Option<Vec<(Sequence, u64)>>,
     /// For an extract, the restores in its period.
     pub(crate) restores: Vec<Restore>,
+    /// For an extract, its erased rows.
+    pub(crate) erased: ErasedRows,
 }
 
 impl Verified {
@@ -107,6 +112,7 @@ impl Verified {
             dates: Vec::new(),
             epoch_times: None,
             restores: Vec::new(),
+            erased: ErasedRows::default(),
         }
         .with_epochs(known)?;
         verified.dates.extend(verified.time_ms().map(|time| (verified.receipt().sequence, time)));

@@ -10,7 +10,7 @@ use crate::{
     Error, FileError, Options, Proof,
     anchor::{Anchor, Anchors},
     command::{proof_beside, unreadable},
-    extract::{EXTRACT_MAGIC, Extracted, Header, Summary},
+    extract::{EXTRACT_MAGIC, ExtractRow, Extracted, Header, Summary},
     read_file, read_genesis,
     record::Hashing,
     verified::date,
@@ -95,14 +95,14 @@ impl Scan {
         (path, reader): (&Path, impl Read),
         genesis: &Genesis,
         (wanted, test_events): (&BTreeSet<Sequence>, &[TestEvent]),
-        mut sink: impl FnMut(Extracted) -> io::Result<()>,
+        mut sink: impl FnMut(ExtractRow) -> io::Result<()>,
     ) -> Result<Self, FileError> {
         let (mut tally, mut points) = (Tally::default(), BTreeMap::new());
         tally.test_events = TestSearch::new(test_events);
         let (mut reader, mut heads) = (Hashing::new(reader), Heads::default());
-        let count = |payload| {
-            tally.add(&payload, wanted);
-            sink(payload)
+        let count = |row| {
+            tally.add(&row, wanted);
+            sink(row)
         };
         let walk = options.walk_extract(
             path,
@@ -237,7 +237,8 @@ fn history_of(path: &Path, options: &Options, own: &History) -> Result<Option<Hi
     };
     // A pin and a trust file are about one chain.
     let options = if nth == 0 { options.clone() } else { Options::default() };
-    let options = Options { data: None, restored: Vec::new(), ..options };
+    // Only chain hashes are compared, and erasure changes none.
+    let options = Options { data: None, restored: Vec::new(), allow_erased: true, ..options };
     let genesis = &geneses[nth];
     if let Some(reader) = open_extract(path)? {
         let wanted = own.points.keys().copied().collect();
@@ -279,7 +280,23 @@ impl Evidence {
         options: &Options,
         extract: (&Path, impl Read),
         genesis: &Genesis,
-        sink: impl FnMut(Extracted) -> io::Result<()>,
+        mut sink: impl FnMut(Extracted) -> io::Result<()>,
+    ) -> Result<Scan, FileError> {
+        self.scan_rows(options, extract, genesis, |row| {
+            row.into_payload().map_or(Ok(()), &mut sink)
+        })
+    }
+
+    /// As [`Self::scan`], but `sink` also gets the erased rows.
+    ///
+    /// # Errors
+    /// As [`Self::scan`].
+    pub fn scan_rows(
+        &self,
+        options: &Options,
+        extract: (&Path, impl Read),
+        genesis: &Genesis,
+        sink: impl FnMut(ExtractRow) -> io::Result<()>,
     ) -> Result<Scan, FileError> {
         let anchors = self.anchors.iter().flat_map(|(_, file)| &file.leaves);
         let mut wanted: BTreeSet<_> = anchors.map(|anchor| anchor.sequence).collect();

@@ -8,7 +8,7 @@ use super::{
     test_events::{Status, TestEvent, TestResult},
     wording::{entries, span, spelled},
 };
-use crate::{FileError, Options, Verified, verified::date};
+use crate::{FileError, Options, Verified, extract::ErasedRow, verified::date};
 use cretoai_types::{Genesis, Hash, quoted};
 use serde_json::{Value, json};
 use std::{cmp::Reverse, fmt, path::Path};
@@ -25,7 +25,7 @@ pub struct Audit {
     /// The extract.
     pub scan: Scan,
     /// `witnessed`, the kind of the gravest gap, `unanchored` if no anchors were given, or
-    /// `missing` if a test event is.
+    /// `missing` if a test event is. Erased rows turn `witnessed` into `erased`.
     pub verdict: &'static str,
     /// The intervals for which the anchors do not vouch.
     pub gaps: Vec<Gap>,
@@ -112,9 +112,11 @@ impl Evidence {
         }
         let test_results = scan.tally.test_events.results(scan.period(), delay);
         let missing = list_test_events(&test_results, notes, warnings);
+        let has_erased = scan.summary.erased().count > 0;
         let verdict = match gaps.first() {
             _ if !missing.is_empty() => "missing",
             _ if self.anchors.is_empty() => "unanchored",
+            None if has_erased => "erased",
             None => "witnessed",
             Some(gap) => gap.kind.as_str(),
         };
@@ -123,6 +125,7 @@ impl Evidence {
         }
         warnings.extend(self.time_warnings(&scan.summary.report.verified, scan.last.time_ms));
         let is_complete = warnings.is_empty()
+            && !has_erased
             && gaps.is_empty()
             && missing.is_empty()
             && scan.history.restores.is_empty();
@@ -230,6 +233,11 @@ impl Audit {
         if !self.test_results.is_empty() {
             fields["testEvents"] = self.test_results.iter().map(TestResult::to_json).collect();
         }
+        let erased = self.scan.summary.erased();
+        if erased.count > 0 {
+            fields["erasedPayloads"] = erased.count.into();
+            fields["erased"] = erased.listed.iter().map(ErasedRow::to_json).collect();
+        }
         fields
     }
 
@@ -280,14 +288,17 @@ impl fmt::Display for Audit {
         let outside = match self.verdict {
             "unanchored" => "nobody outside vouches for this history",
             "missing" => "it lacks a test event of the auditor",
-            "witnessed" if self.has_unsigned => {
+            "witnessed" | "erased" if self.has_unsigned => {
                 "outside observers vouch for this history, if you kept the unsigned anchors \
                  yourself"
             }
-            "witnessed" => "outside observers vouch for this history",
+            "witnessed" | "erased" => "outside observers vouch for this history",
             _ => "outside observers do not vouch for all of this history",
         };
-        let count = entries(tally.entries);
+        let count = match summary.erased().count {
+            0 => entries(tally.entries),
+            erased => format!("{} ({erased} erased)", entries(tally.entries)),
+        };
         writeln!(
             f,
             "Ledger {name} holds {count} of topic {topic} in this period{restored}; {outside}."

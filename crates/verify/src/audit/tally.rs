@@ -3,7 +3,7 @@
 use super::test_events::TestSearch;
 use crate::{
     anchor::Anchor,
-    extract::{Extracted, Scope},
+    extract::{ExtractRow, Scope},
 };
 use cretoai_entry::{Content, Metadata, Stored};
 use cretoai_types::Sequence;
@@ -81,10 +81,14 @@ pub(super) struct Tally {
 }
 
 impl Tally {
-    pub(super) fn add(&mut self, payload: &Extracted, anchored: &BTreeSet<Sequence>) {
-        let (last, time_ms) = (payload.sequence, payload.time_ms);
+    pub(super) fn add(&mut self, row: &ExtractRow, anchored: &BTreeSet<Sequence>) {
+        let (last, time_ms, data) = match row {
+            ExtractRow::Payload(row) => (row.sequence, row.time_ms, Some(&row.data[..])),
+            ExtractRow::Erased(row) => (row.sequence, row.time_ms, None),
+        };
         let to_ms = time_ms.saturating_add(1);
-        let stored = cretoai_entry::read(&payload.data);
+        let stored = data.and_then(cretoai_entry::read);
+        // Nothing shows that an erased payload was only a part, so it counts as an entry.
         let entries = u64::from(!matches!(stored, Some(Stored::Part(_))));
         self.entries += entries;
         match self.runs.last_mut() {
@@ -93,10 +97,12 @@ impl Tally {
             }
             _ => self.runs.push(Run { last, from_ms: time_ms, to_ms, entries }),
         }
+        self.test_events.has_erased |= data.is_none();
+        let Some(data) = data else { return };
         let entry = match stored {
             Some(Stored::Entry(entry)) => entry,
             Some(Stored::Part(_)) => return,
-            None => return self.test_events.add(time_ms, &Metadata::default(), &payload.data),
+            None => return self.test_events.add(time_ms, &Metadata::default(), data),
         };
         self.withheld += u64::from(matches!(entry.content, Content::Withheld));
         self.test_events.has_skipped |= matches!(entry.content, Content::Parts { .. });

@@ -104,6 +104,7 @@ pub(super) struct TestSearch {
     sought: Vec<Sought>,
     /// Whether any content was too long to search.
     pub(super) has_skipped: bool,
+    pub(super) has_erased: bool,
 }
 
 impl TestSearch {
@@ -113,7 +114,7 @@ impl TestSearch {
             folded: folded(&event.text),
             nearest_ms: [None; 2],
         };
-        Self { sought: events.iter().map(sought).collect(), has_skipped: false }
+        Self { sought: events.iter().map(sought).collect(), ..Self::default() }
     }
 
     pub(super) fn add(&mut self, time_ms: u64, metadata: &Metadata, data: &[u8]) {
@@ -150,7 +151,8 @@ impl TestSearch {
                 None if end - event.time_ms <= delay => Status::Pending,
                 None => Status::Missing,
             };
-            TestResult { event: event.clone(), status, stored_ms, has_skipped: self.has_skipped }
+            let Self { has_skipped, has_erased, .. } = *self;
+            TestResult { event: event.clone(), status, stored_ms, has_skipped, has_erased }
         };
         self.sought.iter().map(result).collect()
     }
@@ -175,6 +177,7 @@ pub(super) struct TestResult {
     pub(super) status: Status,
     stored_ms: Option<u64>,
     has_skipped: bool,
+    has_erased: bool,
 }
 
 impl TestResult {
@@ -210,6 +213,7 @@ impl fmt::Display for TestResult {
             (_, None) if self.has_skipped => {
                 f.write_str("was not found; content over 64 KiB was not searched")
             }
+            (_, None) if self.has_erased => f.write_str("was not found; it may have been erased"),
             (_, None) => f.write_str("is in no entry"),
             (_, Some(stored_ms)) => {
                 let direction = if stored_ms < *time_ms { "earlier" } else { "later" };

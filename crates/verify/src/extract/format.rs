@@ -4,7 +4,11 @@
 //! scope, receipt, older geneses,
 //! { record head, { leaf and content } for each outcome } for each record
 //! ```
+//!
+//! Version 2 announces erased rows, so that older verifiers refuse the file by its version. This
+//! verifier goes by the rows alone: an order can arrive after a download's header was sent.
 
+use super::erased::Erasure;
 use borsh::{BorshDeserialize, BorshSerialize};
 use cretoai_types::{
     Epoch, Genesis, Hash, Outcome, OutcomeLeaf, Payload, Proposal, Receipt, Record, TaggedHasher,
@@ -16,6 +20,21 @@ use std::io::{self, Write};
 /// The first bytes of an extract.
 pub const EXTRACT_MAGIC: &[u8] = b"creto extract";
 pub(super) const VERSION: u8 = 1;
+pub(super) const ERASED_VERSION: u8 = 2;
+
+/// The magic bytes and the version of an extract with or without erased rows.
+#[must_use]
+pub fn preamble(has_erased: bool) -> Vec<u8> {
+    [EXTRACT_MAGIC, &[if has_erased { ERASED_VERSION } else { VERSION }]].concat()
+}
+
+/// What follows a leaf. The first two variants encode as an optional [`Content`].
+#[derive(BorshSerialize, BorshDeserialize)]
+pub(super) enum Body {
+    Absent,
+    Content(Content),
+    Erased(Erasure),
+}
 
 /// The topic and the period that an extract claims to cover.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
@@ -51,6 +70,13 @@ impl Scope {
     ) -> Result<Vec<u8>, E> {
         let payload = self.selects(leaf, time_ms).then(load).transpose()?;
         Ok(frame(&(leaf, payload.map(Content::from))))
+    }
+
+    /// As [`Self::leaf_frame`], for a hidden payload. Outside the scope the two frames are equal.
+    #[must_use]
+    pub fn erased_frame(&self, leaf: &OutcomeLeaf, time_ms: u64, erasure: Erasure) -> Vec<u8> {
+        let body = if self.selects(leaf, time_ms) { Body::Erased(erasure) } else { Body::Absent };
+        frame(&(leaf, body))
     }
 
     /// Detects damage that would turn the scope into another true one. It authenticates nothing.
@@ -126,8 +152,21 @@ pub fn write_header(
     receipt: &Receipt,
     older: &[&Genesis],
 ) -> io::Result<()> {
-    out.write_all(EXTRACT_MAGIC)?;
-    out.write_all(&[VERSION])?;
+    write_header_with(out, scope, receipt, older, false)
+}
+
+/// As [`write_header`]. `has_erased` is whether an erased row will follow.
+///
+/// # Errors
+/// The writer's.
+pub fn write_header_with(
+    out: &mut impl Write,
+    scope: &Scope,
+    receipt: &Receipt,
+    older: &[&Genesis],
+    has_erased: bool,
+) -> io::Result<()> {
+    out.write_all(&preamble(has_erased))?;
     out.write_all(&frame(&(scope, scope.checksum())))?;
     // Borsh prefixes a vector of bytes with its length, which makes it a frame.
     receipt.encode().serialize(out)?;

@@ -1,6 +1,9 @@
 //! Verifies an extract in one pass. It holds one frame and the leaf hashes of one record.
 
-use super::format::{Content, EXTRACT_MAGIC, Header, RecordHead, Scope, VERSION};
+use super::{
+    erased::{ErasedRow, ErasedRows, is_erasable},
+    format::{Body, Content, ERASED_VERSION, EXTRACT_MAGIC, Header, RecordHead, Scope, VERSION},
+};
 use crate::{
     Error, FileError, Options, Report,
     record::{Anchor, RecordHeader},
@@ -49,12 +52,30 @@ impl Extracted {
     }
 }
 
+/// A row of an extract.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ExtractRow {
+    /// A payload with its content.
+    Payload(Extracted),
+    /// A payload without it.
+    Erased(ErasedRow),
+}
+
+impl ExtractRow {
+    pub(crate) fn into_payload(self) -> Option<Extracted> {
+        match self {
+            Self::Payload(payload) => Some(payload),
+            Self::Erased(_) => None,
+        }
+    }
+}
+
 /// What an extract proves. It displays as the lines that `verify` prints.
 #[derive(Clone, Debug)]
 pub struct Summary {
     /// The topic and the period.
     pub scope: Scope,
-    /// The number of payloads in that scope.
+    /// The number of payloads in that scope, including the erased ones.
     pub payloads: u64,
     /// The sequence of the first record.
     pub first: Sequence,
@@ -69,6 +90,12 @@ impl Summary {
     #[must_use]
     pub fn restores(&self) -> &[Restore] {
         &self.report.verified.restores
+    }
+
+    /// The payloads without content. There are none unless [`Options::allow_erased`] was set.
+    #[must_use]
+    pub const fn erased(&self) -> &ErasedRows {
+        &self.report.verified.erased
     }
 
     pub(crate) fn open_end_warning(&self) -> Option<String> {
@@ -104,6 +131,7 @@ impl fmt::Display for Summary {
             None => write!(f, "through sequence {last}")?,
         }
         writeln!(f, ": {payloads}, in records {first} to {last} of chain {chain}")?;
+        write!(f, "{}", self.erased())?;
         if let Some(warning) = self.open_end_warning() {
             writeln!(f, "warning: {warning}")?;
         }
@@ -166,8 +194,8 @@ impl<R: Read> Frames<'_, R> {
         let magic = self.take(EXTRACT_MAGIC.len())?;
         self.require(magic == EXTRACT_MAGIC, || "it is not an extract".to_owned())?;
         let version = self.take(1)?[0];
-        self.require(version == VERSION, || {
-            format!("it is of version {version}, and this program reads version {VERSION}")
+        self.require(matches!(version, VERSION | ERASED_VERSION), || {
+            format!("it is of version {version}, and this program reads versions 1 and 2")
         })?;
         let (scope, checksum): (Scope, Hash) = self.value(MAX_FRAME)?;
         self.require(checksum == scope.checksum(), || "its topic or period was changed".into())?;
@@ -183,7 +211,7 @@ impl<R: Read> Frames<'_, R> {
         chain_id: Hash,
         head: &RecordHead,
         other_topics: &mut BTreeSet<Topic>,
-        sink: &mut impl FnMut(Extracted) -> io::Result<()>,
+        sink: &mut impl FnMut(ExtractRow) -> io::Result<()>,
     ) -> Result<(Hash, bool), FileError> {
         let Proposal { sequence, time_ms, .. } = head.proposal;
         self.require(head.leaves <= MAX_LEAVES, || {
@@ -191,7 +219,7 @@ impl<R: Read> Frames<'_, R> {
         })?;
         let (mut hashes, mut has_executed) = (Vec::new(), false);
         for _ in 0..head.leaves {
-            let (leaf, content): (OutcomeLeaf, Option<Content>) = self.value(MAX_FRAME)?;
+            let (leaf, content): (OutcomeLeaf, Body) = self.value(MAX_FRAME)?;
             hashes.push(leaf.hash());
             has_executed |= leaf.outcome == Outcome::Executed;
             if let Some(topic) = &leaf.topic
@@ -203,17 +231,24 @@ impl<R: Read> Frames<'_, R> {
             }
             let (id, index) = (leaf.payload, leaf.index);
             match (scope.selects(&leaf, time_ms), content) {
-                (false, None) => {}
-                (false, Some(_)) => {
+                (false, Body::Absent) => {}
+                (false, _) => {
                     return Err(self.refuse(format!("payload {id} is outside its topic or period")));
                 }
-                (true, None) => return Err(self.refuse(format!("payload {id} is missing"))),
-                (true, Some(Content { key, valid_until_ms, data })) => {
+                (true, Body::Absent) => return Err(self.refuse(format!("payload {id} is missing"))),
+                (true, Body::Erased(erasure)) => {
+                    self.require(is_erasable(&scope.topic), || {
+                        format!("payload {id} is missing, and its topic cannot be erased")
+                    })?;
+                    sink(ExtractRow::Erased(ErasedRow { sequence, index, time_ms, id, erasure }))
+                        .map_err(FileError::Write)?;
+                }
+                (true, Body::Content(Content { key, valid_until_ms, data })) => {
                     let payload = Payload { key, valid_until_ms, topic: leaf.topic, data };
                     let is_intact = payload.id(chain_id) == id;
                     self.require(is_intact, || format!("payload {id} was changed"))?;
-                    sink(Extracted { sequence, index, time_ms, id, data: payload.data })
-                        .map_err(FileError::Write)?;
+                    let extracted = Extracted { sequence, index, time_ms, id, data: payload.data };
+                    sink(ExtractRow::Payload(extracted)).map_err(FileError::Write)?;
                 }
             }
         }
@@ -315,7 +350,7 @@ impl Options {
     /// Verifies the extract in `reader`, which errors call `path`.
     ///
     /// `sink` gets the payloads in order, before the file is known to be valid. If this fails,
-    /// discard all of them.
+    /// discard all of them. It does not get those in [`Summary::erased`].
     ///
     /// # Errors
     /// The first thing that is wrong, or the error of `sink`.
@@ -324,8 +359,9 @@ impl Options {
         path: &Path,
         reader: impl Read,
         genesis: &Genesis,
-        sink: impl FnMut(Extracted) -> io::Result<()>,
+        mut sink: impl FnMut(Extracted) -> io::Result<()>,
     ) -> Result<Summary, FileError> {
+        let sink = |row: ExtractRow| row.into_payload().map_or(Ok(()), &mut sink);
         Ok(self.walk_extract(path, reader, genesis, sink, |_, _, _| {})?.summary)
     }
 
@@ -335,7 +371,7 @@ impl Options {
         path: &Path,
         reader: impl Read,
         genesis: &Genesis,
-        mut sink: impl FnMut(Extracted) -> io::Result<()>,
+        mut sink: impl FnMut(ExtractRow) -> io::Result<()>,
         mut on_record: impl FnMut(Anchor, bool, &Scope),
     ) -> Result<Walk, FileError> {
         let mut frames = Frames { path, reader };
@@ -348,10 +384,13 @@ impl Options {
         let last = receipt.sequence;
         let lineage = Lineage::new(genesis, frames.value(MAX_RECEIPT)?);
         let lineage = lineage.ok_or_else(|| frames.refuse("an older genesis in it was changed"))?;
-        let mut payloads = 0;
-        let mut counted = |payload| {
+        let (mut payloads, mut erased) = (0, ErasedRows::default());
+        let mut counted = |row: ExtractRow| {
             payloads += 1;
-            sink(payload)
+            if let ExtractRow::Erased(row) = &row {
+                erased.add(*row);
+            }
+            sink(row)
         };
         let mut head: RecordHead = frames.value(MAX_FRAME)?;
         frames.require(lineage.covers_start(&scope, &head.proposal), || {
@@ -408,6 +447,11 @@ impl Options {
         report.verified.restores = restores;
         report.verified.dates = [first, last].map(|it| (it.sequence, it.time_ms)).into();
         report.verified.check_dates().map_err(|error| error.of(path))?;
+        // This comes last, so that it hides no graver fault.
+        if erased.count > 0 && !self.allow_erased {
+            return Err(Error::Erased(erased.count).of(path));
+        }
+        report.verified.erased = erased;
         let summary = Summary { scope, payloads, first: first.sequence, last_time_ms, report };
         Ok(Walk { summary, chains: lineage.0, first, inside, last, previous, other_topics })
     }

@@ -5,12 +5,13 @@
 
 use super::{
     bounds::{Bounds, Position},
-    format::{RecordHead, Scope, frame, write_header},
+    erased::Erasure,
+    format::{RecordHead, Scope, frame, write_header_with},
 };
 use crate::Inclusion;
 use cretoai_types::{
     CheckpointCertificate, Domain, Epoch, EpochStep, Genesis, Hash, MAX_RECEIPT, Outcome,
-    OutcomeLeaf, Payload, ReceiptProof, Record, RecordLink,
+    OutcomeLeaf, Payload, ReceiptProof, Record, RecordLink, Sequence, Topic,
 };
 use std::io::{self, BufWriter, ErrorKind, Read, Seek, Write};
 
@@ -54,6 +55,8 @@ pub struct Writer<'a, S: Write> {
     /// The frames of each record from the last one before the period that executed a payload, until
     /// the period starts. Observers anchor only such records.
     before: Vec<Vec<u8>>,
+    /// The first record with an erased row. The file may end before it.
+    first_erased: Option<Sequence>,
     open: Option<Open>,
     pending: Option<End>,
     certified: Option<(End, CheckpointCertificate)>,
@@ -72,6 +75,7 @@ impl<'a, S: Read + Write + Seek> Writer<'a, S> {
             spool,
             length: 0,
             before,
+            first_erased: None,
             open: None,
             pending: None,
             certified: None,
@@ -105,6 +109,28 @@ impl<'a, S: Read + Write + Seek> Writer<'a, S> {
         let leaf = OutcomeLeaf { index, topic, payload: id, outcome };
         let load = || io::Result::Ok(payload.clone());
         open.frames.extend(self.scope.leaf_frame(&leaf, open.record.proposal.time_ms, load)?);
+        open.leaves.push(leaf);
+        Ok(())
+    }
+
+    /// As [`Self::payload`], for a hidden one.
+    ///
+    /// # Errors
+    /// No record was started.
+    pub fn erased(
+        &mut self,
+        id: Hash,
+        topic: Option<Topic>,
+        outcome: Outcome,
+        erasure: Erasure,
+    ) -> io::Result<()> {
+        let open = self.open.as_mut().ok_or_else(|| invalid("a payload precedes its record"))?;
+        let leaf = OutcomeLeaf { index: open.leaves.len() as u32, topic, payload: id, outcome };
+        let proposal = &open.record.proposal;
+        if self.scope.selects(&leaf, proposal.time_ms) {
+            self.first_erased.get_or_insert(proposal.sequence);
+        }
+        open.frames.extend(self.scope.erased_frame(&leaf, proposal.time_ms, erasure));
         open.leaves.push(leaf);
         Ok(())
     }
@@ -211,7 +237,8 @@ impl<'a, S: Read + Write + Seek> Writer<'a, S> {
         }
         let scope = Scope { until_ms, ..self.scope };
         let older: Vec<&Genesis> = chains.map(|(genesis, _)| *genesis).collect();
-        write_header(out, &scope, &receipt, &older)?;
+        let has_erased = self.first_erased.is_some_and(|first| first <= receipt.sequence);
+        write_header_with(out, &scope, &receipt, &older, has_erased)?;
         let mut spool = self.spool.into_inner().map_err(io::IntoInnerError::into_error)?;
         spool.rewind()?;
         io::copy(&mut spool.take(end.length), out)?;

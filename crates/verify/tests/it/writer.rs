@@ -7,8 +7,8 @@ use cretoai_types::{
     outcomes_root,
 };
 use cretoai_verify::{
-    Options,
-    extract::{Scope, Writer},
+    Error, FileError, Options,
+    extract::{Erasure, Scope, Writer, preamble},
 };
 use std::io::Cursor;
 
@@ -130,5 +130,51 @@ fn margin_ends_at_its_last_payload_and_crosses_no_restore() {
         writer.finish(false, &mut file).unwrap();
         let summary = Options::default().verify_extract("x".as_ref(), &file[..], &old, |_| Ok(()));
         assert_eq!(summary.unwrap().last_time_ms, last_ms, "{margin_ms}");
+    }
+}
+
+#[test]
+fn hidden_payload_changes_only_an_extract_that_has_its_row() {
+    let (genesis, history) = chain(None);
+    let (chains, erasure) = ([(&genesis, &[][..])], Erasure { order: Sequence(9), reason: 1 });
+    let write = |hidden: (u64, usize)| {
+        let scope = Scope { topic: topic(), since_ms: 15, until_ms: None };
+        let mut writer = Writer::new(scope, &chains, Cursor::new(Vec::new()));
+        for (sequence, (domain, record, payloads, certificate)) in (1..).zip(&history) {
+            writer.record(*domain, record).unwrap();
+            for (index, payload) in payloads.iter().enumerate() {
+                let id = payload.id(domain.chain_id);
+                if hidden == (sequence, index) {
+                    writer.erased(id, payload.topic.clone(), Outcome::Executed, erasure).unwrap();
+                } else {
+                    writer.payload(id, payload, Outcome::Executed).unwrap();
+                }
+            }
+            if sequence == 4 {
+                writer.certificate(certificate).unwrap();
+            }
+        }
+        let mut file = Vec::new();
+        writer.finish(false, &mut file).unwrap();
+        file
+    };
+    let plain = write((0, 0));
+    assert!(plain.starts_with(&preamble(false)));
+    // Before the period, of another topic, and after the last certificate.
+    for outside in [(1, 1), (2, 0), (5, 1)] {
+        assert!(write(outside) == plain, "{outside:?}");
+    }
+    for sequence in [2, 4] {
+        let file = write((sequence, 1));
+        assert!(file.starts_with(&preamble(true)));
+        let verify = |options: Options| {
+            options.verify_extract("x".as_ref(), &file[..], &genesis, |_| Ok(()))
+        };
+        let refusal = verify(Options::default()).unwrap_err();
+        assert!(matches!(refusal, FileError::Invalid { error: Error::Erased(1), .. }));
+        let summary = verify(Options::default().allowing_erased()).unwrap();
+        let row = summary.erased().listed[0];
+        assert_eq!((summary.payloads, summary.erased().count), (2, 1));
+        assert_eq!((row.sequence.0, row.index, row.erasure), (sequence, 1, erasure));
     }
 }
