@@ -185,11 +185,15 @@ pub(crate) async fn run(client: &Client, options: &Options, json: bool) -> Resul
                 metrics.anchored(&line);
                 print(describe(anchor, "anchored", json).as_bytes())?;
                 if let Some(projection) = &options.audit
-                    && !json
                     && line.seen_ms >= projection_due_ms
                     && let Some(bytes) = file.first.and_then(|first| projection.bytes(first, line))
                 {
-                    print(projection.describe(bytes).as_bytes())?;
+                    if !json {
+                        print(projection.describe(bytes).as_bytes())?;
+                    }
+                    if let Some(warning) = Projection::warning(bytes) {
+                        eprintln!("cretoai: warning: {warning}");
+                    }
                     projection_due_ms = line.seen_ms + PROJECTION_INTERVAL_MS;
                 }
                 if let Some(why) = clocks::doubt(previous, line, delay_ms) {

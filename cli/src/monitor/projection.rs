@@ -11,6 +11,8 @@ const YEAR_MS: u64 = 365 * 86_400_000;
 const MIN_OBSERVED_MS: u64 = 60_000;
 /// The previous chain hash and the root of the vertices.
 const RECORD_BYTES: u64 = 64;
+/// A larger bundle is hard to hand over and to verify.
+const LARGE_BYTES: u64 = 5_000_000_000;
 const ED25519_BYTES: u64 = 64;
 const ML_DSA_44_BYTES: u64 = 2_420;
 
@@ -53,6 +55,14 @@ impl Projection {
             .checked_add(self.cosignature_bytes)
     }
 
+    /// Advice while the audit can still be arranged differently.
+    pub(crate) fn warning(bytes: u64) -> Option<&'static str> {
+        (bytes > LARGE_BYTES).then_some(
+            "at this pace the bundle will exceed 5 GB; agree on shorter periods, or ask the owner \
+             for a chain with only the audited topics",
+        )
+    }
+
     pub(crate) fn describe(&self, bytes: u64) -> String {
         let whose = if self.length_ms.is_some() { "the" } else { "a year's" };
         let units = [("GB", 1_000_000_000), ("MB", 1_000_000), ("kB", 1_000)];
@@ -64,5 +74,25 @@ impl Projection {
             bytes / size,
             32 * self.topics
         )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use cretoai_types::{Hash, Sequence};
+    use cretoai_verify::anchor::Anchor;
+
+    #[test]
+    fn year_at_three_records_a_second_gets_a_warning() {
+        let seen = |sequence, seen_ms| {
+            let anchor = Anchor::new(Hash::ZERO, Sequence(sequence), Hash::ZERO, seen_ms);
+            Observation::new(0, seen_ms, anchor)
+        };
+        let year = Projection::new(None, 1, None, 900_000);
+        for (records, warns) in [(120, false), (180, true)] {
+            let bytes = year.bytes(seen(0, 0), seen(records, 60_000));
+            assert_eq!(bytes.and_then(Projection::warning).is_some(), warns);
+        }
     }
 }
