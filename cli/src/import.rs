@@ -1,6 +1,6 @@
 //! `cretoai import`: stores the events of log files, and resumes from a journal.
 //!
-//! Nothing can be erased, so every file is read to its end before the first event is sent. A
+//! Nothing can be deleted, so every file is read to its end before the first event is sent. A
 //! journal names each batch before it leaves, and a later run continues from there.
 
 mod journal;
@@ -74,23 +74,30 @@ pub(crate) struct Options {
 /// The topic of a chain to which an import goes.
 struct Destination {
     topic: String,
-    /// The path and query of its intake.
-    route: String,
+    /// Whether the server can give each event of a batch its own key.
+    derives_keys: bool,
     chain: Hash,
     /// The chain that it was restored from.
     origin: Option<Hash>,
 }
 
+/// The path and query of a topic's intake. A server of 0.4 refuses the one that derives keys.
+fn intake_route(topic: &str, derives_keys: bool) -> String {
+    let suffix = if derives_keys { "/batch" } else { "" };
+    format!("/v1/intake/{}{suffix}?listAbsent=true", encoded(topic))
+}
+
 impl Destination {
     /// Asks with a request that has no events, which also checks the token.
     async fn find(client: &Client, topic: &str) -> Result<Self> {
-        let route = format!("/v1/intake/{}?listAbsent=true", encoded(topic));
+        let route = intake_route(topic, false);
         let response =
             client.post(&route, "application/json", Bytes::from("[]")).await?.success()?;
         let ids = response.header("x-creto-chain").unwrap_or_default();
         let mut ids = ids.split(' ').map(|id| id.parse().ok());
         let chain = ids.next().flatten().context("an import needs a server of 0.4 or later")?;
-        Ok(Self { topic: topic.into(), route, chain, origin: ids.next().flatten() })
+        let derives_keys = response.header("x-creto-batch").is_some();
+        Ok(Self { topic: topic.into(), derives_keys, chain, origin: ids.next().flatten() })
     }
 
     fn journal(&self, options: &Options, home: Option<&Path>) -> Result<PathBuf> {
@@ -113,7 +120,7 @@ impl Destination {
 }
 
 fn confirm() -> Result<()> {
-    eprint!("Entries cannot be erased. Import these events? [y/N] ");
+    eprint!("Entries cannot be deleted. Import these events? [y/N] ");
     let mut answer = String::new();
     io::stdin().read_line(&mut answer)?;
     ensure!(matches!(&*answer.trim().to_lowercase(), "y" | "yes"), "nothing was written");
@@ -177,6 +184,12 @@ pub(crate) async fn run(
     summary["waiting"] = json!(waiting);
     let mut text = "Nothing was written.".to_owned();
     if let Some((destination, journal)) = target {
+        if new > 0 && !destination.derives_keys {
+            eprintln!(
+                "cretoai: warning: a server before 0.5 gives all events of a batch one key, so \
+                 they can only be hidden together"
+            );
+        }
         if new > 0 && !options.yes && io::stdin().is_terminal() && io::stderr().is_terminal() {
             confirm()?;
         }

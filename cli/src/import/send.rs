@@ -1,10 +1,11 @@
 //! Reads the files again, and delivers their new events.
 //!
 //! A batch keeps its key and validity until the server confirms it, or lists the events that it
-//! did not store and never will. Only those are sent under a new key.
+//! did not store and never will. Only those are sent under a new key. The key also decides the
+//! route, because the two routes give an event different ids.
 
 use super::{
-    Destination,
+    Destination, intake_route,
     journal::{Batch, Content, Journal, Record, Source},
     plan::File,
     preview::totals,
@@ -16,6 +17,7 @@ use anyhow::{Context, Result, anyhow, ensure};
 use bytes::Bytes;
 use cretoai_client::{Answer, Client};
 use cretoai_entry::IntakeResult;
+use cretoai_intake::BATCH_KEY_PREFIX;
 use futures::{StreamExt, stream::FuturesUnordered};
 use serde_json::json;
 use std::{cell::RefCell, collections::HashMap, ops::Range, rc::Rc, sync::Arc, time::Duration};
@@ -27,6 +29,8 @@ const NEVER_ACCEPTED: Duration = Duration::from_secs(75);
 const BACKOFF: Duration = Duration::from_secs(1);
 /// A request that expires while it is handled gets a 410 without the list, and its retry one with.
 const MAX_UNLISTED: usize = 10;
+/// How long after its validity a batch waits for the servers of 0.4 to be replaced.
+const ROLLOUT_MS: u64 = 15 * 60_000;
 
 enum Message {
     /// The following chunks are of the file with this number.
@@ -94,27 +98,37 @@ fn absent(batch: &Batch, list: &str) -> Option<Content> {
 
 struct Sender<'a> {
     client: &'a Client,
-    route: &'a str,
+    destination: &'a Destination,
     journal: RefCell<Journal>,
 }
 
 impl Sender<'_> {
     fn begin(&self, source: usize, content: Content, replaced: Option<u128>) -> Result<Batch> {
-        let batch = Batch::new(source, self.client.new_naming(VALIDITY), content);
+        let mut naming = self.client.new_naming(VALIDITY);
+        if self.destination.derives_keys {
+            naming.key[..BATCH_KEY_PREFIX.len()].copy_from_slice(&BATCH_KEY_PREFIX);
+        }
+        let batch = Batch::new(source, naming, content);
         self.journal.borrow_mut().append(Record::Sending(batch.clone(), replaced))?;
         Ok(batch)
     }
 
     /// The first response that is not temporary. It outlasts any outage.
     async fn post(&self, batch: &Batch, format: Format, body: Bytes) -> Result<Answer> {
+        let (content_type, naming) = (format.content_type(), batch.naming());
+        let derives_keys = naming.key.starts_with(&BATCH_KEY_PREFIX);
+        let route = intake_route(&self.destination.topic, derives_keys);
         loop {
-            let (content_type, naming) = (format.content_type(), batch.naming());
-            let why = match self
-                .client
-                .post_named(self.route, content_type, body.clone(), naming)
-                .await
+            let why = match self.client.post_named(&route, content_type, body.clone(), naming).await
             {
                 Ok(response) if response.is_passing() => response.message(),
+                Ok(response) if derives_keys && response.status == 404 => {
+                    let why = "a batch was begun with a server of 0.5, and this one is older; \
+                               upgrade it, or pass a new --journal and --skip-stored";
+                    let now_ms = self.client.new_naming(Duration::ZERO).valid_until_ms;
+                    ensure!(now_ms.saturating_sub(batch.valid_until_ms) < ROLLOUT_MS, why);
+                    why.to_owned()
+                }
                 Err(error) if self.client.may_pass(&error) => error.to_string(),
                 result => return Ok(result?),
             };
@@ -256,7 +270,7 @@ pub(super) async fn run(
     let is_file_entry = |batch: &Batch| matches!(batch.content, Content::FileEntry(..));
     let left: Vec<_> =
         journal.state.pending.values().filter(|one| is_file_entry(one)).cloned().collect();
-    let sender = Sender { client, route: &destination.route, journal: RefCell::new(journal) };
+    let sender = Sender { client, destination, journal: RefCell::new(journal) };
     let deliver_entry = |batch| sender.deliver(batch, Rc::default(), Format::Json);
     let mut flights: FuturesUnordered<_> = left.into_iter().map(deliver_entry).collect();
     let (files, (out, mut messages)) = (Arc::new(files), mpsc::channel(1));

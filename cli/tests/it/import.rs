@@ -24,6 +24,8 @@ struct Intake {
     failing: Option<mpsc::Sender<TcpStream>>,
     /// The status with which searches fail.
     search_error: Option<u16>,
+    /// How many more requests a server of 0.4 handles.
+    old_requests: usize,
 }
 
 /// The response to a search by a digest, for the entries of files, or for any entry.
@@ -65,7 +67,15 @@ fn respond(mut stream: TcpStream, intake: &Mutex<Intake>) -> io::Result<()> {
     let events: Vec<_> = events.into_iter().filter(|event| !event.is_empty()).collect();
     let mut head = format!("200 OK\r\nx-creto-chain: {}", "ab".repeat(32));
     let intake = &mut *intake.lock().unwrap();
+    let (is_old, is_batch) = (intake.old_requests > 0, request.contains("/batch?"));
+    intake.old_requests = intake.old_requests.saturating_sub(1);
+    if is_old && is_batch {
+        return write!(stream, "HTTP/1.1 404 Not Found\r\nconnection: close\r\n\r\n");
+    } else if !is_old {
+        head += "\r\nx-creto-batch: true";
+    }
     if let Some(key) = headers.get("idempotency-key") {
+        let key = &format!("{} {key}", if is_batch { "batch" } else { "plain" });
         let all = 0..events.len();
         if let Some(stored) = intake.keys.get(key) {
             let absent: Vec<_> =
@@ -345,4 +355,26 @@ fn truncated_document_of_one_line_is_refused() {
     let lab = Lab::new();
     lab.write("logs/a.json", r#"{"rows":[{"a":1},{"a""#);
     assert!(lab.run(IMPORT).unwrap_err().contains("ends within a value"));
+}
+
+#[test]
+fn batch_keeps_its_route_across_an_upgrade_and_among_mixed_servers() {
+    for (old_before, old_after, first_route) in [(usize::MAX, 0, "plain"), (0, 2, "batch")] {
+        let lab = Lab::new();
+        lab.write("logs/a.log", "one\nthree\ntwo\n");
+        let (failing, arrivals) = mpsc::channel();
+        *lab.intake.lock().unwrap() =
+            Intake { failing: Some(failing), old_requests: old_before, ..Intake::default() };
+        let mut import = lab.command(IMPORT).stdout(Stdio::null()).spawn().unwrap();
+        let held = arrivals.recv().unwrap();
+        import.kill().unwrap();
+        import.wait().unwrap();
+        drop(held);
+        let mut intake = lab.intake.lock().unwrap();
+        assert!(intake.keys.keys().all(|key| key.starts_with(first_route)));
+        (intake.failing, intake.old_requests) = (None, old_after);
+        drop(intake);
+        lab.run(IMPORT).unwrap();
+        assert_eq!(lab.take().0, ["one", "three", "two"]);
+    }
 }

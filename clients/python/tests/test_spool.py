@@ -32,7 +32,8 @@ class Intake(ThreadingHTTPServer):
         self.stored: dict[object, list[str]] = {}
         self.requests = self.ahead_ms = 0
         self.status, self.max_body = 200, 1 << 20
-        self.loses_responses = False
+        self.loses_responses = self.is_old = False
+        self.paths: list[str] = []
 
     def messages(self) -> list[str]:
         return [message for batch in self.stored.values() for message in batch]
@@ -52,10 +53,18 @@ class Intake(ThreadingHTTPServer):
 class IntakeRequest(BaseHTTPRequestHandler):
     server: Intake
 
+    def do_HEAD(self) -> None:
+        self.send_response_only(404 if self.server.is_old else 200)
+        self.end_headers()
+
     def do_POST(self) -> None:
         body = self.rfile.read(int(self.headers["Content-Length"]))
         key, until = self.headers["Idempotency-Key"], int(self.headers["Valid-Until"])
-        status, document = self.server.respond(key, until, body)
+        is_unknown = self.server.is_old and self.path.endswith("/batch")
+        status, document = (
+            (404, {}) if is_unknown else self.server.respond(f"{self.path} {key}", until, body)
+        )
+        self.server.paths.append(self.path.rpartition("/")[2])
         self.server.requests += 1
         self.send_response_only(status)
         self.end_headers()
@@ -128,6 +137,37 @@ def test_batch_of_a_killed_process_is_not_stored_twice(intake: Intake, tmp_path:
         eventually(lambda: intake.requests)
         intake.loses_responses, intake.ahead_ms, intake.status = False, 3_600_000, 200
     assert intake.messages() == ["first", "second"]
+
+
+@pytest.mark.parametrize(("is_old", "route"), [(True, "orders"), (False, "batch")])
+def test_batch_keeps_its_route_when_the_server_changes(
+    intake: Intake, tmp_path: Path, is_old: bool, route: str
+) -> None:
+    intake.loses_responses, intake.is_old = True, is_old
+    with spooled(intake.url, tmp_path, flush_timeout=0) as handler:
+        log(handler, "first")
+        eventually(lambda: intake.requests)
+    intake.is_old, intake.requests = not is_old, 0
+    with spooled(intake.url, tmp_path):
+        eventually(lambda: intake.requests >= 2)
+        intake.loses_responses = intake.is_old = False
+    assert (intake.messages(), set(intake.paths)) == (["first"], {route})
+
+
+@pytest.mark.parametrize("is_in_flight", [False, True])
+def test_rolled_back_server_does_not_block_the_spool(
+    intake: Intake, tmp_path: Path, is_in_flight: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    with spooled(intake.url, tmp_path) as handler:
+        log(handler, "first")
+        handler.flush()
+        intake.status, intake.is_old = (503, False) if is_in_flight else (200, True)
+        log(handler, "second")
+        if is_in_flight:
+            eventually(lambda: intake.requests >= 2)
+            monkeypatch.setattr("cretoai._sender.ROLLOUT_MS", -60_000)
+            intake.is_old, intake.status = True, 200
+    assert (intake.messages(), intake.paths[-1]) == (["first", "second"], "orders")
 
 
 def test_later_process_sends_the_rest_without_logging(intake: Intake, tmp_path: Path) -> None:

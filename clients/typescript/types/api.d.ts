@@ -246,6 +246,28 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/v1/intake/{topic}/batch": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Stores each event of a named request under its own key.
+         * @description As `POST /v1/intake/{topic}`, but no event reveals the key of another, so the id of a hidden
+         *     entry confirms no guess. `Idempotency-Key` must be random and secret. Send every retry to the
+         *     same path.
+         */
+        post: operations["intake_batch"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/v1/intake/{topic}/v1/logs": {
         parameters: {
             query?: never;
@@ -2467,6 +2489,116 @@ export interface operations {
         };
     };
     intake: {
+        parameters: {
+            query?: {
+                /** @description The subject of the events that name none. */
+                subject?: string;
+                /** @description Whether `subject` also applies to the events that name another. */
+                overrideSubject?: boolean;
+                /** @description Whether the response lists the ids of the entries. OTLP has no place for them. */
+                ids?: boolean;
+                /**
+                 * @description Whether a 410 names the events that were not stored, by their positions, in the header
+                 *     `X-Creto-Absent`. The request may then have 1,024 events. If it has none, the header
+                 *     `X-Creto-Chain` has the id of the chain, and that of the chain it was restored from.
+                 */
+                listAbsent?: boolean;
+            };
+            header?: {
+                /** @description With Valid-Until, a retry of the same request adds no entry */
+                "Idempotency-Key"?: string | null;
+                /** @description Unix milliseconds, 1 to 45 s ahead, the same in every retry */
+                "Valid-Until"?: number | null;
+            };
+            path: {
+                /**
+                 * @description The topic of the entries
+                 * @example audit
+                 */
+                topic: string;
+            };
+            cookie?: never;
+        };
+        /** @description JSON (an event, an array or a Kubernetes EventList), lines, a CloudEvent, or the bytes of one event */
+        requestBody: {
+            content: {
+                "application/cloudevents+json": Record<string, never>;
+                "application/json": unknown;
+                "application/octet-stream": string;
+                "application/x-ndjson": string;
+                "text/plain": string;
+            };
+        };
+        responses: {
+            /** @description All events are final */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["IntakeResult"];
+                };
+            };
+            /** @description A header, a parameter or the body is wrong */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The server does not have it, or not yet */
+            404: {
+                headers: {
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The payload was ordered too late and will never execute, or the records have expired */
+            410: {
+                headers: {
+                    "X-Creto-Outcome"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The body is too large */
+            413: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The body has another content type */
+            415: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The server is not ready, overloaded, or about to stop */
+            503: {
+                headers: {
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    intake_batch: {
         parameters: {
             query?: {
                 /** @description The subject of the events that name none. */

@@ -3,7 +3,7 @@
 //! An envelope names its request and its position, so equal events are separate entries. The id of
 //! a request is random, unless its caller names it to make retries idempotent. Each payload of an
 //! unnamed request has its own random key, so that one payload does not help to confirm a guess of
-//! another from its id.
+//! another from its id. A named request gets the same from [`Keys::Derived`].
 //!
 //! Payloads go to the ledger one window at a time, which bounds memory and keeps their order. The
 //! timeout applies to each window: a timeout for the whole request would fail a large one forever,
@@ -15,7 +15,7 @@ use cretoai_client::Naming;
 use cretoai_entry::Metadata;
 use cretoai_intake::Event;
 use cretoai_search::{Fields, Mapping};
-use cretoai_types::{Hash, Outcome, Payload, Topic, encode};
+use cretoai_types::{Hash, Outcome, Payload, TaggedHasher, Topic, encode};
 use futures::future::try_join_all;
 use std::time::Duration;
 use tokio::{
@@ -104,13 +104,37 @@ async fn executed_earlier(
     Ok(ids)
 }
 
+/// The keys of a request's payloads.
+#[derive(Clone, Copy)]
+pub(crate) enum Keys {
+    Random,
+    /// The caller's key, which each payload then reveals.
+    Shared([u8; 16]),
+    /// Hashes of the caller's key, which is not stored.
+    Derived([u8; 16]),
+}
+
+impl Keys {
+    /// An envelope names its position, so no two are equal. Retries depend on this derivation.
+    fn of(self, envelope: &[u8]) -> [u8; 16] {
+        match self {
+            Self::Random => rand::random(),
+            Self::Shared(key) => key,
+            Self::Derived(secret) => {
+                let hash =
+                    TaggedHasher::new("creto event key v1").with(&(secret, envelope)).finish();
+                std::array::from_fn(|index| hash.0[index])
+            }
+        }
+    }
+}
+
 /// Payloads that wait to be submitted together.
 struct Window<'a> {
     ledger: &'a dyn ReadBackend,
     live: &'a dyn WriteBackend,
     topic: &'a Topic,
-    /// The key of all payloads, if the caller chose it.
-    key: Option<[u8; 16]>,
+    keys: Keys,
     /// The end of the validity, if the caller chose it.
     valid_until_ms: Option<u64>,
     /// If present, it collects the payloads of an expired request, and none is submitted.
@@ -137,8 +161,12 @@ impl Window<'_> {
         let now_ms = self.live.time_ms()?;
         let valid_until_ms = self.valid_until_ms.unwrap_or(now_ms + VALIDITY_MS);
         let topic = Some(self.topic.clone());
-        let key = || self.key.unwrap_or_else(rand::random);
-        let payload = |data| Payload { key: key(), valid_until_ms, topic: topic.clone(), data };
+        let payload = |data: Vec<u8>| Payload {
+            key: self.keys.of(&data),
+            valid_until_ms,
+            topic: topic.clone(),
+            data,
+        };
         let payloads: Vec<Payload> = self.data.drain(..).map(payload).collect();
         self.bytes = 0;
         if let Some(expired) = &mut self.expired {
@@ -154,7 +182,6 @@ impl Window<'_> {
 }
 
 /// Stores each event as an entry. `shared` has what they have in common, and the default subject.
-/// `has_key` is whether the caller chose the key of `naming`.
 ///
 /// Returns the ids of the entries. With `lists_absent`, the entries of an expired request are not
 /// submitted but returned too, and the caller must check that they executed.
@@ -164,7 +191,7 @@ pub(crate) async fn store(
     shared: Metadata,
     salt: Option<&[u8]>,
     events: Vec<Event>,
-    (naming, has_key): (Option<Naming>, bool),
+    (naming, keys): (Option<Naming>, Keys),
     lists_absent: bool,
 ) -> Result<(Vec<Hash>, Vec<Payload>), ApiError> {
     let key = naming.map_or_else(rand::random, |naming| naming.key);
@@ -174,9 +201,8 @@ pub(crate) async fn store(
     let request = hex::encode(&request.0[..12]);
     let now_ms = live.time_ms()?;
     let expired = valid_until_ms.filter(|end| lists_absent && *end <= now_ms).map(|_| Vec::new());
-    let key = has_key.then_some(key);
     let mut window =
-        Window { ledger, live, topic, key, valid_until_ms, expired, data: Vec::new(), bytes: 0 };
+        Window { ledger, live, topic, keys, valid_until_ms, expired, data: Vec::new(), bytes: 0 };
     let (mut metadata, mut entries) = (shared.clone(), Vec::with_capacity(events.len()));
     for (position, event) in events.into_iter().enumerate() {
         let data = event.data();

@@ -8,7 +8,7 @@ mod headers;
 use crate::{
     ApiError, IntakeMetrics, Tally, TopicGrant,
     capacity::Capacity,
-    commit::{WINDOW_BYTES, WINDOW_PAYLOADS, store},
+    commit::{Keys, WINDOW_BYTES, WINDOW_PAYLOADS, store},
     json::abridged,
     naming::intake_naming,
     openapi::{Binary, OtlpFailure, Refusal},
@@ -27,7 +27,7 @@ use axum::{
     routing::{get, head, post},
 };
 use cretoai_entry::{Delivery, IntakeResult, Metadata, clip_subject};
-use cretoai_intake::{Events, Rejection, charset, split};
+use cretoai_intake::{BATCH_KEY_PREFIX, Events, Rejection, charset, split};
 use cretoai_serve::{Caller, Charge};
 use cretoai_types::SignedGenesis;
 use serde::Deserialize;
@@ -64,7 +64,11 @@ impl Capacity {
 }
 
 pub(crate) fn documented() -> OpenApiRouter<Arc<Shared>> {
-    let mut router = OpenApiRouter::new().routes(routes!(intake)).routes(routes!(intake_otlp_logs));
+    let mut router = OpenApiRouter::new()
+        .routes(routes!(intake))
+        .routes(routes!(intake_otlp_logs))
+        .routes(routes!(intake_batch))
+        .route("/v1/intake/{topic}/batch", head(probe).options(probe));
     for path in ["/v1/intake/{topic}", "/v1/intake/{topic}/v1/logs"] {
         let probes = head(probe).options(probe);
         router = router.route(path, probes.clone()).route(&format!("{path}/"), probes.post(intake));
@@ -197,7 +201,15 @@ async fn ingest(api: &WriteApi, shipper: &Shipper, request: Request) -> Result<R
     let subject = subject.map(|text| clip_subject(text).to_owned());
     let sender = shipper.sender.to_string();
     let shared = Metadata { id: String::new(), sender, content_type, subject, attributes };
-    let naming = (naming, delivery == Some(Delivery::ExactlyOnce));
+    let keys = match naming
+        .filter(|_| delivery == Some(Delivery::ExactlyOnce))
+        .map(|naming| naming.key)
+    {
+        Some(key) if shipper.is_batch || key.starts_with(&BATCH_KEY_PREFIX) => Keys::Derived(key),
+        Some(key) => Keys::Shared(key),
+        None => Keys::Random,
+    };
+    let naming = (naming, keys);
     let backends = (&*api.ledger, &*api.live);
     let (ids, expired) =
         store(backends, &topic, shared, salt.as_deref(), events, naming, lists_absent).await?;
@@ -218,6 +230,7 @@ async fn ingest(api: &WriteApi, shipper: &Shipper, request: Request) -> Result<R
     let mut response = shipper.protocol.success(&result);
     if lists_absent && entries == 0 {
         response.headers_mut().insert("x-creto-chain", chain_ids(api)?);
+        response.headers_mut().insert("x-creto-batch", HeaderValue::from_static("true"));
     }
     Ok(response)
 }
@@ -308,5 +321,43 @@ async fn intake(api: WriteApi, request: Request) -> Response {
     )
 )]
 async fn intake_otlp_logs(api: WriteApi, request: Request) -> Response {
+    intake(api, request).await
+}
+
+/// Stores each event of a named request under its own key.
+///
+/// As `POST /v1/intake/{topic}`, but no event reveals the key of another, so the id of a hidden
+/// entry confirms no guess. `Idempotency-Key` must be random and secret. Send every retry to the
+/// same path.
+#[utoipa::path(
+    post,
+    path = "/v1/intake/{topic}/batch",
+    tag = "entries",
+    params(
+        ("topic" = String, Path, min_length = 1, max_length = 64, example = "audit",
+            description = "The topic of the entries"),
+        IntakeQuery,
+        ("Idempotency-Key" = Option<String>, Header, min_length = 1, max_length = 255,
+            description = "With Valid-Until, a retry of the same request adds no entry"),
+        ("Valid-Until" = Option<u64>, Header,
+            description = "Unix milliseconds, 1 to 45 s ahead, the same in every retry"),
+    ),
+    request_body(
+        content(
+            (serde_json::Value = "application/json"),
+            (String = "application/x-ndjson"),
+            (String = "text/plain"),
+            (Object = "application/cloudevents+json"),
+            (inline(Binary) = "application/octet-stream"),
+        ),
+        description = "JSON (an event, an array or a Kubernetes EventList), lines, a CloudEvent, \
+            or the bytes of one event",
+    ),
+    responses(
+        (status = 200, description = "All events are final", body = IntakeResult),
+        Refusal<400>, Refusal<404>, Refusal<410>, Refusal<413>, Refusal<415>, Refusal<503>,
+    )
+)]
+async fn intake_batch(api: WriteApi, request: Request) -> Response {
     intake(api, request).await
 }

@@ -125,7 +125,11 @@ mod tests {
     fn callers_can_grow_neither_the_series_nor_the_log() {
         let metrics = IntakeMetrics::register(&Registry::new()).unwrap();
         for topic in (0..MAX_SOURCES + 5).map(|number| number.to_string()) {
-            metrics.stored(&Shipper { protocol: Protocol::Plain, sender: "a".into(), topic }, 1, 0);
+            metrics.stored(
+                &Shipper { protocol: Protocol::Plain, sender: "a".into(), topic, is_batch: false },
+                1,
+                0,
+            );
         }
         assert_eq!(metrics.events.with_label_values(&["", ""]).get(), 5);
         let now = Instant::now();

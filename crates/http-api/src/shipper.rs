@@ -56,6 +56,8 @@ pub(crate) struct Shipper {
     pub(crate) sender: Arc<str>,
     /// Not validated yet.
     pub(crate) topic: String,
+    /// Whether the route is the one that gives each event its own key.
+    pub(crate) is_batch: bool,
 }
 
 /// Most HEC clients take only a host and a token, so the token's topic is the default.
@@ -79,7 +81,7 @@ impl Shipper {
         let Some(path) = path.strip_prefix("/v1/intake/") else {
             let protocol =
                 if path.contains("/raw") { Protocol::HecRaw } else { Protocol::HecEvents };
-            return Self { protocol, sender, topic: hec_topic(request) };
+            return Self { protocol, sender, topic: hec_topic(request), is_batch: false };
         };
         let (topic, rest) = path.split_once('/').unwrap_or((path, ""));
         let content_type = request.headers().get(header::CONTENT_TYPE);
@@ -88,7 +90,8 @@ impl Shipper {
             _ if rest.starts_with("v1/logs") => Protocol::OtlpJson,
             _ => Protocol::Plain,
         };
-        Self { protocol, sender, topic: percent_decode_str(topic).decode_utf8_lossy().into() }
+        let topic = percent_decode_str(topic).decode_utf8_lossy().into();
+        Self { protocol, sender, topic, is_batch: rest == "batch" }
     }
 }
 

@@ -257,8 +257,8 @@ mod tests {
         unrecorded.sort();
         let expected = "get /v1/anchors, get /v1/anchors/{sequence}, get /v1/epochs, \
             get /v1/genesis, get /v1/status, get /v1/validators, post /v1/intake/{topic}, \
-            post /v1/intake/{topic}/v1/logs, post /v1/payloads, post /v1/payloads:batch, \
-            post /v1/periods:close";
+            post /v1/intake/{topic}/batch, post /v1/intake/{topic}/v1/logs, post /v1/payloads, \
+            post /v1/payloads:batch, post /v1/periods:close";
         assert_eq!(unrecorded.join(", "), expected);
     }
 }

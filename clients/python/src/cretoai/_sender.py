@@ -1,9 +1,11 @@
 """The thread that delivers a spool.
 
 No failure ends it or deletes an event. A batch that a server may have accepted keeps its key and
-validity until a server has judged that same request.
+validity until a server has judged that same request. The key also decides the route, because the
+two routes give an event different ids.
 """
 
+import math
 import sqlite3
 import threading
 import time
@@ -30,6 +32,11 @@ FLUSH_POLL_INTERVAL = 0.02
 MAX_BACKOFF = 2.0
 # How long another process may hold the sender lock without progress, as when it is suspended.
 TAKEOVER = 60.0
+PROBE_INTERVAL = 60.0
+# How long after its validity a batch waits for the servers of 0.4 to be replaced.
+ROLLOUT_MS = 15 * 60_000
+# What a server of 0.4, or a proxy that admits only the plain route, responds to the probe.
+NO_ROUTE = (403, 404, 405, 501)
 BATCH_BYTES = 256 << 10
 
 
@@ -44,7 +51,8 @@ def intake_request(topic: str, batch: Batch) -> Request:
     # For a late retry, the server looks up each event.
     timeout = httpx.Timeout(VALID + len(content) / SLOW, connect=CONNECT)
     options = {"params": {}, "headers": headers, "content": content, "timeout": timeout}
-    return Request("POST", topic_path("intake", topic), options)
+    suffix = "/batch" if batch.derives_keys else ""
+    return Request("POST", topic_path("intake", topic) + suffix, options)
 
 
 class Sender(threading.Thread):
@@ -59,6 +67,7 @@ class Sender(threading.Thread):
         self._spool = spool
         self._batch_bytes = BATCH_BYTES
         self._retry_after = 0.0
+        self._derives_keys, self._next_probe = False, -math.inf
         # While another process holds the lock: the oldest id, and when this one first saw it.
         self._blocked: tuple[int, float] | None = None
 
@@ -134,8 +143,26 @@ class Sender(threading.Thread):
                     self._blocked = None
                 elif not self._is_holder_stuck(queued.start):
                     return
-                if batch := self._spool.claim(self._client._default_validity(), self._batch_bytes):
+                self._probe()
+                until = self._client._default_validity()
+                if batch := self._spool.claim(until, self._batch_bytes, self._derives_keys):
                     self._deliver(batch)
+
+    def _probe(self) -> None:
+        """Finds out whether the server derives keys. A refused POST would raise its alert."""
+        if self._derives_keys or time.monotonic() < self._next_probe:
+            return
+        path = f"{topic_path('intake', self._spool.topic)}/batch"
+        request = Request("HEAD", path, {"params": {}, "headers": {}})
+        try:
+            self._derives_keys = self._client._run(self._client._ask(request, lambda _: True, 0))
+        except Refused as refused:
+            if refused.problem["status"] not in NO_ROUTE:
+                self._retry_after = min(request.delay, LONGEST_WAIT)
+                raise
+            # A token may get its rights at any moment.
+            if refused.problem["status"] != 403:
+                self._next_probe = time.monotonic() + PROBE_INTERVAL
 
     def _is_holder_stuck(self, oldest: int) -> bool:
         now = time.monotonic()
@@ -170,6 +197,15 @@ class Sender(threading.Thread):
                 notify(f"a record of {size} bytes got 413, and is set aside in {self._spool.path}")
             else:
                 self._batch_bytes = size // 2
+            return True
+        if problem["status"] == 404 and batch.derives_keys:
+            self._derives_keys = False
+            if (batch.claims, request.arrivals) != (1, 1):
+                if clock.now_ms() < until + ROLLOUT_MS:
+                    return False
+                # Waiting longer would fill the spool, and lose events.
+                notify(f"the server was rolled back; {len(batch.events)} records may be repeated")
+            self._spool.release(batch)
             return True
         if not refuses_validity(problem):
             return False

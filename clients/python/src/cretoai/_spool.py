@@ -29,6 +29,8 @@ SCHEMA = (
 MAX_TOPIC_BYTES = 64
 # This keeps a batch within one window of the intake.
 BATCH_EVENTS = 500
+# A server gives each event of such a batch its own key, also if a client of 0.4 resumes it.
+BATCH_KEY_PREFIX = "e7c1a95d"
 
 
 @dataclass(frozen=True)
@@ -40,6 +42,10 @@ class Batch:
     last: int
     claims: int
     events: list[bytes]
+
+    @property
+    def derives_keys(self) -> bool:
+        return self.key.startswith(BATCH_KEY_PREFIX)
 
 
 class Spool:
@@ -140,7 +146,7 @@ class Spool:
                 is_held = False
             yield is_held
 
-    def claim(self, valid_until: int, max_bytes: int) -> Batch | None:
+    def claim(self, valid_until: int, max_bytes: int, derives_keys: bool = False) -> Batch | None:
         """The unfinished batch, or else a new one with this validity and at least one event."""
         with self._database.transaction(fsync=True) as connection:
             if not connection.execute("UPDATE batch SET claims = claims + 1").rowcount:
@@ -152,7 +158,8 @@ class Spool:
                         last = id
                 if last is None:
                     return None
-                row = (random_key(), valid_until, last)
+                prefix = BATCH_KEY_PREFIX if derives_keys else ""
+                row = (prefix + random_key()[len(prefix) :], valid_until, last)
                 connection.execute("INSERT INTO batch VALUES (?, ?, ?, 1)", row)
             [(key, until, last, claims)] = connection.execute("SELECT * FROM batch")
             rows = connection.execute("SELECT event FROM queue WHERE id <= ? ORDER BY id", (last,))
