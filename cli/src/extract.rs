@@ -26,7 +26,7 @@ use cretoai_verify::{
     Restored,
     anchor::MONITOR_HEADER,
     audit::Audit,
-    extract::{Header, parse_time},
+    extract::{Header, parse_time, preamble},
     follow_restores,
 };
 use spool::Spool;
@@ -130,7 +130,7 @@ async fn save(
             && scope.until_ms.is_none_or(|until| options.until == Some(until)),
         "the server sent an extract of another topic or period"
     );
-    let mut checks = cretoai_verify::Options::default();
+    let mut checks = cretoai_verify::Options::default().allowing_erased();
     let mut chains = lineage(client, &prover.genesis, receipt.chain_id).await?;
     let genesis = chains.pop().context("the server has no genesis")?;
     if chains.is_empty() {
@@ -145,15 +145,22 @@ async fn save(
         download.leave_open();
     }
     spool.write_all(&page)?;
+    let announces_erased = page.starts_with(&preamble(true));
     let ((pages, pipe), path) = (pipe::Pipe::starting_with(page.into()), file.to_owned());
     let evidence = evidence::of_home(home);
     let verifier = tokio::task::spawn_blocking(move || {
         let scan = evidence.scan(&checks, (&path, pipe), &genesis, |_| Ok(()));
-        (evidence, checks, scan)
+        (evidence, checks, genesis, scan)
     });
     copy_records(&mut download, &mut spool, pages).await?;
-    let (evidence, checks, scan) = verifier.await?;
+    let (evidence, checks, genesis, scan) = verifier.await?;
     let mut scan = scan?;
+    // An order can arrive after the header. The report has the file's hash, so it is made again.
+    let has_erased = scan.summary.erased().count > 0;
+    if has_erased != announces_erased {
+        spool.replace_start(&preamble(has_erased))?;
+        scan = evidence.scan(&checks, (file, spool.read()?), &genesis, |_| Ok(()))?;
+    }
     let (verified, time_ms) = (scan.summary.report.verified, scan.summary.last_time_ms);
     scan.summary.report.verified = remembered::check_dates(home, verified, Some(time_ms))?;
     let audit = match evidence.audit(&checks, file, scan) {
@@ -167,15 +174,7 @@ async fn save(
     };
     let summary = &audit.scan.summary;
     spool.commit()?;
-    let others = audit.scan.other_topics().map(Topic::as_str).filter(|name| *name != "creto.close");
-    let others: Vec<_> = others.map(quoted).collect();
-    if !others.is_empty() {
-        let others = others.join(", ");
-        eprintln!(
-            "cretoai: the extract reveals names, volume and timing of other topics: {others}"
-        );
-    }
-
+    warn_of_contents(&audit);
     // Dates are for the reader of the file to check, with a trust file of their own.
     let undated = evidence.time_warnings(&summary.report.verified, 0);
     for warning in audit.warnings().iter().filter(|it| !undated.contains(it)) {
@@ -202,6 +201,23 @@ async fn save(
         );
     }
     Ok((audit, anchors))
+}
+
+/// Tells the owner what the auditor will notice.
+fn warn_of_contents(audit: &Audit) {
+    let others = audit.scan.other_topics().map(Topic::as_str).filter(|name| *name != "creto.close");
+    let others: Vec<_> = others.map(quoted).collect();
+    if !others.is_empty() {
+        let others = others.join(", ");
+        eprintln!(
+            "cretoai: the extract reveals names, volume and timing of other topics: {others}"
+        );
+    }
+    if let erased @ 1.. = audit.scan.summary.erased().count {
+        eprintln!(
+            "cretoai: warning: erased payloads: {erased}; verifying needs 0.5, and exits with 3"
+        );
+    }
 }
 
 /// Copies the pages after the header to the file and to the verifier, until that refuses one. It

@@ -108,8 +108,12 @@ impl Arguments {
             let genesis = geneses.find(|genesis| genesis.chain_id() == made.chain_id);
             let genesis = genesis.context("the extract's chain is not in the backup")?;
             let extract = (member.as_path(), BufReader::new(File::open(&member)?));
-            let scan =
-                Evidence::new(unix_ms()).scan(&Options::default(), extract, genesis, |_| Ok(()))?;
+            let scan = Evidence::new(unix_ms()).scan(
+                &Options::default().allowing_erased(),
+                extract,
+                genesis,
+                |_| Ok(()),
+            )?;
             ensure!(
                 scan.summary.scope.until_ms.is_some(),
                 "the bucket has no payload from after the period, so nothing proves its end; \

@@ -20,7 +20,7 @@ use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 
 /// The verdicts that fail, the gravest first.
-const FAILURES: [&str; 5] = ["missing", "lost", "late", "unwitnessed", "unanchored"];
+const FAILURES: [&str; 6] = ["missing", "lost", "late", "unwitnessed", "unanchored", "erased"];
 
 #[derive(clap::Args)]
 pub(crate) struct Options {
@@ -72,7 +72,8 @@ impl Options {
         }
         let is_nested = !bundle.members(".zip").is_empty();
         let hint = if is_nested { "; it holds a ZIP file, so unpack it once" } else { "" };
-        let (checks, mut audits) = (cretoai_verify::Options::default(), Vec::new());
+        let checks = cretoai_verify::Options::default().allowing_erased();
+        let mut audits = Vec::new();
         for (nth, topic) in (1..).zip(&settings.topics) {
             let missing = || format!("the bundle has no extract of topic {}{hint}", quoted(topic));
             let (name, chain_id) = extracts.get(topic).with_context(missing)?;
@@ -84,7 +85,7 @@ impl Options {
                 events.map(|event| TestEvent::new(event.text.clone(), event.time_ms)).collect();
             let reader = bundle.read(name)?;
             let audit = exports.with_topic(nth, topic, |sink| {
-                let scan = evidence.scan(&checks, (path, reader), chain, sink)?;
+                let scan = evidence.scan_rows(&checks, (path, reader), chain, sink)?;
                 let checked = scan.check_scope(Some(&topic.parse()?), since, until);
                 checked.map_err(|error| error.of(path))?;
                 ensure!(scan.summary.scope.until_ms.is_some(), "{label}: it is open-ended");
@@ -137,6 +138,7 @@ impl Options {
         let printed = print(text.as_bytes());
         // A gap counts even if nobody reads the output.
         if printed.as_ref().err().is_none_or(is_broken_pipe) {
+            ensure!(verdict != "erased", Incomplete("content is erased"));
             ensure!(failure.is_none(), Incomplete("the bundle is not witnessed throughout"));
             let is_complete = audits.iter().all(|audit| audit.is_complete);
             ensure!(is_complete || !self.strict, Incomplete("--strict allows no warning"));

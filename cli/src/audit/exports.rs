@@ -9,7 +9,7 @@ use crate::extract::{
 use anyhow::{Context, Result, anyhow, ensure};
 use clap::{ValueEnum, builder::NonEmptyStringValueParser};
 use cretoai_intake::profile::Profile;
-use cretoai_verify::{FileError, audit::Audit, extract::Extracted};
+use cretoai_verify::{FileError, audit::Audit, extract::ExtractRow};
 use serde_json::json;
 use std::{
     fs, io,
@@ -122,14 +122,14 @@ impl<'a> Exports<'a> {
         &mut self,
         nth: usize,
         topic: &str,
-        audit: impl FnOnce(&mut dyn FnMut(Extracted) -> io::Result<()>) -> Result<Audit>,
+        audit: impl FnOnce(&mut dyn FnMut(ExtractRow) -> io::Result<()>) -> Result<Audit>,
     ) -> Result<Audit> {
         // The number keeps similar topics apart.
         let name = topic.replace(|c: char| !c.is_ascii_alphanumeric() && !"-.".contains(c), "_");
         let stem = format!("{nth}-{name}");
         let mut files = self.open(&stem, topic).map_err(unwritten)?;
         let audit =
-            audit(&mut |payload| files.iter_mut().try_for_each(|rows| rows.add(payload.clone())))?;
+            audit(&mut |row| files.iter_mut().try_for_each(|rows| rows.add_row(row.clone())))?;
         for rows in files {
             self.commit(&stem, rows, &audit).map_err(unwritten)?;
         }

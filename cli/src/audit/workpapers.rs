@@ -9,7 +9,7 @@ use anyhow::{Context, Result, ensure};
 use aws_lc_rs::digest;
 use cretoai_control::clock::unix_ms;
 use cretoai_types::quoted;
-use cretoai_verify::audit::Audit;
+use cretoai_verify::{audit::Audit, extract::ErasedRow};
 use serde_json::{Value, json};
 use std::{
     fs::{self, File},
@@ -137,6 +137,8 @@ impl Workpapers {
             "witnessedEntries": fields["witnessedEntries"],
             "coverage": format!("{}.{:02}%", share / 100, share % 100),
             "gaps": gaps.collect::<Value>(),
+            "erasedPayloads": summary.erased().count,
+            "erased": summary.erased().listed.iter().map(ErasedRow::to_json).collect::<Value>(),
             "testEvents": tests,
             "testsFound": count("found") + count("late"),
             "testsDue": count("found") + count("late") + count("missing"),

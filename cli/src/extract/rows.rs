@@ -9,7 +9,7 @@ use cretoai_entry::{
 };
 use cretoai_intake::{FieldRule, otlp_to_json, profile::Profile};
 use cretoai_search::{Fields, Mapping, spreadsheet};
-use cretoai_verify::extract::Extracted;
+use cretoai_verify::extract::{ErasedRow, ExtractRow, Extracted};
 use serde::Serialize;
 use serde_json::Value;
 use std::{
@@ -45,6 +45,9 @@ const FIELD_COLUMNS: [&str; 7] =
     ["actor", "action", "outcome", "eventTime", "result", "target", "address"];
 /// Marks a row whose fields are unknown. It may lie in any period.
 const UNEVALUATED: &str = "unevaluated";
+
+/// The kind of a row without content. It too may lie in any period.
+const ERASED: &str = "erased";
 
 #[derive(Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum Format {
@@ -122,7 +125,7 @@ pub(crate) fn warn_of_fragments(fragments: u64) {
     if fragments > 0 {
         eprintln!(
             "cretoai: warning: {fragments} rows are of kind `incomplete` or `part`: their event \
-             crosses an end of the period, or its request failed"
+             crosses an end of the period, is partly erased, or its request failed"
         );
     }
 }
@@ -212,7 +215,20 @@ impl<W: Write> Rows<W> {
         })
     }
 
-    pub(crate) fn add(&mut self, mut payload: Extracted) -> io::Result<()> {
+    pub(crate) fn add_row(&mut self, row: ExtractRow) -> io::Result<()> {
+        match row {
+            ExtractRow::Payload(payload) => self.add(payload),
+            ExtractRow::Erased(ErasedRow { sequence, index, time_ms, id, erasure, .. }) => {
+                let payload = Extracted { sequence, index, time_ms, id, data: Vec::new() };
+                let claim =
+                    [("order", erasure.order.to_string()), ("reason", erasure.reason_name())];
+                let attributes = claim.map(|(name, value)| (name.to_owned(), value)).into();
+                self.write(&Row { attributes, ..Row::new(&payload, ERASED, None) })
+            }
+        }
+    }
+
+    fn add(&mut self, mut payload: Extracted) -> io::Result<()> {
         let data = std::mem::take(&mut payload.data);
         match read(&data) {
             None => {
@@ -362,6 +378,7 @@ impl<W: Write> Rows<W> {
         let is_unevaluated = row.fields.contains_key(UNEVALUATED);
         if let Some(period) = &self.period
             && !is_unevaluated
+            && row.kind != ERASED
             && !row.event_time_ms.is_some_and(|time| period.contains(&time))
         {
             *if row.event_time_ms.is_some() { &mut self.outside } else { &mut self.untimed } += 1;

@@ -50,6 +50,12 @@ impl Spool {
         self.file.get_ref().reopen().map(BufReader::new)
     }
 
+    /// Overwrites the first bytes of what was written.
+    pub(super) fn replace_start(&mut self, bytes: &[u8]) -> io::Result<()> {
+        self.file.flush()?;
+        self.file.get_ref().reopen()?.write_all(bytes)
+    }
+
     pub(crate) fn commit(self) -> Result<()> {
         let context = format!("writing {}", self.path.display());
         self.deliver().context(context)

@@ -108,8 +108,9 @@ impl Export {
         let rows = spool.as_mut().map(|spool| Rows::new(spool, format, rules)).transpose()?;
         let mut rows = rows.map(|rows| rows.selecting(profiles, period));
         let evidence = flags.load(path, home)?;
-        let mut scan = evidence.scan(checks, (path, reader), &genesis, |payload| {
-            rows.as_mut().map_or(Ok(()), |rows| rows.add(payload))
+        let checks = &checks.clone().allowing_erased();
+        let mut scan = evidence.scan_rows(checks, (path, reader), &genesis, |row| {
+            rows.as_mut().map_or(Ok(()), |rows| rows.add_row(row))
         })?;
         let scoped = scan.check_scope(flags.topic.as_ref(), flags.since, flags.until);
         scoped.map_err(|error| error.of(path))?;
@@ -146,6 +147,7 @@ impl Export {
         // A gap counts even if nobody reads the output.
         if printed.as_ref().err().is_none_or(crate::is_broken_pipe) {
             ensure!(audit.gaps.is_empty(), Incomplete("the anchors do not cover the period"));
+            ensure!(audit.scan.summary.erased().count == 0, Incomplete("content is erased"));
             ensure!(audit.is_complete || !flags.strict, Incomplete("--strict allows no gap"));
         }
         printed

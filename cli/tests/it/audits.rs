@@ -35,7 +35,8 @@ fn shared_cases_have_the_expected_results() {
         assert_eq!(case["says"], text.lines().collect::<Value>(), "{name}");
         let (code, text, _) = run("-ojson");
         assert_eq!(case["json"], text.parse::<Value>().unwrap(), "{name}");
-        assert_eq!(code, if case["json"]["gaps"][0].is_null() { 0 } else { 3 }, "{name}");
+        let is_clean = ["gaps", "erased"].iter().all(|list| case["json"][list][0].is_null());
+        assert_eq!(code, if is_clean { 0 } else { 3 }, "{name}");
     }
 }
 
@@ -157,4 +158,14 @@ fn remembered_extract_across_a_restore_is_judged_by_the_epochs_of_the_new_chain(
         let text = run();
         assert_eq!(text.contains("contradicts the known epochs"), is_disputed, "{text}");
     }
+}
+
+#[test]
+fn erased_rows_equal_the_shared_file_and_pass_any_event_period() {
+    let home = tempfile::tempdir().unwrap();
+    let flags = "erased-reasons.extract --genesis=erased.genesis --entries=- --format=csv";
+    let (code, text, _) = verify(home.path(), flags);
+    assert_eq!((code, text), (3, read("erased.csv")));
+    let text = verify(home.path(), &format!("{flags} --event-until=2000-01-01")).1;
+    assert_eq!(text.matches(",\"erased\",").count(), 8);
 }

@@ -140,3 +140,16 @@ fn verify_writes_entries_only_for_a_valid_extract() {
     let csv = fs::read_to_string(directory.path().join("out.csv")).unwrap();
     assert!(csv.lines().count() == count + 1 && csv.contains("\"'=1+1\""), "{csv}");
 }
+
+#[test]
+fn downloaded_extract_has_the_version_that_its_rows_need() {
+    let period = ["--since=2026-03-01T00:10Z", "--until=2026-03-01T01:00Z"];
+    for (name, version) in [("erased", 2), ("erased-after-the-header", 2), ("erased-and-shown", 1)]
+    {
+        let name = format!("../audits/{name}.extract");
+        let mut expected = fs::read(vector(&name)).unwrap();
+        expected["creto extract".len()] = version;
+        let server = serve(&name, "../audits/erased.genesis");
+        assert!(extract(&server, &period).unwrap() == expected, "{name}");
+    }
+}

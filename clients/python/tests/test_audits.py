@@ -28,7 +28,8 @@ def test_shared_case_has_the_expected_result(name: str) -> None:
         return
     assert text.splitlines() == case["says"]
     code, text = run(case["given"], "-ojson")
-    assert (code, json.loads(text)) == (3 if case["json"].get("gaps") else 0, case["json"])
+    fails = case["json"].get("gaps") or case["json"].get("erased")
+    assert (code, json.loads(text)) == (3 if fails else 0, case["json"])
 
 
 def test_csv_counts_its_changes_and_the_exact_form_has_none(tmp_path: Path) -> None:

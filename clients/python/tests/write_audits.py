@@ -1,6 +1,7 @@
 """Writes `clients/vectors/audits`: `PYTHONPATH=src python tests/write_audits.py`.
 
 A case is the arguments of `verify`, and its result. The period is minute 10 to 60.
+Then run `write_erased.py`, which adds its cases.
 """
 
 import contextlib

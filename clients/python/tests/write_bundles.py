@@ -1,6 +1,7 @@
 """Writes `clients/vectors/bundles`: `PYTHONPATH=src python tests/write_bundles.py`.
 
 A case is an auditor's directory, a bundle of the same name, and the result of `audit check`.
+Then run `write_erased.py`, which adds its cases and the reports.
 """
 
 import contextlib
@@ -26,7 +27,7 @@ BUNDLES = Path(__file__).parents[2] / "vectors" / "bundles"
 SETTINGS = {"version": 1, "topics": ["audit"], "sinceMs": at(10), "untilMs": at(60)}
 POLICY = f"log {LOG.text}\nwitness a {ONE.text}\nwitness b {TWO.text}\ngroup g all a b\nquorum g\n"
 REPORTED = ["population", "two-topics", "open-period", "idle-copy", "origin-added", "restore"]
-REPORTED += ["test-event-late", "conflict-in-one", "kept-conflict", "look-alike"]
+REPORTED += ["test-event-late", "conflict-in-one", "kept-conflict", "look-alike", "erased"]
 index: dict[str, object] = {}
 
 
@@ -48,6 +49,29 @@ def expected_reports() -> dict[str, object]:
     return reports
 
 
+def write_case(
+    name: str,
+    code: int,
+    phrase: str,
+    own: Mapping[str, str],
+    members: Mapping[str, bytes] | bytes,
+    chain: Chain,
+    **settings: object,
+) -> None:
+    text = json.dumps(SETTINGS | {"maxDelayMs": 900_000} | settings)
+    for file, content in {"audit.json": text, **own}.items():
+        Path(name, file).parent.mkdir(parents=True, exist_ok=True)
+        Path(name, file).write_text(content)
+    Path(name, "genesis").write_bytes(chain.genesis)
+    Path(f"{name}.zip").write_bytes(members if isinstance(members, bytes) else bundle(members))
+    found, text = run(name)
+    assert (found, phrase in text) == (code, True), f"{name}: {found} {text}"
+    index[name] = {"code": code, "refuses": phrase}
+    if code != 1:
+        result = {"says": text.splitlines(), "json": json.loads(run(name, "-ojson")[1])}
+        index[name] = {"code": code, **result}
+
+
 def main() -> None:
     chain = Chain(name="payments", created_ms=at(0))
     base = Fork(chain).add(1).add(15, event("login probe-7f3a"))
@@ -63,18 +87,7 @@ def main() -> None:
         chain: Chain = chain,
         **settings: object,
     ) -> None:
-        text = json.dumps(SETTINGS | {"maxDelayMs": 900_000} | settings)
-        for file, content in {"audit.json": text, **own}.items():
-            Path(name, file).parent.mkdir(parents=True, exist_ok=True)
-            Path(name, file).write_text(content)
-        Path(name, "genesis").write_bytes(chain.genesis)
-        Path(f"{name}.zip").write_bytes(members if isinstance(members, bytes) else bundle(members))
-        found, text = run(name)
-        assert (found, phrase in text) == (code, True), f"{name}: {found} {text}"
-        index[name] = {"code": code, "refuses": phrase}
-        if code != 1:
-            result = {"says": text.splitlines(), "json": json.loads(run(name, "-ojson")[1])}
-            index[name] = {"code": code, **result}
+        write_case(name, code, phrase, own, members, chain, **settings)
 
     good, whole = "audit: witnessed", {"a.anchors": monitored(steady)}
     early, later = {"a.anchors": monitored(steady[:6])}, {"b.anchors": monitored(steady[6:])}
@@ -270,7 +283,6 @@ def main() -> None:
     other = Fork(Chain(name="payments", created_ms=at(-1))).add(1).add(61)
     members = {"1.extract": other.file(), "1.genesis": other.chain.genesis}
     case("other-chain", 1, "does not continue", {}, members)
-    Path("reports.json").write_text(json.dumps(expected_reports(), indent=1) + "\n")
     lines = [f"{json.dumps(name)}: {json.dumps(value)}" for name, value in index.items()]
     Path("index.json").write_text("{\n" + ",\n".join(lines) + "\n}\n")
 

@@ -8,6 +8,7 @@ import { readRanges } from "./anchors.js";
 import { only } from "./arguments.js";
 import { KINDS, findGaps, gapsByOrigin, normalize, share } from "./coverage.js";
 import { asBytes, quoted, refuse, rethrowAs } from "./encoding.js";
+import { checkErased } from "./erased.js";
 import { compare, scanReceipt, sequencesIn } from "./evidence.js";
 import { openEndWarnings } from "./extract.js";
 import { Policy } from "./policy.js";
@@ -36,7 +37,7 @@ const EVIDENCE = ["pin", "epochs", "earlier", "restored", "nowMs"];
  * you kept them yourself.
  *
  * @typedef {Evidence & Expected & { anchors?: Record<string, Source | string>,
- *   policy?: Uint8Array | string, maxDelayMs?: number,
+ *   policy?: Uint8Array | string, maxDelayMs?: number, allowErased?: boolean,
  *   onEntry?: (entry: Entry) => unknown }} AuditOptions
  */
 
@@ -45,8 +46,8 @@ const EVIDENCE = ["pin", "epochs", "earlier", "restored", "nowMs"];
  *
  * @typedef {object} Audit
  * @property {Extract} extract What the file proves by itself.
- * @property {"witnessed" | "unanchored" | "missing" | Gap["kind"]} verdict With gaps, the gravest
- *   kind. Only the audit of a bundle has test events, which can be `missing`.
+ * @property {"witnessed" | "erased" | "unanchored" | "missing" | Gap["kind"]} verdict With gaps,
+ *   the gravest kind. Only the audit of a bundle has test events, which can be `missing`.
  * @property {boolean} isComplete Whether `--strict` passes.
  * @property {string} chainName
  * @property {number} createdMs
@@ -89,6 +90,7 @@ const REASONS = {
 const OUTSIDERS = new Map([
   ["unanchored", "nobody outside vouches for this history"],
   ["witnessed", "outside observers vouch for this history"],
+  ["erased", "outside observers vouch for this history"],
   ["missing", "it lacks a test event of the auditor"],
 ]);
 // The report lists this many gaps of each kind.
@@ -167,11 +169,12 @@ function describe(audit, { isAnchored, hasUnsigned }) {
   const { extract, verdict, idleFromMs, idleToMs, withheldEntries } = audit;
   const restored = audit.restores.length > 0 ? ", but a restore may have discarded more" : "";
   let outside = OUTSIDERS.get(verdict) ?? "outside observers do not vouch for all of this history";
-  if (verdict === "witnessed" && hasUnsigned) {
+  const erased = extract.erasedPayloads ? ` (${extract.erasedPayloads} erased)` : "";
+  if (["witnessed", "erased"].includes(verdict) && hasUnsigned) {
     outside += ", if you kept the unsigned anchors yourself";
   }
   return [
-    `Ledger ${quoted(audit.chainName)} holds ${count(audit.entries)} of topic ` +
+    `Ledger ${quoted(audit.chainName)} holds ${count(audit.entries)}${erased} of topic ` +
       `${spelled(extract.topic)} in this period${restored}; ${outside}.`,
     `verdict: ${verdict}`,
     ...audit.testEvents.flatMap(
@@ -214,7 +217,7 @@ function* timeWarnings(timeMs, isChecked, nowMs = Date.now()) {
  * @param {number} maxDelayMs
  * @returns {TestResult[]}
  */
-function judgeTestEvents({ testEvents, hasSkipped, start, end }, maxDelayMs) {
+function judgeTestEvents({ testEvents, hasSkipped, extract, start, end }, maxDelayMs) {
   return testEvents.map(({ text, timeMs, earlierMs, laterMs }) => {
     const isEarlier = earlierMs <= Math.min(laterMs, maxDelayMs) || laterMs === Infinity;
     const delayMs = isEarlier ? -earlierMs : laterMs;
@@ -229,6 +232,8 @@ function judgeTestEvents({ testEvents, hasSkipped, start, end }, maxDelayMs) {
       [status, fate] = ["pending", "does not count: it may be stored after the period"];
     } else if (hasSkipped) {
       fate = "was not found; content over 64 KiB was not searched";
+    } else if (extract.erasedPayloads) {
+      fate = "was not found; it may have been erased";
     }
     const message = `test event ${quoted(text)} of ${at(timeMs)} ${fate}`;
     return { text, timeMs, status, delayMs: isStored ? delayMs : null, message };
@@ -258,7 +263,7 @@ async function readFiles({ anchors = {}, policy }) {
  * @returns {Promise<Audit>} A contradiction rejects with `Conflict`; a gap only sets the verdict.
  */
 export async function auditExtract(extract, genesis, options = {}) {
-  const expected = ["topic", "sinceMs", "untilMs"];
+  const expected = ["topic", "sinceMs", "untilMs", "allowErased"];
   only(options, [...EVIDENCE, ...expected, "anchors", "policy", "maxDelayMs", "onEntry"]);
   const { maxDelayMs = 900_000, nowMs } = options;
   if (!Number.isSafeInteger(maxDelayMs)) throw new TypeError("maxDelayMs must be an integer");
@@ -268,7 +273,9 @@ export async function auditExtract(extract, genesis, options = {}) {
   const scan = await scanExtract(extract, chain, wanted, options);
   checkScope(scan.extract, options);
   const remarks = await compare(scan.history, options);
-  return judge(scan, files, { ...remarks, maxDelayMs, nowMs, isKept: false });
+  const audit = judge(scan, files, { ...remarks, maxDelayMs, nowMs, isKept: false });
+  checkErased(scan.extract.erasedPayloads, options.allowErased);
+  return audit;
 }
 
 /**
@@ -282,7 +289,7 @@ export async function auditExtract(extract, genesis, options = {}) {
  */
 export function judge(scan, files, { maxDelayMs, nowMs, notes, warnings, isKept }) {
   const chain = /** @type {Scan["history"]["chains"][number]} */ (scan.history.chains[0]);
-  const [{ restores }, isAnchored] = [scan.extract, files.length > 0];
+  const [{ restores, erased }, isAnchored] = [scan.extract, files.length > 0];
   const compared = files.map((file) => new Comparison(scan, file.name, file, maxDelayMs));
   for (const file of compared) {
     const { name, anchors, isPastEnd } = file;
@@ -329,14 +336,15 @@ export function judge(scan, files, { maxDelayMs, nowMs, notes, warnings, isKept 
     warnings.push(`the period starts before the chain began, at ${at(scan.beganMs)}`);
   }
   warnings.push(...timeWarnings(scan.last.timeMs, isAnchored || scan.areDatesChecked, nowMs));
-  const isComplete = warnings.length + gaps.length + missing.length + restores.length === 0;
+  const isComplete = [warnings, gaps, missing, restores, erased].every((list) => !list.length);
+  const best = erased.length > 0 ? "erased" : "witnessed";
   if (scan.entries === 0) {
     warnings.push("the topic is empty in this period; check its spelling and case");
   }
   /** @type {Omit<Audit, "report">} */
   const audit = {
     extract: scan.extract,
-    verdict: missing[0] ? "missing" : (gaps[0]?.kind ?? (isAnchored ? "witnessed" : "unanchored")),
+    verdict: missing[0] ? "missing" : (gaps[0]?.kind ?? (isAnchored ? best : "unanchored")),
     chainName: chain.name,
     createdMs: Number(chain.createdMs),
     startMs: scan.start,

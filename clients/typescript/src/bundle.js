@@ -10,6 +10,7 @@ import { only } from "./arguments.js";
 import { checkScope, judge } from "./audit.js";
 import { isSpanned } from "./coverage.js";
 import { hashes, quoted, refuse, rethrowAs } from "./encoding.js";
+import { checkErased } from "./erased.js";
 import { headOfExtract } from "./extract.js";
 import { decodeReceipt } from "./files.js";
 import { Conflict } from "./history.js";
@@ -39,7 +40,7 @@ const UNSPANNED =
   "the witnessed anchors are absent or do not span the period, so a conflict that only " +
   "witnesses saw may be hidden";
 /** @type {Audit["verdict"][]} */
-const VERDICTS = ["missing", "lost", "late", "unwitnessed", "unanchored"];
+const VERDICTS = ["missing", "lost", "late", "unwitnessed", "unanchored", "erased"];
 
 const bytesOf = async (/** @type {Blob} */ blob) => new Uint8Array(await blob.arrayBuffer());
 const label = (/** @type {Member} */ member) => `the bundle's ${quoted(member.name)}`;
@@ -229,14 +230,20 @@ class Bundle {
  * @param {Record<string, Blob>} directory The files by their paths within the directory.
  * @param {Blob} file The bundle, such as a `File` or the result of `fs.openAsBlob`.
  * @param {{ nowMs?: number, onEntry?: (topic: string, entry: Entry) => unknown,
- *   onProgress?: (share: number) => unknown }} [options]
+ *   onProgress?: (share: number) => unknown, allowErased?: boolean }} [options]
  * @returns {Promise<BundleAudit>} A contradiction rejects with `Conflict`, and any other fault with
- *   `InvalidReceipt`; a gap only sets the verdict.
+ *   `InvalidReceipt`; a gap only sets the verdict. Erased rows reject with `ErasedContent` unless
+ *   `allowErased` is set.
  */
 export async function auditBundle(directory, file, options = {}) {
-  const { nowMs, onEntry, onProgress } = only(options, ["nowMs", "onEntry", "onProgress"]);
+  const names = ["nowMs", "onEntry", "onProgress", "allowErased"];
+  const { nowMs, onEntry, onProgress, allowErased } = only(options, names);
   const onRead = progressOf(directory, file, onProgress);
-  return judgeBundle(await readDirectory(directory, onRead), file, [], { nowMs, onEntry, onRead });
+  const own = await readDirectory(directory, onRead);
+  const result = await judgeBundle(own, file, [], { nowMs, onEntry, onRead });
+  const erased = result.audits.reduce((sum, audit) => sum + audit.extract.erasedPayloads, 0);
+  checkErased(erased, allowErased);
+  return result;
 }
 
 /**

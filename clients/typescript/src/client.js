@@ -26,7 +26,7 @@ import { events, isExport, json, octets, payloadStatus } from "./bodies.js";
 import { thinning, zip } from "./bundle-writer.js";
 import { Coalescer } from "./coalescing.js";
 import { Events } from "./events.js";
-import { verifyExtract } from "./extract.js";
+import { verifyExtract, withVersion } from "./extract.js";
 import { InvalidReceipt, verifiedGenesis } from "./receipt.js";
 import { PAUSE, Rotation, ServerClock, bearer, parseServer } from "./servers.js";
 import {
@@ -395,16 +395,17 @@ export class Client {
    * @param {string} topic
    * @param {Abortable & {
    *   since?: Time, until?: Time, genesis?: Uint8Array | ArrayBuffer | string, pin?: string,
-   *   marginMs?: number,
+   *   marginMs?: number, allowErased?: boolean,
    * }} [options]
    */
   async extract(topic, options) {
-    const names = ["since", "until", "marginMs", "genesis", "pin"];
-    const { genesis, pin, marginMs: margin, ...period } = only(options, names);
+    const names = ["since", "until", "marginMs", "genesis", "pin", "allowErased"];
+    const { genesis, pin, allowErased, marginMs: margin, ...period } = only(options, names);
     const file = await this.#events.download(topic, { ...period, margin });
-    const extract = await verifyExtract(file, genesis ?? (await this.genesis()), { pin });
+    const trusted = genesis ?? (await this.genesis());
+    const extract = await verifyExtract(file, trusted, { pin, allowErased });
     if (extract.topic !== topic) throw new InvalidReceipt("the server sent another topic");
-    return Object.assign(extract, { file });
+    return Object.assign(extract, { file: withVersion(file, extract) });
   }
 
   /**
@@ -413,10 +414,12 @@ export class Client {
    * bundle` it waits for no witness, so make it some minutes after the period.
    *
    * @param {string} topic
-   * @param {Abortable & { since?: Time, until?: Time, maxDelayMs?: number }} options
+   * @param {Abortable & { since?: Time, until?: Time, maxDelayMs?: number,
+   *   allowErased?: boolean }} options
    */
   async bundle(topic, options) {
-    const { maxDelayMs = 900_000, ...period } = only(options, ["since", "until", "maxDelayMs"]);
+    const names = ["since", "until", "maxDelayMs", "allowErased"];
+    const { maxDelayMs = 900_000, ...period } = only(options, names);
     const marginMs = Math.max(maxDelayMs, 900_000) + 360_000;
     const [genesis, waiting] = [await this.genesis(), { signal: period.signal }];
     const extract = await this.extract(topic, { ...period, marginMs, genesis });

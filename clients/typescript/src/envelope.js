@@ -20,9 +20,10 @@ import { copyOf, encodeText, equal, hashes } from "./encoding.js";
  * @property {number} index Its position in that record.
  * @property {number} timeMs The record's Unix time.
  * @property {string} id The id of its payload.
- * @property {"event" | "withheld" | "raw" | "incomplete" | "part"} kind What it holds.
- * @property {string} digest `sha256:HEX`, or `hmac-sha256:HEX` if the event is withheld.
- * @property {Uint8Array} [data] The content, unless the event is withheld or incomplete.
+ * @property {"event" | "withheld" | "raw" | "incomplete" | "part" | "erased"} kind What it holds.
+ * @property {string} digest `sha256:HEX`, or `hmac-sha256:HEX` if the event is withheld. Empty if
+ *   it is erased.
+ * @property {Uint8Array} [data] The content, unless the event is withheld, incomplete or erased.
  * @property {string} [envelope] The id of its envelope.
  * @property {string} [sender] The caller, as the gateway named it.
  * @property {string} [subject] What the event is about.

@@ -283,7 +283,14 @@ export class Events {
         onWarning(`the newest entries of ${topics.join(", ")} lack the field ${field}`);
       }
       if (follows) waiting.onOutage = onWarning;
-      for (const view of page.entries) yield await this.#entry(view, parseJson, waiting);
+      for (const view of page.entries) {
+        // An entry in parts may have been hidden since it was listed.
+        const entry = await this.#entry(view, parseJson, waiting).catch((error) => {
+          if (!(error instanceof Refused && error.problem.code === "erased")) throw error;
+          onWarning(`entry ${view.id} is erased`);
+        });
+        if (entry) yield entry;
+      }
       query.cursor = page.next ?? query.cursor;
       if (page.next) continue;
       if (!follows) return;

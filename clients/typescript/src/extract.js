@@ -10,6 +10,7 @@ import { readProposal } from "./certificates.js";
 import { Reader, asBytes, copyOf, equal, hashes, quoted, refuse, tagged, u64 } from "./encoding.js";
 import { Entries } from "./envelope.js";
 import { conflict } from "./epochs.js";
+import { ErasedRows, PROTECTED_TOPICS, checkErased, readErasure } from "./erased.js";
 import { decodeReceipt } from "./files.js";
 import { hashPayload, readLeaf, readTopic } from "./formats.js";
 import { readUnsignedGenesis } from "./genesis.js";
@@ -17,6 +18,7 @@ import { date, toJSON, verifiedGenesis, verifyAgainst } from "./receipt.js";
 import { anchorOf, chainHashOf } from "./record.js";
 
 /** @import { Entry } from "./envelope.js" */
+/** @import { ErasedRow } from "./erased.js" */
 /** @import { Chain } from "./genesis.js" */
 /** @import { Anchor, Restore } from "./record.js" */
 /** @import { Receipt, VerifyOptions } from "./receipt.js" */
@@ -47,6 +49,8 @@ import { anchorOf, chainHashOf } from "./record.js";
  * @property {number | undefined} untilMs Its end, exclusive. Without one, nothing is proved after
  *   the last record.
  * @property {number} payloads The number of payloads of the topic in the period.
+ * @property {number} erasedPayloads How many of them have no content.
+ * @property {ErasedRow[]} erased The first 1,000 of those.
  * @property {bigint} firstSequence The sequence of the first record.
  * @property {bigint} lastSequence The sequence of the last record.
  * @property {number} lastTimeMs The time of the last record.
@@ -57,6 +61,8 @@ import { anchorOf, chainHashOf } from "./record.js";
  */
 
 const EXTRACT_MAGIC = utf8ToBytes("creto extract");
+// The second announces erased rows to older verifiers. This one goes by the rows alone.
+const [VERSION, ERASED_VERSION] = [1, 2];
 const MAX_RECEIPT = 64 << 20;
 const MAX_FRAME = 256 << 10;
 const MAX_LEAVES = 1 << 21;
@@ -80,6 +86,7 @@ class Frames {
   digest = hashes.createSha256();
   /** The number of executed payloads so far, of any topic. */
   executed = 0;
+  erased = new ErasedRows();
 
   /** @param {Source} source */
   constructor(source) {
@@ -108,6 +115,12 @@ class Frames {
       [at, this.rest] = [at + piece.length, this.rest.subarray(piece.length)];
     }
     return bytes;
+  }
+
+  async version() {
+    const [version] = await this.take(1);
+    if (version === VERSION || version === ERASED_VERSION) return;
+    refuse(`it is of version ${version}, and this program reads versions 1 and 2`);
   }
 
   /**
@@ -268,12 +281,14 @@ function readHead(reader) {
 /** @param {Reader} reader */
 function readOutcome(reader) {
   const [leaf, bytes] = reader.withBytes(() => readLeaf(reader));
-  const content = reader.option(() => ({
+  const tag = reader.tag(3);
+  const content = tag === 1 && {
     key: reader.take(16),
     validUntil: reader.u64(),
     data: reader.take(reader.u32()),
-  }));
-  return { leaf, hash: tagged("creto outcome v1", bytes), content };
+  };
+  const erasure = tag === 2 && readErasure(reader);
+  return { leaf, hash: tagged("creto outcome v1", bytes), content, erasure };
 }
 
 /**
@@ -283,7 +298,7 @@ function readOutcome(reader) {
  * @param {ReturnType<typeof readScope>} scope
  * @param {Uint8Array} chainId
  * @param {ReturnType<typeof readHead>} head
- * @param {(payload: Extracted) => unknown} sink
+ * @param {(row: Extracted | Entry) => unknown} sink It gets an erased row as an entry.
  */
 async function readRecord(frames, { topic, since, until }, chainId, head, sink) {
   const { sequence, timeMs } = head;
@@ -291,14 +306,21 @@ async function readRecord(frames, { topic, since, until }, chainId, head, sink) 
   const tree = new Tree();
   while (tree.leaves < head.leaves) {
     const frame = frames.buffered() ?? (await frames.bytes());
-    const { leaf, hash, content } = decodeFrame(frame, readOutcome);
+    const { leaf, hash, content, erasure } = decodeFrame(frame, readOutcome);
     tree.add(hash);
     if (leaf.outcome === "executed") frames.executed += 1;
     if (leaf.outcome !== "executed" || leaf.topic !== topic || !isInPeriod) {
-      if (content) refuse(`payload ${bytesToHex(leaf.payload)} is outside its topic or period`);
-      continue;
+      if (!content && !erasure) continue;
+      refuse(`payload ${bytesToHex(leaf.payload)} is outside its topic or period`);
     }
     const id = bytesToHex(leaf.payload);
+    if (erasure) {
+      if (PROTECTED_TOPICS.includes(topic)) {
+        refuse(`payload ${id} is missing, and its topic cannot be erased`);
+      }
+      await sink(frames.erased.add({ sequence, index: leaf.index, timeMs, id }, erasure));
+      continue;
+    }
     if (!content) refuse(`payload ${id} is missing`);
     if (!equal(hashPayload(chainId, content, topic, content.data), leaf.payload)) {
       refuse(`payload ${id} was changed`);
@@ -311,16 +333,30 @@ async function readRecord(frames, { topic, since, until }, chainId, head, sink) 
 /**
  * Verifies an extract. `onPayload` gets the payloads in order, and `onEntry` the entries that
  * `cretoai verify --entries` writes. Both are awaited, before the file is known to be valid:
- * discard everything if the result rejects.
+ * discard everything if the result rejects. Erased rows reject with `ErasedContent` unless
+ * `allowErased` is set. Only `onEntry` gets them.
  *
  * @param {Source} extract
  * @param {Uint8Array | ArrayBuffer | string} genesis The file, or its ConfigMap's YAML or JSON.
  * @param {VerifyOptions & { onPayload?: (payload: Extracted) => unknown,
- *   onEntry?: (entry: Entry) => unknown }} [options]
+ *   onEntry?: (entry: Entry) => unknown, allowErased?: boolean }} [options]
  * @returns {Promise<Extract>} Rejects with `InvalidReceipt` for the first thing that is wrong.
  */
 export async function verifyExtract(extract, genesis, options) {
-  return (await walkExtract(extract, verifiedGenesis(genesis), { ...options })).extract;
+  const walk = await walkExtract(extract, verifiedGenesis(genesis), { ...options });
+  checkErased(walk.extract.erasedPayloads, options?.allowErased);
+  return walk.extract;
+}
+
+/**
+ * A downloaded file with the version that its rows need. An order can arrive after the header.
+ *
+ * @param {Blob} file
+ * @param {Extract} extract
+ */
+export function withVersion(file, { erasedPayloads }) {
+  const start = Uint8Array.of(...EXTRACT_MAGIC, erasedPayloads ? ERASED_VERSION : VERSION);
+  return new Blob([start, file.slice(start.length)], { type: file.type });
 }
 
 /**
@@ -332,7 +368,7 @@ export async function headOfExtract(file) {
   const frames = new Frames(file);
   try {
     if (!equal(await frames.take(EXTRACT_MAGIC.length), EXTRACT_MAGIC)) return undefined;
-    new Reader(await frames.take(1)).version();
+    await frames.version();
     const { topic } = await frames.value(readScope);
     return { topic, receipt: await frames.bytes(MAX_RECEIPT) };
   } finally {
@@ -385,7 +421,7 @@ export async function walkExtract(extract, genesis, options) {
 async function verifyFrames(frames, genesis, options) {
   const magic = await frames.take(EXTRACT_MAGIC.length);
   if (!equal(magic, EXTRACT_MAGIC)) refuse("it is not an extract");
-  new Reader(await frames.take(1)).version();
+  await frames.version();
   const scope = await frames.value(readScope);
   const { topic, since, until } = scope;
   const bytes = await frames.bytes(MAX_RECEIPT);
@@ -408,8 +444,12 @@ async function verifyFrames(frames, genesis, options) {
   /** @type {[number, number]} */
   const period = [Number(since), Number(until ?? Infinity)];
   const [entries, onEntry] = [new Entries(), options?.onEntry];
-  const sink = async (/** @type {Extracted} */ payload) => {
+  const sink = async (/** @type {Extracted | Entry} */ payload) => {
     payloads += 1;
+    if ("kind" in payload) {
+      await onEntry?.(payload);
+      return;
+    }
     await options?.onPayload?.(payload);
     if (onEntry) for (const entry of entries.add(payload)) await onEntry(entry);
   };
@@ -450,7 +490,7 @@ async function verifyFrames(frames, genesis, options) {
   const untilMs = until === undefined ? undefined : Number(until);
   const lastTimeMs = Number(head.timeMs);
   const openEnd = openEndWarnings({ untilMs, lastSequence: last, lastTimeMs });
-  const warnings = openEnd.map((warning) => `warning: ${warning}`);
+  const warnings = [...frames.erased.lines(), ...openEnd.map((warning) => `warning: ${warning}`)];
   for (const { chainId, lastKept, fromMs, toMs } of restores) {
     warnings.push(
       `warning: a restore kept chain ${chainId} through record ${lastKept}; entries from ` +
@@ -462,6 +502,8 @@ async function verifyFrames(frames, genesis, options) {
     sinceMs: Number(since),
     untilMs,
     payloads,
+    erasedPayloads: frames.erased.count,
+    erased: frames.erased.listed,
     firstSequence: first.sequence,
     lastSequence: last,
     lastTimeMs,

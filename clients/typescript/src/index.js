@@ -10,6 +10,7 @@
 export { auditExtract, auditReceipt } from "./audit.js";
 export { auditBundle } from "./bundle.js";
 export { Client, OtherHistory, Refused, UnexpectedResponse, Unreachable } from "./client.js";
+export { ErasedContent } from "./erased.js";
 export { verifyExtract } from "./extract.js";
 export { Conflict } from "./history.js";
 export { fetchProof, notarize, verifyProof } from "./proof.js";

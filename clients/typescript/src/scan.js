@@ -102,6 +102,12 @@ export async function scanExtract(source, genesis, wanted, options) {
   const runs = new Map();
   /** @type {Run} */
   let run;
+  /** @param {{ sequence: bigint, timeMs: number }} row */
+  const extendRun = ({ sequence, timeMs }) => {
+    run = runs.get(points.length) ?? { last: sequence, fromMs: timeMs, toMs: 0, entries: 0 };
+    [run.last, run.toMs] = [sequence, timeMs + 1];
+    runs.set(points.length, run);
+  };
   const walk = await walkExtract(source, genesis, {
     pin,
     epochs,
@@ -109,17 +115,12 @@ export async function scanExtract(source, genesis, wanted, options) {
       if (wanted.has(record.sequence)) points.push(record);
       if (hasExecuted) heads.add(record, period);
     },
-    onPayload({ sequence, timeMs }) {
-      run = runs.get(points.length) ?? { last: sequence, fromMs: timeMs, toMs: 0, entries: 0 };
-      [run.last, run.toMs] = [sequence, timeMs + 1];
-      runs.set(points.length, run);
-    },
+    onPayload: extendRun,
     onEntry(entry) {
       tally.add(entry);
-      if (entry.kind !== "part") {
-        run.entries += 1;
-        search.add(entry);
-      }
+      if (entry.kind === "erased") extendRun(entry);
+      else if (entry.kind !== "part") search.add(entry);
+      if (entry.kind !== "part") run.entries += 1;
       return onEntry?.(entry);
     },
   });

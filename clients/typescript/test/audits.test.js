@@ -20,7 +20,8 @@ async function run(given) {
     const time = (text) => text && Date.parse(text);
     const expected = { topic: given.topic, sinceMs: time(given.since), untilMs: time(given.until) };
     const maxDelayMs = given["max-delay"] && parseInt(given["max-delay"], 10) * 60_000;
-    return auditExtract(file, genesis, { ...options, ...anchored, ...expected, maxDelayMs });
+    const limits = { maxDelayMs, allowErased: true };
+    return auditExtract(file, genesis, { ...options, ...anchored, ...expected, ...limits });
   }
   const envelope = read(given.file.replace(".proof", ".envelope"));
   const receipt = given.data
@@ -57,6 +58,7 @@ for (const [name, { given, refuses, says, json }] of Object.entries(cases)) {
     }
     const audit = await run(given);
     assert.deepEqual(audit.report.split("\n"), says);
+    assert.deepEqual(audit.extract?.erased ?? [], json.erased ?? []);
     const sizes = ["witnessedMs", "witnessedEntries", "cutRecords", "idleToMs", "files"];
     for (const field of ["isComplete", "senders", "restores", "gaps", "warnings", ...sizes]) {
       assert.deepEqual(audit[field] ?? [], json[field] ?? []);

@@ -5,7 +5,7 @@ import { openAsBlob, readFileSync } from "node:fs";
 import { test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { thinning, zip } from "../src/bundle-writer.js";
-import { InvalidReceipt, auditBundle } from "../src/index.js";
+import { ErasedContent, InvalidReceipt, auditBundle } from "../src/index.js";
 import { membersOf, readMember } from "../src/zip.js";
 import { openDirectory } from "./directory.js";
 
@@ -14,7 +14,10 @@ const cases = JSON.parse(readFileSync(`${vectors}/bundles/index.json`));
 for (const [name, { refuses, says }] of Object.entries(cases)) {
   test(`bundle: ${name}`, async () => {
     const path = `${vectors}/bundles/${name}`;
-    const result = auditBundle(await openDirectory(path), await openAsBlob(`${path}.zip`));
+    const inputs = [await openDirectory(path), await openAsBlob(`${path}.zip`)];
+    const allowErased = name.startsWith("erased");
+    if (allowErased) await assert.rejects(auditBundle(...inputs), ErasedContent);
+    const result = auditBundle(...inputs, { allowErased });
     const isCause = (error) => error instanceof InvalidReceipt && error.message.includes(refuses);
     if (refuses) await assert.rejects(result, isCause);
     else assert.deepEqual((await result).report.split("\n"), says);

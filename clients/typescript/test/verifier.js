@@ -49,7 +49,7 @@ test("the build is reproducible", () => assert.ok(build("again.html") === html))
 const SAMPLE = [
   "honest", "rollback", "paused", "backdated in a log", "removed anchor", "second origin",
   "padded fork", "retired key", "policy: post-quantum", "contradicts honest.extract", "event",
-  "clock behind",
+  "clock behind", "erased reasons",
 ];
 // The form has no input for these flags.
 const FLAGS = ["topic", "since", "until", "max-delay"];
@@ -100,7 +100,9 @@ for (const name of CRETO_LARGE ? Object.keys(bundles) : BUNDLES) {
 }
 
 const reports = JSON.parse(readFileSync(resolve(CRETO_VECTORS, "bundles/reports.json")));
-const REPORTS = ["population", "two-topics", "origin-added", "conflict-in-one", "look-alike"];
+const REPORTS = [
+  "population", "two-topics", "origin-added", "conflict-in-one", "look-alike", "erased",
+];
 for (const name of CRETO_LARGE ? Object.keys(reports) : REPORTS) {
   const { json, htmlSha256 } = reports[name];
   test(`the evidence report is the shared one, and prints on two pages: ${name}`, async () => {

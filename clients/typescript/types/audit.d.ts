@@ -58,6 +58,7 @@ export type AuditOptions = Evidence & Expected & {
     anchors?: Record<string, Source | string>;
     policy?: Uint8Array | string;
     maxDelayMs?: number;
+    allowErased?: boolean;
     onEntry?: (entry: Entry) => unknown;
 };
 /**
@@ -69,10 +70,10 @@ export type Audit = {
      */
     extract: Extract;
     /**
-     * With gaps, the gravest
-     * kind. Only the audit of a bundle has test events, which can be `missing`.
+     * With gaps,
+     * the gravest kind. Only the audit of a bundle has test events, which can be `missing`.
      */
-    verdict: "witnessed" | "unanchored" | "missing" | Gap["kind"];
+    verdict: "witnessed" | "erased" | "unanchored" | "missing" | Gap["kind"];
     /**
      * Whether `--strict` passes.
      */

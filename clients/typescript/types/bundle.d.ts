@@ -109,14 +109,16 @@ export function readDirectory(files: Record<string, Blob>, onRead: (bytes: numbe
  * @param {Record<string, Blob>} directory The files by their paths within the directory.
  * @param {Blob} file The bundle, such as a `File` or the result of `fs.openAsBlob`.
  * @param {{ nowMs?: number, onEntry?: (topic: string, entry: Entry) => unknown,
- *   onProgress?: (share: number) => unknown }} [options]
+ *   onProgress?: (share: number) => unknown, allowErased?: boolean }} [options]
  * @returns {Promise<BundleAudit>} A contradiction rejects with `Conflict`, and any other fault with
- *   `InvalidReceipt`; a gap only sets the verdict.
+ *   `InvalidReceipt`; a gap only sets the verdict. Erased rows reject with `ErasedContent` unless
+ *   `allowErased` is set.
  */
 export function auditBundle(directory: Record<string, Blob>, file: Blob, options?: {
     nowMs?: number;
     onEntry?: (topic: string, entry: Entry) => unknown;
     onProgress?: (share: number) => unknown;
+    allowErased?: boolean;
 }): Promise<BundleAudit>;
 /**
  * Returns a function that turns the sizes of reads into the share of all bytes.

@@ -107,7 +107,7 @@ export class Client {
      * @param {string} topic
      * @param {Abortable & {
      *   since?: Time, until?: Time, genesis?: Uint8Array | ArrayBuffer | string, pin?: string,
-     *   marginMs?: number,
+     *   marginMs?: number, allowErased?: boolean,
      * }} [options]
      */
     extract(topic: string, options?: Abortable & {
@@ -116,6 +116,7 @@ export class Client {
         genesis?: Uint8Array | ArrayBuffer | string;
         pin?: string;
         marginMs?: number;
+        allowErased?: boolean;
     }): Promise<import("./extract.js").Extract & {
         file: Blob;
     }>;
@@ -125,12 +126,14 @@ export class Client {
      * bundle` it waits for no witness, so make it some minutes after the period.
      *
      * @param {string} topic
-     * @param {Abortable & { since?: Time, until?: Time, maxDelayMs?: number }} options
+     * @param {Abortable & { since?: Time, until?: Time, maxDelayMs?: number,
+     *   allowErased?: boolean }} options
      */
     bundle(topic: string, options: Abortable & {
         since?: Time;
         until?: Time;
         maxDelayMs?: number;
+        allowErased?: boolean;
     }): Promise<{
         extract: import("./extract.js").Extract & {
             file: Blob;

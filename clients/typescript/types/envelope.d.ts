@@ -48,13 +48,14 @@ export type Entry = {
     /**
      * What it holds.
      */
-    kind: "event" | "withheld" | "raw" | "incomplete" | "part";
+    kind: "event" | "withheld" | "raw" | "incomplete" | "part" | "erased";
     /**
-     * `sha256:HEX`, or `hmac-sha256:HEX` if the event is withheld.
+     * `sha256:HEX`, or `hmac-sha256:HEX` if the event is withheld. Empty if
+     * it is erased.
      */
     digest: string;
     /**
-     * The content, unless the event is withheld or incomplete.
+     * The content, unless the event is withheld, incomplete or erased.
      */
     data?: Uint8Array<ArrayBufferLike> | undefined;
     /**

@@ -3,18 +3,27 @@ export function chunks(source: Source): AsyncGenerator<Uint8Array<ArrayBufferLik
 /**
  * Verifies an extract. `onPayload` gets the payloads in order, and `onEntry` the entries that
  * `cretoai verify --entries` writes. Both are awaited, before the file is known to be valid:
- * discard everything if the result rejects.
+ * discard everything if the result rejects. Erased rows reject with `ErasedContent` unless
+ * `allowErased` is set. Only `onEntry` gets them.
  *
  * @param {Source} extract
  * @param {Uint8Array | ArrayBuffer | string} genesis The file, or its ConfigMap's YAML or JSON.
  * @param {VerifyOptions & { onPayload?: (payload: Extracted) => unknown,
- *   onEntry?: (entry: Entry) => unknown }} [options]
+ *   onEntry?: (entry: Entry) => unknown, allowErased?: boolean }} [options]
  * @returns {Promise<Extract>} Rejects with `InvalidReceipt` for the first thing that is wrong.
  */
 export function verifyExtract(extract: Source, genesis: Uint8Array | ArrayBuffer | string, options?: VerifyOptions & {
     onPayload?: (payload: Extracted) => unknown;
     onEntry?: (entry: Entry) => unknown;
+    allowErased?: boolean;
 }): Promise<Extract>;
+/**
+ * A downloaded file with the version that its rows need. An order can arrive after the header.
+ *
+ * @param {Blob} file
+ * @param {Extract} extract
+ */
+export function withVersion(file: Blob, { erasedPayloads }: Extract): Blob;
 /**
  * The unverified topic and receipt of an extract, unless the file is something else.
  *
@@ -104,6 +113,14 @@ export type Extract = {
      */
     payloads: number;
     /**
+     * How many of them have no content.
+     */
+    erasedPayloads: number;
+    /**
+     * The first 1,000 of those.
+     */
+    erased: ErasedRow[];
+    /**
      * The sequence of the first record.
      */
     firstSequence: bigint;
@@ -133,5 +150,6 @@ import type { VerifyOptions } from "./receipt.js";
 import type { Entry } from "./envelope.js";
 import type { Chain } from "./genesis.js";
 import type { Anchor } from "./record.js";
+import type { ErasedRow } from "./erased.js";
 import type { Receipt } from "./receipt.js";
 import type { Restore } from "./record.js";

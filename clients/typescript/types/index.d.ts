@@ -1,4 +1,5 @@
 export { auditBundle } from "./bundle.js";
+export { ErasedContent } from "./erased.js";
 export { verifyExtract } from "./extract.js";
 export { Conflict } from "./history.js";
 export { fetchEpochs } from "./trust.js";

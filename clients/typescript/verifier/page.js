@@ -12,6 +12,7 @@ const BARS = 125;
 const PRINTED = 5;
 const TITLES = new Map([
   ["witnessed", "Witnessed"],
+  ["erased", "The owner hides some content"],
   ["unanchored", "Signed, but not anchored"],
   ["missing", "A test event is missing"],
   ["lost", "Entries may be lost"],
@@ -91,7 +92,7 @@ function showResult({ report, failure, isVouchedFor, verdict, audits = [], hasEv
   const [sentence = "", ...lines] = report.split("\n").filter(Boolean);
   let senders = 0;
   const items = lines.map((line) => {
-    const [, kind] = /^(missing|lost|late|unwitnessed|sender)\b/.exec(line) ?? [];
+    const [, kind] = /^(missing|lost|late|unwitnessed|erased|sender)\b/.exec(line) ?? [];
     const tone = line.startsWith("warning") ? "qualified" : kind === "sender" ? undefined : kind;
     const item = element("li", line, tone);
     senders = kind === "sender" ? senders + 1 : 0;

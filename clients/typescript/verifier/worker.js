@@ -166,6 +166,7 @@ async function check(inputs) {
     ...options,
     policy,
     maxDelayMs,
+    allowErased: true,
     anchors: Object.fromEntries(anchors),
     onEntry: (entry) => keep(topic, entry),
   });
@@ -177,8 +178,9 @@ async function check(inputs) {
  *
  * @param {Row} row
  */
-function shown([, , time, , kind, , sender, subject, , , digest, data, base64]) {
-  const content = data ?? (base64 ? `(not UTF-8) ${textIn(base64)}` : `(${kind}) ${digest}`);
+function shown([, , time, , kind, , sender, subject, , attributes, digest, data, base64]) {
+  const stub = `(${kind}) ${kind === "erased" ? attributes : digest}`;
+  const content = data ?? (base64 ? `(not UTF-8) ${textIn(base64)}` : stub);
   return [time, sender, subject, content].map((cell) => {
     const text = cell ?? "";
     const visible = quoted(text.slice(0, SHOWN_CHARACTERS)).slice(1, -1);

@@ -59,11 +59,12 @@ async function hashed(name, file) {
 /** @param {Audit} audit */
 function describeTopic(audit) {
   const { verdict, entries, witnessedEntries, testEvents, warnings, gaps } = audit;
-  const { topic, payloads } = audit.extract;
+  const { topic, payloads, erasedPayloads, erased } = audit.extract;
   const share = (BigInt(audit.witnessedMs) * 10_000n) / BigInt(Math.max(audit.periodMs, 1));
   const testsFound = testEvents.filter(({ status }) => ["found", "late"].includes(status)).length;
   return {
     topic, verdict, payloads, entries, witnessedEntries, testEvents, testsFound, warnings,
+    erasedPayloads, erased,
     parts: payloads - entries,
     coverage: `${share / 100n}.${`${share % 100n}`.padStart(2, "0")}%`,
     gaps: gaps.map(({ kind, fromMs, toMs }) => ({ kind, from: at(fromMs), to: at(toMs) })),

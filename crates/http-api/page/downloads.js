@@ -74,9 +74,9 @@ async function makeExtract(isBundle) {
     if (!topic || another) return show("waits", "Choose one topic", advice);
     const name = `${topic.replace(/[^\p{L}\p{N}-]/gu, "_")}.${isBundle ? "zip" : "extract"}`;
     show("waits", `Downloading and verifying ${name}`);
-    const period = { since: filters.get("since"), until: filters.get("until") };
-    const made = await (isBundle ? ledger.bundle(topic, period) : ledger.extract(topic, period));
-    const { report, payloads, untilMs, restores } = isBundle ? made.extract : made;
+    const options = { since: filters.get("since"), until: filters.get("until"), allowErased: true };
+    const made = await (isBundle ? ledger.bundle(topic, options) : ledger.extract(topic, options));
+    const { report, payloads, untilMs, restores, erasedPayloads } = isBundle ? made.extract : made;
     save(name, made.file);
     const ignored = [...filters].flatMap(([parameter, value]) => {
       if (parameter === "q") return ONLY_A_TOPIC.test(value) ? [] : [value];
@@ -86,7 +86,7 @@ async function makeExtract(isBundle) {
       "Only the topic and the period by record time apply" +
       `${ignored.length ? `, not ${ignored.join(", ")}` : ""}. The genesis is this server's.`;
     const empty = payloads ? "" : "The topic is empty in this period; check its spelling. ";
-    const state = payloads && untilMs && !restores.length ? "good" : "waits";
+    const state = payloads && untilMs && !restores.length && !erasedPayloads ? "good" : "waits";
     return show(state, `Saved ${name}`, report, empty + scope);
   } catch (error) {
     return show("bad", `No ${isBundle ? "bundle" : "extract"} was made`, error.message);

@@ -51,10 +51,12 @@ async function check({ evidence, data, epochs }, genesis) {
   const pin = at("offline-pin").value.trim() || undefined;
   const options = { pin, epochs: epochs && (await bytesOf(epochs)) };
   if (await startsWith(evidence, "creto extract")) {
-    const { report, warnings, restores, extract } = await auditExtract(evidence, genesis, options);
+    const audit = await auditExtract(evidence, genesis, { ...options, allowErased: true });
+    const { report, warnings, restores, extract } = audit;
     const unused = data ? `\n${data.name} was not compared with the extract` : "";
     const isOpen = extract.untilMs === undefined || extract.receipt.isEpochClosed;
-    return [report + unused, isOpen || warnings.length + restores.length > 0 || Boolean(data)];
+    const doubts = warnings.length + restores.length + extract.erasedPayloads;
+    return [report + unused, isOpen || doubts > 0 || Boolean(data)];
   }
   if (evidence.size > LARGEST_RECEIPT) throw new InvalidReceipt("it is larger than any receipt");
   const bytes = await bytesOf(evidence);

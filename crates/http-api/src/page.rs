@@ -59,6 +59,7 @@ const FILES: &[(&str, &str, &str)] = &[
     ),
     ("/page/encoding.js", SCRIPT, include_str!("../../../clients/typescript/src/encoding.js")),
     ("/page/epochs.js", SCRIPT, include_str!("../../../clients/typescript/src/epochs.js")),
+    ("/page/erased.js", SCRIPT, include_str!("../../../clients/typescript/src/erased.js")),
     ("/page/extract.js", SCRIPT, include_str!("../../../clients/typescript/src/extract.js")),
     ("/page/anchors.js", SCRIPT, include_str!("../../../clients/typescript/src/anchors.js")),
     ("/page/audit.js", SCRIPT, include_str!("../../../clients/typescript/src/audit.js")),

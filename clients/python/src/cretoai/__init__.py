@@ -9,6 +9,7 @@ from .bundle import BundleAudit, audit_bundle
 from .client import Client, OtherHistory, Refused, UnexpectedResponse, Unreachable
 from .counts import Counts, FieldCounts
 from .entries import Entry, Extracted
+from .erased import ErasedContent, ErasedRow
 from .extract import Extract, verify_extract
 from .handler import LedgerHandler, SpoolStatus
 from .history import Conflict
@@ -25,6 +26,8 @@ __all__ = [
     "Conflict",
     "Counts",
     "Entry",
+    "ErasedContent",
+    "ErasedRow",
     "Extract",
     "Extracted",
     "FieldCounts",

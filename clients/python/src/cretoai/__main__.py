@@ -220,6 +220,7 @@ def check_extract(flags: Namespace, source: Path | bytes, shared: dict[str, Any]
             policy=flags.policy and flags.policy.read_bytes(),
             max_delay_ms=flags.max_delay,
             on_entry=rows.add if flags.entries else None,
+            allow_erased=True,
             **shared,
         )
         spool.seek(0)
@@ -230,7 +231,7 @@ def check_extract(flags: Namespace, source: Path | bytes, shared: dict[str, Any]
                 shutil.copyfileobj(spool, out)
     if rows.warning:
         print(f"cretoai: warning: {rows.warning}", file=sys.stderr)
-    fails = bool(audit.gaps) or (flags.strict and not audit.is_complete)
+    fails = bool(audit.gaps or audit.extract.erased) or (flags.strict and not audit.is_complete)
     return audit.report, statement_of(audit), fails
 
 

@@ -33,7 +33,7 @@ from ._responses import (
 )
 from .api import EntryView, SourceList
 from .counts import Counts, add_up, lacking_in, requested_top
-from .extract import Extract, verify_extract
+from .extract import ERASED_VERSION, EXTRACT_MAGIC, VERSION, Extract, verify_extract
 from .receipt import InvalidReceipt
 from .search import (
     Filters,
@@ -101,11 +101,16 @@ def replacing(path: str | os.PathLike[str]) -> Iterator[Path]:
         partial.unlink(missing_ok=True)
 
 
-def verified(file: Path, genesis: bytes | str, topic: str, pin: str | None) -> Extract:
+def verified(
+    file: Path, genesis: bytes | str, topic: str, pin: str | None, allow_erased: bool
+) -> Extract:
     """The statement of a downloaded extract."""
-    extract = verify_extract(file, genesis, pin=pin)
+    extract = verify_extract(file, genesis, pin=pin, allow_erased=allow_erased)
     if extract.topic != topic:
         raise InvalidReceipt("the server sent the extract of another topic")
+    # An order can arrive after the header.
+    with file.open("r+b") as out:
+        out.write(EXTRACT_MAGIC + bytes([ERASED_VERSION if extract.erased else VERSION]))
     return extract
 
 
@@ -234,7 +239,7 @@ class EventCalls(Calls):
             pages.query.update(resolved_times(response))
             return document("entries")(response)
 
-        while not pages.views:
+        while (entry := (yield from self._pop_entry(pages))) is None:
             if pages.is_at_end:
                 pages.is_at_end = False
                 return None
@@ -259,12 +264,23 @@ class EventCalls(Calls):
                 pages.query["from"] = max(page["from"], page["to"] + 1)
             else:
                 pages.query["cursor"] = page["next"]
-        view = pages.views.popleft()
-        if view.get("parts"):
+        return entry
+
+    def _pop_entry(self, pages: Pages) -> Call[LogEntry | None]:
+        """The next entry of the current page. One in parts may have been hidden since."""
+        while pages.views:
+            view = pages.views.popleft()
+            if not view.get("parts"):
+                data = view.get("data")
+                return log_entry(view, None if data is None else base64.b64decode(data))
             path = f"/v1/entries/{quote(view['id'], safe='')}"
-            return log_entry(view, (yield from self._query(path, octets, {}, pages.is_endless)))
-        data = view.get("data")
-        return log_entry(view, None if data is None else base64.b64decode(data))
+            try:
+                return log_entry(view, (yield from self._query(path, octets, {}, pages.is_endless)))
+            except Refused as refused:
+                if refused.problem["code"] != "erased":
+                    raise
+            warnings.warn(f"entry {view['id']} is erased", IncompleteResult, stacklevel=5)
+        return None
 
     def _count(
         self,

@@ -78,6 +78,8 @@ def describe_topic(audit: Audit) -> dict[str, object]:
         "gaps": [
             {"kind": kind, "from": date(start), "to": date(end)} for kind, start, end in audit.gaps
         ],
+        "erasedPayloads": audit.extract.erased_payloads,
+        "erased": [row.to_json() for row in audit.extract.erased],
         "testEvents": audit.to_json().get("testEvents", []),
         "testsFound": found,
         "testsDue": found + len(audit.missing_test_events),

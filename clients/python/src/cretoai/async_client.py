@@ -169,12 +169,13 @@ class AsyncClient(EventCalls):
         margin: timedelta | None = None,
         genesis: bytes | str | None = None,
         pin: str | None = None,
+        allow_erased: bool = False,
     ) -> Extract:
         """As `Client.extract`."""
         with replacing(path) as file:
             await self._run(self._download(topic, {"since": since, "until": until}, margin, file))
             trusted = await self.genesis() if genesis is None else genesis
-            return await asyncio.to_thread(verified, file, trusted, topic, pin)
+            return await asyncio.to_thread(verified, file, trusted, topic, pin, allow_erased)
 
     async def payload(self, id: str) -> PayloadStatus:
         """As `Client.payload`."""

@@ -9,6 +9,7 @@ from .anchors import Anchors, AnchorSource, read_ranges
 from .coverage import KINDS, find_gaps, gaps_by_origin, normalize, share
 from .encoding import InvalidReceipt, quoted, refuse
 from .entries import Entry
+from .erased import check_erased
 from .evidence import File, compare, receipt_history, sequences_in, time_warnings
 from .extract import Extract, Source, open_end_warnings
 from .policy import Policy
@@ -25,6 +26,7 @@ REASONS = {
 OUTSIDERS = {
     "unanchored": "nobody outside vouches for this history",
     "witnessed": "outside observers vouch for this history",
+    "erased": "outside observers vouch for this history",
     "missing": "it lacks a test event of the auditor",
 }
 # The report lists this many gaps of each kind.
@@ -84,6 +86,8 @@ def judge_test_events(scan: Scan, max_delay_ms: int) -> list[TestResult]:
             status, fate = "pending", "does not count: it may be stored after the period"
         elif scan.test_search.has_skipped:
             status, fate = "missing", "was not found; content over 64 KiB was not searched"
+        elif scan.extract.erased:
+            status, fate = "missing", "was not found; it may have been erased"
         else:
             status, fate = "missing", "is in no entry"
         message = f"test event {quoted(text)} of {date(time_ms)} {fate}"
@@ -102,7 +106,7 @@ class Audit:
     extract: Extract
     verdict: str
     """`witnessed`, the kind of the gravest gap, `unanchored` if no anchors were given, or
-    `missing` if a test event is."""
+    `missing` if a test event is. Erased rows turn `witnessed` into `erased`."""
     is_complete: bool
     """Whether `--strict` passes."""
     chain_name: str
@@ -158,10 +162,11 @@ class Audit:
         restored = ", but a restore may have discarded more" if extract.restores else ""
         partly = "outside observers do not vouch for all of this history"
         outside = OUTSIDERS.get(self.verdict, partly)
-        if self.verdict == "witnessed" and self.has_unsigned:
+        if self.verdict in ("witnessed", "erased") and self.has_unsigned:
             outside += ", if you kept the unsigned anchors yourself"
+        erased = f" ({extract.erased_payloads} erased)" if extract.erased else ""
         opening = (
-            f"Ledger {quoted(self.chain_name)} holds {count(self.entries)} of topic "
+            f"Ledger {quoted(self.chain_name)} holds {count(self.entries)}{erased} of topic "
             f"{spelled(extract.topic)} in this period{restored}; {outside}."
         )
         lines = [
@@ -192,6 +197,10 @@ class Audit:
 
         senders = [(it.name, it.entries, *it.silence) for it in self.senders]
         tests = rows("text timeMs status delayMs message", self.test_events)
+        erased = [row.to_json() for row in self.extract.erased]
+        optional: dict[str, object] = {"testEvents": tests} if tests else {}
+        if erased:
+            optional |= {"erasedPayloads": self.extract.erased_payloads, "erased": erased}
         return {
             "verdict": self.verdict,
             "isComplete": self.is_complete,
@@ -214,7 +223,7 @@ class Audit:
             "witnesses": self.witnesses,
             "files": rows("name sha256", self.files),
             "warnings": open_end_warnings(self.extract) + self.warnings,
-        } | ({"testEvents": tests} if tests else {})
+        } | optional
 
 
 def read_anchors(files: Mapping[str, AnchorSource], text: bytes | str | None) -> dict[str, Anchors]:
@@ -246,6 +255,7 @@ def audit_extract(
     topic: str | None = None,
     since_ms: int | None = None,
     until_ms: int | None = None,
+    allow_erased: bool = False,
 ) -> Audit:
     """Verifies an extract as `verify_extract` does, and compares it with other evidence.
 
@@ -264,6 +274,7 @@ def audit_extract(
     notes, warnings = compare(scan.history, earlier or {}, trust, list(map(genesis_of, restored)))
     warnings += remembered.compare(scan.history, trust) if remembered else []
     audit = judge(scan, files, max_delay_ms, now_ms, (notes, warnings), is_kept=False)
+    check_erased(scan.extract.erased_payloads, allow_erased)
     if remembered:
         remembered.add(scan.extract.receipt.pin, [scan.first, scan.inside, scan.last])
     return audit
@@ -316,10 +327,11 @@ def judge(
     if scan.start < scan.began_ms:
         warnings.append(f"the period starts before the chain began, at {date(scan.began_ms)}")
     warnings += time_warnings(scan.extract.receipt, scan.last.time_ms, now_ms, bool(files))
-    is_complete = not (warnings or gaps or missing or scan.extract.restores)
+    is_complete = not (warnings or gaps or missing or scan.extract.restores or scan.extract.erased)
     if not scan.entries:
         warnings.append("the topic is empty in this period; check its spelling and case")
-    verdict = gaps[0].kind if gaps else "witnessed" if files else "unanchored"
+    best = "erased" if scan.extract.erased else "witnessed"
+    verdict = gaps[0].kind if gaps else best if files else "unanchored"
     witnessed_ms, witnessed_entries = share(scan, gaps) if files else (0, 0)
     lost = (anchor for file in compared.values() for anchor in file.lost)
     return Audit(

@@ -18,6 +18,7 @@ from .audit import Audit, Expected, judge
 from .coverage import is_spanned
 from .encoding import InvalidReceipt, quoted, refuse
 from .entries import Entry
+from .erased import check_erased
 from .extract import MAX_RECEIPT, Frames
 from .genesis import Genesis
 from .history import Conflict
@@ -27,7 +28,7 @@ from .scan import Scan
 
 OWN_FILES = ("audit.json", "genesis", "policy", "test-events.jsonl")
 MAX_GENESIS = 1 << 20
-VERDICTS = ("missing", "lost", "late", "unwitnessed", "unanchored", "witnessed")
+VERDICTS = ("missing", "lost", "late", "unwitnessed", "unanchored", "erased", "witnessed")
 UNSPANNED = (
     "the witnessed anchors are absent or do not span the period, so a conflict that only "
     "witnesses saw may be hidden"
@@ -227,13 +228,17 @@ def audit_bundle(
     *,
     now_ms: int | None = None,
     on_entry: Callable[[str, Entry], object] | None = None,
+    allow_erased: bool = False,
 ) -> BundleAudit:
     """Verifies a bundle, and judges it by the auditor's directory alone.
 
     `on_entry` gets each topic's entries before they are known to be valid. A contradiction raises
-    `Conflict`, and any other fault `InvalidReceipt`; a gap only sets the verdict.
+    `Conflict`, and any other fault `InvalidReceipt`; a gap only sets the verdict. Erased rows
+    raise `ErasedContent` unless `allow_erased` is set.
     """
-    return open_and_check(read_directory(Path(directory)), bundle, now_ms, on_entry, [])
+    result = open_and_check(read_directory(Path(directory)), bundle, now_ms, on_entry, [])
+    check_erased(sum(audit.extract.erased_payloads for audit in result.audits), allow_erased)
+    return result
 
 
 def open_and_check(

@@ -307,15 +307,19 @@ class Client(EventCalls):
         margin: timedelta | None = None,
         genesis: bytes | str | None = None,
         pin: str | None = None,
+        allow_erased: bool = False,
     ) -> Extract:
         """Writes the extract of a topic and period to `path`, if it verifies.
 
         The result names the period that is proved. The default `genesis` is the server's.
         The records reach `margin` past `until`, so that they include an auditor's anchor.
+        Erased rows raise `ErasedContent` unless `allow_erased` is set.
         """
         with replacing(path) as file:
             self._run(self._download(topic, {"since": since, "until": until}, margin, file))
-            return verified(file, self.genesis() if genesis is None else genesis, topic, pin)
+            return verified(
+                file, self.genesis() if genesis is None else genesis, topic, pin, allow_erased
+            )
 
     def payload(self, id: str) -> PayloadStatus:
         """The state of a payload. An executed one has its bytes in `data`, in Base64."""

@@ -33,7 +33,7 @@ class Extracted:
     data: bytes
 
 
-Kind = Literal["event", "withheld", "raw", "incomplete", "part"]
+Kind = Literal["event", "withheld", "raw", "incomplete", "part", "erased"]
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,9 +47,9 @@ class Entry:
     """The id of its payload."""
     kind: Kind
     digest: str
-    """`sha256:HEX`, or `hmac-sha256:HEX` if the event is withheld."""
+    """`sha256:HEX`, or `hmac-sha256:HEX` if the event is withheld. Empty if it is erased."""
     data: bytes | None
-    """The content, unless the event is withheld or incomplete."""
+    """The content, unless the event is withheld, incomplete or erased."""
     envelope: str | None = None
     """The id of its envelope."""
     sender: str | None = None

@@ -12,9 +12,17 @@ from itertools import pairwise
 from typing import BinaryIO, NamedTuple
 
 from .certificates import Proposal, read_proposal
-from .encoding import Reader, quoted, read_version, refuse, tagged, u64
+from .encoding import Reader, quoted, refuse, tagged, u64
 from .entries import Entries, Entry, Extracted
 from .epochs import conflict
+from .erased import (
+    MAX_LISTED,
+    PROTECTED_TOPICS,
+    ErasedRow,
+    check_erased,
+    describe_erased,
+    read_erasure,
+)
 from .files import as_bytes
 from .genesis import Genesis, read_unsigned_genesis
 from .receipt import Receipt, chain_hashes, date, decode, genesis_of, verify_against
@@ -22,6 +30,8 @@ from .receipt_format import OUTCOMES, PROOF_MAGIC, hash_payload, read_topic
 from .records import Anchor, Restore, anchor_of
 
 EXTRACT_MAGIC = b"creto extract"
+# The second announces erased rows to older verifiers. This one goes by the rows alone.
+VERSION, ERASED_VERSION = 1, 2
 MAX_RECEIPT = 64 << 20
 MAX_FRAME = 256 << 10
 MAX_LEAVES = 1 << 21
@@ -39,7 +49,7 @@ class Extract:
     until_ms: int | None
     """Its end, exclusive. Without one, nothing is proved after the last record."""
     payloads: int
-    """The number of payloads of the topic in the period."""
+    """The number of payloads of the topic in the period, including the erased ones."""
     first_sequence: int
     last_sequence: int
     last_time_ms: int
@@ -47,6 +57,9 @@ class Extract:
     """The receipt from the last record: its chain, epoch, pin and signers are the extract's."""
     restores: tuple[Restore, ...] = ()
     """The restores that may have discarded entries of the period, oldest first."""
+    erased_payloads: int = 0
+    erased: tuple[ErasedRow, ...] = ()
+    """The first 1,000 payloads without content."""
 
     @property
     def report(self) -> str:
@@ -58,7 +71,8 @@ class Extract:
             f"{self.payloads}, in records {self.first_sequence} to {last} "
             f"of chain {self.receipt.chain_id}"
         )
-        lines = [statement, *(f"warning: {it}" for it in open_end_warnings(self))]
+        lines = [statement, *describe_erased(self.erased_payloads, self.erased)]
+        lines += (f"warning: {it}" for it in open_end_warnings(self))
         lines += (
             f"warning: a restore kept chain {it.chain_id} through record {it.last_kept}; entries "
             f"from {date(it.from_ms)} to {date(it.to_ms)} may have been discarded"
@@ -82,7 +96,8 @@ class Frames:
         """The number of executed payloads so far, of any topic."""
         if self.take(len(EXTRACT_MAGIC)) != EXTRACT_MAGIC:
             refuse("it is not an extract")
-        read_version(Reader(self.take(1)))
+        if (version := self.take(1)[0]) not in (VERSION, ERASED_VERSION):
+            refuse(f"it is of version {version}, and this program reads versions 1 and 2")
         frame = self.next()
         self.topic, self.since = read_topic(frame), frame.number(8)
         self.until = frame.option(lambda: frame.number(8))
@@ -115,23 +130,31 @@ class Frames:
             refuse(f"it is damaged: record {head[1].sequence} has too many outcomes")
         return head
 
-    def outcome(self, chain_id: bytes, proposal: Proposal) -> tuple[bytes, Extracted | None]:
+    def outcome(
+        self, chain_id: bytes, proposal: Proposal
+    ) -> tuple[bytes, Extracted | ErasedRow | None]:
         """The hash of the next leaf, and its payload if that is in the scope."""
         frame, time_ms = self.next(), proposal.time_ms
         index, topic = frame.number(4), frame.option(lambda: read_topic(frame))
         id, outcome = frame.hash(), OUTCOMES[frame.tag(len(OUTCOMES))]
         frame.take(8 if outcome == "duplicate" else 0)
         leaf = tagged("creto outcome v1", frame.data[: frame.at])
-        content = frame.option(
-            lambda: (frame.take(16), frame.number(8), frame.take(frame.number(4)))
+        tag = frame.tag(3)
+        content = (
+            (frame.take(16), frame.number(8), frame.take(frame.number(4))) if tag == 1 else None
         )
+        erasure = read_erasure(frame) if tag == 2 else None
         frame.end()
         self.executed += outcome == "executed"
         is_in_period = self.since <= time_ms and (self.until is None or time_ms < self.until)
         if outcome != "executed" or topic != self.topic or not is_in_period:
-            if content:
+            if content or erasure:
                 refuse(f"payload {id.hex()} is outside its topic or period")
             return leaf, None
+        if erasure:
+            if topic in PROTECTED_TOPICS:
+                refuse(f"payload {id.hex()} is missing, and its topic cannot be erased")
+            return leaf, ErasedRow(proposal.sequence, index, time_ms, id.hex(), *erasure)
         key, valid_until, data = content or refuse(f"payload {id.hex()} is missing")
         if hash_payload(chain_id, key, valid_until, topic, data) != id:
             refuse(f"payload {id.hex()} was changed")
@@ -221,14 +244,19 @@ def verify_extract(
     epochs: bytes | None = None,
     on_payload: Callable[[Extracted], object] | None = None,
     on_entry: Callable[[Entry], object] | None = None,
+    allow_erased: bool = False,
 ) -> Extract:
     """Verifies an extract: its bytes, a file that is open for binary reading, or a `Path`.
 
     `genesis`, `pin` and `epochs` are those of `verify`. `on_payload` gets the payloads in order,
     and `on_entry` the entries that `cretoai verify --entries` writes. Both are called before the
     file is known to be valid: discard everything if this raises `InvalidReceipt`.
+
+    Erased rows raise `ErasedContent` unless `allow_erased` is set. Only `on_entry` gets them.
     """
-    return walk_extract(extract, genesis_of(genesis), (pin, epochs), on_payload, on_entry)[0]
+    result = walk_extract(extract, genesis_of(genesis), (pin, epochs), on_payload, on_entry)[0]
+    check_erased(result.erased_payloads, allow_erased)
+    return result
 
 
 def check_chain(frames: Frames, chain_id: bytes, genesis: Genesis) -> None:
@@ -241,6 +269,33 @@ def check_chain(frames: Frames, chain_id: bytes, genesis: Genesis) -> None:
                 f"{genesis.chain_id.hex()}, from which it claims to be restored; ask for the new "
                 "genesis"
             )
+
+
+class RowSink:
+    """Counts the rows of an extract, and passes them to the caller."""
+
+    def __init__(
+        self,
+        on_payload: Callable[[Extracted], object] | None,
+        on_entry: Callable[[Entry], object] | None,
+    ) -> None:
+        self.on_payload, self.entries = on_payload, Entries(on_entry) if on_entry else None
+        self.payloads = self.erased_payloads = 0
+        self.erased: list[ErasedRow] = []
+
+    def add(self, row: Extracted | ErasedRow) -> None:
+        self.payloads += 1
+        if isinstance(row, ErasedRow):
+            self.erased_payloads += 1
+            if len(self.erased) < MAX_LISTED:
+                self.erased.append(row)
+            if self.entries:
+                self.entries.emit(row.to_entry())
+            return
+        if self.on_payload:
+            self.on_payload(row)
+        if self.entries:
+            self.entries.add(row)
 
 
 def walk_extract(
@@ -273,12 +328,12 @@ def walk_extract(
     last, signed = chain_hashes(raw)[0]
     ends = {end.sequence: end for end in known.ends.values() if end.epoch < receipt.epoch}
     lineage, since, until = Lineage(anchor, frames.next(MAX_RECEIPT)), frames.since, frames.until
-    entries = Entries(on_entry) if on_entry else None
+    rows = RowSink(on_payload, on_entry)
 
     epoch, proposal, vertices, leaves = frames.head()
     if not lineage.covers_start(since, proposal):
         refuse("its records do not reach back to the start of its period")
-    first, payloads, previous_ms, restores = None, 0, since, list[Restore]()
+    first, previous_ms, restores = None, since, list[Restore]()
     inside: Anchor | None = None
     before = proposal.previous
     while True:
@@ -289,11 +344,7 @@ def walk_extract(
             leaf, payload = frames.outcome(chain_id, proposal)
             tree.add(leaf)
             if payload:
-                payloads += 1
-                if on_payload:
-                    on_payload(payload)
-                if entries:
-                    entries.add(payload)
+                rows.add(payload)
         record = anchor_of(chain_id, epoch, proposal, vertices + tree.root())
         first, chain_hash, end = first or record, record.chain_hash, ends.get(sequence)
         # Otherwise the keys of one epoch could rewrite all earlier ones.
@@ -319,11 +370,12 @@ def walk_extract(
         refuse("extra bytes follow its end")
     if proposal.time_ms < (since if until is None else until):
         refuse("its records do not reach the end of its period")
-    if entries:
-        entries.finish()
+    if rows.entries:
+        rows.entries.finish()
     for it in (first, record):
         known.check_date(it.sequence, it.time_ms)
     span = first.sequence, last, record.time_ms
-    result = Extract(frames.topic, since, until, payloads, *span, receipt, tuple(restores))
+    omissions = tuple(restores), rows.erased_payloads, tuple(rows.erased)
+    result = Extract(frames.topic, since, until, rows.payloads, *span, receipt, *omissions)
     digest = frames.digest.hexdigest()
     return Walk(result, lineage.chains, first, inside or first, record, before, digest)

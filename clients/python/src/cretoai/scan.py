@@ -116,16 +116,19 @@ class Scan:
         is_earlier = anchor.time_ms < max(self.extract.since_ms, 1)
         return "same" if relation == "outside" and is_previous and is_earlier else relation
 
-    def _add_payload(self, payload: Extracted) -> None:
+    def _add_payload(self, payload: Extracted | Entry) -> None:
         nth = bisect_left(self._anchored, payload.sequence)
         self._run = self.runs.setdefault(nth, Run(0, payload.time_ms, 0))
         self._run.last, self._run.to_ms = payload.sequence, payload.time_ms + 1
 
     def _add_entry(self, entry: Entry) -> None:
         name, time = entry.sender, entry.time_ms
+        if entry.kind == "erased":
+            self._add_payload(entry)
         if entry.kind != "part":
             self.entries, self._run.entries = self.entries + 1, self._run.entries + 1
             self.withheld += entry.kind == "withheld"
+        if entry.kind not in ("part", "erased"):
             self.test_search.add(entry)
         if name is not None and (name in self.senders or len(self.senders) < MAX_SENDERS):
             sender = self.senders.setdefault(name, Sender(name, 0, time, time, (time, time)))
