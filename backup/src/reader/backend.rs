@@ -130,7 +130,7 @@ impl ReadBackend for BucketBackend {
 
     fn extract_page(&self, scope: Scope, cursor: Cursor) -> Answer<'_, Page> {
         self.read(move |scan| {
-            let page = cretoai_ledger::extract_page(&scan, &scope, cursor)?;
+            let page = cretoai_ledger::extract_page(&scan, &Default::default(), &scope, cursor)?;
             page.ok_or(ReadError::OutOfRange(cursor.sequence.0))
         })
     }

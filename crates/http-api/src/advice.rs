@@ -68,7 +68,10 @@ impl Api {
             let probe = self.near_miss(search, page.is_empty);
             near_miss = timeout_at(page.started + DEADLINE, probe).await.ok().flatten();
         }
-        let text = joined(hidden.into_iter().chain(query_warnings(search)).chain(near_miss))?;
+        let erased = self.hidden_warning(search).await;
+        let text = joined(
+            erased.into_iter().chain(hidden).chain(query_warnings(search)).chain(near_miss),
+        )?;
         // Clients show a warning instead of their own about pruned records.
         Some(if page.is_held {
             text

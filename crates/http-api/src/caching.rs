@@ -1,9 +1,8 @@
 //! Content negotiation, conditional requests, and the headers of port 8080 for caches and browsers.
 //!
-//! The rule: the id of an executed payload always names the same content, so a client may keep that
-//! answer for ever. A client may also keep any other answer that has a tag, but must ask each time
-//! whether the answer still holds, because the address may serve another chain tomorrow. Answers
-//! without a tag are not stored.
+//! A client may keep the receipt of an executed payload for ever. It must revalidate any other
+//! response that has an ETag, because an order may hide a payload, and the address may serve another
+//! chain tomorrow. Responses without an ETag are not stored.
 
 use crate::Layered;
 use axum::{

@@ -90,7 +90,7 @@ async fn executed_earlier(
         let lookups = group.iter().map(|id| ledger.lookup(*id, Some(valid_until_ms)));
         for found in try_join_all(lookups).await? {
             match found.found() {
-                Some(Lookup::Final { place, .. }) if place.outcome == Outcome::Executed => {}
+                Some(found) if found.execution().is_some() => {}
                 Some(Lookup::Pending) => return Err(not_final()),
                 _ => {
                     let detail = "Valid-Until has passed, and not all events are known to be final";

@@ -6,7 +6,9 @@
 use crate::{
     ApiError, Lookup, TopicGrant,
     grant::{ResolvedTopic, allowed_by_id},
+    lookup::recorded_topic,
     openapi::{Binary, Refusal},
+    outcomes::erased,
     parameters::{bad_path, payload_id},
     request::{Api, Shared, of},
 };
@@ -53,6 +55,16 @@ async fn stored(
         {
             Ok(read(&payload.data))
         }
+        Lookup::Void(place)
+            if place.outcome == Outcome::Executed
+                && allowed_by_id(
+                    rights,
+                    resolved,
+                    recorded_topic(api, &id, &place).await?.as_deref(),
+                ) =>
+        {
+            Err(erased(&id, &place))
+        }
         _ => Err(api.ledger.hidden_payload(id).await),
     }
 }
@@ -75,7 +87,7 @@ async fn part(api: Api, id: Hash, rights: Option<TopicGrant>) -> Result<Vec<u8>,
     responses(
         (status = 200, description = "The event", body = inline(Binary),
             content_type = "application/octet-stream"),
-        Refusal<400>, Refusal<404>, Refusal<500>, Refusal<503>,
+        Refusal<400>, Refusal<404>, Refusal<410>, Refusal<500>, Refusal<503>,
     )
 )]
 async fn get_entry(

@@ -24,7 +24,7 @@ use axum::{
 use cretoai_client::api::{OutcomeWord, RecordView};
 use cretoai_serve::Caller;
 use cretoai_types::{Genesis, Hash, Receipt, Sequence, Topic};
-use cretoai_verify::extract::{Bounds, Cursor, Page, Position, Scope, write_header};
+use cretoai_verify::extract::{Bounds, Cursor, Page, Position, Scope, write_header_with};
 use serde::Deserialize;
 use std::{
     sync::{Arc, atomic::Ordering},
@@ -195,7 +195,8 @@ async fn first_page(
     let receipt = form.apply(api, receipt).await?;
     let older = chains.iter().skip_while(|it| it.chain_id() != receipt.chain_id).skip(1);
     let (scope, mut bytes) = (Scope { topic, since_ms, until_ms }, Vec::new());
-    write_header(&mut bytes, &scope, &receipt, &older.collect::<Vec<_>>())
+    let has_erased = api.has_hidden(&scope.topic, start..end.min(receipt.sequence.next())).await?;
+    write_header_with(&mut bytes, &scope, &receipt, &older.collect::<Vec<_>>(), has_erased)
         .map_err(|error| ApiError::internal(format!("the extract: {error}")))?;
     Ok(Page { bytes, next: Some(Cursor { sequence: first, frames: 0, last: receipt.sequence }) })
 }

@@ -5,11 +5,12 @@ use axum::http::StatusCode;
 use cretoai_client::api::{EvidenceList, NodeStatus, Place, RecordPage, VertexView};
 use cretoai_control::report::NodeReport;
 use cretoai_entry::SourceList;
+use cretoai_erasure::Masks;
 use cretoai_intake::Rules;
 use cretoai_search::{Scan, Scanned};
 use cretoai_types::{
-    Epoch, EpochStep, Hash, Height, NodeId, Payload, Proposal, Receipt, Sequence, SignedGenesis,
-    Topic, encode,
+    Epoch, EpochStep, Hash, Height, NodeId, Outcome, Payload, Proposal, Receipt, Sequence,
+    SignedGenesis, Topic, encode,
 };
 use cretoai_verify::extract::{Cursor, Page, Scope};
 use futures::{
@@ -49,6 +50,12 @@ pub trait ReadBackend: Send + Sync {
 
     /// Counts the entries in the range, the topics and the sender of a search.
     fn sources(&self, search: Search, interval_ms: Option<NonZeroU64>) -> Answer<'_, SourceList>;
+
+    /// Returns masks that include every order for the records from `from` on. The backend has
+    /// applied them to all its results. The default is for a backend that hides nothing.
+    fn masks(&self, _from: Sequence) -> Answer<'_, Arc<Masks>> {
+        ready(Ok(Arc::default())).boxed()
+    }
 
     /// The receipt of a payload. It may be short if [`Self::epochs`] has its epochs.
     fn receipt(&self, id: Hash) -> Answer<'_, Box<Receipt>>;
@@ -301,8 +308,18 @@ pub enum Lookup {
         /// The payload itself.
         payload: Payload,
     },
-    /// The payload was ordered without taking effect, and its bytes are not at hand.
+    /// The payload was ordered, and its bytes are not available. If it executed, an erasure order
+    /// hides it.
     Void(Place),
+}
+
+impl Lookup {
+    /// Returns the position at which the payload executed, also if it is hidden.
+    #[must_use]
+    pub fn execution(&self) -> Option<Place> {
+        let (Self::Final { place, .. } | Self::Void(place)) = self else { return None };
+        (place.outcome == Outcome::Executed).then_some(*place)
+    }
 }
 
 /// The only topics that a caller may use, by name. [`crate::router()`] and [`crate::internal_router`]

@@ -19,6 +19,7 @@ mod compat;
 mod counts;
 mod entry_stream;
 mod epochs;
+mod erasures;
 mod error;
 mod event;
 mod evidence;

@@ -2,10 +2,10 @@
 
 use crate::{
     ApiError, Lookup, TopicGrant,
-    caching::{FOR_EVER, wants_json},
+    caching::{WHILE_IT_HOLDS, wants_json},
     grant::{ResolvedTopic, allowed_by_id},
     openapi::{Binary, Refusal},
-    outcomes::{OUTCOME, early_before, expired, place_headers},
+    outcomes::{OUTCOME, early_before, erased, expired, place_headers},
     parameters::{bad_path, payload_id},
     request::{Api, Shared},
 };
@@ -27,7 +27,11 @@ pub(crate) fn documented() -> OpenApiRouter<Arc<Shared>> {
 }
 
 /// The topic of a payload whose bytes are not at hand, from the record that ordered it.
-async fn recorded_topic(api: &Api, id: &Hash, place: &Place) -> Result<Option<String>, ApiError> {
+pub(crate) async fn recorded_topic(
+    api: &Api,
+    id: &Hash,
+    place: &Place,
+) -> Result<Option<String>, ApiError> {
     let page = api.ledger.records(place.sequence, 1, None).await?;
     let missing = || ApiError::not_ready("the payload's record is not here yet");
     let record = page.records.into_iter().next().ok_or_else(missing)?;
@@ -38,8 +42,8 @@ async fn recorded_topic(api: &Api, id: &Hash, place: &Place) -> Result<Option<St
 
 /// Looks a payload up by its id.
 ///
-/// The response for an executed payload never changes. It is the bytes, with their position in
-/// headers, or JSON for a client that prefers it.
+/// The response for an executed payload is the bytes, with their position in headers, or JSON for a
+/// client that prefers it. A hidden payload gets 410 `erased`, with the same headers.
 #[utoipa::path(
     get,
     path = "/v1/payloads/{id}",
@@ -82,7 +86,9 @@ async fn look_up(
     };
     let topic = match &payload {
         Some(payload) => payload.topic.as_ref().map(|topic| topic.as_str().to_owned()),
-        None if topics.is_some() => recorded_topic(&api, &hash, &place).await?,
+        None if topics.is_some() || place.outcome == Outcome::Executed => {
+            recorded_topic(&api, &hash, &place).await?
+        }
         None => None,
     };
     if !allowed_by_id(topics.as_deref(), resolved.as_deref(), topic.as_deref()) {
@@ -103,8 +109,7 @@ async fn look_up(
         Outcome::Expired => return Err(expired(&hash, &place)),
         Outcome::Early => return Err(early_before(&hash, &place)),
     }
-    let missing = || ApiError::internal(format!("the bytes of payload {hash} are missing"));
-    let payload = payload.ok_or_else(missing)?;
+    let payload = payload.ok_or_else(|| erased(&hash, &place))?;
     let json = wants_json(&headers);
     let tag = if json { format!("\"{hash}-json\"") } else { format!("\"{hash}\"") };
     let text = |text: &str| {
@@ -112,7 +117,7 @@ async fn look_up(
     };
     let mut head = HeaderMap::new();
     head.insert(header::ETAG, text(&tag)?);
-    head.insert(header::CACHE_CONTROL, FOR_EVER);
+    head.insert(header::CACHE_CONTROL, WHILE_IT_HOLDS);
     head.insert(header::VARY, HeaderValue::from_static("Accept"));
     head.extend(place_headers(&place)?);
     let (kind, data) = if json {

@@ -96,6 +96,17 @@ pub(crate) fn expired(id: &Hash, place: &Place) -> ApiError {
     with_place(error, place)
 }
 
+pub(crate) fn erased(id: &Hash, place: &Place) -> ApiError {
+    let detail = format!(
+        "payload {id} executed at sequence {}, and an erasure order hides it",
+        place.sequence
+    );
+    let error = ApiError::new(StatusCode::GONE, "erased", detail)
+        .field("id")
+        .fix("do not submit it again; its receipt is still served, and GET /v1/erasures lists the orders");
+    with_place(error, place)
+}
+
 pub(crate) fn early(id: &Hash, naming: Naming) -> ApiError {
     let detail = format!(
         "payload {id} was ordered too early and did not execute: Valid-Until: {} is more than 60 s \

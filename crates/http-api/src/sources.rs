@@ -63,10 +63,11 @@ async fn count(
     let list = if search.is_empty() {
         Census::new(&search, None).finish()
     } else {
-        api.ledger.sources(search, interval_ms).await?
+        api.ledger.sources(search.clone(), interval_ms).await?
     };
     let is_future = list.sources.is_empty() && period[0] > Some(unix_ms());
-    let warning = is_future.then(|| FUTURE_WARNING.into());
+    let warning =
+        if is_future { Some(FUTURE_WARNING.into()) } else { api.hidden_warning(&search).await };
     Ok(SourceList { complete: is_held && list.complete, warning, ..list })
 }
 

@@ -181,12 +181,8 @@ impl WriteApi {
 
     /// The place where a payload executed, for a client that submitted it once more.
     async fn first(&self, id: Hash, naming: Naming) -> Result<Option<Place>, ApiError> {
-        Ok(match self.ledger.lookup(id, Some(naming.valid_until_ms)).await?.found() {
-            Some(Lookup::Final { place, .. }) if place.outcome == Outcome::Executed => {
-                Some(repeated(place))
-            }
-            _ => None,
-        })
+        let found = self.ledger.lookup(id, Some(naming.valid_until_ms)).await?.found();
+        Ok(found.and_then(|found| found.execution()).map(repeated))
     }
 
     /// The state of a payload whose time is over. A client whose connection broke does not know

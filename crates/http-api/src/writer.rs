@@ -30,20 +30,23 @@ pub struct AuthenticatedGateway;
 #[derive(Clone, Copy, Debug)]
 pub struct ReservedTopics(pub &'static [&'static str]);
 
-/// Rejects a write to one of those topics.
+/// Rejects a write to one of those topics, or to that of erasure orders.
 pub(crate) fn check_reserved(
     reserved: Option<&ReservedTopics>,
     topic: Option<&Topic>,
 ) -> Result<(), ApiError> {
-    match reserved.zip(topic.map(Topic::as_str)) {
-        Some((ReservedTopics(topics), topic)) if topics.contains(&topic) => {
-            let detail = format!("topic {topic:?} is written only by the gateway");
-            Err(ApiError::new(StatusCode::BAD_REQUEST, "reserved_topic", detail)
-                .field("topic")
-                .fix("choose another topic"))
+    let detail = match topic.map(Topic::as_str) {
+        Some(topic @ cretoai_erasure::TOPIC) => {
+            format!("topic {topic:?} is written only by the erase command")
         }
-        _ => Ok(()),
-    }
+        Some(topic) if reserved.is_some_and(|reserved| reserved.0.contains(&topic)) => {
+            format!("topic {topic:?} is written only by the gateway")
+        }
+        _ => return Ok(()),
+    };
+    Err(ApiError::new(StatusCode::BAD_REQUEST, "reserved_topic", detail)
+        .field("topic")
+        .fix("choose another topic"))
 }
 
 /// Whether a request relays entries, and from whom.

@@ -1,9 +1,11 @@
 //! The pages of an extract.
 
 use crate::{
+    erasure::erasure_at,
     record::{Head, RecordData, Selection},
     source::{PageProgress, RecordSource},
 };
+use cretoai_erasure::Masks;
 use cretoai_types::Payload;
 use cretoai_verify::extract::{Cursor, Page, RecordHead, Scope, frame};
 use std::{borrow::Cow, ops::ControlFlow};
@@ -19,6 +21,7 @@ const HASH_BATCH: usize = 256;
 /// The source failed.
 pub fn extract_page<S: RecordSource>(
     source: &S,
+    masks: &Masks,
     scope: &Scope,
     mut at: Cursor,
 ) -> Result<Option<Page>, S::Error> {
@@ -44,7 +47,13 @@ pub fn extract_page<S: RecordSource>(
                         return Ok(ControlFlow::Break(()));
                     }
                     let leaf = payload.leaf_with(id);
-                    bytes.extend(scope.leaf_frame(&leaf, record.proposal.time_ms, || Ok(decoded))?);
+                    let time_ms = record.proposal.time_ms;
+                    bytes.extend(
+                        match erasure_at(masks, leaf.topic.as_ref(), (at.sequence.0, leaf.index)) {
+                            Some(erasure) => scope.erased_frame(&leaf, time_ms, erasure),
+                            None => scope.leaf_frame(&leaf, time_ms, || Ok(decoded))?,
+                        },
+                    );
                     at.frames += 1;
                 }
             }

@@ -6,6 +6,7 @@
 //! Invariant: a node's page depends only on the chain and the request, because a gateway compares
 //! the pages of nodes that store their records differently and run different releases.
 
+mod erasure;
 mod extract;
 mod listing;
 mod lookup;
@@ -14,6 +15,7 @@ mod scan;
 mod search;
 mod source;
 
+pub use erasure::{erasure_at, erasure_orders, is_hidden, unless_hidden};
 pub use extract::extract_page;
 pub use listing::{
     Decided, OrderedVertex, PAGE_PAYLOADS, RecordPager, decided, ordered_payload, ordered_vertex,

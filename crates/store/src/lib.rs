@@ -19,7 +19,9 @@
 
 mod consensus;
 mod db;
+mod erasure;
 mod error;
+mod flags;
 mod index;
 mod metrics;
 mod read;
@@ -54,6 +56,7 @@ use db::reclaim::Unfreed;
 pub use db::sizes::Sizes;
 pub use error::StorageError;
 use error::is_locked;
+pub use flags::Flag;
 use index::Indexer;
 pub use metrics::StoreMetrics;
 pub use read::fetch::{MAX_BLOCK_BYTES, fits_frame};
@@ -254,6 +257,9 @@ pub struct Storage {
     /// Each [`RetentionHold`] has a clone.
     retention_holds: Arc<()>,
     unfreed: Mutex<Unfreed>,
+    erasure: Mutex<Option<erasure::ScannedOrders>>,
+    /// No record after this sequence has a payload in the topic of erasure orders.
+    last_with_order: AtomicU64,
 }
 
 impl std::ops::Deref for Storage {
@@ -356,6 +362,8 @@ impl Storage {
             watermarks: Mutex::default(),
             retention_holds: Arc::default(),
             unfreed: Mutex::default(),
+            erasure: Mutex::default(),
+            last_with_order: AtomicU64::new(u64::MAX),
         }
     }
 

@@ -13,6 +13,7 @@ use cretoai_client::{
     encoded,
 };
 use cretoai_entry::SourceList;
+use cretoai_erasure::Masks;
 use cretoai_http_api::{
     Answer, ApiError, Found, Located, ReadBackend, Search, history::records_lost, unknown_payload,
 };
@@ -145,6 +146,18 @@ impl ReadBackend for TieredBackend {
             let found = self.find_payload(id, valid_until_ms).await?;
             Ok(found.map_or_else(|| Located::Absent(unknown_payload(self, &id)), Located::Found))
         }
+        .boxed()
+    }
+
+    fn masks(&self, from: Sequence) -> Answer<'_, Arc<Masks>> {
+        self.route(from.0, move |boundary| async move {
+            let live = self.live.masks(from.max(boundary)).await?;
+            if from >= boundary {
+                return Ok(live);
+            }
+            let archived = self.history.masks(boundary).await?;
+            Ok(Arc::new(archived.orders().iter().chain(live.orders()).cloned().collect()))
+        })
         .boxed()
     }
 

@@ -3,6 +3,7 @@
 use crate::quorum::backend::QuorumBackend;
 use cretoai_client::{Answer, Error, Server};
 use cretoai_control::{keys::SecretKey, tls::Expect};
+use cretoai_erasure::{COUNT_HEADER, Masks, OrderList};
 use cretoai_http_api::{
     ACCEPT_UNEVALUATED, ApiError, ReadBackend,
     history::{HistoryFault, HistoryRange, LostRanges},
@@ -17,6 +18,8 @@ use tokio::sync::watch;
 /// How long a client that has closed its direction, or has left, keeps the reader busy.
 const HALF_CLOSE_GRACE: Duration = Duration::from_millis(1_500);
 const TIMEOUT: Duration = Duration::from_secs(60);
+/// A page of recent entries waits for the masks, so a reader that hangs must not hold it up.
+const MASKS_TIMEOUT: Duration = Duration::from_secs(1);
 const POLL_INTERVAL: Duration = Duration::from_secs(10);
 
 pub(crate) struct HistoryClient {
@@ -26,6 +29,8 @@ pub(crate) struct HistoryClient {
     joined: watch::Sender<Option<HistoryRange>>,
     /// The accepted losses of that archive.
     lost: watch::Sender<LostRanges>,
+    /// The number of its erasure orders, and their masks as they were last fetched.
+    erasures: watch::Sender<(usize, Arc<Masks>)>,
 }
 
 pub(super) fn unavailable(why: impl Display) -> ApiError {
@@ -36,7 +41,13 @@ impl HistoryClient {
     /// Both sides prove the same `key`.
     pub(crate) fn new(url: &str, key: &SecretKey, live: Arc<QuorumBackend>) -> Result<Self, Error> {
         let server = Server::known(url, key, Expect::Key(key.public_key().clone()))?;
-        Ok(Self { server, live, joined: watch::Sender::new(None), lost: watch::Sender::default() })
+        Ok(Self {
+            server,
+            live,
+            joined: watch::Sender::new(None),
+            lost: watch::Sender::default(),
+            erasures: watch::Sender::default(),
+        })
     }
 
     pub(super) fn range(&self) -> Option<HistoryRange> {
@@ -45,6 +56,23 @@ impl HistoryClient {
 
     pub(super) fn lost(&self) -> LostRanges {
         self.lost.borrow().clone()
+    }
+
+    /// Returns the masks of the archive's orders, which include all before `boundary`.
+    pub(super) async fn masks(&self, boundary: Sequence) -> Result<Arc<Masks>, ApiError> {
+        if self.range().is_none_or(|range| range.last + 1 < boundary.0) {
+            let refreshed = tokio::time::timeout(MASKS_TIMEOUT, self.current_range()).await;
+            refreshed.map_err(unavailable)??;
+        }
+        let (count, masks) = self.erasures.borrow().clone();
+        if count == masks.orders().len() {
+            return Ok(masks);
+        }
+        let list =
+            tokio::time::timeout(MASKS_TIMEOUT, self.json::<OrderList>(cretoai_erasure::PATH));
+        let masks = Arc::new(Masks::from_iter(list.await.map_err(unavailable)??.orders));
+        self.erasures.send_modify(|cached| cached.1 = Arc::clone(&masks));
+        Ok(masks)
     }
 
     /// Asks the reader for the range of its archive.
@@ -121,6 +149,9 @@ impl HistoryClient {
         }
         self.lost
             .send_replace(LostRanges::parse(response.header(LostRanges::HEADER).unwrap_or("")));
+        let orders =
+            response.header(COUNT_HEADER).map_or(Ok(0), str::parse).map_err(unavailable)?;
+        self.erasures.send_modify(|cached| cached.0 = orders);
         match problem {
             Some(problem) if problem.code == "records_lost" => {
                 let error = ApiError::new(response.status, "records_lost", problem.detail);

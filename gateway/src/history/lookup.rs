@@ -43,9 +43,12 @@ impl TieredBackend {
         let (path, chain) = (format!("/v1/payloads/{id}"), &self.live.chain);
         let archived = async {
             let found = parse_lookup(self.history.get_within(&path, valid_until_ms).await.ok()?);
-            let Ok(Lookup::Final { place, payload }) = found else { return None };
-            chain.check_id(&payload, id, place.sequence)?;
-            Some(Ok(Lookup::Final { place, payload }))
+            let found = found.ok()?;
+            let place = found.execution()?;
+            if let Lookup::Final { payload, .. } = &found {
+                chain.check_id(payload, id, place.sequence)?;
+            }
+            Some(Ok(found))
         };
         let live = self.live.find_payload(id).map_ok(|it| it.found.ok_or(it.since));
         // Writers look their retries up by the thousand, just when the nodes are slow.

@@ -20,6 +20,7 @@ use cretoai_client::{
 };
 use cretoai_control::api::{PeerStatus, QuorumStatus, Role};
 use cretoai_entry::SourceList;
+use cretoai_erasure::Masks;
 use cretoai_http_api::{
     Answer, ApiError, EPOCHS_BYTES, Found, IntakeMetrics, Located, Lookup, PAGE_PAYLOADS, Progress,
     ReadBackend, Search, Submitted, WriteBackend,
@@ -245,6 +246,10 @@ impl ReadBackend for QuorumBackend {
             }
         }
         .boxed()
+    }
+
+    fn masks(&self, from: Sequence) -> Answer<'_, Arc<Masks>> {
+        self.agreed_masks(from).boxed()
     }
 
     fn receipt(&self, id: Hash) -> Answer<'_, Box<Receipt>> {

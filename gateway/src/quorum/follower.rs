@@ -15,6 +15,7 @@ use super::{
 };
 use crate::metrics::Metrics;
 use cretoai_client::api::{NodeStatus, OutcomeWord, Place, RecordPage, RecordView};
+use cretoai_erasure::Masks;
 use cretoai_http_api::PAGE_PAYLOADS;
 use cretoai_types::{
     Epoch, EpochChain, EpochStep, Genesis, Hash, Member, NodeId, Payload, Sequence, Topic, believed,
@@ -22,6 +23,7 @@ use cretoai_types::{
 use futures::future::join_all;
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
+    ops::RangeInclusive,
     sync::{
         Arc, Mutex, MutexGuard, PoisonError,
         atomic::{AtomicU64, Ordering},
@@ -76,6 +78,8 @@ pub(crate) struct Chain {
     members: watch::Sender<Arc<Members>>,
     trust: Mutex<Trust>,
     pub(super) pages: Pages,
+    /// The masks of the erasure orders in a range of records.
+    pub(super) masks: watch::Sender<Option<(RangeInclusive<u64>, Arc<Masks>)>>,
     parser: Parser,
     state: Mutex<Option<State>>,
     /// The nodes that run another chain, each with the id of that chain.
@@ -153,6 +157,7 @@ impl Chain {
             members: watch::Sender::new(Arc::new(members)),
             trust: Mutex::new(Trust { steps: Steps::new(), epochs, distrust: None }),
             pages: Pages::default(),
+            masks: watch::Sender::default(),
             parser: Parser::default(),
             forked: Mutex::default(),
             state: Mutex::new(None),

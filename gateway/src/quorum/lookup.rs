@@ -54,7 +54,10 @@ impl QuorumBackend {
                 // Bytes from before a restore are accepted if `w` nodes return the same ones.
                 let own = self.chain.check_id(&payload, id, place.sequence)?;
                 given.lock().unwrap_or_else(PoisonError::into_inner).insert(own, payload);
-                Some(Known::Executed(place, own))
+                Some(Known::Executed(place, Some(own)))
+            }
+            StatusCode::GONE if code.as_deref() == Some("erased") => {
+                Some(Known::Executed(answer.place()?, None))
             }
             StatusCode::NOT_FOUND if code.as_deref() == Some("unknown_payload") => {
                 Some(Known::Nothing)
@@ -108,8 +111,8 @@ impl QuorumBackend {
             let found = match known {
                 Known::Nothing => None,
                 Known::Pending => Some(Lookup::Pending),
-                Known::Void(place) => Some(Lookup::Void(place)),
-                Known::Executed(place, own) => {
+                Known::Void(place) | Known::Executed(place, None) => Some(Lookup::Void(place)),
+                Known::Executed(place, Some(own)) => {
                     given.remove(&own).map(|payload| Lookup::Final { place, payload })
                 }
             };

@@ -8,6 +8,7 @@ pub(crate) mod backend;
 pub(crate) mod clock;
 mod entries;
 pub(crate) mod epochs;
+mod erasures;
 pub(crate) mod extracts;
 pub(crate) mod follower;
 mod lookup;

@@ -85,6 +85,7 @@ impl QuorumBackend {
     ) -> Result<SourceList, ApiError> {
         let covering = |mut list: SourceList, _| {
             list.expected.clear();
+            list.warning = None;
             (list.complete && (list.from, list.to) == (search.from, search.to)).then_some(list)
         };
         self.read_if_supported(

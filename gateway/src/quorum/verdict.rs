@@ -15,8 +15,8 @@ pub(super) enum Known {
     Pending,
     /// A copy was ordered and did not execute.
     Void(Place),
-    /// The position, and the id that the returned bytes have in this chain.
-    Executed(Place, Hash),
+    /// The position, and the id that the returned bytes have in this chain, unless they are hidden.
+    Executed(Place, Option<Hash>),
 }
 
 /// One node's response.
@@ -138,7 +138,7 @@ mod tests {
         Place { sequence, index: 0, chain_hash: Hash::ZERO, time_ms: 0, outcome }
     }
 
-    const EXECUTED: Known = Known::Executed(place(5, Outcome::Executed), Hash::ZERO);
+    const EXECUTED: Known = Known::Executed(place(5, Outcome::Executed), Some(Hash::ZERO));
     const EXPIRED: Known = Known::Void(place(80, Outcome::Expired));
 
     /// One letter for each of four nodes that responds, on a chain of 100 records.
@@ -146,7 +146,7 @@ mod tests {
         let report = |letter| {
             let (known, holds) = match letter {
                 'E' => (EXECUTED, 1..=100),
-                'F' => (Known::Executed(place(900, Outcome::Executed), Hash::ZERO), 1..=900),
+                'F' => (Known::Executed(place(900, Outcome::Executed), Some(Hash::ZERO)), 1..=900),
                 'x' => (EXPIRED, 50..=100),
                 'w' => (Known::Pending, 1..=100),
                 'u' => (Known::Nothing, 1..=100),

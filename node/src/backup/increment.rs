@@ -8,6 +8,7 @@ use crate::{
 };
 use cretoai_archive::{Increment, Lineage};
 use cretoai_control::archiver::{ArchiveIdentity, PruningStatus, WatermarkSource};
+use cretoai_store::Flag;
 use cretoai_store::Watermark;
 use cretoai_types::{Epoch, Genesis, Hash, Sequence, Snapshot};
 use std::sync::{Arc, Mutex};
@@ -59,6 +60,24 @@ impl Archiver {
         }
     }
 
+    /// Notes that the chain has a bucket, which an erasure order must then reach too. A failure
+    /// must not stop the backup of a damaged or full node. Blocks.
+    pub fn note_backup(&self) {
+        if let Err(error) = self.storage.set_flag(Flag::BackedUp, true) {
+            tracing::warn!(%error, "cannot record that this chain has backups");
+        }
+    }
+
+    /// Returns `None` if no bucket is known. Otherwise it returns the last sequence of a current
+    /// watermark, or 0. Blocks.
+    ///
+    /// # Errors
+    /// When the store cannot be read.
+    pub fn backed_up(&self) -> Result<Option<u64>, StorageError> {
+        let has_bucket = self.storage.flag(Flag::BackedUp)? || self.storage.has_past();
+        Ok(self.storage.archived()?.map(|last| last.0).or(has_bucket.then_some(0)))
+    }
+
     /// Replaces or withdraws a watermark. Blocks.
     ///
     /// # Errors
@@ -68,6 +87,9 @@ impl Archiver {
         source: WatermarkSource,
         watermark: Option<Watermark>,
     ) -> Result<PruningStatus, StorageError> {
+        if watermark.is_some() {
+            self.note_backup();
+        }
         self.storage.set_watermark(source as u8, watermark);
         Ok(PruningStatus {
             required: self.storage.requires_archived(),

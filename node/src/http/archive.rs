@@ -91,7 +91,10 @@ async fn open(
     checkpointed(&server).await;
     let opening = Arc::clone(&server);
     let opened = tokio::task::spawn_blocking(move || match opening.archive() {
-        Some(archive) => archive.open(reader).map_err(|error| error.to_string()),
+        Some(archive) => {
+            archive.archiver().note_backup();
+            archive.open(reader).map_err(|error| error.to_string())
+        }
         None => Err("this node has no database to copy".to_owned()),
     });
     opened

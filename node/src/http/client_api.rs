@@ -10,6 +10,7 @@ use axum::http::Extensions;
 use cretoai_client::api::{EvidenceList, NodeStatus, RecordPage, VertexView};
 use cretoai_control::report::NodeReport;
 use cretoai_entry::SourceList;
+use cretoai_erasure::Masks;
 use cretoai_http_api::{
     Answer, Backends, Description, EPOCHS_BYTES, Found, IntakeMetrics, Layered, Located, Progress,
     ReadBackend, Search, Submitted, WriteBackend, api_router, cancel_on_drop, unknown_payload,
@@ -308,6 +309,10 @@ impl ReadBackend for LocalBackend {
             Ok(found.map_or_else(|| Located::Absent(unknown_payload(self, &id)), Located::Found))
         }
         .boxed()
+    }
+
+    fn masks(&self, _: Sequence) -> Answer<'_, Arc<Masks>> {
+        self.read(|ledger| ledger.masks()).boxed()
     }
 
     fn receipt(&self, id: Hash) -> Answer<'_, Box<Receipt>> {

@@ -2,7 +2,7 @@
 //! key, and the archive for its reader. See `cretoai_control::api` and `cretoai_control::archive`.
 
 use super::{
-    ApiError, ServerState, admin_events, archive, body::body, restore,
+    ApiError, ServerState, admin_events, archive, body::body, erasures, restore,
     server_state::GenesisOfferError,
 };
 use crate::{
@@ -52,7 +52,7 @@ const PATHS: &str = "POST /v1/attest, POST /v1/datagrams, GET and PUT /v1/genesi
     GET /v1/archive/snapshot, PUT and DELETE /v1/archiver, GET /v1/archiver/lineage, \
     GET /v1/archiver/snapshot, GET /v1/archiver/increment, PUT /v1/archiver/watermark, \
     POST /v1/archiver/cutoff, POST /v1/archiver/loss, POST /v1/admin-events, \
-    PUT /v1/rejoin, GET and PUT /v1/restore, \
+    GET and POST /v1/erasures, PUT /v1/rejoin, GET and PUT /v1/restore, \
     PUT /v1/restore/lineage, PUT /v1/restore/plan, PUT /v1/restore/records and \
     PUT /v1/restore/blocks";
 /// A projected token has about 1 KiB.
@@ -155,6 +155,7 @@ pub fn router(server: Arc<ServerState>) -> Router {
         .route(EPOCHS_PATH, get(epochs))
         .route(STATUS_PATH, get(status))
         .route(ADMIN_EVENTS_PATH, post(admin_events::log))
+        .route(cretoai_erasure::PATH, get(erasures::list).post(erasures::submit))
         .merge(archive::routes())
         .merge(restore::routes())
         .layer(DefaultBodyLimit::max(MAX_BODY))

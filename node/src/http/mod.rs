@@ -11,6 +11,7 @@ mod body;
 pub mod client_api;
 pub mod control;
 pub mod door;
+mod erasures;
 mod permits;
 pub mod probes;
 mod restore;
@@ -30,7 +31,7 @@ impl From<Unreadable> for ApiError {
             Unreadable::Storage(StorageError::Deleted(_)) => {
                 "ask a server that keeps older records"
             }
-            Unreadable::JudgesLater => {
+            Unreadable::JudgesLater | Unreadable::Syncing => {
                 return Self::new(StatusCode::SERVICE_UNAVAILABLE, "not_ready", error.to_string())
                     .retry_after_ms(10_000);
             }

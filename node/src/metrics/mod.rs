@@ -85,6 +85,8 @@ pub struct Metrics {
     pub segments: SegmentMetrics,
     /// The scrub and the healing of segments.
     pub scrub: ScrubMetrics,
+    /// The time of the newest erasure order's record, in Unix seconds.
+    pub last_erasure_order: IntGauge,
     /// Members heard from recently, this node included.
     pub quorum_participating: IntGauge,
     /// Seconds of one fsynced batch.
@@ -303,6 +305,11 @@ impl Metrics {
             sizes: SizeMetrics::new(r)?,
             segments: SegmentMetrics::new(r)?,
             scrub,
+            last_erasure_order: gauge(
+                r,
+                "cretoai_erasure_last_order_timestamp_seconds",
+                "Unix time of the newest order that hides or shows entries; 0 if there is none",
+            )?,
             evidence: labelled(
                 r,
                 "cretoai_evidence_total",

@@ -11,10 +11,11 @@ use crate::{
 use cretoai_client::api::{EvidenceList, NodeStatus};
 use cretoai_control::{keys::SecretKey, report::NodeReport};
 use cretoai_entry::{EntryView, ExecutedPayload};
+use cretoai_erasure::Masks;
 use cretoai_serve::Caller;
 use cretoai_types::{
     Epoch, EpochStep, Hash, Height, NodeId, Origin, Payload, Proposal, PublicKey, Ready, Sequence,
-    SignedGenesis, SignedReconfig, Topic, Void,
+    SignedGenesis, SignedReconfig, Topic, Validators, Void,
 };
 use cretoai_verify::extract::{Cursor, Page, Scope};
 use std::{future::Future, sync::Arc, time::Duration};
@@ -57,6 +58,20 @@ pub trait NodeHandle: Send + Sync + 'static {
     /// # Errors
     /// [`Unreadable`].
     fn receipt(&self, id: &Hash) -> Result<Receipted, Unreadable>;
+
+    /// The masks that [`Self::lookup`], [`Self::executed`] and [`Self::extract_page`] apply. May
+    /// read the disk.
+    ///
+    /// # Errors
+    /// [`Unreadable`].
+    fn masks(&self) -> Result<Arc<Masks>, Unreadable> {
+        Ok(Arc::default())
+    }
+
+    /// The validators of the newest epoch, if the node knows them.
+    fn validators(&self) -> Option<Arc<Validators>> {
+        None
+    }
 
     /// Asks the engine to sign a checkpoint of this sequence, if it is still the executed one.
     fn request_checkpoint(&self, _sequence: Sequence) {}
@@ -286,6 +301,9 @@ pub enum Unreadable {
          retry in a minute"
     )]
     JudgesLater,
+    /// The node may hold entries whose erasure orders it has not replayed yet.
+    #[error("this node is joining the chain, and serves no content until it has caught up")]
+    Syncing,
     /// The node began at a snapshot, and evidence counted before it.
     #[error("this node started from a snapshot and lacks earlier evidence")]
     OlderEvidence,

@@ -256,6 +256,11 @@ impl Runtime for NodeRuntime {
             recovered,
         );
         engine.catch_up_before_signing(storage.lost_records()?.unwrap_or_default());
+        if engine.role() == cretoai_consensus::engine::Role::Learner
+            && engine.executed() == genesis.opening()
+        {
+            storage.set_flag(cretoai_store::Flag::InitialSync, true)?;
+        }
         let recent = storage.recent_chain_hashes(engine.executed(), status::RECENT)?;
         let watch =
             Watch::start(&vitals, Arc::clone(&storage), &metrics, running.clone(), |reason| {

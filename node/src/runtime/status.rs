@@ -275,6 +275,14 @@ impl Snapshot {
         heard + usize::from(self.own.is_some())
     }
 
+    /// Whether the node votes, or has executed what a correct member reported.
+    pub(super) fn has_caught_up(&self) -> bool {
+        let Quorum { q, w, .. } = self.validators.quorum();
+        let known = believed(self.peers.values().map(|heard| heard.executed.0), w);
+        let is_voting = self.own.is_some() && self.role == engine::Role::Validator;
+        is_voting || (self.peers.len() >= q && known <= Some(self.sequence.0))
+    }
+
     fn is_banned(&self, id: NodeId) -> bool {
         self.member_records.iter().any(|record| record.id == id && record.banned)
     }

@@ -1,15 +1,20 @@
 //! The parts of the index: a file for each summary, and two builders in memory.
 //!
 //! Parts never overlap. A file is not synced: its blocks have checksums, and a gap is rebuilt.
+//!
+//! Parts hold nothing of hidden entries. A file's name has the digest of the masks in its range, so
+//! one that was built with other masks is rebuilt too.
 
 use super::source::Source;
-use cretoai_search::{Builder, Part, ReadAt, Summary};
+use cretoai_erasure::Masks;
+use cretoai_search::{Builder, Extent, Part, ReadAt, Summary};
 use std::{
     collections::BTreeMap,
     fs::{self, File},
     io,
     os::unix::fs::FileExt,
     path::{Path, PathBuf},
+    sync::Arc,
 };
 
 /// Opened for each read, because a long chain has more summaries than a process may keep open.
@@ -29,15 +34,23 @@ pub(super) fn is_damage(error: &io::Error) -> bool {
         || error.raw_os_error() == Some(EIO)
 }
 
+fn file_name(Extent { start, end, .. }: &Extent, masks: &Masks) -> String {
+    match masks.digest(*start..=end.saturating_sub(1)) {
+        Some(digest) => format!("{start:020}-{digest}.summary"),
+        None => format!("{start:020}.summary"),
+    }
+}
+
 /// Stores a builder's summary, unless it has no records.
 pub(super) fn store(
     directory: &Path,
     builder: &Builder,
+    masks: &Masks,
 ) -> io::Result<Option<Summary<SummaryFile>>> {
     if builder.weight() == 0 {
         return Ok(None);
     }
-    let path = directory.join(format!("{:020}.summary", builder.extent().start));
+    let path = directory.join(file_name(builder.extent(), masks));
     fs::create_dir_all(directory)?;
     fs::write(&path, builder.encode())?;
     Summary::open(SummaryFile(path)).map(Some)
@@ -58,6 +71,8 @@ pub(super) struct Index {
     pub(super) summaries: BTreeMap<u64, Summary<SummaryFile>>,
     pub(super) builders: [Builder; 2],
     pub(super) refresh: Option<Refresh>,
+    /// The masks with which all parts were built.
+    pub(super) masks: Arc<Masks>,
 }
 
 impl Index {
@@ -66,6 +81,7 @@ impl Index {
         directory: &Path,
         source: &impl Source,
         (first, newest): (u64, u64),
+        masks: Arc<Masks>,
     ) -> io::Result<Self> {
         fs::create_dir_all(directory)?;
         let mut paths = Vec::new();
@@ -83,6 +99,7 @@ impl Index {
                 // A chain hash also vouches for all earlier records.
                 Ok(summary)
                     if summary.extent().end <= limit
+                        && path.ends_with(file_name(summary.extent(), &masks))
                         && (!summaries.is_empty() || summary.extent().tip.is_some_and(is_ours)) =>
                 {
                     limit = summary.extent().start;
@@ -94,7 +111,23 @@ impl Index {
         }
         // Recent records first: they are what most searches and all streams want.
         let builders = [next; 2].map(|start| Builder::new(start, rand::random()));
-        Ok(Self { summaries, builders, refresh: None })
+        Ok(Self { summaries, builders, refresh: None, masks })
+    }
+
+    /// Drops the parts that newer masks change.
+    pub(super) fn apply(&mut self, masks: Arc<Masks>) -> io::Result<()> {
+        let old = Arc::clone(&self.masks);
+        let is_stale = |extent: &Extent| file_name(extent, &old) != file_name(extent, &masks);
+        for builder in self.builders.iter_mut().filter(|builder| is_stale(builder.extent())) {
+            *builder = Builder::new(builder.extent().end, rand::random());
+        }
+        self.refresh = None;
+        let stale = self.summaries.iter().filter(|(_, summary)| is_stale(summary.extent()));
+        for start in Vec::from_iter(stale.map(|(start, _)| *start)) {
+            self.remove(start)?;
+        }
+        self.masks = masks;
+        Ok(())
     }
 
     /// The part that covers a record.

@@ -14,7 +14,11 @@ mod source;
 #[cfg(test)]
 mod tests;
 
-use crate::{runtime::handle::NodeHandle, storage::run_nicer, sync::lock};
+use crate::{
+    runtime::handle::{NodeHandle, Unreadable},
+    storage::run_nicer,
+    sync::lock,
+};
 use cretoai_search::{Builder, Part, Search};
 use index::{BACKFILL, Index, TAIL, store};
 use source::Source;
@@ -115,8 +119,9 @@ impl SearchIndex {
     pub fn close(&self) {
         self.is_closed.store(true, Relaxed);
         let _writer = lock(&self.writer);
-        for builder in self.replace(None).into_iter().flat_map(|index| index.builders) {
-            if let Err(error) = store(&self.directory, &builder) {
+        let Some(index) = self.replace(None) else { return };
+        for builder in &index.builders {
+            if let Err(error) = store(&self.directory, builder, &index.masks) {
                 tracing::warn!(%error, "recent records will be indexed again at the next start");
             }
         }
@@ -146,6 +151,12 @@ impl SearchIndex {
             .ok_or_else(not_open)
     }
 
+    /// Whether the index has the source's masks. Orders are only added, so all reads of the source
+    /// since the index took them have used them too.
+    fn has_masks_of(&self, source: &impl Source) -> bool {
+        source.current_masks().is_ok_and(|masks| self.read(|it| it.masks == masks).unwrap_or(false))
+    }
+
     /// Whether records stay unindexed for lack of disk space.
     pub(crate) fn lacks_space(&self, source: &dyn crate::runtime::handle::NodeHandle) -> bool {
         let start = self.coverage.borrow().start;
@@ -171,6 +182,7 @@ impl SearchIndex {
         let Some(held) = source.held().filter(|_| !self.is_closed.load(Relaxed)) else {
             return Ok(false);
         };
+        let masks = source.current_masks();
         // The index can be rebuilt, so it gives way to new payloads.
         if source.is_full() {
             self.replace(None);
@@ -180,9 +192,19 @@ impl SearchIndex {
             }
             return Ok(false);
         }
+        let masks = match masks {
+            Err(Unreadable::Syncing) => return Ok(false),
+            masks => masks.map_err(io::Error::other)?,
+        };
         // A snapshot may have taken the node past the whole index.
         if !self.read(|index| index.builders[TAIL].extent().end >= held.0).unwrap_or(false) {
-            self.replace(Some(Index::open(&self.directory, source, held)?));
+            self.replace(Some(Index::open(&self.directory, source, held, masks)?));
+        } else if self.read(|index| index.masks != masks)? {
+            self.write(|index| {
+                let applied = index.apply(masks);
+                self.coverage.send_modify(|it| it.start = index.covered_before(it.end));
+                applied
+            })??;
         }
         let tries_holes = tried.is_none_or(|at| at.elapsed() >= RETRY);
         if tries_holes {
@@ -240,8 +262,9 @@ impl SearchIndex {
                 bytes += event.as_ref().map_or(0, Vec::len) as u64 + 256;
                 record.add_event(entry, event.as_deref());
             });
-            // Retention deleted the record while it was read, or the node stops.
-            if source.held().is_none_or(|(first, _)| first > sequence) {
+            // Retention deleted the record while it was read, an order came, or the node stops.
+            if source.held().is_none_or(|(first, _)| first > sequence) || !self.has_masks_of(source)
+            {
                 break;
             }
             if let Err(error) = &read
@@ -260,7 +283,7 @@ impl SearchIndex {
             let builder = &index.builders[side];
             let is_elsewhere = side == BACKFILL && builder.extent().start != edge;
             (is_elsewhere || builder.weight() >= self.summary_weight)
-                .then(|| store(&self.directory, builder))
+                .then(|| store(&self.directory, builder, &index.masks))
         })?;
         let Some(summary) = stored.transpose()? else { return Ok(()) };
         self.write(|index| {

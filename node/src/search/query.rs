@@ -11,6 +11,7 @@ use std::{
     io,
     num::NonZeroU64,
     ops::{ControlFlow, Range, RangeInclusive},
+    sync::Arc,
     time::{Duration, Instant},
 };
 
@@ -104,7 +105,8 @@ impl SearchIndex {
             let scans = search.event.reads_fields()
                 && self.outdated().is_some_and(|(_, end)| search.from < end);
             let deadline = scans.then(|| Instant::now() + MAX_SCAN);
-            cretoai_ledger::search(&Indexed { index: self, source, deadline, threads: 2 }, search)
+            let indexed = Indexed { index: self, source, deadline, threads: 2 };
+            self.masked(source, || cretoai_ledger::search(&indexed, search))
         } else {
             Err(self.behind())
         };
@@ -118,12 +120,24 @@ impl SearchIndex {
         search: &Search,
         interval_ms: Option<NonZeroU64>,
     ) -> Result<SourceList, ApiError> {
-        let counted = count_sources(
-            &Indexed { index: self, source, deadline: None, threads: 2 },
-            search,
-            interval_ms,
-        );
+        let indexed = Indexed { index: self, source, deadline: None, threads: 2 };
+        let counted = self.masked(source, || count_sources(&indexed, search, interval_ms));
         check_held(source, search).and(counted)
+    }
+
+    /// Runs a query, and discards its result unless the index had the source's masks throughout.
+    pub(super) fn masked<T>(
+        &self,
+        source: &impl Source,
+        query: impl FnOnce() -> Result<T, ApiError>,
+    ) -> Result<T, ApiError> {
+        let used = self.read(|index| Arc::clone(&index.masks)).map_err(|_| self.behind())?;
+        let result = query();
+        if used == source.current_masks()? {
+            return result;
+        }
+        self.wanted.notify_one();
+        Err(indexing("the search index is applying an erasure order"))
     }
 
     /// Reads the part at one end of `left`, and takes its records off.

@@ -36,8 +36,9 @@ impl SearchIndex {
                 bytes += event.as_ref().map_or(0, Vec::len) as u64 + 256;
                 record.add_event(entry, event.as_deref());
             });
-            // Retention deleted the record while it was read, or the node stops.
-            if source.held().is_none_or(|(first, _)| first > sequence) {
+            // Retention deleted the record while it was read, an order came, or the node stops.
+            if source.held().is_none_or(|(first, _)| first > sequence) || !self.has_masks_of(source)
+            {
                 return Ok(true);
             }
             builder.push(sequence, read.ok().flatten(), record);
@@ -51,7 +52,8 @@ impl SearchIndex {
                 return Ok(true);
             }
             // The new file may have the old one's name, so no search may read meanwhile.
-            let stored = index.remove(start).and_then(|()| store(&self.directory, &builder));
+            let stored =
+                index.remove(start).and_then(|()| store(&self.directory, &builder, &index.masks));
             let result = stored.map(|summary| {
                 index.summaries.extend(summary.map(|summary| (summary.extent().start, summary)));
             });

@@ -77,7 +77,7 @@ impl SearchIndex {
             threads: if scan.goal == Goal::Fields { 1 } else { *THREADS },
         };
         let page = if scan.search.to < self.coverage.borrow().end {
-            nicer(|| cretoai_ledger::scan(&indexed, scan))?
+            self.masked(&source, || nicer(|| cretoai_ledger::scan(&indexed, scan))?)
         } else {
             Err(self.behind())
         };

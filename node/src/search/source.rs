@@ -2,8 +2,10 @@
 
 use crate::runtime::handle::{Lookup, NodeHandle, Unreadable};
 use cretoai_entry::EntryView;
+use cretoai_erasure::Masks;
 use cretoai_search::assemble;
 use cretoai_types::{Hash, Outcome, Payload, Sequence};
+use std::sync::Arc;
 
 /// The records from which the index is derived.
 pub(crate) trait Source: Sync {
@@ -13,6 +15,8 @@ pub(crate) trait Source: Sync {
     fn has_space(&self) -> bool;
     /// Whether the node rejects payloads for lack of space.
     fn is_full(&self) -> bool;
+    /// As [`NodeHandle::masks`].
+    fn current_masks(&self) -> Result<Arc<Masks>, Unreadable>;
     /// As [`NodeHandle::entries`].
     fn read(
         &self,
@@ -43,6 +47,10 @@ impl Source for &dyn NodeHandle {
 
     fn is_full(&self) -> bool {
         self.is_low_on_space()
+    }
+
+    fn current_masks(&self) -> Result<Arc<Masks>, Unreadable> {
+        self.masks()
     }
 
     fn read(

@@ -4,6 +4,7 @@ use super::*;
 use crate::runtime::handle::Unreadable;
 use cretoai_control::api::encode_base64;
 use cretoai_entry::{Cursor, EntryView, sha256};
+use cretoai_erasure::{Masks, Order, Reason, RecordedOrder, Span, Target, Verb};
 use cretoai_search::{EventFilter, Pager};
 use cretoai_types::{Hash, Payload};
 use rand::{Rng, SeedableRng, rngs::StdRng};
@@ -45,11 +46,20 @@ struct Records {
     has_space: bool,
     is_full: bool,
     damaged: Option<u64>,
+    masks: Arc<Masks>,
 }
 
 impl Records {
-    const fn new(seed: u64, first: u64, newest: u64) -> Self {
-        Self { seed, first, newest, has_space: true, is_full: false, damaged: None }
+    fn new(seed: u64, first: u64, newest: u64) -> Self {
+        Self {
+            seed,
+            first,
+            newest,
+            has_space: true,
+            is_full: false,
+            damaged: None,
+            masks: Arc::default(),
+        }
     }
 
     fn record(&self, sequence: u64) -> Vec<EntryView> {
@@ -74,7 +84,10 @@ impl Records {
             sha256: Some(pick()),
             ..EntryView::default()
         };
-        (0..count).map(entry).collect()
+        (0..count)
+            .map(entry)
+            .filter(|it| self.masks.get(&it.topic, (sequence, it.index)).is_none())
+            .collect()
     }
 
     fn everything(&self) -> Search {
@@ -106,6 +119,10 @@ impl Source for Records {
 
     fn has_space(&self) -> bool {
         self.has_space
+    }
+
+    fn current_masks(&self) -> Result<Arc<Masks>, Unreadable> {
+        Ok(Arc::clone(&self.masks))
     }
 
     fn is_full(&self) -> bool {
@@ -248,6 +265,33 @@ fn every_filter_equals_a_scan_across_sealing_pruning_restarts_and_crashes() {
                 "{search:?}"
             );
         }
+    }
+}
+
+#[test]
+fn index_follows_erasure_orders_and_serves_nothing_before_it_has_applied_them() {
+    let (directory, mut records) = (tempfile::tempdir().unwrap(), Records::new(1, 1, 60));
+    let (mut index, mut rng) = (open(directory.path()), StdRng::seed_from_u64(7));
+    for time_ms in 0..40 {
+        let first = (rng.random_range(1..records.newest), rng.random_range(0..3));
+        let last = (records.newest.min(first.0 + rng.random_range(0..9)), 3);
+        let targets = vec![Target { topic: "1".into(), spans: vec![Span { first, last }] }];
+        let verb = if rng.random_bool(0.6) { Verb::Hide } else { Verb::Show };
+        let order = Order { time_ms, verb, reason: Reason::Secret, targets };
+        let order = RecordedOrder { sequence: records.newest + 1, recorded_ms: 0, order };
+        records.masks = Arc::new(records.masks.orders().iter().cloned().chain([order]).collect());
+        assert_eq!(index.search(&records, &records.everything()).unwrap_err().code(), "indexing");
+        assert_eq!(
+            index.sources(&records, &records.everything(), None).unwrap_err().code(),
+            "indexing"
+        );
+        if rng.random_bool(0.3) {
+            index.close();
+            index = open(directory.path());
+        }
+        records.newest += 2;
+        assert_complete(&index, &records);
+        assert_counts(&index, &records, records.everything());
     }
 }
 

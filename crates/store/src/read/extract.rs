@@ -1,6 +1,7 @@
 //! The pages of an extract. A page depends only on its records, so all nodes cut it alike.
 
 use crate::{History, StorageError};
+use cretoai_erasure::Masks;
 use cretoai_types::{Hash, SignedGenesis};
 use cretoai_verify::extract::{Cursor, Page, Scope};
 
@@ -12,10 +13,11 @@ impl History {
     pub fn extract_page(
         &self,
         chain_id: Hash,
+        masks: &Masks,
         scope: &Scope,
         at: Cursor,
     ) -> Result<Option<Page>, StorageError> {
-        cretoai_ledger::extract_page(&self.source(chain_id), scope, at)
+        cretoai_ledger::extract_page(&self.source(chain_id), masks, scope, at)
     }
 
     /// The genesis of an older chain whose records are here.

@@ -82,6 +82,9 @@ impl Storage {
     ) -> Result<(), StorageError> {
         keys(sequence, payloads).try_for_each(|key| {
             self.last_with_topic.fetch_max(sequence.0, Ordering::Release);
+            if key[TOPICS.len()..].starts_with(cretoai_erasure::TOPIC.as_bytes()) {
+                self.last_with_order.fetch_max(sequence.0, Ordering::Release);
+            }
             self.put(batch, INDEX_HEIGHT, &key, &[])
         })
     }
@@ -142,6 +145,7 @@ impl Storage {
         let newest = rows.key().and_then(<[u8]>::last_chunk).copied().map_or(0, u64::from_be_bytes);
         let newest = newest.max(self.sealed().0);
         self.last_with_topic.store(newest, Ordering::Release);
+        self.last_with_order.store(newest, Ordering::Release);
         if newest > 0 {
             return Ok(());
         }

@@ -35,7 +35,8 @@ fn pages_across_a_restore_concatenate_to_a_valid_extract() {
     let mut next = Some(Cursor { sequence: Sequence(1), frames: 0, last: receipt.sequence });
     let mut has_split_record = false;
     while let Some(cursor) = next {
-        let page = storage.extract_page(chain_id, &scope, cursor).unwrap().unwrap();
+        let page =
+            storage.extract_page(chain_id, &Default::default(), &scope, cursor).unwrap().unwrap();
         assert!(page.bytes.len() < 3 << 20);
         has_split_record |= cursor.frames > 0;
         file.extend(page.bytes);
@@ -44,5 +45,5 @@ fn pages_across_a_restore_concatenate_to_a_valid_extract() {
     let summary = Options::default().verify_extract("x".as_ref(), &file[..], &genesis, |_| Ok(()));
     assert_eq!((summary.unwrap().payloads, has_split_record), (41, true));
     let beyond = Cursor { sequence: Sequence(1 << 20), frames: 0, last: Sequence(1 << 20) };
-    assert_eq!(storage.extract_page(chain_id, &scope, beyond).unwrap(), None);
+    assert_eq!(storage.extract_page(chain_id, &Default::default(), &scope, beyond).unwrap(), None);
 }

@@ -1,5 +1,6 @@
 //! The state of a running node, shared by the engine's thread and the HTTP handlers.
 
+mod masks;
 mod publisher;
 mod queries;
 mod record_cache;
@@ -24,7 +25,7 @@ use cretoai_control::{keys::SecretKey, report::StorageStatus};
 use cretoai_types::{Genesis, Hash, Sequence};
 use record_cache::RecordCache;
 use std::{
-    sync::{Arc, Mutex, OnceLock},
+    sync::{Arc, Mutex, OnceLock, atomic::AtomicBool},
     thread::JoinHandle,
 };
 use tokio::sync::watch;
@@ -56,6 +57,8 @@ pub struct Node {
     pending: Mutex<Pending>,
     records: Mutex<RecordCache>,
     snapshot: Mutex<Snapshot>,
+    /// Whether the initial sync is known to be over.
+    is_synced: AtomicBool,
     /// The newest measurement of the volume.
     volume: Mutex<Option<StorageStatus>>,
     /// The newest executed sequence, durable; nothing once the node stops.
@@ -99,6 +102,7 @@ impl Node {
             pending: Mutex::default(),
             records: Mutex::default(),
             snapshot: Mutex::new(snapshot),
+            is_synced: AtomicBool::new(false),
             volume: Mutex::default(),
             newest: watch::Sender::new(Some(engine.state().sequence)),
         })

@@ -16,14 +16,15 @@ use cretoai_client::api::{EvidenceList, NodeStatus};
 use cretoai_consensus::Message;
 use cretoai_control::report::NodeReport;
 use cretoai_entry::ExecutedPayload;
-use cretoai_ledger::RecordData;
+use cretoai_erasure::Masks;
+use cretoai_ledger::{RecordData, is_hidden, unless_hidden};
 use cretoai_serve::Caller;
 use cretoai_types::{
     Epoch, EpochStep, Hash, Height, NodeId, Origin, Payload, Proposal, PublicKey, Ready, Sequence,
     SignedGenesis, SignedReconfig, Topic, Validators, encode,
 };
 use cretoai_verify::extract::{Cursor, Page, Scope};
-use std::ops::RangeInclusive;
+use std::{ops::RangeInclusive, sync::Arc};
 use tokio::sync::watch;
 
 impl Node {
@@ -35,7 +36,17 @@ impl Node {
     /// A payload that a decision ordered.
     fn stored(&self, id: &Hash) -> Result<Option<Lookup>, Unreadable> {
         let found = cretoai_ledger::lookup(&self.store.storage().source(self.facts.chain_id), id)?;
-        Ok(found.map(|(place, payload)| Lookup::Final { place, payload }))
+        let Some((place, payload)) = found else { return Ok(None) };
+        if payload.topic.is_some() {
+            let (masks, first) = self.current_masks()?;
+            if place.sequence < first {
+                return Ok(None);
+            }
+            if is_hidden(&masks, &place, &payload) {
+                return Ok(Some(Lookup::Void(place)));
+            }
+        }
+        Ok(Some(Lookup::Final { place, payload }))
     }
 
     /// Whether this node's lane has room for further payloads.
@@ -79,7 +90,7 @@ fn find(
     let found = stored()?;
     // This node's lane seals a payload again if its outcome was not final.
     let may_change = match &found {
-        Some(Lookup::Final { place, .. }) => !place.outcome.is_final(),
+        Some(Lookup::Final { place, .. } | Lookup::Void(place)) => !place.outcome.is_final(),
         _ => true,
     };
     Ok(if is_pending && may_change { Some(Lookup::Pending) } else { found })
@@ -138,6 +149,14 @@ impl NodeHandle for Node {
         Ok(receipt)
     }
 
+    fn masks(&self) -> Result<Arc<Masks>, Unreadable> {
+        Ok(self.current_masks()?.0)
+    }
+
+    fn validators(&self) -> Option<Arc<Validators>> {
+        Some(Arc::clone(&lock(&self.snapshot).validators))
+    }
+
     fn request_checkpoint(&self, sequence: Sequence) {
         self.events.push(Event::Checkpoint(sequence));
     }
@@ -147,7 +166,11 @@ impl NodeHandle for Node {
     }
 
     fn extract_page(&self, scope: &Scope, at: Cursor) -> Result<Option<Page>, Unreadable> {
-        Ok(self.store.storage().extract_page(self.facts.chain_id, scope, at)?)
+        let (masks, first) = self.current_masks()?;
+        if at.sequence < first {
+            return Ok(None);
+        }
+        Ok(self.store.storage().extract_page(self.facts.chain_id, &masks, scope, at)?)
     }
 
     fn older_genesis(&self, chain_id: Hash) -> Result<Option<SignedGenesis>, Unreadable> {
@@ -171,6 +194,11 @@ impl NodeHandle for Node {
         wanted: Option<&[u32]>,
         each: &mut dyn FnMut(ExecutedPayload<'_>),
     ) -> Result<Option<Hash>, Unreadable> {
+        let (masks, first) = self.current_masks()?;
+        if sequence < first {
+            return Ok(None);
+        }
+        let each = &mut unless_hidden(&masks, each);
         if wanted.is_none()
             && let Some(record) = self.cached(sequence)
         {

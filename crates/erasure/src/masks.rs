@@ -1,0 +1,139 @@
+//! The hidden positions that follow from a set of orders.
+
+use crate::{
+    order::{Reason, RecordedOrder, Verb},
+    target::Position,
+};
+use cretoai_types::{Hash, TaggedHasher};
+use std::{
+    cmp::Reverse,
+    collections::BTreeMap,
+    ops::{Range, RangeInclusive},
+};
+
+/// The order that hides a position.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Mask {
+    /// The sequence of its record.
+    pub sequence: u64,
+    /// Its reason.
+    pub reason: Reason,
+}
+
+/// Numbers the positions in their order.
+const fn number((sequence, index): Position) -> u128 {
+    (sequence as u128) << 32 | index as u128
+}
+
+/// The state of one topic from each key up to the next.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+struct Intervals(BTreeMap<u128, Option<Mask>>);
+
+impl Intervals {
+    fn get(&self, at: u128) -> Option<Mask> {
+        *self.0.range(..=at).next_back()?.1
+    }
+
+    fn set(&mut self, range: Range<u128>, mask: Option<Mask>) {
+        if !range.is_empty() {
+            let after = self.get(range.end);
+            self.0.extract_if(range.clone(), |_, _| true).for_each(drop);
+            self.0.extend([(range.start, mask), (range.end, after)]);
+        }
+    }
+
+    /// Yields the positions in some records at which hiding starts or ends.
+    fn edges(&self, records: &RangeInclusive<u64>) -> impl Iterator<Item = u128> {
+        let (start, end) = (number((*records.start(), 0)), number((*records.end(), u32::MAX)) + 1);
+        let first = (start < end).then(|| (start, self.get(start)));
+        let inner = self.0.range(start..end.max(start)).map(|(at, mask)| (*at, *mask));
+        let mut is_hidden = false;
+        first.into_iter().chain(inner).chain([(end, None)]).filter_map(move |(at, mask)| {
+            (std::mem::replace(&mut is_hidden, mask.is_some()) != is_hidden).then_some(at)
+        })
+    }
+}
+
+/// The hidden positions. A server applies them before any filter, so that no response depends on
+/// hidden content.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Masks {
+    orders: Vec<RecordedOrder>,
+    topics: BTreeMap<String, Intervals>,
+}
+
+impl FromIterator<RecordedOrder> for Masks {
+    fn from_iter<I: IntoIterator<Item = RecordedOrder>>(orders: I) -> Self {
+        // An order that was recorded twice counts at its first record.
+        let mut orders = Vec::from_iter(orders);
+        orders.sort_by(|a, b| (&a.order, a.sequence).cmp(&(&b.order, b.sequence)));
+        orders.dedup_by(|later, first| later.order == first.order);
+        orders.sort_by_key(|it| (it.order.time_ms, it.order.verb, Reverse(it.sequence)));
+        let mut topics = BTreeMap::<String, Intervals>::new();
+        for &RecordedOrder { sequence, ref order, .. } in &orders {
+            let mask =
+                (order.verb == Verb::Hide).then_some(Mask { sequence, reason: order.reason });
+            for target in &order.targets {
+                let intervals = topics.entry(target.topic.clone()).or_default();
+                for span in &target.spans {
+                    intervals.set(number(span.first)..number(span.last) + 1, mask);
+                }
+            }
+        }
+        topics.retain(|_, intervals| intervals.0.values().any(Option::is_some));
+        orders.sort();
+        Self { orders, topics }
+    }
+}
+
+impl Masks {
+    /// Returns the distinct orders, by ascending sequence.
+    #[must_use]
+    pub fn orders(&self) -> &[RecordedOrder] {
+        &self.orders
+    }
+
+    /// Returns the mask of a payload, if it is hidden.
+    #[must_use]
+    pub fn get(&self, topic: &str, at: Position) -> Option<Mask> {
+        self.topics.get(topic)?.get(number(at))
+    }
+
+    /// Whether every position of an order is as the order says.
+    #[must_use]
+    pub fn satisfy(&self, recorded: &RecordedOrder) -> bool {
+        let is_hidden = recorded.order.verb == Verb::Hide;
+        recorded.order.targets.iter().all(|target| {
+            let Some(intervals) = self.topics.get(&target.topic) else { return !is_hidden };
+            target.spans.iter().all(|span| {
+                let (first, last) = (number(span.first), number(span.last));
+                let inner = intervals.0.range(first..=last.max(first)).map(|(_, mask)| *mask);
+                inner.chain([intervals.get(first)]).all(|mask| mask.is_some() == is_hidden)
+            })
+        })
+    }
+
+    /// Yields the topics that have hidden positions in some records.
+    pub fn topics(&self, records: RangeInclusive<u64>) -> impl Iterator<Item = &str> {
+        let hidden =
+            self.topics.iter().filter(move |(_, all)| all.edges(&records).next().is_some());
+        hidden.map(|(topic, _)| topic.as_str())
+    }
+
+    /// Returns the last of some records that has a hidden position.
+    #[must_use]
+    pub fn last_hidden(&self, records: RangeInclusive<u64>) -> Option<u64> {
+        let end = self.topics.values().filter_map(|all| all.edges(&records).last()).max()?;
+        Some(((end - 1) >> 32) as u64)
+    }
+
+    /// Returns a hash of the hidden positions in some records, or `None` if there are none. An
+    /// index of those records is valid only for the digest that it was built with.
+    #[must_use]
+    pub fn digest(&self, records: RangeInclusive<u64>) -> Option<Hash> {
+        let edges =
+            self.topics.iter().map(|(topic, all)| (topic, Vec::from_iter(all.edges(&records))));
+        let edges: Vec<_> = edges.filter(|(_, edges)| !edges.is_empty()).collect();
+        (!edges.is_empty()).then(|| TaggedHasher::new("creto masks v1").with(&edges).finish())
+    }
+}

@@ -1,0 +1,45 @@
+//! The erasure orders on which `w` nodes agree. Nodes mask their own responses, so the gateway needs
+//! the orders only to list them and to warn of hidden entries.
+
+use super::backend::QuorumBackend;
+use cretoai_client::Answer;
+use cretoai_erasure::{Masks, OrderList, PATH, TOPIC};
+use cretoai_http_api::ApiError;
+use cretoai_types::{PROTOCOL_3, Sequence, Topic};
+use std::sync::Arc;
+
+impl QuorumBackend {
+    /// Returns the masks of the orders from `from` on. It asks the nodes only if the records that
+    /// the gateway has followed do not show that the last result still holds.
+    pub(super) async fn agreed_masks(&self, from: Sequence) -> Result<Arc<Masks>, ApiError> {
+        let (chain, to) = (&self.chain, self.chain.sequence());
+        // A restored chain has its ancestor's orders at any protocol version.
+        let has_none =
+            chain.members().validators.protocol < PROTOCOL_3 && chain.genesis.origin.is_none();
+        if has_none || from.0 > to {
+            return Ok(Arc::default());
+        }
+        let topic = Topic::new(TOPIC).map_err(|error| ApiError::internal(error.to_string()))?;
+        let cached = chain.masks.borrow().clone().filter(|(known, _)| *known.start() <= from.0);
+        let (start, next, masks) = match cached {
+            Some((known, masks)) => (*known.start(), known.end() + 1, masks),
+            None => (from.0, from.0, Arc::default()),
+        };
+        let (newer, kept) = chain.recent(next, 1, Some(&topic));
+        let (start, masks) =
+            if next > to || (kept <= next && newer.records.is_empty() && newer.next > to) {
+                (start, masks)
+            } else {
+                let parse = |response: Answer| match response.problem() {
+                    // A release without this route holds no order.
+                    Some(problem) if problem.code == "no_such_path" => Some(OrderList::default()),
+                    _ => response.json().ok(),
+                };
+                let path = format!("{PATH}?from={from}&to={to}");
+                let list = self.read_with(&path, parse, |list, _| Some(list)).await?;
+                (from.0, Arc::new(list.orders.into_iter().collect()))
+            };
+        chain.masks.send_replace(Some((start..=to, Arc::clone(&masks))));
+        Ok(masks)
+    }
+}
