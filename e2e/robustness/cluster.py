@@ -253,5 +253,11 @@ class Cluster:
         created = json.loads(self.run("cretoai-backup", "create", *source, key))
         return dict(json.loads(self.run("cretoai-backup", "verify", created["id"], *flags)))
 
+    def erase(self, verb: str, plan: str) -> str:
+        """Runs `erase hide`, `show` or `status` until every component has the order."""
+        flags = [f"--reader={listen(READER)}", f"--archiver={listen(ARCHIVER)}", "--timeout=100"]
+        flags += [f"--gateway={listen(GATEWAY_STATUS)}", "--dir=chain"]
+        return self.run("cretoai-node", "erase", verb, plan, *flags)
+
     def objects(self, directory: str) -> list[str]:
         return self.bucket.keys(f"{self.prefix}/{self.chain_id}/{directory}/")

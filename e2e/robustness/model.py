@@ -78,6 +78,8 @@ class Model:
     positions: dict[Event, Position] = field(default_factory=dict)
     expiry_ms: int = 0
     """An administrator has allowed earlier events to expire."""
+    hidden: set[Event] = field(default_factory=set)
+    """The events of orders whose status has said `hidden`. No read may have one."""
 
     def identify(self, event: Event, id: str) -> None:
         known = self.ids.setdefault(event, id)
@@ -85,12 +87,17 @@ class Model:
 
     def owed(self, selection: Selection) -> list[Event]:
         """The events that a read must return if it starts now, unless they have expired."""
-        return [it for it in list(self.ids) if selection.has(it, self.positions.get(it))]
+        visible = (it for it in list(self.ids) if it not in self.hidden)
+        return [it for it in visible if selection.has(it, self.positions.get(it))]
 
     def placed(self, topic: str) -> list[Event]:
-        """The events with a known position that cannot expire, in the ledger's order."""
+        """The visible events with a known position that cannot expire, in the ledger's order."""
         events = (it for it in self.positions if it.topic == topic and it.sent_ms > self.expiry_ms)
-        return sorted(events, key=self.positions.__getitem__)
+        return sorted(set(events) - self.hidden, key=self.positions.__getitem__)
+
+    def hidden_in(self, topic: str) -> list[Event]:
+        """The hidden events of a topic that cannot expire."""
+        return [it for it in self.hidden if it.topic == topic and it.sent_ms > self.expiry_ms]
 
     def has_expired(self, event: Event, start: int) -> bool:
         """`start` is the first record of a response that says it is incomplete, or else 0."""
@@ -99,6 +106,7 @@ class Model:
 
     def event(self, read: str, digest: str) -> Event:
         require(digest in self.sent, f"{read} has an event that nobody sent: {digest}")
+        require(self.sent[digest] not in self.hidden, f"{read} has a hidden event: {digest}")
         return self.sent[digest]
 
     def place(self, read: str, digest: str, id: str, position: Position) -> Event:
@@ -153,7 +161,7 @@ class Model:
             expected = [{"topic": selection.topic, "sender": SENDER, **source}]
             return require(listed == expected, f"{read} has {listed} instead of {expected}")
         sent = [event for event in list(self.sent.values()) if event.topic == selection.topic]
-        most = sum(not self.has_expired(event, start) for event in sent)
+        most = sum(not self.has_expired(event, start) for event in set(sent) - self.hidden)
         require([it["topic"] for it in listed] == [selection.topic], f"{read} has {listed}")
         is_right = len(certain) <= listed[0]["entries"] <= most
         require(is_right, f"{read} has {listed} instead of {len(certain)} to {most} events")

@@ -17,7 +17,7 @@ from typing import Any
 from cluster import ARCHIVER, NODES, READER, SERVICES, Cluster, status_of
 from faults import ALL, Faults, Records
 from harness import wait_for
-from model import require
+from model import TOPICS, Event, require
 from oracle import Oracle
 from traffic import LAGGING, LARGE, OLD_RECORDS, Traffic
 
@@ -151,6 +151,35 @@ def spoil(run: Run, key: str, *harmed: Records) -> Iterator[str]:
     with run.faults.damage(*harmed):
         yield f"{key} {how}"
     cluster.bucket.put(key, content)
+
+
+def hide(run: Run, events: list[Event]) -> str:
+    """Hides some events, and returns the file of the plan."""
+    plan, query = f"{run.random.randbytes(4).hex()}.json", " OR ".join(f"sha256:{it.sha256}" for it in events)
+    run.cluster.run("cretoai-node", "erase", "plan", query, f"--output={plan}")
+    require(": hidden" in run.cluster.erase("hide", plan), "the order is not in force")
+    run.oracle.model.hidden.update(events)
+    return plan
+
+
+def some_events(run: Run) -> list[Event]:
+    """Returns the oldest, a random and the newest event of each topic."""
+    topics = map(run.oracle.model.placed, TOPICS)
+    return [event for all in topics for event in (all[0], run.random.choice(all), all[-1])]
+
+
+@operation
+def erasure(run: Run) -> Iterator[str]:
+    """The events stay hidden through all later operations."""
+    yield hide(run, some_events(run))
+
+
+@operation
+def reversed_erasure(run: Run) -> Iterator[str]:
+    events = some_events(run)
+    yield (plan := hide(run, events))
+    run.cluster.erase("show", plan)
+    run.oracle.model.hidden.difference_update(events)
 
 
 @operation

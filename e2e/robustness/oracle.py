@@ -29,6 +29,8 @@ from reads import PATIENCE, Reads, refusal_of
 # The time within which a status must show a fault, and within which a repaired one must be gone.
 # The archiver states 10 s for its inventory, and the reader 15 s. The rest is for a busy host.
 STATUS_DELAY, RECOVERY_DELAY = 45, 120
+# The exit code for an extract with hidden entries.
+ERASED = 3
 
 
 class RunningLedger:
@@ -51,10 +53,14 @@ class RunningLedger:
         flags = [f"--topic={topic}", "--file=extract", *([f"--since={since_ms}"] * bool(since_ms))]
         made = self.cluster.attempt("cretoai", "extract", *flags)
         require("conflict" not in made.stderr, f"an honest extract: {made.stderr}")
-        if made.returncode:
+        if made.returncode not in (0, ERASED):
             raise Refusal("an extract", "no_response", made.stderr[-400:])
         flags = ["extract", "--genesis=chain/genesis", "--entries=-"]
-        return list(map(json.loads, self.cluster.run("cretoai", "verify", *flags).splitlines()))
+        verified = self.cluster.attempt("cretoai", "verify", *flags)
+        rows = list(map(json.loads, verified.stdout.splitlines()))
+        expected = ERASED if any(row["kind"] == "erased" for row in rows) else 0
+        require(made.returncode == verified.returncode == expected, f"an extract: {verified.stderr}")
+        return rows
 
     def verify(self, receipt: bytes) -> Receipt:
         reasons = []

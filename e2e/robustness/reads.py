@@ -79,9 +79,9 @@ class Reads:
             require(time.monotonic() < deadline, f"{self.faults} do not explain {refusal}")
             time.sleep(1)
 
-    def download(self, path: str, records: Records = ALL) -> bytes:
+    def download(self, path: str, records: Records = ALL, status: int = 200) -> bytes:
         def attempt() -> bytes:
-            if (response := self.ledger.get(path)).status != 200:
+            if (response := self.ledger.get(path)).status != status:
                 raise refusal_of(path, response)
             return response.body
 
@@ -159,6 +159,10 @@ class Reads:
             records = Records(0 if event.size > PAYLOAD_BYTES else sequence, sequence)
             digest = sha256(self.download(f"/v1/entries/{id}", records)).hexdigest()
             require(digest == event.sha256, f"event {id} has other bytes")
+        for event in self.model.hidden_in(topic):
+            id, sequence = self.model.ids[event], self.model.positions[event].sequence
+            refusal = self.download(f"/v1/payloads/{id}", Records(sequence, sequence), 410)
+            require(json.loads(refusal)["code"] == "erased", f"hidden event {id}: {refusal!r}")
 
     def receipt(self, topic: str) -> None:
         for event, id, sequence in self.samples(topic)[:2]:
@@ -244,7 +248,11 @@ class Reads:
                 position = Position(row["sequence"], row["index"], time_ms)
                 digest = sha256(data).hexdigest()
                 events.append(self.model.place("an extract", digest, row["id"], position))
-            elif row["kind"] != "part":
+            elif row["kind"] != "part" and not (row["kind"] == "erased" and self.model.hidden):
                 raise Violation(f"an extract has a row that nobody sent: {row}")
+        erased = {row["id"] for row in rows if row["kind"] == "erased"}
+        for event in self.model.hidden_in(topic):
+            if selection.has(event, self.model.positions[event]):
+                require(self.model.ids[event] in erased, f"an extract has no row of {event}")
         self.model.check_events("an extract", selection, owed, events, 0)
         self.model.check_order("an extract", events)

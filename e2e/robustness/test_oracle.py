@@ -328,3 +328,18 @@ def test_brief_refusal_passes_unless_it_claims_damage(oracle, ledger):
     refusals.append(MISSING)
     with pytest.raises(Violation, match="no fault has touched"):
         oracle.search(TOPIC)
+
+
+@pytest.mark.parametrize("read", ["search", "count", "sources", "lookup", "stream", "extract"])
+def test_hidden_event_that_is_served_is_noticed(oracle, ledger, read):
+    oracle.search(TOPIC)
+    ledger.model.hidden.add(ledger.model.placed(TOPIC)[3])
+    with pytest.raises(Violation):
+        getattr(oracle, read)(TOPIC)
+
+
+def test_hidden_event_without_its_row_is_noticed(oracle, ledger):
+    oracle.search(TOPIC)
+    ledger.model.hidden.add(ledger.model.sent[ledger.entries.pop(0)["sha256"]])
+    with pytest.raises(Violation, match="has no row"):
+        oracle.extract(TOPIC)

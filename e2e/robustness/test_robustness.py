@@ -16,11 +16,11 @@ from harness import ROOT, wait_for
 from model import TOPICS
 from operations import OPERATIONS, Run
 from oracle import Oracle
-from traffic import Traffic, write_history
+from traffic import Traffic
 
 # One seed, because each start and final check costs as much as two operations. It names its
 # operations, and any other number may take the place of 2.
-DEFAULT_OPERATIONS = "data_object,undelete,manifest,lying_node,restore,new_destination"
+DEFAULT_OPERATIONS = "erasure,data_object,undelete,manifest,lying_node,restore,new_destination"
 # The default seed follows the sources. Its remainder selects 403 responses, and no latency.
 DEFAULT_SEEDS = f"{int(os.environ.get('CRETO_SEED', '0')) // 4 * 4 + 2}:{DEFAULT_OPERATIONS}"
 SEEDS = os.environ.get("SEEDS") or DEFAULT_SEEDS
@@ -29,17 +29,6 @@ STEPS = 6
 WEIGHTS = [0.25 if name == "merged_filter" else 1 for name in OPERATIONS]
 # The nodes that prune nothing, in a plan with these operations.
 KEEPING = {"lagging_node": 1, "slow_node": 1, "unindexed_node": 2}
-
-
-@pytest.fixture(scope="session")
-def history(tmp_path_factory):
-    """A stopped cluster and its model. Every seed starts from a copy, at the same path."""
-    root = tmp_path_factory.mktemp("robustness")
-    (root / "run").mkdir()
-    cluster = Cluster(root / "run", 0)
-    model = write_history(cluster)
-    (root / "run").rename(root / "template")
-    return root, model, cluster.seconds_ago
 
 
 def play(cluster, model, plan, note):

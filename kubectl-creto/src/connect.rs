@@ -14,7 +14,7 @@ use tokio::{
     process::Command,
 };
 
-const API_PORT: u16 = 8080;
+pub const API_PORT: u16 = 8080;
 /// How long the operator may take to publish a new client's token.
 const WAIT_SECONDS: u32 = 150;
 
@@ -35,7 +35,8 @@ pub struct Connect {
     pub command: Vec<OsString>,
 }
 
-async fn client_secret(scope: &Scope, wanted: &Connect) -> Result<Secret, Error> {
+/// Waits for the Secret of a declared client, and for a ready gateway.
+pub async fn client_secret(scope: &Scope, wanted: &Connect) -> Result<Secret, Error> {
     let declared = scope.cluster(&wanted.name).await?.spec.api.and_then(|api| api.clients);
     let names: Vec<String> = declared.into_iter().flatten().map(|client| client.name).collect();
     if !names.contains(&wanted.client) {
@@ -59,7 +60,8 @@ async fn client_secret(scope: &Scope, wanted: &Connect) -> Result<Secret, Error>
     Err(Error::Connect(format!("no Secret {name} or no ready gateway; see `kubectl creto status`")))
 }
 
-async fn ready_pod(scope: &Scope, cluster: &str) -> Result<Option<String>, Error> {
+/// Returns the name of a ready gateway pod.
+pub async fn ready_pod(scope: &Scope, cluster: &str) -> Result<Option<String>, Error> {
     let api = scope.api::<Pod>();
     let selector = format!("app.kubernetes.io/name=cretoai-api,{CLUSTER}={cluster}");
     let pods =
@@ -72,13 +74,23 @@ async fn ready_pod(scope: &Scope, cluster: &str) -> Result<Option<String>, Error
     Ok(pods.iter().find(is_ready).map(ResourceExt::name_any))
 }
 
-/// Forwards one connection. Each looks for a pod anew, so the port survives a rollout.
-async fn forward(scope: &Scope, cluster: &str, mut local: TcpStream) -> Result<(), Error> {
-    let api = scope.api::<Pod>();
+/// Forwards one connection. Each looks for a pod again, so the port survives a rollout.
+async fn forward(scope: &Scope, cluster: &str, local: TcpStream) -> Result<(), Error> {
     let unready = || Error::Connect(format!("no gateway pod of {cluster} is ready"));
-    let pod = ready_pod(scope, cluster).await?.ok_or_else(unready)?;
-    let mut forwarder = limited("forwarding a port", api.portforward(&pod, &[API_PORT])).await?;
-    let mut remote = forwarder.take_stream(API_PORT).ok_or_else(unready)?;
+    forward_to(scope, &ready_pod(scope, cluster).await?.ok_or_else(unready)?, API_PORT, local).await
+}
+
+/// Forwards one connection to a port of a pod.
+pub async fn forward_to(
+    scope: &Scope,
+    pod: &str,
+    port: u16,
+    mut local: TcpStream,
+) -> Result<(), Error> {
+    let api = scope.api::<Pod>();
+    let mut forwarder = limited("forwarding a port", api.portforward(pod, &[port])).await?;
+    let closed = || Error::Connect(format!("port {port} of pod {pod} was not forwarded"));
+    let mut remote = forwarder.take_stream(port).ok_or_else(closed)?;
     // Either side may reset the connection, and the client reports what matters.
     drop(tokio::io::copy_bidirectional(&mut local, &mut remote).await);
     forwarder.abort();

@@ -15,6 +15,9 @@ pub enum Error {
          context with --context"
     )]
     Access(String),
+    /// An `erase` command failed.
+    #[error("{0:#}")]
+    Erase(anyhow::Error),
     /// The API server refused a request.
     #[error("{what}: {}", told(source))]
     Api {

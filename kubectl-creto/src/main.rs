@@ -7,6 +7,7 @@
 mod access;
 mod complete;
 mod connect;
+mod erase;
 mod error;
 mod logs;
 mod merge;
@@ -102,6 +103,14 @@ enum Verb {
     #[command(after_help = "Examples:
   kubectl creto connect prod --client auditor -- cretoai extract --topic audit")]
     Connect(connect::Connect),
+    /// Hides entries from all reads, or shows them again. It deletes nothing.
+    #[command(after_help = "Examples:
+  kubectl creto erase plan prod hunter2 --client auditor --reason secret
+  kubectl creto erase hide prod erasure.json")]
+    Erase {
+        #[command(subcommand)]
+        command: Box<erase::Erase>,
+    },
     /// Exchanges the files with which several owners found a chain and change its validators.
     Ceremony(Ceremony),
     /// Raises the protocol version permanently, once all validators support a higher one.
@@ -184,6 +193,7 @@ async fn run(arguments: &Arguments) -> Result<(), Error> {
         Verb::RecoveryFile(wanted) => print(&recovery_file::save(&scope, wanted).await?),
         Verb::ReleaseFields(wanted) => orders::release_fields(&scope, wanted).await,
         Verb::Connect(wanted) => connect::connect(&scope, wanted).await,
+        Verb::Erase { command } => erase::run(&scope, command).await.map_err(Error::Erase),
         Verb::Ceremony(wanted) => orders::ceremony(&scope, wanted).await,
         Verb::Protocol(wanted) => orders::protocol(&scope, wanted).await,
         Verb::Verify(_) => Ok(()),

@@ -17,7 +17,8 @@ mod tests;
 
 pub use masks::{Mask, Masks};
 pub use order::{
-    InvalidOrder, Order, OrderContext, OrderList, Reason, RecordedOrder, SignedOrder, Verb,
+    CLOCK_SKEW_MS, InvalidOrder, Order, OrderContext, OrderList, Reason, RecordedOrder,
+    SignedOrder, Verb,
 };
 pub use target::{MAX_SPANS, MAX_TOPICS, Position, Span, Target};
 

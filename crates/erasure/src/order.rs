@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 /// The start of an order's payload: a name and the version of the format.
 const MAGIC: &[u8] = b"creto erasure\x01";
 /// How far an order's time may be ahead of its record's.
-const CLOCK_SKEW_MS: u64 = 60_000;
+pub const CLOCK_SKEW_MS: u64 = 60_000;
 
 /// What an order does. Of two orders with the same time, the greater verb wins.
 #[derive(

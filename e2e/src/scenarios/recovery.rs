@@ -201,6 +201,24 @@ async fn refresh_gateway(lab: &Lab, cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
+/// Plans an erasure order, waits until all components have it, and returns its sequence.
+async fn erase(
+    lab: &Lab,
+    namespace: &str,
+    file: &std::path::Path,
+    selection: &[&str],
+    verb: &str,
+) -> Result<String> {
+    let mut plan = plugin(lab, namespace, &["erase", "plan", "prod", "--client=shipper", "-o"]);
+    program(plan.arg(file).args(selection)).await?;
+    let output = program(plugin(lab, namespace, &["erase", verb, "prod"]).arg(file)).await;
+    std::fs::remove_file(file)?;
+    let sequence = output?
+        .lines()
+        .find_map(|it| it.strip_prefix("the order is in record ").map(str::to_owned));
+    sequence.context("no order was submitted")
+}
+
 fn submitter(name: &str) -> Value {
     json!({ "name": name, "roles": ["submit"] })
 }
@@ -393,6 +411,8 @@ pub(super) async fn play(lab: &Lab, s3: &S3) -> Result<String> {
     let mut leavers = LEAVERS.to_vec();
     manifest["api"]["clients"] = client_list(&[shipper(2)], &leavers);
     manifest["storage"]["records"] = json!({ "maxSizeMb": 500 });
+    let plan = path.with_file_name("erasure.json");
+    let order = erase(lab, namespace, &plan, &["--all", "--topic=audit"], "hide").await?;
     for wait_for_restore in [None, Some(json!(true)), Some(Value::Null)] {
         if wait_for_restore.is_none() {
             // Hibernation drains into the archive, so not one event may be missing afterwards.
@@ -438,6 +458,12 @@ pub(super) async fn play(lab: &Lab, s3: &S3) -> Result<String> {
         cluster.condition("RecoveryFileCurrent", "True", LIMIT).await?;
     }
     cluster.condition("HistoryAvailable", "True", LIMIT).await?;
+    let status =
+        program(&mut plugin(lab, namespace, &["erase", "status", "prod", "--timeout=90"])).await?;
+    let is_hidden =
+        [": hidden", "reader prod-history", "the bucket"].iter().all(|it| status.contains(it));
+    ensure!(is_hidden, "the order did not survive the restores: {status}");
+    erase(lab, namespace, &plan, &["--order", &order], "show").await?;
     let mut extract = plugin(lab, namespace, &["connect", "prod", "--client", "shipper", "--"]);
     extract
         .arg(&lab.settings.client_binary)

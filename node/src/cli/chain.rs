@@ -33,10 +33,10 @@ pub struct ChainArguments {
     pub control_key: Option<PathBuf>,
 }
 
-fn address(text: &str) -> Result<String, String> {
+pub(super) fn address(text: &str) -> Result<String, String> {
     match text.rsplit_once(':') {
         Some((host, port)) if !host.contains('/') && port.parse::<u16>().is_ok() => Ok(text.into()),
-        _ => Err("write a host and its control port, such as 10.0.0.1:9000".into()),
+        _ => Err("write a host and its port, such as 10.0.0.1:9000".into()),
     }
 }
 

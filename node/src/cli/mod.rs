@@ -3,6 +3,7 @@
 mod chain;
 pub mod db;
 pub mod dev;
+mod erase;
 pub mod evidence_file;
 pub mod init;
 mod members;
@@ -70,6 +71,15 @@ pub enum Command {
   cretoai-node members add node-4 --host 10.0.0.5 --dir chain
   cretoai-node members replace node-2 --key $ID --dir chain")]
     Members(members::MembersArguments),
+    /// Hide entries of a running chain that has no operator, or show them again.
+    #[command(after_help = "Examples:
+  cretoai-node erase plan hunter2 --reason secret
+  cretoai-node erase hide erasure.json --dir chain")]
+    Erase {
+        /// The step.
+        #[command(subcommand)]
+        command: erase::EraseCommand,
+    },
     /// Exit 0 if the node on this machine is alive.
     Health(ProbeArguments),
     /// Exit 0 if the node on this machine is a caught-up validator with a quorum. Otherwise say
@@ -247,6 +257,7 @@ pub fn main() -> anyhow::Result<()> {
         }
         Command::Protocol(arguments) => protocol::run(&arguments),
         Command::Members(arguments) => members::run(&arguments),
+        Command::Erase { command } => erase::run(&command),
         Command::Health(arguments) => probe(arguments.address, "/health"),
         Command::Ready(arguments) => probe(arguments.address, "/ready"),
         Command::Keys { command: KeysCommand::Show { config } } => show_key(&config),

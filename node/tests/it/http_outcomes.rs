@@ -314,10 +314,10 @@ async fn what_executed_may_be_kept_and_is_not_sent_twice() {
     let ports = ports(Some(ledger.clone())).await;
     let id = submitted(&ports, &ledger, b"hello").await;
     ledger.decide(record(1));
-    // Only an id names the same thing for ever. A path may belong to another chain tomorrow.
+    // An order may hide a payload, and a path may belong to another chain tomorrow.
     let (for_ever, while_it_holds) = ("max-age=31536000, immutable", "no-cache");
     for (path, caching) in [
-        (format!("/v1/payloads/{id}"), for_ever),
+        (format!("/v1/payloads/{id}"), while_it_holds),
         (format!("/v1/receipts/{id}"), for_ever),
         ("/v1/evidence/3".to_owned(), while_it_holds),
         ("/v1/records".to_owned(), while_it_holds),

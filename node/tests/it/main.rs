@@ -15,6 +15,7 @@ mod crash;
 mod damage;
 mod discovery;
 mod epochs;
+mod erasure;
 mod evidence;
 mod http;
 mod http_limits;

@@ -24,15 +24,15 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-struct Chain {
-    directory: PathBuf,
+pub(crate) struct Chain {
+    pub(crate) directory: PathBuf,
     hosts: Vec<String>,
-    nodes: Vec<Option<Process>>,
+    pub(crate) nodes: Vec<Option<Process>>,
 }
 
 impl Chain {
     /// Makes and starts `count` nodes. One more host is left free.
-    fn start(directory: PathBuf, (test, count): (u8, u8), flags: &[&str]) -> Self {
+    pub(crate) fn start(directory: PathBuf, (test, count): (u8, u8), flags: &[&str]) -> Self {
         let hosts: Vec<String> = (1..=count + 1).map(|node| host(test, node)).collect();
         let (nodes, used) = (count.to_string(), hosts[..count.into()].join(","));
         let made = init(&directory, &[&["--nodes", &nodes, "--host", &used], flags].concat());
@@ -41,12 +41,12 @@ impl Chain {
         Self { directory, hosts, nodes }
     }
 
-    fn address(&self, node: usize, port: u16) -> SocketAddr {
+    pub(crate) fn address(&self, node: usize, port: u16) -> SocketAddr {
         format!("{}:{port}", self.hosts[node]).parse().unwrap()
     }
 
     /// The output of a command for this chain, or its error.
-    async fn command(&self, arguments: &[&str]) -> Result<String, String> {
+    pub(crate) async fn command(&self, arguments: &[&str]) -> Result<String, String> {
         let mut command = command();
         command.args(arguments).arg("--dir").arg(&self.directory);
         let output = tokio::task::spawn_blocking(move || command.output()).await.unwrap().unwrap();
@@ -62,7 +62,7 @@ impl Chain {
         child.wait().unwrap();
     }
 
-    async fn members(&self, arguments: &[&str]) -> String {
+    pub(crate) async fn members(&self, arguments: &[&str]) -> String {
         self.command(&[&["members"], arguments, &["--timeout=120"]].concat()).await.unwrap()
     }
 
@@ -75,7 +75,7 @@ impl Chain {
         .await;
     }
 
-    async fn key(&self, node: usize) -> Hash {
+    pub(crate) async fn key(&self, node: usize) -> Hash {
         let path = self.directory.join(format!("node-{node}/keys/identity.key"));
         until("a key", async || SecretKey::load(&path).ok()).await.public_key().fingerprint()
     }
@@ -94,7 +94,7 @@ impl Chain {
     }
 
     /// Makes a verified backup in `bucket`, once the checkpoints cover all records.
-    async fn back_up(&self, bucket: &Path) -> (Hash, Repository) {
+    pub(crate) async fn back_up(&self, bucket: &Path) -> (Hash, Repository) {
         let chain_id = read_genesis(&self.directory).unwrap().unwrap().genesis.chain_id();
         let bucket = Bucket {
             bucket: format!("file://{}", bucket.display()),

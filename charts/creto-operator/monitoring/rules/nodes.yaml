@@ -319,6 +319,15 @@ groups:
           description: The node cannot serve their records, and a backup that reads them fails.
           runbook_url: docs/runbooks/SegmentDamaged.md
 
+      - alert: ErasureOrdered
+        expr: time() - max by (namespace, creto) (cretoai_erasure_last_order_timestamp_seconds > 0) < 3600
+        labels:
+          severity: warning
+        annotations:
+          summary: 'The admins of {{ $labels.namespace }}/{{ $labels.creto }} have hidden or shown entries'
+          description: An erasure order took effect within the last hour. Check that it was intended.
+          runbook_url: docs/runbooks/ErasureOrdered.md
+
       # A node retries a failed step every 30 seconds.
       - alert: SealingFails
         expr: sum by (namespace, creto, pod) (increase(cretoai_seal_errors_total[5m])) > 0

@@ -620,6 +620,26 @@ tests:
               description: 'The node cannot serve their records, and a backup that reads them fails.'
               runbook_url: 'docs/runbooks/SegmentDamaged.md'
               summary: 'n/prod-0 has damaged segments that no peer has supplied: 2'
+  - name: an erasure order alerts for an hour
+    interval: 1m
+    input_series:
+      - series: 'cretoai_erasure_last_order_timestamp_seconds{namespace="n", creto="prod", pod="prod-0"}'
+        values: '0x9 600x80'
+    alert_rule_test:
+      - eval_time: 5m
+        alertname: ErasureOrdered
+        exp_alerts: []
+      - eval_time: 11m
+        alertname: ErasureOrdered
+        exp_alerts:
+          - exp_labels: { namespace: 'n', creto: 'prod', severity: 'warning' }
+            exp_annotations:
+              description: 'An erasure order took effect within the last hour. Check that it was intended.'
+              runbook_url: 'docs/runbooks/ErasureOrdered.md'
+              summary: 'The admins of n/prod have hidden or shown entries'
+      - eval_time: 75m
+        alertname: ErasureOrdered
+        exp_alerts: []
   - name: one node keeps failing to seal, and another fails once
     interval: 1m
     input_series:

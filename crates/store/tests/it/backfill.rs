@@ -12,7 +12,7 @@ use rand::{RngCore, SeedableRng, rngs::StdRng};
 use std::path::Path;
 
 /// The genesis of a chain that continues `old`, a restored store, and one that joined later.
-fn stores(old: &Archived, directory: &Path) -> (Genesis, Storage, Storage) {
+pub(crate) fn stores(old: &Archived, directory: &Path) -> (Genesis, Storage, Storage) {
     let genesis = old.successor(&[[1; 32]]);
     let signed = SignedGenesis { genesis: genesis.clone(), signatures: Vec::new() };
     let [restored, joined] = ["restored", "joined"].map(|name| open(&directory.join(name)));
@@ -23,7 +23,7 @@ fn stores(old: &Archived, directory: &Path) -> (Genesis, Storage, Storage) {
     (genesis, restored, joined)
 }
 
-fn step(backfill: &mut Backfill, from: &Storage, into: &Storage) {
+pub(crate) fn step(backfill: &mut Backfill, from: &Storage, into: &Storage) {
     let response = backfill.request().map(|request| from.serve_history(&request).unwrap());
     backfill.step(into, &response.unwrap_or_default()).unwrap();
 }

@@ -5,6 +5,7 @@
 mod backfill;
 mod damage;
 mod engines;
+mod erasure;
 mod extracts;
 mod pruned;
 mod recent;

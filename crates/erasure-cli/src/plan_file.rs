@@ -1,0 +1,100 @@
+//! The file that `plan` writes and the admins sign. It holds positions, and no searched text.
+
+use anyhow::{Context, Result, ensure};
+use cretoai_erasure::{Order, Reason, Target, Verb};
+use cretoai_types::{Hash, decode_text_lossy};
+use serde::{Deserialize, Serialize};
+use std::{collections::BTreeMap, fs, io::Read, path::Path};
+
+const VERSION: u32 = 1;
+const MAX_BYTES: u64 = 2 << 20;
+
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub(crate) struct PlanFile {
+    version: u32,
+    chain_id: String,
+    pub(crate) reason: Reason,
+    pub(crate) targets: Vec<Target>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) draft: Option<Draft>,
+}
+
+/// An order that waits for more signatures.
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub(crate) struct Draft {
+    pub(crate) verb: Verb,
+    pub(crate) time_ms: u64,
+    /// Signatures in Base64, by the fingerprint of their key.
+    pub(crate) signatures: BTreeMap<String, String>,
+}
+
+impl PlanFile {
+    pub(crate) const fn new(chain_id: String, reason: Reason, targets: Vec<Target>) -> Self {
+        Self { version: VERSION, chain_id, reason, targets, draft: None }
+    }
+
+    pub(crate) fn read(path: &Path) -> Result<Self> {
+        let read = || -> Result<Self> {
+            let mut bytes = Vec::new();
+            fs::File::open(path)?.take(MAX_BYTES).read_to_end(&mut bytes)?;
+            let plan: Self = serde_json::from_str(&decode_text_lossy(&bytes))?;
+            ensure!(
+                plan.version == VERSION,
+                "it has version {}; use a newer release",
+                plan.version
+            );
+            Order::check_targets(&plan.targets, u64::MAX)?;
+            Ok(plan)
+        };
+        read().with_context(|| format!("cannot read the plan {}", path.display()))
+    }
+
+    /// Refuses another chain's plan. After a restore, its positions may hold other entries.
+    pub(crate) fn check_chain(&self, chain_id: Hash) -> Result<()> {
+        ensure!(
+            self.chain_id == chain_id.to_string(),
+            "the plan is for chain {}, and this is chain {chain_id}; make a new one, with `erase \
+             plan --order SEQUENCE` for an existing order",
+            self.chain_id.escape_debug()
+        );
+        Ok(())
+    }
+
+    pub(crate) fn write(&self, path: &Path) -> Result<()> {
+        let text = serde_json::to_string_pretty(self)? + "\n";
+        cretoai_control::files::replace(&std::path::absolute(path)?, text.as_bytes())
+            .with_context(|| format!("writing {}", path.display()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use super::*;
+
+    #[test]
+    fn plan_survives_an_editor_and_is_refused_if_truncated_or_foreign() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("plan.json");
+        let plan =
+            PlanFile::new(Hash::ZERO.to_string(), Reason::Secret, vec![Target::new("ä", [(3, 1)])]);
+        plan.write(&path).unwrap();
+        let text = format!("\u{feff}{}", fs::read_to_string(&path).unwrap().replace('\n', "\r\n"));
+        for bytes in
+            [text.encode_utf16().flat_map(u16::to_le_bytes).collect(), text.as_bytes().to_vec()]
+        {
+            fs::write(&path, bytes).unwrap();
+            assert_eq!(PlanFile::read(&path).unwrap(), plan);
+        }
+        for wrong in
+            [&text[..40], &text.replace("..3-1", "..2-1"), &text.replace('ä', "creto.admin")]
+        {
+            fs::write(&path, wrong).unwrap();
+            assert!(PlanFile::read(&path).is_err(), "{wrong}");
+        }
+        assert!(plan.check_chain(Hash::ZERO).is_ok() && plan.check_chain(Hash([1; 32])).is_err());
+    }
+}

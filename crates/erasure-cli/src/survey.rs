@@ -1,0 +1,123 @@
+//! One poll of all components. The validators are proved from the genesis, and a node counts as one
+//! only by its key.
+
+use crate::{
+    TIMEOUT,
+    deployment::{Components, Deployment, Endpoint},
+};
+use anyhow::{Context, Result, ensure};
+use cretoai_client::{Server, api::NodeStatus};
+use cretoai_control::{
+    archiver::{ARCHIVER_STATUS_PATH, ArchiverStatus},
+    client::ControlClient,
+    keys::{MlDsa87, SecretKey},
+    tls::Expect,
+};
+use cretoai_erasure::{OrderList, PATH, RecordedOrder};
+use cretoai_roster::epoch::ProvenEpoch;
+use cretoai_types::{Hash, PublicKey};
+use futures::future::join_all;
+use std::{collections::BTreeSet, net::SocketAddr};
+
+/// A node that responded.
+pub(crate) struct Node {
+    address: SocketAddr,
+    pub(crate) key: PublicKey,
+    pub(crate) control: Server,
+    pub(crate) status: NodeStatus,
+    /// It was read after the status, so it covers the status's records.
+    pub(crate) list: Result<OrderList>,
+}
+
+pub(crate) struct Survey {
+    pub(crate) epoch: ProvenEpoch,
+    pub(crate) components: Components,
+    pub(crate) nodes: Vec<Node>,
+    /// The name and the orders of each history reader.
+    pub(crate) readers: Vec<(String, Result<OrderList>)>,
+    /// The last sequence that an archiver has stored.
+    pub(crate) archived: u64,
+}
+
+async fn poll_node(client: &ControlClient, own: &SecretKey, address: SocketAddr) -> Result<Node> {
+    let (key, status) = client.identify(address).await?;
+    let control = Server::known(&format!("https://{address}"), own, Expect::Key(key.clone()))?;
+    let list = async { Ok(control.get(PATH, TIMEOUT).await?.json()?) }.await;
+    Ok(Node { address, key, control, status, list })
+}
+
+async fn poll_reader(reader: &Endpoint, chain_id: Hash) -> Result<OrderList> {
+    let list = reader.get(PATH).await?.json()?;
+    let status: NodeStatus = reader.get("/status").await?.json()?;
+    ensure!(status.chain_id == Some(chain_id.to_string()), "it serves another chain");
+    Ok(list)
+}
+
+impl Survey {
+    pub(crate) async fn poll(deployment: &impl Deployment) -> Result<Self> {
+        let (genesis, key) = deployment.credentials().await?;
+        let (client, mut epoch) = (ControlClient::new(&key)?, ProvenEpoch::first(&genesis));
+        let chain_id = epoch.chain.to_string();
+        // Addresses may follow from names, so new members need another round.
+        let (components, nodes) = loop {
+            let members = epoch.validators.members.clone();
+            let names: Vec<&str> = members.iter().map(|member| member.name.as_str()).collect();
+            let components = deployment.components(&names).await?;
+            let hosts = components.nodes.iter().map(|node| tokio::net::lookup_host(&node.address));
+            let addresses =
+                BTreeSet::from_iter(join_all(hosts).await.into_iter().flatten().flatten());
+            let mut polled =
+                join_all(addresses.into_iter().map(|at| poll_node(&client, &key, at))).await;
+            if polled.iter().all(Result::is_err) {
+                polled.pop().context("no node was found")?.context("no node responds")?;
+            }
+            let mut nodes: Vec<Node> = polled.into_iter().flatten().collect();
+            let mut keys = BTreeSet::new();
+            nodes.retain(|node| {
+                node.status.chain_id.as_ref() == Some(&chain_id) && keys.insert(node.key.clone())
+            });
+            ensure!(!nodes.is_empty(), "no node runs chain {chain_id}");
+            for node in &nodes {
+                while let before = epoch.validators.epoch
+                    && before.0 < node.status.epoch
+                    && let Ok(ends) = client.epoch_ends(node.address, before).await
+                    && epoch.follow(&ends, &MlDsa87).is_ok()
+                    && epoch.validators.epoch > before
+                {}
+            }
+            if epoch.validators.members.iter().all(|member| names.contains(&member.name.as_str())) {
+                break (components, nodes);
+            }
+        };
+        let readers = components.readers.iter().flatten();
+        let readers =
+            join_all(readers.map(async |it| (it.name.clone(), poll_reader(it, epoch.chain).await)))
+                .await;
+        // An archiver that does not respond confirms nothing.
+        let archived = join_all(components.archivers.iter().map(async |archiver| {
+            let status: ArchiverStatus =
+                archiver.get(ARCHIVER_STATUS_PATH).await.ok()?.json().ok()?;
+            status.sequence.filter(|_| status.chain_id == chain_id)
+        }));
+        let archived = archived.await.into_iter().flatten().max().unwrap_or(0);
+        Ok(Self { epoch, components, nodes, readers, archived })
+    }
+
+    pub(crate) fn validators(&self) -> impl Iterator<Item = &Node> {
+        self.nodes.iter().filter(|node| self.epoch.validators.by_key(&node.key).is_some())
+    }
+
+    /// Returns the orders that a reader lists, or that a validator lists and no weak quorum refutes.
+    pub(crate) fn orders(&self) -> BTreeSet<RecordedOrder> {
+        let is_plausible = |order: &&RecordedOrder| {
+            let refuting = self.validators().filter(|Node { status, list, .. }| {
+                (status.first..=status.sequence).contains(&order.sequence)
+                    && list.as_ref().is_ok_and(|list| !list.orders.contains(order))
+            });
+            refuting.count() < self.epoch.validators.quorum().w
+        };
+        let claimed = self.validators().flat_map(|node| &node.list).flat_map(|list| &list.orders);
+        let archived = self.readers.iter().flat_map(|(_, list)| list).flat_map(|list| &list.orders);
+        claimed.filter(is_plausible).chain(archived).cloned().collect()
+    }
+}

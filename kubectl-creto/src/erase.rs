@@ -1,0 +1,231 @@
+//! `kubectl creto erase`: reaches the pods by port forwarding, with the keys in the Secrets.
+
+use crate::{
+    access::{Scope, limited},
+    connect::{API_PORT, Connect, client_secret, forward_to, ready_pod},
+    orders::{Backup, Trial, backup},
+    seen::CLUSTER,
+    verify::of_cluster,
+};
+use anyhow::{Context, Result, ensure};
+use clap::{Args, Subcommand};
+use cretoai_client::{Credentials, Server};
+use cretoai_control::{api::decode_base64, keys::SecretKey};
+use cretoai_erasure_cli::{
+    AdminKey, Components, Deployment, Endpoint, OrderArguments, PlanArguments, StatusArguments,
+    hide, plan, show, status,
+};
+use cretoai_types::{Genesis, PublicKey, SignedGenesis};
+use k8s_openapi::{
+    api::core::v1::{ConfigMap, Pod, Secret},
+    jiff::SignedDuration,
+};
+use kube::{ResourceExt, api::ListParams};
+use std::{cell::RefCell, collections::BTreeMap, net::Ipv4Addr};
+use tokio::net::TcpListener;
+
+const CONTROL_PORT: u16 = 9000;
+const METRICS_PORT: u16 = 9090;
+
+/// The commands of `erase`.
+#[derive(Subcommand)]
+pub enum Erase {
+    /// Shows what a query matches, and writes a plan to hide it.
+    Plan {
+        #[command(flatten)]
+        named: Named<PlanArguments>,
+        /// A name from spec.api.clients with the roles read and extract, instead of --server.
+        #[arg(long, value_name = "NAME")]
+        client: Option<String>,
+    },
+    /// Signs a plan, and withholds its entries from all reads.
+    Hide(Named<OrderArguments>),
+    /// Signs a plan, and serves its entries again.
+    Show(Named<OrderArguments>),
+    /// Says whether all validators, readers and the bucket have the orders.
+    Status(Named<StatusArguments>),
+}
+
+/// A cluster, and a command's own arguments.
+#[derive(Args)]
+pub struct Named<A: Args> {
+    /// The CretoCluster.
+    name: String,
+    #[command(flatten)]
+    arguments: A,
+}
+
+/// Runs a command.
+pub async fn run(scope: &Scope, command: &Erase) -> Result<()> {
+    let cluster = |name| Cluster { scope, name, forwarded: RefCell::default() };
+    match command {
+        Erase::Plan { named: Named { name, arguments }, client } => {
+            plan(arguments, cluster(name).server(arguments, client.as_deref()).await?).await
+        }
+        Erase::Hide(Named { name, arguments }) => hide(&cluster(name), arguments).await,
+        Erase::Show(Named { name, arguments }) => show(&cluster(name), arguments).await,
+        Erase::Status(Named { name, arguments }) => status(&cluster(name), arguments).await,
+    }
+}
+
+struct Cluster<'a> {
+    scope: &'a Scope,
+    name: &'a str,
+    /// The local address of each pod and port.
+    forwarded: RefCell<BTreeMap<(String, u16), String>>,
+}
+
+impl Cluster<'_> {
+    /// Opens a local port that leads to a pod until the process ends.
+    async fn forward(&self, name: String, port: u16) -> Result<Endpoint> {
+        if let Some(address) = self.forwarded.borrow().get(&(name.clone(), port)).cloned() {
+            return Ok(Endpoint { name, address });
+        }
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
+        let (address, scope, pod) =
+            (listener.local_addr()?.to_string(), self.scope.clone(), name.clone());
+        self.forwarded.borrow_mut().insert((name.clone(), port), address.clone());
+        tokio::spawn(async move {
+            while let Ok((stream, _)) = listener.accept().await {
+                let (scope, pod) = (scope.clone(), pod.clone());
+                tokio::spawn(async move {
+                    if let Err(error) = forward_to(&scope, &pod, port, stream).await {
+                        eprintln!("warning: pod {pod}: {error}");
+                    }
+                });
+            }
+        });
+        Ok(Endpoint { name, address })
+    }
+
+    /// Forwards a port of each running pod with a label, also of those that are terminating.
+    async fn pods(&self, label: &str, port: u16) -> Result<Vec<Endpoint>> {
+        let selector = format!("app.kubernetes.io/{label},{CLUSTER}={}", self.name);
+        let running = ListParams::default().labels(&selector).fields("status.phase=Running");
+        let mut endpoints = Vec::new();
+        for pod in limited("listing pods", self.scope.api::<Pod>().list(&running)).await? {
+            endpoints.push(self.forward(pod.name_any(), port).await?);
+        }
+        Ok(endpoints)
+    }
+
+    async fn server(&self, arguments: &PlanArguments, client: Option<&str>) -> Result<Server> {
+        if let (Some(url), None) = (&arguments.server, client) {
+            return arguments.server_at(url);
+        }
+        let Some(api) = self.scope.cluster(self.name).await?.spec.api else {
+            let nodes = self.pods("name=cretoai-node", API_PORT).await?;
+            return arguments
+                .server_at(&format!("http://{}", nodes.first().context("no node runs")?.address));
+        };
+        let mut data = BTreeMap::new();
+        if let Some(client) = client {
+            let wanted = Connect {
+                name: self.name.into(),
+                client: client.into(),
+                port: 0,
+                command: Vec::new(),
+            };
+            data.extend(client_secret(self.scope, &wanted).await?.data.into_iter().flatten());
+        }
+        ensure!(
+            client.is_some() || !api.authenticates(),
+            "the gateway needs credentials; pass --client NAME, or --server and --token-file"
+        );
+        let pod = ready_pod(self.scope, self.name).await?.context("no gateway pod is ready")?;
+        let mut value = |key: &str| data.remove(key).map(|it| it.0).filter(|it| !it.is_empty());
+        let scheme = if value("url").is_some_and(|url| url.starts_with(b"https:")) {
+            "https"
+        } else {
+            "http"
+        };
+        let token = value("token").map(String::from_utf8).transpose()?;
+        let url = format!("{scheme}://{}", self.forward(pod, API_PORT).await?.address);
+        Ok(Server::new(&url, &Credentials { token, authorities: value("ca.crt") })?)
+    }
+
+    async fn secret(&self, name: &str, key: &str) -> Result<Vec<u8>> {
+        let secret =
+            limited(&format!("reading Secret {name}"), self.scope.api::<Secret>().get(name))
+                .await?;
+        let value = secret.data.and_then(|mut data| data.remove(key));
+        Ok(value.with_context(|| format!("Secret {name} has no key {key}"))?.0)
+    }
+
+    async fn key(&self, name: &str) -> Result<SecretKey> {
+        let seed = self.secret(name, "seed").await?;
+        let seed = seed
+            .as_array()
+            .with_context(|| format!("the seed in Secret {name} is not 32 bytes long"))?;
+        Ok(SecretKey::from_seed(seed)?)
+    }
+}
+
+impl Deployment for Cluster<'_> {
+    async fn components(&self, _: &[&str]) -> Result<Components> {
+        let cluster = self.scope.cluster(self.name).await?;
+        let last_backup = cluster.status.and_then(|status| status.last_backup);
+        Ok(Components {
+            nodes: self.pods("name=cretoai-node", CONTROL_PORT).await?,
+            gateways: self.pods("name=cretoai-api", METRICS_PORT).await?,
+            readers: Some(self.pods("component=history", METRICS_PORT).await?),
+            archivers: self.pods("component=archiver", METRICS_PORT).await?,
+            has_bucket: Some(cluster.spec.backup.is_some()),
+            backed_up: last_backup.map_or(Ok(0), |backup| backup.sequence.try_into())?,
+            backup_advice: format!(
+                "run `kubectl creto backup {} --wait{}`",
+                self.name,
+                self.scope.flags()
+            ),
+        })
+    }
+
+    async fn credentials(&self) -> Result<(Genesis, SecretKey)> {
+        // Its error names the clusters that exist.
+        self.scope.cluster(self.name).await?;
+        let genesis = SignedGenesis::decode(&of_cluster(self.scope, self.name).await?)?.genesis;
+        Ok((genesis, self.key(&format!("{}-control-key", self.name)).await?))
+    }
+
+    async fn admin_key(&self) -> Result<AdminKey> {
+        let keys = self.scope.cluster(self.name).await?.spec.keys;
+        let Some(signer) = keys.signer() else {
+            let name = keys.admin.and_then(|admin| admin.secret_name);
+            let name = name.unwrap_or_else(|| format!("{}-admin-key", self.name));
+            return self.key(&name).await.map(AdminKey::Local);
+        };
+        let mut credentials = Credentials::default();
+        if let Some(name) = &signer.token_secret {
+            credentials.token =
+                Some(String::from_utf8(self.secret(name, "CRETO_SIGNER_TOKEN").await?)?);
+        }
+        if let Some(name) = &signer.ca_config_map {
+            let map =
+                limited("reading the signer's CA", self.scope.api::<ConfigMap>().get(name)).await?;
+            let ca = map.data.and_then(|mut data| data.remove("ca.crt"));
+            credentials.authorities =
+                Some(ca.with_context(|| format!("ConfigMap {name} has no ca.crt"))?.into());
+        }
+        let key = decode_base64(&signer.public_key).and_then(|key| PublicKey::from_slice(&key));
+        let key = key.context("spec.keys.admin.signer.publicKey is not a key")?;
+        Ok(AdminKey::Remote { url: signer.url.clone(), credentials, key })
+    }
+
+    async fn back_up(&self) -> Result<()> {
+        let spec = self.scope.cluster(self.name).await?.spec;
+        if spec.backup.is_some_and(|backup| backup.continuous.is_none()) {
+            let wanted = Backup {
+                name: self.name.into(),
+                wait: false,
+                timeout: SignedDuration::ZERO,
+                trial: Trial { dry_run: false },
+            };
+            backup(self.scope, &wanted).await?;
+        }
+        Ok(())
+    }
+
+    fn raise_command(&self) -> String {
+        format!("kubectl creto protocol {} 3{}", self.name, self.scope.flags())
+    }
+}

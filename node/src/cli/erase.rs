@@ -1,0 +1,94 @@
+//! `cretoai-node erase`: hides entries of a chain that runs without an operator.
+
+use super::chain::{ChainArguments, address};
+use anyhow::Result;
+use clap::{Args, Subcommand};
+use cretoai_client::API_PORT;
+use cretoai_control::keys::SecretKey;
+use cretoai_erasure_cli::{
+    AdminKey, Components, Deployment, Endpoint, OrderArguments, PlanArguments, StatusArguments,
+    hide, plan, show, status,
+};
+use cretoai_types::Genesis;
+
+/// The commands of `erase`.
+#[derive(Debug, Subcommand)]
+pub enum EraseCommand {
+    /// Show what a query matches, and write a plan to hide it. The default server is this machine's.
+    Plan(PlanArguments),
+    /// Sign a plan, and withhold its entries from all reads. This deletes nothing.
+    Hide(OnChain<OrderArguments>),
+    /// Sign a plan, and serve its entries again.
+    Show(OnChain<OrderArguments>),
+    /// Say whether all validators, readers and the bucket have the orders.
+    Status(OnChain<StatusArguments>),
+}
+
+/// A command's own arguments, and the processes of the chain.
+#[derive(Debug, Args)]
+pub struct OnChain<A: Args> {
+    #[command(flatten)]
+    arguments: A,
+    #[command(flatten)]
+    chain: ChainArguments,
+    /// The --metrics-listen address of each history reader.
+    #[arg(long = "reader", value_name = "HOST:PORT", value_delimiter = ',', value_parser = address)]
+    readers: Vec<String>,
+    /// State that no history reader serves the chain's bucket.
+    #[arg(long, conflicts_with = "readers")]
+    no_reader: bool,
+    /// The --listen address of the archiver, which confirms that the bucket has an order.
+    #[arg(long, value_name = "HOST:PORT", value_parser = address)]
+    archiver: Option<String>,
+    /// The --metrics-listen address of each gateway, whose release is then checked.
+    #[arg(long = "gateway", value_name = "HOST:PORT", value_delimiter = ',', value_parser = address)]
+    gateways: Vec<String>,
+}
+
+fn endpoints(addresses: &[String]) -> Vec<Endpoint> {
+    addresses.iter().map(|it| Endpoint { name: it.clone(), address: it.clone() }).collect()
+}
+
+impl<A: Args> Deployment for OnChain<A> {
+    async fn components(&self, validators: &[&str]) -> Result<Components> {
+        Ok(Components {
+            nodes: endpoints(&self.chain.hosts(validators.iter().copied())?),
+            gateways: endpoints(&self.gateways),
+            readers: (self.no_reader || !self.readers.is_empty()).then(|| endpoints(&self.readers)),
+            archivers: endpoints(self.archiver.as_slice()),
+            has_bucket: (self.archiver.is_some() || !self.readers.is_empty()).then_some(true),
+            backed_up: 0,
+            backup_advice:
+                "name a running archiver with --archiver, or make a backup and verify it \
+                            with --node for each validator"
+                    .into(),
+        })
+    }
+
+    async fn credentials(&self) -> Result<(Genesis, SecretKey)> {
+        Ok((self.chain.genesis()?.genesis, self.chain.control_key()?))
+    }
+
+    async fn admin_key(&self) -> Result<AdminKey> {
+        self.chain.admin_key().map(AdminKey::Local)
+    }
+
+    fn raise_command(&self) -> String {
+        format!("cretoai-node protocol 3 --dir {}", self.chain.directory.display())
+    }
+}
+
+pub(super) fn run(command: &EraseCommand) -> Result<()> {
+    tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
+        match command {
+            EraseCommand::Plan(arguments) => {
+                let local = format!("http://127.0.0.1:{API_PORT}");
+                plan(arguments, arguments.server_at(arguments.server.as_ref().unwrap_or(&local))?)
+                    .await
+            }
+            EraseCommand::Hide(chain) => hide(chain, &chain.arguments).await,
+            EraseCommand::Show(chain) => show(chain, &chain.arguments).await,
+            EraseCommand::Status(chain) => status(chain, &chain.arguments).await,
+        }
+    })
+}
