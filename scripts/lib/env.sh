@@ -83,6 +83,8 @@ use_compiler_cache() {
     [ ! -v RUSTC_WRAPPER ] || return 0
     [ -x "$CRETO_LOCAL/bin/sccache" ] || return 0
     export SCCACHE_DIR=${SCCACHE_DIR:-$CRETO_LOCAL/sccache} SCCACHE_CACHE_SIZE=${SCCACHE_CACHE_SIZE:-20G} SCCACHE_IDLE_TIMEOUT=${SCCACHE_IDLE_TIMEOUT:-900}
+    # The default port would lead to another user's server, which cannot run this user's compiler.
+    export SCCACHE_SERVER_PORT=${SCCACHE_SERVER_PORT:-$((4226 + UID % 1000))}
     # The server stays after us: nothing of ours, least of all our output, may be open in it.
     if setsid sccache --start-server </dev/null >/dev/null 2>&1 3>&- 9>&-; then started_cache=yes; fi
     if timeout 30 sccache --show-stats >/dev/null 2>&1; then

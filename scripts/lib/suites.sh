@@ -33,9 +33,13 @@ suite-clients() {
 suite-released() {
     local markers="not rustdoc"
     stage "README" scenarios scripts/check/tutorials README.md
-    has_python || { not_tested "released data and anchors" "$NO_PYTHON" && return; }
+    has_python || { not_tested "released data" "$NO_PYTHON" && return; }
     has_node || markers+=" and not javascript"
     stage "compatibility" pytest_tests scripts/check/compatibility -m "$markers"
+}
+
+suite-anchors() {
+    has_python || { not_tested "anchors" "$NO_PYTHON" && return; }
     stage "anchors" pytest_tests scripts/check/anchors
 }
 
