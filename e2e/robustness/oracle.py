@@ -53,13 +53,13 @@ class RunningLedger:
         flags = [f"--topic={topic}", "--file=extract", *([f"--since={since_ms}"] * bool(since_ms))]
         made = self.cluster.attempt("cretoai", "extract", *flags)
         require("conflict" not in made.stderr, f"an honest extract: {made.stderr}")
-        if made.returncode not in (0, ERASED):
+        if made.returncode:
             raise Refusal("an extract", "no_response", made.stderr[-400:])
         flags = ["extract", "--genesis=chain/genesis", "--entries=-"]
         verified = self.cluster.attempt("cretoai", "verify", *flags)
         rows = list(map(json.loads, verified.stdout.splitlines()))
         expected = ERASED if any(row["kind"] == "erased" for row in rows) else 0
-        require(made.returncode == verified.returncode == expected, f"an extract: {verified.stderr}")
+        require(verified.returncode == expected, f"an extract: {verified.stderr}")
         return rows
 
     def verify(self, receipt: bytes) -> Receipt:

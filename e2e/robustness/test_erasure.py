@@ -46,6 +46,8 @@ METADATA = {
     **dict.fromkeys(["/v1/evidence", "/v1/evidence/{number}", "/v1/genesis", "/v1/status"], ""),
     **dict.fromkeys(["/v1/validators", "/v1/vertices/{author}/{height}"], ""),
 }
+# This cluster has no evidence, and its gateway does not pass on the anchor log.
+UNSERVED = {"/v1/evidence/{number}", "/v1/anchors"}
 # These store their body. They recognise a retry only by its key, which is hidden too.
 WRITES = {"/v1/payloads", "/v1/payloads:batch", "/v1/periods:close", "/v1/intake/{topic}"}
 WRITES |= {"/v1/intake/{topic}/batch", "/v1/intake/{topic}/v1/logs"}
@@ -60,7 +62,7 @@ def test_every_route_is_classified():
 def fetch(server, template, canary):
     """Returns the status and the body, or a stream up to its first event."""
     values = {name: quote(str(value), safe="") for name, value in canary.items()}
-    path, responses = template.format(**values, topic=TOPIC, author=0, height=1, number=0), []
+    path, responses = template.format(**values, topic=TOPIC, number=0), []
 
     def is_served():
         with closing(HTTPConnection(server.removeprefix("http://"), timeout=60)) as connection:
@@ -93,10 +95,22 @@ def check(server, canary, is_hidden):
         right, other = fetch(server, template, canary), fetch(server, template, wrong)
         assert right[0] == 200 and (right == other) == is_hidden, (server, template, right, other)
     for path, query in (PROOFS | METADATA).items():
-        assert not leaks(fetch(server, f"{path}?{query}", canary), canary), (server, path)
+        response = fetch(server, f"{path}?{query}", canary)
+        assert not leaks(response, canary), (server, path)
+        assert response[0] == 200 or path in UNSERVED, (server, path, response)
     for path in "/v1/entries", "/v1/counts", "/v1/sources":
         assert (b"holds hidden entries" in fetch(server, f"{path}?{RANGE}", canary)[1]) == is_hidden
     return responses
+
+
+def vertex_of(reads, id, sequence):
+    previous, own = (reads.get(f"/v1/records/{it}")["lanes"] for it in (sequence - 1, sequence))
+    return next(
+        {"author": author, "height": height}
+        for author in range(len(NODES))
+        for height in range(previous[author] + 1, own[author] + 1)
+        if id.encode() in reads.download(f"/v1/vertices/{author}/{height}")
+    )
 
 
 def sealed_sequence():
@@ -124,6 +138,7 @@ def test_no_route_returns_a_hidden_canary_or_confirms_a_guess(history):
             id, sequence = model.ids[event], model.positions[event].sequence
             note = json.loads(run.oracle.reads.download(f"/v1/entries/{id}").decode("latin-1"))["note"]
             canaries.append({"id": id, "sequence": sequence, "sha256": event.sha256, "note": note})
+            canaries[-1] |= vertex_of(run.oracle.reads, id, sequence)
         archived, segment, tail = (canary["sequence"] for canary in canaries)
         assert archived < cluster.node_status("node-0")["first"] <= segment <= sealed < tail
         cases = [(GATEWAY, canary) for canary in canaries] + [(honest, canary) for canary in canaries[1:]]

@@ -263,6 +263,14 @@ pub(super) async fn check(
             if found > 0 {
                 refuse(ledger.doubts(&sampled, settings).await?)?;
             }
+            // No search confirms a hidden event, so it would be published again.
+            let has_hidden =
+                ledger.warnings.borrow().iter().any(|text| text.contains("hidden entries"));
+            anyhow::ensure!(
+                !has_hidden || skipping.is_empty() || settings.accepts(Doubt::Repeats),
+                "the topic has hidden entries, which --skip-stored would store again; remove them \
+                 from the files, and pass --accept repeats"
+            );
             for file in skipping {
                 ledger.mark_stored(file, settings, &mut planned, found == 0).await?;
             }

@@ -24,6 +24,7 @@ struct Intake {
     failing: Option<mpsc::Sender<TcpStream>>,
     /// The status with which searches fail.
     search_error: Option<u16>,
+    search_warning: Option<&'static str>,
     /// How many more requests a server of 0.4 handles.
     old_requests: usize,
 }
@@ -44,7 +45,9 @@ fn search(request: &str, intake: &Intake) -> String {
         ..EntryView::default()
     };
     let entries: Vec<_> = matches.take(100).map(view).collect();
-    let page = json!({ "entries": entries, "from": 1, "to": 1, "complete": true });
+    let page = json!({
+        "entries": entries, "from": 1, "to": 1, "complete": true, "warning": intake.search_warning,
+    });
     format!("HTTP/1.1 200 OK\r\nconnection: close\r\n\r\n{page}")
 }
 
@@ -284,6 +287,16 @@ fn scattered_events_of_an_import_whose_journal_is_lost_are_a_doubt() {
     assert!(lab.run(IMPORT).unwrap_err().contains("its event 3"));
     lab.run(&format!("{IMPORT} --skip-stored")).unwrap();
     assert_eq!(lab.take().0, ["a", "b", "c", "d"]);
+}
+
+#[test]
+fn skip_stored_does_not_publish_hidden_entries_unasked() {
+    let lab = Lab::new();
+    lab.intake.lock().unwrap().search_warning = Some("the period holds hidden entries");
+    lab.write("logs/a.log", "a\n");
+    assert!(lab.run(&format!("{IMPORT} --skip-stored")).unwrap_err().contains("would store again"));
+    lab.run(&format!("{IMPORT} --skip-stored --accept repeats")).unwrap();
+    assert_eq!(lab.take().0, ["a"]);
 }
 
 #[test]

@@ -163,7 +163,12 @@ async fn select(arguments: &PlanArguments, source: &mut Source) -> Result<Vec<Ta
         }
         let ends = selection.entries.keys().next().zip(selection.entries.keys().next_back());
         let whole = ends.filter(|_| arguments.all).map(|(&first, &last)| Span { first, last });
-        selection.add_copies(source, &topic).await?;
+        // The originals of a repeated import lie outside the period, and must stay.
+        let mut files = Vec::new();
+        if !arguments.all {
+            selection.add_copies(source, &topic).await?;
+            files = selection.file_entries(source, &topic).await?;
+        }
         let mut related = selection.related(source, &topic).await?;
         if !arguments.whole_requests && !related.neighbours.is_empty() {
             source.warnings.insert(format!(
@@ -173,12 +178,18 @@ async fn select(arguments: &PlanArguments, source: &mut Source) -> Result<Vec<Ta
             ));
         }
         print(format_args!(
-            "topic {name}: matches {matches}, copies {}, parts {}, others of their requests {}",
+            "topic {name}: matches {matches}, copies {}, parts {}, file digests {}, neighbours {}",
             selection.entries.len() - matches,
             related.parts.len(),
+            files.len(),
             related.neighbours.len()
         ))?;
-        let all = selection.entries.into_keys().chain(related.parts).chain(related.neighbours);
+        let all = selection
+            .entries
+            .into_keys()
+            .chain(related.parts)
+            .chain(related.neighbours)
+            .chain(files);
         let outside =
             all.filter(|at| whole.is_none_or(|span| !(span.first..=span.last).contains(at)));
         let mut target = Target::new(topic, BTreeSet::from_iter(outside));

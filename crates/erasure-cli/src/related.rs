@@ -2,6 +2,7 @@
 
 use crate::source::{Source, within};
 use anyhow::Result;
+use cretoai_client::encoded;
 use cretoai_entry::{Content, EntryView, Stored, read};
 use cretoai_erasure::Position;
 use cretoai_types::{Hash, REMEMBERED_MS};
@@ -21,6 +22,7 @@ pub(crate) struct Selection {
     /// The time of each entry, and whether it has parts.
     pub(crate) entries: BTreeMap<Position, (u64, bool)>,
     digests: HashSet<String>,
+    senders: HashSet<String>,
     /// Whether a digest is an HMAC, for which there is no filter.
     has_hmac: bool,
 }
@@ -48,6 +50,7 @@ struct Row {
 impl Selection {
     pub(crate) fn add(&mut self, entry: EntryView) {
         self.entries.insert((entry.sequence, entry.index), (entry.time_ms, entry.parts.is_some()));
+        self.senders.extend(entry.sender);
         self.has_hmac |= entry.sha256.is_none();
         self.digests.extend(entry.sha256.or(entry.hmac_sha256));
     }
@@ -90,6 +93,42 @@ impl Selection {
             source.search(&query, add).await?;
         }
         Ok(())
+    }
+
+    /// Finds the entries of imported files that may have held the events. A file's SHA-256 and its
+    /// other lines would confirm a guess.
+    pub(crate) async fn file_entries(
+        &self,
+        source: &mut Source,
+        topic: &str,
+    ) -> Result<Vec<Position>> {
+        let Some((first, _)) = self.entries.keys().next() else { return Ok(Vec::new()) };
+        let (query, mut files) =
+            (format!("topic={}&action=creto.import&from={first}", encoded(topic)), Vec::new());
+        let is_own = |file: &EntryView| {
+            file.sender.as_ref().is_some_and(|sender| self.senders.contains(sender))
+        };
+        source.search(&query, |file| files.extend(Some(file).filter(is_own))).await?;
+        Ok(self.possible_files(&files))
+    }
+
+    /// No event names its file, and an import sends several files at once. So this selects the
+    /// entries of one minute from the first after each event, and later ones with those files' names.
+    fn possible_files(&self, files: &[EntryView]) -> Vec<Position> {
+        let (mut previous, mut until_ms, mut names, mut found) =
+            ((0, 0), 0, HashSet::new(), Vec::new());
+        for file in files {
+            let at = (file.sequence, file.index);
+            if self.entries.range(previous..).next().is_some_and(|(event, _)| *event < at) {
+                until_ms = file.time_ms + REMEMBERED_MS;
+            }
+            if file.time_ms < until_ms || names.contains(&file.subject) {
+                names.insert(&file.subject);
+                found.extend(Some(at).filter(|at| !self.entries.contains_key(at)));
+            }
+            previous = (at.0, at.1.saturating_add(1));
+        }
+        found
     }
 
     /// Finds the parts and the neighbours of the entries.
@@ -140,6 +179,20 @@ impl Selection {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn file_entries_are_those_of_the_same_import_and_of_the_grown_file() {
+        let files = [(1, 1, "a"), (4, 9, "b"), (5, 10, "a"), (6, 500, "c"), (7, 900, "a")];
+        let files = files.map(|(sequence, seconds, name)| EntryView {
+            sequence,
+            time_ms: seconds * 1_000,
+            subject: Some(name.into()),
+            ..EntryView::default()
+        });
+        let selection =
+            Selection { entries: [((3, 0), (0, false))].into(), ..Selection::default() };
+        assert_eq!(selection.possible_files(&files), [(4, 0), (5, 0), (7, 0)]);
+    }
 
     #[test]
     fn own_and_orphaned_parts_are_related_and_another_event_keeps_its_equal_part() {

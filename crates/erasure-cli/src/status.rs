@@ -1,5 +1,5 @@
 //! `erase status`: an order is complete only when every validator, every reader and the bucket have
-//! it. Whatever cannot be asked counts as lacking it.
+//! it. One that cannot be asked counts as lacking it.
 
 use crate::{
     deployment::Deployment,
@@ -59,12 +59,13 @@ impl Holder {
         Self { name, cause, masks: orders.into_iter().cloned().collect(), first: 0, time_ms: 0 }
     }
 
-    fn has(&self, order: &RecordedOrder) -> bool {
+    /// `is_whole` is whether no later order has reversed a part of it.
+    fn has(&self, order: &RecordedOrder, is_whole: bool) -> bool {
         // A node lacks an order that it never copied, or that a restore left out with its targets.
         let mut spans = order.order.targets.iter().flat_map(|target| &target.spans);
         let is_past =
             order.recorded_ms <= self.time_ms && spans.all(|span| span.last.0 < self.first);
-        is_past || (self.masks.orders().contains(order) && self.masks.satisfy(order))
+        is_past || (self.masks.orders().contains(order) && (!is_whole || self.masks.satisfy(order)))
     }
 }
 
@@ -135,12 +136,16 @@ fn state<'h>(
     all: &Masks,
     holders: &'h [Holder],
 ) -> (&'static str, Vec<&'h Holder>) {
-    if !all.satisfy(order) {
+    let mut opposite = order.clone();
+    opposite.order.verb = if order.order.verb == Verb::Hide { Verb::Show } else { Verb::Hide };
+    if all.satisfy(&opposite) {
         return ("superseded", Vec::new());
     }
-    let lacking: Vec<_> = holders.iter().filter(|holder| !holder.has(order)).collect();
+    let is_whole = all.satisfy(order);
+    let lacking: Vec<_> = holders.iter().filter(|holder| !holder.has(order, is_whole)).collect();
     match order.order.verb {
         _ if !lacking.is_empty() => ("pending", lacking),
+        _ if !is_whole => ("partly superseded", lacking),
         Verb::Hide => ("hidden", lacking),
         Verb::Show => ("shown", lacking),
     }
@@ -155,14 +160,20 @@ pub async fn status(deployment: &impl Deployment, arguments: &StatusArguments) -
     if let Some(plan) = &plan {
         plan.check_chain(deployment.credentials().await?.0.chain_id())?;
     }
-    report(deployment, plan.as_ref().map(|plan| &*plan.targets), arguments.timeout, arguments.json)
-        .await
+    report(
+        deployment,
+        plan.as_ref().map(|plan| (&*plan.targets, None)),
+        arguments.timeout,
+        arguments.json,
+    )
+    .await
 }
 
-/// As [`status`]. With `targets`, it covers only the latest order that has exactly those.
+/// As [`status`]. With `targets`, it covers only the latest order that has exactly those, which
+/// must have the verb if one is given.
 pub(crate) async fn report(
     deployment: &impl Deployment,
-    targets: Option<&[Target]>,
+    targets: Option<(&[Target], Option<Verb>)>,
     timeout: u32,
     as_json: bool,
 ) -> Result<()> {
@@ -170,16 +181,17 @@ pub(crate) async fn report(
     loop {
         let survey = Survey::poll(deployment).await?;
         ensure!(
-            survey.validators().any(|node| node.list.is_ok()),
-            "no validator lists its orders; hiding needs release 0.5 or later"
+            survey.validators().filter(|node| node.list.is_ok()).count() >= survey.confirmations(),
+            "too few validators list their orders; they must be running, with release 0.5 or later"
         );
         let orders = survey.orders();
         let (holders, all) = (holders(&survey, &orders), Masks::from_iter(orders));
         let mut wanted: Vec<_> = all.orders().iter().collect();
-        if let Some(targets) = targets {
+        if let Some((targets, verb)) = targets {
             let own = wanted.into_iter().filter(|it| it.order.targets == targets);
             wanted = Vec::from_iter(own.max_by_key(|it| (it.order.time_ms, it.order.verb)));
-            ensure!(!wanted.is_empty(), "the chain has no order for this plan; run `erase hide`");
+            wanted.retain(|latest| verb.is_none_or(|verb| latest.order.verb == verb));
+            ensure!(!wanted.is_empty(), "the validators confirm no such order for this plan");
         }
         let states: Vec<_> = wanted.into_iter().map(|it| (it, state(it, &all, &holders))).collect();
         let is_complete = states.iter().all(|(_, (_, lacking))| lacking.is_empty());

@@ -81,18 +81,15 @@ async fn order(deployment: &impl Deployment, arguments: &OrderArguments, verb: V
             eprintln!("warning: no backup has the order yet: {error:#}");
         }
     }
-    report(deployment, Some(&plan.targets), arguments.timeout, false).await
+    report(deployment, Some((&plan.targets, Some(verb))), arguments.timeout, false).await
 }
 
-/// Whether a weak quorum has this order already, as after a command that was interrupted.
+/// Whether the chain has this order already, as after a command that was interrupted.
 fn is_in_force(survey: &Survey, plan: &PlanFile, verb: Verb) -> bool {
     let all = Masks::from_iter(survey.orders());
     all.orders().iter().any(|recorded| {
-        let lists = survey.validators().flat_map(|node| &node.list);
         (recorded.order.verb, &recorded.order.targets) == (verb, &plan.targets)
             && all.satisfy(recorded)
-            && lists.filter(|list| list.orders.contains(recorded)).count()
-                >= survey.epoch.validators.quorum().w
     })
 }
 
@@ -140,7 +137,10 @@ async fn sign(
     clocks.sort_unstable();
     let now_ms = *clocks.get(clocks.len() / 2).context("no validator responds")?;
     // The order must be later than those that it reverses.
-    let reversed = survey.orders().into_iter().map(|it| it.order).filter(|it| it.verb != verb);
+    let reversed = survey.orders().into_iter().map(|it| it.order).filter(|it| {
+        it.verb != verb
+            && it.targets.iter().any(|other| plan.targets.iter().any(|own| own.overlaps(other)))
+    });
     let after = reversed.map(|it| it.time_ms).filter(|ms| *ms < now_ms + CLOCK_SKEW_MS).max();
     let earliest_ms = after.map_or(0, |ms| ms + 1).max(now_ms.saturating_sub(ORDER_VALID_MS));
     plan.draft.take_if(|draft| draft.verb != verb || draft.time_ms < earliest_ms);
@@ -170,7 +170,7 @@ async fn submit(survey: &Survey, signed: &SignedOrder) -> Result<RecordedOrder> 
             Ok(recorded) => confirmed.push(recorded),
             Err(error) => failure = error.into(),
         }
-        if confirmed.len() >= survey.epoch.validators.quorum().w {
+        if confirmed.len() >= survey.confirmations() {
             break;
         }
         tokio::time::sleep(REPLICATION_DELAY).await;

@@ -107,17 +107,21 @@ impl Survey {
         self.nodes.iter().filter(|node| self.epoch.validators.by_key(&node.key).is_some())
     }
 
-    /// Returns the orders that a reader lists, or that a validator lists and no weak quorum refutes.
+    /// The number of validators that must list an order: a weak quorum, or all validators of an
+    /// owner who has fewer.
+    pub(crate) fn confirmations(&self) -> usize {
+        let (validators, w) = (&self.epoch.validators, self.epoch.validators.quorum().w);
+        if validators.admins.keys.len() > 1 { w.min(self.components.nodes.len()) } else { w }
+    }
+
+    /// Returns the orders that a reader or a weak quorum lists, so that no Byzantine validator can
+    /// invent one.
     pub(crate) fn orders(&self) -> BTreeSet<RecordedOrder> {
-        let is_plausible = |order: &&RecordedOrder| {
-            let refuting = self.validators().filter(|Node { status, list, .. }| {
-                (status.first..=status.sequence).contains(&order.sequence)
-                    && list.as_ref().is_ok_and(|list| !list.orders.contains(order))
-            });
-            refuting.count() < self.epoch.validators.quorum().w
-        };
-        let claimed = self.validators().flat_map(|node| &node.list).flat_map(|list| &list.orders);
+        let needed = self.confirmations();
+        let lists = || self.validators().flat_map(|node| &node.list).map(|list| &list.orders);
+        let is_confirmed =
+            |order: &&RecordedOrder| lists().filter(|all| all.contains(order)).count() >= needed;
         let archived = self.readers.iter().flat_map(|(_, list)| list).flat_map(|list| &list.orders);
-        claimed.filter(is_plausible).chain(archived).cloned().collect()
+        lists().flatten().filter(is_confirmed).chain(archived).cloned().collect()
     }
 }

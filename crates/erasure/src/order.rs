@@ -238,7 +238,7 @@ pub struct RecordedOrder {
 pub struct OrderList {
     /// The orders, by ascending sequence.
     pub orders: Vec<RecordedOrder>,
-    /// Present if a backup program has read from this node: the last sequence that a verified
+    /// Present if this node may have been backed up: the last sequence that a verified
     /// backup is known to have, or 0. Only the control port reports it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub archived: Option<u64>,

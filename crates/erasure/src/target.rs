@@ -74,6 +74,15 @@ pub struct Target {
 }
 
 impl Target {
+    /// Whether two targets have a position in common.
+    #[must_use]
+    pub fn overlaps(&self, other: &Self) -> bool {
+        let meets = |own: &Span| {
+            other.spans.iter().any(|span| span.first <= own.last && own.first <= span.last)
+        };
+        self.topic == other.topic && self.spans.iter().any(meets)
+    }
+
     /// Returns the target of these ascending positions. Adjacent ones share a span.
     pub fn new(topic: impl Into<String>, positions: impl IntoIterator<Item = Position>) -> Self {
         let mut spans: Vec<Span> = Vec::new();

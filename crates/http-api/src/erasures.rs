@@ -20,6 +20,7 @@ use std::{ops::Range, sync::Arc};
 use utoipa::IntoParams;
 use utoipa_axum::{router::OpenApiRouter, routes};
 
+/// `cretoai import` recognises both warnings by the words "hidden entries".
 const HIDDEN_WARNING: &str = "the period holds hidden entries, which no search returns or counts";
 const UNKNOWN_WARNING: &str =
     "the erasure orders cannot be read, so the period may hold hidden entries";

@@ -8,15 +8,15 @@ use rocksdb::WriteBatch;
 pub enum Flag {
     /// The node joined a running chain, and has not caught up yet.
     InitialSync,
-    /// A backup program has read from the node, so the chain has a bucket.
-    BackedUp,
+    /// No backup program has read from the node. Stores of earlier releases cannot tell, and lack it.
+    NeverBackedUp,
 }
 
 impl Flag {
     const fn key(self) -> &'static [u8] {
         match self {
             Self::InitialSync => b"flag/initial-sync",
-            Self::BackedUp => b"flag/backed-up",
+            Self::NeverBackedUp => b"flag/never-backed-up",
         }
     }
 }

@@ -63,18 +63,18 @@ impl Archiver {
     /// Notes that the chain has a bucket, which an erasure order must then reach too. A failure
     /// must not stop the backup of a damaged or full node. Blocks.
     pub fn note_backup(&self) {
-        if let Err(error) = self.storage.set_flag(Flag::BackedUp, true) {
+        if let Err(error) = self.storage.set_flag(Flag::NeverBackedUp, false) {
             tracing::warn!(%error, "cannot record that this chain has backups");
         }
     }
 
-    /// Returns `None` if no bucket is known. Otherwise it returns the last sequence of a current
+    /// Returns `None` if this node was never backed up. Otherwise it returns the last sequence of a current
     /// watermark, or 0. Blocks.
     ///
     /// # Errors
     /// When the store cannot be read.
     pub fn backed_up(&self) -> Result<Option<u64>, StorageError> {
-        let has_bucket = self.storage.flag(Flag::BackedUp)? || self.storage.has_past();
+        let has_bucket = !self.storage.flag(Flag::NeverBackedUp)?;
         Ok(self.storage.archived()?.map(|last| last.0).or(has_bucket.then_some(0)))
     }
 

@@ -37,6 +37,9 @@ pub struct OnChain<A: Args> {
     /// State that no history reader serves the chain's bucket.
     #[arg(long, conflicts_with = "readers")]
     no_reader: bool,
+    /// State that the chain has no backups. Nodes that began before 0.5 cannot tell.
+    #[arg(long, conflicts_with_all = ["readers", "archiver"])]
+    no_bucket: bool,
     /// The --listen address of the archiver, which confirms that the bucket has an order.
     #[arg(long, value_name = "HOST:PORT", value_parser = address)]
     archiver: Option<String>,
@@ -56,11 +59,12 @@ impl<A: Args> Deployment for OnChain<A> {
             gateways: endpoints(&self.gateways),
             readers: (self.no_reader || !self.readers.is_empty()).then(|| endpoints(&self.readers)),
             archivers: endpoints(self.archiver.as_slice()),
-            has_bucket: (self.archiver.is_some() || !self.readers.is_empty()).then_some(true),
+            has_bucket: (self.archiver.is_some() || !self.readers.is_empty() || self.no_bucket)
+                .then_some(!self.no_bucket),
             backed_up: 0,
             backup_advice:
                 "name a running archiver with --archiver, or make a backup and verify it \
-                            with --node for each validator"
+                            with --node for each validator; without backups, pass --no-bucket"
                     .into(),
         })
     }

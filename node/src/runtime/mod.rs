@@ -53,6 +53,7 @@ use cretoai_consensus::{
     engine::{self, Engine},
 };
 use cretoai_control::keys::{MlDsa87, SecretKey, make_folder};
+use cretoai_store::Flag;
 use cretoai_types::{Member, PROTOCOL, SignedGenesis, Validators, Verifier};
 use engine_thread::EngineThread;
 pub use engine_thread::POINTS;
@@ -256,10 +257,12 @@ impl Runtime for NodeRuntime {
             recovered,
         );
         engine.catch_up_before_signing(storage.lost_records()?.unwrap_or_default());
-        if engine.role() == cretoai_consensus::engine::Role::Learner
-            && engine.executed() == genesis.opening()
-        {
-            storage.set_flag(cretoai_store::Flag::InitialSync, true)?;
+        if engine.executed() == genesis.opening() {
+            storage.set_flag(
+                Flag::InitialSync,
+                engine.role() == cretoai_consensus::engine::Role::Learner,
+            )?;
+            storage.set_flag(Flag::NeverBackedUp, genesis.origin.is_none())?;
         }
         let recent = storage.recent_chain_hashes(engine.executed(), status::RECENT)?;
         let watch =

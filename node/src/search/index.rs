@@ -73,6 +73,8 @@ pub(super) struct Index {
     pub(super) refresh: Option<Refresh>,
     /// The masks with which all parts were built.
     pub(super) masks: Arc<Masks>,
+    /// The first record whose part an order has dropped. Its replacement needs no more disk space.
+    pub(super) dropped: u64,
 }
 
 impl Index {
@@ -111,7 +113,7 @@ impl Index {
         }
         // Recent records first: they are what most searches and all streams want.
         let builders = [next; 2].map(|start| Builder::new(start, rand::random()));
-        Ok(Self { summaries, builders, refresh: None, masks })
+        Ok(Self { summaries, builders, refresh: None, masks, dropped: u64::MAX })
     }
 
     /// Drops the parts that newer masks change.
@@ -119,11 +121,13 @@ impl Index {
         let old = Arc::clone(&self.masks);
         let is_stale = |extent: &Extent| file_name(extent, &old) != file_name(extent, &masks);
         for builder in self.builders.iter_mut().filter(|builder| is_stale(builder.extent())) {
+            self.dropped = self.dropped.min(builder.extent().start);
             *builder = Builder::new(builder.extent().end, rand::random());
         }
         self.refresh = None;
         let stale = self.summaries.iter().filter(|(_, summary)| is_stale(summary.extent()));
         for start in Vec::from_iter(stale.map(|(start, _)| *start)) {
+            self.dropped = self.dropped.min(start);
             self.remove(start)?;
         }
         self.masks = masks;

@@ -251,7 +251,11 @@ impl SearchIndex {
                 break;
             } else if end <= newest {
                 (TAIL, end, end)
-            } else if start > first && (start - first <= STEP_RECORDS || source.has_space()) {
+            } else if start > first
+                && (start - first <= STEP_RECORDS
+                    || source.has_space()
+                    || self.read(|index| index.dropped < start)?)
+            {
                 (BACKFILL, start, start - 1)
             } else {
                 return self.refresh(source, first);

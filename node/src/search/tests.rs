@@ -296,6 +296,19 @@ fn index_follows_erasure_orders_and_serves_nothing_before_it_has_applied_them() 
 }
 
 #[test]
+fn parts_that_an_order_drops_are_rebuilt_without_headroom() {
+    let (directory, mut records) = (tempfile::tempdir().unwrap(), Records::new(1, 1, 400));
+    let index = open(directory.path());
+    settle(&index, &records);
+    let targets = vec![Target::new("1", [(390, 0)])];
+    let order = Order { time_ms: 0, verb: Verb::Hide, reason: Reason::Secret, targets };
+    records.masks =
+        Arc::new(Masks::from_iter([RecordedOrder { sequence: 400, recorded_ms: 0, order }]));
+    records.has_space = false;
+    assert_complete(&index, &records);
+}
+
+#[test]
 fn search_beyond_the_coverage_fails_instead_of_omitting_entries() {
     let (directory, mut records) = (tempfile::tempdir().unwrap(), Records::new(1, 1, 600));
     let index = open(directory.path());

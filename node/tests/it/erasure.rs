@@ -6,6 +6,7 @@ use crate::{
     init::{command, run},
     members::Chain,
 };
+use cretoai_client::api::{OutcomeWord, RecordPage};
 use serde_json::Value;
 use std::fs;
 
@@ -54,6 +55,8 @@ async fn entry_stays_hidden_on_a_restarted_and_a_replaced_validator_until_it_is_
     crate::init::finalised(chain.address(0, 8080), b"ready").await;
     let (lines, valid_until_ms) = ("login\npassword hunter2\nlogout", now_ms() + 10_000);
     let ids = store(&chain, "first", valid_until_ms, lines).await;
+    // The retry leaves unexecuted copies in a later record.
+    store(&chain, "first", valid_until_ms, lines).await;
     store(&chain, "large", now_ms() + 30_000, &("hay ".repeat(40_000) + "hunter2")).await;
     let (lookup, search) =
         (format!("/v1/payloads/{}", ids[1]), "/v1/entries?topic=audit&q=hunter2");
@@ -61,7 +64,7 @@ async fn entry_stays_hidden_on_a_restarted_and_a_replaced_validator_until_it_is_
 
     assert_says(erase(&chain, &["plan", "absent"]), false, &["no plan was written"]);
     let whole = erase(&chain, &["plan", "hunter2", "--whole-requests", "-o", "whole.json"]);
-    assert_says(whole, true, &["others of their requests 2"]);
+    assert_says(whole, true, &["neighbours 2"]);
     let planned = erase(&chain, &["plan", "hunter2", "--reason=secret"]);
     assert_says(planned, true, &["matches 2, copies 0, parts 2", "2 other payloads share a key"]);
     assert!(!fs::read_to_string(chain.directory.join("erasure.json")).unwrap().contains("hunter2"));
@@ -98,6 +101,17 @@ async fn entry_stays_hidden_on_a_restarted_and_a_replaced_validator_until_it_is_
         let (_, page) = get(&chain, node, search).await;
         assert!(page.contains(r#""entries":[]"#) && page.contains("hidden entries"), "{page}");
     }
+    let records: RecordPage =
+        serde_json::from_str(&get(&chain, 2, "/v1/records?from=1&topic=audit").await.1).unwrap();
+    let payloads: Vec<_> = records.records.into_iter().flat_map(|record| record.payloads).collect();
+    assert!(payloads.iter().any(|payload| payload.outcome == OutcomeWord::Duplicate));
+    for payload in payloads {
+        let expected = if [&ids[0], &ids[2]].contains(&&payload.id) { 200 } else { 410 };
+        assert_eq!(get(&chain, 2, &format!("/v1/payloads/{}", payload.id)).await.0, expected);
+    }
+    let (_, extract) =
+        get(&chain, 2, &format!("/v1/extracts/audit?cursor=1.0.{}", records.next - 1)).await;
+    assert!(extract.contains("logout") && !extract.contains("hunter2") && extract.len() < 50_000);
     until("the end of the validity", async || (now_ms() > valid_until_ms).then_some(())).await;
     assert_eq!(store(&chain, "first", valid_until_ms, lines).await, ids, "a late retry");
     let metrics = try_http(chain.address(0, 9090), "GET /metrics", b"").await.unwrap().1;
