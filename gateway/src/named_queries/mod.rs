@@ -62,7 +62,7 @@ fn load(path: &Path) -> Result<BTreeMap<String, Counter>> {
     match fs::read(path) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(BTreeMap::new()),
         bytes => serde_json::from_slice(&bytes.with_context(|| path.display().to_string())?)
-            .with_context(|| format!("{} is damaged; remove it to count anew", path.display())),
+            .with_context(|| format!("{} is damaged; remove it to recount", path.display())),
     }
 }
 

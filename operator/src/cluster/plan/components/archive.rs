@@ -85,7 +85,7 @@ fn seed(planner: &mut Planner<'_>, builder: &JobBuilder<'_>, name: &str) -> Resu
     let seed = known.map_or(Some(snapshot.random(name).0), |known| builder.seed(known));
     let seed = seed.with_context(|| format!("Secret {name} has another owner; delete it"))?;
     if secrets.get(name)?.is_none() {
-        // A kubelet never refreshes an immutable Secret, even one that was created anew.
+        // A kubelet never refreshes an immutable Secret, even one that was recreated.
         secrets.write(
             name,
             SecretWrite::Put(Secret { immutable: None, ..builder.key(name, &seed) }),
