@@ -212,3 +212,53 @@ fn missing_stateful_set_is_created_with_the_expanded_size() {
     });
     assert_eq!(size.unwrap(), "15Gi");
 }
+
+/// Whether a claim that asks for a missing class is deleted, once `edit` has changed the view.
+fn deletes_unbound_claim(world: &World, ordinal: usize, edit: fn(&mut View)) -> bool {
+    let mut view = world.view();
+    let (claim, pod) =
+        (view.volumes.get_mut(&ordinal).unwrap(), view.pods.get_mut(&ordinal).unwrap());
+    (claim.pending, claim.class) = (true, Some("typo".into()));
+    (pod.running, pod.ready, pod.host) = (false, false, None);
+    pod.trouble = Some("gets no volume: storageclass.storage.k8s.io \"typo\" not found".into());
+    let key = Key { kind: Kind::PersistentVolumeClaim, name: claim.name.clone() };
+    let deletion = Step::Remove { key, uid: claim.uid.clone() };
+    view.reports.remove(&ordinal);
+    edit(&mut view);
+    plan(&view, &settings(), world.now_ms).steps.contains(&deletion)
+}
+
+#[test]
+fn unbound_claim_follows_a_corrected_class_before_bootstrap() {
+    for (class, expected) in [(Some("fast"), true), (None, true), (Some("typo"), false)] {
+        let mut world = World::new(json!({ "replicas": 4 }));
+        world.resource.spec.storage.storage_class_name = class.map(str::to_owned);
+        for _ in 0..10 {
+            for step in world.plan().steps {
+                if !matches!(step, Step::CreateGenesis(_)) {
+                    world.take(&step);
+                }
+            }
+            world.tick();
+        }
+        assert_eq!(deletes_unbound_claim(&world, 0, |_| {}), expected, "{class:?}");
+    }
+}
+
+#[test]
+fn unbound_claim_of_a_running_chain_is_deleted_only_for_a_new_pod() {
+    let mut world = World::alive(4);
+    scale(&mut world, 5);
+    world.settle(1);
+    assert!(deletes_unbound_claim(&world, 4, |_| {}));
+    assert!(!deletes_unbound_claim(&world, 0, |_| {}), "its volume may be being reattached");
+    let exceptions: [fn(&mut View); 4] = [
+        |view| view.volumes.get_mut(&4).unwrap().pending = false,
+        |view| view.volumes.get_mut(&4).unwrap().cluster_uid = None,
+        |view| view.pods.get_mut(&4).unwrap().trouble = None,
+        |view| view.cluster.spec.storage.storage_class_name = Some("not-applied-yet".into()),
+    ];
+    for (index, edit) in exceptions.into_iter().enumerate() {
+        assert!(!deletes_unbound_claim(&world, 4, edit), "exception {index}");
+    }
+}

@@ -278,3 +278,24 @@ async fn saved_key_stays_saved_without_the_annotation_until_it_changes() {
     setup.reconcile().await;
     assert_eq!(setup.condition(condition::RECOVERY_FILE)[1], "KeyNotSaved");
 }
+
+#[tokio::test]
+async fn unschedulable_gateway_pod_is_named_while_the_old_ones_serve() {
+    let setup = Setup::settled().await;
+    setup.change(&json!({ "api": { "replicas": 2 } })).await;
+    setup.reconcile().await;
+    let status = json!({ "replicas": 3, "readyReplicas": 2, "updatedReplicas": 1 });
+    setup.edit("/apis/apps/v1/namespaces/apps/deployments/prod-api", &json!({ "status": status }));
+    let labels =
+        crate::resources::gateway_managed_selector(&crate::names::Names::new("apps", "prod"));
+    let scheduled = json!({ "type": "PodScheduled", "status": "False", "message": "no such pool" });
+    let pod = json!({
+        "metadata": { "name": "gateway", "labels": labels },
+        "status": { "phase": "Pending", "conditions": [scheduled] },
+    });
+    setup.put(&format!("{PODS}/gateway"), pod);
+    setup.reconcile().await;
+    let [_, _, message] = setup.condition(condition::PROGRESSING);
+    assert!(message.contains("older template"), "{message}");
+    assert!(message.contains("cannot be scheduled: no such pool"), "{message}");
+}
