@@ -182,6 +182,9 @@ pub struct Volume {
     pub retired: bool,
 }
 
+/// In [`Pod::trouble`], this precedes the reason why provisioning fails.
+pub(crate) const NO_VOLUME: &str = "gets no volume";
+
 /// A pod of the live StatefulSet.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Pod {

@@ -183,6 +183,13 @@ pub fn status(cluster: &Cluster, live: &BTreeMap<Key, Value>) -> Option<GatewayS
     Some(GatewayStatus { replicas, ready: i32::try_from(ready).unwrap_or(i32::MAX) })
 }
 
+/// Whether all pods that the spec asks for are ready and have the newest template.
+#[must_use]
+pub fn is_settled(cluster: &Cluster, live: &BTreeMap<Key, Value>) -> bool {
+    status(cluster, live)
+        .is_none_or(|pods| pods.ready >= pods.replicas && is_rolled_out(cluster, live))
+}
+
 /// Why the gateway does not serve clients as the spec asks, if it does not. `trouble` is what
 /// Kubernetes tells of one of its pods.
 #[must_use]
@@ -193,7 +200,7 @@ pub fn unready(
     now_ms: u64,
 ) -> Option<Unready> {
     let GatewayStatus { replicas, ready } = status(cluster, live)?;
-    if ready >= replicas && is_rolled_out(cluster, live) {
+    if is_settled(cluster, live) {
         return None;
     }
     let conditions = live_deployment(cluster, live)

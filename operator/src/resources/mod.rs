@@ -31,8 +31,9 @@ use serde_json::{Value, json};
 
 pub use gateway::{
     Unready, has as gateway_has, is_exposed, is_guarded as gateway_is_guarded,
-    keys as gateway_keys, leads_to_it as leads_to_gateway, pods as gateway_pods,
-    serves as gateway_serves, status as gateway_status, unexposed, unready, way_of_clients,
+    is_settled as gateway_is_settled, keys as gateway_keys, leads_to_it as leads_to_gateway,
+    pods as gateway_pods, serves as gateway_serves, status as gateway_status, unexposed, unready,
+    way_of_clients,
 };
 pub(crate) use gateway::{
     managed_selector as gateway_managed_selector, selector as gateway_selector,

@@ -186,7 +186,7 @@ pub async fn observe(
             let volume = view.volumes.get(ordinal).filter(|volume| volume.pending);
             let Some(volume) = volume else { continue };
             let Some(why) = told.remove(&volume.uid) else { continue };
-            let why = format!("its volume claim {} gets no volume: {why}", volume.name);
+            let why = format!("its volume claim {} {}: {why}", volume.name, super::view::NO_VOLUME);
             let all: Vec<String> = pod.trouble.take().into_iter().chain([why]).collect();
             pod.trouble = Some(all.join("; "));
         }
@@ -312,9 +312,9 @@ async fn gateway_trouble(
     view: &View,
     now: Timestamp,
 ) -> Result<Option<String>, kube::Error> {
-    let (names, status) =
-        (&view.cluster.names, resources::gateway_status(&view.cluster, &view.live));
-    if status.is_none_or(|status| status.ready >= status.replicas) {
+    let names = &view.cluster.names;
+    // The old pods stay ready while a rollout is stuck.
+    if resources::gateway_is_settled(&view.cluster, &view.live) {
         return Ok(None);
     }
     let pods: Api<KubePod> = Api::namespaced(client.clone(), &names.namespace);

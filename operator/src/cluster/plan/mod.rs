@@ -419,6 +419,9 @@ fn with_identity(
     plan.steps.extend(repair::retry_pods(view, now_ms));
     plan.steps.extend(volumes::expansions(view));
     let revision = view.revision().filter(|_| settled);
+    if revision.is_some() {
+        plan.steps.extend(volumes::failed_claims(view, identity));
+    }
     let outdated: Vec<usize> = match revision {
         Some(revision) => {
             let current =

@@ -4,10 +4,11 @@ use super::step::{Part, Step};
 use crate::{
     cluster::{
         identity::ChainIdentity,
-        view::{AdminKey, GenesisFound, View, Volume},
+        view::{AdminKey, GenesisFound, NO_VOLUME, View, Volume},
     },
     names::CLUSTER_UID,
     quantity,
+    resources::{Key, Kind},
 };
 use cretoai_crds::RetentionPolicy;
 use cretoai_types::believed;
@@ -83,6 +84,29 @@ pub(super) fn expansions(view: &View) -> Vec<Step> {
     small
         .map(|(_, volume)| Step::ExpandVolume { claim: volume.name.clone(), size: size.clone() })
         .collect()
+}
+
+/// Deletes the claims that an earlier class fails to provision; the StatefulSet recreates them.
+/// A validator's claim stays, because it may wait for a volume that is being restored by hand.
+pub(super) fn failed_claims(view: &View, identity: &ChainIdentity) -> Vec<Step> {
+    let validators = view.validators();
+    let steps = view.volumes.iter().filter_map(|(ordinal, claim)| {
+        let (_, failure) = view.pods.get(ordinal)?.trouble.as_ref()?.split_once(NO_VOLUME)?;
+        let is_outdated = match &view.cluster.spec.storage.storage_class_name {
+            Some(_) => has_another_class(view, claim),
+            // A class that does not exist is not the default one.
+            None => {
+                failure.contains(&format!("storage.k8s.io {:?} not found", claim.class.as_ref()?))
+            }
+        };
+        let is_unused = claim.pending && (identity.born.is_none() || !validators.contains(ordinal));
+        let is_ours = claim.cluster_uid.as_ref() == Some(&identity.cluster_uid);
+        (is_outdated && is_unused && is_ours && !claim.departing).then(|| Step::Remove {
+            key: Key { kind: Kind::PersistentVolumeClaim, name: claim.name.clone() },
+            uid: claim.uid.clone(),
+        })
+    });
+    steps.collect()
 }
 
 fn is_less(left: &str, right: &str) -> bool {
