@@ -155,7 +155,8 @@ def spoil(run: Run, key: str, *harmed: Records) -> Iterator[str]:
 
 def hide(run: Run, events: list[Event]) -> str:
     """Hides some events, and returns the file of the plan."""
-    plan, query = f"{run.random.randbytes(4).hex()}.json", " OR ".join(f"sha256:{it.sha256}" for it in events)
+    plan = f"{run.random.randbytes(4).hex()}.json"
+    query = " OR ".join(f"sha256:{it.sha256}" for it in events)
     run.cluster.run("cretoai-node", "erase", "plan", query, f"--output={plan}")
     require(": hidden" in run.cluster.erase("hide", plan), "the order is not in force")
     run.oracle.model.hidden.update(events)

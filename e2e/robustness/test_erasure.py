@@ -37,7 +37,11 @@ CONTENT = {
 FILTERED = ["/v1/entries", "/v1/export", "/v1/counts", "/v1/scan"]
 GUESSES = ["sha256={sha256}", "contains={note}", "field=/note={note}", "q=note:%22{note}%22"]
 # These return positions, ids and proofs. An order does not change the first group's responses.
-PROOFS = {"/v1/receipts/{id}": "", "/v1/records/{sequence}": "", "/v1/records/{sequence}/proposal": ""}
+PROOFS = {
+    "/v1/receipts/{id}": "",
+    "/v1/records/{sequence}": "",
+    "/v1/records/{sequence}/proposal": "",
+}
 METADATA = {
     "/v1/records": "from={sequence}&limit=1",
     "/v1/stream": "from={sequence}",
@@ -56,7 +60,8 @@ WRITES |= {"/v1/intake/{topic}/batch", "/v1/intake/{topic}/v1/logs"}
 def test_every_route_is_classified():
     paths = json.loads((ROOT / "docs/openapi.json").read_text())["paths"]
     reads = {(path, "get") for path in [*CONTENT, *PROOFS, *METADATA]}
-    assert {(path, method) for path in paths for method in paths[path]} == reads | {(path, "post") for path in WRITES}
+    writes = {(path, "post") for path in WRITES}
+    assert {(path, method) for path in paths for method in paths[path]} == reads | writes
 
 
 def fetch(server, template, canary):
@@ -136,12 +141,14 @@ def test_no_route_returns_a_hidden_canary_or_confirms_a_guess(history):
         events, canaries = [small[0], in_segment, small[-2]], []
         for event in events:
             id, sequence = model.ids[event], model.positions[event].sequence
-            note = json.loads(run.oracle.reads.download(f"/v1/entries/{id}").decode("latin-1"))["note"]
+            data = run.oracle.reads.download(f"/v1/entries/{id}")
+            note = json.loads(data.decode("latin-1"))["note"]
             canaries.append({"id": id, "sequence": sequence, "sha256": event.sha256, "note": note})
             canaries[-1] |= vertex_of(run.oracle.reads, id, sequence)
         archived, segment, tail = (canary["sequence"] for canary in canaries)
         assert archived < cluster.node_status("node-0")["first"] <= segment <= sealed < tail
-        cases = [(GATEWAY, canary) for canary in canaries] + [(honest, canary) for canary in canaries[1:]]
+        cases = [(GATEWAY, canary) for canary in canaries]
+        cases += [(honest, canary) for canary in canaries[1:]]
         before = [check(*case, is_hidden=False) for case in cases]
         proofs = [fetch(honest, path, canaries[1]) for path in PROOFS]
 

@@ -12,7 +12,7 @@ use rand::{RngCore, SeedableRng, rngs::StdRng};
 use std::path::Path;
 
 /// The genesis of a chain that continues `old`, a restored store, and one that joined later.
-pub(crate) fn stores(old: &Archived, directory: &Path) -> (Genesis, Storage, Storage) {
+fn stores(old: &Archived, directory: &Path) -> (Genesis, Storage, Storage) {
     let genesis = old.successor(&[[1; 32]]);
     let signed = SignedGenesis { genesis: genesis.clone(), signatures: Vec::new() };
     let [restored, joined] = ["restored", "joined"].map(|name| open(&directory.join(name)));

@@ -1,11 +1,12 @@
 //! A store finds the valid erasure orders, however their records reach it. The test submits them
 //! as a Byzantine validator would, without the checks of the API.
 
-use crate::backfill::{step, stores};
+use crate::backfill::step;
 use cretoai_erasure::{Masks, Order, Reason, SignedOrder, TOPIC, Target, Verb};
 use cretoai_store::{Backfill, Storage};
 use cretoai_store_harness::{
-    Cluster, EACH_INTERVAL, admin, archived_with, decide, seal_all, settle, topic, until,
+    Cluster, EACH_INTERVAL, admin, archived_with, decide, open, put_genesis, seal_all, settle,
+    topic, until,
 };
 use cretoai_types::{Change, Epoch, Genesis, Hash, Payload};
 use std::sync::Arc;
@@ -74,7 +75,11 @@ fn only_valid_orders_count_also_after_sealing_a_restart_a_restore_and_a_backfill
         }
     });
     let directory = tempfile::tempdir().unwrap();
-    let (genesis, restored, joined) = stores(&old, directory.path());
+    let genesis = Genesis { protocol: 2, ..old.successor(&[[1; 32]]) };
+    let [restored, joined] = ["restored", "joined"].map(|name| open(&directory.path().join(name)));
+    old.restore(&restored);
+    put_genesis(&restored, &genesis);
+    put_genesis(&joined, &genesis);
     assert_eq!(masks(&restored, &genesis), expected);
     let mut backfill = Backfill::resume(&joined, &genesis).unwrap().unwrap();
     while !backfill.is_done() {
