@@ -3,12 +3,12 @@
 //! An envelope starts with fixed bytes, and `data` is its last member. A JSON event is embedded
 //! verbatim, so it is the `size` bytes before the closing brace, whitespace included.
 
-use crate::{MAX_EVENT_BYTES, is_json, json, salted, sha256};
+use crate::{MAX_EVENT_BYTES, is_json, json, salted, sha256_text};
 use base64::{Engine, engine::general_purpose::STANDARD};
 use cretoai_types::{Hash, MAX_PAYLOAD_DATA};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
-use std::collections::BTreeMap;
+use std::{borrow::Cow, collections::BTreeMap};
 
 const ENTRY: &str = "ai.creto.entry.v1";
 const PART: &str = "ai.creto.entry.part.v1";
@@ -84,6 +84,46 @@ pub enum Stored {
     Part(Part),
 }
 
+/// An [`Entry`] that borrows from its payload whatever needs no decoding.
+pub(crate) struct EntryRef<'a> {
+    id: Cow<'a, str>,
+    pub(crate) sender: Cow<'a, str>,
+    pub(crate) content_type: Cow<'a, str>,
+    pub(crate) subject: Option<Cow<'a, str>>,
+    pub(crate) attributes: BTreeMap<String, String>,
+    pub(crate) digest: Cow<'a, str>,
+    pub(crate) content: ContentRef<'a>,
+}
+
+pub(crate) enum ContentRef<'a> {
+    Inline(Cow<'a, [u8]>),
+    Parts { size: usize, ids: Vec<Hash> },
+    Withheld,
+}
+
+pub(crate) enum StoredRef<'a> {
+    Entry(EntryRef<'a>),
+    Part(Part),
+}
+
+impl EntryRef<'_> {
+    fn into_owned(self) -> Entry {
+        let metadata = Metadata {
+            id: self.id.into(),
+            sender: self.sender.into(),
+            content_type: self.content_type.into(),
+            subject: self.subject.map(String::from),
+            attributes: self.attributes,
+        };
+        let content = match self.content {
+            ContentRef::Inline(event) => Content::Inline(event.into()),
+            ContentRef::Parts { size, ids } => Content::Parts { size, ids },
+            ContentRef::Withheld => Content::Withheld,
+        };
+        Entry { metadata, digest: self.digest.into(), content }
+    }
+}
+
 /// The JSON members, in the order in which they are written.
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
@@ -91,18 +131,18 @@ struct Wire<'a> {
     specversion: &'a str,
     r#type: &'a str,
     source: &'a str,
-    id: String,
+    id: Cow<'a, str>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    sender: Option<String>,
+    sender: Option<Cow<'a, str>>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    subject: Option<String>,
+    subject: Option<Cow<'a, str>>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    datacontenttype: Option<String>,
+    datacontenttype: Option<Cow<'a, str>>,
     /// A JSON object in a string, because CloudEvents attributes are scalars.
     #[serde(skip_serializing_if = "Option::is_none")]
     attributes: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    sha256: Option<String>,
+    sha256: Option<Cow<'a, str>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     hmacsha256: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -115,8 +155,8 @@ struct Wire<'a> {
     data: Option<&'a RawValue>,
 }
 
-impl Wire<'_> {
-    fn new(r#type: &'static str, id: String) -> Self {
+impl<'a> Wire<'a> {
+    fn new(r#type: &'static str, id: Cow<'a, str>) -> Self {
         Self { specversion: "1.0", r#type, source: SOURCE, id, ..Self::default() }
     }
 
@@ -136,11 +176,11 @@ impl Wire<'_> {
 
 /// Takes `opening`, and a string without escapes up to its closing quote, off the text.
 #[inline]
-fn take_string(text: &mut &str, opening: &str) -> Option<String> {
+fn take_string<'a>(text: &mut &'a str, opening: &str) -> Option<Cow<'a, str>> {
     let rest = text.strip_prefix(opening)?;
     let (value, rest) = rest.split_at(memchr::memchr2(b'"', b'\\', rest.as_bytes())?);
     *text = rest.strip_prefix('"').filter(|_| value.bytes().fold(u8::MAX, u8::min) >= b' ')?;
-    Some(value.to_owned())
+    Some(value.into())
 }
 
 /// Parses the usual layout of an inline entry, which every node does for every event. Any other
@@ -160,19 +200,19 @@ fn parse_usual(mut text: &str) -> Option<Wire<'_>> {
 }
 
 impl Metadata {
-    fn wire(&self) -> Wire<'static> {
+    fn wire(&self) -> Wire<'_> {
         let attributes = Some(&self.attributes).filter(|attributes| !attributes.is_empty());
         Wire {
-            sender: Some(self.sender.clone()),
-            subject: self.subject.clone(),
-            datacontenttype: Some(self.content_type.clone()),
+            sender: Some(self.sender.as_str().into()),
+            subject: self.subject.as_deref().map(Cow::from),
+            datacontenttype: Some(self.content_type.as_str().into()),
             attributes: attributes.and_then(|attributes| serde_json::to_string(attributes).ok()),
-            ..Wire::new(ENTRY, self.id.clone())
+            ..Wire::new(ENTRY, self.id.as_str().into())
         }
     }
 
-    fn wire_of(&self, event: &[u8]) -> Wire<'static> {
-        Wire { sha256: Some(sha256(event)), size: Some(event.len()), ..self.wire() }
+    fn wire_of<'a>(&'a self, event: &[u8], digest: &'a str) -> Wire<'a> {
+        Wire { sha256: Some(digest.into()), size: Some(event.len()), ..self.wire() }
     }
 
     /// The entry with `event` in it, or `None` if that exceeds the payload limit.
@@ -181,7 +221,8 @@ impl Metadata {
         if event.len() > MAX_PAYLOAD_DATA {
             return None;
         }
-        let (wire, is_json) = (self.wire_of(event), is_json(&self.content_type));
+        let digest = sha256_text(event);
+        let (wire, is_json) = (self.wire_of(event, digest.as_str()), is_json(&self.content_type));
         let bytes = match std::str::from_utf8(event) {
             Ok(text) if !is_json => wire.encode(Some(&serde_json::to_vec(text).ok()?)),
             Ok(_) if json::is_valid(event) => wire.encode(Some(event)),
@@ -193,7 +234,7 @@ impl Metadata {
     /// The parts of an event that does not fit [`Self::inline`].
     pub fn parts<'a>(&'a self, event: &'a [u8]) -> impl Iterator<Item = Vec<u8>> + 'a {
         event.chunks(PART_BYTES).enumerate().map(|(number, chunk)| {
-            let wire = Wire::new(PART, format!("{}.{number}", self.id));
+            let wire = Wire::new(PART, format!("{}.{number}", self.id).into());
             Wire { data_base64: Some(STANDARD.encode(chunk)), ..wire }.encode(None)
         })
     }
@@ -202,13 +243,14 @@ impl Metadata {
     #[must_use]
     pub fn in_parts(&self, event: &[u8], ids: &[Hash]) -> Vec<u8> {
         let ids: Vec<String> = ids.iter().map(Hash::to_string).collect();
-        Wire { parts: Some(ids.join(" ")), ..self.wire_of(event) }.encode(None)
+        let digest = sha256_text(event);
+        Wire { parts: Some(ids.join(" ")), ..self.wire_of(event, digest.as_str()) }.encode(None)
     }
 
     /// The entry with only salted digests of the event and of its subject.
     #[must_use]
     pub fn withheld(&self, event: &[u8], salt: &[u8]) -> Vec<u8> {
-        let subject = self.subject.as_ref().map(|subject| salted(salt, subject.as_bytes()));
+        let subject = self.subject.as_ref().map(|subject| salted(salt, subject.as_bytes()).into());
         let hmacsha256 = Some(salted(salt, event));
         Wire { subject, hmacsha256, attributes: None, ..self.wire() }.encode(None)
     }
@@ -218,6 +260,14 @@ impl Metadata {
 /// that is malformed or whose event does not match its digest.
 #[must_use]
 pub fn read(payload: &[u8]) -> Option<Stored> {
+    Some(match read_ref(payload)? {
+        StoredRef::Entry(entry) => Stored::Entry(entry.into_owned()),
+        StoredRef::Part(part) => Stored::Part(part),
+    })
+}
+
+/// As [`read`], without copies.
+pub(crate) fn read_ref(payload: &[u8]) -> Option<StoredRef<'_>> {
     if !payload.starts_with(PREFIX) {
         return None;
     }
@@ -227,43 +277,48 @@ pub fn read(payload: &[u8]) -> Option<Stored> {
         Err(_) => serde_json::from_slice(payload).ok()?,
     };
     match wire.r#type {
-        ENTRY => read_entry(wire, payload).map(Stored::Entry),
+        ENTRY => read_entry(wire, payload).map(StoredRef::Entry),
         PART => {
             let (entry, number) = wire.id.rsplit_once('.')?;
             let data = STANDARD.decode(wire.data_base64?).ok()?;
-            Some(Stored::Part(Part { entry: entry.into(), number: number.parse().ok()?, data }))
+            Some(StoredRef::Part(Part { entry: entry.into(), number: number.parse().ok()?, data }))
         }
         _ => None,
     }
 }
 
-fn read_entry(wire: Wire<'_>, payload: &[u8]) -> Option<Entry> {
+fn read_entry<'a>(wire: Wire<'a>, payload: &'a [u8]) -> Option<EntryRef<'a>> {
     let attributes = wire.attributes.as_deref().map(serde_json::from_str).transpose().ok()?;
-    let metadata = Metadata {
-        id: wire.id,
-        sender: wire.sender?,
-        content_type: wire.datacontenttype?,
-        subject: wire.subject,
-        attributes: attributes.unwrap_or_default(),
+    let (sender, content_type) = (wire.sender?, wire.datacontenttype?);
+    let is_embedded = is_json(&content_type);
+    let (id, subject, attributes) = (wire.id, wire.subject, attributes.unwrap_or_default());
+    let entry = |digest, content| EntryRef {
+        id,
+        sender,
+        content_type,
+        subject,
+        attributes,
+        digest,
+        content,
     };
     if let Some(digest) = wire.hmacsha256 {
-        return Some(Entry { metadata, digest, content: Content::Withheld });
+        return Some(entry(digest.into(), ContentRef::Withheld));
     }
     let (digest, size) = (wire.sha256?, wire.size.filter(|size| *size <= MAX_EVENT_BYTES)?);
     if let Some(parts) = wire.parts {
         let ids = parts.split(' ').map(str::parse).collect::<Result<_, _>>().ok()?;
-        return Some(Entry { metadata, digest, content: Content::Parts { size, ids } });
+        return Some(entry(digest, ContentRef::Parts { size, ids }));
     }
-    let event = if let Some(text) = wire.data_base64 {
-        STANDARD.decode(text).ok()?
-    } else if is_json(&metadata.content_type) {
+    let event: Cow<'a, [u8]> = if let Some(text) = wire.data_base64 {
+        STANDARD.decode(text).ok()?.into()
+    } else if is_embedded {
         let end = payload.len() - 1;
-        payload.get(end.checked_sub(size)?..end)?.to_vec()
+        payload.get(end.checked_sub(size)?..end)?.into()
     } else {
-        serde_json::from_str::<String>(wire.data?.get()).ok()?.into_bytes()
+        serde_json::from_str::<String>(wire.data?.get()).ok()?.into_bytes().into()
     };
-    let is_intact = event.len() == size && sha256(&event) == digest;
-    is_intact.then_some(Entry { metadata, digest, content: Content::Inline(event) })
+    let is_intact = event.len() == size && sha256_text(&event).as_str() == digest;
+    is_intact.then(|| entry(digest, ContentRef::Inline(event)))
 }
 
 /// Whether a raw write of this payload must be refused. That covers everything [`read`] accepts,
@@ -287,7 +342,7 @@ mod tests {
     #![allow(clippy::unwrap_used, clippy::panic)]
 
     use super::*;
-    use crate::Assembler;
+    use crate::{Assembler, sha256};
 
     fn metadata(content_type: &str) -> Metadata {
         Metadata {

@@ -225,7 +225,17 @@ pub fn unescaped(mut json: &str, depth: usize) -> String {
 
 /// The reference tokens of a JSON Pointer (RFC 6901).
 pub fn tokens(pointer: &str) -> impl Iterator<Item = String> {
-    pointer.split('/').skip(1).map(|token| token.replace("~1", "/").replace("~0", "~"))
+    borrowed_tokens(pointer).map(Cow::into_owned)
+}
+
+fn borrowed_tokens(pointer: &str) -> impl Iterator<Item = Cow<'_, str>> {
+    pointer.split('/').skip(1).map(|token| {
+        if token.contains('~') {
+            token.replace("~1", "/").replace("~0", "~").into()
+        } else {
+            token.into()
+        }
+    })
 }
 
 /// The steps of a JSON Pointer or a dotted path.
@@ -241,7 +251,7 @@ pub fn steps(path: &str) -> Vec<String> {
 /// The value at a JSON Pointer.
 #[must_use]
 pub fn pointer<'a>(json: &'a [u8], pointer: &str) -> Option<&'a [u8]> {
-    tokens(pointer).try_fold(json.trim_ascii(), |value, token| match value.first()? {
+    borrowed_tokens(pointer).try_fold(json.trim_ascii(), |value, token| match value.first()? {
         b'[' => elements(value).nth(token.parse().ok()?),
         _ => member(value, &token),
     })

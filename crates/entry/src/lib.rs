@@ -33,7 +33,14 @@ pub const ANONYMOUS: &str = "anonymous";
 /// SHA-256 of `bytes`, in lowercase hexadecimal.
 #[must_use]
 pub fn sha256(bytes: &[u8]) -> String {
-    const_hex::encode(digest::digest(&digest::SHA256, bytes))
+    sha256_text(bytes).as_str().to_owned()
+}
+
+/// As [`sha256`], on the stack.
+fn sha256_text(bytes: &[u8]) -> const_hex::Buffer<32> {
+    let mut text = const_hex::Buffer::new();
+    text.format_slice(digest::digest(&digest::SHA256, bytes));
+    text
 }
 
 /// HMAC-SHA-256 of `bytes` with `salt` as the key, in lowercase hexadecimal.
@@ -54,6 +61,7 @@ pub fn is_json(content_type: &str) -> bool {
     if content_type == "application/json" {
         return true;
     }
-    let essence = content_type.split(';').next().unwrap_or_default().trim().to_ascii_lowercase();
-    essence == "application/json" || essence.ends_with("+json")
+    let essence = content_type.split(';').next().unwrap_or_default().trim().as_bytes();
+    essence.eq_ignore_ascii_case(b"application/json")
+        || essence.last_chunk::<5>().is_some_and(|end| end.eq_ignore_ascii_case(b"+json"))
 }

@@ -1,10 +1,13 @@
 //! The JSON of the intake and search routes.
 
-use crate::{Content, Stored, read, sha256};
+use crate::{
+    envelope::{ContentRef, StoredRef, read_ref},
+    sha256_text,
+};
 use base64::{Engine, engine::general_purpose::STANDARD};
 use cretoai_types::{Hash, Payload};
 use serde::{Deserialize, Serialize};
-use std::{collections::BTreeMap, fmt, str::FromStr};
+use std::{borrow::Cow, collections::BTreeMap, fmt, mem::take, str::FromStr};
 
 /// The position of a payload in the ledger. Its text, `SEQUENCE-INDEX`, is the cursor of searches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -159,7 +162,7 @@ pub struct ExecutedPayload<'a> {
     pub payload: &'a Payload,
 }
 
-impl ExecutedPayload<'_> {
+impl<'a> ExecutedPayload<'a> {
     /// Its view, unless it is a part or has no topic.
     #[must_use]
     pub fn view(self) -> Option<EntryView> {
@@ -171,8 +174,16 @@ impl ExecutedPayload<'_> {
     /// Its view without `id` and `data`, which are costly, and the bytes of `data`.
     #[must_use]
     pub fn parse(self) -> Option<(EntryView, Option<Vec<u8>>)> {
+        let mut view = EntryView::default();
+        let event = self.parse_into(&mut view)?;
+        Some((view, event.map(Cow::into_owned)))
+    }
+
+    /// As [`Self::parse`], but overwrites a view and reuses its memory. A loop over JSON events
+    /// thus allocates nothing.
+    pub fn parse_into(self, view: &mut EntryView) -> Option<Option<Cow<'a, [u8]>>> {
         let topic = self.payload.topic.as_ref()?.as_str();
-        EntryView::parse(self.at, self.time_ms, topic, &self.payload.data)
+        view.load(self.at, self.time_ms, topic, &self.payload.data)
     }
 
     /// Turns the result of [`Self::parse`] into that of [`Self::view`].
@@ -183,37 +194,59 @@ impl ExecutedPayload<'_> {
     }
 }
 
+/// A copy of `text` in the memory of an earlier value.
+fn recycled(earlier: Option<String>, text: &str) -> String {
+    let mut copy = earlier.unwrap_or_default();
+    text.clone_into(&mut copy);
+    copy
+}
+
 impl EntryView {
     /// The view of an executed payload. A part has none.
     #[must_use]
     pub fn new(id: &Hash, at: Cursor, time_ms: u64, topic: &str, payload: &[u8]) -> Option<Self> {
-        let (view, event) = Self::parse(at, time_ms, topic, payload)?;
+        let mut view = Self::default();
+        let event = view.load(at, time_ms, topic, payload)?;
         Some(Self { id: id.to_string(), data: event.map(|event| STANDARD.encode(event)), ..view })
     }
 
-    fn parse(
+    fn load<'a>(
+        &mut self,
         at: Cursor,
         time_ms: u64,
         topic: &str,
-        payload: &[u8],
-    ) -> Option<(Self, Option<Vec<u8>>)> {
-        let (topic, Cursor { sequence, index }) = (topic.to_owned(), at);
-        let mut view = Self { sequence, index, time_ms, topic, ..Self::default() };
-        let entry = match read(payload) {
-            Some(Stored::Entry(entry)) => entry,
-            Some(Stored::Part(_)) => return None,
-            None => return Some(view.with_data(sha256(payload), payload.to_vec())),
+        payload: &'a [u8],
+    ) -> Option<Option<Cow<'a, [u8]>>> {
+        let earlier = take(self);
+        (self.sequence, self.index, self.time_ms) = (at.sequence, at.index, time_ms);
+        self.topic = recycled(Some(earlier.topic), topic);
+        let entry = match read_ref(payload) {
+            Some(StoredRef::Entry(entry)) => entry,
+            Some(StoredRef::Part(_)) => return None,
+            None => {
+                self.sha256 = Some(recycled(earlier.sha256, sha256_text(payload).as_str()));
+                self.size = Some(payload.len() as u64);
+                return Some(Some(payload.into()));
+            }
         };
-        view.sender = Some(entry.metadata.sender);
-        view.subject = entry.metadata.subject;
-        view.content_type = Some(entry.metadata.content_type);
-        view.attributes = Some(entry.metadata.attributes).filter(|all| !all.is_empty());
+        self.sender = Some(recycled(earlier.sender, &entry.sender));
+        self.subject = entry.subject.map(|subject| recycled(earlier.subject, &subject));
+        self.content_type = Some(recycled(earlier.content_type, &entry.content_type));
+        self.attributes = Some(entry.attributes).filter(|all| !all.is_empty());
+        let digest = Some(recycled(earlier.sha256, &entry.digest));
         Some(match entry.content {
-            Content::Inline(event) => view.with_data(entry.digest, event),
-            Content::Withheld => (Self { hmac_sha256: Some(entry.digest), ..view }, None),
-            Content::Parts { size, ids } => {
-                let (size, parts) = (Some(size as u64), Some(ids.len() as u64));
-                (Self { sha256: Some(entry.digest), size, parts, ..view }, None)
+            ContentRef::Inline(event) => {
+                (self.sha256, self.size) = (digest, Some(event.len() as u64));
+                Some(event)
+            }
+            ContentRef::Withheld => {
+                self.hmac_sha256 = digest;
+                None
+            }
+            ContentRef::Parts { size, ids } => {
+                (self.sha256, self.size) = (digest, Some(size as u64));
+                self.parts = Some(ids.len() as u64);
+                None
             }
         })
     }
@@ -229,10 +262,6 @@ impl EntryView {
     pub fn notarized_in<'a>(&self, event: &'a [u8]) -> Option<&'a str> {
         let digest = event.strip_prefix(b"sha256:")?;
         str::from_utf8(digest).ok().filter(|digest| self.sender.is_none() && digest.len() == 64)
-    }
-
-    fn with_data(self, digest: String, data: Vec<u8>) -> (Self, Option<Vec<u8>>) {
-        (Self { sha256: Some(digest), size: Some(data.len() as u64), ..self }, Some(data))
     }
 
     /// Its position in the ledger.

@@ -17,7 +17,7 @@ use cretoai_intake::Event;
 use cretoai_search::{Fields, Mapping};
 use cretoai_types::{Hash, Outcome, Payload, TaggedHasher, Topic, encode};
 use futures::future::try_join_all;
-use std::time::Duration;
+use std::{fmt::Write, time::Duration};
 use tokio::{
     task::spawn_blocking,
     time::{Instant, sleep},
@@ -206,7 +206,9 @@ pub(crate) async fn store(
     let (mut metadata, mut entries) = (shared.clone(), Vec::with_capacity(events.len()));
     for (position, event) in events.into_iter().enumerate() {
         let data = event.data();
-        metadata.id = format!("{request}-{position}");
+        metadata.id.clear();
+        // Writing to memory cannot fail.
+        write!(metadata.id, "{request}-{position}").unwrap_or_default();
         metadata.subject = event.subject.map(String::from).or_else(|| shared.subject.clone());
         let entry = match salt {
             Some(salt) => Some(metadata.withheld(&data, salt)),

@@ -95,8 +95,11 @@ impl<'a> Collector<'a> {
         if self.found.events.len() == MAX_EVENTS {
             return Err(Rejection::TooMany);
         }
-        let subject = subject.as_deref().filter(|subject| !subject.is_empty()).map(clip_subject);
-        self.found.footprint += size_of::<Event>() + subject.map_or(0, str::len);
+        let subject = subject.filter(|subject| !subject.is_empty()).map(|mut subject| {
+            subject.truncate(clip_subject(&subject).len());
+            subject
+        });
+        self.found.footprint += size_of::<Event>() + subject.as_ref().map_or(0, String::len);
         self.found.opaque += usize::from(is_opaque);
         let (slice, subject) = (self.body.slice_ref(slice), subject.map(Box::from));
         self.found.events.push(Event { slice, frame: frame.cloned(), subject });
