@@ -85,6 +85,17 @@ impl<'a> Budget<'a> {
         }
     }
 
+    /// Whether work may be skipped without a charge, because no result depends on what is left.
+    pub(crate) const fn is_unlimited(&self) -> bool {
+        self.search_steps == usize::MAX
+    }
+
+    /// The remaining steps and bytes.
+    #[cfg(test)]
+    pub(crate) const fn left(&self) -> (u64, usize) {
+        (self.steps.get(), self.bytes.get())
+    }
+
     pub(crate) const fn is_exceeded(&self) -> bool {
         self.is_exceeded.get()
     }

@@ -3,6 +3,7 @@
 use crate::{
     Census, EncodedGroup, Extent, Fields, FilterSize, GroupHead, Part, WordMatches,
     bloom::Filters,
+    pool,
     rows::{RecordRows, encode_groups},
     sources::{Count, Origin},
     summary,
@@ -13,6 +14,7 @@ use cretoai_entry::{Cursor, EntryView};
 use cretoai_intake::decoded;
 use cretoai_types::Hash;
 use std::{
+    borrow::Borrow,
     collections::{BTreeMap, BTreeSet},
     io,
     ops::RangeInclusive,
@@ -46,10 +48,11 @@ impl IndexedRecord {
     }
 
     /// Adds an entry whose `data` is decoded already, or whose parts are reassembled.
-    pub fn add_event(&mut self, entry: EntryView, event: Option<&[u8]>) {
-        let fields = Fields::indexed(&entry, event);
+    pub fn add_event(&mut self, entry: impl Borrow<EntryView>, event: Option<&[u8]>) {
+        let entry: &EntryView = entry.borrow();
+        let fields = Fields::indexed(entry, event);
         let posting = |term: Term<'_>| (term.hash(&self.seed), entry.index);
-        self.postings.extend(terms(&entry, event, &fields).map(posting));
+        self.postings.extend(terms(entry, event, &fields).map(posting));
         let content_type = entry.content_type.as_deref().unwrap_or_default();
         let text = decoded(content_type, event.unwrap_or_default());
         event_hashes(content_type, &text, &mut self.words);
@@ -59,8 +62,8 @@ impl IndexedRecord {
         }
         if entry.parts.is_some() {
             // Once its parts are pruned, the entry matches by the fields that it carries.
-            let carried = Fields::indexed(&entry, None);
-            self.postings.extend(terms(&entry, None, &carried).map(posting));
+            let carried = Fields::indexed(entry, None);
+            self.postings.extend(terms(entry, None, &carried).map(posting));
             carried.target.iter().for_each(|text| text_hashes(text, &mut self.words));
             if event.is_none() || carried.time_ms.is_some_and(|time| fields.time_ms != Some(time)) {
                 self.postings.push(posting(Term::UNINDEXED));
@@ -68,15 +71,18 @@ impl IndexedRecord {
         }
         let is_partial = entry.parts.is_some() && event.is_none();
         self.word_ends.push((entry.index, self.words.len(), is_partial));
-        self.rows.add(&entry, &fields);
+        self.rows.add(entry, &fields);
+        let Fields { actor_ids, action, outcome, target, address, .. } = fields;
+        pool::release(actor_ids, [action, outcome, target, address].into_iter().flatten());
         self.weight += 4 + entry.size.unwrap_or(0) / 1_024;
-        let origin = (entry.topic, entry.sender);
-        let at =
-            self.counts.binary_search_by(|(other, ..)| other.cmp(&origin)).unwrap_or_else(|at| {
-                self.counts.insert(at, (origin, Count::NONE));
-                self.weight += 8;
-                at
-            });
+        let origin = (&entry.topic, &entry.sender);
+        let found =
+            self.counts.binary_search_by(|((topic, sender), _)| (topic, sender).cmp(&origin));
+        let at = found.unwrap_or_else(|at| {
+            self.counts.insert(at, ((entry.topic.clone(), entry.sender.clone()), Count::NONE));
+            self.weight += 8;
+            at
+        });
         self.counts[at].1.add(Count::at(entry.time_ms, 1));
     }
 }

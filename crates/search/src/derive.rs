@@ -112,8 +112,10 @@ pub(crate) struct Derivation<'a> {
     /// The server's own profiles.
     pub(crate) own: &'a [Arc<Profile>],
     pub(crate) recorded_ms: u64,
-    /// Whether only the indexed fields are needed. `actor` may then be any of the identifiers.
+    /// Whether only the indexed fields are needed. `actor` is then empty, if there is one.
     pub(crate) is_for_index: bool,
+    /// Whether the shipped profiles may use cached shapes. Only tests do without them.
+    pub(crate) uses_shapes: bool,
     /// The clock of the own profile that has recognized the event or its wrapper.
     pub(crate) clock: Option<&'a Clock>,
     /// The number of wrappers that have been opened.
@@ -132,7 +134,8 @@ impl Derivation<'_> {
     /// An own profile decides the fields that it defines. The shipped ones supply the others.
     fn derive(self, layer: &Layer<'_>) -> Derived {
         let mut own = self.own.iter().filter(|profile| profile.applies_to(self.topic));
-        let Some(scope) = own.find_map(|profile| Scope::recognize(profile, layer, self.budget))
+        let Some(scope) =
+            own.find_map(|profile| Scope::recognize(profile, layer, self.budget, None))
         else {
             return self.shipped(layer);
         };
@@ -176,14 +179,19 @@ impl Derivation<'_> {
     }
 
     fn shipped(self, layer: &Layer<'_>) -> Derived {
-        let all = shipped_profiles();
-        let recognized =
-            all.iter().find_map(|profile| Scope::recognize(profile, layer, self.shipped_budget));
+        let (all, budget) = (shipped_profiles(), self.shipped_budget);
+        let shape = (self.uses_shapes && budget.is_unlimited()).then(|| layer.shape()).flatten();
+        let shape = shape.as_deref();
+        let recognize = |profile| Scope::recognize(profile, layer, budget, shape);
+        let recognized = match shape {
+            Some(shape) => shape.profiles.iter().find_map(|&profile| recognize(profile)),
+            None => all.iter().find_map(recognize),
+        };
         let Some((scope, generic)) = recognized.zip(all.last()) else { return Derived::default() };
         let is_generic = GENERIC.contains(&scope.profile.name.as_str());
         let mut fields = self.read(&scope, is_generic);
         if !is_generic {
-            self.complete(&mut fields, &Scope::assume(generic, layer, self.shipped_budget));
+            self.complete(&mut fields, &Scope::assume(generic, layer, budget, shape));
         }
         let may_wrap = fields.actor.is_none() || (fields.action.is_none() && !is_generic);
         let outer = Derived { fields, is_generic, is_own: false };
@@ -248,7 +256,9 @@ impl Derivation<'_> {
             let zone = alternative.zone.as_ref().or(zone);
             let reader = Reader { zone, year: own.year, formats, recorded_ms: self.recorded_ms };
             let time_ms = reader.parse_ms(&text);
-            unread.get_or_insert(text);
+            if time_ms.is_none() {
+                unread.get_or_insert_with(|| text.into_owned());
+            }
             time_ms
         });
         (time_ms, unread.filter(|_| time_ms.is_none()))
@@ -268,7 +278,9 @@ impl Derivation<'_> {
         };
         let (time_ms, unread_time) = self.time(scope, is_generic);
         let mut fields = Fields {
-            actor: actor_ids.first().cloned(),
+            actor: actor_ids
+                .first()
+                .map(|id| if self.is_for_index { String::new() } else { id.clone() }),
             actor_ids,
             action: scope.value(&profile.action),
             outcome: outcome.or_else(|| result.map(String::from)),
@@ -289,3 +301,6 @@ impl Derivation<'_> {
         fields
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -114,7 +114,7 @@ fn descend(
 }
 
 /// The rest of a path after a name, which spans several steps if it contains dots.
-fn after<'p>(mut path: &'p [String], mut name: &str) -> Option<&'p [String]> {
+pub(crate) fn after<'p>(mut path: &'p [String], mut name: &str) -> Option<&'p [String]> {
     loop {
         let (step, rest) = path.split_first()?;
         match name.strip_prefix(step.as_str())? {
@@ -139,7 +139,9 @@ impl<'a> Document<'a> {
             document.add_record(Encoded::Json(event));
         } else if document.member("specversion").is_some() {
             inner[0] = document.member("data");
-        } else if let Some(event) = hec_event(event) {
+        } else if (document.member("event").is_some() || document.members.len() == MAX_VALUES)
+            && let Some(event) = hec_event(event)
+        {
             // Docker's log driver puts the text in `line`.
             document.body =
                 json::scalar(json::member(event, "line").unwrap_or(event)).map(Into::into);
@@ -153,12 +155,17 @@ impl<'a> Document<'a> {
 
     fn with_names(mut self) -> Self {
         let mut names = NameFilter::NO_MEMBERS;
-        let body = self.json_body().into_iter().flat_map(|body| json::members(body.as_bytes()));
-        body.for_each(|(name, _)| names.insert(&name));
-        self.members.iter().for_each(|(name, _)| names.insert(name));
-        self.attributes.iter().for_each(|(key, _)| names.insert(key));
+        self.all_names().for_each(|name| names.insert(&name));
         self.names = names;
         self
+    }
+
+    /// The names with which a path can begin.
+    pub(crate) fn all_names(&self) -> impl Iterator<Item = Cow<'_, str>> {
+        let body = self.json_body().into_iter().flat_map(|body| json::members(body.as_bytes()));
+        let members = self.members.iter().map(|(name, _)| &**name);
+        let own = members.chain(self.attributes.iter().map(|(key, _)| key.as_str()));
+        own.map(Cow::Borrowed).chain(body.map(|(name, _)| name))
     }
 
     /// Whether the event is neither a JSON object nor an OTLP record.

@@ -102,6 +102,7 @@ impl Fields {
             own,
             recorded_ms,
             is_for_index,
+            uses_shapes: true,
             clock,
             depth,
             budget,

@@ -3,9 +3,11 @@
 use crate::{
     budget::{Budget, MAX_TEXT_BYTES},
     document::{Document, ITEM_STEPS, Leaf, strip_colours},
+    pool,
+    shape::Shape,
 };
 use cretoai_intake::profile::{Alternative, Compiled, Condition, Path, Pattern, Profile, Test};
-use std::{borrow::Cow, ops::Range};
+use std::{borrow::Cow, ops::Range, rc::Rc};
 
 const MAX_PAIRS: usize = 256;
 /// The search for a further pair may read all remaining text, but seldom does. It is charged this
@@ -32,6 +34,10 @@ impl<'a> Layer<'a> {
         Self { document, text, program }
     }
 
+    pub(crate) fn shape(&self) -> Option<Rc<Shape>> {
+        Shape::of(&self.document)
+    }
+
     /// The first value at a path that is not empty.
     pub(crate) fn first(&self, path: &str, budget: &Budget<'_>) -> Option<String> {
         self.document.find(path, budget, |value| !value.is_empty())
@@ -42,6 +48,8 @@ pub(crate) struct Scope<'a> {
     pub(crate) profile: &'a Profile,
     layer: &'a Layer<'a>,
     budget: &'a Budget<'a>,
+    /// The layer's shape, unless the budget is limited or a value has been captured.
+    shape: Option<&'a Shape>,
     /// The first of a name counts.
     captured: Vec<(String, String)>,
 }
@@ -62,8 +70,9 @@ impl<'a> Scope<'a> {
         profile: &'a Profile,
         layer: &'a Layer<'a>,
         budget: &'a Budget<'a>,
+        shape: Option<&'a Shape>,
     ) -> Self {
-        Self { profile, layer, budget, captured: Vec::new() }
+        Self { profile, layer, budget, shape, captured: Vec::new() }
     }
 
     /// The event, if the profile recognizes it.
@@ -71,17 +80,18 @@ impl<'a> Scope<'a> {
         profile: &'a Profile,
         layer: &'a Layer<'a>,
         budget: &'a Budget<'a>,
+        shape: Option<&'a Shape>,
     ) -> Option<Self> {
         let reads_text = !profile.patterns.is_empty() || profile.pairs.is_some();
         if reads_text && profile.from.is_empty() && layer.text.is_none() {
             return None;
         }
-        let scope = Self::assume(profile, layer, budget);
+        let scope = Self::assume(profile, layer, budget, shape);
         if !scope.holds(&profile.when) {
             return None;
         }
         let captured = if reads_text { scope.capture()? } else { Vec::new() };
-        Some(Self { captured, ..scope })
+        Some(Self { shape: shape.filter(|_| captured.is_empty()), captured, ..scope })
     }
 
     /// A pattern, if the budget allows a search of the text with it.
@@ -159,8 +169,9 @@ impl<'a> Scope<'a> {
 
     /// Whether a path may have a value. This quick test rules out most paths.
     #[inline]
-    const fn may_have(&self, path: &Path) -> bool {
-        self.layer.document.names.intersects(&path.starts) || !self.captured.is_empty()
+    fn may_have(&self, path: &Path) -> bool {
+        (self.layer.document.names.intersects(&path.starts) || !self.captured.is_empty())
+            && self.shape.is_none_or(|shape| shape.may_have(path))
     }
 
     /// Passes the values at a path to `visit`, until that returns true.
@@ -202,16 +213,26 @@ impl<'a> Scope<'a> {
     }
 
     fn first(&self, path: &Path) -> Option<String> {
+        self.with_first(path, |text| text.into_owned())
+    }
+
+    /// Lends the first value at a path to `read`. It is charged as a copy.
+    fn with_first<T>(&self, path: &Path, mut read: impl FnMut(Cow<'_, str>) -> T) -> Option<T> {
         let mut found = None;
         self.any(path, &mut |leaf| {
             let text = self.text(leaf).filter(|text| self.budget.allocate(text.len()));
-            found = text.map(Cow::into_owned);
+            found = text.map(&mut read);
             found.is_some()
         });
         found
     }
 
     fn passes(&self, path: &Path, test: &Test) -> bool {
+        if let (Some(shape), Test::Matches(pattern), "$names") = (self.shape, test, &*path.name)
+            && !shape.may_match(path, pattern)
+        {
+            return false;
+        }
         let fits = |leaf: Leaf<'_>| match test {
             Test::Exists(_) => leaf.object().is_some() || self.text(leaf).is_some(),
             Test::OneOf(values) => self.text(leaf).is_some_and(|text| {
@@ -232,38 +253,49 @@ impl<'a> Scope<'a> {
         condition.is_empty() || condition.iter().any(passes_all)
     }
 
+    fn convert<'v>(
+        &self,
+        alternative: &'v Alternative,
+        mut value: Cow<'v, str>,
+    ) -> Option<Cow<'v, str>> {
+        let Alternative { pattern, map, value: constant, .. } = alternative;
+        if let Some(pattern) = pattern {
+            value = self.extract(pattern, &value).filter(|value| !value.is_empty())?.into();
+        }
+        if !map.is_empty() {
+            self.budget.spend(ITEM_STEPS * map.len()).then_some(())?;
+            value = mapped(map, &value).filter(|text| self.budget.allocate(text.len()))?.into();
+        }
+        let Some(text) = constant else { return Some(value) };
+        let bytes = text.len() + text.matches("{}").count() * value.len();
+        self.budget.allocate(bytes).then(|| text.replace("{}", &value).into())
+    }
+
     /// Passes the values of an alternative to `visit`, until that returns true.
-    fn values(&self, alternative: &Alternative, visit: &mut dyn FnMut(String) -> bool) -> bool {
-        let Alternative { when, paths, join, pattern, map, value: constant, .. } = alternative;
-        let is_absent = !paths.is_empty() && !paths.iter().any(|path| self.may_have(path));
-        if is_absent || !self.holds(when) {
+    fn values(
+        &self,
+        alternative: &Alternative,
+        visit: &mut dyn FnMut(Cow<'_, str>) -> bool,
+    ) -> bool {
+        let Alternative { when, paths, join, value: constant, .. } = alternative;
+        let mut present = paths.iter().filter(|path| self.may_have(path)).peekable();
+        if (!paths.is_empty() && present.peek().is_none()) || !self.holds(when) {
             return false;
         }
-        let convert = |mut value: String| {
-            if let Some(pattern) = pattern {
-                value = self.extract(pattern, &value).filter(|value| !value.is_empty())?;
-            }
-            if !map.is_empty() {
-                self.budget.spend(ITEM_STEPS * map.len()).then_some(())?;
-                let replacement = mapped(map, &value)?;
-                value = self.budget.allocate(replacement.len()).then(|| replacement.to_owned())?;
-            }
-            let Some(text) = constant else { return Some(value) };
-            let bytes = text.len() + text.matches("{}").count() * value.len();
-            self.budget.allocate(bytes).then(|| text.replace("{}", &value))
-        };
-        let found =
-            paths.iter().filter(|path| self.may_have(path)).filter_map(|path| self.first(path));
+        if paths.is_empty() {
+            return constant.as_deref().is_some_and(|text| visit(text.into()));
+        }
+        let mut ends =
+            |value: Cow<'_, str>| self.convert(alternative, value).is_some_and(&mut *visit);
         match join {
-            _ if paths.is_empty() => constant.clone().is_some_and(visit),
             Some(separator) => {
-                let parts: Vec<String> = found.collect();
+                let parts: Vec<String> = present.filter_map(|path| self.first(path)).collect();
                 let bytes = parts.iter().map(|part| part.len() + separator.len()).sum();
                 !parts.is_empty()
                     && self.budget.allocate(bytes)
-                    && convert(parts.join(separator)).is_some_and(visit)
+                    && ends(parts.join(separator).into())
             }
-            None => found.filter_map(convert).any(visit),
+            None => present.any(|path| self.with_first(path, &mut ends) == Some(true)),
         }
     }
 
@@ -271,11 +303,11 @@ impl<'a> Scope<'a> {
     pub(crate) fn find<T>(
         &self,
         field: &[Alternative],
-        mut read: impl FnMut(&Alternative, String) -> Option<T>,
+        mut read: impl FnMut(&Alternative, Cow<'_, str>) -> Option<T>,
     ) -> Option<T> {
         let mut found = None;
         for alternative in field {
-            let mut ends = |value: String| {
+            let mut ends = |value: Cow<'_, str>| {
                 value.is_empty() || {
                     found = read(alternative, value);
                     found.is_some()
@@ -289,12 +321,12 @@ impl<'a> Scope<'a> {
     }
 
     pub(crate) fn value(&self, field: &[Alternative]) -> Option<String> {
-        self.find(field, |_, value| Some(value))
+        self.find(field, |_, value| Some(pool::owned(value)))
     }
 
     /// The distinct values of the first alternative that has any, and of later ones that add to it.
     pub(crate) fn identifiers(&self, field: &[Alternative]) -> Vec<String> {
-        let mut all: Vec<String> = Vec::new();
+        let mut all = pool::empty_list();
         for alternative in field {
             if alternative.also == all.is_empty() {
                 continue;
@@ -302,8 +334,8 @@ impl<'a> Scope<'a> {
             let ends = self.values(alternative, &mut |value| {
                 let ends =
                     value.is_empty() || !self.budget.spend(all.len() * (ITEM_STEPS + value.len()));
-                if !ends && !all.contains(&value) {
-                    all.push(value);
+                if !ends && all.iter().all(|known| *known != value) {
+                    all.push(pool::owned(value));
                 }
                 ends
             });

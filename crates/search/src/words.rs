@@ -10,7 +10,7 @@ use crate::{
 };
 use cretoai_entry::json;
 use cretoai_intake::otlp::PROTOBUF;
-use std::borrow::Cow;
+use std::{borrow::Cow, cell::Cell};
 
 /// JSON in a string of JSON in a string is the deepest that a path reaches.
 const MAX_NESTING: usize = 2;
@@ -21,6 +21,12 @@ const DOT: u8 = 1;
 const PAIRED_BYTES: usize = 3;
 /// The most hashes that a query tests for one text. Each costs a read of every summary.
 const MAX_REQUIRED: usize = 4;
+/// The largest buffer for folded text that a thread keeps.
+const MAX_KEPT_BYTES: usize = 16 << 10;
+
+thread_local! {
+    static FOLD_BUFFER: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
+}
 
 /// Chinese, Japanese and Thai put no spaces between words, so each character is a boundary.
 fn is_word(character: char) -> bool {
@@ -211,8 +217,9 @@ const fn mix(value: u64) -> u64 {
 }
 
 /// The words of a text in lower case, with 0 or [`DOT`] between them, and eight zeros at the end.
-fn fold(text: &str) -> Vec<u8> {
-    let mut folded = Vec::with_capacity(text.len() + 8);
+fn fold(text: &str, mut folded: Vec<u8>) -> Vec<u8> {
+    folded.clear();
+    folded.reserve(text.len() + 8);
     if text.is_ascii() {
         // Without branches, this loop is vectorized.
         folded.extend(text.bytes().map(|byte| {
@@ -237,7 +244,7 @@ fn fold(text: &str) -> Vec<u8> {
 /// Visits the hash and the size of each word, and of each pair. It reads eight bytes at a time.
 fn each_word(text: &str, mut visit: impl FnMut(u64, usize)) {
     const ONES: u64 = u64::MAX / 0xff;
-    let folded = fold(text);
+    let folded = fold(text, FOLD_BUFFER.take());
     let load = |at: usize| folded.get(at..)?.first_chunk().copied().map(u64::from_le_bytes);
     // The hash of the previous word, and where a word must start to form a pair with it.
     let (mut at, mut previous) = (0, (0_u64, usize::MAX));
@@ -264,6 +271,9 @@ fn each_word(text: &str, mut visit: impl FnMut(u64, usize)) {
             visit(mix(previous.0.rotate_left(1) ^ hash), 2 * PAIRED_BYTES + 1);
         }
         previous = (hash, if is_short && folded[at] == DOT { at + 1 } else { usize::MAX });
+    }
+    if folded.capacity() <= MAX_KEPT_BYTES {
+        FOLD_BUFFER.set(folded);
     }
 }
 

@@ -263,8 +263,8 @@ impl SearchIndex {
             self.prepare(side, edge)?;
             let mut record = self.read(|index| index.builders[side].record())?;
             let read = source.events(sequence, &mut |entry, event| {
-                bytes += event.as_ref().map_or(0, Vec::len) as u64 + 256;
-                record.add_event(entry, event.as_deref());
+                bytes += event.map_or(0, <[u8]>::len) as u64 + 256;
+                record.add_event(entry, event);
             });
             // Retention deleted the record while it was read, an order came, or the node stops.
             if source.held().is_none_or(|(first, _)| first > sequence) || !self.has_masks_of(source)

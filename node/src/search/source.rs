@@ -7,6 +7,9 @@ use cretoai_search::assemble;
 use cretoai_types::{Hash, Outcome, Payload, Sequence};
 use std::sync::Arc;
 
+/// Takes an entry and its event.
+pub(crate) type VisitEvent<'a> = &'a mut dyn FnMut(&EntryView, Option<&[u8]>);
+
 /// The records from which the index is derived.
 pub(crate) trait Source: Sync {
     /// The first and the last sequence that the node holds; nothing once it stops.
@@ -26,11 +29,7 @@ pub(crate) trait Source: Sync {
     ) -> Result<Option<Hash>, Unreadable>;
     /// All entries of a record, in any order, each with its event unless a part of it cannot be
     /// read. The views may lack `id` and `data`.
-    fn events(
-        &self,
-        sequence: u64,
-        each: &mut dyn FnMut(EntryView, Option<Vec<u8>>),
-    ) -> Result<Option<Hash>, Unreadable>;
+    fn events(&self, sequence: u64, each: VisitEvent<'_>) -> Result<Option<Hash>, Unreadable>;
     /// A payload that executed, unless it is pruned.
     fn payload(&self, id: Hash) -> Result<Option<Payload>, Unreadable>;
 }
@@ -62,22 +61,19 @@ impl Source for &dyn NodeHandle {
         self.entries(Sequence(sequence), wanted, each)
     }
 
-    fn events(
-        &self,
-        sequence: u64,
-        each: &mut dyn FnMut(EntryView, Option<Vec<u8>>),
-    ) -> Result<Option<Hash>, Unreadable> {
-        let mut large = Vec::new();
-        let chain_hash =
-            self.executed(Sequence(sequence), None, &mut |payload| match payload.parse() {
-                Some((entry, _)) if entry.parts.is_some() => large.extend(payload.view()),
-                Some((entry, event)) => each(entry, event),
-                None => {}
-            })?;
+    fn events(&self, sequence: u64, each: VisitEvent<'_>) -> Result<Option<Hash>, Unreadable> {
+        let (mut entry, mut large) = (EntryView::default(), Vec::new());
+        let chain_hash = self.executed(Sequence(sequence), None, &mut |payload| match payload
+            .parse_into(&mut entry)
+        {
+            Some(_) if entry.parts.is_some() => large.extend(payload.view()),
+            Some(event) => each(&entry, event.as_deref()),
+            None => {}
+        })?;
         for entry in large {
             // Without its event, the entry is a candidate of every search by fields.
             let event = assemble(&entry, |id| self.payload(id)).ok().flatten();
-            each(entry, event);
+            each(&entry, event.as_deref());
         }
         Ok(chain_hash)
     }

@@ -132,10 +132,10 @@ impl Source for Records {
     fn events(
         &self,
         sequence: u64,
-        each: &mut dyn FnMut(EntryView, Option<Vec<u8>>),
+        each: super::source::VisitEvent<'_>,
     ) -> Result<Option<Hash>, Unreadable> {
         self.read(sequence, None, &mut |it| {
-            each(EntryView { data: None, ..it.clone() }, it.event())
+            each(&EntryView { data: None, ..it.clone() }, it.event().as_deref())
         })
     }
 

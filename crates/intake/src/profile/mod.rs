@@ -37,14 +37,14 @@ pub const SHIPPED_PROFILES: &[(&str, &str)] = files!(
 /// The text of the alternatives that end the actor, action and outcome of shipped profiles.
 pub const FALLBACK_PROFILE: &str = include_str!("../../profiles/fallback.yaml");
 
-fn with_fallback(mut profile: Profile) -> Profile {
+fn with_fallback(mut profile: Profile, fallbacks: &[Profile]) -> Profile {
     // The first has a fixed schema, and the second has these names already.
     let is_complete = ["kubernetes", "generic"].contains(&profile.name.as_str());
     if !is_complete && profile.patterns.is_empty() {
-        for fallback in Profile::from_yaml(FALLBACK_PROFILE).into_iter().flatten() {
-            profile.actor.extend(fallback.actor);
-            profile.action.extend(fallback.action);
-            profile.outcome.extend(fallback.outcome);
+        for fallback in fallbacks {
+            profile.actor.extend_from_slice(&fallback.actor);
+            profile.action.extend_from_slice(&fallback.action);
+            profile.outcome.extend_from_slice(&fallback.outcome);
         }
     }
     profile
@@ -56,13 +56,20 @@ pub fn shipped_profiles() -> &'static [Profile] {
     // A test checks that every file is valid.
     static ALL: LazyLock<Vec<Profile>> = LazyLock::new(|| {
         let files = SHIPPED_PROFILES.iter().flat_map(|(_, text)| Profile::read_yaml(text, true));
-        files.flatten().map(with_fallback).collect()
+        let fallbacks: Vec<_> =
+            Profile::from_yaml(FALLBACK_PROFILE).into_iter().flatten().collect();
+        let mut all: Vec<_> =
+            files.flatten().map(|profile| with_fallback(profile, &fallbacks)).collect();
+        for (number, path) in all.iter_mut().flat_map(Profile::paths_mut).enumerate() {
+            path.number = Some(number);
+        }
+        all
     });
     &ALL
 }
 
 /// A place in an event.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Path {
     /// The path as it is written, which is also the name of a captured value.
     pub name: String,
@@ -70,10 +77,12 @@ pub struct Path {
     pub steps: Vec<Vec<String>>,
     /// The first of each of those steps.
     pub starts: NameFilter,
+    /// Its position among the paths of all shipped profiles. Those of other profiles have none.
+    pub number: Option<usize>,
 }
 
 /// What a condition demands of the values at a path.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub enum Test {
     /// That there is one, or that there is none.
     Exists(bool),
@@ -87,7 +96,7 @@ pub enum Test {
 pub type Condition = Vec<Vec<(Path, Test)>>;
 
 /// One way to obtain a field. The first alternative that yields a value counts.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Alternative {
     /// When it applies.
     pub when: Condition,
@@ -283,6 +292,20 @@ impl Profile {
             }
         }
         Ok(())
+    }
+
+    fn paths_mut(&mut self) -> impl Iterator<Item = &mut Path> {
+        fn tested(condition: &mut Condition) -> impl Iterator<Item = &mut Path> {
+            condition.iter_mut().flatten().map(|(path, _)| path)
+        }
+        let Self { actor, action, outcome, result, target, address, time, message, .. } = self;
+        [actor, action, outcome, result, target, address, time, message]
+            .into_iter()
+            .chain([&mut self.unwrap, &mut self.program])
+            .flatten()
+            .flat_map(|Alternative { when, paths, .. }| tested(when).chain(paths))
+            .chain(tested(&mut self.when))
+            .chain(&mut self.from)
     }
 
     /// Whether it is tried on the events of a topic.

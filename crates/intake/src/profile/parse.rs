@@ -96,7 +96,7 @@ impl Parser {
         let steps: Vec<Vec<String>> = std::iter::once(own.clone()).chain(rooted).collect();
         let mut starts = super::NameFilter::EMPTY;
         steps.iter().flat_map(|steps| steps.first()).for_each(|step| starts.insert(step));
-        Ok(Path { name, steps, starts })
+        Ok(Path { name, steps, starts, number: None })
     }
 
     fn paths(&self, value: &Value) -> Parsed<Vec<Path>> {
