@@ -12,6 +12,7 @@ mod extracts;
 mod history;
 mod partial_history;
 mod process;
+mod scans;
 mod world;
 
 use bytes::Bytes;

@@ -9,6 +9,7 @@
 mod assemble;
 mod counts;
 mod envelope;
+mod export;
 pub mod json;
 mod sources;
 mod view;
@@ -16,6 +17,7 @@ mod view;
 pub use assemble::{Assembler, MissingPart};
 pub use counts::{Counts, FieldCounts, Interval, Lacking, ValueCount};
 pub use envelope::{Content, Entry, Metadata, Part, Stored, is_reserved, read};
+pub use export::ExportFrame;
 pub use sources::{Bucket, ExpectedSender, Source, SourceList};
 pub use view::{
     Cursor, Delivery, EntryDetails, EntryPage, EntryView, ExecutedPayload, IntakeResult,

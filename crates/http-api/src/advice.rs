@@ -6,7 +6,8 @@ use crate::{
     request::{Api, unix_ms},
     scan_loop::{FIRST_BUDGET, scaled},
 };
-use cretoai_search::{Goal, Scan, Search, Selection};
+use cretoai_entry::EntryView;
+use cretoai_search::{Goal, Listing, Scan, Search, Selection};
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 
@@ -39,6 +40,7 @@ impl Api {
     /// Describes a recent near miss. It is advice, so a failure only leaves it out.
     async fn near_miss(&self, search: &Search, is_thorough: bool) -> Option<String> {
         let mut probe = Search { descending: true, skip_parts: false, limit: 1, ..search.clone() };
+        probe.listing = Listing::Plain;
         probe.event.selection = Some(Selection::NearMisses);
         let mut entries = if is_thorough {
             self.scan_entries(&probe).await.ok()?.found.entries
@@ -46,7 +48,7 @@ impl Api {
             let budget = scaled(FIRST_BUDGET, search);
             self.scan(&Scan { search: probe, goal: Goal::Entries, budget }).await.ok()?.entries
         };
-        let (entry, mut search) = (entries.pop()?, search.clone());
+        let (entry, mut search) = (EntryView::from(entries.pop()?), search.clone());
         let event = if entry.parts.is_some() { self.assemble(&entry).await } else { entry.event() };
         let _cancel = cancel_on_drop(&mut search);
         self.evaluate(move || search.explain_near_miss(&entry, event.as_deref())).await.ok()?

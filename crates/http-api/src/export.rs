@@ -21,11 +21,13 @@ use crate::{
 use axum::{
     Extension,
     body::{Body, Bytes},
-    http::{HeaderName, StatusCode, Uri, header},
+    http::{HeaderMap, HeaderName, StatusCode, Uri, header},
     response::{IntoResponse, Response},
 };
 use cretoai_client::{api::Problem, encoded};
-use cretoai_search::{Search, Table, TableFormat};
+use cretoai_entry::{EntryDetails, ExportFrame};
+use cretoai_intake::FieldRule;
+use cretoai_search::{Fields, ListedEntry, Mapping, Search, Table, TableFormat, ViewBuffer};
 use cretoai_serve::{Caller, Charge};
 use futures::{StreamExt, TryStreamExt, stream};
 use std::{collections::VecDeque, io, sync::Arc, time::Duration};
@@ -90,6 +92,7 @@ struct Layout {
 async fn export_entries(
     api: Api,
     uri: Uri,
+    headers: HeaderMap,
     caller: Option<Extension<Caller>>,
     topics: Option<Extension<TopicGrant>>,
     rights: Option<Extension<Rights>>,
@@ -114,6 +117,9 @@ async fn export_entries(
     check_names("column", &layout.column, MAX_COLUMNS)?;
     let name = layout.format.as_deref().unwrap_or("jsonl");
     let format = name.parse().map_err(|fix| bad("format", name, "is unknown", fix))?;
+    let table = Arc::new(Table::new(format, &layout.column));
+    search.listing = table.listing();
+    let is_framed = headers.get(header::ACCEPT).is_some_and(|own| own == ExportFrame::MEDIA_TYPE);
     let ends = [("since", range.since.as_deref()), ("until", range.until.as_deref())];
     let period = period(ends, now_ms)?;
     let place = api.streams.take(of(caller));
@@ -139,7 +145,6 @@ async fn export_entries(
             encoded(&text[..text.floor_char_boundary(MAX_WARNING_BYTES)]).to_string(),
         )]
     });
-    let table = Arc::new(Table::new(format, &layout.column));
     let (header, rights) = (Bytes::from(table.header()), rights.map(|Extension(rights)| rights));
     let (api, pending, large, next) = (api.detached(), VecDeque::new(), None, None);
     let mut export = Export {
@@ -153,22 +158,31 @@ async fn export_entries(
         has_version_warning: first.0.is_other_version,
         pending,
         column: 0,
+        rules: None,
+        views: ViewBuffer::default(),
+        page_end: None,
         large,
         next,
     };
     export.take(first).await?;
     // A failure in the first chunk still gets a status.
-    let start = if export.pending.is_empty() { None } else { export.chunk().await? };
+    let start = if is_framed {
+        [None, export.frame().await?]
+    } else {
+        [Some(header), if export.pending.is_empty() { None } else { export.chunk().await? }]
+    };
     export.has_responded = true;
-    let start = stream::iter([header].into_iter().chain(start).map(Ok));
-    let chunks = stream::try_unfold(export, |mut export| async move {
-        Ok(export.chunk().await?.map(|chunk| (chunk, export)))
+    let start = stream::iter(start.into_iter().flatten().map(Ok));
+    let chunks = stream::try_unfold(export, move |mut export| async move {
+        let chunk = if is_framed { export.next_frame().await } else { export.chunk().await };
+        Ok(chunk?.map(|chunk| (chunk, export)))
     });
     let chunks = chunks.map_err(|error: ApiError| {
         tracing::warn!(?error, "an export was aborted");
         io::Error::other(Problem::from(&error).detail)
     });
     let (content_type, disposition) = match format {
+        _ if is_framed => (ExportFrame::MEDIA_TYPE, "attachment"),
         TableFormat::JsonLines => ("application/x-ndjson", "attachment; filename=entries.jsonl"),
         _ => ("text/csv; charset=utf-8", "attachment; filename=entries.csv"),
     };
@@ -218,7 +232,12 @@ struct Export {
     /// Whether the headers say that the rules of another release apply.
     has_version_warning: bool,
     /// The entries of the current page that have no line yet.
-    pending: VecDeque<Described>,
+    pending: VecDeque<(ListedEntry, EntryDetails)>,
+    /// The rules of topics, if the fields of those entries are still to be derived.
+    rules: Option<Arc<[FieldRule]>>,
+    views: ViewBuffer,
+    /// The cursor after the current page.
+    page_end: Option<String>,
     /// The column with which the first one's line continues.
     column: usize,
     large: Option<LargeLine>,
@@ -244,11 +263,54 @@ impl Export {
                     "simplify the profile, or use GET /v1/entries, which leaves such events out",
                 ));
         }
+        self.page_end = next.as_ref().map(Position::to_string);
         self.next = next.map(|position| Prefetch::start(&self.api, &self.search, position));
         // The runtime would otherwise start that task only after this thread's work.
         tokio::task::yield_now().await;
-        self.pending = self.api.describe(&self.search, page.found.entries).await?.into();
+        let (entries, (rules, profiles)) = (page.found.entries, self.api.mapping(&self.search));
+        self.rules = self.table.has_derived_fields().then_some(rules);
+        let is_costly = !profiles.is_empty() || entries.iter().any(ListedEntry::is_in_parts);
+        if self.rules.take_if(|_| is_costly).is_some() {
+            let described = self.api.describe(&self.search, entries).await?;
+            self.pending.extend(described.into_iter().map(|one| (one.entry.into(), one.details)));
+        } else {
+            self.pending.extend(entries.into_iter().map(|entry| (entry, EntryDetails::default())));
+        }
         Ok(())
+    }
+
+    /// Waits for the next page. Returns false after the last.
+    async fn turn_page(&mut self) -> Result<bool, ApiError> {
+        let Some(mut next) = self.next.take() else { return Ok(false) };
+        let page = (&mut next.0).await.map_err(|error| ApiError::internal(error.to_string()))?;
+        self.take(page?).await.map(|()| true)
+    }
+
+    fn check_admitted(&mut self) -> Result<(), ApiError> {
+        if self.place.is_lost() || self.rights.as_ref().is_some_and(|Rights(hold)| !hold()) {
+            return Err(ApiError::not_ready("the export has lost its place or its rights"));
+        }
+        Ok(())
+    }
+
+    /// Appends the next part of an entry's line. Returns whether that ends the line.
+    async fn write_part(
+        &mut self,
+        lines: &mut Vec<u8>,
+        entry: &ListedEntry,
+        details: &mut EntryDetails,
+    ) -> Result<bool, ApiError> {
+        // Columns may read much and write little.
+        tokio::task::consume_budget().await;
+        let (view, event) = self.views.load(entry, self.table.has_entry());
+        if let Some(rules) = &self.rules {
+            let mapping = Mapping { rules, profiles: &[] };
+            *details = Fields::of_entry(view, event.as_deref(), mapping).assign_to(view);
+        }
+        let next = self.table.write_part(lines, view, details, event.as_deref(), self.column);
+        let next = next.map_err(|error| ApiError::internal(error.to_string()))?;
+        self.column = next.unwrap_or(0);
+        Ok(next.is_none())
     }
 
     /// Begins the line of an event in parts. It waits until the server has room for that.
@@ -270,9 +332,7 @@ impl Export {
     /// The next lines, or `None` after the last.
     async fn chunk(&mut self) -> Result<Option<Bytes>, ApiError> {
         loop {
-            if self.place.is_lost() || self.rights.as_ref().is_some_and(|Rights(hold)| !hold()) {
-                return Err(ApiError::not_ready("the export has lost its place or its rights"));
-            }
+            self.check_admitted()?;
             if let Some(large) = &mut self.large {
                 match large.next().await? {
                     None => self.large = None,
@@ -282,31 +342,57 @@ impl Export {
             if !self.pending.is_empty() {
                 break;
             }
-            let Some(mut next) = self.next.take() else { return Ok(None) };
-            let page =
-                (&mut next.0).await.map_err(|error| ApiError::internal(error.to_string()))?;
-            self.take(page?).await?;
+            if !self.turn_page().await? {
+                return Ok(None);
+            }
         }
         let mut lines = Vec::new();
         while lines.len() < CHUNK_BYTES
-            && let Some(described) = self.pending.pop_front()
+            && let Some((entry, mut details)) = self.pending.pop_front()
         {
-            let Described { entry, details } = &described;
-            if entry.parts.is_some() {
+            if entry.is_in_parts() {
+                let described = Described { entry: entry.into(), details };
                 self.large = Some(self.begin_large(described).await?);
                 break;
             }
-            let event = entry.event();
-            let next =
-                self.table.write_part(&mut lines, entry, details, event.as_deref(), self.column);
-            let next = next.map_err(|error| ApiError::internal(error.to_string()))?;
-            self.column = next.unwrap_or(0);
-            if next.is_some() {
-                self.pending.push_front(described);
+            if !self.write_part(&mut lines, &entry, &mut details).await? {
+                self.pending.push_front((entry, details));
             }
-            // Columns may read much and write little.
-            tokio::task::consume_budget().await;
         }
         Ok(Some(lines.into()))
+    }
+
+    /// As [`Self::chunk`], in frames. An empty page has one too, which shows the progress.
+    async fn next_frame(&mut self) -> Result<Option<Bytes>, ApiError> {
+        if self.pending.is_empty() && !self.turn_page().await? {
+            return Ok(None);
+        }
+        self.frame().await
+    }
+
+    /// A frame with the next lines of the current page. A line of several parts ends the stream.
+    async fn frame(&mut self) -> Result<Option<Bytes>, ApiError> {
+        self.check_admitted()?;
+        let (mut frame, mut lines, mut last) = (ExportFrame::default(), Vec::new(), None);
+        let mut is_cut_short = false;
+        while lines.len() < CHUNK_BYTES
+            && let Some((entry, mut details)) = self.pending.pop_front()
+        {
+            if entry.is_in_parts() || !self.write_part(&mut lines, &entry, &mut details).await? {
+                (self.pending, self.next, is_cut_short) = (VecDeque::new(), None, true);
+                break;
+            }
+            (frame.bytes, last) = (lines.len(), Some(entry.cursor()));
+            frame.entries += 1;
+            frame.without_fields += u64::from(details.unevaluated);
+        }
+        frame.next = match last {
+            _ if self.pending.is_empty() && !is_cut_short => self.page_end.take(),
+            Some(last) => Some(last.to_string()),
+            None => return Ok(None),
+        };
+        let head =
+            serde_json::to_vec(&frame).map_err(|error| ApiError::internal(error.to_string()))?;
+        Ok(Some([&head[..], b"\n", &lines[..frame.bytes]].concat().into()))
     }
 }

@@ -12,7 +12,7 @@ use axum::{
 };
 use cretoai_entry::{Cursor, clip_subject};
 use cretoai_intake::{Field, FieldRule, Rules, profile::Profile};
-use cretoai_search::{Cancellation, EventFilter, FIELDS_VERSION, REVISION};
+use cretoai_search::{Cancellation, EventFilter, FIELDS_VERSION, Listing, REVISION};
 use cretoai_types::Topic;
 use cretoai_verify::time::parse_at;
 use std::{collections::BTreeSet, sync::Arc};
@@ -353,6 +353,7 @@ impl Filter {
             cursor: self.cursor.map(|text| cursor("cursor", &text)).transpose()?,
             descending: false,
             limit: DEFAULT_LIMIT,
+            listing: Listing::Plain,
             cancellation: Cancellation::default(),
         };
         if let Some(grant) = rights {

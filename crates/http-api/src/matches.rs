@@ -6,7 +6,8 @@ use crate::{
 };
 use axum::http::StatusCode;
 use cretoai_entry::{Content, EntryDetails, EntryView, MAX_EVENT_BYTES, Stored, read, sha256};
-use cretoai_search::{Cancellation, Fields, Found, Mapping, Search};
+use cretoai_intake::{FieldRule, profile::Profile};
+use cretoai_search::{Cancellation, Fields, Found, ListedEntry, Mapping, Search};
 use cretoai_serve::CancelOnDrop;
 use cretoai_types::{Hash, Outcome};
 use futures::{StreamExt, stream};
@@ -54,7 +55,7 @@ pub(crate) struct Described {
 #[derive(Default)]
 pub(crate) struct Matches {
     /// The entries have no derived fields yet.
-    pub(crate) found: Found,
+    pub(crate) found: Found<ListedEntry>,
     /// Whether the filters may have matched by the profiles of another release.
     pub(crate) is_other_version: bool,
 }
@@ -114,22 +115,27 @@ impl Api {
             }
             (found, is_other_version) = (self.ledger.search(search.clone()).await, true);
         }
-        Ok(Matches { found: found?, is_other_version })
+        Ok(Matches { found: found?.convert(), is_other_version })
+    }
+
+    /// The rules and the profiles by which the matches of a search get their fields.
+    pub(crate) fn mapping(&self, search: &Search) -> (Arc<[FieldRule]>, Arc<[Arc<Profile>]>) {
+        let own = self.rules();
+        let rules: Arc<[_]> = [&own.fields[..], &search.event.rules].concat().into();
+        // The search may have the server's profiles already, and they share one budget.
+        let further = own.profiles.iter().filter(|own| !search.event.profiles.contains(own));
+        (rules, search.event.profiles.iter().chain(further).cloned().collect())
     }
 
     /// Derives the fields of the matches of a search.
     pub(crate) async fn describe(
         &self,
         search: &Search,
-        views: Vec<EntryView>,
+        views: Vec<ListedEntry>,
     ) -> Result<Vec<Described>, ApiError> {
-        let own = self.rules();
-        let rules: Arc<[_]> = [&own.fields[..], &search.event.rules].concat().into();
-        // The search may have the server's profiles already, and they share one budget.
-        let further = own.profiles.iter().filter(|own| !search.event.profiles.contains(own));
-        let profiles: Arc<[_]> = search.event.profiles.iter().chain(further).cloned().collect();
+        let (rules, profiles) = self.mapping(search);
         let (mut entries, mut budget) = (Vec::with_capacity(views.len()), ASSEMBLED_BYTES);
-        let (cancel, mut views) = (CancelOnDrop::default(), views.into_iter());
+        let (cancel, mut views) = (CancelOnDrop::default(), views.into_iter().map(EntryView::from));
         while views.len() > 0 {
             let (mut batch, mut bytes, mut is_large) = (Vec::new(), 0, false);
             while batch.len() < BATCH

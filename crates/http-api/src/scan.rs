@@ -9,21 +9,24 @@ use crate::{
     openapi::Refusal,
     parameters::{LARGEST, number, sequence},
     request::{Api, Shared},
+    scan_form::ScanForm,
     scan_loop::{FIRST_BUDGET, MAX_BUDGET},
     search::{MAX_LIMIT, boolean, is_descending},
 };
 use axum::{
     Extension,
-    http::{HeaderMap, Uri},
-    response::Response,
+    body::Bytes,
+    http::{HeaderMap, Uri, header::CONTENT_TYPE},
+    response::{IntoResponse, Response},
 };
 use cretoai_entry::{Counts, EntryView};
-use cretoai_search::{Goal, Scan, Scanned};
+use cretoai_search::{Goal, ListedEntry, Scan, Scanned};
 use cretoai_serve::Caller;
-use cretoai_types::Sequence;
+use cretoai_types::{Hash, Sequence};
 use serde::{Deserialize, Serialize};
 use std::{
     collections::{BTreeMap, BTreeSet},
+    io,
     str::FromStr,
     sync::Arc,
 };
@@ -60,7 +63,29 @@ impl ScanPage {
         let next = self.counts.next.take().as_deref().map(str::parse).transpose()?;
         let Self { entries, counts, fields, keys } = self;
         let keys = keys.iter().map(|key| key.parse()).collect::<Result<_, _>>()?;
+        let entries = entries.into_iter().map(ListedEntry::from).collect();
         Ok(Scanned { entries, counts, fields, keys, next, ..Scanned::default() })
+    }
+
+    fn encode(&self, entries: &[ListedEntry]) -> io::Result<Vec<u8>> {
+        let mut body = serde_json::to_vec(self)?;
+        body.push(b'\n');
+        ListedEntry::encode_all(entries, &mut body)?;
+        Ok(body)
+    }
+
+    /// The result of a scan whose page is in [`ScanForm::Binary`].
+    ///
+    /// # Errors
+    /// The page is malformed, or does not cover its whole range.
+    pub fn decode(body: &Bytes) -> Result<Scanned, &'static str> {
+        let parse = || {
+            let end = body.iter().position(|byte| *byte == b'\n')?;
+            let page: Self = serde_json::from_slice(&body[..end]).ok()?;
+            Some((page, ListedEntry::decode_all(&body.slice(end + 1..))?))
+        };
+        let (page, entries) = parse().ok_or("the binary page of a scan is malformed")?;
+        Ok(Scanned { entries, ..page.into_scanned()? })
     }
 }
 
@@ -152,6 +177,8 @@ async fn scan_page(
             return Err(bad("goal", other, "is unknown", "send entries, counts, fields or keys"));
         }
     };
+    let (form, listing) = ScanForm::requested(&headers).unzip();
+    search.listing = listing.unwrap_or_default();
     let complete = api.resolve(&mut search, [None; 2]).await?;
     if let Some(Sequence(to)) = to.filter(|to| search.to < to.0) {
         return Err(ApiError::unknown_record(Sequence(to)).field("to"));
@@ -168,7 +195,17 @@ async fn scan_page(
     (counts.from, counts.to, counts.complete) = (scan.search.from, scan.search.to, complete);
     counts.next = next.map(|cursor| cursor.to_string());
     let keys = keys.iter().map(ToString::to_string).collect();
-    api.json(caller, &ScanPage { entries, counts, fields, keys })
+    let mut page = ScanPage { entries: Vec::new(), counts, fields, keys };
+    let Some(form) = form else {
+        page.entries.extend(entries.into_iter().map(EntryView::from));
+        return api.json(caller, &page);
+    };
+    let mut body = page.encode(&entries).map_err(|error| ApiError::internal(error.to_string()))?;
+    if form == ScanForm::Hash {
+        body = Hash::of_bytes(&body).0.into();
+    }
+    let content_type = [(CONTENT_TYPE, form.media_type(scan.search.listing))];
+    Ok((content_type, api.held(caller, body)?).into_response())
 }
 
 fn parsed<T: FromStr<Err = &'static str>>(

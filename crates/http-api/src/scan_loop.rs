@@ -4,8 +4,8 @@
 //! the previous page took.
 
 use crate::{ApiError, matches::Matches, request::Api};
-use cretoai_entry::{Counts, EntryView, Lacking};
-use cretoai_search::{Found, Goal, Grouping, Scan, Scanned, Search, footprint};
+use cretoai_entry::{Counts, Lacking};
+use cretoai_search::{Found, Goal, Grouping, ListedEntry, Scan, Scanned, Search, footprint};
 use std::time::Duration;
 use tokio::time::{Instant, timeout, timeout_at};
 
@@ -81,7 +81,9 @@ impl Api {
         };
         let Scanned { entries, next, unreadable, counts, is_other_revision, .. } =
             self.scan(&scan).await?;
-        let is_full = next.is_none() || next == entries.last().map(EntryView::cursor);
+        let is_full = next.is_none()
+            || entries.len() > search.limit
+            || next == entries.last().map(ListedEntry::cursor);
         let found = Found { entries, next, unreadable, unevaluated: counts.unevaluated };
         Ok(is_full.then_some(Matches { found, is_other_version: is_other_revision }))
     }
@@ -93,7 +95,8 @@ impl Api {
             goal: Goal::Entries,
             budget: scaled(FIRST_BUDGET, search),
         };
-        let (started, mut found, mut is_other_version) = (Instant::now(), Found::default(), false);
+        let (started, mut found, mut is_other_version) =
+            (Instant::now(), Found::<ListedEntry>::default(), false);
         loop {
             let (page_started, has_matches) = (Instant::now(), !found.entries.is_empty());
             let page = if found.next.is_none() {
@@ -108,11 +111,11 @@ impl Api {
                     Ok(page) => page?,
                 }
             };
-            let is_full = page.next == page.entries.last().map(EntryView::cursor);
+            let is_full = page.next == page.entries.last().map(ListedEntry::cursor);
             is_other_version |= page.is_other_revision;
             found.entries.extend(page.entries);
             found.unevaluated += page.counts.unevaluated;
-            let bytes: usize = found.entries.iter().flat_map(|it| &it.data).map(String::len).sum();
+            let bytes: usize = found.entries.iter().map(ListedEntry::data_len).sum();
             (found.next, found.unreadable) = (page.next, found.unreadable.or(page.unreadable));
             scan.search.limit = search.limit.saturating_sub(found.entries.len());
             let time = if found.entries.is_empty() { SEARCH_TIME } else { MATCH_TIME };

@@ -14,8 +14,8 @@ use crate::{
     request::Api,
     scan_loop::{FIRST_BUDGET, MAX_BUDGET, SEARCH_BYTES, next_budget, scaled},
 };
-use cretoai_entry::{Cursor, EntryView};
-use cretoai_search::{EventFilter, Found, Goal, Scan, Search, Selection, SortKey};
+use cretoai_entry::Cursor;
+use cretoai_search::{EventFilter, Found, Goal, ListedEntry, Scan, Search, Selection, SortKey};
 use std::{collections::BTreeMap, fmt, time::Duration};
 use tokio::time::Instant;
 
@@ -175,7 +175,7 @@ impl Api {
         &self,
         search: &Search,
         Pass { after, scanned, mut keys, limit }: Pass,
-        found: &mut Found,
+        found: &mut Found<ListedEntry>,
     ) -> Result<Position, ApiError> {
         let (started, limit) = (Instant::now(), search.limit.min(limit.unwrap_or(usize::MAX)));
         let mut scan = Scan {
@@ -218,8 +218,8 @@ impl Api {
         &self,
         search: &Search,
         positions: &mut Vec<Cursor>,
-    ) -> Result<Vec<EntryView>, ApiError> {
-        let mut read = BTreeMap::<Cursor, EntryView>::new();
+    ) -> Result<Vec<ListedEntry>, ApiError> {
+        let mut read = BTreeMap::<Cursor, ListedEntry>::new();
         let mut cursor = None;
         loop {
             let mut wanted = positions.clone();
@@ -249,7 +249,7 @@ impl Api {
                     read.remove(at);
                     return false;
                 }
-                bytes += read.get(at).and_then(|entry| entry.data.as_ref()).map_or(0, String::len);
+                bytes += read.get(at).map_or(0, ListedEntry::data_len);
                 true
             });
         }

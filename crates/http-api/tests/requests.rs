@@ -581,6 +581,27 @@ async fn export_continues_a_long_line_in_the_next_chunk() {
 }
 
 #[tokio::test]
+async fn frames_hold_whole_lines_and_end_before_a_line_of_several_parts() {
+    let entry = |(index, size)| EntryView {
+        index,
+        data: Some(encode_base64(&vec![b'x'; size])),
+        ..EntryView::default()
+    };
+    let entries = (0..).zip([30_000, 30_000, 1, 100_000, 1]).map(entry).collect();
+    let path = format!("/v1/export?format=csv-exact{}", "&column=event".repeat(25));
+    let request = Request::get(path).header("accept", cretoai_entry::ExportFrame::MEDIA_TYPE);
+    let text = finding(entries, 0).send(request.body(Body::empty()).unwrap()).await.text;
+    let (mut rest, mut frames) = (text.as_str(), Vec::new());
+    while let Some((head, body)) = rest.split_once('\n') {
+        let frame: cretoai_entry::ExportFrame = serde_json::from_str(head).unwrap();
+        assert_eq!(body[..frame.bytes].lines().count() as u64, frame.entries);
+        rest = &body[frame.bytes..];
+        frames.push((frame.entries, frame.next.unwrap()));
+    }
+    assert_eq!((frames, rest), (vec![(2, "0-1".into()), (1, "0-2".into())], ""));
+}
+
+#[tokio::test]
 async fn export_is_aborted_if_only_a_later_page_is_of_another_release() {
     let entry = EntryView { sequence: 1, ..EntryView::default() };
     let found =

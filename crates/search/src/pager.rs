@@ -21,15 +21,24 @@ const SCAN_BYTES: usize = 8 << 20;
 
 /// The result of a [`Search`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Found {
+pub struct Found<E = EntryView> {
     /// The entries, in the order of the search.
-    pub entries: Vec<EntryView>,
+    pub entries: Vec<E>,
     /// The cursor from which the search continues, unless it has reached the end of its range.
     pub next: Option<Cursor>,
     /// The first record that was skipped because it is damaged.
     pub unreadable: Option<u64>,
     /// The events up to `next` that may match, but on which a profile exceeded its budget.
     pub unevaluated: u64,
+}
+
+impl<E> Found<E> {
+    /// The same page with its entries in another form.
+    #[must_use]
+    pub fn convert<T: From<E>>(self) -> Found<T> {
+        let Self { entries, next, unreadable, unevaluated } = self;
+        Found { entries: entries.into_iter().map(T::from).collect(), next, unreadable, unevaluated }
+    }
 }
 
 /// A page that is being filled.

@@ -1,7 +1,7 @@
 //! What a search asks for.
 
 use crate::{
-    FIELDS_VERSION, Fields, Mapping, Query, REVISION, Selection,
+    FIELDS_VERSION, Fields, Listing, Mapping, Query, REVISION, Selection,
     budget::{Budget, Cancellation},
     document::{ATTRIBUTES, Document},
     words,
@@ -13,6 +13,9 @@ use std::{
     ops::{Range, RangeInclusive},
     sync::Arc,
 };
+
+/// The most entries in a page that is not [`Listing::Plain`]. Nodes must agree on it.
+const LONG_LIMIT: usize = 4_096;
 
 /// A search in a fixed range of records. An entry must match all filters.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -43,6 +46,8 @@ pub struct Search {
     pub descending: bool,
     /// The most entries.
     pub limit: usize,
+    /// What the pages of its scans may hold.
+    pub listing: Listing,
     /// Ends its evaluation on this server.
     pub cancellation: Cancellation,
 }
@@ -246,6 +251,11 @@ impl Search {
     #[must_use]
     pub const fn end_of(&self, sequence: u64) -> Cursor {
         Cursor { sequence, index: if self.descending { 0 } else { u32::MAX } }
+    }
+
+    /// The most entries in a page of its scan.
+    pub(crate) fn scan_limit(&self) -> usize {
+        if self.listing == Listing::Plain { self.limit } else { LONG_LIMIT }
     }
 
     /// Whether a position is after its cursor.

@@ -1,7 +1,7 @@
 //! Entries as lines of JSON or CSV, for exports and for the command line.
 
 use crate::{
-    Cancellation, Field, Fields, Mapping,
+    Cancellation, Field, Fields, Listing, Mapping,
     derive::result_of,
     document::{Leaf, readable},
     event::Event,
@@ -39,17 +39,25 @@ pub enum TableFormat {
     CsvExact,
 }
 
+impl TableFormat {
+    /// Its name in a query or on the command line.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::JsonLines => "jsonl",
+            Self::Csv => "csv",
+            Self::CsvExcel => "csv-excel",
+            Self::CsvExact => "csv-exact",
+        }
+    }
+}
+
 impl std::str::FromStr for TableFormat {
     type Err = &'static str;
 
     fn from_str(name: &str) -> Result<Self, Self::Err> {
-        Ok(match name {
-            "jsonl" => Self::JsonLines,
-            "csv" => Self::Csv,
-            "csv-excel" => Self::CsvExcel,
-            "csv-exact" => Self::CsvExact,
-            _ => return Err("use jsonl, csv, csv-excel or csv-exact"),
-        })
+        let mut all = [Self::JsonLines, Self::Csv, Self::CsvExcel, Self::CsvExact].into_iter();
+        all.find(|format| format.name() == name).ok_or("use jsonl, csv, csv-excel or csv-exact")
     }
 }
 
@@ -142,6 +150,25 @@ impl Table {
     #[must_use]
     pub const fn has_entry(&self) -> bool {
         self.columns.is_empty()
+    }
+
+    /// Whether a line has a derived field.
+    #[must_use]
+    pub fn has_derived_fields(&self) -> bool {
+        self.has_entry() || self.columns.iter().any(Field::is_derived)
+    }
+
+    /// The cheapest listing that has all that a line needs.
+    #[must_use]
+    pub fn listing(&self) -> Listing {
+        let identifies = |column: &Field| {
+            matches!(column, Field::Sha256 | Field::Subject) || column.name() == "id"
+        };
+        if self.has_entry() || self.columns.iter().any(identifies) {
+            Listing::Long
+        } else {
+            Listing::Brief
+        }
     }
 
     /// Appends a value with the punctuation around it.

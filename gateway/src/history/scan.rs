@@ -44,7 +44,7 @@ impl TieredBackend {
         }
         let search = Search { skip_parts: true, ..scan.search.clone() };
         let mut page = self.live.scan(Scan { search, ..scan.clone() }).await?;
-        if page.entries.iter().all(|entry| entry.parts.is_none()) {
+        if page.entries.iter().all(|entry| !entry.is_in_parts()) {
             return Ok(page);
         }
         let (backend, runtime) = (self.clone(), Handle::current());
@@ -53,7 +53,8 @@ impl TieredBackend {
             let scanner = Scanner::new(&scan);
             let (mut pager, mut failure) = (ScanPager::new(&scanner), None);
             for entry in std::mem::take(&mut page.entries) {
-                let record = RecordMatches::<ApiError>::unchecked(entry.sequence, vec![entry]);
+                let record =
+                    RecordMatches::<ApiError>::unchecked(entry.cursor().sequence, vec![entry]);
                 pager.add_entries(record, |id| {
                     runtime.block_on(backend.executed(id)).map_err(|error| failure = Some(error))
                 });

@@ -16,6 +16,7 @@ pub(crate) mod members;
 pub(crate) mod pages;
 mod read;
 mod receipts;
+mod scan;
 pub(crate) mod search;
 mod submit;
 mod verdict;

@@ -33,8 +33,8 @@ const PAGE: u64 = 256;
 #[derive(Clone, Copy)]
 pub(super) struct Timeouts {
     /// After this time it also asks the next node.
-    hedge: Duration,
-    response: Duration,
+    pub(super) hedge: Duration,
+    pub(super) response: Duration,
 }
 
 impl Timeouts {

@@ -2,11 +2,10 @@
 
 use super::{backend::QuorumBackend, read::Timeouts};
 use axum::http::StatusCode;
-use bytes::Bytes;
 use cretoai_client::{Answer, encoded};
 use cretoai_entry::{EntryPage, SourceList};
-use cretoai_http_api::{ApiError, ScanPage};
-use cretoai_search::{Fields, Found, Scan, Scanned, Search};
+use cretoai_http_api::ApiError;
+use cretoai_search::{Fields, Found, Scan, Search};
 use serde::{Deserialize, de::DeserializeOwned};
 use std::{
     num::NonZeroU64,
@@ -20,21 +19,6 @@ fn query(parameters: Vec<(&str, String)>) -> String {
 
 pub(crate) fn scan_path(scan: &Scan) -> String {
     format!("/v1/scan?{}", query(scan.parameters()))
-}
-
-/// The body of a page of a scan. Nodes of one release send equal bytes, which are parsed only once.
-struct ScanBody(Bytes);
-
-impl ScanBody {
-    fn parse(&self) -> Option<ScanPage> {
-        serde_json::from_str(str::from_utf8(&self.0).ok()?).ok()
-    }
-}
-
-impl PartialEq for ScanBody {
-    fn eq(&self, other: &Self) -> bool {
-        self.0 == other.0 || self.parse().is_some_and(|page| Some(page) == other.parse())
-    }
 }
 
 pub(crate) fn entries_path(search: &Search) -> String {
@@ -97,17 +81,8 @@ impl QuorumBackend {
         .await
     }
 
-    /// A node refuses a scan unless it covers the whole range.
-    pub(super) async fn scan_page(&self, scan: Scan) -> Result<Scanned, ApiError> {
-        let body = |response: Answer| Some(ScanBody(response.success().ok()?.body));
-        let path = scan_path(&scan);
-        let agreed = self.read_if_supported(&path, Timeouts::SCAN, body, |body, _| Some(body));
-        let page = agreed.await?.parse().ok_or("the nodes sent no page of a scan");
-        page.and_then(ScanPage::into_scanned).map_err(ApiError::internal)
-    }
-
     /// As [`Self::read`], but names the cause if nodes do not know the request.
-    async fn read_if_supported<T: PartialEq + Send>(
+    pub(super) async fn read_if_supported<T: PartialEq + Send>(
         &self,
         path: &str,
         timeouts: Timeouts,

@@ -111,6 +111,9 @@ struct Decided {
     receipt: Receipt,
 }
 
+/// Makes the response of the node with an index to a scan.
+type ScanHandler = Box<dyn Fn(usize, &Request<Body>) -> Response + Send>;
+
 /// The chain that the honest nodes have.
 struct Shared {
     genesis: Genesis,
@@ -129,6 +132,8 @@ struct Shared {
     hesitation: AtomicU64,
     /// Whether the nodes are of a release that ignores `vertex` and refuses `fieldsVersion`.
     older: AtomicBool,
+    /// Without it, the nodes know no scans.
+    scans: Mutex<Option<ScanHandler>>,
     /// Whether a proposal waits for a quorum.
     lacks_quorum: AtomicBool,
     /// How many more questions about payloads come to nodes that have not executed them yet.
@@ -678,6 +683,7 @@ impl World {
             ahead_ms: AtomicI64::new(0),
             hesitation: AtomicU64::new(0),
             older: AtomicBool::new(false),
+            scans: Mutex::default(),
             lacks_quorum: AtomicBool::new(false),
             behind: Mutex::default(),
             unreadable: Mutex::default(),
@@ -693,7 +699,13 @@ impl World {
             let description = Description { title: "node", tokens: false, rates: false };
             let dated = from_fn_with_state(Arc::clone(&shared), dated);
             let node = router(Arc::new(node), 5_000, description);
-            let answer = move |request: Request<Body>| node.answer(request);
+            let state = Arc::clone(&shared);
+            let answer = move |request: Request<Body>| match &*state.scans.lock().unwrap() {
+                Some(handler) if request.uri().path() == "/v1/scan" => {
+                    std::future::ready(handler(index, &request)).boxed()
+                }
+                _ => node.answer(request).boxed(),
+            };
             let api = Router::new().fallback(answer).layer(dated);
             if let Some(gateway) = gateway.clone() {
                 let own = match manner {
@@ -876,6 +888,13 @@ impl World {
     /// Makes the nodes delete all records before this one.
     pub fn prune(&self, first: u64) {
         self.shared.first.store(first, Ordering::SeqCst);
+    }
+
+    pub fn serve_scans(
+        &self,
+        handler: impl Fn(usize, &Request<Body>) -> Response + Send + 'static,
+    ) {
+        *self.shared.scans.lock().unwrap() = Some(Box::new(handler));
     }
 
     pub fn chain_id(&self) -> Hash {

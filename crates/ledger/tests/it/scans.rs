@@ -3,7 +3,9 @@ use crate::{
     model::{Event, TOPICS, random_query},
 };
 use cretoai_entry::{Counts, Cursor, EntryView};
-use cretoai_search::{Field, Goal, Grouping, Query, Scan, Scanned, Search, Selection, SortKey};
+use cretoai_search::{
+    Field, Goal, Grouping, ListedEntry, Listing, Query, Scan, Scanned, Search, Selection, SortKey,
+};
 use cretoai_verify::time::parse_at;
 use rand::{Rng, SeedableRng, rngs::StdRng};
 use std::{collections::BTreeMap, num::NonZeroU64, sync::Arc};
@@ -30,7 +32,7 @@ fn pages(index: &Index<'_>, mut scan: Scan) -> Vec<Scanned> {
 }
 
 fn positions(pages: &[Scanned]) -> Vec<Cursor> {
-    pages.iter().flat_map(|page| &page.entries).map(EntryView::cursor).collect()
+    pages.iter().flat_map(|page| &page.entries).map(ListedEntry::cursor).collect()
 }
 
 fn sum(pages: Vec<Scanned>) -> Counts {
@@ -119,6 +121,19 @@ fn queries_equal_the_model_and_end_their_pages_alike_with_any_index_explored() {
 }
 
 #[test]
+fn long_pages_end_at_a_fixed_position_with_any_index() {
+    let history = History::random(&mut StdRng::seed_from_u64(2), 4_200, 1);
+    let indexes =
+        [history.index(2, &[Kind::Stored]), history.index(7, &[Kind::InMemory, Kind::Outdated])];
+    let mut scan = scan_of(&history, "*", Goal::Entries);
+    scan.search.listing = Listing::Brief;
+    let [found, other] = indexes.each_ref().map(|index| pages(index, scan.clone()));
+    assert!(found == other);
+    assert_eq!(found[0].entries.len(), 4_096);
+    assert!(positions(&found).iter().eq(history.events.iter().map(|(at, _)| at)));
+}
+
+#[test]
 fn keys_are_the_first_by_event_time_with_any_index() {
     let rng = &mut StdRng::seed_from_u64(6);
     let history = History::random(rng, 100, 1);
@@ -175,7 +190,8 @@ fn released_filters_match_the_same_entries_in_a_scan_and_a_search() {
         filter(&mut scan.search);
         let searched = cretoai_ledger::search(&index, &scan.search).unwrap().entries;
         assert!((1..100).contains(&searched.len()), "{scan:?}");
-        assert_eq!(cretoai_ledger::scan(&index, &scan).unwrap().entries, searched);
+        let scanned = cretoai_ledger::scan(&index, &scan).unwrap().entries;
+        assert_eq!(scanned.into_iter().map(EntryView::from).collect::<Vec<_>>(), searched);
     }
 }
 

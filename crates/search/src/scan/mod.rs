@@ -22,10 +22,10 @@ pub use selection::{Selection, SortKey};
 pub use task::{Plan, Task};
 
 use crate::{
-    FIELDS_VERSION, Field, REVISION, Search,
+    FIELDS_VERSION, Field, ListedEntry, REVISION, Search,
     language::{Expr, Predicate, Test},
 };
-use cretoai_entry::{Counts, Cursor, EntryView};
+use cretoai_entry::{Counts, Cursor};
 use std::{
     collections::{BTreeMap, BTreeSet},
     num::NonZeroU64,
@@ -72,7 +72,7 @@ pub struct Grouping {
 pub struct Scanned {
     /// The matches. With [`Search::skip_parts`] also the unchecked events in parts, which a count
     /// then leaves out.
-    pub entries: Vec<EntryView>,
+    pub entries: Vec<ListedEntry>,
     /// For [`Goal::Counts`], the total, the values and the histogram. For any goal, `unevaluated`.
     pub counts: Counts,
     /// For [`Goal::Fields`], the names of the fields by topic.

@@ -1,7 +1,7 @@
 //! Fills one page of a scan. Where it ends is part of the protocol between a gateway and its nodes.
 
 use super::{Goal, Plan, RecordMatches, Scanned, Scanner, SortKey, tally::Tally};
-use crate::{assemble, event::Event, pager::PAGE_BYTES};
+use crate::{ListedEntry, assemble, event::Event, pager::PAGE_BYTES};
 use cretoai_entry::{Cursor, EntryView};
 use cretoai_types::{Hash, Payload};
 use std::ops::RangeInclusive;
@@ -93,12 +93,13 @@ impl<'a> ScanPager<'a> {
             if self.is_ended() {
                 break;
             }
-            if entry.parts.is_none() {
-                self.push(entry);
+            if entry.is_in_parts() {
+                is_unreadable |= self.add_in_parts(entry.into(), &mut record, &mut lookup).is_err();
             } else {
-                is_unreadable |= self.add_in_parts(entry, &mut record, &mut lookup).is_err();
+                self.push(entry);
             }
         }
+        self.scanner.note_listed(self.scanned.entries.len(), self.bytes);
         self.tally.add_record(record.tally, PAGE_VALUE_BYTES);
         if let Goal::Keys(after) = self.scanner.scan.goal {
             let (search, keys) = (&self.scanner.scan.search, &mut self.scanned.keys);
@@ -135,18 +136,18 @@ impl<'a> ScanPager<'a> {
                 }
             });
         if is_listed {
-            self.push(entry);
+            self.push(entry.into());
         }
         Ok(())
     }
 
-    fn push(&mut self, entry: EntryView) {
+    fn push(&mut self, entry: ListedEntry) {
         let (scan, entries) = (self.scanner.scan, &mut self.scanned.entries);
-        let is_full = entries.len() >= scan.search.limit || self.bytes >= PAGE_BYTES;
+        let is_full = entries.len() >= scan.search.scan_limit() || self.bytes >= PAGE_BYTES;
         if is_full && scan.goal == Goal::Entries {
-            (self.scanned.next, self.is_ended) = (entries.last().map(EntryView::cursor), true);
+            (self.scanned.next, self.is_ended) = (entries.last().map(ListedEntry::cursor), true);
         } else {
-            self.bytes += entry.data.as_ref().map_or(0, String::len);
+            self.bytes += entry.weight(scan.search.listing);
             entries.push(entry);
         }
     }

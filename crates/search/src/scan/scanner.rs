@@ -8,6 +8,7 @@ use crate::{
     Field, Fields, Mapping,
     event::Event,
     language::{Expr, Predicate, Test},
+    listed::{ListedEntry, Lister},
     pager::PAGE_BYTES,
     rows::{Kind, Row, RowGroup, weight},
 };
@@ -15,7 +16,10 @@ use cretoai_entry::{Cursor, EntryView, ExecutedPayload};
 use std::{
     collections::{BTreeMap, BTreeSet},
     ops::RangeInclusive,
-    sync::{Mutex, MutexGuard, PoisonError},
+    sync::{
+        Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicUsize, Ordering::Relaxed},
+    },
 };
 
 /// The most entries that are read at a time, so that a full page ends the reads of a large record.
@@ -34,7 +38,7 @@ pub struct RecordMatches<E> {
     /// The weight of its entries, unless the plan has it.
     pub(super) weight: u64,
     /// The matches of a search, and the unchecked events in parts. In the order of the scan.
-    pub(super) entries: Vec<EntryView>,
+    pub(super) entries: Vec<ListedEntry>,
     pub(super) tally: Tally,
     pub(super) keys: Vec<SortKey>,
     /// The events that may match or count, but on which a profile exceeded its budget.
@@ -48,7 +52,7 @@ pub struct RecordMatches<E> {
 impl<E> RecordMatches<E> {
     /// Entries in parts that a node has returned unchecked.
     #[must_use]
-    pub fn unchecked(sequence: u64, entries: Vec<EntryView>) -> Self {
+    pub fn unchecked(sequence: u64, entries: Vec<ListedEntry>) -> Self {
         let (tally, keys, unevaluated) = Default::default();
         Self { sequence, weight: 0, entries, tally, keys, unevaluated, rest: None, error: None }
     }
@@ -76,7 +80,7 @@ impl<E> RecordMatches<E> {
     }
 }
 
-/// A compiled [`Scan`].
+/// A compiled [`Scan`], for one page.
 pub struct Scanner<'a> {
     pub(super) scan: &'a Scan,
     pub(super) expr: Expr<Leaf>,
@@ -85,6 +89,8 @@ pub struct Scanner<'a> {
     probes: Vec<Leaf>,
     /// By topic, the numbers of the probes that an entry has passed.
     seen: Mutex<BTreeMap<String, BTreeSet<usize>>>,
+    /// The number and the weight of the page's entries so far. A task lists only what can follow.
+    listed: [AtomicUsize; 2],
 }
 
 /// The state of one task.
@@ -92,6 +98,9 @@ struct Worker<'w, E> {
     scanner: &'w Scanner<'w>,
     read: ReadRecord<'w, E>,
     haystack: Haystack,
+    /// The entry that was parsed last.
+    view: EntryView,
+    lister: Lister,
     /// The number of matches, and the size of all but the last.
     matches: usize,
     bytes: usize,
@@ -118,6 +127,14 @@ impl<'a> Scanner<'a> {
             expr,
             probes,
             seen: Mutex::default(),
+            listed: Default::default(),
+        }
+    }
+
+    pub(super) fn note_listed(&self, entries: usize, bytes: usize) {
+        if self.scan.goal == Goal::Entries {
+            self.listed[0].store(entries, Relaxed);
+            self.listed[1].store(bytes, Relaxed);
         }
     }
 
@@ -234,9 +251,10 @@ impl<'a> Scanner<'a> {
         records: &RangeInclusive<u64>,
         read: ReadRecord<'_, E>,
     ) -> Vec<RecordMatches<E>> {
-        let haystack = Haystack::default();
+        let (haystack, view, lister) = Default::default();
+        let [matches, last_bytes] = self.listed.each_ref().map(|sum| sum.load(Relaxed));
         let mut worker =
-            Worker { scanner: self, read, haystack, matches: 0, bytes: 0, last_bytes: 0 };
+            Worker { scanner: self, read, haystack, view, lister, matches, bytes: 0, last_bytes };
         match &task.0 {
             Work::Rows(encoded) => match encoded.decode() {
                 Ok(group) => worker.rows(plan, &group, records),
@@ -264,14 +282,16 @@ impl<E> Worker<'_, E> {
     /// Whether it has a match that no page can hold after the others, or its caller has left.
     fn is_done(&self) -> bool {
         let search = &self.scanner.scan.search;
-        self.matches > search.limit || self.bytes >= PAGE_BYTES || search.cancellation.is_set()
+        self.matches > search.scan_limit()
+            || self.bytes >= PAGE_BYTES
+            || search.cancellation.is_set()
     }
 
-    fn note_matches(&mut self, entries: &[EntryView]) {
-        for data in entries.iter().filter(|entry| entry.parts.is_none()).map(|entry| &entry.data) {
+    fn note_matches(&mut self, entries: &[ListedEntry]) {
+        for entry in entries.iter().filter(|entry| !entry.is_in_parts()) {
             self.matches += 1;
             self.bytes += self.last_bytes;
-            self.last_bytes = data.as_ref().map_or(0, String::len);
+            self.last_bytes = entry.weight(self.scanner.scan.search.listing);
         }
     }
 
@@ -279,10 +299,10 @@ impl<E> Worker<'_, E> {
         let (search, mut result) =
             (&self.scanner.scan.search, RecordMatches::unchecked(sequence, Vec::new()));
         let read = (self.read)(sequence, None, &mut |payload| {
-            let Some((entry, bytes)) = payload.parse() else { return };
-            result.weight += weight(&entry);
-            if search.has_topic(&entry.topic) && search.is_ahead(payload.at) {
-                self.entry(payload, entry, bytes, false, &mut result);
+            let Some(bytes) = payload.parse_into(&mut self.view) else { return };
+            result.weight += weight(&self.view);
+            if search.has_topic(&self.view.topic) && search.is_ahead(payload.at) {
+                self.entry(payload, bytes.as_deref(), false, &mut result);
             }
         });
         self.order(&mut result.entries);
@@ -377,7 +397,8 @@ impl<E> Worker<'_, E> {
         while !wanted.is_empty() && !self.is_done() {
             let is_listing =
                 *goal == Goal::Entries && wanted.iter().all(|(.., is_match)| *is_match);
-            let room = if is_listing { search.limit + 1 - self.matches } else { READ_ENTRIES };
+            let room =
+                if is_listing { search.scan_limit() + 1 - self.matches } else { READ_ENTRIES };
             let chunk;
             (chunk, wanted) = if search.descending {
                 let (rest, chunk) = wanted.split_at(wanted.len().saturating_sub(room));
@@ -423,22 +444,22 @@ impl<E> Worker<'_, E> {
                 return;
             }
         }
-        if let Some((entry, bytes)) = payload.parse() {
-            self.entry(payload, entry, bytes, is_match, result);
+        if let Some(bytes) = payload.parse_into(&mut self.view) {
+            self.entry(payload, bytes.as_deref(), is_match, result);
         }
     }
 
+    /// Judges the entry in `view`.
     fn entry(
-        &self,
+        &mut self,
         payload: ExecutedPayload<'_>,
-        entry: EntryView,
-        bytes: Option<Vec<u8>>,
+        bytes: Option<&[u8]>,
         is_match: bool,
         result: &mut RecordMatches<E>,
     ) {
-        let (scanner, is_in_parts) = (self.scanner, entry.parts.is_some());
+        let (scanner, entry, is_in_parts) = (self.scanner, &self.view, self.view.parts.is_some());
         let (mapping, cancellation) = (scanner.mapping(), &scanner.scan.search.cancellation);
-        let is_listed = Event::with(&entry, bytes.as_deref(), mapping, cancellation, |event| {
+        let is_listed = Event::with(entry, bytes, mapping, cancellation, |event| {
             match &scanner.scan.goal {
                 // An event in parts is not read for this. Like an unevaluated one, it may have any
                 // field.
@@ -456,7 +477,12 @@ impl<E> Worker<'_, E> {
             }
         });
         if is_listed {
-            result.entries.push(payload.complete(entry, bytes));
+            result.entries.push(self.lister.list(
+                payload,
+                entry,
+                bytes,
+                scanner.scan.search.listing,
+            ));
         }
     }
 }
