@@ -1,6 +1,7 @@
 //! `cretoai search` and `cretoai tail --entries`.
 
 pub(crate) mod count;
+mod export;
 pub(crate) mod output;
 mod progress;
 pub(crate) mod sources;
@@ -13,6 +14,7 @@ use cretoai_control::clock::unix_ms;
 use cretoai_entry::Cursor;
 use cretoai_search::{Table, TableFormat};
 use cretoai_verify::{extract::parse_time, time::parse_at};
+use export::Exporter;
 use output::{columns, human_line, printable, table_row, time};
 use progress::Progress;
 use std::{io::Write, time::Duration};
@@ -213,6 +215,8 @@ pub(crate) fn warn_of_unevaluated(count: u64, effect: &str) {
 struct Printer {
     /// The form for programs, if one is wanted.
     lines: Option<Table>,
+    /// Present if all matches are wanted in that form.
+    exporter: Option<Exporter>,
     table: bool,
     left: u64,
     printed: u64,
@@ -234,6 +238,7 @@ impl Printer {
         Ok(Self {
             buffer: lines.as_ref().map(Table::header).unwrap_or_default(),
             lines,
+            exporter: None,
             table: filter.table,
             left,
             printed: 0,
@@ -296,6 +301,25 @@ impl Printer {
         Ok(())
     }
 
+    /// Copies the server's lines through, for as long as it sends any.
+    async fn copy_export(&mut self, entries: &mut Entries) -> Result<()> {
+        let Some(exporter) = &mut self.exporter else { return Ok(()) };
+        let Some(mut export) = exporter.attempt(entries).await else { return Ok(()) };
+        while let Some((frame, lines)) = export.next().await {
+            if !lines.is_empty() {
+                self.progress.iter_mut().for_each(Progress::clear);
+                self.flush()?;
+                print(&lines)?;
+            }
+            self.printed = self.printed.saturating_add(frame.entries);
+            self.without_fields = self.without_fields.saturating_add(frame.without_fields);
+            if let Some(progress) = &mut self.progress {
+                progress.show(export.progress(), self.printed);
+            }
+        }
+        Ok(())
+    }
+
     async fn fill(&mut self, entries: &mut Entries) -> Result<()> {
         while self.left > 0 {
             if self.printed > 0 && (!entries.is_ready() || self.buffer.len() >= BUFFER_BYTES) {
@@ -303,6 +327,7 @@ impl Printer {
             }
             while let Some(progress) = self.progress.as_mut().filter(|_| !entries.is_ready()) {
                 progress.show(entries.progress(), self.printed);
+                self.copy_export(entries).await?;
                 entries.advance().await?;
             }
             let entry = entries.next().await?;
@@ -373,13 +398,15 @@ pub(crate) async fn run(client: &Client, options: &Options, json: bool) -> Resul
     let limit = options.limit.unwrap_or(u64::MAX);
     let mut printer = Printer::new(&options.selection.filter, limit, lines)?;
     printer.progress = Some(Progress::new());
+    let exported = format.filter(|_| options.limit.is_none());
+    printer.exporter = exported.map(|format| Exporter::new(format, options.column.clone()));
     let mut entries = client.search(query.clone().with("limit", printer.left.min(PAGE)));
     printer.print(&mut entries).await.map_err(|error| match error.downcast() {
         Ok(error) => explain(error, &query),
         Err(error) => error,
     })?;
     match (printer.last, entries.is_done()) {
-        (None, true) => eprintln!("cretoai: {}", no_match_with_hints(&query)),
+        (_, true) if printer.printed == 0 => eprintln!("cretoai: {}", no_match_with_hints(&query)),
         (Some(last), false) => {
             eprintln!("cretoai: there may be more; continue with --cursor {last}")
         }

@@ -5,6 +5,7 @@
 mod audits;
 mod bundles;
 mod connection;
+mod exports;
 mod extracts;
 mod import;
 mod output;

@@ -2,6 +2,7 @@
 
 mod counts;
 pub(crate) mod entries;
+pub(crate) mod export;
 pub(crate) mod extract;
 mod follow;
 pub(crate) mod log;
@@ -21,6 +22,7 @@ use crate::{
     submission::Submission,
 };
 use bytes::Bytes;
+use cretoai_entry::ExportFrame;
 use hyper::{Method, Request, Response, StatusCode, body::Incoming, header::CONTENT_TYPE};
 use std::{
     sync::{
@@ -63,7 +65,9 @@ type Batchable<'a> = Option<(&'a Submission, Duration)>;
 
 /// Whether a success has a content type that no route of the API sends, as a sign-in page has.
 fn is_foreign(request: &Request<Bytes>, response: &Response<Incoming>) -> bool {
-    let is_known = |found: &str| [OCTETS, "application/json", "text/event-stream"].contains(&found);
+    let is_known = |found: &str| {
+        [OCTETS, "application/json", "text/event-stream", ExportFrame::MEDIA_TYPE].contains(&found)
+    };
     request.uri().path().starts_with("/v1/")
         && response.status().is_success()
         && media_type(response.headers()).is_some_and(|found| !is_known(&found))

@@ -43,11 +43,13 @@ mod tls;
 
 pub use address::redacted;
 pub use agree::agree;
-pub use client::{Client, entries::Entries, extract::ExtractDownload, log::LogEvent};
+pub use client::{
+    Client, entries::Entries, export::Export, extract::ExtractDownload, log::LogEvent,
+};
 pub use connector::{Connector, Transport};
 pub use cretoai_entry::{
-    Counts, EntryDetails, EntryPage, EntryView, FieldCounts, Interval, Lacking, SourceList,
-    ValueCount,
+    Counts, EntryDetails, EntryPage, EntryView, ExportFrame, FieldCounts, Interval, Lacking,
+    SourceList, ValueCount,
 };
 pub use cretoai_types::decode_text;
 pub use events::{Event, Events};

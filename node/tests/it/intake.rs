@@ -1,5 +1,7 @@
 //! The intake and search on four real nodes behind a real gateway.
 
+mod exports;
+
 use crate::cluster::{Addresses, Running, addresses, all_ready, birth, round_trip, start, until};
 use clap::Parser;
 use cretoai_client::{Answer, Client, Credentials, LogEvent, Query, Server};

@@ -59,7 +59,7 @@ impl Drop for Prefetch {
 /// The results of a search, fetched page by page. After an error, the next call tries again.
 #[derive(Debug)]
 pub struct Entries {
-    client: Client,
+    pub(super) client: Client,
     /// The request for the next page.
     query: Option<Query>,
     follows: bool,
@@ -178,6 +178,19 @@ impl Entries {
     #[must_use]
     pub fn is_done(&self) -> bool {
         self.page.is_empty() && self.query.is_none()
+    }
+
+    /// The request for the next page, if a search that has an end is between two pages.
+    pub(super) fn remainder(&self) -> Option<&Query> {
+        self.query
+            .as_ref()
+            .filter(|_| self.range.is_some() && self.page.is_empty() && !self.follows)
+    }
+
+    /// Continues after a cursor, or ends.
+    pub(super) fn skip_to(&mut self, next: Option<&str>) {
+        self.query = self.query.take().zip(next).map(|(query, next)| query.with("cursor", next));
+        self.prefetch = None;
     }
 
     async fn fetch(&mut self, mut query: Query) -> Result<(), Error> {

@@ -1,0 +1,81 @@
+//! `cretoai search` against a server whose exports break off or are of no use.
+
+use cretoai_entry::{EntryView, ExportFrame};
+use serde_json::json;
+use std::{
+    io::{self, BufRead, BufReader, Write},
+    net::{TcpListener, TcpStream},
+    process::Command,
+    thread,
+};
+
+const ENTRIES: u32 = 9;
+
+/// Each page or frame has one entry, whose topic is `p` or `f`. Exports end after `cut` bytes.
+fn respond(mut stream: TcpStream, export_head: &str, cut: usize) -> io::Result<()> {
+    let lines = BufReader::new(&stream).lines().map_while(Result::ok);
+    let request: String = lines.take_while(|line| !line.is_empty()).collect();
+    let request = request.replace("%2D", "-");
+    let cursor = request.split_once("cursor=0-").map(|(_, rest)| rest[..1].parse::<u32>().unwrap());
+    let first = cursor.map_or(0, |index| index + 1);
+    let next = |index| (index + 1 < ENTRIES).then(|| format!("0-{index}"));
+    if !request.starts_with("GET /v1/export") {
+        let entries = [EntryView { index: first, topic: "p".into(), ..EntryView::default() }];
+        let next = next(first);
+        let page =
+            json!({ "entries": entries, "next": next, "from": 0, "to": 0, "complete": true });
+        return write!(stream, "HTTP/1.1 200 OK\r\nconnection: close\r\n\r\n{page}");
+    }
+    let frame = |index| {
+        let (mut frame, line) = (ExportFrame::default(), format!("\"0-{index}\",\"f\"\r\n"));
+        (frame.bytes, frame.entries, frame.next) = (line.len(), 1, next(index));
+        format!("{}\n{line}", json!(frame))
+    };
+    let body: String = (first..ENTRIES).map(frame).collect();
+    write!(stream, "HTTP/1.1 {export_head}\r\nconnection: close\r\n\r\n{body:.cut$}")
+}
+
+/// Checks that a search prints each entry once, and returns their topics.
+fn origins(export_head: String, cut: usize) -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let server = format!("--server=http://{}", listener.local_addr().unwrap());
+    thread::spawn(move || {
+        listener.incoming().flatten().for_each(|stream| drop(respond(stream, &export_head, cut)))
+    });
+    let home = tempfile::tempdir().unwrap();
+    let output = Command::new(env!("CARGO_BIN_EXE_cretoai"))
+        .args([&server, "search", "--format=csv-exact", "--column=cursor", "--column=topic"])
+        .arg("--home")
+        .arg(home.path())
+        .output()
+        .unwrap();
+    assert!(output.status.success(), "{output:?}");
+    let text = String::from_utf8(output.stdout).unwrap().replace('"', "");
+    let rows = text.strip_prefix("cursor,topic\r\n").unwrap().lines();
+    let (cursors, topics): (Vec<_>, String) = rows.map(|row| row.split_once(',').unwrap()).unzip();
+    assert_eq!(cursors, (0..ENTRIES).map(|index| format!("0-{index}")).collect::<Vec<_>>());
+    topics
+}
+
+fn framed() -> String {
+    format!("200 OK\r\ncontent-type: {}\r\nx-creto-complete: true", ExportFrame::MEDIA_TYPE)
+}
+
+#[test]
+fn search_copies_an_export_and_resumes_wherever_that_breaks_off() {
+    assert_eq!(origins(framed(), 1_000), "pffffffff");
+    assert_eq!(origins(framed(), 100), "pfpfppfpp");
+    (0..140).step_by(7).for_each(|cut| drop(origins(framed(), cut)));
+}
+
+#[test]
+fn search_reads_pages_if_the_export_is_refused_unframed_or_has_a_warning() {
+    for head in [
+        "503 Service Unavailable".into(),
+        framed().replace(ExportFrame::MEDIA_TYPE, "text/csv"),
+        framed().replace("true", "false"),
+        framed() + "\r\nx-creto-warning: older",
+    ] {
+        assert_eq!(origins(head, 1_000), "ppppppppp");
+    }
+}
