@@ -27,7 +27,8 @@ BARS = {
     "field": ("PostgreSQL", 0.15),
     "count": ("PostgreSQL", 1.0),
     "count by members": ("PostgreSQL", 1.0),
-    "all": ("old", 0.33),
+    "all": ("PostgreSQL", 14.0),
+    "all without fields": ("PostgreSQL", 7.0),
     "extract": ("old", 0.7),
 }
 
@@ -69,6 +70,8 @@ def load_in_turn(stores: list[Store], batches: list[bytes]) -> dict[str, float]:
         part = batches[start : start + size]
         for store in stores:
             written[store.name] += load(store, part) * len(part) / len(batches)
+    for store in stores:
+        written[store.name] += store.settle() * 1e6 / (len(batches) * BATCH)
     return written
 
 

@@ -4,10 +4,12 @@ import hashlib
 import json
 import os
 import re
+import resource
 import secrets
 import shutil
 import subprocess
 import time
+import uuid
 from collections.abc import Callable, Iterable
 from contextlib import closing
 from http.client import HTTPConnection
@@ -63,6 +65,7 @@ class Store:
             process.terminate()
         for process in self.processes:
             process.wait()
+        self.processes.clear()
 
     def cpu(self) -> float:
         return sum(cpu_seconds(process.pid) for process in self.processes)
@@ -80,13 +83,21 @@ class Store:
 
         eventually(f"{self.name} stays busy", is_idle)
 
-    def request(self, path: str, body: bytes | None = None) -> bool:
-        headers = {"Authorization": f"Bearer {self.token}", "Content-Type": "application/x-ndjson"}
+    def fetch(self, path: str, body: bytes | None = None, **headers: str) -> bytes | None:
+        """The body of the response, if its status is 200."""
+        headers |= {"Authorization": f"Bearer {self.token}", "Content-Type": "application/x-ndjson"}
         with closing(HTTPConnection(self.host, self.port, timeout=60)) as connection:
             connection.request("GET" if body is None else "POST", path, body, headers)
             response = connection.getresponse()
-            response.read()
-            return response.status == 200
+            content = response.read()
+            return content if response.status == 200 else None
+
+    def request(self, path: str, body: bytes | None = None) -> bool:
+        return self.fetch(path, body) is not None
+
+    def settle(self) -> float:
+        """Does the work that writes have deferred. Returns its CPU time."""
+        return 0.0
 
     def start(self) -> None:
         raise NotImplementedError
@@ -105,20 +116,36 @@ class Creto(Store):
     def __init__(self, name: str, directory: Path, host: str, binaries: Path) -> None:
         super().__init__(name, directory, host)
         self.binaries, self.chain = binaries.resolve(), self.directory / "chain"
+        self.node = self.binaries / "cretoai-node"
+        self.protocol = 1
+
+    def administer(self, *arguments: str | Path) -> str:
+        done = subprocess.run([self.node, *arguments], capture_output=True, text=True, check=False)
+        if done.returncode:
+            raise RuntimeError(f"{self.name}: {done.stderr}")
+        return done.stdout
 
     def start(self) -> None:
-        node, host = self.binaries / "cretoai-node", self.host
-        init: Command = [node, "init", "--nodes=4", f"--host={host}", self.chain]
-        subprocess.run(init, check=True, capture_output=True)
+        self.administer("init", "--nodes=4", f"--host={self.host}", self.chain)
         digest = hashlib.sha256(self.token.encode()).hexdigest()
         roles = json.dumps(["submit", "read", "extract"])
         tokens = f'[[token]]\nname = "bench"\nroles = {roles}\nsha256 = "{digest}"\n'
         (self.directory / "tokens").write_text(tokens)
         (self.directory / "key").write_bytes(secrets.token_bytes(32))
+        self.run_servers()
+        said = self.administer("protocol", "--if-new", f"--dir={self.chain}")
+        self.protocol = max(map(int, re.findall(r"runs protocol version (\d+)", said)), default=1)
+        if self.protocol < 2:
+            raise RuntimeError(f"{self.name}'s chain would never seal: {said}")
+        self.write_marker()
+
+    def run_servers(self) -> None:
+        node, host = self.node, self.host
         log = self.spawn(
             [
                 self.binaries / "cretoai-api",
                 *(f"--genesis={self.chain}/genesis", "--tokens=tokens", "--key=key"),
+                "--stop-grace-ms=0",
                 *(f"--listen={host}:{self.port}", f"--metrics-listen={host}:19090"),
                 *(f"--node=node-{n}=https://{host}:8{n}80" for n in range(4)),
             ]
@@ -128,13 +155,49 @@ class Creto(Store):
         for n in range(4):
             home = self.chain / f"node-{n}"
             (home / "gateway").write_text(pattern.findall(log.read_text())[0])
-            self.spawn([node, "run", f"--config={home}/node.toml", f"--api-listen={host}:8{n}80"])
-        eventually("a first event", lambda: self.request("/v1/intake/audit", b"{}\n"))
+            flags = [f"--config={home}/node.toml", f"--api-listen={host}:8{n}80"]
+            self.spawn([node, "run", *flags, "--stop-grace-ms=0"])
+
+    def write_marker(self) -> None:
+        eventually("a marker event", lambda: self.request("/v1/intake/marker", b"{}\n"))
+
+    def await_indexes(self) -> None:
+        # Each request starts with another node.
+        for _ in range(4):
+            eventually("the search indexes", lambda: self.request("/v1/sources"))
 
     def send(self, batches: Iterable[bytes]) -> None:
         for batch in batches:
             while not self.request("/v1/intake/audit", batch):
                 time.sleep(0.1)
+
+    def send_once(self, batch: bytes) -> None:
+        """As `send`, but a retry stores no copies."""
+        until_ms = int(time.time() + 40) * 1_000
+        naming = {"Idempotency-Key": str(uuid.uuid4()), "Valid-Until": str(until_ms)}
+        eventually("a batch", lambda: self.fetch("/v1/intake/audit", batch, **naming))
+
+    def seal(self) -> float:
+        """Stops the servers, and seals all events on each node. Returns the CPU time of sealing."""
+        newest = json.loads(self.fetch("/v1/status") or b"")["sequence"]
+        # Only certified records are sealed, and a quiet chain certifies them after a second.
+        self.write_marker()
+        time.sleep(3)
+        self.stop()
+        before = sum(resource.getrusage(resource.RUSAGE_CHILDREN)[:2])
+        for n in range(4):
+            said = self.administer("db", "compact", f"--config={self.chain}/node-{n}/node.toml")
+            if int(re.findall(r"sealed up to sequence (\d+)", said)[0]) < newest:
+                raise RuntimeError(f"node-{n} has not sealed record {newest}: {said}")
+        print(f"{self.name}: protocol {self.protocol}, sealed through record {newest}")
+        return sum(resource.getrusage(resource.RUSAGE_CHILDREN)[:2]) - before
+
+    def settle(self) -> float:
+        seconds = self.seal()
+        self.run_servers()
+        self.await_indexes()
+        self.await_idle()
+        return seconds
 
     def index_bytes(self) -> int:
         """The size of one node's index. It is complete once the node has stopped."""
@@ -153,7 +216,10 @@ class Creto(Store):
         if not self.request("/v1/counts?to=1"):
             return released
         count: Command = [*cli, "count", "--topic=audit", "--top=1000"]
+        curl: Command = ["curl", "-sSf", "--noproxy", "*", f"-HAuthorization: Bearer {self.token}"]
+        export = f"http://{self.host}:{self.port}/v1/export?topic=audit&column=event"
         return released | {
+            "all without fields": [*curl, export],
             "word": [*search, event["request"]],
             "field": [*search, f"--field=address={event['address']}"],
             "count": [*count, "outcome:403", "--by=actor"],
@@ -192,6 +258,11 @@ class Postgres(Store):
     def send(self, batches: Iterable[bytes]) -> None:
         self.run(b"".join(b"copy t (e) from stdin;\n%b\\.\n" % batch for batch in batches))
 
+    def settle(self) -> float:
+        before = self.cpu()
+        self.run(b"checkpoint")
+        return self.cpu() - before
+
     def commands(self, event: dict[str, str]) -> dict[str, Command]:
         count = "select e::json->>'user', count(*) from t where e::json->>'status'='403' group by 1"
         statements = {
@@ -201,6 +272,7 @@ class Postgres(Store):
             "count": count,
             "count by members": count,
             "all": "copy (select e from t) to stdout",
+            "all without fields": "copy (select e from t) to stdout",
         }
         return {name: [*self.psql, "-c", statement] for name, statement in statements.items()}
 
@@ -231,6 +303,7 @@ class VictoriaLogs(Store):
             "count": count,
             "count by members": count,
             "all": "*",
+            "all without fields": "*",
         }
         url = f"http://{self.host}:{self.port}/select/logsql/query"
         curl: Command = ["curl", "--silent", "--fail", "--noproxy", "*", url, "--data-urlencode"]
