@@ -115,6 +115,9 @@ rollback: ## build RELEASE=0.4, the previous one; it takes turns with this commi
 keycloak: ## OIDC rules and the explorer's sign-in against a real Keycloak; needs Java 17, Maven, Node.js and Chromium (3 min)
 	@$(TEST_BINARIES) && scripts/long/keycloak
 
+many-segments: ## an unknown id among 10,000 segments reads at most 50 files (5 min)
+	@scripts/cargo test -p cretoai-store --test it among_10_000 -- --ignored --nocapture
+
 power-loss: ## nodes start from STATES=1000 torn-write states of real stores (10 min)
 	@scripts/build/tools cargo-nextest
 	@CRETO_SEEDS=$(or $(STATES),1000) scripts/cargo nextest run --profile kills -p cretoai-node power_loss::

@@ -16,12 +16,13 @@ mod frame;
 mod lineage;
 mod replay;
 mod segment;
+pub mod varint;
 
 pub use error::ArchiveError;
 pub use frame::{Frame, FrameError, Frames, MAX_FRAME, OrderedVertex, UnsignedVertex};
 pub use lineage::{ChainProof, Era, Increment, Lineage};
 pub use replay::{Finished, Placed, PlacedUnsigned, Replay, Taken};
 pub use segment::{
-    Block, BlockEncoder, BlockInfo, Blocks, Decoded, LaneRange, MAX_BLOCK, ReadAt, Segment,
-    SegmentError, SegmentFrames, SegmentInfo, StoredVertex, Writer,
+    Block, BlockEncoder, BlockInfo, BlockVersion, Blocks, Decoded, LaneRange, MAX_BLOCK, ReadAt,
+    Segment, SegmentError, SegmentFrames, SegmentInfo, StoredPayload, StoredVertex, Writer,
 };

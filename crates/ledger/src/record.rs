@@ -3,6 +3,7 @@
 //! A source lends its payloads in the form in which it holds them, so a scan of whole blocks copies
 //! and hashes only the payloads that it returns.
 
+use cretoai_archive::StoredPayload;
 use cretoai_entry::{Cursor, ExecutedPayload};
 use cretoai_types::{
     DecodeError, Domain, EncodedPayload, Hash, Height, NodeId, Outcome, OutcomeLeaf, Payload,
@@ -116,6 +117,8 @@ pub enum Payloads<'a, E> {
     Decoded(&'a [Payload]),
     /// Decoded payloads, and the id of each.
     Hashed(&'a [Payload], &'a [Hash]),
+    /// Payloads that share the memory of their block.
+    Stored(&'a [StoredPayload]),
     /// Encoded payloads, and the source's error for one that cannot be decoded.
     Encoded(&'a [EncodedPayload<'a>], &'a dyn Fn(&DecodeError) -> E),
 }
@@ -139,6 +142,7 @@ impl<'a, E> VertexRef<'a, E> {
             let body = match self.payloads {
                 Payloads::Decoded(all) => Body::Decoded(all.get(position)?, None),
                 Payloads::Hashed(all, ids) => Body::Decoded(all.get(position)?, ids.get(position)),
+                Payloads::Stored(all) => Body::Stored(all.get(position)?),
                 Payloads::Encoded(all, damaged) => Body::Encoded(all.get(position)?, damaged),
             };
             Some(PayloadRef { index: self.first_index + position as u32, outcome, body })
@@ -148,6 +152,7 @@ impl<'a, E> VertexRef<'a, E> {
 
 enum Body<'a, E> {
     Decoded(&'a Payload, Option<&'a Hash>),
+    Stored(&'a StoredPayload),
     Encoded(&'a EncodedPayload<'a>, &'a dyn Fn(&DecodeError) -> E),
 }
 
@@ -163,9 +168,10 @@ pub struct PayloadRef<'a, E> {
 impl<'a, E> PayloadRef<'a, E> {
     /// Returns the topic, which needs no decoding.
     #[must_use]
-    pub const fn topic(&self) -> Option<&'a Topic> {
+    pub fn topic(&self) -> Option<&'a Topic> {
         match self.body {
             Body::Decoded(payload, _) => payload.topic.as_ref(),
+            Body::Stored(payload) => payload.topic(),
             Body::Encoded(payload, _) => payload.topic.as_ref(),
         }
     }
@@ -176,6 +182,7 @@ impl<'a, E> PayloadRef<'a, E> {
         self.leaf_with(match self.body {
             Body::Decoded(_, Some(id)) => *id,
             Body::Decoded(payload, None) => payload.id(chain_id),
+            Body::Stored(payload) => payload.to_payload().id(chain_id),
             Body::Encoded(payload, _) => payload.id(chain_id),
         })
     }
@@ -193,6 +200,7 @@ impl<'a, E> PayloadRef<'a, E> {
     pub fn decode(&self) -> Result<Cow<'a, Payload>, E> {
         match self.body {
             Body::Decoded(payload, _) => Ok(Cow::Borrowed(payload)),
+            Body::Stored(payload) => Ok(Cow::Owned(payload.to_payload())),
             Body::Encoded(payload, damaged) => {
                 payload.decode().map(Cow::Owned).map_err(|error| damaged(&error))
             }
@@ -212,6 +220,7 @@ pub fn executed<R: RecordData>(
 ) -> Result<(), R::Error> {
     let Head { domain: Domain { chain_id, .. }, record: Record { proposal, .. }, .. } =
         record.head();
+    let mut buffer = Payload { key: [0; 16], valid_until_ms: 0, topic: None, data: Vec::new() };
     record.scan(wanted.map_or(Selection::All, Selection::At), |vertex| {
         let mut left = wanted.map(|all| &all[all.partition_point(|at| *at < vertex.first_index)..]);
         for payload in vertex.iter() {
@@ -221,7 +230,13 @@ pub fn executed<R: RecordData>(
             });
             if payload.outcome == Outcome::Executed && payload.topic().is_some() && is_wanted {
                 let at = Cursor { sequence: proposal.sequence.0, index: payload.index };
-                let payload = &*payload.decode()?;
+                let payload = &*match payload.body {
+                    Body::Stored(stored) => {
+                        stored.copy_to(&mut buffer);
+                        Cow::Borrowed(&buffer)
+                    }
+                    _ => payload.decode()?,
+                };
                 each(ExecutedPayload { chain_id, at, time_ms: proposal.time_ms, payload });
             }
         }

@@ -228,10 +228,11 @@ impl Cluster {
         self.validators[to].engine.handle(now, Input::Submit(payload.clone()));
     }
 
-    /// The admin orders a change of the first epoch's validators.
+    /// The admin orders a change of the current epoch's validators.
     pub fn order(&mut self, change: Change) {
         let (chain_id, admins) = (self.genesis.chain_id(), &self.genesis.admins);
-        let reconfig = Reconfig::new(Epoch(0), self.now().wall_ms + 59_000, change);
+        let epoch = self.validators[0].engine.epoch();
+        let reconfig = Reconfig::new(epoch, self.now().wall_ms + 59_000, change);
         let mut order = SignedReconfig::new(reconfig, chain_id, admins, &[&admin()]);
         if matches!(order.reconfig.change, Change::Upgrade { .. }) {
             let message = order.reconfig.consent_message(chain_id, None);

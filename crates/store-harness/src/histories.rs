@@ -1,8 +1,9 @@
 //! Traffic and chains that many tests start from.
 
 use crate::cluster::{Cluster, WALL, admin, genesis, key_of, payload, put_genesis};
+use cretoai_entry::Metadata;
 use cretoai_store::{Sealing, Storage};
-use cretoai_types::{Change, Epoch, Genesis, Hash, Parameters, Payload, SignedGenesis, Topic};
+use cretoai_types::{Change, Genesis, Hash, Parameters, Payload, SignedGenesis, Topic};
 use rand::{Rng, SeedableRng, rngs::StdRng};
 use std::time::Duration;
 
@@ -15,6 +16,18 @@ pub fn until(seconds: u64, n: u32) -> Payload {
     let payload = payload(n, 200);
     let valid_until_ms = payload.valid_until_ms + (seconds - 40) * 1_000;
     Payload { valid_until_ms, topic: Some(topic()), ..payload }
+}
+
+/// An event as the intake stores it.
+pub fn entry(n: u32) -> Payload {
+    let metadata = Metadata {
+        id: format!("00ff-{n}"),
+        content_type: "application/json".into(),
+        subject: Some(format!("order {n}")),
+        ..Metadata::default()
+    };
+    let data = metadata.inline(format!(r#"{{"paid":"order {n}"}}"#).as_bytes()).unwrap();
+    Payload { data, ..until(40, n) }
 }
 
 pub fn newest(n: u32) -> Payload {
@@ -88,9 +101,14 @@ pub fn settle(cluster: &mut Cluster) {
 }
 
 pub fn raise(cluster: &mut Cluster) {
-    cluster.order(Change::Upgrade { protocol: 2 });
-    cluster.run_until("protocol 2", |cluster| {
-        cluster.validators.iter().all(|validator| validator.engine.epoch() == Epoch(1))
+    raise_to(cluster, 2);
+}
+
+pub fn raise_to(cluster: &mut Cluster, protocol: u32) {
+    let next = cluster.validators[0].engine.epoch().next();
+    cluster.order(Change::Upgrade { protocol });
+    cluster.run_until("the new protocol", |cluster| {
+        cluster.validators.iter().all(|validator| validator.engine.epoch() == next)
     });
 }
 

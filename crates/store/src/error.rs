@@ -51,6 +51,21 @@ pub enum StorageError {
         /// The damage.
         what: String,
     },
+    /// An id file is missing or damaged. Only lookups that no other file answers fail.
+    #[error(
+        "the payload ids of records {first} to {last} cannot be read from {path}: {what}; a \
+         running node rebuilds them from its segments"
+    )]
+    IdGap {
+        /// The file.
+        path: PathBuf,
+        /// Its first record.
+        first: Sequence,
+        /// Its last record.
+        last: Sequence,
+        /// The damage.
+        what: String,
+    },
     /// A new segment could not be written or failed its verification. The store is unchanged.
     #[error("cannot write a segment of the store at {path}: {what}")]
     Seal {

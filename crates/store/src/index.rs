@@ -57,8 +57,8 @@ impl Indexer {
     ) -> Result<(), SegmentError> {
         let decoded = block.decode()?;
         let added = decoded.vertices.iter().try_for_each(|it| {
-            let (payloads, ids) =
-                (&it.vertex.payloads, it.vertex.payload_ids(&decoded.info.domain));
+            let vertex = it.to_vertex();
+            let (payloads, ids) = (&vertex.payloads, vertex.payload_ids(&decoded.info.domain));
             storage.put_topics(batch, it.sequence, payloads)?;
             self.add(
                 storage,
@@ -99,7 +99,7 @@ impl Indexer {
         self.decided.extend(self.unmapped.drain(..));
         let known = match self.decided.get(&id) {
             Some(known) => Some(*known),
-            None => storage.location(&id)?.map(|known| known.outcome),
+            None => storage.location_row(&id)?.map(|known| known.outcome),
         };
         Ok(match known {
             Some(known) => !known.is_final(),

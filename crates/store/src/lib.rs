@@ -4,10 +4,10 @@
 //! |---|---|---|
 //! | `vertices`, `metadata`, `index_height` | see `lanes` | the vertices of each lane |
 //! | `edges`, `index_timestamp` | | empty; release 0.1 needs the families |
-//! | `metadata`, too | see `sealed` | the catalog of segments |
+//! | `metadata`, too | see `sealed`, `ids` | the catalogs of segments and id files |
 //! | `index_height`, too | see `topics` | the records of each topic |
 //! | `finalized` | sequence | [`Finalized`] |
-//! | `payloads` | payload id | [`Location`] |
+//! | `payloads` | payload id | [`Location`], unless an id file has it |
 //! | `recent` | see `recent` | the executed payloads that are still valid |
 //! | `consensus` | see `votes`, `proofs`, `evidence` | genesis, state, votes, certificates, evidence |
 //!
@@ -22,6 +22,7 @@ mod db;
 mod erasure;
 mod error;
 mod flags;
+mod ids;
 mod index;
 mod metrics;
 mod read;
@@ -50,13 +51,14 @@ use cretoai_types::{
 };
 pub use db::background::run_nicer;
 pub use db::options::{StorageOptions, own_write_buffer};
-use db::options::{cache, db_options, families, families_with, family_options};
+use db::options::{cache, db_options, families, families_with, family_options, with_id_filter};
 pub use db::page_cache::Released;
 use db::reclaim::Unfreed;
 pub use db::sizes::Sizes;
 pub use error::StorageError;
 use error::is_locked;
 pub use flags::Flag;
+use ids::{catalog::IdCatalog, sweep::IdSweep};
 use index::Indexer;
 pub use metrics::StoreMetrics;
 pub use read::fetch::{MAX_BLOCK_BYTES, fits_frame};
@@ -185,10 +187,12 @@ pub struct Location {
     pub outcome: Outcome,
 }
 
-/// The newest format of rows and of the objects in them. A store gets it with its first segment or
-/// unsigned vertex, and release 0.1 refuses it from then on. Opening upgrades a store of format 3
-/// to format 4. Any other format is refused by its number.
-pub const FORMAT: u32 = 6;
+/// The newest format of rows and of the objects in them. A store gets it with its first id file or
+/// block of version 2, and release 0.4 refuses it from then on. Opening upgrades a store of format
+/// 3 to format 4. Any other format is refused by its number.
+pub const FORMAT: u32 = 7;
+/// The format of a store with a segment or an unsigned vertex. Release 0.1 refuses it.
+const WITH_SEGMENTS: u32 = 6;
 /// The format of a store with files of large vertices.
 const WITH_VERTEX_FILES: u32 = 5;
 /// The format of a new store.
@@ -205,6 +209,7 @@ pub struct History {
     metrics: StoreMetrics,
     vertex_files: VertexFiles,
     segments: Segments,
+    ids: IdCatalog,
     /// The id of the chain, once its genesis was read.
     chain_id: OnceLock<Hash>,
     /// No record after this sequence has a payload with a topic.
@@ -248,6 +253,7 @@ pub struct Storage {
     /// The records since the newest kept proof; nothing until they are counted.
     range: Mutex<Option<Range>>,
     sweep: Mutex<Sweep>,
+    id_sweep: Mutex<IdSweep>,
     states: Mutex<consensus::snapshot::States>,
     /// The second of the chain's time before which `recent` has no rows.
     forgotten: AtomicU64,
@@ -299,9 +305,11 @@ impl Storage {
         db_options.create_missing_column_families(found.is_new());
         let cache = cache(options.cache_bytes);
         let began = Instant::now();
+        let ids = IdCatalog::default();
         let db = loop {
             let families =
                 if has_all_families { families_with(&cache, true) } else { families(&cache, path) };
+            let families = with_id_filter(families, &cache, &ids);
             match DB::open_cf_descriptors(&db_options, path, families) {
                 Ok(db) => break db,
                 // A pod that was deleted by force may still be ending while its successor starts.
@@ -317,6 +325,7 @@ impl Storage {
         };
         let mut storage = Self::of(db, path, metrics);
         storage.history.vertex_files.full = options.write_buffer_bytes as u64 / 4;
+        storage.history.ids = ids;
         storage.check_files()?;
         storage.upgrade(&cache)?;
         let storage = storage.of_this_format()?;
@@ -325,6 +334,7 @@ impl Storage {
         storage.segments.size_cache(options.cache_bytes);
         storage.load_catalog()?;
         storage.open_segments()?;
+        storage.open_id_files()?;
         storage.open_vertex_files()?;
         storage.open_topics()?;
         storage.note_unfreed()?;
@@ -339,6 +349,7 @@ impl Storage {
                 metrics: (*metrics).as_ref().clone(),
                 vertex_files: VertexFiles::of(path),
                 segments: Segments::default(),
+                ids: IdCatalog::default(),
                 chain_id: OnceLock::new(),
                 last_with_topic: AtomicU64::new(u64::MAX),
                 pruned: AtomicU64::default(),
@@ -356,6 +367,7 @@ impl Storage {
             sync_marker: SyncMarker::of(path),
             range: Mutex::new(None),
             sweep: Mutex::default(),
+            id_sweep: Mutex::default(),
             states: Mutex::default(),
             forgotten: AtomicU64::default(),
             pruning: Mutex::default(),

@@ -114,7 +114,8 @@ impl Storage {
     /// The bytes that count against the size limit. Space that is freed without deleting another
     /// record does not.
     fn retained_bytes(&self) -> u64 {
-        let deleted = self.untrimmed_bytes() + lock(&self.unfreed).bytes;
+        let deleted =
+            self.untrimmed_bytes() + self.transient_id_bytes() + lock(&self.unfreed).bytes;
         self.sizes().live.saturating_sub(deleted)
     }
 
@@ -230,7 +231,7 @@ impl Storage {
         let is_here = match outcome {
             Outcome::Executed => true,
             Outcome::Duplicate { .. } => false,
-            _ => undamaged(self.location(&id))?.is_some_and(|place| place.sequence == sequence),
+            _ => undamaged(self.location_row(&id))?.is_some_and(|place| place.sequence == sequence),
         };
         if is_here {
             batch.delete_cf(&self.family(PAYLOADS)?, id.0);

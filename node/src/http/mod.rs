@@ -31,7 +31,9 @@ impl From<Unreadable> for ApiError {
             Unreadable::Storage(StorageError::Deleted(_)) => {
                 "ask a server that keeps older records"
             }
-            Unreadable::JudgesLater | Unreadable::Syncing => {
+            Unreadable::JudgesLater
+            | Unreadable::Syncing
+            | Unreadable::Storage(StorageError::IdGap { .. }) => {
                 return Self::new(StatusCode::SERVICE_UNAVAILABLE, "not_ready", error.to_string())
                     .retry_after_ms(10_000);
             }

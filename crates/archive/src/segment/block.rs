@@ -1,45 +1,24 @@
-//! One block: a header, a zstd frame with the frames, and optionally a checkpoint certificate.
+//! One block: a header, the compressed frames, and optionally a checkpoint certificate.
 
 use super::{
     BlockEncoder, BlockInfo, CERTIFICATE_MAGIC, Decoded, HEADER_MAGIC, PREFIX, SegmentError,
+    body::{BlockVersion, compress, compress_predicted, decompress, split_off_end},
     checked, damaged, narrow, parse_prefix,
+    payloads::{self, SplitFrame, StoredPayload},
     predictor::{Direction, transform},
     skippable, with_checksum,
 };
-use crate::{Frame, Frames, MAX_FRAME};
+use crate::{Frame, MAX_FRAME};
 use borsh::{BorshDeserialize, BorshSerialize};
+use bytes::Bytes;
 use cretoai_types::{CheckpointCertificate, Sequence, decode, encode};
 
-const VERSION: u8 = 1;
 const MAX_HEADER: usize = 16 << 10;
 /// A record frame and its first vertex share a block, whatever their size.
 const MAX_FRAMES: usize = 2 * MAX_FRAME + 64;
 const MAX_BODY: usize = MAX_FRAMES + (64 << 10);
 /// The largest block, in bytes.
 pub const MAX_BLOCK: usize = PREFIX + MAX_HEADER + MAX_BODY + MAX_FRAME;
-
-/// A body of this size comes from a busy chain, where sealing competes with clients.
-const LARGE_BODY: usize = 64 << 10;
-/// The number and size of the samples that tell whether such a body compresses.
-const SAMPLES: usize = 8;
-const SAMPLE_BYTES: usize = 512;
-/// A zstd level that finds only long repetitions, at almost the speed of a copy.
-const SKIMMING: i32 = -64;
-
-/// The zstd level for a body. On a large one, level 1 is several times faster than the default, and
-/// entries get no larger. Encrypted or compressed payloads are not worth even that.
-fn level(body: &[u8]) -> i32 {
-    if body.len() < LARGE_BODY {
-        return 3;
-    }
-    let parts = body.chunks_exact(body.len() / SAMPLES);
-    // The ends of a body are a record and outcomes, which compress whatever the payloads are.
-    let halves = parts.map(|part| part.split_at(part.len() / 2).0);
-    let samples: Vec<&[u8]> = halves.map(|half| split_off_end(half, SAMPLE_BYTES).1).collect();
-    let (sample, mut output) = (samples.concat(), [0; 2 * SAMPLES * SAMPLE_BYTES]);
-    let length = zstd_safe::compress(output.as_mut_slice(), &sample, 1).unwrap_or_default();
-    if length < sample.len() - sample.len() / 16 { 1 } else { SKIMMING }
-}
 
 /// The length and CRC-32 of a part of a block.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
@@ -64,9 +43,9 @@ impl Part {
 /// The content of a block's first skippable frame.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub(super) struct Header {
-    version: u8,
+    version: BlockVersion,
     pub(super) info: BlockInfo,
-    /// The length of the decompressed body.
+    /// The length of the frames, with their envelopes restored.
     frame_bytes: u32,
     body: Part,
     certificate: Part,
@@ -84,7 +63,9 @@ impl Header {
     pub(super) fn parse(bytes: &[u8], offset: u64) -> Result<Self, SegmentError> {
         let content = checked(bytes)
             .ok_or_else(|| damaged(offset, "the block's header fails its checksum"))?;
-        if let Some(version) = content.first().filter(|version| **version != VERSION) {
+        if let Some(&version) = content.first()
+            && decode::<BlockVersion>(&[version]).is_err()
+        {
             let reason = format!("block format {version} is not supported; use a newer release");
             return Err(SegmentError::Invalid(reason));
         }
@@ -121,31 +102,40 @@ impl Header {
         self.certificate.length as usize
     }
 
-    /// Decodes the body, and checks that this header describes it.
-    pub(super) fn frames(&self, body: &[u8], offset: u64) -> Result<Vec<Frame>, SegmentError> {
+    fn decompress(&self, body: &[u8], offset: u64) -> Result<Bytes, SegmentError> {
         self.body.check(body, "body", offset)?;
-        let mut bytes = vec![0; self.frame_bytes as usize];
-        let length = zstd_safe::decompress(bytes.as_mut_slice(), body)
-            .map_err(|code| damaged(offset, zstd_safe::get_error_name(code)))?;
-        let frames = Frames::of(&bytes).collect::<Result<Vec<_>, _>>();
-        let mut frames = frames.map_err(|error| damaged(offset, error))?;
+        decompress(self.version, body, self.frame_bytes as usize, offset)
+    }
+
+    /// Decodes the body, and checks that this header describes it.
+    pub(super) fn frames(
+        &self,
+        body: &[u8],
+        offset: u64,
+    ) -> Result<Vec<SplitFrame<StoredPayload>>, SegmentError> {
+        let frames = payloads::parse(&self.decompress(body, offset)?, |_, _| {});
+        let mut frames =
+            frames.ok_or_else(|| damaged(offset, "the block has a malformed frame"))?;
         if self.is_whole() {
             transform(Direction::Decode, self.info.domain, &mut frames);
         }
         let described = self.describe(&frames).map_err(|error| damaged(offset, error))?;
-        if length != bytes.len() || described.as_ref() != Some(&self.info) {
+        if described.as_ref() != Some(&self.info) {
             return Err(damaged(offset, "the block's header does not describe its frames"));
         }
         Ok(frames)
     }
 
     /// The header that these frames should have.
-    fn describe(&self, frames: &[Frame]) -> Result<Option<BlockInfo>, SegmentError> {
+    fn describe(
+        &self,
+        frames: &[SplitFrame<StoredPayload>],
+    ) -> Result<Option<BlockInfo>, SegmentError> {
         let claimed = &self.info;
         let mut block: Option<BlockInfo> = None;
-        for group in frames.chunk_by(|_, next| !matches!(next, Frame::Record(_))) {
+        for group in frames.chunk_by(|_, next| !matches!(next.frame, Frame::Record(_))) {
             let (mut info, vertices) = match group {
-                [Frame::Record(record), vertices @ ..] => {
+                [SplitFrame { frame: Frame::Record(record), .. }, vertices @ ..] => {
                     (BlockInfo::of_record(claimed.domain, record)?, vertices)
                 }
                 _ if claimed.starts_record() => return Ok(None),
@@ -155,7 +145,10 @@ impl Header {
                     (BlockInfo { skipped, remaining, ..empty }, group)
                 }
             };
-            vertices.iter().try_for_each(|frame| info.add_vertex(frame))?;
+            for vertex in vertices {
+                info.add_vertex(&vertex.frame)?;
+                info.payloads += vertex.payloads.len() as u64;
+            }
             match &mut block {
                 Some(block) if self.is_whole() && block.ends_record() && info.ends_record() => {
                     block.check_followed_by(&info)?;
@@ -204,8 +197,9 @@ pub struct Block {
 }
 
 impl Block {
-    /// Encodes the frames that `info` describes.
+    /// Encodes the frames that `info` describes, in a version up to `newest`.
     pub(super) fn encode(
+        newest: BlockVersion,
         mut info: BlockInfo,
         mut frames: Vec<Frame>,
         certificate: Option<&CheckpointCertificate>,
@@ -215,28 +209,35 @@ impl Block {
         }
         info.certified = certificate.is_some();
         if info.starts_record() && info.ends_record() {
-            transform(Direction::Encode, info.domain, &mut frames);
+            let mut split: Vec<_> = frames.into_iter().map(SplitFrame::new).collect();
+            transform(Direction::Encode, info.domain, &mut split);
+            frames = split.into_iter().map(SplitFrame::join).collect();
         }
-        let plain = Frame::concat(&frames)?;
-        let mut body = vec![0; zstd_safe::compress_bound(plain.len())];
-        let length = zstd_safe::compress(body.as_mut_slice(), &plain, level(&plain))
-            .map_err(|code| SegmentError::Invalid(zstd_safe::get_error_name(code).to_owned()))?;
-        body.truncate(length);
+        let plain = Bytes::from(Frame::concat(&frames)?);
+        let predicted = if newest == BlockVersion::V2 { compress_predicted(&plain)? } else { None };
+        let (version, body) = match predicted {
+            Some(body) => (BlockVersion::V2, body),
+            None => (BlockVersion::V1, compress(&plain)?),
+        };
         let certificate = certificate.map(|it| skippable(CERTIFICATE_MAGIC, &encode(it)));
         let certificate = certificate.transpose()?.unwrap_or_default();
         let header = Header {
-            version: VERSION,
+            version,
             info,
             frame_bytes: narrow(plain.len())?,
             body: Part::of(&body)?,
             certificate: Part::of(&certificate)?,
         };
+        Self::assemble(header, &body, &certificate)
+    }
+
+    fn assemble(header: Header, body: &[u8], certificate: &[u8]) -> Result<Self, SegmentError> {
         let encoded = with_checksum(encode(&header));
         if !header.is_valid() || encoded.len() > MAX_HEADER {
             let reason = format!("record {} exceeds the limits of a block", header.info.first);
             return Err(SegmentError::Invalid(reason));
         }
-        let bytes = [skippable(HEADER_MAGIC, &encoded)?, body, certificate].concat();
+        let bytes = [skippable(HEADER_MAGIC, &encoded)?.as_slice(), body, certificate].concat();
         Ok(Self { header, bytes, offset: 0 })
     }
 
@@ -261,6 +262,39 @@ impl Block {
         &self.header.info
     }
 
+    /// The version of the body.
+    #[must_use]
+    pub const fn version(&self) -> BlockVersion {
+        self.header.version
+    }
+
+    /// The block as an encoder for `version` writes it. Its frames stay the same, byte for byte.
+    ///
+    /// # Errors
+    /// The body cannot be decompressed.
+    pub fn transcode(self, version: BlockVersion) -> Result<Self, SegmentError> {
+        if version == self.version() {
+            return Ok(self);
+        }
+        let (body, certificate) = self.parts();
+        let plain = self.header.decompress(body, self.offset)?;
+        let body = match version {
+            BlockVersion::V1 => Some(compress(&plain)?),
+            BlockVersion::V2 => compress_predicted(&plain)?,
+        };
+        let Some(body) = body else { return Ok(self) };
+        let header = Header { version, body: Part::of(&body)?, ..self.header.clone() };
+        Self::assemble(header, &body, certificate)
+    }
+
+    /// Transcodes the block if its version is above `newest`.
+    ///
+    /// # Errors
+    /// As for [`Self::transcode`].
+    pub fn downgrade(self, newest: BlockVersion) -> Result<Self, SegmentError> {
+        if self.version() > newest { self.transcode(newest) } else { Ok(self) }
+    }
+
     /// The encoding.
     #[must_use]
     pub fn as_bytes(&self) -> &[u8] {
@@ -273,7 +307,7 @@ impl Block {
         bytes.starts_with(&HEADER_MAGIC.to_le_bytes())
     }
 
-    /// The length of the decompressed body. Decoding fails if the header understates it.
+    /// The length of the decoded frames. Decoding fails if the header understates it.
     #[must_use]
     pub const fn decompressed_len(&self) -> usize {
         self.header.frame_bytes as usize
@@ -284,7 +318,8 @@ impl Block {
     /// # Errors
     /// The block cannot be decoded, or its header does not describe its frames.
     pub fn frames(&self) -> Result<Vec<Frame>, SegmentError> {
-        let mut frames = self.header.frames(self.parts().0, self.offset)?;
+        let split = self.header.frames(self.parts().0, self.offset)?;
+        let mut frames: Vec<_> = split.into_iter().map(SplitFrame::into_frame).collect();
         frames.extend(self.certificate()?.map(|it| Frame::Checkpoint(Box::new(it))));
         Ok(frames)
     }
@@ -318,8 +353,7 @@ impl Block {
         let Some(certificate) = found.filter(|_| info.ends_record() && !info.certified) else {
             return Ok(self);
         };
-        let frames = self.header.frames(self.parts().0, self.offset)?;
-        Self::encode(info.clone(), frames, Some(certificate))
+        Self::encode(self.version(), info.clone(), self.frames()?, Some(certificate))
     }
 
     /// The block without the records outside `first..=last`. One without any is unchanged.
@@ -331,7 +365,7 @@ impl Block {
         if first <= info.first && info.last <= last {
             return Ok(self);
         }
-        let mut encoder = BlockEncoder::default();
+        let mut encoder = BlockEncoder::new(self.version());
         let (mut sequence, mut blocks) = (info.first, Vec::new());
         for frame in self.frames()? {
             if let Frame::Record(record) = &frame {
@@ -344,26 +378,5 @@ impl Block {
         blocks.extend(encoder.flush()?);
         let invalid = || SegmentError::Invalid(format!("no block holds records {first} to {last}"));
         <[Self; 1]>::try_from(blocks).map(|[block]| block).map_err(|_| invalid())
-    }
-}
-
-fn split_off_end(bytes: &[u8], length: usize) -> (&[u8], &[u8]) {
-    bytes.split_at(bytes.len().saturating_sub(length))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_a_large_body_that_is_random_throughout_is_skimmed() {
-        let mut random = vec![0; 2 * LARGE_BODY];
-        blake3::Hasher::new().finalize_xof().fill(&mut random);
-        let hexadecimal: Vec<u8> = random.iter().map(|byte| b'a' + byte % 16).collect();
-        let mixed = [random.clone(), b"text".repeat(LARGE_BODY / 8)].concat();
-        let with_outcomes = [random.clone(), vec![0; SAMPLE_BYTES]].concat();
-        assert_eq!(level(&with_outcomes), SKIMMING);
-        let small = random.iter().copied().take(LARGE_BODY - 1).collect();
-        assert_eq!([random, hexadecimal, mixed, small].map(|it| level(&it)), [SKIMMING, 1, 1, 3]);
     }
 }

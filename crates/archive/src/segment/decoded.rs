@@ -1,8 +1,13 @@
 //! A decoded block, arranged for lookups.
 
-use super::BlockInfo;
+use super::{
+    BlockInfo,
+    payloads::{SplitFrame, StoredPayload},
+};
 use crate::Frame;
-use cretoai_types::{CompactVertex, Hash, Outcome, Payload, Record, Sequence, Tip, items_bytes};
+use cretoai_types::{
+    CompactVertex, Hash, Item, Outcome, Record, Sequence, Signature, Tip, VertexHeader, items_bytes,
+};
 
 /// A vertex of a decoded block.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -13,10 +18,27 @@ pub struct StoredVertex {
     pub position: u32,
     /// The vertex id.
     pub id: Hash,
-    /// The vertex.
-    pub vertex: CompactVertex,
+    /// The header.
+    pub header: VertexHeader,
+    signature: Option<Signature>,
+    /// The payloads, in execution order.
+    pub payloads: Vec<StoredPayload>,
+    items: Vec<Item>,
     /// The outcomes of its payloads, in order.
     pub outcomes: Vec<Outcome>,
+}
+
+impl StoredVertex {
+    /// Copies the vertex out of its block.
+    #[must_use]
+    pub fn to_vertex(&self) -> CompactVertex {
+        CompactVertex {
+            header: self.header.clone(),
+            signature: self.signature.clone(),
+            payloads: self.payloads.iter().map(StoredPayload::to_payload).collect(),
+            items: self.items.clone(),
+        }
+    }
 }
 
 /// The records and vertices of one block.
@@ -32,11 +54,11 @@ pub struct Decoded {
 
 impl Decoded {
     /// Arranges the frames that `info` describes.
-    pub(super) fn new(info: BlockInfo, frames: Vec<Frame>) -> Self {
+    pub(super) fn new(info: BlockInfo, frames: Vec<SplitFrame<StoredPayload>>) -> Self {
         let (mut sequence, mut position) = (info.first, info.skipped);
         let mut records: Vec<(Record, Hash)> = Vec::new();
         let mut vertices = Vec::with_capacity(frames.len());
-        for frame in frames {
+        for SplitFrame { frame, payloads } in frames {
             if let Frame::Record(record) = frame {
                 (sequence, position) = (record.proposal.sequence, 0);
                 if let Some((_, chain_hash)) = records.last_mut() {
@@ -44,8 +66,18 @@ impl Decoded {
                 }
                 records.push((record, info.chain_hash));
             } else if let Some((vertex, outcomes)) = frame.into_vertex() {
-                let id = vertex.header.id(&info.domain);
-                vertices.push(StoredVertex { sequence, position, id, vertex, outcomes });
+                let CompactVertex { header, signature, items, .. } = vertex;
+                let id = header.id(&info.domain);
+                vertices.push(StoredVertex {
+                    sequence,
+                    position,
+                    id,
+                    header,
+                    signature,
+                    payloads,
+                    items,
+                    outcomes,
+                });
                 position = position.saturating_add(1);
             }
         }
@@ -73,11 +105,12 @@ impl Decoded {
             size_of::<(Record, Hash)>()
                 + size_of::<Tip>() * (record.proposal.cut.len() + record.vertices.len())
         });
-        let vertices = self.vertices.iter().map(|StoredVertex { vertex, .. }| {
-            let each = size_of::<Payload>() + size_of::<Outcome>();
+        let vertices = self.vertices.iter().map(|vertex| {
+            let each = size_of::<StoredPayload>() + size_of::<Outcome>();
+            // The payloads keep the whole body alive, with its copy of each signature.
             size_of::<StoredVertex>()
                 + size_of_val(vertex.header.links.as_slice())
-                + vertex.signature.as_ref().map_or(0, |signature| signature.as_bytes().len())
+                + vertex.signature.as_ref().map_or(0, |_| 2 * Signature::SIZE)
                 + vertex.payloads.iter().map(|it| each + it.encoded_len()).sum::<usize>()
                 + items_bytes(&vertex.items)
         });

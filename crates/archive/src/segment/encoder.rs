@@ -1,6 +1,6 @@
 //! Groups frames into blocks.
 
-use super::{Block, BlockInfo, SegmentError};
+use super::{Block, BlockInfo, BlockVersion, SegmentError};
 use crate::{Frame, MAX_FRAME};
 use cretoai_types::{CheckpointCertificate, Domain};
 
@@ -33,6 +33,7 @@ impl Pending {
 /// Encodes frames as a stream of blocks, without an index. After an error it must be discarded.
 #[derive(Debug, Default)]
 pub struct BlockEncoder {
+    version: BlockVersion,
     /// Complete records. They wait for more records or for their certificate.
     ready: Option<Pending>,
     /// The record whose vertices are arriving.
@@ -42,6 +43,20 @@ pub struct BlockEncoder {
 }
 
 impl BlockEncoder {
+    /// An encoder that writes blocks up to `version`. The default writes version 1.
+    #[must_use]
+    pub fn new(version: BlockVersion) -> Self {
+        Self { version, ..Self::default() }
+    }
+
+    /// As [`Self::flush`], but the next record need not continue the last one.
+    ///
+    /// # Errors
+    /// The last record lacks vertices.
+    pub fn finish(&mut self) -> Result<Option<Block>, SegmentError> {
+        std::mem::replace(self, Self::new(self.version)).flush()
+    }
+
     /// Adds the next frame: a record, each of its vertices, and optionally its certificate. Returns
     /// the blocks that are complete. `domain` is that of the frame's record.
     ///
@@ -115,7 +130,7 @@ impl BlockEncoder {
         pending: Pending,
         certificate: Option<&CheckpointCertificate>,
     ) -> Result<Block, SegmentError> {
-        let block = Block::encode(pending.info, pending.frames, certificate)?;
+        let block = Block::encode(self.version, pending.info, pending.frames, certificate)?;
         self.last = Some(block.info().clone());
         Ok(block)
     }

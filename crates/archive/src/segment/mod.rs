@@ -4,19 +4,24 @@
 //! proves that records belong to a chain: only [`Replay`](crate::Replay) does.
 
 mod block;
+mod body;
 mod decoded;
 mod encoder;
+mod envelopes;
 mod index;
 mod info;
+mod payloads;
 mod predictor;
 mod reader;
 mod stream;
 mod writer;
 
 pub use block::{Block, MAX_BLOCK};
+pub use body::BlockVersion;
 pub use decoded::{Decoded, StoredVertex};
 pub use encoder::BlockEncoder;
 pub use info::{BlockInfo, LaneRange, SegmentInfo};
+pub use payloads::StoredPayload;
 pub use reader::{ReadAt, Segment};
 pub use stream::{Blocks, SegmentFrames};
 pub use writer::Writer;

@@ -7,9 +7,10 @@
 //!
 //! One function serves both directions, and predicts only from values that it has restored.
 
+use super::payloads::{SplitFrame, StoredPayload};
 use crate::Frame;
 use cretoai_types::{
-    Domain, Hash, Height, NodeId, Outcome, OutcomeLeaf, Payload, Record, Tip, VertexHeader,
+    Domain, Hash, Height, NodeId, Outcome, OutcomeLeaf, Payload, Record, Tip, Topic, VertexHeader,
     merkle_root,
 };
 use std::collections::{BTreeMap, HashMap};
@@ -45,6 +46,50 @@ impl Direction {
     }
 }
 
+/// A payload as the encoder or the decoder holds it.
+pub(super) trait AnyPayload {
+    fn encoded_len(&self) -> usize;
+    fn valid_until_ms(&mut self) -> &mut u64;
+    fn topic(&self) -> Option<&Topic>;
+    fn id(&self, chain_id: Hash) -> Hash;
+}
+
+impl AnyPayload for Payload {
+    fn encoded_len(&self) -> usize {
+        self.encoded_len()
+    }
+
+    fn valid_until_ms(&mut self) -> &mut u64 {
+        &mut self.valid_until_ms
+    }
+
+    fn topic(&self) -> Option<&Topic> {
+        self.topic.as_ref()
+    }
+
+    fn id(&self, chain_id: Hash) -> Hash {
+        self.id(chain_id)
+    }
+}
+
+impl AnyPayload for StoredPayload {
+    fn encoded_len(&self) -> usize {
+        self.encoded_len()
+    }
+
+    fn valid_until_ms(&mut self) -> &mut u64 {
+        &mut self.valid_until_ms
+    }
+
+    fn topic(&self) -> Option<&Topic> {
+        self.topic()
+    }
+
+    fn id(&self, chain_id: Hash) -> Hash {
+        self.to_payload().id(chain_id)
+    }
+}
+
 /// What the vertices of a record predict about it.
 #[derive(Default)]
 struct Contents {
@@ -69,7 +114,11 @@ struct Predictor {
 }
 
 /// Transforms the frames of a block of whole records.
-pub(super) fn transform(direction: Direction, domain: Domain, frames: &mut [Frame]) {
+pub(super) fn transform(
+    direction: Direction,
+    domain: Domain,
+    frames: &mut [SplitFrame<impl AnyPayload>],
+) {
     let mut predictor = Predictor {
         direction,
         domain,
@@ -81,22 +130,24 @@ pub(super) fn transform(direction: Direction, domain: Domain, frames: &mut [Fram
         heights: HashMap::new(),
         ids: HashMap::new(),
     };
-    for group in frames.chunk_by_mut(|_, next| !matches!(next, Frame::Record(_))) {
-        if let Some((Frame::Record(record), vertices)) = group.split_first_mut() {
+    for group in frames.chunk_by_mut(|_, next| !matches!(next.frame, Frame::Record(_))) {
+        if let Some((SplitFrame { frame: Frame::Record(record), .. }, vertices)) =
+            group.split_first_mut()
+        {
             predictor.record(record, vertices);
         }
     }
 }
 
 impl Predictor {
-    fn record(&mut self, record: &mut Record, vertices: &mut [Frame]) {
+    fn record(&mut self, record: &mut Record, vertices: &mut [SplitFrame<impl AnyPayload>]) {
         let direction = self.direction;
         let original = (direction == Direction::Encode).then(|| record.chain_hash(&self.domain));
         let mut contents = Contents::default();
-        for frame in vertices {
-            let (header, payloads, outcomes) = match frame {
-                Frame::Vertex(it) => (&mut it.vertex.header, &mut it.vertex.payloads, &it.outcomes),
-                Frame::Unsigned(it) => (&mut it.header, &mut it.payloads, &it.outcomes),
+        for SplitFrame { frame, payloads } in vertices {
+            let (header, outcomes) = match frame {
+                Frame::Vertex(it) => (&mut it.vertex.header, &it.outcomes),
+                Frame::Unsigned(it) => (&mut it.header, &it.outcomes),
                 Frame::Record(_) | Frame::Checkpoint(_) => continue,
             };
             self.vertex(header, payloads, outcomes, &mut contents);
@@ -122,10 +173,10 @@ impl Predictor {
         self.chain_hash = original.unwrap_or_else(|| record.chain_hash(&self.domain));
     }
 
-    fn vertex(
+    fn vertex<P: AnyPayload>(
         &mut self,
         header: &mut VertexHeader,
-        payloads: &mut [Payload],
+        payloads: &mut [P],
         outcomes: &[Outcome],
         contents: &mut Contents,
     ) {
@@ -139,15 +190,15 @@ impl Predictor {
             direction.hash(&mut link.tip.id, self.id(link.author, height));
         }
         self.time_ms = direction.number(&mut header.timestamp_ms, self.time_ms);
-        let bytes = payloads.iter().map(Payload::encoded_len).sum::<usize>();
+        let bytes = payloads.iter().map(P::encoded_len).sum::<usize>();
         header.payload_bytes ^= bytes as u32;
         let is_small = payloads.len() <= SMALL_PAYLOADS && bytes <= SMALL_BYTES;
         let mut ids = Vec::new();
         for payload in payloads.iter_mut() {
-            let id = |payload: &Payload| is_small.then(|| payload.id(self.domain.chain_id));
+            let id = |payload: &P| is_small.then(|| payload.id(self.domain.chain_id));
             ids.extend((direction == Direction::Encode).then(|| id(payload)).flatten());
             let predicted = self.time_ms.wrapping_add(self.validity_ms);
-            let valid_until_ms = direction.number(&mut payload.valid_until_ms, predicted);
+            let valid_until_ms = direction.number(payload.valid_until_ms(), predicted);
             ids.extend((direction == Direction::Decode).then(|| id(payload)).flatten());
             self.validity_ms = valid_until_ms.wrapping_sub(self.time_ms);
         }
@@ -156,7 +207,7 @@ impl Predictor {
         }
         contents.has_large_vertex |= !is_small;
         for ((payload, content), outcome) in ids.into_iter().zip(&*payloads).zip(outcomes) {
-            let (index, topic) = (contents.leaves.len() as u32, content.topic.clone());
+            let (index, topic) = (contents.leaves.len() as u32, content.topic().cloned());
             contents.leaves.push(OutcomeLeaf { index, topic, payload, outcome: *outcome }.hash());
         }
         let id = original.unwrap_or_else(|| header.id(&self.domain));

@@ -1,6 +1,6 @@
 //! Writes a segment.
 
-use super::{Block, BlockEncoder, SegmentError, SegmentInfo, index::IndexBuilder};
+use super::{Block, BlockEncoder, BlockVersion, SegmentError, SegmentInfo, index::IndexBuilder};
 use crate::Frame;
 use cretoai_types::Domain;
 use std::io::Write;
@@ -16,7 +16,12 @@ pub struct Writer<W> {
 impl<W: Write> Writer<W> {
     /// Starts a segment at the beginning of `output`.
     pub fn new(output: W) -> Self {
-        Self { output, encoder: BlockEncoder::default(), index: IndexBuilder::default() }
+        Self::with_version(output, BlockVersion::V1)
+    }
+
+    /// The same, but [`Self::push`] writes blocks up to `version`.
+    pub fn with_version(output: W, version: BlockVersion) -> Self {
+        Self { output, encoder: BlockEncoder::new(version), index: IndexBuilder::default() }
     }
 
     /// Adds the next frame, as [`BlockEncoder::push`] does.
@@ -54,7 +59,7 @@ impl<W: Write> Writer<W> {
     }
 
     fn flush(&mut self) -> Result<(), SegmentError> {
-        std::mem::take(&mut self.encoder).flush()?.map_or(Ok(()), |block| self.write(&block))
+        self.encoder.finish()?.map_or(Ok(()), |block| self.write(&block))
     }
 
     fn write(&mut self, block: &Block) -> Result<(), SegmentError> {

@@ -2,7 +2,7 @@
 
 use crate::{
     CONSENSUS, Extent, FAMILIES, INDEX_HEIGHT, METADATA, PAYLOADS, RECENT, Storage, StorageError,
-    VERTICES,
+    VERTICES, ids::catalog::IdCatalog,
 };
 use cretoai_types::NodeId;
 use rocksdb::{
@@ -151,6 +151,20 @@ pub(crate) fn families_with(cache: &Cache, has_recent: bool) -> Vec<ColumnFamily
     };
     let names = FAMILIES.into_iter().filter(|name| *name != RECENT || has_recent);
     names.map(|name| ColumnFamilyDescriptor::new(name, options(name))).collect()
+}
+
+/// Lets compactions drop the rows of `payloads` that id files cover.
+pub(crate) fn with_id_filter(
+    mut families: Vec<ColumnFamilyDescriptor>,
+    cache: &Cache,
+    ids: &IdCatalog,
+) -> Vec<ColumnFamilyDescriptor> {
+    if let Some(family) = families.iter_mut().find(|family| family.name() == PAYLOADS) {
+        let mut options = family_options(cache, PAYLOADS);
+        options.set_compaction_filter_factory(ids.clone());
+        *family = ColumnFamilyDescriptor::new(PAYLOADS, options);
+    }
+    families
 }
 
 impl Storage {

@@ -7,7 +7,7 @@ use rustix::fs::{StatVfsMountFlags, statvfs};
 /// The sizes that RocksDB reports for its files.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Sizes {
-    /// Bytes of all tables, vertex files and segments.
+    /// Bytes of all tables, vertex files, segments and id files.
     pub tables: u64,
     /// `tables` without the obsolete SST files that an iterator or a compaction still pins.
     pub live: u64,
@@ -38,7 +38,7 @@ impl Storage {
             let catalog = lock(&self.segments.catalog);
             (catalog.count() as u64, catalog.bytes)
         };
-        let files = self.vertex_files.bytes() + segment_bytes;
+        let files = self.vertex_files.bytes() + segment_bytes + self.ids.bytes();
         Sizes {
             tables: of("rocksdb.total-sst-files-size") + vertices + files,
             live: of("rocksdb.live-sst-files-size") + vertices + files,

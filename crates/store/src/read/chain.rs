@@ -4,13 +4,12 @@
 //! segment before it deletes the rows, so this order finds the data in one of them.
 
 use crate::{
-    FINALIZED, Finalized, History, Location, METADATA, PAYLOADS, StorageError, StoredRecord,
-    VertexMetadata,
+    FINALIZED, Finalized, History, Location, METADATA, StorageError, StoredRecord, VertexMetadata,
     tail::lanes::{Encoded, place},
 };
 use cretoai_archive::StoredVertex;
 use cretoai_types::{
-    CompactVertex, EncodedVertex, Hash, Height, NodeId, Payload, Sequence, Tip, Vertex, decode,
+    CompactVertex, EncodedVertex, Height, NodeId, Payload, Sequence, Tip, Vertex, decode,
     decode_first, encode,
 };
 use rocksdb::IteratorMode;
@@ -97,16 +96,6 @@ impl History {
         self.missing(sequence, format!("the record of sequence {sequence}"))
     }
 
-    /// The place of a payload, if it was ordered and its record is still here.
-    ///
-    /// # Errors
-    /// When the store cannot be read.
-    pub fn location(&self, id: &Hash) -> Result<Option<Location>, StorageError> {
-        let Some(location) = self.get::<Location>(PAYLOADS, &id.0)? else { return Ok(None) };
-        let base = self.base()?.map_or(Sequence(0), |base| base.sequence);
-        Ok(Some(location).filter(|location| location.sequence > base))
-    }
-
     /// The payload at a location.
     ///
     /// # Errors
@@ -118,7 +107,7 @@ impl History {
             self.missing(sequence, what)
         };
         let Some(decision) = self.tail_decision(sequence)? else {
-            let read = |it: &StoredVertex| it.vertex.payloads.get(position as usize).cloned();
+            let read = |it: &StoredVertex| Some(it.payloads.get(position as usize)?.to_payload());
             return self.sealed_vertex_at(sequence, vertex, read)?.flatten().ok_or_else(missing);
         };
         let (author, tip) = decision.place(vertex as usize).ok_or_else(missing)?;
@@ -148,7 +137,7 @@ impl History {
         if let Some(vertex) = self.tail_vertex(author, tip)? {
             return Ok(Some(vertex));
         }
-        let read = |stored: &StoredVertex| (stored.id == tip.id).then(|| stored.vertex.clone());
+        let read = |stored: &StoredVertex| (stored.id == tip.id).then(|| stored.to_vertex());
         Ok(self.sealed_slot(author, tip.height, read)?.flatten())
     }
 
@@ -175,7 +164,7 @@ impl History {
         author: NodeId,
         tip: Tip,
     ) -> Result<CompactVertex, StorageError> {
-        let vertex = self.sealed_vertex_of(sequence, author, tip, |it| it.vertex.clone())?;
+        let vertex = self.sealed_vertex_of(sequence, author, tip, StoredVertex::to_vertex)?;
         let what = || format!("vertex {} of sequence {sequence}", tip.id);
         vertex.ok_or_else(|| self.missing(sequence, what()))
     }

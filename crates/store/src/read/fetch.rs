@@ -1,7 +1,7 @@
 //! Answers to peers' fetches, straight from the store.
 
 use crate::{History, StorageError};
-use cretoai_archive::Block;
+use cretoai_archive::{Block, BlockVersion};
 use cretoai_consensus::{
     MAX_FETCHED_BYTES, MAX_FETCHED_VERTICES, MAX_RECORDS, Message, VERTEX_BYTES, response,
 };
@@ -74,6 +74,8 @@ impl History {
         let (mut blocks, mut decompressed) = (Vec::new(), 0);
         while from <= to
             && let Ok(Some((block, decoded))) = self.sealed_block(from, skip)
+            && (block.version() == BlockVersion::V1
+                || self.block_version().is_ok_and(|newest| block.version() <= newest))
         {
             decompressed += block.decompressed_len();
             if !fits_frame(&block) || decompressed > MAX_BLOCK_BYTES {
@@ -83,7 +85,7 @@ impl History {
             // The requester waits until it has this size, which a block's header does not give.
             for stored in &decoded.vertices {
                 if (stored.sequence, stored.position) >= (from, skip) {
-                    let body_bytes = stored.vertex.header.payload_bytes as usize;
+                    let body_bytes = stored.header.payload_bytes as usize;
                     left = left.saturating_sub(response::size_of(body_bytes));
                 }
             }

@@ -110,10 +110,10 @@ impl OpenRecord<'_> {
         let is_wanted = |indexes| continues.get() && selection.overlaps(&indexes);
         let is_held =
             self.history.visit_sealed(self.sequence(), is_wanted, |first_index, stored| {
-                let (header, outcomes) = (&stored.vertex.header, &stored.outcomes[..]);
+                let (header, outcomes) = (&stored.header, &stored.outcomes[..]);
                 let indexes = first_index..first_index + outcomes.len() as u32;
                 if selection.includes((header.author, header.height), &indexes) {
-                    let payloads = Payloads::Decoded(&stored.vertex.payloads);
+                    let payloads = Payloads::Stored(&stored.payloads);
                     let flow = visit(VertexRef { header, first_index, payloads, outcomes });
                     continues.set(matches!(flow, Ok(ControlFlow::Continue(()))));
                     result = flow.map(drop);

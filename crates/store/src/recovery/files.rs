@@ -58,6 +58,14 @@ pub fn length_of(files: &BTreeMap<u64, PathBuf>) -> u64 {
     files.values().filter_map(|path| Some(fs::metadata(path).ok()?.len())).sum()
 }
 
+/// Deletes a file, unless it is already gone.
+pub(crate) fn remove(path: &Path) -> io::Result<()> {
+    match fs::remove_file(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        removed => removed,
+    }
+}
+
 /// Hard-links a file, or copies it to another file system.
 pub(crate) fn link(from: &Path, to: &Path) -> io::Result<()> {
     match fs::hard_link(from, to) {

@@ -126,6 +126,8 @@ pub(crate) struct Segments {
     pub(super) is_converting: AtomicBool,
     /// Whether the start kept an unregistered file.
     pub(super) has_orphans: AtomicBool,
+    /// Whether a stable checkpoint of protocol 3 was seen. A protocol is never lowered.
+    pub(crate) is_protocol_3: AtomicBool,
 }
 
 impl Default for Segments {
@@ -140,6 +142,7 @@ impl Default for Segments {
             reserve: AtomicU64::default(),
             is_converting: AtomicBool::default(),
             has_orphans: AtomicBool::default(),
+            is_protocol_3: AtomicBool::default(),
         }
     }
 }

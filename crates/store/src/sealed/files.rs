@@ -1,13 +1,18 @@
 //! The life cycle of segment files: written under a temporary name, synced, read back, renamed,
 //! registered, and finally deleted.
 
-use super::{catalog::records_in, output::Output};
+use super::{
+    catalog::{OpenSegment, records_in},
+    output::Output,
+};
 use crate::sync::lock;
 use crate::{
-    FORMAT, History, METADATA, Storage, StorageError, db::background, recovery::files,
+    FORMAT, History, METADATA, Storage, StorageError, WITH_SEGMENTS,
+    db::background,
+    recovery::files::{self, remove},
     retention::undamaged,
 };
-use cretoai_archive::{Block, Segment, SegmentError, SegmentInfo, Writer};
+use cretoai_archive::{Block, BlockVersion, Segment, SegmentError, SegmentInfo, Writer};
 use cretoai_types::{Sequence, decode, encode};
 use rocksdb::{IteratorMode, ReadOptions, WriteBatch};
 use std::{
@@ -30,12 +35,16 @@ const WRITE_BUFFER: usize = 64 << 10;
 /// A segment that is being written. Dropping it deletes its file.
 pub(crate) struct NewSegment {
     pub(crate) writer: Writer<BufWriter<Output>>,
+    /// The block version of `writer`.
+    pub(crate) version: BlockVersion,
     path: TempPath,
 }
 
 /// A complete and durable segment that is not registered yet. Dropping it deletes its file.
 pub(crate) struct Staged {
     pub(crate) info: SegmentInfo,
+    /// The store format that its blocks need.
+    format: u32,
     path: TempPath,
 }
 
@@ -53,11 +62,19 @@ pub(crate) fn name(info: &SegmentInfo) -> String {
     format!("{:012}-{:012}{EXTENSION}", info.first.0, info.last.0)
 }
 
-fn remove(path: &Path) -> io::Result<()> {
-    match fs::remove_file(path) {
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
-        removed => removed,
-    }
+/// Verifies a segment, and returns the store format that its blocks need.
+fn verify(
+    segment: &Segment<File>,
+    mut check: impl FnMut(&Block) -> Result<(), SegmentError>,
+) -> Result<u32, SegmentError> {
+    let mut format = WITH_SEGMENTS;
+    segment.verify(|block| {
+        if block.version() > BlockVersion::V1 {
+            format = FORMAT;
+        }
+        check(block)
+    })?;
+    Ok(format)
 }
 
 impl History {
@@ -74,11 +91,12 @@ impl History {
 }
 
 impl Storage {
-    /// Reads the catalog and the base. Opens no segment.
+    /// Reads the catalogs and the base. Opens no segment.
     pub(crate) fn load_catalog(&self) -> Result<(), StorageError> {
         if let Some(base) = self.base()? {
             self.pruned.store(base.sequence.0, Ordering::Relaxed);
         }
+        self.load_id_catalog()?;
         let mut options = ReadOptions::default();
         options.set_iterate_range(vec![CATALOG]..vec![CATALOG + 1]);
         let mut catalog = lock(&self.segments.catalog);
@@ -147,28 +165,39 @@ impl Storage {
         let replaced = self.replaced_by(&info).unwrap_or_default();
         let fits = replaced.first().is_some_and(|old| old.first <= info.first)
             && replaced.last().is_some_and(|old| old.chain_hash == info.chain_hash);
-        if !fits || orphan.verify(|_| Ok(())).is_err() {
-            return Ok(());
-        }
+        let Some(Ok(format)) = fits.then(|| verify(orphan, |_| Ok(()))) else { return Ok(()) };
         tracing::warn!(file = %path.display(), "registering a file in place of missing segments");
         let mut path = TempPath::try_from_path(path).map_err(|e| self.in_folder(e))?;
         path.disable_cleanup(true);
-        self.install_segment(Staged { info, path }, WriteBatch::default(), pruning)
+        self.install_segment(Staged { info, format, path }, WriteBatch::default(), pruning)
     }
 
     pub(crate) fn create_segment(&self) -> Result<NewSegment, StorageError> {
-        let create = || {
-            match fs::create_dir(self.path.join(files::SEGMENTS)) {
-                Err(error) if error.kind() == ErrorKind::AlreadyExists => {}
-                created => created?,
-            }
-            let id = self.segments.next_id.fetch_add(1, Ordering::Relaxed);
-            let path = self.segment_path(&format!("{id}{TEMPORARY}"));
-            let file = File::options().read(true).write(true).create_new(true).open(&path)?;
-            let writer = Writer::new(BufWriter::with_capacity(WRITE_BUFFER, Output::new(file)));
-            Ok(NewSegment { writer, path: TempPath::try_from_path(path)? })
-        };
-        create().map_err(|e| self.in_folder(e))
+        let version = self.block_version()?;
+        let (output, path) = self.create_temporary().map_err(|e| self.in_folder(e))?;
+        Ok(NewSegment { writer: Writer::with_version(output, version), version, path })
+    }
+
+    /// Creates a file beside the segments, which the next start deletes unless it is renamed.
+    pub(crate) fn create_temporary(&self) -> io::Result<(BufWriter<Output>, TempPath)> {
+        match fs::create_dir(self.path.join(files::SEGMENTS)) {
+            Err(error) if error.kind() == ErrorKind::AlreadyExists => {}
+            created => created?,
+        }
+        let id = self.segments.next_id.fetch_add(1, Ordering::Relaxed);
+        let path = self.segment_path(&format!("{id}{TEMPORARY}"));
+        let file = File::options().read(true).write(true).create_new(true).open(&path)?;
+        let output = BufWriter::with_capacity(WRITE_BUFFER, Output::new(file));
+        Ok((output, TempPath::try_from_path(path)?))
+    }
+
+    /// Renames a temporary file durably.
+    pub(crate) fn persist(&self, path: TempPath, name: &str) -> Result<(), StorageError> {
+        path.persist(self.segment_path(name)).map_err(|e| self.in_folder(e.error))?;
+        for directory in [&self.path.join(files::SEGMENTS), &self.path] {
+            File::open(directory).and_then(|it| it.sync_all()).map_err(|e| self.in_folder(e))?;
+        }
+        Ok(())
     }
 
     /// The error for a segment that could not be written, or was not read back as it must be.
@@ -186,8 +215,9 @@ impl Storage {
         let (writer, info) = new.writer.finish().map_err(failed)?;
         let output = writer.into_inner().map_err(|e| self.in_folder(e.into_error()))?;
         let file = output.finish().map_err(|e| self.in_folder(e))?;
-        Segment::open(file).and_then(|segment| segment.verify(check)).map_err(failed)?;
-        Ok(Staged { info, path: new.path })
+        let format =
+            Segment::open(file).and_then(|segment| verify(&segment, check)).map_err(failed)?;
+        Ok(Staged { info, format, path: new.path })
     }
 
     /// Registers a segment durably, together with `batch`. It replaces the segments whose
@@ -204,18 +234,15 @@ impl Storage {
     /// Without `sync`, a crash may undo the batch, and leaves the file as an orphan.
     pub(super) fn register(
         &self,
-        Staged { info, path }: Staged,
+        Staged { info, format, path }: Staged,
         mut batch: WriteBatch,
         sync: bool,
         _pruning: &MutexGuard<'_, ()>,
     ) -> Result<(), StorageError> {
         let replaced = self.replaced_by(&info)?;
         let new_name = name(&info);
-        path.persist(self.segment_path(&new_name)).map_err(|e| self.in_folder(e.error))?;
-        for directory in [&self.path.join(files::SEGMENTS), &self.path] {
-            File::open(directory).and_then(|it| it.sync_all()).map_err(|e| self.in_folder(e))?;
-        }
-        self.raise_format(FORMAT)?;
+        self.persist(path, &new_name)?;
+        self.raise_format(format)?;
         let family = self.family(METADATA)?;
         replaced.iter().for_each(|old| batch.delete_cf(&family, key(old.last)));
         batch.put_cf(&family, key(info.last), encode(&info));
@@ -255,7 +282,7 @@ impl Storage {
 
     /// Commits a change of the catalog durably. During catch-up a commit flushes the memtables
     /// and blocks all writes meanwhile, so most of their contents are flushed before it.
-    fn commit_catalog(&self, batch: WriteBatch) -> Result<(), StorageError> {
+    pub(crate) fn commit_catalog(&self, batch: WriteBatch) -> Result<(), StorageError> {
         let is_unlogged = *lock(&self.unlogged);
         if is_unlogged {
             self.flush()?;
@@ -263,9 +290,10 @@ impl Storage {
         self.commit(batch, true)
     }
 
-    /// Deletes the segments all of whose records are pruned.
-    pub(crate) fn free_segments(&self, _pruning: &MutexGuard<'_, ()>) -> Result<(), StorageError> {
+    /// Deletes the segments and id files all of whose records are pruned.
+    pub(crate) fn free_segments(&self, pruning: &MutexGuard<'_, ()>) -> Result<(), StorageError> {
         let Some(base) = self.base()? else { return Ok(()) };
+        self.free_id_files(base.sequence, pruning)?;
         let pruned: Vec<_> = {
             let catalog = lock(&self.segments.catalog);
             catalog.since(Sequence(0)).take_while(|it| it.last <= base.sequence).cloned().collect()
@@ -302,18 +330,29 @@ impl Storage {
         if free < segment.entry.bytes.saturating_add(reserve / 2) {
             return Ok(());
         }
+        self.rewrite_segment(&segment, first)
+    }
+
+    /// Replaces a segment by its records from `first` on, in the newest allowed block version.
+    pub(crate) fn rewrite_segment(
+        &self,
+        segment: &OpenSegment,
+        first: Sequence,
+    ) -> Result<(), StorageError> {
         let copy = || {
             let mut new = self.create_segment()?;
             for block in segment.blocks(first, segment.entry.last) {
                 let block = block.map_err(|e| self.segment_failed(&segment.entry, e))?;
-                new.writer.append(&block).map_err(|e| self.segment_write_failed(e))?;
+                let version = new.version.max(block.version());
+                let appended = block.transcode(version).and_then(|block| new.writer.append(&block));
+                appended.map_err(|e| self.segment_write_failed(e))?;
             }
             self.stage_segment(new, |_| Ok(()))
         };
         let staged = background::run(copy).map_err(|e| self.in_folder(e))??;
         let pruning = lock(&self.pruning);
         if lock(&self.segments.catalog).containing(first) != Some(&segment.entry) {
-            // A merge replaced it meanwhile. The next trim takes the merged segment.
+            // It was replaced meanwhile. The next trim takes the new segment.
             return Ok(());
         }
         self.install_segment(staged, WriteBatch::default(), &pruning)
@@ -329,12 +368,12 @@ impl Storage {
         catalog.containing(first).map_or(0, share)
     }
 
-    /// Hard-links all segments into a frozen copy, or copies them to another file system. The
-    /// caller holds the pruning lock. A missing segment is missing in the copy, too.
+    /// Hard-links all segments and id files into a frozen copy, or copies them to another file
+    /// system. The caller holds the pruning lock. A missing file is missing in the copy, too.
     pub(crate) fn link_segments(&self, copy: &Path) -> io::Result<()> {
         let directory = copy.join(files::SEGMENTS);
         fs::create_dir(&directory)?;
-        for name in self.segments().iter().map(name) {
+        for name in self.segments().iter().map(name).chain(self.ids.names()) {
             match files::link(&self.segment_path(&name), &directory.join(name)) {
                 Err(error) if error.kind() == ErrorKind::NotFound => {}
                 linked => linked?,

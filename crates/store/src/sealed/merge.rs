@@ -16,7 +16,7 @@ const MAX_SOURCES: usize = 64;
 
 /// Chooses the positions to merge. `None` stands for a gap or a damaged segment. With `is_eager`,
 /// any two small neighbours qualify.
-fn choose(sizes: &[Option<u64>], target: u64, is_eager: bool) -> Option<Range<usize>> {
+pub(crate) fn choose(sizes: &[Option<u64>], target: u64, is_eager: bool) -> Option<Range<usize>> {
     (0..sizes.len()).find_map(|start| {
         let small = sizes[start..].iter().map_while(|size| size.filter(|size| *size < target / 2));
         let (mut count, mut total, mut largest) = (0, 0, 0);

@@ -16,7 +16,7 @@
 mod cache;
 pub(super) mod catalog;
 pub(super) mod files;
-mod merge;
+pub(super) mod merge;
 pub(super) mod orphans;
 mod output;
 mod pacer;

@@ -22,7 +22,7 @@ impl Output {
     }
 
     /// Makes the file durable. The next read of it goes to the disk.
-    pub(super) fn finish(self) -> io::Result<File> {
+    pub(crate) fn finish(self) -> io::Result<File> {
         self.file.sync_all()?;
         self.evict();
         Ok(self.file)

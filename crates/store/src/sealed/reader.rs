@@ -194,7 +194,7 @@ impl History {
         let (mut places, mut outcomes) = (Vec::new(), Vec::new());
         loop {
             for stored in block.vertices_of(sequence) {
-                places.push((stored.vertex.header.author, stored.vertex.header.height));
+                places.push((stored.header.author, stored.header.height));
                 outcomes.push(stored.outcomes.clone());
             }
             if block.info.last > sequence || block.info.ends_record() {
@@ -334,7 +334,7 @@ impl History {
         let segment = self.open_segment(|catalog| catalog.with_height(chain_id, author, height))?;
         let Some(segment) = segment else { return Ok(None) };
         let (_, block) = self.found(&segment, segment.find_lane(chain_id, author, height))?;
-        let slot = |it: &StoredVertex| (it.vertex.header.author, it.vertex.header.height);
+        let slot = |it: &StoredVertex| (it.header.author, it.header.height);
         let found = block.vertices.iter().find(|stored| slot(stored) == (author, height));
         let found = found.ok_or_else(|| self.incomplete(&segment))?;
         Ok(Some(read(found)))

@@ -46,8 +46,8 @@ struct Sealed {
 }
 
 impl Storage {
-    /// Does one bounded step of sealing, merging and reclaiming space. Seals nothing before the
-    /// chain runs protocol 2. Returns whether there may be more to do.
+    /// Does one bounded step of sealing, merging, indexing and reclaiming space. Seals nothing
+    /// before the chain runs protocol 2. Returns whether there may be more to do.
     ///
     /// # Errors
     /// When the store cannot be read or written. No record is lost.
@@ -64,8 +64,19 @@ impl Storage {
         // A seal that failed may need the space that these steps free.
         let reclaimed = self.reclaim_sealed(is_converted || is_low || sealed.is_err());
         let merged = reclaimed.and_then(|()| self.merge_next(sealing, false));
-        let has_sealed = sealed?;
-        Ok(merged? || has_sealed)
+        let is_deferred =
+            matches!(sealed, Ok(true)) && self.is_behind(sealing) && !self.ids.has_gap();
+        let indexed = if is_deferred { Ok(true) } else { self.index_sealed(sealing, false) };
+        let swept = self.sweep_id_rows(matches!(indexed, Ok(true)));
+        Ok(sealed? | merged? | indexed? | swept?)
+    }
+
+    /// Whether indexing should yield to sealing, which frees more space, or to catch-up: without a
+    /// WAL, registering an id file flushes the memtables.
+    fn is_behind(&self, sealing: &Sealing) -> bool {
+        let max_tail = sealing.segment_bytes.saturating_mul(PACED_SEGMENTS);
+        let is_unlogged = *lock(&self.unlogged);
+        is_unlogged || self.seal_backlog() > STEP_RECORDS || self.vertex_files.bytes() > max_tail
     }
 
     /// Seals every certified record, and compacts the database to its lasting size. `progress`
@@ -91,6 +102,7 @@ impl Storage {
             progress(self.sealed().0, stable.state.sequence.0);
         }
         self.trim_oldest_segment()?;
+        while self.index_sealed(sealing, true)? {}
         while self.merge_next(sealing, true)? {}
         self.free_vertex_files(&lock(&self.pruning))?;
         self.compact_tables()?;

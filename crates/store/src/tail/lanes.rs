@@ -16,8 +16,8 @@
 //! already, and not in the batch that is being written.
 
 use crate::{
-    CONSENSUS, ConsensusLog, Extent, FORMAT, History, INDEX_HEIGHT, METADATA, Storage,
-    StorageError, VERTICES,
+    CONSENSUS, ConsensusLog, Extent, History, INDEX_HEIGHT, METADATA, Storage, StorageError,
+    VERTICES, WITH_SEGMENTS, ids::catalog::ID_CATALOG,
 };
 use borsh::{BorshDeserialize, BorshSerialize};
 use cretoai_consensus::engine::{Turn, Write};
@@ -248,7 +248,7 @@ impl ConsensusLog<'_> {
             }
             Ok(())
         };
-        delete(&slot_of(next_id, Height(0)), &[u8::MAX])?;
+        delete(&slot_of(next_id, Height(0)), &[ID_CATALOG])?;
         for (author, decided) in tips.iter().filter(|(author, _)| *author < next_id) {
             let written = turn.writes.iter().filter_map(|write| match write {
                 Write::Vertex(vertex) if vertex.header().author == *author => Some(vertex.tip()),
@@ -282,7 +282,7 @@ impl Storage {
         if vertex.signature().is_some() {
             return Ok(encode(vertex.vertex()));
         }
-        self.raise_format(FORMAT)?;
+        self.raise_format(WITH_SEGMENTS)?;
         let Vertex { header, payloads, items, .. } = vertex.vertex();
         // The encoding of a `CompactVertex`, without a copy of the payloads.
         Ok(encode(&(UNSIGNED, header, None::<()>, payloads, items)))

@@ -6,8 +6,8 @@
 
 use crate::metrics::StoreMetrics;
 use crate::{
-    CONSENSUS, Extent, FAMILIES, Finalized, Storage, StorageError, StorageOptions, VERTICES,
-    db_options, families,
+    CONSENSUS, Extent, FAMILIES, Finalized, PAYLOADS, Storage, StorageError, StorageOptions,
+    VERTICES, db_options, families,
     recovery::files::{self, hold},
     recovery::power_loss::{Recovery, TornTail},
 };
@@ -179,8 +179,12 @@ impl Storage {
             let rows = number("rocksdb.estimate-num-keys");
             let bytes =
                 number("rocksdb.total-sst-files-size") + number("rocksdb.live-blob-file-size");
-            let vertex_files = if name == VERTICES { self.vertex_files.bytes() } else { 0 };
-            FamilySize { name, rows, bytes: bytes + vertex_files }
+            let files = match name {
+                VERTICES => self.vertex_files.bytes(),
+                PAYLOADS => self.ids.bytes(),
+                _ => 0,
+            };
+            FamilySize { name, rows, bytes: bytes + files }
         };
         FAMILIES.into_iter().map(of).collect()
     }
@@ -215,6 +219,9 @@ impl Storage {
                 }
                 _ => verified.bytes += info.bytes,
             }
+        }
+        for error in self.check_id_files(self.first()?, Sequence(u64::MAX), |_| true) {
+            verified.fault(error.brief());
         }
         let state = self.state(genesis)?;
         let beginnings = self.beginnings(genesis)?;
@@ -291,8 +298,7 @@ impl Storage {
         let (finalized, vertices) = self.sound_decision(chain_id, sequence, previous)?;
         let leaves = finalized.leaves(&vertices);
         for leaf in leaves.iter().filter(|leaf| leaf.outcome == Outcome::Executed) {
-            let place = self.location(&leaf.payload)?;
-            if place.is_none_or(|place| (place.sequence, place.index) != (sequence, leaf.index)) {
+            if !self.is_indexed(&leaf.payload, sequence, leaf.index)? {
                 return Err(
                     self.damaged(format!("payload {} is not found by its id", leaf.payload))
                 );

@@ -4,14 +4,12 @@
 //! because a backup must not hold anything that a node could go on signing with.
 
 use crate::{CONSENSUS, History, Storage, StorageError, consensus::votes::FORMAT_KEY, families};
-use crate::{metrics::StoreMetrics, sync::lock};
+use crate::{WITH_SEGMENTS, metrics::StoreMetrics, sync::lock};
 use cretoai_archive::{ChainProof, Frame, Lineage};
 use cretoai_types::{PROTOCOL_2, Sequence, SignedGenesis, Snapshot};
 use rocksdb::{Cache, DB, Options, checkpoint::Checkpoint};
 use std::{path::Path, sync::Arc};
 
-/// The first format with segments and unsigned vertices.
-const COMPACT_FORMAT: u32 = 6;
 /// A frozen copy is read once and in order, so a small cache is enough.
 const CACHE: usize = 8 << 20;
 /// Files that a frozen copy may have open.
@@ -29,7 +27,7 @@ impl History {
     /// # Errors
     /// When the store cannot be read.
     pub fn is_compact(&self) -> Result<bool, StorageError> {
-        if self.get::<u32>(CONSENSUS, FORMAT_KEY)? >= Some(COMPACT_FORMAT) {
+        if self.get::<u32>(CONSENSUS, FORMAT_KEY)? >= Some(WITH_SEGMENTS) {
             return Ok(true);
         }
         let Some(SignedGenesis { genesis, .. }) = self.genesis()? else { return Ok(false) };

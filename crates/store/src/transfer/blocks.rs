@@ -1,8 +1,9 @@
 //! Reads records as segment blocks: copied from sealed segments, or encoded from the tail.
 
 use crate::{Finalized, History, StorageError};
-use cretoai_archive::{Block, BlockEncoder, Frame, SegmentError};
+use cretoai_archive::{Block, BlockEncoder, BlockVersion, Frame, SegmentError};
 use cretoai_types::{Sequence, Tip};
+use std::sync::atomic::Ordering;
 
 /// The vertex signatures to keep when records of the tail are encoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -16,6 +17,21 @@ pub enum Signatures {
 }
 
 impl History {
+    /// The newest block version that this node may write or send. Like the version of a backup's
+    /// manifest, it follows the protocol of the stable checkpoint.
+    pub(crate) fn block_version(&self) -> Result<BlockVersion, StorageError> {
+        if self.segments.is_protocol_3.load(Ordering::Relaxed) {
+            return Ok(BlockVersion::V2);
+        }
+        let Some((signed, stable)) = self.genesis()?.zip(self.stable()?) else {
+            return Ok(BlockVersion::V1);
+        };
+        let protocol = self.validators_of(&signed.genesis, stable.state.epoch)?.protocol;
+        let version = BlockVersion::of_protocol(protocol);
+        self.segments.is_protocol_3.fetch_or(version == BlockVersion::V2, Ordering::Relaxed);
+        Ok(version)
+    }
+
     /// Passes blocks with exactly the records `first..=last` to `take`, until it returns false.
     ///
     /// # Errors
@@ -30,15 +46,18 @@ impl History {
         let genesis = self.genesis()?.ok_or_else(|| self.damaged("there is no genesis"))?;
         let chain_id = genesis.genesis.chain_id();
         let failed = |error| self.encoding_failed(error);
-        let (mut encoder, mut sequence) = (BlockEncoder::default(), first);
+        let version = self.block_version()?;
+        let (mut encoder, mut sequence) = (BlockEncoder::new(version), first);
         // The tips whose signatures are kept in the epoch of the current record.
         let mut kept = None;
         while sequence <= last {
             if let Some(segment) = self.segment(sequence)? {
-                if !std::mem::take(&mut encoder).flush().map_err(failed)?.is_none_or(&mut take) {
+                if !encoder.finish().map_err(failed)?.is_none_or(&mut take) {
                     return Ok(());
                 }
                 for block in segment.blocks(sequence, last) {
+                    // A restored chain has the blocks of its backup before it is raised itself.
+                    let block = block.and_then(|block| block.downgrade(version));
                     if !take(block.map_err(|error| self.segment_failed(segment.info(), error))?) {
                         return Ok(());
                     }

@@ -60,7 +60,12 @@ impl Importer {
             .map_err(ImportError::Refused)?
             .iter()
             .for_each(|it| self.note(it));
-        self.write(storage, |segment| segment.writer.append(&block))
+        // A restore has no genesis yet, and has planned its space by the size of the backup.
+        let is_restore = storage.chain_id()?.is_none();
+        self.write(storage, |segment| {
+            let block = if is_restore { block } else { block.transcode(segment.version)? };
+            segment.writer.append(&block)
+        })
     }
 
     /// Verifies the next frame and writes it.

@@ -117,6 +117,7 @@ impl History {
         let salvage = segment.and_then(|segment| Salvage::scan(self, &segment));
         while let Some(block) = salvage.as_ref().and_then(|it| it.block_at(next))
             && let Ok(block) = block.clip(first, last)
+            && let Ok(block) = block.downgrade(self.block_version()?)
             && end_of(block.info()) > next
             && push(&mut page, &block)
         {

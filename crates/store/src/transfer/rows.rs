@@ -30,9 +30,11 @@ pub(crate) fn decode_into(
     let missing = || SegmentError::Invalid("a vertex has no record".to_owned());
     for stored in vertices {
         let record = records.get_mut(&stored.sequence).ok_or_else(missing)?;
-        record.finalized.places.push((stored.vertex.header.author, stored.vertex.header.height));
+        record.finalized.places.push((stored.header.author, stored.header.height));
+        record
+            .vertices
+            .push(CheckedVertex::trusted(stored.to_vertex().into_vertex(), &info.domain));
         record.finalized.outcomes.push(stored.outcomes);
-        record.vertices.push(CheckedVertex::trusted(stored.vertex.into_vertex(), &info.domain));
     }
     records.get_mut(&info.last).ok_or_else(missing)?.certificate = block.certificate()?;
     Ok(())

@@ -75,17 +75,20 @@ impl Storage {
     fn scrub_segment(&self, info: &SegmentInfo, mut pace: impl FnMut(usize) -> bool) -> bool {
         let mut is_interrupted = false;
         let was_damaged = lock(&self.segments.catalog).damaged.contains(&info.last);
-        let checked = self.check_segment(info, was_damaged, |bytes| {
+        let mut count = |bytes| {
             self.metrics.scrub_bytes.inc_by(bytes as u64);
             is_interrupted = !pace(bytes);
             !is_interrupted
-        });
-        let Err(error) = checked else {
+        };
+        let Err(error) = self.check_segment(info, was_damaged, &mut count) else {
+            for error in self.check_id_files(info.first, info.last, count) {
+                tracing::debug!(%error, "the scrub cannot read an id file");
+            }
             // A read failed only once, or an intact copy has taken the file's place.
             if was_damaged && lock(&self.segments.catalog).damaged.remove(&info.last) {
                 tracing::info!(file = name(info), "a damaged segment is intact again");
             }
-            return true;
+            return !is_interrupted;
         };
         // Retention or a merge may have removed the file meanwhile.
         if is_interrupted || !self.is_registered(info) {

@@ -127,7 +127,7 @@ fn a_store_of_another_format_is_refused_by_its_number() {
         storage.put_genesis(&signed, key_of(&[1; 32]).fingerprint()).unwrap();
     }
     drop(open(folder.path()));
-    for (format, found) in [(Some(2_u32), 2), (Some(7), 7), (None, 1)] {
+    for (format, found) in [(Some(2_u32), 2), (Some(8), 8), (None, 1)] {
         {
             let names = rocksdb::DB::list_cf(&rocksdb::Options::default(), folder.path()).unwrap();
             let db = rocksdb::DB::open_cf(&rocksdb::Options::default(), folder.path(), names);

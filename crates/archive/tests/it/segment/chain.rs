@@ -1,12 +1,12 @@
 //! A deterministic chain of four validators. Its signatures are hashes of full size, so they are
 //! cheap and do not compress.
 
-use cretoai_archive::{ChainProof, Frame, Lineage, Replay, Writer};
+use cretoai_archive::{BlockVersion, ChainProof, Frame, Lineage, Replay, Writer};
 use cretoai_types::{
     AdminPolicy, CheckedVertex, CheckpointCertificate, CheckpointState, CompactVertex, Domain,
     Epoch, EpochStep, Genesis, GenesisMember, Hash, Link, NodeId, Outcome, Payload, Proposal,
-    PublicKey, Record, Sequence, Signature, SignedGenesis, Signer, Tip, Validators, Verifier, View,
-    outcome_leaves, outcomes_root,
+    PublicKey, Record, Sequence, Signature, SignedGenesis, Signer, Tip, Topic, Validators,
+    Verifier, View, outcome_leaves, outcomes_root,
 };
 use std::sync::Arc;
 
@@ -73,6 +73,7 @@ pub struct Chain {
     pub sequence: Sequence,
     pub chain_hash: Hash,
     pub validators: Validators,
+    pub topic: Option<Topic>,
     time_ms: u64,
     tips: Vec<Tip>,
 }
@@ -96,6 +97,7 @@ impl Chain {
             sequence: Sequence(0),
             chain_hash: chain_id,
             validators,
+            topic: None,
             time_ms,
             tips: vec![Tip::default(); 4],
         }
@@ -138,7 +140,7 @@ impl Chain {
             let payload = |data| Payload {
                 key: self.random.array(),
                 valid_until_ms: sealed_ms + 120_000 - self.random.below(3) as u64,
-                topic: None,
+                topic: self.topic.clone(),
                 data,
             };
             let payloads: Vec<_> = data.into_iter().map(payload).collect();
@@ -223,7 +225,11 @@ impl Chain {
     }
 
     pub fn segment(&self) -> Vec<u8> {
-        let mut writer = Writer::new(Vec::new());
+        self.segment_in(BlockVersion::V1)
+    }
+
+    pub fn segment_in(&self, version: BlockVersion) -> Vec<u8> {
+        let mut writer = Writer::with_version(Vec::new(), version);
         for (domain, frame) in &self.frames {
             writer.push(*domain, frame.clone()).unwrap();
         }

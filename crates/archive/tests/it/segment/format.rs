@@ -50,7 +50,7 @@ fn index_finds_every_record_vertex_time_and_certificate() {
                 let mut stored = decoded.vertices_of(sequence).iter();
                 let stored = stored.find(|stored| stored.position == position).unwrap();
                 assert_eq!(stored.id, vertex.header.id(&domain));
-                assert_eq!((&stored.vertex, &stored.outcomes), (&vertex, &outcomes));
+                assert_eq!((&stored.to_vertex(), &stored.outcomes), (&vertex, &outcomes));
                 position += 1;
             }
         }

@@ -2,5 +2,6 @@
 
 mod chain;
 mod damage;
+mod envelopes;
 mod format;
 mod verification;

@@ -169,7 +169,7 @@ impl OldestRecord {
             self.cut.clone_from(&record.proposal.cut);
         }
         for stored in block.vertices.iter().take_while(|it| it.sequence == sequence) {
-            let header = &stored.vertex.header;
+            let header = &stored.header;
             let height = Height(header.height.0.saturating_sub(1));
             self.parents.entry(header.author).or_insert(Tip { height, id: header.parent });
         }

@@ -1,6 +1,6 @@
 //! A node that started from a snapshot copies the older records.
 
-use super::faults;
+use super::{faults, ids::id_files};
 use cretoai_archive::Frame;
 use cretoai_control::keys::MlDsa87;
 use cretoai_store::{Backfill, PeerLacksRecords, Receipted, Retention, Storage, Watermark};
@@ -109,6 +109,26 @@ fn backfill_continues_into_the_chain_before_a_restore() {
     });
     cluster.wipe(3);
     backfill_with_restarts(&mut joined(cluster, 50));
+}
+
+#[test]
+fn snapshot_deletes_the_id_files_and_the_backfill_brings_them_back() {
+    let old = archived(20);
+    let genesis = short_intervals(old.successor(&SEEDS), 3);
+    let mut cluster = Cluster::on(genesis.clone(), SEEDS.to_vec(), |storage| {
+        old.restore(storage);
+        put_genesis(storage, &genesis);
+    });
+    decide(&mut cluster, (900..904).map(|n| until(40, n)));
+    settle(&mut cluster);
+    seal_all(&cluster.validators[3].storage, &EACH_INTERVAL);
+    assert!(!id_files(&cluster.validators[3].storage).is_empty());
+    let mut cluster = joined(cluster, 50);
+    assert!(id_files(&cluster.validators[3].storage).is_empty());
+    backfill_with_restarts(&mut cluster);
+    assert!(
+        id_files(&cluster.validators[3].storage)[0].to_str().unwrap().contains("000000000001-")
+    );
 }
 
 #[test]

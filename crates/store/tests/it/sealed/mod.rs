@@ -1,12 +1,14 @@
 //! Sealing moves certified records into segments, and no reader can tell.
 
 mod backfill;
+mod conversion;
 mod damage;
+mod ids;
 mod retention;
 mod salvage;
 
 use cretoai_consensus::engine::{Turn, Write};
-use cretoai_store::{FORMAT, Receipted, Sealing, Storage};
+use cretoai_store::{Receipted, Sealing, Storage};
 use cretoai_store_harness::{
     Cluster, EACH_INTERVAL, SEEDS, WALL, admin, archived, cluster, decide, genesis, grow, key_of,
     metrics, open, options, payload, put_genesis, raise, raised_chain, raw, seal_all, settle,
@@ -185,13 +187,14 @@ fn history_of_protocol_1_stays_until_the_raise_and_then_reads_the_same_from_segm
     grow(&mut cluster, 31..36);
     assert_eq!(faults(&cluster.validators[3].storage, &genesis), Vec::<String>::new());
     drop(cluster.validators.pop());
-    assert_eq!(format_of(&directory), FORMAT, "a vertex file lowered the format");
+    assert_eq!(format_of(&directory), 6, "a vertex file lowered the format");
     assert!(rows(&directory, "finalized") < 8);
 }
 
 #[test]
 fn readers_see_every_record_while_it_is_sealed_and_merged() {
-    let cluster = raised_chain();
+    let mut cluster = cluster(&short_intervals(genesis(&SEEDS, WALL), 3));
+    grow(&mut cluster, 0..24);
     for validator in &cluster.validators {
         let (storage, genesis) = (&validator.storage, &cluster.genesis);
         let (before, is_done) = (read_all(storage, genesis), AtomicBool::new(false));
@@ -326,7 +329,7 @@ fn unsigned_vertex_has_a_short_row_raises_the_format_and_is_never_returned_as_si
     let genesis_bytes = verified.genesis().unwrap().unwrap().encode().len() as u64;
     assert!(bytes - genesis_bytes < 22_000, "{bytes}");
     drop(verified);
-    assert_eq!(format_of(directory.path()), FORMAT);
+    assert_eq!(format_of(directory.path()), 6);
 }
 
 #[test]

@@ -22,8 +22,8 @@ use std::{
 const BY_AGE: Retention = Retention { age_ms: Some(1), bytes: None };
 
 /// One validator with a payload in each record. Retention may delete two batches of 256.
-fn long_chain() -> Cluster {
-    let genesis = Genesis { protocol: 2, ..genesis(&SEEDS[..1], WALL) };
+fn long_chain(protocol: u32) -> Cluster {
+    let genesis = Genesis { protocol, ..genesis(&SEEDS[..1], WALL) };
     let seeds = SEEDS[..1].to_vec();
     let mut cluster = Cluster::on(genesis.clone(), seeds, |it| put_genesis(it, &genesis));
     for (numbers, valid, pause) in [(1..513, 40, 35), (513..580, 80, 70), (580..582, 150, 0)] {
@@ -38,7 +38,7 @@ fn long_chain() -> Cluster {
 
 #[test]
 fn size_limit_does_not_count_pruned_records_that_wait_for_a_trim() {
-    let mut cluster = long_chain();
+    let mut cluster = long_chain(2);
     let storage = &cluster.validators[0].storage;
     storage.compact(&Sealing::default(), |_, _| {}).unwrap();
     let full = storage.sizes();
@@ -60,7 +60,7 @@ fn size_limit_does_not_count_pruned_records_that_wait_for_a_trim() {
 
 #[test]
 fn retention_passes_a_missing_segment_and_ends_its_damage() {
-    let mut cluster = long_chain();
+    let mut cluster = long_chain(2);
     seal_all(&cluster.validators[0].storage, &EACH_INTERVAL);
     let directory = cluster.folder.path().join("0/segments");
     fs::remove_file(directory.join("000000000193-000000000256.segment")).unwrap();
@@ -76,7 +76,11 @@ fn retention_passes_a_missing_segment_and_ends_its_damage() {
 
 #[test]
 fn readers_find_a_record_or_its_pruning_while_sealing_and_retention_race() {
-    let cluster = long_chain();
+    [2, 3].into_iter().for_each(race_with_retention);
+}
+
+fn race_with_retention(protocol: u32) {
+    let cluster = long_chain(protocol);
     let (storage, genesis) = (&cluster.validators[0].storage, &cluster.genesis);
     let read = |n: u32| {
         let (sequence, payload) = (Sequence(n.into()), until(40, n));

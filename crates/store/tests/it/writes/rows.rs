@@ -37,7 +37,7 @@ fn outcomes_do_not_depend_on_how_many_decisions_a_turn_executes() {
 /// format.
 #[test]
 fn the_rows_of_a_format_never_change() {
-    assert_eq!(FORMAT, 6);
+    assert_eq!(FORMAT, 7);
     let mut disk = Disk::new();
     let payload =
         Payload { key: [3; 16], valid_until_ms: 9_000, topic: None, data: b"kept".to_vec() };

@@ -1,0 +1,108 @@
+//! Drops the rows that id files have made redundant. A compaction filter does that, because
+//! deleting a random key costs as much as writing it.
+
+use super::catalog::{IdCatalog, IdFiles, containing};
+use crate::{Location, PAYLOADS, Storage, StorageError, sync::lock};
+use cretoai_types::{Outcome, decode};
+use rocksdb::{
+    BottommostLevelCompaction, CompactOptions,
+    compaction_filter::{CompactionFilter, Decision},
+    compaction_filter_factory::{CompactionFilterContext, CompactionFilterFactory},
+};
+use std::{
+    ffi::CStr,
+    time::{Duration, Instant},
+};
+
+const NAME: &CStr = c"creto.SealedIds";
+/// A sweep flushes all memtables, and under load ordinary compactions drop most rows.
+const INTERVAL: Duration = Duration::from_secs(600);
+/// The rows in one step of a sweep, for which sealing waits.
+const STEP_ROWS: u64 = 1 << 20;
+/// The size of an entry in an id file, rounded up. Its row is several times larger.
+const ENTRY_BYTES: u64 = 8;
+
+/// The filter of one compaction.
+pub(crate) struct RedundantRows(IdFiles);
+
+impl CompactionFilterFactory for IdCatalog {
+    type Filter = RedundantRows;
+
+    fn create(&mut self, _: CompactionFilterContext) -> RedundantRows {
+        RedundantRows(self.files())
+    }
+
+    fn name(&self) -> &CStr {
+        NAME
+    }
+}
+
+impl CompactionFilter for RedundantRows {
+    fn filter(&mut self, _level: u32, _key: &[u8], value: &[u8]) -> Decision {
+        let is_redundant = decode::<Location>(value).is_ok_and(|row| {
+            row.outcome == Outcome::Executed
+                && containing(&self.0, row.sequence).is_some_and(|file| !file.is_gap())
+        });
+        if is_redundant { Decision::Remove } else { Decision::Keep }
+    }
+
+    fn name(&self) -> &CStr {
+        NAME
+    }
+}
+
+/// The state of the compactions that return the rows' space where no write would cause one.
+#[derive(Default)]
+pub(crate) struct IdSweep {
+    /// An upper bound of the redundant rows.
+    pub(super) redundant_rows: u64,
+    /// The first two bytes of the next id of a running sweep, and the rows that it began for.
+    running: Option<(u16, u64)>,
+    finished: Option<Instant>,
+}
+
+impl Storage {
+    fn id_rows(&self) -> Result<u64, StorageError> {
+        let rows =
+            self.db.property_int_value_cf(&self.family(PAYLOADS)?, "rocksdb.estimate-num-keys");
+        Ok(rows.map_err(|e| self.failed(e))?.unwrap_or_default())
+    }
+
+    /// Compacts the next range of ids. A sweep begins once half of the rows may be redundant.
+    /// The first one waits for the end of indexing, unless there are many rows. Returns whether it
+    /// continues.
+    pub(crate) fn sweep_id_rows(&self, is_indexing: bool) -> Result<bool, StorageError> {
+        let rows = self.id_rows()?;
+        let sweep = lock(&self.id_sweep);
+        let is_due = sweep.redundant_rows > rows / 2
+            && match sweep.finished {
+                Some(finished) => finished.elapsed() >= INTERVAL,
+                None => !is_indexing || rows >= STEP_ROWS,
+            };
+        let running = sweep.running.or(is_due.then_some((0, sweep.redundant_rows)));
+        let Some((from, swept_rows)) = running else { return Ok(false) };
+        drop(sweep);
+        let width = ((1 << 16) - u64::from(from)).div_ceil(rows / STEP_ROWS + 1);
+        let to = u16::try_from(u64::from(from) + width).ok();
+        let mut options = CompactOptions::default();
+        options.set_bottommost_level_compaction(BottommostLevelCompaction::ForceOptimized);
+        let [start, end] = [Some(from), to].map(|prefix| prefix.map(u16::to_be_bytes));
+        self.db.compact_range_cf_opt(&self.family(PAYLOADS)?, start, end, &options);
+        let mut sweep = lock(&self.id_sweep);
+        sweep.running = to.map(|next| (next, swept_rows));
+        if to.is_none() {
+            sweep.redundant_rows -= swept_rows;
+            sweep.finished = Some(Instant::now());
+        }
+        Ok(to.is_some())
+    }
+
+    /// An estimate of the bytes in id files whose records are pruned, or whose rows still exist. A
+    /// size limit must not delete records for them.
+    pub(crate) fn transient_id_bytes(&self) -> u64 {
+        let first = self.pruned().unwrap_or_default();
+        let pruned = self.ids.files().first().map_or(0, |file| file.info.bytes_before(first));
+        let rows = self.id_rows().unwrap_or(u64::MAX);
+        pruned + lock(&self.id_sweep).redundant_rows.min(rows) * ENTRY_BYTES
+    }
+}
