@@ -68,8 +68,12 @@ def is_ready(node):
 
 
 def sealed(node):
+    return gauge(node, "sealed_sequence")
+
+
+def gauge(node, metric):
     lines = request("GET", f"http://{HOST}:{9090 + 100 * node}/metrics", {}).body.decode()
-    name = "cretoai_sealed_sequence "
+    name = f"cretoai_{metric} "
     return next(int(line[len(name) :]) for line in lines.splitlines() if line.startswith(name))
 
 
@@ -223,6 +227,32 @@ def test_released_verifiers_accept_receipts_of_a_new_chain(programs, verify_as_r
         payload = request("POST", f"{API}/v1/payloads", OCTETS, "new").json()["id"]
         receipt = save_receipt(0, payload, tmp_path / "new.receipt")
     verify_as_released(payload, receipt, chain / "genesis")
+
+
+@pytest.mark.javascript
+@pytest.mark.parametrize("release", since("0.3"))
+def test_released_verifiers_accept_entries_from_converted_segments(
+    programs, released, verify_as_released, tmp_path
+):
+    chain, extract, receipt = tmp_path / "chain", tmp_path / "a.extract", tmp_path / "a.receipt"
+    genesis, config = chain / "genesis", chain / "node-0/node.toml"
+    programs.run("cretoai-node", "init", "--host", HOST, chain)
+    with programs.chain(chain):
+        wait_for("protocol version 3", lambda: status(0)["chainProtocol"] == 3)
+        audit_trail.log([json.dumps({"subject": f"order {n}"}) for n in range(50)])
+        wait_for("a checkpoint", lambda: gauge(0, "stable_sequence") == status(0)["sequence"])
+    programs.run("cretoai-node", "db", "compact", "--config", config)
+    assert list(chain.glob("node-0/db/segments/*.ids"))
+    refusal = released.attempt("cretoai-node", "db", "verify", "--config", config)
+    assert "has format 7" in refusal.stdout + refusal.stderr
+
+    with programs.chain(chain):
+        programs.run("cretoai", "extract", "--topic", "audit", "--file", extract)
+        rows = audit_trail.entries(released, extract, genesis)
+        programs.run("cretoai", "receipt", rows[7]["id"], "--file", receipt)
+    assert len(rows) == 50
+    verify_as_released(rows[7]["id"], receipt, genesis)
+    released.run("cretoai", "verify", receipt.with_suffix(".proof"), "--genesis", genesis)
 
 
 def test_released_backup_tool_reads_backups_in_its_own_protocol(

@@ -2,7 +2,7 @@
 
 use crate::ledger::Ledger;
 use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
-use cretoai_archive::{Blocks, Frame, Increment, Lineage};
+use cretoai_archive::{BlockVersion, Blocks, Frame, Increment, Lineage};
 use cretoai_types::{Hash, decode};
 use serde_json::Value;
 use std::{collections::BTreeMap, ops::RangeInclusive};
@@ -131,6 +131,8 @@ fn decrypt(key: u8, hash: Hash, stored: &[u8]) -> Option<Vec<u8>> {
 
 /// Returns the leading records of `blocks` that belong to the ledger, unless these are no blocks.
 pub fn records(blocks: &[u8], ledger: &Ledger) -> Option<RangeInclusive<u64>> {
+    let is_new = Blocks::new(blocks).flatten().any(|block| block.version() > BlockVersion::V1);
+    assert!(!is_new || ledger.protocol() == 3, "release 0.4 cannot read block version 2");
     let frames = Blocks::new(blocks).map_while(|block| block.ok()?.frames().ok()).flatten();
     let records: Vec<_> = frames
         .filter_map(|frame| if let Frame::Record(record) = frame { Some(record) } else { None })

@@ -4,7 +4,7 @@ use aws_lc_rs::{
     encoding::AsRawBytes,
     signature::{KeyPair, ML_DSA_87_SIGNING, PqdsaKeyPair},
 };
-use cretoai_archive::{BlockEncoder, ChainProof, Frame, Lineage};
+use cretoai_archive::{BlockEncoder, BlockVersion, ChainProof, Frame, Lineage};
 use cretoai_mldsa::{ExpandedKey, SECRET_KEY};
 use cretoai_types::{
     AdminPolicy, CheckedVertex, CheckpointCertificate, CheckpointState, Domain, Epoch, Genesis,
@@ -165,8 +165,11 @@ impl Ledger {
 
     /// Returns the blocks from `first` to the next certificate, and the sequence of that.
     pub fn blocks(&mut self, first: u64) -> &(Vec<u8>, u64) {
+        // A raised node serves both versions until it has converted its segments.
+        let protocol = if first.is_multiple_of(3) { 2 } else { self.protocol() };
+        let version = BlockVersion::of_protocol(protocol);
         self.encoded.entry(first).or_insert_with(|| {
-            let (mut encoder, mut blocks, mut last) = (BlockEncoder::default(), Vec::new(), 0);
+            let (mut encoder, mut blocks, mut last) = (BlockEncoder::new(version), Vec::new(), 0);
             for entry in &self.entries[first as usize - 1..] {
                 let certificate = entry.certificate.clone().map(Box::new).map(Frame::Checkpoint);
                 let frames = [Frame::Record(entry.record.clone()), entry.vertex.clone()];

@@ -232,7 +232,8 @@ impl Simulation {
     pub fn write(&mut self) {
         for _ in 0..self.rng.range(1, 2) {
             let count = self.rng.range(1, 2);
-            self.shared.lock().append(count, "audit", b"an event");
+            let metadata = cretoai_entry::Metadata { id: "00-0".into(), ..Default::default() };
+            self.shared.lock().append(count, "audit", &metadata.inline(b"an event").unwrap());
         }
     }
 

@@ -1,16 +1,24 @@
 //! A segment, a block stream or a backup object of protocol 1: never a panic. Frames that the
-//! writer accepts are read back unchanged.
+//! writer accepts are read back unchanged, in both block versions.
 
 #![no_main]
 
-use cretoai_archive::{Blocks, Frames, Segment, SegmentFrames, Writer};
+use cretoai_archive::{BlockVersion, Blocks, Frames, Segment, SegmentFrames, Writer};
 use cretoai_types::{Domain, Epoch, Hash, Height, NodeId, Sequence};
 use libfuzzer_sys::fuzz_target;
+
+const VERSIONS: [BlockVersion; 2] = [BlockVersion::V1, BlockVersion::V2];
 
 fn read(bytes: &[u8]) {
     SegmentFrames::new(bytes).take(100_000).for_each(drop);
     for block in Blocks::new(bytes).flatten() {
         let (_decoded, last) = (block.decode(), block.info().last);
+        if let Ok(frames) = block.frames() {
+            for version in VERSIONS {
+                let transcoded = block.clone().transcode(version).expect("a valid block");
+                assert_eq!(transcoded.frames().expect("a transcoded block"), frames);
+            }
+        }
         let _clipped = block.clip(last, last);
     }
     let Ok(segment) = Segment::open(bytes) else { return };
@@ -22,24 +30,36 @@ fn read(bytes: &[u8]) {
     segment.blocks(Sequence(2), info.last).for_each(drop);
 }
 
-/// Makes the first block's header checksum match, so that mutations reach the code behind it.
-fn with_valid_header(bytes: &[u8]) -> Option<Vec<u8>> {
+/// Makes the first block's checksums match, so that mutations reach the code behind them.
+fn with_valid_checksums(bytes: &[u8]) -> Option<Vec<u8>> {
     let length = u32::from_le_bytes(bytes.get(4..8)?.try_into().ok()?) as usize;
     let mut bytes = bytes.to_vec();
-    let (header, checksum) = bytes.get_mut(8..8 + length)?.split_last_chunk_mut()?;
+    let (header, rest) = bytes.get_mut(8..)?.split_at_mut_checked(length)?;
+    let (header, checksum) = header.split_last_chunk_mut()?;
+    // The header ends with the length and checksum of the body, and those of the certificate.
+    if let [.., length, checksum, _, _] = header.as_rchunks_mut::<4>().1
+        && let Some(body) = rest.get(..u32::from_le_bytes(*length) as usize)
+    {
+        *checksum = crc32fast::hash(body).to_le_bytes();
+    }
     *checksum = crc32fast::hash(header).to_le_bytes();
     Some(bytes)
 }
 
 fuzz_target!(|bytes: &[u8]| {
     read(bytes);
-    with_valid_header(bytes).inspect(|bytes| read(bytes));
+    with_valid_checksums(bytes).inspect(|bytes| read(bytes));
 
     let frames: Vec<_> = Frames::of(bytes).flatten().collect();
-    let (domain, mut writer) =
-        (Domain { chain_id: Hash::ZERO, epoch: Epoch(0) }, Writer::new(vec![]));
-    let pushed = frames.iter().try_for_each(|frame| writer.push(domain, frame.clone()));
-    let Ok((written, _)) = pushed.and_then(|()| writer.finish()) else { return };
-    let read: Result<Vec<_>, _> = SegmentFrames::new(written.as_slice()).collect();
-    assert_eq!(read.expect("a written segment"), frames);
+    let domain = Domain { chain_id: Hash::ZERO, epoch: Epoch(0) };
+    let [old, new] = VERSIONS.map(|version| {
+        let mut writer = Writer::with_version(vec![], version);
+        frames.iter().try_for_each(|frame| writer.push(domain, frame.clone()))?;
+        writer.finish()
+    });
+    assert_eq!(old.is_ok(), new.is_ok());
+    for (written, _) in old.into_iter().chain(new) {
+        let read: Result<Vec<_>, _> = SegmentFrames::new(written.as_slice()).collect();
+        assert_eq!(read.expect("a written segment"), frames);
+    }
 });

@@ -25,6 +25,10 @@ impl Fsync {
         self.path.components().count() == 1 || self.path.ends_with("segments")
     }
 
+    pub(super) fn id_files(&self) -> Vec<&PathBuf> {
+        self.files.keys().filter(|path| path.extension().is_some_and(|it| it == "ids")).collect()
+    }
+
     /// The kind of file that is being synced.
     pub(super) fn kind(&self) -> &str {
         match self.path.extension() {

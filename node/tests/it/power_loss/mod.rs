@@ -1,5 +1,5 @@
-//! Four validators on real stores lose power together, at any fsync of a recorded run. Its
-//! second half runs protocol 2, and seals, merges and heals segments.
+//! Four validators on real stores lose power together, at any fsync of a recorded run. It seals
+//! at protocol 2, converts and indexes those segments at protocol 3, and merges and heals them.
 //!
 //! Each seed picks one state. The thread schedule of RocksDB's flushes and compactions differs
 //! between runs, so each run records different fsyncs.
@@ -11,7 +11,9 @@ use cretoai_consensus::{
     engine::{Mark, Role, Turn, Write},
 };
 use cretoai_node::storage::{Healing, Sealing, Storage, StorageOptions};
-use cretoai_store_harness::{Cluster, WALL, genesis, payload, put_genesis, raise, short_intervals};
+use cretoai_store_harness::{
+    Cluster, WALL, entry, genesis, payload, put_genesis, raise_to, short_intervals,
+};
 use cretoai_types::{Genesis, Hash, Outcome, Payload, Sequence, encode};
 use rand::{Rng, SeedableRng, rngs::StdRng};
 use std::{
@@ -132,12 +134,13 @@ fn record_and_recover(recording: &Path) {
         let mut data = vec![0; [100, 100, 9_000, 70_000][rng.random_range(0..4)]];
         rng.fill(data.as_mut_slice());
         cluster.submit(n % 4, &Payload { data, ..payload(0, 0) });
+        cluster.submit(n % 4, &entry(n as u32));
         (0..8).for_each(|_| cluster.step());
         if n % 12 == 11 {
             cluster.restart(n / 12);
         }
-        if n == 20 {
-            raise(&mut cluster);
+        if n == 16 || n == 30 {
+            raise_to(&mut cluster, if n == 16 { 2 } else { 3 });
         }
         cluster.validators[n % 4].storage.seal(&SEALING).unwrap();
     }
@@ -145,7 +148,7 @@ fn record_and_recover(recording: &Path) {
     compacted.compact(&SEALING, |_, _| {}).unwrap();
     let unmerged = compacted.segments().len();
     compacted.compact(&Sealing::default(), |_, _| {}).unwrap();
-    assert!(compacted.segments().len() < unmerged);
+    assert!(compacted.segments().len() < unmerged && compacted.id_file_count() == 1);
     // Healing renames a file over one that the catalog names.
     for segment in healed.segments() {
         let mut healing = Healing::new(healed, &segment).unwrap();
@@ -169,9 +172,15 @@ fn record_and_recover(recording: &Path) {
     let renames = by_kind["segments"].iter();
     let registered = renames.filter_map(|at| by_kind["log"].iter().find(|log| *log > at));
     by_kind.insert("registered", registered.copied().collect());
+    // An id file has just appeared or gone, or a table that may lack its rows was written.
+    let changes = (1..syncs.len()).filter(|at| syncs[*at].id_files() != syncs[at - 1].id_files());
+    by_kind.insert("ids", changes.flat_map(|at| at..syncs.len().min(at + 4)).collect());
+    let swept = by_kind["MANIFEST"].iter().filter(|at| **at > by_kind["ids"][0]);
+    by_kind.insert("swept", swept.copied().collect());
     let kinds = ["log", "MANIFEST", "directory", "log", "MANIFEST", "vertices", "sst"];
-    let kinds = [kinds.as_slice(), &["tmp", "segments", "registered"]].concat();
-    let seeds = cretoai_test_support::seeds(kinds.len() as u64, 50);
+    let kinds =
+        [kinds.as_slice(), &["tmp", "segments", "registered", "ids", "swept", "ids"]].concat();
+    let seeds = cretoai_test_support::seeds(kinds.len() as u64, 52);
     let (states, mut torn) = (seeds.len(), 0);
     for seed in seeds {
         let kind = kinds[seed as usize % kinds.len()];

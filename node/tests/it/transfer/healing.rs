@@ -73,6 +73,33 @@ async fn damaged_and_missing_segments_are_replaced_from_peers() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn lookup_gets_503_until_a_lost_id_file_is_rebuilt() {
+    let (volumes, all) = (Volumes::new(3), addresses(4));
+    let start = |n| start_member(n, volumes.directory.path(), &all, &admin(), "");
+    // Without its segment, the file cannot be rebuilt until a peer is there.
+    let segment = volumes.seal(0);
+    fs::remove_file(segment.with_extension("ids")).unwrap();
+    corrupt(&segment);
+    let _alone = start(0);
+    let get = async |route: &str, id: Hash| {
+        let request = format!("GET /v1/{route}/{id}");
+        let (status, body) = try_http(all[0].clients, &request, b"").await?;
+        Some((status, String::from_utf8_lossy(&body).contains("payload ids of records 1 to")))
+    };
+    until_metric(all[0], "cretoai_segments_damaged", |it| it == 1.0).await;
+    until("the gap", async || get("payloads", Hash::ZERO).await.filter(|(_, is_gap)| *is_gap))
+        .await;
+    for route in ["payloads", "receipts"] {
+        for id in [volumes.id(1), Hash::ZERO] {
+            assert_eq!(get(route, id).await, Some((503, true)));
+        }
+    }
+    let _peers = [1, 2].map(start);
+    volumes.until_served(all[0], 1).await;
+    assert_eq!(get("payloads", Hash::ZERO).await, Some((404, false)));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn trusted_checkpoint_in_a_damaged_segment_is_checked_after_healing() {
     let (volumes, all) = (Volumes::new(2), addresses(4));
     let chain_hash = volumes.store(0).record_at(Sequence(1)).unwrap().unwrap().chain_hash;

@@ -62,7 +62,8 @@ impl Volumes {
     fn seal(&self, n: usize) -> PathBuf {
         self.store(n).compact(&Sealing::default(), |_, _| {}).unwrap().unwrap();
         let files = std::fs::read_dir(self.database(n).join("segments")).unwrap();
-        files.map(|entry| entry.unwrap().path()).min().unwrap()
+        let paths = files.map(|entry| entry.unwrap().path());
+        paths.filter(|path| path.extension().is_some_and(|it| it == "segment")).min().unwrap()
     }
 
     /// The id of the payload in a record.
