@@ -77,8 +77,9 @@ impl Inventory {
         }
         let Some((oldest, ..)) = adopted.last() else { return Ok(()) };
         info!(first = oldest.first, "taking over older records");
+        let sequence = oldest.first - 1;
         let start =
-            Position { sequence: oldest.first - 1, chain_hash: oldest.previous, payloads: 0 };
+            oldest.previous.map(|chain_hash| Position { sequence, chain_hash, payloads: 0 });
         let (mut segments, mut total) = (Vec::new(), 0_u64);
         for (span, object, payloads) in adopted.into_iter().rev() {
             // The counts come from manifests, and the verification checks them.
@@ -90,7 +91,7 @@ impl Inventory {
             payloads: segment.payloads.saturating_sub(before).saturating_add(total),
             ..*segment
         }));
-        (manifest.start, manifest.segments) = ((start.sequence > 0).then_some(start), segments);
+        (manifest.start, manifest.segments) = (start.filter(|_| sequence > 0), segments);
         Ok(())
     }
 }

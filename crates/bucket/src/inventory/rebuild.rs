@@ -83,7 +83,7 @@ impl Orphans {
         if let Some((content, first, last)) = Content::detect(&bytes) {
             let span = Span::new(source, object, first.sequence.0, last);
             let segment = Segment { blocks: content.blocks, ..span.segment };
-            self.spans.push(Span { previous: first.prev, segment, ..span });
+            self.spans.push(Span { previous: Some(first.prev), segment, ..span });
         } else if let Ok(lineage) = decode::<Lineage>(&bytes) {
             self.add_lineage(chain_id, lineage);
         } else if let Ok(snapshot) = decode::<Snapshot>(&bytes) {

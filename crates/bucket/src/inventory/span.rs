@@ -36,8 +36,8 @@ pub(crate) struct Span {
     pub(crate) source: Arc<Repository>,
     pub(crate) increment: Option<Box<IncrementName>>,
     pub(crate) first: u64,
-    /// The chain hash before the first record.
-    pub(crate) previous: Hash,
+    /// The chain hash before the first record, if that has one and it is known.
+    pub(crate) previous: Option<Hash>,
     pub(crate) segment: Segment,
     /// The number of payloads, if the span is a whole segment of a manifest.
     pub(crate) payloads: Option<u64>,
@@ -63,7 +63,7 @@ impl Span {
             source: Arc::clone(source),
             increment: None,
             first,
-            previous: Hash::ZERO,
+            previous: None,
             segment: Segment { object, last, chain_hash: Hash::ZERO, payloads: 0, blocks: true },
             payloads: None,
             fault: None,
@@ -75,11 +75,11 @@ impl Span {
     pub(crate) fn of_manifest(
         source: &Arc<Repository>,
         manifest: &Manifest,
-    ) -> impl Iterator<Item = Self> {
+    ) -> impl DoubleEndedIterator<Item = Self> {
         manifest.segments.iter().enumerate().map(|(index, segment)| {
             let (before, previous, payloads) = manifest
                 .before(index)
-                .map_or((0, Hash::ZERO, 0), |at| (at.sequence, at.chain_hash, at.payloads));
+                .map_or((0, None, 0), |at| (at.sequence, Some(at.chain_hash), at.payloads));
             Self {
                 previous,
                 segment: *segment,
@@ -97,7 +97,9 @@ impl Span {
     /// Identifies the content and its place in one history.
     pub(crate) fn id(&self) -> Hash {
         let Segment { object, last, chain_hash, .. } = self.segment;
-        Hash::of_bytes(&encode(&(object.hash, self.first, last, self.previous, chain_hash)))
+        // The names of stored summaries depend on this encoding.
+        let previous = self.previous.unwrap_or(Hash::ZERO);
+        Hash::of_bytes(&encode(&(object.hash, self.first, last, previous, chain_hash)))
     }
 
     /// The key of its summary. Manifests are not authenticated, so calling an object unencrypted
@@ -135,8 +137,10 @@ impl Span {
         let last = Sequence(self.segment.last);
         let content = content.clip(self.first..=last.0)?;
         let eras = eras_from(eras, self.first).iter().take_while(|era| era.opening < last);
-        let replay = Replay::of_eras(eras.cloned().collect(), Arc::new(MlDsa87));
-        let mut replay = replay.after(Sequence(self.first - 1), self.previous, 0);
+        let mut replay = Replay::of_eras(eras.cloned().collect(), Arc::new(MlDsa87));
+        if let Some(previous) = self.previous {
+            replay = replay.after(Sequence(self.first - 1), previous, 0);
+        }
         content.replay(&mut replay, visit)?;
         if (replay.sequence(), replay.chain_hash()) != (last, self.segment.chain_hash) {
             return Err(ArchiveError::OtherHistory(last).into());

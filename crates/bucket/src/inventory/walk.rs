@@ -71,9 +71,7 @@ pub(super) async fn select(
                 None => break,
             },
         };
-        // No manifest states the chain hash before a gap or at the end of an increment.
-        let is_stated = span.fault.is_none() || span.previous != Hash::ZERO;
-        (walk.last, walk.chain_hash) = (span.first - 1, is_stated.then_some(span.previous));
+        (walk.last, walk.chain_hash) = (span.first - 1, span.previous);
         let is_accepted = span.fault.is_some() && duty.accepts(span.first, span.segment.last);
         spans.push(Span { is_accepted, ..span });
     }
@@ -104,7 +102,7 @@ impl Walk {
             let mut claimed = is_whole.then_some(span.segment.chain_hash);
             if span.increment.is_some() && span.fault.is_none() {
                 match increment_hashes(&span, last).await? {
-                    Some((previous, end)) => (span.previous, claimed) = (previous, Some(end)),
+                    Some((previous, end)) => (span.previous, claimed) = (Some(previous), Some(end)),
                     None => {
                         span.fault = Some(Cause::Unreadable);
                         self.current.push(Candidate { span, rank });
@@ -121,23 +119,28 @@ impl Walk {
             }
             (span.segment.last, span.payloads) = (last, span.payloads.filter(|_| is_whole));
             if span.fault.is_some() || span.increment.is_some() {
-                self.yield_start(&mut span);
+                self.yield_start(&mut span).await?;
             }
             return Ok(Some(Candidate { span, rank }));
         }
     }
 
     /// Leaves the oldest records of a faulty span or an increment to a readable object.
-    fn yield_start(&self, span: &mut Span) {
+    async fn yield_start(&self, span: &mut Span) -> Result<(), BackupError> {
         let earlier = self.earlier.iter().rev().map(|candidate| &candidate.span);
         let mut inside = earlier.take_while(|other| other.segment.last >= span.first);
         let is_better = |other: &&Span| {
             other.fault.is_none() && (other.increment.is_none() || span.fault.is_some())
         };
-        if let Some(other) = inside.find(is_better) {
-            (span.first, span.previous) = (other.segment.last + 1, other.segment.chain_hash);
-            span.payloads = None;
+        let Some(other) = inside.find(is_better) else { return Ok(()) };
+        let last = other.segment.last;
+        // Only a manifest states the chain hash at the end of an object.
+        let mut previous = other.payloads.map(|_| other.segment.chain_hash);
+        if previous.is_none() && span.fault.is_none() {
+            previous = increment_hashes(span, last).await?.map(|(_, end)| end);
         }
+        (span.first, span.previous, span.payloads) = (last + 1, previous, None);
+        Ok(())
     }
 
     /// Returns the span of the records up to `last` that no candidate has, or `None` if the
