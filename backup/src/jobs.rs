@@ -83,6 +83,7 @@ pub async fn verify<N: Nodes>(
                 response.map_or_else(|error| json!({ "error": error }), |it| json!(it));
         }
     }
+    drop(manifest);
     if let Some((retention, tracked)) = prune {
         // The backup is verified, even if the bucket lets nobody remove the old ones.
         result["pruned"] = json!(prune_tracked(repository, retention, Some(id), tracked).await);

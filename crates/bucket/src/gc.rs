@@ -10,12 +10,13 @@ use crate::{
     content::Content,
     cutoff::expired,
     increment::IncrementName,
+    key::KeyId,
     manifest::{Manifest, Object, owner},
     repository::{COPY, Listed, PAGES, REPLICAS, Repository, Stored, age},
 };
 use bytes::Bytes;
 use cretoai_archive::Lineage;
-use cretoai_types::{Snapshot, decode};
+use cretoai_types::{Hash, Snapshot, decode};
 use jiff::Timestamp;
 use object_store::path::Path;
 use std::{
@@ -29,13 +30,28 @@ pub const LAST_COPY_WARNING: &str = "kept objects that no manifest names";
 /// The time for which an object that nothing names may belong to an unfinished backup.
 const MIN_OBJECT_AGE_SECONDS: i64 = 24 * 3600;
 
+/// Identifies an object or a page in less memory than its name.
+type ObjectId = (Hash, Option<KeyId>);
+
+const fn id_of(object: &Object) -> ObjectId {
+    (object.hash, object.key)
+}
+
+/// What the manifests say of an object.
+#[derive(Default)]
+struct References {
+    /// The number of those that name it. It is 0 if this run has released it.
+    count: u32,
+    /// Whether it is among [`Collector::copies`].
+    is_copy: bool,
+}
+
 /// One run of the collector.
 pub(crate) struct Collector<'a> {
     repository: &'a Repository,
-    /// The number of manifests that name each object. It is 0 for one that this run has released.
-    references: BTreeMap<String, usize>,
-    /// The records of each object of a backup that was verified, by its name.
-    copies: BTreeMap<String, (RangeInclusive<u64>, Object)>,
+    references: BTreeMap<ObjectId, References>,
+    /// The records of each object of a backup that was verified.
+    copies: Vec<(RangeInclusive<u64>, Object)>,
     /// The objects that this run has read intact.
     confirmed: BTreeSet<String>,
     /// The number of deleted objects.
@@ -43,30 +59,29 @@ pub(crate) struct Collector<'a> {
 }
 
 /// Returns the records and the object of each segment.
-fn copies_in(manifest: &Manifest) -> Vec<(RangeInclusive<u64>, Object)> {
-    let copies = manifest.segments.iter().enumerate().map(|(index, segment)| {
+fn copies_in(manifest: &Manifest) -> impl Iterator<Item = (RangeInclusive<u64>, Object)> {
+    manifest.segments.iter().enumerate().map(|(index, segment)| {
         let before = manifest.before(index).map_or(0, |position| position.sequence);
         (before.saturating_add(1)..=segment.last, segment.object)
-    });
-    copies.collect()
+    })
 }
 
-/// Returns the names of a backup's objects and pages.
-fn names_in(manifest: &Manifest) -> impl Iterator<Item = String> {
+/// Returns the IDs of a backup's objects and pages.
+fn ids_in(manifest: &Manifest) -> impl Iterator<Item = ObjectId> {
     let pages = manifest.pages.iter().filter(|_| !crate::planted!(PruneSharedPages));
-    manifest.objects().map(Object::name).chain(pages.map(|page| page.hash.to_string()))
+    manifest.objects().map(id_of).chain(pages.map(|page| (page.hash, None)))
 }
 
 impl<'a> Collector<'a> {
     pub(crate) fn new(repository: &'a Repository) -> Self {
-        let (references, copies) = (BTreeMap::new(), BTreeMap::new());
+        let (references, copies) = (BTreeMap::new(), Vec::new());
         Self { repository, references, copies, confirmed: BTreeSet::new(), removed: 0 }
     }
 
     /// Keeps the objects of a backup.
     pub(crate) fn retain(&mut self, manifest: &Manifest, is_verified: bool) {
-        for name in names_in(manifest) {
-            *self.references.entry(name).or_default() += 1;
+        for id in ids_in(manifest) {
+            self.references.entry(id).or_default().count += 1;
         }
         if is_verified {
             self.add_copies(manifest);
@@ -75,11 +90,24 @@ impl<'a> Collector<'a> {
 
     /// Lets the intact objects of a backup stand in for orphans.
     pub(crate) fn add_copies(&mut self, manifest: &Manifest) {
-        self.copies.extend(copies_in(manifest).into_iter().map(|copy| (copy.1.name(), copy)));
+        self.copies.reserve_exact(manifest.segments.len().saturating_sub(self.copies.len()));
+        for copy in copies_in(manifest) {
+            if let Some(references) = self.references.get_mut(&id_of(&copy.1))
+                && !std::mem::replace(&mut references.is_copy, true)
+            {
+                self.copies.push(copy);
+            }
+        }
+    }
+
+    /// Returns the number of manifests that name an object, or `None` for an orphan.
+    fn count(&self, object: &Object) -> Option<u32> {
+        self.references.get(&id_of(object)).map(|references| references.count)
     }
 
     fn is_referenced(&self, name: &str) -> bool {
-        self.references.get(name.trim_start_matches(COPY)).is_some_and(|count| *count > 0)
+        Object::parse_name(name.trim_start_matches(COPY))
+            .is_some_and(|object| self.count(&object) > Some(0))
     }
 
     async fn read_back(&mut self, object: &Object) -> Result<(), BackupError> {
@@ -107,39 +135,38 @@ impl<'a> Collector<'a> {
     }
 
     /// Reads back what `successor` has in the place of the objects that only `manifest` names.
-    /// Returns the names of those for which the key ring cannot do that.
+    /// Returns those for which the key ring cannot do that.
     pub(crate) async fn check_replaced(
         &mut self,
         manifest: &Manifest,
         successor: &Manifest,
-    ) -> Result<Vec<String>, BackupError> {
+    ) -> Result<Vec<Object>, BackupError> {
         let mut unconfirmed = Vec::new();
         for (records, object) in copies_in(manifest) {
-            if self.references.get(&object.name()) <= Some(&1) {
+            if self.count(&object) <= Some(1) {
                 match self.read_back_in(successor, records).await {
-                    Err(BackupError::Key { .. }) => unconfirmed.push(object.name()),
+                    Err(BackupError::Key { .. }) => unconfirmed.push(object),
                     read => read?,
                 }
             }
         }
         // Those records can be verified only with the backup's certificates.
-        let certificates = manifest.lineage.name();
-        if !unconfirmed.is_empty() && self.references.get(&certificates) <= Some(&1) {
-            unconfirmed.push(certificates);
+        if !unconfirmed.is_empty() && self.count(&manifest.lineage) <= Some(1) {
+            unconfirmed.push(manifest.lineage);
         }
         Ok(unconfirmed)
     }
 
     /// Releases the objects of a removed backup. The `unconfirmed` ones become orphans.
-    pub(crate) fn release(&mut self, manifest: &Manifest, unconfirmed: &[String]) {
-        for name in names_in(manifest) {
-            self.references.entry(name).and_modify(|count| {
+    pub(crate) fn release(&mut self, manifest: &Manifest, unconfirmed: &[Object]) {
+        for id in ids_in(manifest) {
+            self.references.entry(id).and_modify(|References { count, .. }| {
                 *count =
                     if crate::planted!(PruneSharedObjects) { 0 } else { count.saturating_sub(1) }
             });
         }
-        for name in unconfirmed {
-            self.references.remove(name);
+        for object in unconfirmed {
+            self.references.remove(&id_of(object));
         }
     }
 
@@ -163,28 +190,29 @@ impl<'a> Collector<'a> {
         now: Timestamp,
     ) -> Result<(Vec<String>, Option<String>), BackupError> {
         let listing = self.repository.listing().await?;
-        for (name, copy) in std::mem::take(&mut self.copies) {
-            if self.is_referenced(&name) && listing.fault(&copy.1).await?.is_none() {
-                self.copies.insert(name, copy);
+        let mut unusable = BTreeSet::new();
+        for (_, object) in &self.copies {
+            if self.count(object) <= Some(0) || listing.fault(object).await?.is_some() {
+                unusable.insert(id_of(object));
             }
         }
+        self.copies.retain(|(_, object)| !unusable.contains(&id_of(object)));
         let is_old = |found: Stored| now.as_second() - found.modified > MIN_OBJECT_AGE_SECONDS;
         // Oldest first, because a retention policy releases them in that order.
         let mut unused = Vec::new();
-        for object in
-            listing.select(|object, found| is_old(found) && !self.is_referenced(&object.name()))
+        for object in listing.select(|object, found| is_old(found) && self.count(object) <= Some(0))
         {
             // A backup that takes an object over writes it again.
             let found = listing.current(&object).await?.filter(|found| is_old(*found));
-            unused.extend(found.map(|found| (object.name(), found)));
+            unused.extend(found.map(|found| (object, found)));
         }
         let orphans: Vec<_> =
-            unused.iter().filter(|(name, _)| !self.references.contains_key(name)).collect();
+            unused.iter().filter(|(object, _)| self.count(object).is_none()).collect();
         let (redundant, warning) = self.judge(verified, &orphans).await?;
-        let names = unused.into_iter().map(|(name, _)| name);
-        let garbage =
-            names.filter(|name| self.references.contains_key(name) || redundant.contains(name));
-        Ok((garbage.collect(), warning))
+        unused.retain(|(object, _)| {
+            self.count(object).is_some() || redundant.contains(&object.name())
+        });
+        Ok((unused.iter().map(|(object, _)| object.name()).collect(), warning))
     }
 
     /// Deletes the result of [`Self::garbage`], and with `metadata` also the unused pages and
@@ -232,7 +260,7 @@ impl<'a> Collector<'a> {
         let (mut next, last) = records.into_inner();
         let overlaps = |range: &RangeInclusive<u64>| next <= *range.end() && *range.start() <= last;
         let mut copies: Vec<_> =
-            self.copies.values().filter(|(range, _)| overlaps(range)).cloned().collect();
+            self.copies.iter().filter(|(range, _)| overlaps(range)).cloned().collect();
         copies.sort_by_key(|(range, _)| *range.start());
         for (range, object) in copies {
             if next <= last && range.contains(&next) {
@@ -249,7 +277,7 @@ impl<'a> Collector<'a> {
     /// Whether objects that the key ring decrypts hold all records up to `end`, by their manifests.
     fn lists_all_up_to(&self, end: u64) -> bool {
         let readable =
-            self.copies.values().filter(|(_, object)| self.repository.decrypts(object.key));
+            self.copies.iter().filter(|(_, object)| self.repository.decrypts(object.key));
         let mut ranges: Vec<_> = readable.map(|(range, _)| range.clone().into_inner()).collect();
         ranges.sort_unstable();
         let next = ranges.into_iter().fold(1, |next, (first, last)| {
@@ -263,7 +291,7 @@ impl<'a> Collector<'a> {
     async fn judge(
         &mut self,
         verified: &[&Listed],
-        orphans: &[&(String, Stored)],
+        orphans: &[&(Object, Stored)],
     ) -> Result<(BTreeSet<String>, Option<String>), BackupError> {
         let (repository, mut redundant, mut warning) = (self.repository, BTreeSet::new(), None);
         if orphans.is_empty() {
@@ -277,10 +305,10 @@ impl<'a> Collector<'a> {
             Some((end, id)) => (end, Some(repository.published_at(id).await?.as_second())),
             None => (0, None),
         };
-        for (name, found) in orphans {
-            let Some(object) = Object::parse_name(name) else { continue };
+        for (object, found) in orphans {
+            let name = object.name();
             let has_successor = published_at >= Some(found.modified);
-            let is_redundant = match repository.get_unsized(&object).await {
+            let is_redundant = match repository.get_unsized(object).await {
                 Ok(content) => match records_in(&content) {
                     Some((first, last)) => {
                         if !self.is_covered(first.max(start)..=last).await?
@@ -302,7 +330,7 @@ impl<'a> Collector<'a> {
                 Err(error) => return Err(error),
             };
             if is_redundant {
-                redundant.insert(name.clone());
+                redundant.insert(name);
             } else {
                 warning = Some(format!("kept object {name}: no backup is known to replace it"));
             }

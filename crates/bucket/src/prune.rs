@@ -148,9 +148,12 @@ async fn contained<'a>(
     }
     let is_trusted = trust.supports(&anchor);
     let witness_id = if is_trusted { plan.anchor } else { plan.longest };
-    let mut witness = (witness_id, repository.manifest(witness_id).await?);
-    if repository.key_of(&witness.1.lineage).is_err() {
-        witness = (plan.anchor, anchor);
+    let mut witness = (plan.anchor, anchor);
+    if witness_id != plan.anchor {
+        let longest = repository.manifest(witness_id).await?;
+        if repository.key_of(&longest.lineage).is_ok() {
+            witness = (witness_id, longest);
+        }
     }
     repository.check_present(&witness.1).await?;
     let cutoff = repository.cutoff(&witness.1.cluster).await?;

@@ -21,6 +21,9 @@ use tracing::{info, warn};
 /// The least time between two notes about the segments of an unfinished backup.
 const NOTES: Duration = Duration::from_secs(60);
 
+/// Room for a day's new segments, so that they do not double the memory of a long list.
+const SPARE_SEGMENTS: usize = 1024;
+
 /// Uploads, each with the place of its segment, the object and whether that was new.
 type Uploads = JoinSet<(usize, Result<(Object, bool), BackupError>)>;
 
@@ -138,6 +141,7 @@ impl Upload<'_> {
         let (end, chain_hash) = replay.end();
         let mut manifest =
             Manifest { sequence: end.0, chain_hash, start: known.start, ..self.empty.clone() };
+        manifest.segments.reserve_exact(known.segments.len() + SPARE_SEGMENTS);
         // Another owner of the chain may have a newer backup already, of a node that was further.
         manifest.segments.extend(known.segments.iter().filter(|segment| segment.last <= end.0));
         if let Some(position) = manifest.before(manifest.segments.len()) {

@@ -9,7 +9,10 @@ use crate::{
 };
 use cretoai_control::archiver::Cutoff;
 use object_store::path::Path;
-use std::{collections::BTreeSet, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 /// A span that may be chosen.
 pub(super) struct Candidate {
@@ -28,6 +31,7 @@ pub(super) struct SourceBackup {
 /// The spans of the newest backup, and those of other sources for the records that it lacks.
 #[derive(Default)]
 pub(super) struct Candidates {
+    /// Leaves out the spans of the newest backup after `lacking`, which have no rival.
     pub(super) all: Vec<Candidate>,
     /// The source with each rank, if it is an older backup.
     pub(super) backups: Vec<Option<SourceBackup>>,
@@ -44,7 +48,7 @@ pub(super) struct Candidates {
     /// The sequence before the start of the newest backup.
     before_head: u64,
     /// The last sequence that the newest backup cannot supply.
-    lacking: u64,
+    pub(super) lacking: u64,
     /// The first sequence and the path of each span, to skip those that backups share.
     seen: BTreeSet<(u64, Path)>,
 }
@@ -73,12 +77,18 @@ impl Candidates {
         candidates.note_cutoff(own, head, None).await?;
         candidates.backups.push(None);
         let mut listing = own.listing().await?;
+        let mut faults = BTreeMap::new();
         for span in Span::of_manifest(own, head) {
-            let fault = fault(&listing, &span).await?;
-            if fault.is_some() {
+            if let Some(fault) = fault(&listing, &span).await? {
                 candidates.lacking = span.segment.last;
                 candidates.damaged.push(span.path().to_string());
+                faults.insert(span.first, fault);
             }
+        }
+        for span in
+            Span::of_manifest(own, head).filter(|span| span.segment.last <= candidates.lacking)
+        {
+            let fault = faults.remove(&span.first);
             candidates.all.push(Candidate { span: Span { fault, ..span }, rank: 0 });
         }
         for (depth, chain) in chains.iter().enumerate() {

@@ -35,7 +35,7 @@ pub(super) async fn select(
     eras: &[Era],
     duty: &Duty,
 ) -> Result<(Vec<Span>, Vec<SourceBackup>), BackupError> {
-    let Candidates { all: mut earlier, backups, cutoff, .. } = candidates;
+    let Candidates { all: mut earlier, backups, cutoff, lacking, .. } = candidates;
     earlier.retain(|candidate| candidate.span.segment.last > cutoff);
     earlier.sort_by_key(|candidate| candidate.span.segment.last);
     let (last, chain_hash) = (head.sequence, Some(head.chain_hash));
@@ -46,8 +46,15 @@ pub(super) async fn select(
         last,
         chain_hash,
     };
-    let (mut spans, mut ranks) = (Vec::<Span>::new(), BTreeSet::new());
+    let mut spans = Vec::with_capacity(walk.earlier.len().max(head.segments.len()));
+    let (mut ranks, mut intact) =
+        (BTreeSet::new(), Span::of_manifest(&duty.directory, head).rev().peekable());
     while walk.last > cutoff {
+        let is_reached =
+            |span: &Span| span.segment.last >= walk.last && span.segment.last > lacking;
+        while let Some(span) = intact.next_if(is_reached) {
+            walk.current.push(Candidate { span, rank: 0 });
+        }
         // The first record of a restored chain names the chain ID instead of this hash.
         let ended = eras_from(eras, walk.last).first().filter(|era| era.end.0 == walk.last);
         walk.chain_hash = ended.map(|era| era.chain_hash).or(walk.chain_hash);

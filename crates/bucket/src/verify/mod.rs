@@ -253,7 +253,8 @@ async fn by_presence(
     repository: &Repository,
     segments: &[Segment],
 ) -> Result<(Vec<Segment>, Vec<Segment>), BackupError> {
-    let (listing, mut intact, mut others) = (repository.listing().await?, Vec::new(), Vec::new());
+    let (listing, mut intact, mut others) =
+        (repository.listing().await?, Vec::with_capacity(segments.len()), Vec::new());
     for segment in segments {
         match listing.fault(&segment.object).await? {
             Some(_) if !crate::planted!(VerifyTrustsOldObjects) => others.push(*segment),
@@ -422,8 +423,9 @@ async fn incremental(
     // The last segment is always replayed: it ties the records to the certificate.
     let (old, new) =
         manifest.segments.split_at(shared.min(manifest.segments.len().saturating_sub(1)));
-    let (present, suspect) = by_presence(repository, old).await?;
     let since = cursor.map_or(base.made_at, |cursor| cursor.min(base.made_at));
+    drop(base);
+    let (present, suspect) = by_presence(repository, old).await?;
     let share = reread.share(&present, since, repository.now());
     info!(new = new.len(), old = old.len(), reread = share.due.len(), "verifying incrementally");
     // Reading checks the content against its hash, and that content was replayed before.

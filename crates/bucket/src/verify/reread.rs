@@ -39,8 +39,9 @@ impl Reread {
         } else {
             since
         };
-        let mut due: Vec<_> = old.iter().map(|it| (self.due(&it.object, since), *it)).collect();
-        due.retain(|(time, _)| *time <= now.as_millisecond().into());
+        let times = old.iter().map(|segment| (self.due(&segment.object, since), segment));
+        let mut due: Vec<_> =
+            times.filter(|(time, _)| *time <= now.as_millisecond().into()).collect();
         due.sort_by_key(|(time, _)| *time);
         let (limit, mut bytes) = (self.limit.unwrap_or(u64::MAX), 0_u64);
         let first = due.first().map(|(time, _)| *time).filter(|_| limit > 0);
@@ -51,7 +52,7 @@ impl Reread {
         let overdue = due.split_off(within.count());
         let next = overdue.first().map(|(time, _)| i64::try_from(time - 1).unwrap_or_default());
         Share {
-            due: due.into_iter().map(|(_, segment)| segment).collect(),
+            due: due.into_iter().map(|(_, segment)| *segment).collect(),
             overdue: overdue.iter().map(|(_, segment)| segment.object.stored).sum(),
             cursor: next.map_or(now, |ms| Timestamp::from_millisecond(ms).unwrap_or(since)),
         }
