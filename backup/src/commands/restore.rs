@@ -9,7 +9,7 @@ use cretoai_backup::{
     environment::Environment,
     point::{Point, parse_timestamp},
     repository::Repository,
-    restore::{open, restore_timeline},
+    restore::{open_lazily, restore_timeline},
     rollback::{later_chains, newer_backup, successors},
     timeline::Retained,
     verify::Verified,
@@ -154,7 +154,7 @@ async fn copy(
 ) -> Result<(Verified, Option<String>)> {
     let Arguments { place, id, chain_hash, sequence, time, cluster, .. } = arguments;
     let repository = place.open()?;
-    let timeline = open(&repository, id, *chain_hash).await?;
+    let timeline = open_lazily(&repository, id, *chain_hash).await?;
     let mut newer = None;
     if let Some(cluster) = cluster {
         let made_at = timeline.manifest.made_at;

@@ -19,7 +19,8 @@ use cretoai_backup::{
     point::Point,
     prune::prune_at,
     repository::Repository,
-    restore::restore,
+    restore::{open, open_lazily, restore, restore_timeline},
+    timeline::Retained,
     verify::verify,
 };
 use cretoai_types::Sequence;
@@ -215,4 +216,68 @@ async fn increments_stand_in_for_the_start_of_a_lost_object() {
     repository.remove_object(&lost.object.name()).await.unwrap();
     let problem = Served::start(&repository).await.problem().await;
     assert!(problem.contains("records 5 to 6"), "{problem}");
+}
+
+#[tokio::test]
+async fn latest_names_a_damaged_increment_although_another_backup_stands_in() {
+    let (mock, mut chain) = (Mock::start("access-key").await, Chain::raised());
+    let repository = bucket("chains", &mock.url).repository(chain.id).unwrap();
+    chain.grow(4, 0).first = 3;
+    chain.verified_backup(&repository, "prod").await;
+    chain.first = 1;
+    let whole = chain.verified_backup(&repository, "prod").await;
+    Cluster::of(chain.grow(1, 0)).archiver(&repository).round().await.unwrap();
+    let increment = mock.state().objects.keys().find(|path| path.contains("/continuous/")).cloned();
+    zero(&mock, &increment.unwrap());
+    let lost = repository.manifest(&whole).await.unwrap().segments[0];
+    repository.remove_object(&lost.object.name()).await.unwrap();
+
+    let to = |point| restore(&repository, "latest", None, point, Vec::new());
+    let refused = to(None).await;
+    assert!(matches!(refused, Err(BackupError::Gap { sequence: 4, .. })), "{refused:?}");
+    assert_eq!(to(Some(Point::Sequence(4))).await.unwrap().first, Some(3));
+}
+
+#[tokio::test]
+async fn lazy_restore_equals_an_eager_one_and_needs_only_its_own_pages() {
+    let (mock, mut chain) = (Mock::start("access-key").await, Chain::raised());
+    chain.raise();
+    for _ in 0..40 {
+        chain.grow(2, 0);
+    }
+    let process = || bucket("chains", &mock.url).repository(chain.id).unwrap().scaled_down();
+    let repository = &process();
+    let id = chain.verified_backup(repository, "prod").await;
+    let eager = open(repository, &id, None).await.unwrap();
+    let lazy = open_lazily(repository, &id, None).await.unwrap();
+    assert_eq!(lazy.manifest.summary(), eager.manifest.summary());
+
+    let time =
+        |record: u64| Timestamp::from_millisecond((chain.start_ms + record).cast_signed()).unwrap();
+    let by_size = Retained { max_age: None, max_size: Some(eager.manifest.restore_size() / 8) };
+    let by_age = Retained { max_age: Some(SignedDuration::from_millis(9)), max_size: None };
+    for record in (0..=84).step_by(7) {
+        for (point, retained) in
+            [(Point::Sequence(record), by_age), (Point::Time(time(record)), by_size)]
+        {
+            let from = async |timeline| {
+                let restored =
+                    restore_timeline(repository, timeline, Some(point), retained, Vec::new());
+                restored.await.map_err(|error| error.to_string())
+            };
+            assert_eq!(from(lazy.clone()).await, from(eager.clone()).await, "{point}");
+        }
+    }
+
+    let needed = eager.manifest.pages[1];
+    mock.state()
+        .objects
+        .retain(|path, _| !path.contains("/pages/") || path.ends_with(&needed.hash.to_string()));
+    let (point, newest) =
+        (Some(Point::Sequence(needed.last)), Retained { max_age: None, max_size: Some(1) });
+    let repository = &process();
+    let lazy = open_lazily(repository, "latest", None).await.unwrap();
+    let restored = restore_timeline(repository, lazy, point, newest, Vec::new()).await.unwrap();
+    assert_eq!((restored.first, restored.sequence), (Some(needed.last - 1), needed.last));
+    assert!(restore(repository, &id, None, point, Vec::new()).await.unwrap_err().is_lost());
 }

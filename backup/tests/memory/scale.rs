@@ -9,7 +9,7 @@ use cretoai_backup::{
     point::Point,
     prune::{Retention, Tracked},
     repository::Repository,
-    restore::{open, restore_timeline},
+    restore::{open_lazily, restore_timeline},
     timeline::Retained,
     verify::Reread,
 };
@@ -189,7 +189,7 @@ async fn cost_by_number_of_objects() {
         store.measure("reader's start", async { Catalog::open(&process()).await.unwrap() }).await;
         let restore = async {
             let (repository, point) = (process(), Some(Point::Sequence(count + 2)));
-            let timeline = open(&repository, "latest", None).await.unwrap();
+            let timeline = open_lazily(&repository, "latest", None).await.unwrap();
             let newest = Retained { max_age: None, max_size: Some(1) };
             restore_timeline(&repository, timeline, point, newest, Vec::new()).await.unwrap()
         };

@@ -23,7 +23,7 @@ use cretoai_backup::{
     prune::{Retention, Tracked, prune_tracked},
     reader::Reader,
     repository::Repository,
-    restore::{open, restore_into},
+    restore::{open_lazily, restore_into},
     timeline::Retained,
 };
 use cretoai_http_api::ReadBackend;
@@ -264,8 +264,10 @@ impl Simulation {
             &self.normal(),
             async move |process, repository| {
                 let node = EmptyNode { process: process.clone(), records: Arc::default() };
-                let (timeline, nodes) =
-                    (open(&repository, LATEST, None).await?, vec![Box::new(node.clone()) as _]);
+                let (timeline, nodes) = (
+                    open_lazily(&repository, LATEST, None).await?,
+                    vec![Box::new(node.clone()) as _],
+                );
                 let retained = Retained { max_age: None, max_size };
                 let result = restore_into(
                     &repository,

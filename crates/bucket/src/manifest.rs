@@ -158,6 +158,15 @@ pub struct Page {
     pub segments: usize,
     /// The last sequence of the last one.
     pub last: u64,
+    /// The chain hash after that sequence.
+    #[serde(with = "text")]
+    pub chain_hash: Hash,
+    /// The running count of payloads up to there.
+    pub payloads: u64,
+    /// The bytes of their objects in the bucket.
+    pub stored: u64,
+    /// Whether any of them holds segment blocks.
+    pub blocks: bool,
 }
 
 /// The parts of a backup.
@@ -361,7 +370,7 @@ impl Manifest {
     /// The bytes that it takes in the bucket, shared with others or not.
     #[must_use]
     pub fn stored(&self) -> u64 {
-        self.objects().map(|object| object.stored).sum()
+        self.objects().map(|object| object.stored).fold(0, u64::saturating_add)
     }
 
     /// Checks that `id` names these bytes, and returns the time in it.

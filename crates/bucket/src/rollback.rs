@@ -1,6 +1,11 @@
 //! Detects a restore that rolls a cluster back, such as one from a manifest left in Git.
 
-use crate::{BackupError, manifest::owner, repository::Repository, verify::lineage};
+use crate::{
+    BackupError,
+    manifest::owner,
+    repository::{Paging, Repository},
+    verify::lineage,
+};
 use cretoai_types::Hash;
 use jiff::Timestamp;
 
@@ -16,7 +21,12 @@ pub async fn newer_backup(
 ) -> Result<Option<String>, BackupError> {
     let mut newer = Vec::new();
     for repository in repositories {
-        for backup in repository.backups().await?.into_iter().filter(|backup| backup.verified) {
+        for backup in repository
+            .backups_with(Paging::Lazy)
+            .await?
+            .into_iter()
+            .filter(|backup| backup.verified)
+        {
             let Ok(summary) = backup.manifest else { continue };
             if owner(&summary.cluster) == cluster && summary.made_at > restored_at {
                 newer.push((summary.made_at, summary.sequence, backup.id, repository.location()));
@@ -74,7 +84,8 @@ pub async fn later_chains(
 ) -> Result<LaterChains, BackupError> {
     let mut newest = Vec::new();
     for (chain_id, repository) in repositories {
-        let mut verified = repository.backups().await?.into_iter().rev().filter(|it| it.verified);
+        let mut verified =
+            repository.backups_with(Paging::Lazy).await?.into_iter().rev().filter(|it| it.verified);
         newest.extend(
             verified.find_map(|it| Some((it.id, it.manifest.ok()?, *chain_id, repository))),
         );
@@ -88,7 +99,8 @@ pub async fn later_chains(
         }
         let (chain_id, cluster) = (*chain_id, owner(&summary.cluster).to_owned());
         let namesake = own.filter(|own| owner(&own.cluster) == cluster).map(|_| chain_id);
-        let ids: Vec<Hash> = match lineage(repository, id, &repository.manifest(id).await?).await {
+        let manifest = repository.manifest_with(id, Paging::Lazy).await?;
+        let ids: Vec<Hash> = match lineage(repository, id, &manifest).await {
             Ok(lineage) => lineage.0.iter().map(|part| part.genesis.genesis.chain_id()).collect(),
             Err(error) if error.is_lost() || matches!(error, BackupError::Key { .. }) => {
                 later.unreadable.extend(namesake);

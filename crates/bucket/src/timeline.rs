@@ -9,7 +9,7 @@ use crate::{
     history::{self, LATEST},
     increment::{IncrementName, extend_lineage},
     manifest::{Manifest, Object, Position, Segment},
-    repository::{Listed, Repository},
+    repository::{Listed, Paging, Repository},
     verify::{
         AHEAD,
         end::{unreadable_after, unverified_end},
@@ -83,7 +83,7 @@ impl Timeline {
         id: &str,
         capacity: usize,
     ) -> Result<Self, BackupError> {
-        Self::open_with(repository, id, capacity, false).await
+        Self::open_with(repository, id, capacity, false, Paging::Eager).await
     }
 
     /// Like [`Self::open`], and continues after lost increments. Each gap is a segment that cannot
@@ -92,7 +92,16 @@ impl Timeline {
     /// # Errors
     /// Those of [`Self::open`].
     pub async fn open_across_gaps(repository: &Repository, id: &str) -> Result<Self, BackupError> {
-        Self::open_with(repository, id, BUFFERED, !crate::planted!(RestoreStopsAtGap)).await
+        Self::open_paged(repository, id, Paging::Eager).await
+    }
+
+    /// As [`Self::open_across_gaps`]. Only a restore can read a lazy timeline.
+    pub(crate) async fn open_paged(
+        repository: &Repository,
+        id: &str,
+        paging: Paging,
+    ) -> Result<Self, BackupError> {
+        Self::open_with(repository, id, BUFFERED, !crate::planted!(RestoreStopsAtGap), paging).await
     }
 
     async fn open_with(
@@ -100,14 +109,15 @@ impl Timeline {
         id: &str,
         capacity: usize,
         crosses_gaps: bool,
+        paging: Paging,
     ) -> Result<Self, BackupError> {
         let is_latest = id == LATEST;
         let id = match id {
-            LATEST => history::select(repository, &repository.backups().await?).await?.0,
+            LATEST => history::select(repository, &repository.backups_with(paging).await?).await?.0,
             id => id.to_owned(),
         };
-        let manifest = repository.manifest(&id).await?;
-        let backups = match repository.backups().await {
+        let manifest = repository.manifest_with(&id, paging).await?;
+        let backups = match repository.backups_with(paging).await {
             // Credentials for a restore may allow reading alone.
             Err(BackupError::Bucket { why, .. }) if why.contains("403 Forbidden") => {
                 warn!(why, "cannot list the bucket, so conflicting backups go unnoticed");
@@ -320,8 +330,24 @@ impl Timeline {
         Ok(())
     }
 
-    /// The number of segments that [`Self::retain`] drops.
+    /// The number of segments that [`Self::retain`] drops. Loads the pages of the others up to `end`.
     pub(crate) async fn count_expired(
+        &mut self,
+        repository: &Repository,
+        retained: Retained,
+        end: u64,
+    ) -> Result<usize, BackupError> {
+        loop {
+            let count = self.count_expired_as_loaded(repository, retained, end).await?;
+            // The page before the first kept segment may have more that are kept.
+            let first = self.manifest.before(count).map_or(0, |position| position.sequence);
+            if !repository.load_range(&mut self.manifest, first..=end).await? {
+                return Ok(count);
+            }
+        }
+    }
+
+    async fn count_expired_as_loaded(
         &self,
         repository: &Repository,
         retained: Retained,
@@ -424,7 +450,8 @@ impl Timeline {
     /// The time of a segment's last record.
     async fn time_ms(&self, repository: &Repository, index: usize) -> Result<u64, BackupError> {
         let Some(segment) = self.manifest.segments.get(index) else { return Ok(0) };
-        let content = self.content(repository, index, segment).await?;
+        let last = repository.segment_at(&self.manifest, segment.last).await?.unwrap_or(*segment);
+        let content = self.content(repository, index, &last).await?;
         Ok(content.last().map_or(0, |(_, time_ms)| time_ms))
     }
 
@@ -435,6 +462,11 @@ impl Timeline {
         segment: &Segment,
     ) -> Result<Content, BackupError> {
         let first = self.manifest.before(index).map_or(0, |position| position.sequence) + 1;
+        if self.manifest.page_behind(segment).is_some() {
+            return Err(BackupError::Settings(format!(
+                "the page with record {first} is not loaded"
+            )));
+        }
         if segment.object == GAP {
             let increment = format!("an intact increment with records {first} to {}", segment.last);
             return Err(BackupError::Missing(increment));

@@ -1,7 +1,7 @@
 //! Publishes, lists and removes backups. A backup exists while either copy of its manifest does.
 
 use super::{
-    Listed, Repository,
+    Listed, Paging, Repository,
     io::{or_replica, whole},
     superseded,
 };
@@ -71,9 +71,17 @@ impl Repository {
     /// # Errors
     /// [`BackupError::Missing`], [`BackupError::Damaged`] or [`BackupError::Bucket`].
     pub async fn manifest(&self, id: &str) -> Result<Manifest, BackupError> {
+        self.manifest_with(id, Paging::Eager).await
+    }
+
+    pub(crate) async fn manifest_with(
+        &self,
+        id: &str,
+        paging: Paging,
+    ) -> Result<Manifest, BackupError> {
         let read = |path| async move { whole(|| self.manifest_once(Path::clone(&path), id)).await };
         let entry = async { read(self.find_entry(id).await?).await };
-        self.load_pages(or_replica(read(self.manifest_path(id)).await, entry).await?).await
+        self.load_pages(or_replica(read(self.manifest_path(id)).await, entry).await?, paging).await
     }
 
     /// Returns a manifest as it is stored, from either copy.
@@ -112,6 +120,7 @@ impl Repository {
         &self,
         id: &str,
         e_tag: Option<&str>,
+        paging: Paging,
     ) -> Result<Manifest, BackupError> {
         match self.caches.manifests.get(&self.manifest_path(id)).zip(e_tag) {
             // Azure quotes ETags only in headers.
@@ -120,9 +129,9 @@ impl Repository {
             {
                 // Many large manifests in a row would hold up the other futures of this task.
                 tokio::task::yield_now().await;
-                self.load_pages(manifest).await
+                self.load_pages(manifest, paging).await
             }
-            _ => self.manifest(id).await,
+            _ => self.manifest_with(id, paging).await,
         }
     }
 
@@ -147,7 +156,11 @@ impl Repository {
     /// # Errors
     /// [`BackupError::Bucket`].
     pub async fn backups(&self) -> Result<Vec<Listed>, BackupError> {
-        self.look_through(|_, _| {}).await
+        self.backups_with(Paging::Eager).await
+    }
+
+    pub(crate) async fn backups_with(&self, paging: Paging) -> Result<Vec<Listed>, BackupError> {
+        self.visit_manifests(paging, |_, _| {}).await
     }
 
     /// All backups, oldest first, each with the name of its first object that is not intact.
@@ -172,6 +185,14 @@ impl Repository {
     /// verified. There is one in memory at a time, unless `look` keeps it.
     pub(crate) async fn look_through(
         &self,
+        look: impl FnMut(Manifest, bool),
+    ) -> Result<Vec<Listed>, BackupError> {
+        self.visit_manifests(Paging::Eager, look).await
+    }
+
+    async fn visit_manifests(
+        &self,
+        paging: Paging,
         mut look: impl FnMut(Manifest, bool),
     ) -> Result<Vec<Listed>, BackupError> {
         let mut marks: BTreeSet<String> =
@@ -194,7 +215,7 @@ impl Repository {
         let (hidden, newest) = (self.hidden().await?, ids.iter().rfind(|id| marks.contains(**id)));
         for &id in ids.iter().filter(|id| Some(*id) == newest || !hidden.contains(**id)) {
             let verified = marks.contains(id);
-            let manifest = match self.listed_manifest(id, e_tags[id]).await {
+            let manifest = match self.listed_manifest(id, e_tags[id], paging).await {
                 Ok(manifest) => {
                     let summary = manifest.summary();
                     look(manifest, verified);

@@ -3,6 +3,9 @@
 //!
 //! The chain hashes decide where a page ends. Writers thus agree on the pages without coordination,
 //! and expiry changes only the first ones.
+//!
+//! A manifest that is read lazily has one placeholder segment for each page, with that page's end
+//! and size. It serves to plan by sequence or size, and must never be stored or collected against.
 
 use super::{Repository, io::or_replica};
 use crate::{
@@ -13,7 +16,7 @@ use crate::{
 use cretoai_types::Hash;
 use futures::{StreamExt, TryStreamExt, stream};
 use object_store::path::Path;
-use std::{collections::BTreeMap, sync::Arc};
+use std::{collections::BTreeMap, ops::RangeInclusive, sync::Arc};
 use tracing::warn;
 
 pub(crate) const PAGES: &str = "pages";
@@ -24,7 +27,47 @@ const CONCURRENCY: usize = 8;
 
 impl Page {
     const fn object(&self) -> Object {
-        Object { hash: self.hash, bytes: self.bytes, stored: 0, key: None }
+        Object { hash: self.hash, bytes: self.bytes, stored: self.stored, key: None }
+    }
+
+    /// Describes the segments whose encoding has this hash and size, unless there is none.
+    fn of(hash: Hash, bytes: u64, segments: &[Segment]) -> Option<Self> {
+        let Segment { last, chain_hash, payloads, .. } = *segments.last()?;
+        let stored =
+            segments.iter().map(|segment| segment.object.stored).fold(0, u64::saturating_add);
+        let blocks = segments.iter().any(|segment| segment.blocks);
+        Some(Self {
+            hash,
+            bytes,
+            segments: segments.len(),
+            last,
+            chain_hash,
+            payloads,
+            stored,
+            blocks,
+        })
+    }
+
+    const fn placeholder(&self) -> Segment {
+        let Self { last, chain_hash, payloads, blocks, .. } = *self;
+        Segment { object: self.object(), last, chain_hash, payloads, blocks }
+    }
+}
+
+/// When the pages of a manifest are read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Paging {
+    /// At once, so that the manifest counts as lost if one of them is.
+    Eager,
+    /// By [`Repository::load_range`].
+    Lazy,
+}
+
+impl Manifest {
+    /// Returns the page for which `segment` is the placeholder.
+    pub(crate) fn page_behind(&self, segment: &Segment) -> Option<Page> {
+        let index = self.pages.binary_search_by_key(&segment.last, |page| page.last).ok()?;
+        Some(self.pages[index]).filter(|page| page.placeholder() == *segment)
     }
 }
 
@@ -44,7 +87,7 @@ fn split(segments: &[Segment], min: usize) -> Vec<Page> {
         if (count >= min && is_boundary) || count >= 8 * min {
             let content = encode(&segments[start..end]);
             let (hash, bytes) = (Hash::of_bytes(&content), content.len() as u64);
-            pages.push(Page { hash, bytes, segments: count, last: segment.last });
+            pages.extend(Page::of(hash, bytes, &segments[start..end]));
             start = end;
         }
     }
@@ -103,16 +146,59 @@ impl Repository {
         Ok(())
     }
 
-    /// Puts the segments of a stored manifest's pages before its own.
-    pub(super) async fn load_pages(&self, mut manifest: Manifest) -> Result<Manifest, BackupError> {
-        if manifest.pages.is_empty() {
-            return Ok(manifest);
+    /// Puts the segments of a stored manifest's pages, or their placeholders, before its own.
+    pub(super) async fn load_pages(
+        &self,
+        mut manifest: Manifest,
+        paging: Paging,
+    ) -> Result<Manifest, BackupError> {
+        manifest.segments.splice(..0, manifest.pages.iter().map(Page::placeholder));
+        if paging == Paging::Eager {
+            self.load_range(&mut manifest, 0..=u64::MAX).await?;
         }
-        let pages = stream::iter(manifest.pages.clone()).map(|page| Box::pin(self.page(page)));
-        let mut pages: Vec<_> = pages.buffered(CONCURRENCY).try_collect().await?;
-        pages.push(manifest.segments.into());
-        manifest.segments = pages.concat();
         Ok(manifest)
+    }
+
+    /// Replaces the placeholders that have any of these records. Returns whether there was one.
+    pub(crate) async fn load_range(
+        &self,
+        manifest: &mut Manifest,
+        records: RangeInclusive<u64>,
+    ) -> Result<bool, BackupError> {
+        let index_of =
+            |sequence: &u64| manifest.segments.partition_point(|segment| segment.last < *sequence);
+        let wanted: Vec<_> = (index_of(records.start())..=index_of(records.end()))
+            .filter_map(|index| Some((index, manifest.page_behind(manifest.segments.get(index)?)?)))
+            .collect();
+        if wanted.is_empty() {
+            return Ok(false);
+        }
+        let reads = stream::iter(wanted.clone()).map(|(_, page)| Box::pin(self.page(page)));
+        let pages: Vec<_> = reads.buffered(CONCURRENCY).try_collect().await?;
+        let (mut parts, mut next) = (Vec::new(), 0);
+        for ((index, _), page) in wanted.into_iter().zip(&pages) {
+            parts.extend([&manifest.segments[next..index], &page[..]]);
+            next = index + 1;
+        }
+        parts.push(&manifest.segments[next..]);
+        manifest.segments = parts.concat();
+        Ok(true)
+    }
+
+    /// Returns the first segment that ends at or after `sequence`, also from behind a placeholder.
+    pub(crate) async fn segment_at(
+        &self,
+        manifest: &Manifest,
+        sequence: u64,
+    ) -> Result<Option<Segment>, BackupError> {
+        let find = |segments: &[Segment]| {
+            segments.get(segments.partition_point(|segment| segment.last < sequence)).copied()
+        };
+        let found = find(&manifest.segments);
+        match found.and_then(|segment| manifest.page_behind(&segment)) {
+            Some(page) => Ok(find(&Box::pin(self.page(page)).await?)),
+            None => Ok(found),
+        }
     }
 
     async fn page(&self, page: Page) -> Result<Arc<[Segment]>, BackupError> {
@@ -138,8 +224,7 @@ impl Repository {
                 segments
             }
         };
-        if (segments.len(), segments.last().map(|last| last.last))
-            != (page.segments, Some(page.last))
+        if Page::of(page.hash, page.bytes, &segments) != Some(page)
             || segments.iter().any(|segment| segment.object.bytes > MAX_OBJECT)
         {
             return Err(damaged("it does not match its manifest".to_owned()));

@@ -1,6 +1,6 @@
 //! The progress of unfinished backups, from which the next attempt resumes.
 
-use super::{Repository, io::whole, manifests::MAX_MANIFEST};
+use super::{Paging, Repository, io::whole, manifests::MAX_MANIFEST};
 use crate::{BackupError, manifest::Manifest};
 use cretoai_types::Hash;
 use object_store::{ObjectMeta, ObjectStoreExt, path::Path};
@@ -37,7 +37,7 @@ impl Repository {
     /// # Errors
     /// Those of [`Self::manifest`].
     pub async fn noted(&self, name: &str) -> Result<Manifest, BackupError> {
-        self.load_pages(whole(|| self.noted_once(name)).await?).await
+        self.load_pages(whole(|| self.noted_once(name)).await?, Paging::Eager).await
     }
 
     async fn noted_once(&self, name: &str) -> Result<Manifest, BackupError> {

@@ -9,9 +9,9 @@ mod source;
 use crate::{
     BackupError,
     content::Content,
-    history::Trust,
+    history::{LATEST, Trust},
     point::{Mark, Point},
-    repository::Repository,
+    repository::{Paging, Repository},
     timeline::{Retained, Timeline},
     verify::{Check, Verified, expect},
 };
@@ -78,7 +78,7 @@ pub async fn restore(
     point: Option<Point>,
     nodes: Vec<ArchiveClient>,
 ) -> Result<Verified, BackupError> {
-    let timeline = open(repository, id, expected).await?;
+    let timeline = open_lazily(repository, id, expected).await?;
     restore_timeline(repository, timeline, point, Retained::default(), nodes).await
 }
 
@@ -91,10 +91,32 @@ pub async fn open(
     id: &str,
     expected: Option<Hash>,
 ) -> Result<Timeline, BackupError> {
+    open_paged(repository, id, expected, Paging::Eager).await
+}
+
+/// As [`open`], for a timeline that is only passed to [`restore_timeline`] or [`restore_into`]. They
+/// load those pages of its manifest that they need.
+///
+/// # Errors
+/// Those of [`Timeline::open`].
+pub async fn open_lazily(
+    repository: &Repository,
+    id: &str,
+    expected: Option<Hash>,
+) -> Result<Timeline, BackupError> {
+    open_paged(repository, id, expected, Paging::Lazy).await
+}
+
+async fn open_paged(
+    repository: &Repository,
+    id: &str,
+    expected: Option<Hash>,
+    paging: Paging,
+) -> Result<Timeline, BackupError> {
     // Naming the chain hash selects one history.
     let trust = repository.trust();
     let trust = Trust { confirmed: expected.or(trust.confirmed), ..trust };
-    let timeline = Timeline::open_across_gaps(&repository.clone().with_trust(trust), id).await?;
+    let timeline = Timeline::open_paged(&repository.clone().with_trust(trust), id, paging).await?;
     expect(&timeline.id, &timeline.manifest, expected)?;
     Ok(timeline)
 }
@@ -125,31 +147,32 @@ pub async fn restore_into(
     retained: Retained,
     nodes: Vec<Box<dyn RestoreSink>>,
 ) -> Result<Verified, BackupError> {
-    let mut source = Source::new(repository, timeline);
-    let mark = match point {
-        Some(point) => Some(source.locate(point).await?),
-        None if source.timeline.is_latest => {
-            // This fails with the sequence to pass if the newest object is lost.
-            source.locate(Point::Sequence(source.timeline.manifest.sequence)).await?;
-            None
+    let has_fallback = timeline.is_latest && !timeline.manifest.pages.is_empty();
+    let expected = timeline.is_confirmed.then_some(timeline.manifest.chain_hash);
+    let select = |timeline| Box::pin(Selection::new(repository, timeline, point, retained));
+    let Selection { mut source, mark, checkpoint, first } = match select(timeline).await {
+        // A lost page makes `latest` another backup, and a refusal must name a point that works.
+        Err(error)
+            if has_fallback
+                && (error.is_lost()
+                    || matches!(
+                        error,
+                        BackupError::Unreadable { .. } | BackupError::Gap { .. }
+                    )) =>
+        {
+            select(Box::pin(open(repository, LATEST, expected)).await?).await?
         }
-        None => None,
+        selection => selection?,
     };
-    let last = last_checkpoint(&source.timeline.id, &source.timeline.lineage)?;
-    match &mark {
-        Some(mark) => source.check_linked(&mark.checkpoint).await?,
-        None if crate::planted!(RestoreIgnoresGap) => {}
-        None => source.timeline.check_complete()?,
-    }
-    let checkpoint = mark.as_ref().map_or(last, |mark| mark.checkpoint.clone());
     let end = checkpoint.state.sequence.0;
-    let expired = source.timeline.count_expired(repository, retained, end).await?;
     let lineage = source.timeline.lineage.clone().up_to(checkpoint);
     let mut targets = try_join_all(nodes.into_iter().map(|node| begin(node, &lineage))).await?;
     // The start that retention selects moves as `latest` grows. A node that has records from an
     // earlier attempt keeps its start, so it needs everything after them.
     let resumed = targets.iter().map(|target| target.sequence).filter(|it| *it > 0).min();
-    let skipped = resumed.map_or(expired, |sequence| expired.min(source.index_of(sequence + 1)));
+    let first = resumed.map_or(first, |sequence| first.min(sequence + 1));
+    source.load(first..=end).await?;
+    let skipped = source.index_of(first);
     let payloads = source.timeline.manifest.payloads();
     source.timeline.manifest.skip(skipped);
     let mut warnings = Vec::new();
@@ -178,6 +201,56 @@ pub async fn restore_into(
         warning,
         ..check.progress()
     })
+}
+
+/// The records that a restore is to send.
+struct Selection<'a> {
+    source: Source<'a>,
+    /// The point that was found, unless the whole timeline is restored.
+    mark: Option<Mark>,
+    /// The certificate of the last record.
+    checkpoint: CheckpointCertificate,
+    /// The first record that retention keeps.
+    first: u64,
+}
+
+impl<'a> Selection<'a> {
+    async fn new(
+        repository: &'a Repository,
+        timeline: Timeline,
+        point: Option<Point>,
+        retained: Retained,
+    ) -> Result<Self, BackupError> {
+        // Locating may switch to another backup, which knows nothing of later records.
+        let completeness = timeline.check_complete();
+        let mut source = Source::new(repository, timeline);
+        let mark = match point {
+            Some(point) => Some(source.locate(point).await?),
+            None if source.timeline.is_latest => {
+                // This fails with the sequence to pass if the newest object is lost.
+                source.locate(Point::Sequence(source.timeline.manifest.sequence)).await?;
+                None
+            }
+            None => None,
+        };
+        let last = last_checkpoint(&source.timeline.id, &source.timeline.lineage)?;
+        match &mark {
+            Some(mark) => source.check_linked(&mark.checkpoint).await?,
+            None if crate::planted!(RestoreIgnoresGap) => {}
+            None => completeness?,
+        }
+        let checkpoint = mark.as_ref().map_or(last, |mark| mark.checkpoint.clone());
+        let expired = source
+            .timeline
+            .count_expired(repository, retained, checkpoint.state.sequence.0)
+            .await?;
+        Ok(Self {
+            first: source.sequence_before(expired).saturating_add(1),
+            source,
+            mark,
+            checkpoint,
+        })
+    }
 }
 
 /// Drops the segments up to the newest one before `end` that has no intact copy, and describes

@@ -5,13 +5,17 @@ use crate::{
     content::Content,
     inventory::Inventory,
     point::{Mark, Point, Search},
-    repository::Repository,
+    repository::{Paging, Repository},
     timeline::Timeline,
     verify::{AHEAD, Check},
 };
 use cretoai_types::CheckpointCertificate;
 use futures::{Stream, StreamExt, stream};
-use std::{ops::Range, pin::pin};
+use jiff::Timestamp;
+use std::{
+    ops::{Range, RangeInclusive},
+    pin::pin,
+};
 use tokio::sync::Mutex;
 use tracing::warn;
 
@@ -33,6 +37,16 @@ impl<'a> Source<'a> {
     /// Returns the index of the segment that holds `sequence`.
     pub(super) fn index_of(&self, sequence: u64) -> usize {
         self.timeline.manifest.segments.partition_point(|segment| segment.last < sequence)
+    }
+
+    /// Returns the last sequence before the segment `index`.
+    pub(super) fn sequence_before(&self, index: usize) -> u64 {
+        self.timeline.manifest.before(index).map_or(0, |position| position.sequence)
+    }
+
+    /// Loads the pages with these records, which shifts indexes. Returns whether it loaded any.
+    pub(super) async fn load(&mut self, records: RangeInclusive<u64>) -> Result<bool, BackupError> {
+        self.repository.load_range(&mut self.timeline.manifest, records).await
     }
 
     /// Starts a replay at the segment `index`.
@@ -119,7 +133,7 @@ impl<'a> Source<'a> {
         if !self.timeline.is_latest || self.timeline.is_confirmed {
             return found;
         }
-        let backups = self.repository.backups().await?;
+        let backups = self.repository.backups_with(Paging::Lazy).await?;
         let ends = backups.iter().filter(|backup| backup.verified).flat_map(|backup| {
             backup.manifest.iter().map(|summary| (summary.sequence, &backup.id))
         });
@@ -148,35 +162,46 @@ impl<'a> Source<'a> {
         Ok((older, mark))
     }
 
-    /// Like [`Self::locate`], within this timeline.
-    async fn find(&self, point: Point) -> Result<Mark, BackupError> {
-        let (timeline, repository) = (&self.timeline, self.repository);
-        let Timeline { id, manifest, lineage, .. } = timeline;
-        let last = &super::last_checkpoint(id, lineage)?;
-        let search = Search::begin(id, manifest, lineage, point);
-        let mut search = search.or_else(|outside| timeline.check_complete().and(Err(outside)))?;
-        let count = manifest.segments.len();
-        let index = match point {
-            Point::Sequence(sequence) => self.index_of(sequence),
-            Point::Time(time) => {
-                let after_ms = u64::try_from(time.as_millisecond() + 1).unwrap_or(0);
-                let before = timeline.count_before(repository, after_ms).await?;
-                timeline.first_time(repository, before..count).await?.map_or(count, |(at, _)| at)
+    /// Returns the last sequence of the first readable segment that ends after `time`, or else of the
+    /// timeline.
+    async fn sequence_after(&mut self, time: Timestamp) -> Result<u64, BackupError> {
+        let after_ms = u64::try_from(time.as_millisecond() + 1).unwrap_or(0);
+        loop {
+            let (timeline, count) = (&self.timeline, self.timeline.manifest.segments.len());
+            let before = timeline.count_before(self.repository, after_ms).await?;
+            let found = timeline.first_time(self.repository, before..count).await?;
+            let last = self.sequence_before(found.map_or(count, |(index, _)| index + 1));
+            if !self.load(self.sequence_before(before).saturating_add(1)..=last).await? {
+                return Ok(last);
             }
+        }
+    }
+
+    /// Like [`Self::locate`], within this timeline.
+    async fn find(&mut self, point: Point) -> Result<Mark, BackupError> {
+        let Timeline { id, manifest, lineage, .. } = &self.timeline;
+        let (id, last) = (&id.clone(), &super::last_checkpoint(id, lineage)?);
+        let search = Search::begin(id, manifest, lineage, point);
+        let mut search =
+            search.or_else(|outside| self.timeline.check_complete().and(Err(outside)))?;
+        let before_own = self.timeline.opening().max(self.sequence_before(0));
+        let end = self.sequence_before(manifest.segments.len());
+        let start = match point {
+            Point::Sequence(sequence) => sequence,
+            Point::Time(time) => self.sequence_after(time).await?,
         };
-        let (own, mut lost) = (self.index_of(timeline.opening() + 1), None);
-        let next = (index + 1).min(count).max(own);
-        for index in (own..next).rev() {
+        let (mut sequence, mut searched, mut lost) = (start.min(end), before_own, None);
+        while sequence > before_own && !search.has_found() {
+            let index = self.load_segment(sequence).await?;
             match self.read(index).await {
                 Err(error) if error.is_lost() => lost = lost.or(Some(error)),
                 content => self.search_in(index, &content?, last, &mut search)?,
             }
-            if search.has_found() {
-                break;
-            }
+            searched = searched.max(self.sequence_before(index + 1));
+            sequence = self.sequence_before(index);
         }
         match lost {
-            Some(error) if search.has_found() && timeline.is_latest => {
+            Some(error) if search.has_found() && self.timeline.is_latest => {
                 let sequence = search.end(id)?.checkpoint.state.sequence.0;
                 return Err(BackupError::Unreadable { sequence, why: error.to_string() });
             }
@@ -184,13 +209,23 @@ impl<'a> Source<'a> {
             None => {}
         }
         // The refusal of an early point names the first checkpoint.
-        for index in next..count {
-            if search.has_found() || search.has_later() {
-                break;
-            }
+        while searched < end && !search.has_found() && !search.has_later() {
+            let index = self.load_segment(searched + 1).await?;
             self.search_in(index, &self.read(index).await?, last, &mut search)?;
+            searched = self.sequence_before(index + 1);
         }
         search.end(id)
+    }
+
+    /// Loads the page with `sequence`, and returns the index of its segment.
+    async fn load_segment(&mut self, sequence: u64) -> Result<usize, BackupError> {
+        self.load(sequence..=sequence).await?;
+        let index = self.index_of(sequence);
+        if self.sequence_before(index) < sequence && sequence <= self.sequence_before(index + 1) {
+            return Ok(index);
+        }
+        let object = format!("the manifest of backup {}", self.timeline.id);
+        Err(BackupError::Damaged { object, why: "its segments are out of order".to_owned() })
     }
 
     fn search_in(
@@ -216,7 +251,7 @@ impl<'a> Source<'a> {
     /// Checks that `checkpoint` leads to the end of its epoch, if that has ended, because retired
     /// keys can sign another one. With an expected chain hash, it must lead to that.
     pub(super) async fn check_linked(
-        &self,
+        &mut self,
         checkpoint: &CheckpointCertificate,
     ) -> Result<(), BackupError> {
         let Timeline { manifest, lineage, is_confirmed, .. } = &self.timeline;
@@ -227,6 +262,8 @@ impl<'a> Source<'a> {
             return Ok(());
         };
         let is_required = *is_confirmed || pin.is_some_and(|pin| pin.epoch > state.epoch);
+        self.load(state.sequence.0..=end).await?;
+        let manifest = &self.timeline.manifest;
         let (first, last) = (self.index_of(state.sequence.0), self.index_of(end));
         let mut check = self.check_from(first)?;
         let mut reads = pin!(self.read_all(first..(last + 1).min(manifest.segments.len())));

@@ -11,7 +11,7 @@ use crate::{
     cutoff::expired,
     increment::extend_lineage,
     manifest::{Manifest, Summary},
-    repository::{Listed, Repository},
+    repository::{Listed, Paging, Repository},
     verify::{end::unreadable_after, lineage},
 };
 use cretoai_archive::{Increment, Lineage, Replay};
@@ -207,7 +207,7 @@ async fn unchecked(
     id: &str,
 ) -> Result<Option<(Manifest, Lineage)>, BackupError> {
     let read = async {
-        let manifest = repository.manifest(id).await?;
+        let manifest = repository.manifest_with(id, Paging::Lazy).await?;
         let lineage = lineage(repository, id, &manifest).await?;
         Ok::<_, BackupError>((manifest, lineage))
     };
@@ -247,15 +247,15 @@ impl<'a> Records<'a> {
         if sequence >= self.manifest.sequence {
             return Ok((sequence == self.manifest.sequence).then_some(self.manifest.chain_hash));
         }
+        let holder = self.repository.segment_at(self.manifest, sequence).await?;
         // An earlier backup usually ends where a segment of this one does.
-        if let Some(segment) = self.manifest.segments.iter().find(|it| it.last == sequence) {
+        if let Some(segment) = holder.filter(|segment| segment.last == sequence) {
             return Ok(Some(segment.chain_hash));
         }
         let find = |hashes: &[(u64, Hash)]| {
             hashes.iter().find(|(after, _)| *after == sequence).map(|(_, hash)| *hash)
         };
-        let next = self.manifest.segments.iter().find(|segment| segment.last > sequence);
-        if let (None, Some(segment)) = (find(&self.cached), next) {
+        if let (None, Some(segment)) = (find(&self.cached), &holder) {
             let content = Content::of(segment, self.repository.get(&segment.object).await?);
             // Each record names the chain hash before it.
             let proposals = content.proposals();
@@ -280,7 +280,7 @@ impl<'a> Records<'a> {
     /// # Errors
     /// [`BackupError::Conflict`] if a quorum signed a different history for `other`.
     pub(crate) async fn check(&mut self, id: &str, other: &str) -> Result<bool, BackupError> {
-        let theirs = match self.repository.manifest(other).await {
+        let theirs = match self.repository.manifest_with(other, Paging::Lazy).await {
             Err(error) if error.is_lost() => return Ok(false),
             theirs => theirs?,
         };
