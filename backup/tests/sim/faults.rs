@@ -33,6 +33,9 @@ pub enum Fault {
     Node,
     /// All nodes are lost, and the chain is restored.
     Disaster,
+    /// Damage, a return and damage again, with a repair after each. Seeds rarely draw these steps in
+    /// a row, so a search for a mutant can ask for them.
+    Relapse,
 }
 
 impl Fault {
@@ -203,6 +206,12 @@ impl Simulation {
             Fault::Move => self.move_destination(launch).await,
             Fault::Node => self.change_a_node(),
             Fault::Disaster => self.lose_all_nodes().await,
+            Fault::Relapse => {
+                for change in [Self::damage_an_object, Self::put_back, Self::damage_an_object] {
+                    change(self);
+                    self.repair().await;
+                }
+            }
         }
     }
 

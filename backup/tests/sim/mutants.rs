@@ -1,7 +1,7 @@
 //! Shows that the checker notices a missing guard.
 
 use crate::{
-    faults::Fault::{self, Damage, Disaster, MissingKey, Move, PutBack, Unmount},
+    faults::Fault::{self, Damage, Disaster, MissingKey, Move, Relapse, Unmount},
     scenario::run_with,
 };
 use cretoai_bucket::mutants::{Mutant, plant};
@@ -16,7 +16,7 @@ const MUTANTS: &[(Mutant, &[Fault], u64)] = &[
     (Mutant::OrphansUnjudged, &[], 3),
     (Mutant::ExpiryIgnoresAge, &[], 0),
     (Mutant::MergeUnverified, &[Damage, Damage, Damage], 9),
-    (Mutant::MergeNeverRepairs, &[Damage, Damage, Damage], 40),
+    (Mutant::MergeNeverRepairs, &[Damage, Damage, Damage], 66),
     (Mutant::CopySkipsRecords, &[Move, Move], 0),
     (Mutant::ReceiveUnchecked, &[Move, Move], 0),
     (Mutant::CheckIgnoresFailedReads, &[], 20),
@@ -25,20 +25,20 @@ const MUTANTS: &[(Mutant, &[Fault], u64)] = &[
     (Mutant::InventoryIgnoresStart, &[], 3),
     (Mutant::InventoryAcceptsAll, &[], 0),
     (Mutant::StatusHidesHoles, &[], 4),
-    (Mutant::RestoreIgnoresGap, &[Damage, Damage, Damage, Disaster, Disaster, Disaster], 30),
+    (Mutant::RestoreIgnoresGap, &[Damage, Damage, Damage, Disaster, Disaster, Disaster], 35),
     (Mutant::RestoreSkipsIncrements, &[], 1),
     (Mutant::RestoreHidesStart, &[], 0),
     (Mutant::VerifyTrustsOldObjects, &[], 61),
     (Mutant::ListingIgnoresSizes, &[], 1),
     (Mutant::ListingIgnoresMarks, &[], 0),
     (Mutant::ReadLeavesNoMark, &[], 0),
-    (Mutant::ReplicasUnused, &[], 10),
+    (Mutant::ReplicasUnused, &[], 20),
     (Mutant::DamageShortensLedger, &[], 6),
     (Mutant::EndIgnoresLostBackups, &[Damage, Damage, Damage, Disaster, Disaster], 6),
     (Mutant::PruneWithoutReadBack, &[Damage, Damage], 9),
     (Mutant::CopyTrustsListing, &[Move, Move], 0),
     (Mutant::CopyVouchesForAll, &[Move, Move, Disaster], 13),
-    (Mutant::AcceptedForEver, &[Damage, Damage, PutBack, PutBack], 156),
+    (Mutant::AcceptedForEver, &[Relapse, Relapse], 0),
     (Mutant::PlaintextUnasked, &[MissingKey, MissingKey], 2),
     (Mutant::NewArchiveOwesNothing, &[Unmount], 12),
     (Mutant::DirectoryReplacesArchive, &[Unmount, Unmount], 18),
