@@ -106,7 +106,8 @@ async fn add_to_verification(
         if let Err(error) = inventory.replicate().await {
             tracing::warn!(%error, "cannot repair the second copies of older manifests and documents");
         }
-        Ok::<_, BackupError>((inventory.problem(), overdue, Some(inventory.identity().await?)))
+        let problem = inventory.maintain_orders().await?.or(inventory.problem());
+        Ok::<_, BackupError>((problem, overdue, Some(inventory.identity().await?)))
     };
     let (problem, overdue, identity) = checked
         .await

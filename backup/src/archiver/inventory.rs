@@ -15,7 +15,7 @@ const FAILURES: u32 = 3;
 /// What the last inventory found.
 #[derive(Default)]
 pub(super) struct Findings {
-    /// Describes the holes that nobody has accepted.
+    /// Describes a lost erasure order, or else the holes that nobody has accepted.
     pub(super) problem: Option<String>,
     /// A fact for the status that needs no action.
     pub(super) notice: Option<String>,
@@ -103,14 +103,14 @@ impl Archiver {
         let inventory = Box::pin(async {
             let inventory = inventory?.maintain().await?;
             self.state().identity = Some(inventory.identity().await?);
-            Ok::<_, BackupError>(inventory)
+            Ok::<_, BackupError>((inventory.maintain_orders().await?, inventory))
         });
         let inventory = inventory.await;
         let mut state = self.state();
         let nodes_first = state.nodes_first.unwrap_or(u64::MAX);
         let findings = &mut state.inventory;
-        let inventory = match inventory {
-            Ok(inventory) => inventory,
+        let (lost_order, inventory) = match inventory {
+            Ok(taken) => taken,
             Err(error) => {
                 warn!(%error, "the inventory failed; retrying");
                 findings.error = Some(format!("the inventory failed: {error}"));
@@ -118,7 +118,7 @@ impl Archiver {
                 return;
             }
         };
-        let (problem, holes) = (inventory.problem(), inventory.holes());
+        let (problem, holes) = (lost_order.or(inventory.problem()), inventory.holes());
         match &problem {
             _ if problem == findings.problem => {}
             Some(problem) => warn!(problem, "the archive has a hole"),

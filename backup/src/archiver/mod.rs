@@ -303,6 +303,8 @@ impl Archiver {
             base.key != self.repository.key_id()
                 || state.has_expired_segments
                 || state.lacks_marker
+// Its manifest then names the order, and the summaries follow.
+|| state.sequence.is_some_and(|end| self.repository.has_order_in(base.sequence + 1..=end))
                 || self.repository.now().duration_since(base.made_at) >= MERGE_AGE
                 || (is_blocked && state.refusal.is_none() && state.sequence > Some(base.sequence))
         });
@@ -401,6 +403,7 @@ impl Archiver {
         let manifest = self.repository.manifest(&timeline.id).await?;
         self.state().recorded_end = manifest.sequence;
         self.repository.check_encryption(&self.cluster, &timeline.lineage).await?;
+        self.repository.store_orders().await?;
         self.repository.check_present(&manifest).await?;
         if !timeline.is_verified {
             let why = "its last verification failed".to_owned();

@@ -1,5 +1,5 @@
 //! The commands for the whole ledger in a bucket: `check`, `rebuild`, `accept-loss`, `copy`,
-//! `adopt` and `anchors`.
+//! `forget-order`, `adopt` and `anchors`.
 
 use super::{source::Source, witnesses::optional_anchor_key};
 use crate::Place;
@@ -7,7 +7,7 @@ use anyhow::{Context, Result, ensure};
 use clap::Subcommand;
 use cretoai_backup::{
     anchors,
-    inventory::{Inventory, accept_loss, rebuild},
+    inventory::{Inventory, accept_loss, forget_order, rebuild},
     jobs::{self, Report},
     repository::Repository,
 };
@@ -52,6 +52,13 @@ pub enum Command {
         /// The first and the last sequence of the hole, as `check` prints them.
         #[arg(value_name = "FIRST-LAST", value_parser = sequences)]
         records: RangeInclusive<u64>,
+    },
+    /// Give up a lost erasure order. The bucket's readers then serve what only that order hid.
+    ForgetOrder {
+        #[command(flatten)]
+        place: Place,
+        /// The sequence of the order's record, as `check` prints it.
+        sequence: u64,
     },
     /// Copy the ledger and its anchor logs from an earlier destination into this one. Repeat the
     /// command to continue after an interruption.
@@ -113,6 +120,9 @@ pub async fn run(command: Command) -> Result<Value> {
         }
         Command::AcceptLoss { place, records } => {
             json!(accept_loss(&place.open()?, records).await?)
+        }
+        Command::ForgetOrder { place, sequence } => {
+            json!({ "forgotten": forget_order(&place.open()?, sequence).await? })
         }
         Command::Copy { place, source } => {
             json!(jobs::copy(&source.open(&place)?, &place.open()?).await?)

@@ -4,11 +4,12 @@ use super::{Reader, error::api_error, range_of};
 use cretoai_bucket::source::{Catalog, ReadError, Scan};
 use cretoai_client::api::{NodeStatus, RecordPage, VertexView};
 use cretoai_entry::SourceList;
+use cretoai_erasure::Masks;
 use cretoai_http_api::{
     Answer, ApiError, EPOCHS_BYTES, Found, Located, Lookup, ReadBackend, Search, cancel_on_drop,
     epoch_page, unknown_payload,
 };
-use cretoai_ledger::{Receipted, RecordData};
+use cretoai_ledger::{Receipted, RecordData, is_hidden};
 use cretoai_search::Scanned;
 use cretoai_serve::{CancelOnDrop, drop_after_half_close};
 use cretoai_types::{
@@ -41,7 +42,12 @@ impl BucketBackend {
     }
 
     fn catalog(&self) -> Result<Arc<Catalog>, ApiError> {
-        self.pinned.clone().map_or_else(|| self.reader.catalog(), Ok)
+        match (&self.pinned, self.reader.catalog()) {
+            // A long response must obey an order that has arrived since it began.
+            (Some(pinned), Ok(current)) if pinned.masks != current.masks => Ok(current),
+            (Some(pinned), _) => Ok(Arc::clone(pinned)),
+            (None, current) => current,
+        }
     }
 
     fn read<T: Send + 'static>(
@@ -105,14 +111,27 @@ impl ReadBackend for BucketBackend {
     fn lookup(&self, id: Hash, valid_until_ms: Option<u64>) -> Answer<'_, Located> {
         let validity = valid_until_ms.or(self.valid_until_ms);
         async move {
-            let found =
-                self.read(move |scan| cretoai_ledger::lookup(&scan.within_validity(validity), &id));
+            let found = self.read(move |scan| {
+                let masks = scan.masks();
+                let found = cretoai_ledger::lookup(&scan.within_validity(validity), &id)?;
+                Ok(found.map(|(place, payload)| {
+                    if is_hidden(masks, &place, &payload) {
+                        Lookup::Void(place)
+                    } else {
+                        Lookup::Final { place, payload }
+                    }
+                }))
+            });
             Ok(match found.await? {
-                Some((place, payload)) => Located::Found(Lookup::Final { place, payload }),
+                Some(found) => Located::Found(found),
                 None => Located::Absent(unknown_payload(self, &id)),
             })
         }
         .boxed()
+    }
+
+    fn masks(&self, _: Sequence) -> Answer<'_, Arc<Masks>> {
+        ready(self.catalog().map(|catalog| Arc::clone(&catalog.masks))).boxed()
     }
 
     fn receipt(&self, id: Hash) -> Answer<'_, Box<Receipt>> {
@@ -130,7 +149,7 @@ impl ReadBackend for BucketBackend {
 
     fn extract_page(&self, scope: Scope, cursor: Cursor) -> Answer<'_, Page> {
         self.read(move |scan| {
-            let page = cretoai_ledger::extract_page(&scan, &Default::default(), &scope, cursor)?;
+            let page = cretoai_ledger::extract_page(&scan, scan.masks(), &scope, cursor)?;
             page.ok_or(ReadError::OutOfRange(cursor.sequence.0))
         })
     }

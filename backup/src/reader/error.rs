@@ -33,6 +33,7 @@ pub(super) fn describe(what: &str, error: &BackupError) -> ApiError {
             (HistoryFault::Forked, "contradicts the certified chain")
         }
         BackupError::Key { .. } => (HistoryFault::Encrypted, "needs a key that the reader lacks"),
+        BackupError::OrderLost(_) => (HistoryFault::Damaged, "has lost an erasure order"),
         BackupError::Settings(_) => (HistoryFault::Unavailable, "has no verified backup"),
         _ => (HistoryFault::Unavailable, "cannot be read from the bucket"),
     };

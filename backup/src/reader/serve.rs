@@ -10,8 +10,9 @@ use axum::{
     routing::get,
 };
 use cretoai_control::{keys::SecretKey, tls::server_config};
+use cretoai_erasure::{COUNT_HEADER, OrderList};
 use cretoai_http_api::{
-    Layered, ReadBackend,
+    ApiError, Layered, ReadBackend,
     history::{HistoryRange, LostRanges},
     read_router,
 };
@@ -56,18 +57,20 @@ async fn respond(reader: Arc<Reader>, api: Layered, mut request: Request) -> Res
                 (HistoryRange::HEADER, range_of(&catalog).to_string()),
                 (LostRanges::HEADER, lost.to_string()),
             ];
+            let count = catalog.masks.orders().len();
+            let orders = (count > 0).then(|| [(COUNT_HEADER, count.to_string())]);
             request.extensions_mut().insert(BucketBackend {
                 reader,
                 pinned: Some(catalog),
                 valid_until_ms,
             });
-            (range, api.answer(request).await).into_response()
+            (range, orders, api.answer(request).await).into_response()
         }
         Err(error) => error.into_response(),
     }
 }
 
-/// Serves `/status`, `/ready` and `/metrics` until `closing` turns true.
+/// Serves `/status`, `/ready`, `/metrics` and the erasure orders until `closing` turns true.
 pub async fn serve_probes(listener: Listener, reader: Arc<Reader>, closing: watch::Receiver<bool>) {
     let routes = Router::new()
         .route(
@@ -77,8 +80,14 @@ pub async fn serve_probes(listener: Listener, reader: Arc<Reader>, closing: watc
             }),
         )
         .route("/ready", get(async |State(reader): State<Arc<Reader>>| reader.catalog().map(drop)))
+        .route(cretoai_erasure::PATH, get(erasures))
         .route("/metrics", get(metrics));
     listen(listener, routes.with_state(reader).into(), closing).await;
+}
+
+async fn erasures(State(reader): State<Arc<Reader>>) -> Result<Json<OrderList>, ApiError> {
+    let orders = reader.catalog()?.masks.orders().to_vec();
+    Ok(Json(OrderList { orders, ..OrderList::default() }))
 }
 
 async fn metrics(State(reader): State<Arc<Reader>>) -> String {

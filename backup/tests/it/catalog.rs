@@ -281,3 +281,18 @@ async fn lazy_restore_equals_an_eager_one_and_needs_only_its_own_pages() {
     assert_eq!((restored.first, restored.sequence), (Some(needed.last - 1), needed.last));
     assert!(restore(repository, &id, None, point, Vec::new()).await.unwrap_err().is_lost());
 }
+
+#[tokio::test]
+async fn backup_that_stands_in_for_the_end_does_not_shorten_the_start() {
+    let mut chain = Chain::raised();
+    let repository = in_memory(&chain);
+    chain.grow(2, 0).grow(2, 0).grow(1, 0).drop_certificate().first = 3;
+    chain.verified_backup(&repository, "prod").await;
+    chain.grow(1, 0).first = 1;
+    let whole = chain.verified_backup(&repository, "prod").await;
+    let lost = repository.manifest(&whole).await.unwrap().segments.pop().unwrap();
+    repository.remove_object(&lost.object.name()).await.unwrap();
+    let restored =
+        restore(&repository, "latest", None, Some(Point::Sequence(5)), Vec::new()).await.unwrap();
+    assert_eq!((restored.first, restored.sequence, restored.payloads), (None, 5, 5));
+}

@@ -8,6 +8,7 @@ mod continuous;
 mod destinations;
 mod directory;
 mod drill;
+mod erasure;
 mod expiry;
 mod extracts;
 mod filters;

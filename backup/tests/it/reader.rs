@@ -29,7 +29,7 @@ use object_store::{
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 use tokio::sync::watch;
 
-const TIMEOUT: Duration = Duration::from_secs(60);
+pub const TIMEOUT: Duration = Duration::from_secs(60);
 
 fn key(seed: u8) -> SecretKey {
     SecretKey::from_seed(&[seed; 32]).unwrap()
@@ -38,7 +38,7 @@ fn key(seed: u8) -> SecretKey {
 /// A reader with empty caches.
 pub struct Served {
     api: Server,
-    probes: Server,
+    pub probes: Server,
     close: watch::Sender<bool>,
 }
 
@@ -122,7 +122,7 @@ impl Served {
         self.search(query).await.iter().map(|entry| entry.sequence).collect()
     }
 
-    async fn verify_receipt(&self, entry: &EntryView, chain: &Chain) {
+    pub async fn verify_receipt(&self, entry: &EntryView, chain: &Chain) {
         let bytes = self.get(&format!("receipts/{}", entry.id)).await.octets().unwrap();
         Receipt::decode(&bytes).unwrap().verify(chain.genesis(), &MlDsa87).unwrap();
     }

@@ -48,6 +48,7 @@ async fn many_backups_take_the_memory_of_one_manifest() {
             chain_hash: Hash::ZERO,
             lineage: object(0),
             snapshot: None,
+            erasures: Vec::new(),
             pages: Vec::new(),
             start: None,
             segments: (1..=SEGMENTS).map(segment).collect(),

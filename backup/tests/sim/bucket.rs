@@ -129,8 +129,14 @@ impl Bucket {
         })
     }
 
-    /// The intact other copy of a manifest, a page or certificates.
+    /// The intact other copy of a manifest, a page, certificates or an erasure order.
     pub fn other_copy(&self, path: &str) -> Option<String> {
+        if let (chain, "erasures", name) = split(path) {
+            let other =
+                name.strip_prefix("copy-").map_or_else(|| format!("copy-{name}"), str::to_owned);
+            return Some(format!("{chain}/erasures/{other}"))
+                .filter(|other| self.objects.get(other).is_some_and(Object::is_intact));
+        }
         let is_described =
             ["backups", "catalog", "pages", "objects", "replicas"].contains(&split(path).1);
         let bytes = &self.objects[path].bytes;

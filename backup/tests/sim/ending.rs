@@ -230,7 +230,9 @@ impl Simulation {
         }
 
         let newest_first = baseline.restored.clone().rev().skip_while(is_lost);
-        let newest_run: Vec<u64> = newest_first.take_while(|it| !is_lost(it)).collect();
+        let mut newest_run: Vec<u64> = newest_first.take_while(|it| !is_lost(it)).collect();
+        let withheld = newest_run.first().map_or(0, |end| self.shared.lock().last_withheld(*end));
+        newest_run.retain(|sequence| *sequence > withheld);
         let restored = self.restore_newest().await;
         let is_restored = |sequence: &u64| restored.as_ref().is_ok_and(|it| it.contains(sequence));
         let opening = self.shared.lock().ledger.opening();

@@ -36,6 +36,8 @@ pub enum Fault {
     /// Damage, a return and damage again, with a repair after each. Seeds rarely draw these steps in
     /// a row, so a search for a mutant can ask for them.
     Relapse,
+    /// An event has to be hidden. Seeds draw their orders separately, and a search can ask for more.
+    Leak,
 }
 
 impl Fault {
@@ -79,6 +81,7 @@ impl World {
             (damage.met_by, damage.shown) = (None, None);
             self.programs.iter_mut().for_each(|program| program.met.clear());
         }
+        self.note_order_fault(bucket, path);
         self.log(format_args!("  {harm:?}: {bucket}:{path} {contents}"));
     }
 
@@ -104,6 +107,10 @@ impl World {
         self.ledger.restore(end, now_ms);
         self.nodes.fill_with(|| Node::new(*records.start()));
         self.operator = None;
+        for order in &mut self.orders {
+            order.is_discarded |= order.sequence > end;
+            order.records = *order.records.start()..=end.min(*order.records.end());
+        }
         for accepted in [&mut self.accepted, &mut self.ever_accepted] {
             accepted.retain(|sequence| *sequence <= end);
         }
@@ -205,7 +212,8 @@ impl Simulation {
             Fault::Unmount => self.toggle_mount().await,
             Fault::Move => self.move_destination(launch).await,
             Fault::Node => self.change_a_node(),
-            Fault::Disaster => self.lose_all_nodes().await,
+            Fault::Disaster => self.lose_all_nodes(30).await,
+            Fault::Leak => self.order().await,
             Fault::Relapse => {
                 for change in [Self::damage_an_object, Self::put_back, Self::damage_an_object] {
                     change(self);
@@ -321,7 +329,7 @@ impl Simulation {
     }
 
     /// A restore that fails was a drill, and the old nodes go on.
-    async fn lose_all_nodes(&mut self) {
+    pub async fn lose_all_nodes(&mut self, rollback_percent: u64) {
         if !self.is_steady().await {
             return;
         }
@@ -332,7 +340,8 @@ impl Simulation {
                 world.buckets[world.destination].archived_end,
             )
         });
-        let point = self.rng.choose(&points).copied().filter(|_| self.rng.percent(30));
+        let point =
+            self.rng.choose(&points).copied().filter(|_| self.rng.percent(rollback_percent));
         let max_size = self.rng.percent(30).then_some(1);
         let restored = match (point, max_size) {
             (None, None) => self.restore_newest().await,

@@ -5,6 +5,7 @@ use aws_lc_rs::{
     signature::{KeyPair, ML_DSA_87_SIGNING, PqdsaKeyPair},
 };
 use cretoai_archive::{BlockEncoder, BlockVersion, ChainProof, Frame, Lineage};
+use cretoai_erasure::{Order, SignedOrder};
 use cretoai_mldsa::{ExpandedKey, SECRET_KEY};
 use cretoai_types::{
     AdminPolicy, CheckedVertex, CheckpointCertificate, CheckpointState, Domain, Epoch, Genesis,
@@ -12,6 +13,9 @@ use cretoai_types::{
     Signature, SignedGenesis, Signer, Tip, View, outcome_leaves, outcomes_root,
 };
 use std::{collections::BTreeMap, sync::LazyLock};
+
+/// The content of every event.
+pub const EVENT: &[u8] = b"an event";
 
 static VALIDATOR: LazyLock<Key> = LazyLock::new(|| Key::new(1));
 static ADMIN: LazyLock<Key> = LazyLock::new(|| Key::new(2));
@@ -50,6 +54,7 @@ pub struct Entry {
     pub record: Record,
     pub chain_hash: Hash,
     pub certificate: Option<CheckpointCertificate>,
+    pub is_event: bool,
     domain: Domain,
     vertex: Frame,
 }
@@ -138,7 +143,14 @@ impl Ledger {
             vertex.signature = None;
             let (vertex, chain_hash) =
                 (Frame::of_vertex(vertex, outcomes), record.chain_hash(&domain));
-            self.entries.push(Entry { record, chain_hash, certificate: None, domain, vertex });
+            self.entries.push(Entry {
+                record,
+                chain_hash,
+                certificate: None,
+                is_event: data.windows(EVENT.len()).any(|bytes| bytes == EVENT),
+                domain,
+                vertex,
+            });
         }
         let last = self.entries.last_mut().unwrap();
         let state = CheckpointState {
@@ -151,6 +163,12 @@ impl Ledger {
         };
         let signatures = vec![(NodeId(0), VALIDATOR.sign(&state.signing_message(self.chain_id)))];
         last.certificate = Some(CheckpointCertificate { state, signatures });
+    }
+
+    pub fn encode_order(&self, order: Order, is_signed: bool) -> Vec<u8> {
+        let signatures =
+            Vec::from_iter(is_signed.then(|| (0, ADMIN.sign(&order.message(self.chain_id)))));
+        SignedOrder { chain_id: self.chain_id, order, signatures }.encode()
     }
 
     /// The certificates of a node whose newest checkpoint is `end`.

@@ -7,6 +7,7 @@ mod bucket;
 mod checker;
 mod contents;
 mod ending;
+mod erasure;
 mod faults;
 mod ledger;
 mod mutants;

@@ -16,7 +16,7 @@ use cretoai_backup::{
     archiver::Archiver,
     create::Subject,
     history::{LATEST, resolve},
-    inventory::{accept_loss, rebuild},
+    inventory::{accept_loss, forget_order, rebuild},
     jobs::{self, Report, Verification},
     key::BackupKey,
     point::Point,
@@ -229,6 +229,19 @@ impl Simulation {
         })
     }
 
+    pub fn forget_order(&mut self, sequence: u64) -> Outcome<()> {
+        self.job(
+            (Actor::Repair, "forget-order"),
+            &self.normal(),
+            async move |process, repository| {
+                for name in forget_order(&repository, sequence).await? {
+                    process.shared.lock().judge_forgotten(&name.chain_id.to_string(), sequence);
+                }
+                Ok(())
+            },
+        )
+    }
+
     pub fn delete(&mut self, id: String) -> Outcome<()> {
         self.job((Actor::Repair, "delete"), &self.normal(), async move |_, repository| {
             Ok(repository.withdraw(&id).await?)
@@ -290,7 +303,13 @@ impl Simulation {
                 Ok(stated)
             },
         );
-        self.finish(outcome).await
+        let result = self.finish(outcome).await;
+        if let (Some(end), Err(error)) = (point, &result)
+            && error.to_string().contains(&format!("hides an entry of record {end};"))
+        {
+            self.shared.lock().judge_refused_restore(end);
+        }
+        result
     }
 
     /// Restores `latest`, or else up to the sequence that its refusal names.
@@ -351,6 +370,7 @@ impl Simulation {
         for sequence in self.shared.with(|world| world.ledger.checkpoints(1, world.ledger.end())) {
             let Ok(page) = backend.records(Sequence(sequence), 1, None).await else { continue };
             let Some(record) = page.records.first() else { continue };
+            self.read_event(&backend, sequence).await;
             let mut world = self.shared.lock();
             if record.chain_hash != world.ledger.get(sequence).unwrap().chain_hash.to_string() {
                 let kind = (Invariant::Contained, Actor::Reader, Cause::WrongRecords);
@@ -375,6 +395,7 @@ fn judge_restore(
 ) {
     let mut world = shared.lock();
     let (chain, end) = (world.ledger.chain_id.to_string(), *stated.end());
+    world.judge_restored_events(held);
     let cause = match point {
         _ if stated != held => Some(Cause::WrongRecords),
         Some(point) => (point != end).then_some(Cause::WrongRecords),

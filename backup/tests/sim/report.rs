@@ -33,11 +33,13 @@ fn abbreviate(text: &str) -> String {
 }
 
 /// Runs `CRETO_SEEDS` seeds from `CRETO_SEED` on, or until one catches the mutant `CRETO_MUTANT`.
+/// With `CRETO_UNPLANTED`, it takes only that mutant's faults.
 pub fn survey() {
     let number =
         |name, default| env::var(name).map_or(default, |text| text.parse::<u64>().unwrap());
     let (first, count) = (number("CRETO_SEED", 0), number("CRETO_SEEDS", 100));
     let (mutant, focus) = env::var("CRETO_MUTANT").ok().map(|name| mutants::named(&name)).unzip();
+    let mutant = mutant.filter(|_| env::var_os("CRETO_UNPLANTED").is_none());
     cretoai_bucket::mutants::plant(mutant);
     let mut found = BTreeMap::<Kind, Vec<u64>>::new();
     for seed in first..first + count {

@@ -7,6 +7,7 @@ use crate::{
     checker::Status,
     contents::KEYS,
     faults::Fault,
+    ledger::EVENT,
     programs::{RunningArchiver, RunningReader},
     rng::Rng,
     scheduler::Scheduler,
@@ -58,6 +59,8 @@ pub struct Simulation {
     pub shared: Shared,
     pub scheduler: Scheduler,
     pub rng: Rng,
+    /// Draws the erasure orders, if this seed has any.
+    pub order_rng: Option<Rng>,
     pub config: Config,
     /// The faults of this seed. Empty once they have ended.
     pub faults: Vec<Fault>,
@@ -113,7 +116,10 @@ impl Simulation {
             reread: Reread { period, limit: None },
             reader_cache: rng.pick(&[0, 1 << 20]),
         };
-        let mut world = World::new(rng.pick(&[1, 1, 3]), rng.pick(&[1, 4, 12]), rng.pick(&[2, 3]));
+        let has_leaks = focus.contains(&Fault::Leak);
+        let protocols = if has_leaks { [3, 3] } else { [2, 3] };
+        let mut world =
+            World::new(rng.pick(&[1, 1, 3]), rng.pick(&[1, 4, 12]), rng.pick(&protocols));
         world.max_age = (has_archiver && rng.percent(35)).then_some(4 * DAY);
         world.is_encrypted = rng.percent(60);
         let keys = if world.is_encrypted { vec![0] } else { Vec::new() };
@@ -129,11 +135,26 @@ impl Simulation {
         world.log(format_args!(
             "{nodes} nodes keep {retention} records; expiry after {max_age:?}; {faults:?}"
         ));
+        let mut order_rng = Rng::new(seed, "orders");
+        let has_orders = has_leaks || (focus.is_empty() && order_rng.percent(70));
+        let order_rng = (has_orders && world.ledger.protocol() == 3).then_some(order_rng);
         let shared = Shared::new(world);
         let scheduler = Scheduler::new(shared.clone(), seed);
         let operator = scheduler.register(Actor::Operator, None).id;
         let (archivers, reader, victim) = (Vec::new(), None, None);
-        Self { shared, scheduler, rng, config, faults, keys, archivers, reader, victim, operator }
+        Self {
+            shared,
+            scheduler,
+            rng,
+            order_rng,
+            config,
+            faults,
+            keys,
+            archivers,
+            reader,
+            victim,
+            operator,
+        }
     }
 
     async fn play(&mut self) {
@@ -161,6 +182,7 @@ impl Simulation {
         for _ in 0..STEPS {
             let step = self.rng.pick(&steps);
             self.step(step).await;
+            self.maybe_order().await;
         }
         self.end().await;
     }
@@ -232,8 +254,12 @@ impl Simulation {
     pub fn write(&mut self) {
         for _ in 0..self.rng.range(1, 2) {
             let count = self.rng.range(1, 2);
-            let metadata = cretoai_entry::Metadata { id: "00-0".into(), ..Default::default() };
-            self.shared.lock().append(count, "audit", &metadata.inline(b"an event").unwrap());
+            let metadata = cretoai_entry::Metadata {
+                id: "00-0".into(),
+                content_type: "text/plain".into(),
+                ..Default::default()
+            };
+            self.shared.lock().append(count, "audit", &metadata.inline(EVENT).unwrap());
         }
     }
 
@@ -280,6 +306,11 @@ impl Simulation {
         drop(self.finish(rebuild).await);
         let check = self.check(false, &self.normal());
         let Ok(report) = self.finish(check).await else { return };
+        let lost = report.problems.iter().flat_map(|problem| problem.split('`'));
+        for sequence in lost.filter_map(|part| part.strip_prefix("cretoai-backup forget-order ")) {
+            let forget = self.forget_order(sequence.parse().unwrap());
+            drop(self.finish(forget).await);
+        }
         for hole in report.checked.holes.iter().filter(|hole| !hole.accepted) {
             if self.shared.with(|world| world.earlier.is_none() && !world.is_on_a_node(hole.last)) {
                 let accept = self.accept_loss(hole.first..=hole.last);

@@ -10,6 +10,8 @@ pub enum Invariant {
     Contained,
     /// 4: the archive heals, or names the command that is needed.
     Heals,
+    /// 5: a hidden entry stays hidden, and no other one is.
+    Hidden,
     /// An encrypted archive is never continued in plaintext.
     Encrypted,
 }
@@ -98,6 +100,10 @@ pub enum Cause {
     NotRepaired,
     /// It wrote records without a key.
     Plaintext,
+    /// It delivered an event that an archived order hides.
+    Revealed,
+    /// It withheld an event that no order hides.
+    HiddenUnasked,
 }
 
 pub type Kind = (Invariant, Actor, Cause);

@@ -2,6 +2,7 @@
 
 use crate::{
     bucket::Bucket,
+    checker::IssuedOrder,
     ledger::Ledger,
     node::Node,
     operator::Backup,
@@ -24,6 +25,7 @@ const START_MS: u64 = 1_893_456_000_000;
 
 pub struct World {
     pub ledger: Ledger,
+    pub orders: Vec<IssuedOrder>,
     pub nodes: Vec<Node>,
     /// The number of newest records that the nodes' retention keeps.
     pub node_retention: u64,
@@ -67,6 +69,7 @@ impl World {
     pub fn new(nodes: usize, node_retention: u64, protocol: u32) -> Self {
         Self {
             ledger: Ledger::new(START_MS, protocol),
+            orders: Vec::new(),
             nodes: (0..nodes).map(|_| Node::new(1)).collect(),
             node_retention,
             buckets: vec![Bucket::default()],

@@ -82,6 +82,13 @@ pub enum BackupError {
         /// What lies beyond it, and the fix.
         why: String,
     },
+    /// The erasure order in this record can be neither read nor derived again.
+    #[error(
+        "the erasure order of record {0} cannot be read, so archived content is withheld; check the \
+         key ring or try `cretoai-backup undelete`, or else issue the order again and run \
+         `cretoai-backup forget-order {0}`"
+    )]
+    OrderLost(u64),
     /// The nodes no longer have the history that was archived.
     #[error(
         "rollback: {0}. The bucket may have the only copy of final records. Restore `latest`, or \

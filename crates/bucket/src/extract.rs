@@ -2,12 +2,15 @@
 
 use crate::{
     BackupError,
-    inventory::Inventory,
+    erasure::Orders,
+    inventory::{Inventory, timeline_orders},
     repository::Repository,
     timeline::Timeline,
     verify::{self, AHEAD, Check},
 };
 use cretoai_archive::Taken;
+use cretoai_erasure::Masks;
+use cretoai_ledger::erasure_at;
 use cretoai_types::{Genesis, Hash, Outcome, Payload};
 use cretoai_verify::{
     Options,
@@ -34,6 +37,8 @@ pub struct Extracted {
 /// Passes a replay to a writer, which needs each record before its payloads.
 struct Feed<'a> {
     writer: Writer<'a, File>,
+    orders: Orders,
+    masks: Masks,
     payloads: Vec<(Hash, Payload, Outcome)>,
     /// The first failure of the writer ends the feed.
     written: io::Result<()>,
@@ -90,9 +95,14 @@ impl Feed<'_> {
             self.payloads.extend(payloads.map(|((id, payload), outcome)| (id, payload, outcome)));
         }
         if let Some(finished) = taken.finished {
+            let sequence = finished.record.proposal.sequence.0;
+            self.orders.check(sequence).map_err(io::Error::other)?;
             self.writer.record(finished.domain, &finished.record)?;
-            for (id, payload, outcome) in self.payloads.drain(..) {
-                self.writer.payload(id, &payload, outcome)?;
+            for ((id, payload, outcome), index) in self.payloads.drain(..).zip(0..) {
+                match erasure_at(&self.masks, payload.topic.as_ref(), (sequence, index)) {
+                    Some(erasure) => self.writer.erased(id, payload.topic, outcome, erasure)?,
+                    None => self.writer.payload(id, &payload, outcome)?,
+                }
             }
         }
         taken.checkpoint.map_or(Ok(()), |certificate| self.writer.certificate(&certificate))
@@ -156,7 +166,10 @@ pub async fn extract_with_margin(
     let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty());
     let directory = directory.unwrap_or(Path::new("."));
     let spool = tempfile::tempfile_in(directory).map_err(failed)?;
+    let orders = timeline_orders(repository, timeline, 1).await?;
     let mut feed = Feed {
+        masks: orders.masks(),
+        orders,
         writer: Writer::new(scope, &chains, spool).with_margin(margin_ms),
         payloads: Vec::new(),
         written: Ok(()),
@@ -171,7 +184,7 @@ pub async fn extract_with_margin(
     {
         check.visit(&segment, &content, |taken| feed.take(taken))?;
     }
-    feed.written.map_err(failed)?;
+    feed.written.map_err(|error| error.downcast().unwrap_or_else(failed))?;
     if !feed.writer.is_complete() {
         timeline.check_complete()?;
         check.finish()?;
@@ -189,7 +202,8 @@ pub async fn extract_with_margin(
         chains.iter().map(|chain| chain.0).find(|it: &&Genesis| it.chain_id() == chain_id);
     let genesis = genesis.ok_or_else(|| invalid(format!("chain {chain_id} is unknown")))?;
     let input = BufReader::new(part.reopen().map_err(failed)?);
-    let summary = Options::default().verify_extract(path, input, genesis, |_| Ok(()));
+    let summary =
+        Options::default().allowing_erased().verify_extract(path, input, genesis, |_| Ok(()));
     let summary = summary.map_err(|error| invalid(error.to_string()))?.to_string();
     part.persist_noclobber(path).map_err(|error| failed(error.error))?;
     Ok(Extracted { chain_id, summary })

@@ -375,6 +375,7 @@ mod tests {
             chain_hash: Hash([2; 32]),
             lineage,
             snapshot: None,
+            erasures: Vec::new(),
             pages: Vec::new(),
             start: None,
             segments: Vec::new(),

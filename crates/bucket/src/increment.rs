@@ -99,13 +99,16 @@ impl Repository {
     }
 
     /// Writes an increment. Every record that was certified before `complete_at` is in it or
-    /// precedes it.
+    /// precedes it. The erasure orders that its replay found are written first.
     pub async fn put_increment(
         &self,
         (first, last): (u64, u64),
         complete_at: Timestamp,
         increment: &Increment,
     ) -> Result<IncrementName, BackupError> {
+        if !crate::planted!(IncrementBeforeOrders) {
+            self.store_orders().await?;
+        }
         let content = Bytes::from(encode(&(complete_at.as_millisecond(), increment)));
         let name = IncrementName { first, last, object: self.describe(&content) };
         let path = self.increment_path(&name.to_string());

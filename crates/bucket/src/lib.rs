@@ -12,6 +12,7 @@
 //! | [`increment`] | the small objects that the archiver writes between backups |
 //! | [`timeline`] | a backup, and the increments that continue it |
 //! | [`inventory`] | the records that the bucket must hold, across restores, and its holes |
+//! | [`erasure`] | the orders that hide entries, and what a restore leaves of them |
 //! | [`extract`] | proves a topic's payloads from a bucket alone |
 //! | [`drill`] | reads the whole ledger, and proves it in an extract |
 //! | [`source`] | reads archived records for the API |
@@ -34,6 +35,7 @@ pub mod create;
 pub mod cutoff;
 pub mod drill;
 pub mod environment;
+pub mod erasure;
 mod error;
 pub mod extract;
 pub mod file;

@@ -4,7 +4,7 @@
 //! their hashes. An id therefore names one content for ever, even if somebody else writes to the
 //! bucket.
 
-use crate::key::KeyId;
+use crate::{erasure::OrderName, key::KeyId};
 use cretoai_archive::{Lineage, Replay};
 use cretoai_types::{Hash, PROTOCOL_3, Sequence};
 use jiff::Timestamp;
@@ -197,6 +197,9 @@ pub struct Manifest {
     /// The position before the first record, if the chain's earlier records are missing.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub start: Option<Position>,
+    /// The erasure orders that the bucket had for its lineage, so that their loss shows.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub erasures: Vec<OrderName>,
     /// The pages that list the oldest segments of a stored manifest.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub pages: Vec<Page>,
@@ -259,10 +262,11 @@ impl Manifest {
 
     /// Returns a copy with other segments.
     pub(crate) fn with_segments(&self, segments: Vec<Segment>) -> Self {
-        let Self { cluster, node, pages, .. } = self;
+        let Self { cluster, node, erasures, pages, .. } = self;
         Self {
             cluster: cluster.clone(),
             node: node.clone(),
+            erasures: erasures.clone(),
             pages: pages.clone(),
             segments,
             ..*self
@@ -354,6 +358,9 @@ impl Manifest {
     pub(crate) fn set_version(&mut self) {
         let is_new = self.has_blocks() || self.start.is_some() || self.snapshot.is_some();
         self.version = self.version.max(if is_new { VERSION_2 } else { VERSION });
+        if !self.erasures.is_empty() {
+            self.version = VERSION_3;
+        }
     }
 
     /// The certificates and the snapshot, which are stored twice.
@@ -434,6 +441,7 @@ mod tests {
             chain_hash: Hash([2; 32]),
             lineage: object,
             snapshot: None,
+            erasures: Vec::new(),
             pages: Vec::new(),
             start: None,
             segments: vec![Segment {

@@ -83,6 +83,20 @@ pub enum Mutant {
     CopySkipsPages,
     /// A process lists a large directory only once.
     ListingNeverExpires,
+    /// An increment is written without the objects of its erasure orders.
+    IncrementBeforeOrders,
+    /// A running reader does not look for new orders.
+    ReaderKeepsOldMasks,
+    /// An order that cannot be read hides nothing.
+    LostOrdersIgnored,
+    /// A copy leaves out the orders.
+    CopySkipsOrders,
+    /// A restored chain does not look for orders in its ancestors' directories.
+    AncestorOrdersIgnored,
+    /// A discarded order applies to the new records that have its sequences.
+    AncestorOrdersUnclipped,
+    /// A restore to before an order includes the hidden entries.
+    RestoreRevealsHidden,
 }
 
 thread_local! {

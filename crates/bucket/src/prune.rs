@@ -410,6 +410,7 @@ mod tests {
             chain_hash: Hash::ZERO,
             lineage,
             snapshot: None,
+            erasures: Vec::new(),
             pages: Vec::new(),
             start: None,
             segments: Vec::new(),

@@ -6,6 +6,7 @@
 use crate::{
     BackupError,
     content::{Content, Fault},
+    erasure::OrderFinder,
     history::{self, LATEST},
     increment::{IncrementName, extend_lineage},
     manifest::{Manifest, Object, Position, Segment},
@@ -61,6 +62,8 @@ pub struct Timeline {
     unreadable: Option<String>,
     /// Whether it was opened as [`LATEST`].
     pub(crate) is_latest: bool,
+    /// Whether the credentials allow listing the bucket.
+    pub(crate) is_listed: bool,
     /// Whether a chain hash from outside the bucket confirms its end.
     pub(crate) is_confirmed: bool,
     /// Whether the backup is verified, and was not found damaged since.
@@ -117,18 +120,19 @@ impl Timeline {
             id => id.to_owned(),
         };
         let manifest = repository.manifest_with(&id, paging).await?;
-        let backups = match repository.backups_with(paging).await {
+        let (backups, is_listed) = match repository.backups_with(paging).await {
             // Credentials for a restore may allow reading alone.
             Err(BackupError::Bucket { why, .. }) if why.contains("403 Forbidden") => {
                 warn!(why, "cannot list the bucket, so conflicting backups go unnoticed");
-                Vec::new()
+                (Vec::new(), false)
             }
-            backups => backups?,
+            backups => (backups?, true),
         };
         history::check(repository, &id, &manifest, &backups).await?;
         let lineage = lineage(repository, &id, &manifest).await?;
         let mut timeline = Self {
             is_latest,
+            is_listed,
             is_confirmed: repository.trust().confirmed == Some(manifest.chain_hash),
             is_verified: backups.iter().any(|backup| backup.id == id && backup.verified),
             id,
@@ -227,7 +231,8 @@ impl Timeline {
         Some(longer)
     }
 
-    /// Replays the new records of an increment from `source`, if it has any.
+    /// Replays the new records of an increment from `source`, if it has any. `repository` remembers
+    /// their erasure orders.
     ///
     /// # Errors
     /// [`BackupError::Archive`] if it is invalid, and [`BackupError::Conflict`] if it is a fork.
@@ -257,8 +262,10 @@ impl Timeline {
         }
         let content = Content::of_blocks(increment.blocks.clone().into());
         let content = content.clip(self.manifest.sequence + 1..=sequence.0).map_err(invalid)?;
-        content.replay(&mut replay, drop).map_err(invalid)?;
+        let mut finder = OrderFinder::default();
+        content.replay(&mut replay, |taken| finder.visit(&taken)).map_err(invalid)?;
         replay.finish().map_err(|why| invalid(why.into()))?;
+        repository.remember_orders(finder.orders(&lineage));
         let end = Position { sequence: sequence.0, chain_hash, payloads: replay.payloads() };
         Ok(Some((lineage, end)))
     }

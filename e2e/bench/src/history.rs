@@ -235,7 +235,7 @@ async fn restore_into(
         // Extending the restore chunk by chunk saves computing the last chain hash in advance.
         let lineage = Bytes::from(encode(&lineage(&genesis, &checkpoint)));
         let (bytes, payloads) = (blocks.len() as u64, payload_ids.len() as u64);
-        let plan = RestorePlan { first: 1, bytes, payloads, sealed: true };
+        let plan = RestorePlan { first: 1, bytes, payloads, sealed: true, hides_entries: false };
         let puts = archives.iter().map(async |archive| {
             archive.put_lineage(lineage.clone()).await?;
             archive.plan_restore(&plan).await?;

@@ -125,6 +125,9 @@ impl World {
     pub fn retire(&mut self, program: usize) {
         let Some(earlier) = self.earlier.take() else { return };
         self.log_as(program, format_args!("says that bucket {earlier} can be retired"));
+        for order in self.orders.iter_mut().filter(|order| order.archived_in.contains(&earlier)) {
+            order.archived_in.insert(self.destination);
+        }
         let intact = self.buckets[earlier].intact_records(self.ledger.end());
         let records = (1..=self.ledger.end()).filter(|sequence| {
             intact[*sequence as usize]
@@ -142,6 +145,7 @@ impl World {
 
     /// Judges a write that has taken effect.
     pub fn judge_write(&mut self, program: usize, bucket: usize, path: &str) {
+        self.note_archived_orders(bucket, path);
         match self.buckets[bucket].objects[path].contents {
             Contents::Verified { .. } => self.judge_marker(program, bucket, path),
             Contents::Records(_) | Contents::Increment(_)

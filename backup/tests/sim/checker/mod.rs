@@ -1,7 +1,9 @@
 //! Judges the product's actions and statuses against the truth. It calls none of the product's code.
 
+mod hidden;
 mod last_copy;
 mod status;
 
+pub use hidden::IssuedOrder;
 pub use last_copy::Checked;
 pub use status::{Status, unreported_end};

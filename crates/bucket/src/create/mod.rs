@@ -14,8 +14,8 @@ mod upload;
 use crate::{
     BackupError,
     cutoff::{self, expired_segments},
-    inventory::prepend_older_records,
-    manifest::{Manifest, Object, Segment, is_merged},
+    inventory::{attach_orders, prepend_older_records},
+    manifest::{Manifest, Object, Segment, VERSION_3, is_merged},
     repository::{Repository, note_of},
     reuse::{Writer, known},
     verify::check_snapshot,
@@ -195,6 +195,7 @@ async fn attempt(
         chain_hash: Hash::ZERO,
         lineage: repository.describe(&certificates),
         snapshot: None,
+        erasures: Vec::new(),
         pages: Vec::new(),
         start: None,
         segments: Vec::new(),
@@ -223,6 +224,11 @@ async fn attempt(
         let (object, new) = repository.put(snapshot, known.doubt).await?;
         manifest.snapshot = Some(object);
         new_data += if new { object.stored } else { 0 };
+    }
+    // A restored chain has its ancestors' orders at any protocol version.
+    let is_restored = lineage.0.iter().any(|chain| chain.genesis.genesis.origin.is_some());
+    if blocks && (manifest.version >= VERSION_3 || is_restored) {
+        attach_orders(repository, &mut manifest, &lineage).await?;
     }
     manifest.set_version();
     if known.doubt {
@@ -391,6 +397,7 @@ mod tests {
             chain_hash: Hash::ZERO,
             lineage: object,
             snapshot: None,
+            erasures: Vec::new(),
             pages: Vec::new(),
             start: None,
             segments: vec![Segment {

@@ -4,6 +4,7 @@ use super::{AWAKE, ArchiveSource, UPLOADS, awake, pace::Pace, tried};
 use crate::{
     BackupError,
     content::{Content, Fault},
+    erasure::OrderFinder,
     manifest::{Manifest, Object, Position, Segment},
     repository::Repository,
     reuse::Known,
@@ -151,7 +152,7 @@ impl Upload<'_> {
         if replay.sequence() == end && replay.chain_hash() != chain_hash {
             return Err(wrong(format!("the newest backup has another record {end}")));
         }
-        let (mut uploads, mut new_data) = (Uploads::new(), 0);
+        let (mut uploads, mut new_data, mut orders) = (Uploads::new(), 0, Vec::new());
         let (mut note, mut certified) = (Note { segments: known.count, written: None }, 0);
         let mut next = self.segment_after(replay.sequence(), end).await?;
         while let Some(content) = next {
@@ -160,14 +161,18 @@ impl Upload<'_> {
                 content.last().ok_or_else(|| wrong(format!("record {from} did not come")))?;
             let bytes = content.bytes.clone();
             let replayed = spawn_blocking(move || {
-                let mut has_checkpoint = false;
-                content.replay(&mut replay, |it| has_checkpoint |= it.checkpoint.is_some())?;
-                Ok::<_, Fault>((replay, has_checkpoint))
+                let (mut has_checkpoint, mut finder) = (false, OrderFinder::default());
+                content.replay(&mut replay, |taken| {
+                    has_checkpoint |= taken.checkpoint.is_some();
+                    finder.visit(&taken);
+                })?;
+                Ok::<_, Fault>((replay, has_checkpoint, finder))
             });
             let (read, replayed) = tokio::join!(self.segment_after(last, end), replayed);
             let replayed = replayed.map_err(|error| wrong(format!("the replay: {error}")))?;
-            let (replayed, has_checkpoint) = replayed.map_err(wrong)?;
+            let (replayed, has_checkpoint, finder) = replayed.map_err(wrong)?;
             replay = replayed;
+            orders.extend(finder.orders(self.lineage));
             next = read?;
             info!(sequence = %replay.sequence(), of = %end, "read");
             if uploads.len() >= UPLOADS {
@@ -194,6 +199,7 @@ impl Upload<'_> {
             note.write(repository, &manifest, certified).await;
         }
         replay.finish().map_err(wrong)?;
+        repository.remember_orders(orders);
         Ok(Made { manifest, new_data })
     }
 

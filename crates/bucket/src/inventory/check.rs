@@ -87,6 +87,8 @@ impl Inventory {
     /// # Errors
     /// The bucket failed, or refuses writes.
     pub async fn replicate(&self) -> Result<(), BackupError> {
+        self.repository().doubt_stored_orders();
+        self.repository().store_orders().await?;
         self.repository().replicate_metadata([MARKERS, IDENTITY]).await?;
         self.repository().store_pages(&self.head.pages, &self.head.segments, true).await?;
         for SourceBackup { directory, id } in &self.older {
@@ -138,7 +140,8 @@ impl Inventory {
         Ok(self)
     }
 
-    /// Describes the open holes, and what is wrong with the client list and the increments.
+    /// Describes the open holes, and what is wrong with the client list, the erasure orders and the
+    /// increments.
     ///
     /// # Errors
     /// [`BackupError::Bucket`].
@@ -156,6 +159,7 @@ impl Inventory {
         let (mut problems, mut complete) = (Vec::from_iter(self.problem()), None);
         for (part, result) in [
             ("the client list", self.repository().client_list().await.map(drop)),
+            ("hidden entries", self.orders().await.and_then(|orders| orders.check(self.first()))),
             ("the end of the ledger", self.latest().await.map(|latest| complete = Some(latest))),
         ] {
             match result {

@@ -192,6 +192,16 @@ impl Transfer<'_> {
     }
 }
 
+impl Inventory {
+    /// Copies the erasure orders. They must arrive before the records that they hide.
+    pub(super) async fn copy_orders_to(&self, to: &Repository) -> Result<(), BackupError> {
+        if crate::planted!(CopySkipsOrders) {
+            return Ok(());
+        }
+        to.copy_orders(self.repository(), &self.orders().await?.lost).await
+    }
+}
+
 fn is_in(path: &Path, name: &str) -> bool {
     path.parts().rev().nth(1).is_some_and(|directory| directory.as_ref() == name)
 }
@@ -282,6 +292,7 @@ pub(super) async fn copy_with(
                 .to_owned(),
         ));
     }
+    inventory.copy_orders_to(to).await?;
     let mut copied: BTreeSet<Path> = records.iter().map(|(path, _)| path.clone()).collect();
     records.retain(|_| !crate::planted!(CopySkipsRecords));
     let mut objects = transfer.copy_all(records, AHEAD).await?;

@@ -10,6 +10,7 @@ mod candidates;
 mod check;
 mod copy;
 mod duty;
+mod erasures;
 mod hole;
 mod join;
 mod period;
@@ -21,6 +22,8 @@ mod walk;
 pub use check::Checked;
 pub use copy::{Copied, copy, copy_settled_anchor_logs};
 pub use duty::accept_loss;
+pub use erasures::forget_order;
+pub(crate) use erasures::{attach_orders, timeline_orders};
 pub use hole::Hole;
 pub(crate) use join::prepend_older_records;
 pub use rebuild::rebuild;
@@ -33,7 +36,7 @@ use crate::{
     content::Content,
     history::select,
     manifest::{Manifest, Object, Segment},
-    repository::{DOCUMENTS, IDENTITY, REPLICAS, Repository},
+    repository::{DOCUMENTS, ERASURES, IDENTITY, REPLICAS, Repository},
     timeline::Timeline,
     verify::Check,
 };
@@ -237,12 +240,14 @@ impl Inventory {
     }
 
     /// Returns the paths of all that the ledger needs apart from the newest backup: older records,
-    /// the backups that name them, cutoffs, client lists and accepted losses.
+    /// the backups that name them, cutoffs, client lists, erasure orders and accepted losses.
     pub(crate) async fn other_paths(&self) -> Result<Vec<Path>, BackupError> {
         let mut paths = self.metadata_paths().await?;
         paths.extend(self.older_spans().map(Span::path));
-        let identity = self.repository().list(IDENTITY).await?;
-        paths.extend(identity.into_iter().map(|(_, found)| found.location));
+        for directory in [IDENTITY, ERASURES] {
+            let listed = self.repository().list(directory).await?;
+            paths.extend(listed.into_iter().map(|(_, found)| found.location));
+        }
         for SourceBackup { directory, id } in &self.older {
             let (mut names, manifest) = (vec![id.clone()], directory.manifest(id).await?);
             paths.extend(manifest.pages.iter().flat_map(|page| directory.page_paths(page)));

@@ -1,6 +1,6 @@
 //! Writes a manifest for the objects of a backup whose own manifest is lost.
 
-use super::{Inventory, Span};
+use super::{Inventory, Span, erasures::attach_orders};
 use crate::{
     BackupError,
     content::Content,
@@ -120,6 +120,7 @@ pub async fn rebuild(
             chain_hash: end.chain_hash,
             lineage: repository.describe(&encode(&lineage)),
             snapshot: None,
+            erasures: Vec::new(),
             pages: Vec::new(),
             start: Some(end),
             segments: Vec::new(),
@@ -140,6 +141,7 @@ pub async fn rebuild(
         if let Some((_, bytes)) = fitting.max_by_key(|(sequence, _)| *sequence) {
             manifest.snapshot = Some(repository.put(bytes.clone(), false).await?.0);
         }
+        attach_orders(repository, &mut manifest, &inventory.lineage).await?;
         manifest.set_version();
         return verify(repository, &repository.publish(&manifest).await?, None).await;
     }

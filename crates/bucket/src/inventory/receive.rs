@@ -65,6 +65,8 @@ impl Inventory {
             // The source may have them in a backup that lacks its manifest or its key.
             Timeline::open_buffered(source.repository(), LATEST, 0).await?.check_complete()?;
         }
+        source.copy_orders_to(self.repository()).await?;
+        self.orders().await?.check(self.first())?;
         self.repository().succeed(source.repository()).await
     }
 

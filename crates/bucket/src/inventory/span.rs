@@ -44,6 +44,8 @@ pub(crate) struct Span {
     pub(crate) fault: Option<Cause>,
     /// Whether an administrator has accepted the loss of a span with a fault.
     pub(crate) is_accepted: bool,
+    /// In a reader's catalog, the digest of its hidden positions if it has any.
+    pub(crate) masked: Option<Box<Hash>>,
 }
 
 impl fmt::Display for Span {
@@ -68,6 +70,7 @@ impl Span {
             payloads: None,
             fault: None,
             is_accepted: false,
+            masked: None,
         }
     }
 
@@ -94,12 +97,13 @@ impl Span {
         self.fault != Some(Cause::NoBackup)
     }
 
-    /// Identifies the content and its place in one history.
+    /// Identifies the content, its place in one history, and what is hidden of it.
     pub(crate) fn id(&self) -> Hash {
         let Segment { object, last, chain_hash, .. } = self.segment;
         // The names of stored summaries depend on this encoding.
         let previous = self.previous.unwrap_or(Hash::ZERO);
-        Hash::of_bytes(&encode(&(object.hash, self.first, last, previous, chain_hash)))
+        let id = Hash::of_bytes(&encode(&(object.hash, self.first, last, previous, chain_hash)));
+        self.masked.as_deref().map_or(id, |digest| Hash::of_bytes(&encode(&(id, digest))))
     }
 
     /// The key of its summary. Manifests are not authenticated, so calling an object unencrypted

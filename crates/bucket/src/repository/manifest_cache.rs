@@ -47,7 +47,10 @@ impl ManifestCache {
             self.chunks.insert(digest, chunk.into(), size_of_val(chunk));
             chunks.push(digest);
         }
-        let size = size_of::<Entry>() + size_of_val(&*chunks) + size_of_val(&*manifest.pages);
+        let size = size_of::<Entry>()
+            + size_of_val(&*chunks)
+            + size_of_val(&*manifest.pages)
+            + size_of_val(&*manifest.erasures);
         let manifest = manifest.with_segments(Vec::new());
         self.entries.insert(path, Arc::new(Entry { e_tag, manifest, chunks }), size);
     }
@@ -79,6 +82,7 @@ mod tests {
             chain_hash,
             lineage: object(0),
             snapshot: None,
+            erasures: Vec::new(),
             pages: Vec::new(),
             start: None,
             segments: records.map(segment).collect(),

@@ -190,7 +190,7 @@ impl Repository {
         self.visit_manifests(Paging::Eager, look).await
     }
 
-    async fn visit_manifests(
+    pub(crate) async fn visit_manifests(
         &self,
         paging: Paging,
         mut look: impl FnMut(Manifest, bool),

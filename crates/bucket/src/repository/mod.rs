@@ -20,6 +20,7 @@
 //! PREFIX/CHAIN/superseded/ID      there if the bucket refused to delete an outdated backup
 //! PREFIX/CHAIN/inventory/NAME     the sequence from which the bucket must hold the ledger
 //! PREFIX/CHAIN/losses/NAME        a hole that an administrator has accepted; encrypted
+//! PREFIX/CHAIN/erasures/NAME      an erasure order of the chain or an ancestor; encrypted
 //! PREFIX/CHAIN/unreadable/NAME    there while an object is known to fail a read
 //! PREFIX/CHAIN/rereads/NAME       the re-read cursor of objects before the newest backup
 //! PREFIX/CHAIN/expiry/NAME        the running time that the next expiry has waited; encrypted
@@ -27,13 +28,14 @@
 //! PREFIX/anchors/CHAIN/...        the anchor log that the chain started
 //! ```
 //!
-//! In `pages`, `identity`, `inventory`, `cutoffs`, `losses` and `clients`, `copy-NAME` repeats
-//! `NAME`.
+//! In `pages`, `identity`, `inventory`, `cutoffs`, `losses`, `erasures` and `clients`, `copy-NAME`
+//! repeats `NAME`.
 
 mod anchors;
 mod catalog;
 mod documents;
 mod encryption;
+mod erasures;
 mod identity;
 mod io;
 mod listing;
@@ -50,6 +52,7 @@ mod unreadable;
 mod versioning;
 
 pub use anchors::PACK_LEAVES;
+pub(crate) use erasures::ERASURES;
 pub(crate) use identity::{ABANDON_EARLIER, IDENTITY};
 pub(crate) use io::or_replica;
 pub(crate) use listing::Listing;
@@ -65,6 +68,7 @@ use crate::{
     advice::failed,
     cache::Cache,
     clock::{Clock, SystemClock},
+    erasure::OrderName,
     key::{BackupKey, KeyId},
     manifest::{Object, Segment, Summary},
     s3::S3Api,
@@ -115,6 +119,7 @@ pub(crate) struct Caches {
     pub(crate) increments: Cache<(Hash, u64, u64), (Hash, Hash)>,
     /// The objects that were read intact at another size than a manifest records.
     resized: Cache<(Path, u64), ()>,
+    orders: Mutex<BTreeMap<OrderName, erasures::KnownOrder>>,
     damage: Mutex<unreadable::Damage>,
     /// By the directory of their chain.
     indexes: Mutex<BTreeMap<Path, Arc<ObjectIndex>>>,
@@ -183,6 +188,7 @@ impl Repository {
                 pages: Cache::new(PAGE_CACHE_BYTES),
                 increments: Cache::new(INCREMENT_CACHE_BYTES),
                 resized: Cache::new(RESIZED_CACHE_BYTES),
+                orders: Mutex::default(),
                 damage: Mutex::default(),
                 indexes: Mutex::default(),
             }),

@@ -2,14 +2,17 @@
 //!
 //! This program verifies the backup, and each node verifies it once more: no node believes the
 //! bucket, this program or another node. An interrupted restore continues at the progress of each
-//! node. `latest` starts after the newest records that have no intact copy, and says so.
+//! node. `latest` starts after the newest records that have no intact copy, and says so. Any
+//! restore starts after the entries that only the erasure orders which it leaves out hide.
 
 mod source;
 
 use crate::{
     BackupError,
     content::Content,
+    erasure::Orders,
     history::{LATEST, Trust},
+    inventory::timeline_orders,
     point::{Mark, Point},
     repository::{Paging, Repository},
     timeline::{Retained, Timeline},
@@ -165,12 +168,19 @@ pub async fn restore_into(
         selection => selection?,
     };
     let end = checkpoint.state.sequence.0;
+    let mut orders = timeline_orders(repository, &source.timeline, first).await?;
+    orders.ends.insert(source.timeline.manifest.chain_id, end);
+    // A refusal must come before the nodes are bound to this end.
+    last_hidden(&orders, first, end)?;
     let lineage = source.timeline.lineage.clone().up_to(checkpoint);
     let mut targets = try_join_all(nodes.into_iter().map(|node| begin(node, &lineage))).await?;
     // The start that retention selects moves as `latest` grows. A node that has records from an
     // earlier attempt keeps its start, so it needs everything after them.
     let resumed = targets.iter().map(|target| target.sequence).filter(|it| *it > 0).min();
     let first = resumed.map_or(first, |sequence| first.min(sequence + 1));
+    let hidden = last_hidden(&orders, first, end)?;
+    let first = hidden.map_or(first, |hidden| hidden + 1);
+    let scope = PlanScope { retained, end, hides_entries: orders.has_kept_hide(first) };
     source.load(first..=end).await?;
     let skipped = source.index_of(first);
     let payloads = source.timeline.manifest.payloads();
@@ -179,15 +189,22 @@ pub async fn restore_into(
     if source.timeline.is_latest && !crate::planted!(RestoreNeverStartsLate) {
         // A volume that is too small is refused before anything is read.
         if resumed.is_none() {
-            plan_all(&mut targets, &source.timeline, retained, end).await?;
+            plan_all(&mut targets, &source.timeline, scope).await?;
         }
         warnings.extend(skip_holes(&mut source, end).await?);
+    }
+    if let Some(hidden) = hidden.filter(|_| source.timeline.manifest.first() <= first) {
+        source.start_after(hidden).await?;
+        warnings.push(format!(
+            "the restore starts at record {first}, because it leaves out the order that hides an \
+             entry of record {hidden}; the history reader serves the older records"
+        ));
     }
     if source.timeline.is_latest && point.is_none() {
         warnings.extend(source.timeline.unverified_notice(repository).await?);
     }
     let warning = (!warnings.is_empty()).then(|| warnings.join("; "));
-    plan_all(&mut targets, &source.timeline, retained, end).await?;
+    plan_all(&mut targets, &source.timeline, scope).await?;
     let check = send(&source, end, targets).await?;
     let Some(Mark { checkpoint, payloads: up_to_mark, time }) = mark else {
         return Ok(Verified { warning, ..check.finish()? });
@@ -253,6 +270,19 @@ impl<'a> Selection<'a> {
     }
 }
 
+/// Returns the last of these records that the restored nodes would reveal, unless it is `end`.
+fn last_hidden(orders: &Orders, first: u64, end: u64) -> Result<Option<u64>, BackupError> {
+    let hidden =
+        orders.last_hidden_by_discarded(first)?.filter(|_| !crate::planted!(RestoreRevealsHidden));
+    if hidden >= Some(end) {
+        return Err(BackupError::Settings(format!(
+            "no record is left to restore, because a later order hides an entry of record {end}; \
+             choose a point before the hidden entries, or one after them"
+        )));
+    }
+    Ok(hidden)
+}
+
 /// Drops the segments up to the newest one before `end` that has no intact copy, and describes
 /// that. A node cannot skip records once it has some, so this reads them all before any is sent.
 async fn skip_holes(source: &mut Source<'_>, end: u64) -> Result<Option<String>, BackupError> {
@@ -269,13 +299,20 @@ async fn skip_holes(source: &mut Source<'_>, end: u64) -> Result<Option<String>,
     Ok(Some(warning))
 }
 
+/// What the plans of all nodes share.
+#[derive(Clone, Copy)]
+struct PlanScope {
+    retained: Retained,
+    end: u64,
+    hides_entries: bool,
+}
+
 async fn plan_all(
     targets: &mut [Target],
     timeline: &Timeline,
-    retained: Retained,
-    end: u64,
+    scope: PlanScope,
 ) -> Result<(), BackupError> {
-    try_join_all(targets.iter_mut().map(|target| plan(target, timeline, retained, end))).await?;
+    try_join_all(targets.iter_mut().map(|target| plan(target, timeline, scope))).await?;
     Ok(())
 }
 
@@ -349,8 +386,7 @@ async fn begin(client: Box<dyn RestoreSink>, lineage: &Lineage) -> Result<Target
 async fn plan(
     target: &mut Target,
     timeline: &Timeline,
-    retained: Retained,
-    end: u64,
+    PlanScope { retained, end, hides_entries }: PlanScope,
 ) -> Result<(), BackupError> {
     let manifest = &timeline.manifest;
     let count = |sequence: u64| manifest.segments.partition_point(|it| it.last <= sequence);
@@ -360,8 +396,19 @@ async fn plan(
         // After a merge, retention may keep the first segment although the node started later.
         first = first.max(target.sequence.saturating_add(1).min(end));
     }
-    match target.client.plan_restore(&RestorePlan { first, bytes, payloads, sealed }).await? {
+    let plan = RestorePlan { first, bytes, payloads, sealed, hides_entries };
+    let response = match target.client.plan_restore(&plan).await {
+        Err(ControlError::Refused { code, .. }) if hides_entries && code == "bad_plan" => None,
+        response => response?,
+    };
+    match response {
         Some(restored) => target.sequence = restored.sequence,
+        None if hides_entries => {
+            return Err(BackupError::Settings(format!(
+                "backup {} has hidden entries, which nodes before 0.5 would serve; upgrade them",
+                timeline.id
+            )));
+        }
         None if manifest.first() == 1 && !sealed => {}
         None => {
             return Err(BackupError::Settings(format!(

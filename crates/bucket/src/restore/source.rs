@@ -2,7 +2,7 @@
 
 use crate::{
     BackupError,
-    content::Content,
+    content::{Content, Fault},
     inventory::Inventory,
     point::{Mark, Point, Search},
     repository::{Paging, Repository},
@@ -13,6 +13,7 @@ use cretoai_types::CheckpointCertificate;
 use futures::{Stream, StreamExt, stream};
 use jiff::Timestamp;
 use std::{
+    collections::BTreeMap,
     ops::{Range, RangeInclusive},
     pin::pin,
 };
@@ -27,11 +28,13 @@ pub(super) struct Source<'a> {
     repository: &'a Repository,
     pub(super) timeline: Timeline,
     inventory: Mutex<Option<Inventory>>,
+    /// The kept records of the segments whose start was cut off, by their last sequence.
+    clipped: BTreeMap<u64, Content>,
 }
 
 impl<'a> Source<'a> {
     pub(super) fn new(repository: &'a Repository, timeline: Timeline) -> Self {
-        Self { repository, timeline, inventory: Mutex::default() }
+        Self { repository, timeline, inventory: Mutex::default(), clipped: BTreeMap::new() }
     }
 
     /// Returns the index of the segment that holds `sequence`.
@@ -55,7 +58,30 @@ impl<'a> Source<'a> {
         Ok(Check::begin(id, manifest, lineage)?.skip(index))
     }
 
+    /// Drops the records of the first segment up to `sequence`.
+    pub(super) async fn start_after(&mut self, sequence: u64) -> Result<(), BackupError> {
+        if sequence <= self.sequence_before(0) {
+            return Ok(());
+        }
+        let invalid = |why: Fault| BackupError::Damaged {
+            object: format!("the object with record {sequence}"),
+            why: why.to_string(),
+        };
+        let content = self.read(0).await?;
+        let start =
+            self.check_from(0)?.position_after(&content.clip(0..=sequence).map_err(invalid)?);
+        self.timeline.manifest.start = Some(start.map_err(invalid)?);
+        self.clipped.insert(
+            self.sequence_before(1),
+            content.clip(sequence + 1..=u64::MAX).map_err(invalid)?,
+        );
+        Ok(())
+    }
+
     async fn read(&self, index: usize) -> Result<Content, BackupError> {
+        if let Some(content) = self.clipped.get(&self.sequence_before(index + 1)) {
+            return Ok(content.clone());
+        }
         let segment = &self.timeline.manifest.segments[index];
         match self.timeline.content(self.repository, index, segment).await {
             Err(error) if error.is_lost() && self.timeline.is_latest => {
@@ -154,10 +180,39 @@ impl<'a> Source<'a> {
         found
     }
 
+    /// Returns this timeline's segments followed by the end of `other`, if that backup starts later.
+    async fn joined_with(&self, other: &Timeline) -> Result<Option<Self>, BackupError> {
+        let (own, count) = (&self.timeline.manifest, self.index_of(other.manifest.sequence));
+        let joint = own
+            .before(count)
+            .filter(|joint| (own.first()..=joint.sequence).contains(&(other.manifest.first() - 1)));
+        let Some(joint) = joint else { return Ok(None) };
+        let mut joined = Self::new(self.repository, other.clone());
+        let skipped = joined.load_segment(joint.sequence + 1).await?;
+        joined.timeline.manifest.skip(skipped);
+        joined.start_after(joint.sequence).await?;
+        let manifest = &mut joined.timeline.manifest;
+        let Some(start) = manifest.start.filter(|start| start.chain_hash == joint.chain_hash)
+        else {
+            return Ok(None);
+        };
+        for segment in &mut manifest.segments {
+            segment.payloads =
+                segment.payloads.saturating_sub(start.payloads).saturating_add(joint.payloads);
+        }
+        manifest.segments.splice(..0, own.segments[..count].iter().copied());
+        (manifest.start, manifest.pages) = (own.start, own.pages.clone());
+        Ok(Some(joined))
+    }
+
     /// Opens the backup `id` in the place of `latest`, and reads its last checkpoint.
     async fn end_of(&self, id: &str) -> Result<(Self, Mark), BackupError> {
         let mut older = Self::new(self.repository, Timeline::open(self.repository, id).await?);
         older.timeline.is_latest = true;
+        match self.joined_with(&older.timeline).await {
+            Err(error) if error.is_lost() => warn!(%error, "the restore starts with this backup"),
+            joined => older = joined?.unwrap_or(older),
+        }
         let mark = older.find(Point::Sequence(older.timeline.manifest.sequence)).await?;
         Ok((older, mark))
     }

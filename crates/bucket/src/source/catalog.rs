@@ -7,7 +7,9 @@ use crate::{
     repository::Repository,
 };
 use cretoai_archive::{ChainProof, Era, Lineage};
+use cretoai_erasure::Masks;
 use cretoai_types::{CheckpointCertificate, Hash};
+use std::sync::Arc;
 
 pub(super) use crate::inventory::Span;
 
@@ -36,6 +38,8 @@ pub struct Catalog {
     pub holes: Vec<Hole>,
     /// Describes the holes that nobody has accepted.
     pub problem: Option<String>,
+    /// The hidden positions, also by orders after the range.
+    pub masks: Arc<Masks>,
     pub(super) spans: Vec<Span>,
     pub(super) eras: Vec<Era>,
     /// The merged filters over `spans`, in ascending order and without overlaps.
@@ -46,10 +50,13 @@ impl Catalog {
     /// Takes the inventory of the bucket.
     ///
     /// # Errors
-    /// The bucket failed, or has no verified backup that can be read.
+    /// The bucket failed, has no verified backup that can be read, or has lost an erasure order.
     pub async fn open(repository: &Repository) -> Result<Self, BackupError> {
         let inventory = Inventory::open(repository).await?;
         let (mut holes, problem) = (inventory.holes(), inventory.problem());
+        let orders = inventory.orders().await?;
+        orders.check(inventory.first())?;
+        let masks = Arc::new(orders.masks());
         let Inventory { head, lineage, eras, mut spans, is_expired, .. } = inventory;
         // An accepted loss of the oldest records is a later start.
         let lost = spans.iter().take_while(|span| span.is_accepted).count();
@@ -59,8 +66,12 @@ impl Catalog {
         let (chain_id, last, chain_hash) = (head.chain_id, head.sequence, head.chain_hash);
         let expired = is_expired && lost == 0;
         let range = CatalogRange { chain_id, first, last, chain_hash, expired };
+        // This renames their summaries and filters, so those with hidden content are not read.
+        for span in &mut spans {
+            span.masked = masks.digest(span.first..=span.segment.last).map(Box::new);
+        }
         let filters = Filter::listed(&repository.list(filter::DIRECTORY).await?, &spans);
-        Ok(Self { range, lineage, holes, problem, spans, eras, filters })
+        Ok(Self { range, lineage, holes, problem, masks, spans, eras, filters })
     }
 
     /// The spans that have records from `first` to `last`.

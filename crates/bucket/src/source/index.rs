@@ -6,7 +6,7 @@ use super::{
     object::Replayed,
     summary::{SEED, payload_key, topic_key, vertex_key},
 };
-use cretoai_ledger::{decided, executed};
+use cretoai_ledger::{decided, executed, unless_hidden};
 use cretoai_search::{Builder, FilterSize, Reassembly};
 use std::collections::BTreeSet;
 
@@ -18,11 +18,15 @@ pub(super) fn build(catalog: &Catalog, object: &Replayed) -> Result<Vec<u8>, Rea
     for start in object.chunk_starts() {
         for record in object.chunk(catalog, start)? {
             let (mut indexed, mut keys) = (builder.record(), BTreeSet::new());
-            executed(&record, None, &mut |payload| {
-                if let Some((entry, event)) = reassembly.parse(payload) {
-                    indexed.add_event(entry, event.as_deref());
-                }
-            })?;
+            executed(
+                &record,
+                None,
+                &mut unless_hidden(&catalog.masks, |payload| {
+                    if let Some((entry, event)) = reassembly.parse(payload) {
+                        indexed.add_event(entry, event.as_deref());
+                    }
+                }),
+            )?;
             for leaf in decided(&record, None)?.outcomes {
                 keys.insert(payload_key(leaf.payload));
                 keys.extend(leaf.topic.as_ref().map(topic_key));

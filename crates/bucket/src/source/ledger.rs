@@ -4,7 +4,8 @@ use super::{ArchivedRecord, ReadError, Scan, catalog::Span};
 use cretoai_archive::ChainProof;
 use cretoai_entry::{Cursor, EntryView};
 use cretoai_ledger::{
-    Candidates, Coverage, EntryIndex, EntryScan, PageProgress, RecordSource, executed, lookup,
+    Candidates, Coverage, EntryIndex, EntryScan, PageProgress, RecordSource, executed, is_hidden,
+    lookup, unless_hidden,
 };
 use cretoai_search::{Part, ReadRecord, Task};
 use cretoai_types::{Epoch, Hash, MAX_FOLLOWING, Outcome, Payload, Proof, Sequence};
@@ -81,14 +82,18 @@ impl EntryIndex for Scan<'_> {
 
     fn entries(&self, candidates: &Candidates) -> Result<Vec<EntryView>, ReadError> {
         let (record, mut entries) = (self.read(candidates.sequence)?, Vec::new());
-        executed(&record, candidates.indexes.as_deref(), &mut |payload| {
-            entries.extend(payload.view())
-        })?;
+        executed(
+            &record,
+            candidates.indexes.as_deref(),
+            &mut unless_hidden(self.masks(), |payload| entries.extend(payload.view())),
+        )?;
         Ok(entries)
     }
 
     fn payload(&self, id: Hash) -> Result<Option<Payload>, ReadError> {
-        let found = lookup(self, &id)?.filter(|(place, _)| place.outcome == Outcome::Executed);
+        let found = lookup(self, &id)?.filter(|(place, payload)| {
+            place.outcome == Outcome::Executed && !is_hidden(self.masks(), place, payload)
+        });
         Ok(found.map(|(_, payload)| payload))
     }
 
@@ -108,8 +113,9 @@ impl EntryScan for Scan<'_> {
     ) -> Result<(), ReadError> {
         for task in tasks {
             self.check_deadline()?;
-            let result =
-                work(task, &|sequence, wanted, each| executed(&self.read(sequence)?, wanted, each));
+            let result = work(task, &|sequence, wanted, each| {
+                executed(&self.read(sequence)?, wanted, &mut unless_hidden(self.masks(), each))
+            });
             if consume(task, result)?.is_break() {
                 break;
             }

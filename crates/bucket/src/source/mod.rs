@@ -21,7 +21,12 @@ pub use record::ArchivedRecord;
 pub use scan::Scan;
 pub use summarize::summarize;
 
-use crate::{BackupError, cache::Cache, inventory::MARKER_DIRECTORIES, repository::Repository};
+use crate::{
+    BackupError,
+    cache::Cache,
+    inventory::MARKER_DIRECTORIES,
+    repository::{ERASURES, Repository},
+};
 use bytes::Bytes;
 use cretoai_types::Hash;
 use futures::future::try_join_all;
@@ -69,13 +74,16 @@ impl Archive {
         self.downloads.load(Ordering::Relaxed)
     }
 
-    /// Lists the markers of verified backups, cutoffs, losses and unreadable objects, and the merged
-    /// filters. A [`Catalog`] is current until they change, or an object goes or returns.
+    /// Lists the markers of verified backups, cutoffs, losses and unreadable objects, the merged
+    /// filters and the erasure orders. A [`Catalog`] is current until they change, or an object
+    /// goes or returns.
     ///
     /// # Errors
     /// [`BackupError::Bucket`].
     pub async fn markers(&self) -> Result<Vec<String>, BackupError> {
         let directories = MARKER_DIRECTORIES.into_iter().chain([filter::DIRECTORY]);
+        let directories =
+            directories.chain((!crate::planted!(ReaderKeepsOldMasks)).then_some(ERASURES));
         let listings = try_join_all(directories.map(|name| self.repository.list(name)));
         Ok(listings.await?.into_iter().flatten().map(|(name, _)| name).collect())
     }

@@ -10,6 +10,7 @@ use super::{
     summary::{self, SpanIndex, Storage},
 };
 use crate::BackupError;
+use cretoai_erasure::Masks;
 use cretoai_search::{EARLIER_SUMMARY_FORMATS, SUMMARY_FORMAT, Summary};
 use cretoai_types::MAX_FOLLOWING;
 use std::{
@@ -91,6 +92,11 @@ impl<'a> Scan<'a> {
     #[must_use]
     pub fn cancelled_by(self, is_cancelled: Arc<AtomicBool>) -> Self {
         Self { is_cancelled, ..self }
+    }
+
+    /// Returns the masks that searches apply. Callers apply them to lookups and extracts.
+    pub fn masks(&self) -> &'a Masks {
+        &self.catalog.masks
     }
 
     /// Whether a page has to end with a cursor.

@@ -15,14 +15,15 @@ pub use reread::Reread;
 use crate::{
     BackupError,
     content::{Content, Fault},
-    manifest::{Manifest, Object, Segment, is_merged},
+    erasure::OrderFinder,
+    manifest::{Manifest, Object, Position, Segment, VERSION_3, is_merged},
     point::Mark,
     repository::{Listed, Repository},
 };
 use bytes::Bytes;
 use cretoai_archive::{ArchiveError, Lineage, Replay, Taken};
 use cretoai_control::keys::MlDsa87;
-use cretoai_types::{Hash, Sequence, Snapshot, decode};
+use cretoai_types::{Hash, PROTOCOL_3, Sequence, Snapshot, decode};
 use futures::{Stream, StreamExt, TryStreamExt, stream};
 use jiff::{SignedDuration, Timestamp};
 use progress::Progress;
@@ -65,6 +66,8 @@ pub struct Check<'a> {
     id: &'a str,
     manifest: &'a Manifest,
     replay: Replay,
+    /// Has the erasure orders of the segment that was taken last.
+    finder: OrderFinder,
     time: Option<Timestamp>,
 }
 
@@ -86,7 +89,7 @@ impl<'a> Check<'a> {
             );
             return Err(damaged(id, &manifest.lineage, why));
         }
-        Ok(Self { id, manifest, replay, time: None }.skip(0))
+        Ok(Self { id, manifest, replay, finder: OrderFinder::default(), time: None }.skip(0))
     }
 
     /// Continues at the segment `index`. The certificate at the end confirms the position.
@@ -105,7 +108,9 @@ impl<'a> Check<'a> {
         mut pass: impl FnMut(Mark),
     ) -> Result<(), BackupError> {
         let (mut payloads, mut time) = (self.payloads(), self.time);
+        let mut finder = OrderFinder::default();
         self.visit(segment, content, |taken| {
+            finder.visit(&taken);
             let outcomes =
                 taken.vertex.map(|it| it.outcomes).or(taken.unsigned.map(|it| it.outcomes));
             payloads += outcomes.map_or(0, |outcomes| outcomes.len() as u64);
@@ -117,8 +122,19 @@ impl<'a> Check<'a> {
                 pass(Mark { checkpoint, payloads, time });
             }
         })?;
-        self.time = time;
+        (self.time, self.finder) = (time, finder);
         Ok(())
+    }
+
+    /// Replays the first records of the next segment, and returns the position after them.
+    pub(crate) fn position_after(self, records: &Content) -> Result<Position, Fault> {
+        let mut replay = self.replay;
+        records.replay(&mut replay, drop)?;
+        Ok(Position {
+            sequence: replay.sequence().0,
+            chain_hash: replay.chain_hash(),
+            payloads: replay.payloads(),
+        })
     }
 
     /// The payloads since the start of the backup.
@@ -282,6 +298,9 @@ async fn replay(
     let mut segments = std::pin::pin!(segments(repository, new));
     while let Some((segment, bytes)) = segments.try_next().await? {
         check.take(&segment, &Content::of(&segment, bytes), drop)?;
+        // A resumed or imported backup has records that its writer did not replay.
+        repository.remember_orders(check.finder.orders(&lineage));
+        repository.store_orders().await?;
         index += 1;
         if let Some(progress) = &mut progress {
             progress.advance(manifest, index).await;
@@ -419,7 +438,16 @@ async fn incremental(
     let skipped = base.segments.iter().take_while(|it| it.last < manifest.first()).count();
     let theirs =
         base.segments.iter().skip(skipped).filter(|_| base.before(skipped) == manifest.start);
-    let shared = manifest.segments.iter().zip(theirs).take_while(same).count();
+    let mut shared = manifest.segments.iter().zip(theirs).take_while(same).count();
+    if base.version < VERSION_3 && manifest.version >= VERSION_3 {
+        // Release 0.4 may have verified the base, and looked for no erasure orders.
+        let eras = lineage(repository, id, manifest).await?.verify(manifest.chain_id, &MlDsa87);
+        let eras = eras.map_err(|why| refused(id, &manifest.lineage, why))?;
+        if let Some(era) = eras.iter().find(|era| era.validators.protocol >= PROTOCOL_3) {
+            shared = shared
+                .min(manifest.segments.partition_point(|segment| segment.last <= era.opening.0));
+        }
+    }
     // The last segment is always replayed: it ties the records to the certificate.
     let (old, new) =
         manifest.segments.split_at(shared.min(manifest.segments.len().saturating_sub(1)));

@@ -201,7 +201,13 @@ async fn restore_from_blocks_checks_its_size_starts_late_and_resumes() {
     let mut target = Target::new(all[4]);
     target.restart(chain_id).await;
     let writer = target.writer.clone();
-    let plan = RestorePlan { first: 40, bytes: 1 << 20, payloads: RECORDS, sealed: true };
+    let plan = RestorePlan {
+        first: 40,
+        bytes: 1 << 20,
+        payloads: RECORDS,
+        sealed: true,
+        hides_entries: true,
+    };
     let begin = async |plan: RestorePlan| {
         writer.put_lineage(lineage.clone()).await.unwrap();
         writer.plan_restore(&plan).await.map(|restored| restored.unwrap().sequence)
@@ -275,7 +281,7 @@ async fn protocol_1_serves_signed_frames_that_restore_without_segments() {
         let mut target = Target::new(all[4]);
         target.restart(chain_id).await;
         target.writer.put_lineage(lineage.clone()).await.unwrap();
-        let plan = RestorePlan { first, bytes: 0, payloads: 0, sealed };
+        let plan = RestorePlan { first, bytes: 0, payloads: 0, sealed, hides_entries: false };
         target.writer.plan_restore(&plan).await.unwrap().unwrap();
         target.writer.put_records(reader.records(first).await.unwrap()).await.unwrap();
         let genesis = target.bootstrap(chain_id).await;

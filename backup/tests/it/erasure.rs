@@ -1,0 +1,236 @@
+//! Hidden entries in the parts that the simulator lacks: searches, lookups, files and commands.
+
+use crate::{
+    bucket,
+    chain::Chain,
+    continuous::Cluster,
+    mock::Mock,
+    reader::{Served, TIMEOUT, chain_of},
+    retention::command,
+};
+use async_trait::async_trait;
+use bytes::Bytes;
+use cretoai_backup::{
+    BackupError,
+    bucket::Bucket,
+    point::Point,
+    reader::summarize,
+    repository::Repository,
+    restore::{RestoreSink, open, restore, restore_into},
+};
+use cretoai_control::{
+    archive::{RestorePlan, Restored},
+    client::ControlError,
+    keys::SecretKey,
+};
+use cretoai_erasure::{
+    COUNT_HEADER, Order, OrderList, PATH, Reason, SignedOrder, TOPIC, Target, Verb,
+};
+use std::{
+    fs::{self, File},
+    io::Read,
+};
+
+/// Appends an order for the entry in one record. A `show` is later than a `hide`.
+fn order(chain: &mut Chain, verb: Verb, sequence: u64) -> &mut Chain {
+    let time_ms = chain.start_ms + u64::from(verb == Verb::Show);
+    let order = Order {
+        time_ms,
+        verb,
+        reason: Reason::Secret,
+        targets: vec![Target::new("audit", [(sequence, 0)])],
+    };
+    let signature = SecretKey::from_seed(&[9; 32]).unwrap().sign(&order.message(chain.id));
+    let signed = SignedOrder { chain_id: chain.id, order, signatures: vec![(0, signature)] };
+    let topic = chain.topic.replace(TOPIC.parse().unwrap());
+    chain.append(1, &signed.encode()).topic = topic;
+    chain
+}
+
+/// The repository of a new process, which remembers no order.
+fn process(mock: &Mock, chain: &Chain) -> Repository {
+    bucket("chains", &mock.url).repository(chain.id).unwrap()
+}
+
+/// Entries 1 to 3 in a backup, whose ID is returned. A later one has record 6, which hides entry 2.
+async fn hidden() -> (Mock, Chain, String) {
+    let (mock, mut chain) = (Mock::start("access-key").await, chain_of(3));
+    let repository = process(&mock, &chain);
+    let before = chain.raise().verified_backup(&repository, "prod").await;
+    order(&mut chain, Verb::Hide, 2).verified_backup(&repository, "prod").await;
+    (mock, chain, before)
+}
+
+fn contains(bytes: &[u8], text: &str) -> bool {
+    String::from_utf8_lossy(bytes).contains(text)
+}
+
+#[tokio::test]
+async fn reader_confirms_no_guess_with_stale_or_rebuilt_summaries_until_show() {
+    let (mock, mut chain) = (Mock::start("access-key").await, chain_of(18));
+    let repository = process(&mock, &chain);
+    chain.raise().verified_backup(&repository, "prod").await;
+    summarize(&repository).await.unwrap();
+    let entry = Served::start(&repository).await.search("subject=user/7").await.remove(0);
+    let responses = async |reader: &Served, guess: u64| {
+        let mut bodies = Vec::new();
+        for path in ["entries?subject=user/", "entries?q=", "counts?subject=user/"] {
+            bodies.push(reader.get(&format!("{path}{guess}")).await.success().unwrap().body);
+        }
+        bodies
+    };
+    let before = responses(&Served::start(&repository).await, 7).await;
+
+    Cluster::of(order(&mut chain, Verb::Hide, 7)).archiver(&repository).round().await.unwrap();
+    for rebuilt in [1, 0] {
+        let reader = Served::start(&process(&mock, &chain)).await;
+        assert_eq!(responses(&reader, 7).await, responses(&reader, 77).await);
+        assert_eq!(reader.sequences("from=6&to=8&order=asc").await, [6, 8]);
+        assert_eq!(reader.code(&format!("payloads/{}", entry.id)).await, "erased");
+        reader.verify_receipt(&entry, &chain).await;
+        assert_eq!(reader.get("status").await.header(COUNT_HEADER), Some("1"));
+        let list: OrderList = reader.probes.get_json(PATH, TIMEOUT).await.unwrap().json().unwrap();
+        assert_eq!(list.orders[0].sequence, 21);
+        assert_eq!(summarize(&repository).await.unwrap(), rebuilt);
+    }
+
+    Cluster::of(order(&mut chain, Verb::Show, 7)).archiver(&repository).round().await.unwrap();
+    assert_eq!(responses(&Served::start(&process(&mock, &chain)).await, 7).await, before);
+}
+
+#[tokio::test]
+async fn extract_and_bundle_of_an_older_backup_obey_a_later_order() {
+    let (mock, chain, before) = hidden().await;
+    let directory = tempfile::tempdir().unwrap();
+    let [extract, bundle] =
+        ["extract", "zip"].map(|name| format!("{}/{name}", directory.path().display()));
+    command(&mock, &chain, &["extract", "--topic=audit", "--file", &extract, &before])
+        .await
+        .unwrap();
+    let period = ["--since=1970-01-01", "--until=1970-01-01T00:00:01.004Z"];
+    let arguments = ["bundle", "--topic=audit", "--no-anchors", "--file", &bundle, &before];
+    command(&mock, &chain, &[&arguments[..], &period].concat()).await.unwrap();
+    let (mut zip, mut members) =
+        (zip::ZipArchive::new(File::open(bundle).unwrap()).unwrap(), Vec::new());
+    for index in 0..zip.len() {
+        zip.by_index(index).unwrap().read_to_end(&mut members).unwrap();
+    }
+    for bytes in [fs::read(extract).unwrap(), members] {
+        assert!(contains(&bytes, "event 3") && !contains(&bytes, "event 2"));
+    }
+}
+
+#[tokio::test]
+async fn lost_order_is_derived_from_its_record_or_withholds_content_until_it_is_forgotten() {
+    let (mock, chain, before) = hidden().await;
+    let reader = async || Served::start(&process(&mock, &chain)).await;
+    mock.state().objects.retain(|path, _| !path.contains("/erasures/"));
+    assert!(reader().await.search("subject=user/2").await.is_empty());
+    assert!(command(&mock, &chain, &["forget-order", "6"]).await.unwrap_err().contains("no lost"));
+
+    let repository = process(&mock, &chain);
+    let record = open(&repository, "latest", None).await.unwrap().manifest.segments.pop().unwrap();
+    repository.remove_object(&record.object.name()).await.unwrap();
+    assert_eq!(reader().await.code("entries?to=3").await, "history_damaged");
+    assert_eq!(reader().await.probes.get(PATH, TIMEOUT).await.unwrap().status, 503);
+    let refused = restore(&repository, &before, None, None, Vec::new()).await;
+    assert!(matches!(refused, Err(BackupError::OrderLost(6))), "{refused:?}");
+    let directory = tempfile::tempdir().unwrap();
+    let file = format!("--file={}/extract", directory.path().display());
+    for arguments in [&["check"][..], &["extract", "--topic=audit", &file, &before]] {
+        assert!(command(&mock, &chain, arguments).await.unwrap_err().contains("forget-order 6"));
+    }
+
+    command(&mock, &chain, &["forget-order", "6"]).await.unwrap();
+    assert_eq!(reader().await.sequences("subject=user/2&to=3").await, [2]);
+}
+
+#[tokio::test]
+async fn discarded_order_outlives_a_new_key_and_the_directory_of_its_chain() {
+    let (mock, mut old) = (Mock::start("access-key").await, chain_of(3));
+    let (repository, mut new) = (process(&mock, &old), old.raise().restored());
+    // Record 6 of the new chain is another one, and stays visible.
+    order(old.grow(1, 0), Verb::Hide, 6);
+    order(&mut old, Verb::Hide, 2).verified_backup(&repository, "prod").await;
+    let keyed = Bucket { encryption_key: Some("7".repeat(64)), ..bucket("chains", &mock.url) };
+    new.grow(1, 0).first = 3;
+    let id = new.verified_backup(&keyed.repository(new.id).unwrap(), "prod").await;
+    mock.state().objects.retain(|path, _| !path.contains(&format!("/{}/", old.id)));
+
+    let repository = keyed.repository(new.id).unwrap();
+    let reader = Served::start(&repository).await;
+    assert_eq!(reader.sequences("to=3&order=asc").await, [1, 3]);
+    assert_eq!(reader.get("status").await.header(COUNT_HEADER), Some("1"));
+    assert_eq!(restore(&repository, &id, None, None, Vec::new()).await.unwrap().first, Some(3));
+}
+
+#[tokio::test]
+async fn restore_to_before_an_order_starts_right_after_the_entry() {
+    let (mock, mut chain) = (Mock::start("access-key").await, chain_of(1));
+    let repository = process(&mock, &chain);
+    chain.raise().grow(4, 0).grow(1, 0);
+    order(order(&mut chain, Verb::Hide, 5), Verb::Hide, 8)
+        .verified_backup(&repository, "prod")
+        .await;
+    let to = |sequence| {
+        restore(&repository, "latest", None, Some(Point::Sequence(sequence)), Vec::new())
+    };
+    for (end, first, payloads) in [(3, None, 3), (7, Some(6), 2), (9, Some(9), 1), (10, None, 10)] {
+        let restored = to(end).await.unwrap();
+        assert_eq!((restored.first, restored.payloads), (first, payloads));
+        assert_eq!(restored.warning.is_some(), first.is_some());
+    }
+    assert!(to(8).await.unwrap_err().to_string().contains("no record is left"));
+}
+
+/// A node of 0.4, which refuses a plan with a fifth field.
+struct OldNode;
+
+fn progress() -> Result<Restored, ControlError> {
+    Ok(Restored {
+        chain_id: String::new(),
+        sequence: 0,
+        chain_hash: String::new(),
+        time_ms: 0,
+        checkpoint: None,
+    })
+}
+
+#[async_trait]
+impl RestoreSink for OldNode {
+    async fn put_lineage(&self, _: Bytes) -> Result<Restored, ControlError> {
+        progress()
+    }
+
+    async fn plan_restore(&self, plan: &RestorePlan) -> Result<Option<Restored>, ControlError> {
+        if serde_json::json!(plan).as_object().unwrap().len() == 4 {
+            return progress().map(Some);
+        }
+        Err(ControlError::Refused {
+            address: ([127, 0, 0, 1], 9000).into(),
+            status: http::StatusCode::BAD_REQUEST,
+            code: "bad_plan".into(),
+            message: "unknown field".into(),
+        })
+    }
+
+    async fn put_records(&self, _: Bytes) -> Result<Restored, ControlError> {
+        progress()
+    }
+
+    async fn put_blocks(&self, _: Bytes) -> Result<Restored, ControlError> {
+        progress()
+    }
+}
+
+#[tokio::test]
+async fn only_a_restore_that_keeps_an_order_refuses_an_older_node() {
+    let (mock, chain, before) = hidden().await;
+    let repository = process(&mock, &chain);
+    let from = async |id: &str| {
+        let timeline = open(&repository, id, None).await.unwrap();
+        restore_into(&repository, timeline, None, <_>::default(), vec![Box::new(OldNode)]).await
+    };
+    assert!(from("latest").await.unwrap_err().to_string().contains("upgrade them"));
+    assert_eq!(from(&before).await.unwrap().first, Some(3));
+}

@@ -1,0 +1,152 @@
+//! Gathers the erasure orders of a lineage, and derives lost ones again from their records.
+
+use super::Inventory;
+use crate::{
+    BackupError,
+    erasure::{OrderFinder, OrderName, Orders},
+    history::LATEST,
+    manifest::Manifest,
+    repository::{Paging, Repository},
+    timeline::Timeline,
+};
+use cretoai_archive::Lineage;
+use cretoai_types::Hash;
+use std::collections::BTreeSet;
+use tracing::warn;
+
+/// Returns the chains whose directories may have orders of a lineage.
+fn directories(lineage: &Lineage) -> Vec<Hash> {
+    let geneses = lineage.0.iter().map(|chain| &chain.genesis.genesis);
+    let own = geneses.clone().next_back().map(|genesis| genesis.chain_id());
+    let ancestors = geneses.filter_map(|genesis| Some(genesis.origin.as_ref()?.chain_id));
+    own.into_iter().chain(ancestors.filter(|_| !crate::planted!(AncestorOrdersIgnored))).collect()
+}
+
+/// Reads the orders, and derives the lost ones that may hide a record from `first` on.
+async fn gather(
+    repository: &Repository,
+    lineage: &Lineage,
+    named: BTreeSet<OrderName>,
+    first: u64,
+) -> Result<Orders, BackupError> {
+    let directories = directories(lineage);
+    let mut orders = repository.read_orders(lineage, &named, &directories).await?;
+    for chain_id in &directories {
+        let lost: BTreeSet<u64> = orders.lost_from(first).map(|name| name.sequence).collect();
+        if lost.is_empty() {
+            break;
+        }
+        let is_own = repository.is_of_chain(&chain_id.to_string());
+        let directory = if is_own { repository.clone() } else { repository.of_chain(*chain_id) };
+        match Box::pin(derive(&directory, &lost)).await {
+            Err(error @ BackupError::Bucket { .. }) => return Err(error),
+            Err(error) => warn!(%error, "cannot derive an erasure order from its record"),
+            Ok(()) => {}
+        }
+        orders = repository.read_orders(lineage, &named, &directories).await?;
+    }
+    Ok(orders)
+}
+
+/// Replays these records of one chain, so that the process knows their orders.
+async fn derive(directory: &Repository, sequences: &BTreeSet<u64>) -> Result<(), BackupError> {
+    let inventory = Inventory::open(directory).await?;
+    for span in &inventory.spans {
+        if sequences.range(span.first..).next().is_none_or(|next| *next > span.segment.last) {
+            continue;
+        }
+        let content = match span.download().await {
+            Err(error) if error.is_lost() || matches!(error, BackupError::Key { .. }) => continue,
+            content => content?,
+        };
+        let mut finder = OrderFinder::default();
+        span.replay(&inventory.eras, &content, |taken| finder.visit(&taken))
+            .map_err(|why| span.error(why))?;
+        directory.remember_orders(finder.orders(&inventory.lineage));
+    }
+    if sequences.last() > Some(&inventory.last()) {
+        Timeline::open_across_gaps(directory, LATEST).await?;
+    }
+    Ok(())
+}
+
+/// Returns the orders that any object or manifest of a lineage names, for the records from `first` on.
+async fn lineage_orders(
+    repository: &Repository,
+    lineage: &Lineage,
+    first: u64,
+) -> Result<Orders, BackupError> {
+    let mut named = BTreeSet::new();
+    for chain_id in directories(lineage) {
+        let look = |manifest: Manifest, _| named.extend(manifest.erasures);
+        repository.of_chain(chain_id).visit_manifests(Paging::Lazy, look).await?;
+    }
+    gather(repository, lineage, named, first).await
+}
+
+/// Stores the orders of a new backup's lineage, and names them in its manifest.
+pub(crate) async fn attach_orders(
+    repository: &Repository,
+    manifest: &mut Manifest,
+    lineage: &Lineage,
+) -> Result<(), BackupError> {
+    let orders = Box::pin(lineage_orders(repository, lineage, manifest.first())).await?;
+    manifest.erasures = orders.readable.iter().map(OrderName::of).chain(orders.lost).collect();
+    repository.store_orders().await
+}
+
+/// As [`lineage_orders`], which includes the orders after the timeline's end.
+pub(crate) async fn timeline_orders(
+    repository: &Repository,
+    timeline: &Timeline,
+    first: u64,
+) -> Result<Orders, BackupError> {
+    if timeline.is_listed {
+        return Box::pin(lineage_orders(repository, &timeline.lineage, first)).await;
+    }
+    warn!("cannot list the bucket, so erasure orders after this backup go unnoticed");
+    let named = timeline.manifest.erasures.iter().copied().collect();
+    repository.read_orders(&timeline.lineage, &named, &[]).await
+}
+
+impl Inventory {
+    /// Returns the orders of the ledger. Its newest manifest names all that older ones do.
+    pub(crate) async fn orders(&self) -> Result<Orders, BackupError> {
+        let named = self.head.erasures.iter().copied().collect();
+        Box::pin(gather(self.repository(), &self.lineage, named, self.first())).await
+    }
+
+    /// Gives each erasure order two copies in the chain's directory under the current key. Describes
+    /// one that is lost.
+    ///
+    /// # Errors
+    /// The bucket failed, or refuses writes.
+    pub async fn maintain_orders(&self) -> Result<Option<String>, BackupError> {
+        let orders = self.orders().await?;
+        self.repository().store_orders().await?;
+        Ok(orders.check(self.first()).err().map(|error| error.to_string()))
+    }
+}
+
+/// Gives up the lost erasure orders of a record, and returns their names. They then have no effect
+/// on what is read from the bucket.
+///
+/// # Errors
+/// [`BackupError::Settings`] if no such order is lost, and the bucket's errors.
+pub async fn forget_order(
+    repository: &Repository,
+    sequence: u64,
+) -> Result<Vec<OrderName>, BackupError> {
+    let inventory = Inventory::open(repository).await?;
+    let mut lost = lineage_orders(repository, &inventory.lineage, 1).await?.lost;
+    lost.retain(|name| name.sequence == sequence);
+    if lost.is_empty() {
+        return Err(BackupError::Settings(format!(
+            "record {sequence} has no lost erasure order; `cretoai-backup check` names those that \
+             are lost, and `erase show` reverses any other"
+        )));
+    }
+    lost.iter().for_each(|name| repository.remember_forgotten(*name));
+    repository.store_orders().await?;
+    Ok(lost)
+}

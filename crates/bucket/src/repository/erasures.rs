@@ -1,0 +1,241 @@
+//! The objects of erasure orders: `erasures/NAME[.KEY]`, and `erasures/forgotten-NAME[.KEY]` for a
+//! lost one that an administrator has given up. Each has a second copy.
+//!
+//! A process remembers every order that it has met, and writes those that the running chain's
+//! directory lacks under the current key. Orders thus outlive old keys and ancestors' directories.
+
+use super::{COPY, Repository, io::is_immutable};
+use crate::{
+    BackupError,
+    erasure::{ChainOrder, OrderName, Orders},
+    key::KeyId,
+    manifest::Object,
+};
+use bytes::Bytes;
+use cretoai_archive::Lineage;
+use cretoai_types::{Hash, decode, encode};
+use object_store::path::Path;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::RangeInclusive,
+    sync::{MutexGuard, PoisonError},
+};
+use tracing::warn;
+
+pub(crate) const ERASURES: &str = "erasures";
+const FORGOTTEN: &str = "forgotten-";
+
+/// An order that this process has read or replayed.
+#[derive(Clone, Debug)]
+pub(super) struct KnownOrder {
+    /// `None` if it was given up.
+    order: Option<ChainOrder>,
+    /// Whether both copies in the running chain's directory were found intact.
+    is_stored: bool,
+}
+
+/// An object of an order.
+struct StoredCopy {
+    path: Path,
+    key: Option<KeyId>,
+    size: Option<u64>,
+    is_tombstone: bool,
+}
+
+fn tombstone(name: &OrderName) -> String {
+    format!("{FORGOTTEN}{name}")
+}
+
+impl Repository {
+    fn known_orders(&self) -> MutexGuard<'_, BTreeMap<OrderName, KnownOrder>> {
+        self.caches.orders.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Notes orders that a replay has found, for [`Self::store_orders`].
+    pub(crate) fn remember_orders(&self, orders: Vec<ChainOrder>) {
+        for order in orders {
+            self.known_orders()
+                .insert(OrderName::of(&order), KnownOrder { order: Some(order), is_stored: false });
+        }
+    }
+
+    /// Notes that a lost order is given up, likewise.
+    pub(crate) fn remember_forgotten(&self, name: OrderName) {
+        self.known_orders().entry(name).or_insert(KnownOrder { order: None, is_stored: false });
+    }
+
+    /// Whether this process has met an order in these records of the running chain.
+    #[must_use]
+    pub fn has_order_in(&self, records: RangeInclusive<u64>) -> bool {
+        self.known_orders().keys().any(|name| {
+            records.contains(&name.sequence) && self.is_of_chain(&name.chain_id.to_string())
+        })
+    }
+
+    /// Returns the copies to try if the bucket cannot be listed.
+    fn expected_copies(&self, name: &OrderName) -> Vec<StoredCopy> {
+        let copies = |is_tombstone| {
+            self.order_paths(name, is_tombstone).map(|path| StoredCopy {
+                path,
+                key: self.key_id(),
+                size: None,
+                is_tombstone,
+            })
+        };
+        [false, true].into_iter().flat_map(copies).collect()
+    }
+
+    fn order_paths(&self, name: &OrderName, is_tombstone: bool) -> [Path; 2] {
+        let stem = if is_tombstone { tombstone(name) } else { name.to_string() };
+        let key = self.key_id().map(|key| format!(".{key}")).unwrap_or_default();
+        self.both_paths(ERASURES, &(stem + &key))
+    }
+
+    /// Gives each order that this process has met two intact copies. Without new ones it sends no
+    /// request.
+    ///
+    /// # Errors
+    /// [`BackupError::Bucket`].
+    pub async fn store_orders(&self) -> Result<(), BackupError> {
+        let pending: Vec<_> = self
+            .known_orders()
+            .iter()
+            .filter(|(_, known)| !known.is_stored)
+            .map(|(name, known)| (*name, known.clone()))
+            .collect();
+        for (name, known) in pending {
+            let content =
+                known.order.as_ref().map_or_else(|| tombstone(&name).into_bytes(), encode);
+            for path in self.order_paths(&name, known.order.is_none()) {
+                Box::pin(self.write_unless_intact(path, content.clone().into())).await?;
+            }
+            self.known_orders()
+                .entry(name)
+                .and_modify(|now| now.is_stored = now.order == known.order);
+        }
+        Ok(())
+    }
+
+    async fn write_unless_intact(&self, path: Path, content: Bytes) -> Result<(), BackupError> {
+        let object = self.describe(&content);
+        match self.get_at(path.clone(), &object).await {
+            Err(error) if error.is_lost() => {}
+            read => return read.map(drop),
+        }
+        match self.write_at(path, object, content).await {
+            Err(error) if is_immutable(&error) => {
+                warn!(%error, "a copy of an erasure order cannot be rewritten");
+                Ok(())
+            }
+            written => written.map(drop),
+        }
+    }
+
+    /// Makes the next [`Self::store_orders`] read all copies back.
+    pub(crate) fn doubt_stored_orders(&self) {
+        self.known_orders().values_mut().for_each(|known| known.is_stored = false);
+    }
+
+    /// Stores the orders that were read from `source`, and the bare names of its `lost` ones.
+    pub(crate) async fn copy_orders(
+        &self,
+        source: &Self,
+        lost: &[OrderName],
+    ) -> Result<(), BackupError> {
+        let theirs = source.known_orders().clone();
+        for (name, known) in theirs {
+            match known.order {
+                Some(order) => self.remember_orders(vec![order]),
+                None => self.remember_forgotten(name),
+            }
+        }
+        for name in lost.iter().map(OrderName::to_string) {
+            if !self.names(ERASURES).await?.contains(&name) {
+                self.mark_twice(ERASURES, &name).await?;
+            }
+        }
+        self.store_orders().await
+    }
+
+    /// Reads the orders that `named` or the directories of `listed` name, and adds those that this
+    /// process has met.
+    pub(crate) async fn read_orders(
+        &self,
+        lineage: &Lineage,
+        named: &BTreeSet<OrderName>,
+        listed: &[Hash],
+    ) -> Result<Orders, BackupError> {
+        let mut copies: BTreeMap<_, Vec<StoredCopy>> =
+            self.known_orders().keys().chain(named).map(|name| (*name, Vec::new())).collect();
+        for chain_id in listed {
+            for (text, found) in self.of_chain(*chain_id).list(ERASURES).await? {
+                let mut parts = text.trim_start_matches(COPY).splitn(2, '.');
+                let stem = parts.next().unwrap_or_default();
+                let key = parts.next().map(|key| KeyId::try_from(key.to_owned())).transpose();
+                if let (Ok(name), Ok(key)) = (stem.trim_start_matches(FORGOTTEN).parse(), key) {
+                    let is_tombstone = stem.starts_with(FORGOTTEN);
+                    copies.entry(name).or_default().push(StoredCopy {
+                        path: found.location,
+                        key,
+                        size: Some(found.size),
+                        is_tombstone,
+                    });
+                }
+            }
+        }
+        let origins = lineage.0.iter().filter_map(|chain| chain.genesis.genesis.origin.as_ref());
+        let ends = origins.map(|origin| (origin.chain_id, origin.sequence().0)).collect();
+        let mut orders = Orders { ends, ..Orders::default() };
+        copies.retain(|name, _| {
+            orders.ends.contains_key(&name.chain_id) || self.is_of_chain(&name.chain_id.to_string())
+        });
+        for (name, mut copies) in copies {
+            if !self.known_orders().contains_key(&name) {
+                if listed.is_empty() {
+                    copies = self.expected_copies(&name);
+                }
+                copies.sort_by_key(|copy| copy.is_tombstone);
+                Box::pin(self.read_order(name, &copies)).await?;
+            }
+            match self.known_orders().get_mut(&name) {
+                Some(known) => {
+                    let size = |path| copies.iter().find(|copy| copy.path == path)?.size;
+                    let [first, second] = self.order_paths(&name, known.order.is_none()).map(size);
+                    known.is_stored &= first > Some(0) && first == second;
+                    orders.readable.extend(known.order.clone());
+                }
+                None => orders.lost.push(name),
+            }
+        }
+        Ok(orders)
+    }
+
+    /// Remembers the first of `copies` that is intact and authentic.
+    async fn read_order(&self, name: OrderName, copies: &[StoredCopy]) -> Result<(), BackupError> {
+        for &StoredCopy { ref path, key, is_tombstone, .. } in copies {
+            // Anybody who can write to the bucket can add an unencrypted one.
+            if !self.decrypts(key) || (key.is_none() && self.key_id().is_some()) {
+                continue;
+            }
+            let object = if is_tombstone {
+                Object { key, ..self.describe(tombstone(&name).as_bytes()) }
+            } else {
+                Object { hash: name.hash, bytes: name.bytes, stored: 0, key }
+            };
+            match self.get_at(path.clone(), &object).await {
+                Err(error) if error.is_lost() => {
+                    warn!(%error, "a copy of an erasure order is lost")
+                }
+                Err(error) => return Err(error),
+                Ok(_) if is_tombstone => self.remember_forgotten(name),
+                Ok(content) => self.remember_orders(Vec::from_iter(
+                    decode(&content).ok().filter(|order| OrderName::of(order) == name),
+                )),
+            }
+            if self.known_orders().contains_key(&name) {
+                break;
+            }
+        }
+        Ok(())
+    }
+}
