@@ -327,6 +327,7 @@ impl Printer {
             }
             while let Some(progress) = self.progress.as_mut().filter(|_| !entries.is_ready()) {
                 progress.show(entries.progress(), self.printed);
+                self.warn(entries);
                 self.copy_export(entries).await?;
                 entries.advance().await?;
             }

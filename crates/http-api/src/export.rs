@@ -139,7 +139,8 @@ async fn export_entries(
     let (since_ms, is_empty) = (period[0], first.0.found.entries.is_empty());
     let page = FirstPage { started, since_ms, has_from: false, is_held: true, is_empty };
     let older = first.0.is_other_version.then(|| OLDER_WARNING.to_owned());
-    let warning = joined(older.into_iter().chain(api.advice(&search, page).await)).map(|text| {
+    let advice = if position.is_start() { api.advice(&search, page).await } else { None };
+    let warning = joined(older.into_iter().chain(advice)).map(|text| {
         [(
             "x-creto-warning",
             encoded(&text[..text.floor_char_boundary(MAX_WARNING_BYTES)]).to_string(),
@@ -271,8 +272,14 @@ impl Export {
         self.rules = self.table.has_derived_fields().then_some(rules);
         let is_costly = !profiles.is_empty() || entries.iter().any(ListedEntry::is_in_parts);
         if self.rules.take_if(|_| is_costly).is_some() {
-            let described = self.api.describe(&self.search, entries).await?;
-            self.pending.extend(described.into_iter().map(|one| (one.entry.into(), one.details)));
+            // Each call has one budget for large events, and a binary page exceeds the limit.
+            let mut entries = entries.into_iter();
+            while entries.len() > 0 {
+                let batch = entries.by_ref().take(self.search.limit).collect();
+                let described = self.api.describe(&self.search, batch).await?;
+                self.pending
+                    .extend(described.into_iter().map(|one| (one.entry.into(), one.details)));
+            }
         } else {
             self.pending.extend(entries.into_iter().map(|entry| (entry, EntryDetails::default())));
         }
