@@ -255,6 +255,43 @@ def test_released_verifiers_accept_entries_from_converted_segments(
     released.run("cretoai", "verify", receipt.with_suffix(".proof"), "--genesis", genesis)
 
 
+@pytest.mark.parametrize("release", since("0.3"))
+def test_release_accepts_an_extract_only_after_show(programs, release, released, tmp_path):
+    chain, plan, accepted = tmp_path / "chain", tmp_path / "plan.json", {}
+    programs.run("cretoai-node", "init", "--host", HOST, chain)
+    with programs.chain(chain):
+        wait_for("protocol version 3", lambda: status(0)["chainProtocol"] == 3)
+        audit_trail.log(['{"password": "hunter2"}', '{"action": "logout"}'])
+        programs.run("cretoai-node", "erase", "plan", "hunter2", "--output", plan)
+        for verb in ("hide", "show"):
+            programs.run("cretoai-node", "erase", verb, plan, "--dir", chain)
+            programs.run("cretoai", "extract", "--topic", "audit", "--file", tmp_path / verb)
+            verify = "cretoai", "verify", tmp_path / verb, "--genesis", chain / "genesis"
+            accepted[verb] = released.attempt(*verify).returncode == 0
+    assert accepted == {"hide": False, "show": True}
+
+
+@pytest.mark.parametrize("release", since("0.4"))
+def test_release_restores_a_bucket_that_this_build_tended(programs, released, saved, tmp_path):
+    chain, new = saved / "chain", tmp_path / "restored"
+    with programs.bucket(tmp_path / "s3") as bucket:
+        with programs.chain(chain):
+            place = [*bucket, "--chain-id", status(0)["chainId"]]
+            source = ["--node", f"{HOST}:9000", "--node-key", status(0)["keyFingerprint"]]
+            source += ["--open", "--reader", chain / "control/control.key"]
+            for data in ("first", "last"):
+                id = request("POST", f"{API}/v1/payloads", OCTETS, data).json()["id"]
+                backup = json.loads(programs.run("cretoai-backup", "create", *place, *source))["id"]
+                programs.run("cretoai-backup", "verify", *place, backup, "--prune", "--keep=1")
+        released.run("cretoai-node", "init", "--restore", "--host", HOST, new)
+        with Nodes(new) as nodes:
+            for node in NODES:
+                nodes.start(node, released)
+            released.run("cretoai-backup", "restore", "latest", *place, "--dir", new)
+            wait_for("four ready nodes", lambda: all(map(is_ready, NODES)))
+            assert read(0, id) == b"last"
+
+
 def test_released_backup_tool_reads_backups_in_its_own_protocol(
     programs, released, saved, tmp_path
 ):
