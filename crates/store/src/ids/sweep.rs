@@ -21,6 +21,8 @@ const INTERVAL: Duration = Duration::from_secs(600);
 const STEP_ROWS: u64 = 1 << 20;
 /// The size of an entry in an id file, rounded up. Its row is several times larger.
 const ENTRY_BYTES: u64 = 8;
+/// The size of a row in a table, rounded up.
+const ROW_BYTES: u64 = 64;
 
 /// The filter of one compaction.
 pub(crate) struct RedundantRows(IdFiles);
@@ -71,7 +73,11 @@ impl Storage {
     /// Compacts the next range of ids. A sweep begins once half of the rows may be redundant.
     /// The first one waits for the end of indexing, unless there are many rows. Returns whether it
     /// continues.
-    pub(crate) fn sweep_id_rows(&self, is_indexing: bool) -> Result<bool, StorageError> {
+    pub(crate) fn sweep_id_rows(
+        &self,
+        is_indexing: bool,
+        reserve: u64,
+    ) -> Result<bool, StorageError> {
         let rows = self.id_rows()?;
         let sweep = lock(&self.id_sweep);
         let is_due = sweep.redundant_rows > rows / 2
@@ -81,7 +87,13 @@ impl Storage {
             };
         let running = sweep.running.or(is_due.then_some((0, sweep.redundant_rows)));
         let Some((from, swept_rows)) = running else { return Ok(false) };
+        let surviving = rows.saturating_sub(sweep.redundant_rows);
         drop(sweep);
+        // A step may rewrite all tables, and a full disk would stop the engine.
+        let needed = surviving.saturating_mul(ROW_BYTES).saturating_add(reserve / 2);
+        if self.free_bytes().map_err(|e| self.in_folder(e))? < needed {
+            return Ok(false);
+        }
         let width = ((1 << 16) - u64::from(from)).div_ceil(rows / STEP_ROWS + 1);
         let to = u16::try_from(u64::from(from) + width).ok();
         let mut options = CompactOptions::default();

@@ -241,8 +241,8 @@ impl Storage {
     ) -> Result<(), StorageError> {
         let replaced = self.replaced_by(&info)?;
         let new_name = name(&info);
-        self.persist(path, &new_name)?;
         self.raise_format(format)?;
+        self.persist(path, &new_name)?;
         let family = self.family(METADATA)?;
         replaced.iter().for_each(|old| batch.delete_cf(&family, key(old.last)));
         batch.put_cf(&family, key(info.last), encode(&info));

@@ -67,7 +67,11 @@ impl Storage {
         let is_deferred =
             matches!(sealed, Ok(true)) && self.is_behind(sealing) && !self.ids.has_gap();
         let indexed = if is_deferred { Ok(true) } else { self.index_sealed(sealing, false) };
-        let swept = self.sweep_id_rows(matches!(indexed, Ok(true)));
+        let swept = self.sweep_id_rows(matches!(indexed, Ok(true)), sealing.reserve);
+        // The caller backs off after an error, and lookups fail for as long as a gap remains.
+        if self.ids.has_gap() && matches!(indexed, Ok(true)) {
+            return Ok(true);
+        }
         Ok(sealed? | merged? | indexed? | swept?)
     }
 
