@@ -13,6 +13,7 @@ use bytes::Bytes;
 use cretoai_backup::{
     BackupError,
     bucket::Bucket,
+    file,
     point::Point,
     reader::summarize,
     repository::Repository,
@@ -183,8 +184,8 @@ async fn restore_to_before_an_order_starts_right_after_the_entry() {
     assert!(to(8).await.unwrap_err().to_string().contains("no record is left"));
 }
 
-/// A node of 0.4, which refuses a plan with a fifth field.
-struct OldNode;
+/// A node of 0.4, which refuses a plan with a fifth field. It has records up to this one.
+struct OldNode(u64);
 
 fn progress() -> Result<Restored, ControlError> {
     Ok(Restored {
@@ -199,7 +200,7 @@ fn progress() -> Result<Restored, ControlError> {
 #[async_trait]
 impl RestoreSink for OldNode {
     async fn put_lineage(&self, _: Bytes) -> Result<Restored, ControlError> {
-        progress()
+        Ok(Restored { sequence: self.0, ..progress()? })
     }
 
     async fn plan_restore(&self, plan: &RestorePlan) -> Result<Option<Restored>, ControlError> {
@@ -229,8 +230,64 @@ async fn only_a_restore_that_keeps_an_order_refuses_an_older_node() {
     let repository = process(&mock, &chain);
     let from = async |id: &str| {
         let timeline = open(&repository, id, None).await.unwrap();
-        restore_into(&repository, timeline, None, <_>::default(), vec![Box::new(OldNode)]).await
+        restore_into(&repository, timeline, None, <_>::default(), vec![Box::new(OldNode(0))]).await
     };
     assert!(from("latest").await.unwrap_err().to_string().contains("upgrade them"));
     assert_eq!(from(&before).await.unwrap().first, Some(3));
+}
+
+#[tokio::test]
+async fn resumed_restore_refuses_a_node_that_may_have_a_hidden_entry() {
+    let (mock, chain, before) = hidden().await;
+    let repository = process(&mock, &chain);
+    let timeline = open(&repository, &before, None).await.unwrap();
+    let refused =
+        restore_into(&repository, timeline, None, <_>::default(), vec![Box::new(OldNode(3))]).await;
+    assert!(refused.unwrap_err().to_string().contains("empty volumes"));
+}
+
+#[tokio::test]
+async fn exported_backup_carries_a_later_order() {
+    let (mock, chain, before) = hidden().await;
+    let (other, directory) = (Mock::start("access-key").await, tempfile::tempdir().unwrap());
+    let path = directory.path().join("backup.tar.zst");
+    file::export(&process(&mock, &chain), &before, &path).await.unwrap();
+    file::verify(&path, chain.id).unwrap();
+    assert_eq!(file::import(&process(&other, &chain), &path).await.unwrap(), before);
+    let restored = restore(&process(&other, &chain), &before, None, None, Vec::new()).await;
+    assert_eq!(restored.unwrap().first, Some(3));
+}
+
+#[tokio::test]
+async fn restore_refuses_a_bucket_with_orders_that_it_cannot_list() {
+    let (mock, chain, before) = hidden().await;
+    mock.state().unlistable = Some(chain.id.to_string());
+    let refused = restore(&process(&mock, &chain), &before, None, None, Vec::new()).await;
+    assert!(refused.unwrap_err().to_string().contains("has erasure orders"));
+}
+
+#[tokio::test]
+async fn restore_without_orders_needs_no_listing() {
+    let (mock, old) = (Mock::start("access-key").await, chain_of(3));
+    let mut new = old.restored();
+    let repository = process(&mock, &new);
+    let id = new.grow(1, 0).verified_backup(&repository, "prod").await;
+    mock.state().hides_missing = true;
+    for chain_id in [old.id, new.id] {
+        mock.state().unlistable = Some(chain_id.to_string());
+        let restored = restore(&process(&mock, &new), &id, None, None, Vec::new()).await;
+        assert_eq!(restored.unwrap().first, None);
+    }
+}
+
+#[tokio::test]
+async fn plaintext_order_without_its_record_outlives_the_first_key() {
+    let (mock, chain, before) = hidden().await;
+    let repository = process(&mock, &chain);
+    let record = open(&repository, "latest", None).await.unwrap().manifest.segments.pop().unwrap();
+    repository.remove_object(&record.object.name()).await.unwrap();
+    let keyed = Bucket { encryption_key: Some("7".repeat(64)), ..bucket("chains", &mock.url) };
+    let restored =
+        restore(&keyed.repository(chain.id).unwrap(), &before, None, None, Vec::new()).await;
+    assert_eq!(restored.unwrap().first, Some(3));
 }

@@ -44,6 +44,8 @@ pub struct State {
     pub object_reads: usize,
     pub refuses_deletes: bool,
     pub is_read_only: bool,
+    /// Refuse the listings whose query contains this.
+    pub unlistable: Option<String>,
     /// The number of requests for Object Lock that get SlowDown. If set, later ones succeed.
     pub slow_locks: Option<usize>,
     pub requests: usize,
@@ -203,6 +205,9 @@ impl State {
             || header(head, "x-goog-if-generation-match") == "0";
         let md5 = BASE64_STANDARD.encode(Md5::digest(&body));
         match (head.method.as_str(), self.objects.get(key).cloned()) {
+            ("GET", _) if self.unlistable.as_deref().is_some_and(|text| query.contains(text)) => {
+                error(403, "AccessDenied")
+            }
             ("GET", _) if parameters.contains_key("list-type") => self.list(&parameters),
             ("GET", _) if parameters.contains_key("restype") => {
                 respond(200, "<EnumerationResults><Blobs/></EnumerationResults>")
