@@ -43,10 +43,10 @@ impl BucketBackend {
 
     fn catalog(&self) -> Result<Arc<Catalog>, ApiError> {
         match (&self.pinned, self.reader.catalog()) {
-            // A long response must obey an order that has arrived since it began.
-            (Some(pinned), Ok(current)) if pinned.masks != current.masks => Ok(current),
-            (Some(pinned), _) => Ok(Arc::clone(pinned)),
-            (None, current) => current,
+            // A long response must obey an order that has arrived since it began. After a failed
+            // refresh, the orders are unknown.
+            (Some(pinned), Ok(current)) if pinned.masks == current.masks => Ok(Arc::clone(pinned)),
+            (_, current) => current,
         }
     }
 

@@ -213,6 +213,11 @@ pub enum BackupError {
 }
 
 impl BackupError {
+    /// Whether the credentials do not allow the request.
+    pub(crate) fn is_forbidden(&self) -> bool {
+        matches!(self, Self::Bucket { why, .. } if why.contains("403 Forbidden"))
+    }
+
     /// Whether an object is missing, archived or damaged, so that only a new upload helps.
     #[must_use]
     pub const fn is_lost(&self) -> bool {

@@ -1,16 +1,18 @@
 //! One backup as one file: a tar archive of its objects and its manifest, as they are in the
-//! bucket, compressed with zstd or gzip.
+//! bucket, compressed with zstd or gzip. The erasure orders of its lineage follow the objects.
 
 use crate::{
     BackupError,
     content::Content,
+    erasure::ChainOrder,
     history::Trust,
+    inventory::backup_orders,
     manifest::{MAX_OBJECT, Manifest, Object},
     repository::Repository,
     verify::{Check, Verified, check_snapshot, decode_lineage},
 };
 use bytes::Bytes;
-use cretoai_types::{EpochPin, Hash};
+use cretoai_types::{EpochPin, Hash, decode, encode};
 use flate2::{Compression, read::MultiGzDecoder, write::GzEncoder};
 use std::{
     fs::File,
@@ -150,10 +152,13 @@ pub async fn export(repository: &Repository, id: &str, path: &Path) -> Result<u6
         return Err(wrong(io::ErrorKind::AlreadyExists.into()));
     }
     let mut manifest = repository.manifest(id).await?;
+    let lineage = crate::verify::lineage(repository, id, &manifest).await?;
     if repository.trust().pin.is_some() {
-        let lineage = crate::verify::lineage(repository, id, &manifest).await?;
         repository.trust().check_pin(&format!("backup {id}"), &lineage)?;
     }
+    let orders = backup_orders(repository, &manifest, &lineage).await?;
+    orders.check(manifest.first())?;
+    let orders = orders.readable;
     // A file has no pages. An import makes the same ones again, and so restores the ID.
     let has_pages = !std::mem::take(&mut manifest.pages).is_empty();
     let id = &if has_pages { manifest.id() } else { id.to_owned() };
@@ -164,11 +169,11 @@ pub async fn export(repository: &Repository, id: &str, path: &Path) -> Result<u6
     let file = match format {
         Format::Zstd => {
             let to = ZstdWriter { to: file, piece: Vec::new() };
-            write(repository, id, &manifest, to, &wrong).await?.finish().map_err(&wrong)?
+            write(repository, id, &manifest, &orders, to, &wrong).await?.finish().map_err(&wrong)?
         }
         Format::Gzip => {
             let to = GzEncoder::new(file, Compression::fast());
-            write(repository, id, &manifest, to, &wrong).await?.finish().map_err(&wrong)?
+            write(repository, id, &manifest, &orders, to, &wrong).await?.finish().map_err(&wrong)?
         }
     };
     let part = file.into_inner().map_err(|error| wrong(error.into_error()))?;
@@ -181,6 +186,7 @@ async fn write<W: Write>(
     repository: &Repository,
     id: &str,
     manifest: &Manifest,
+    orders: &[ChainOrder],
     to: W,
     wrong: &impl Fn(io::Error) -> BackupError,
 ) -> Result<W, BackupError> {
@@ -197,7 +203,24 @@ async fn write<W: Write>(
         let content = repository.get(object).await?;
         add(&format!("objects/{}", object.hash), &content)?;
     }
+    for order in orders {
+        let content = encode(order);
+        add(&order_name(&content), &content)?;
+    }
     tar.into_inner().map_err(wrong)
+}
+
+fn order_name(content: &[u8]) -> String {
+    format!("erasures/{}", Hash::of_bytes(content))
+}
+
+/// Decodes a file of the archive, if it is an intact order.
+fn decode_order(name: &str, content: &[u8]) -> Option<ChainOrder> {
+    if name.starts_with("erasures/") && name == order_name(content) {
+        decode(content).ok()
+    } else {
+        None
+    }
 }
 
 /// Reads the manifest of a file, and with it the id and the chain of its backup.
@@ -284,7 +307,12 @@ pub async fn import(repository: &Repository, path: &Path) -> Result<String, Back
         segment.object.key = key;
     }
     let mut wanted: Vec<Object> = manifest.objects().copied().collect();
+    let mut orders = Vec::new();
     while let Some((name, content)) = next(path, &mut entries)? {
+        if let Some(order) = decode_order(&name, &content) {
+            orders.push(order);
+            continue;
+        }
         let hash = name.strip_prefix("objects/").and_then(|name| name.parse::<Hash>().ok());
         let object = wanted.iter().find(|object| Some(object.hash) == hash).copied();
         let object =
@@ -300,6 +328,8 @@ pub async fn import(repository: &Repository, path: &Path) -> Result<String, Back
     if let Some(object) = wanted.first() {
         return Err(damaged(path, format!("objects/{} is missing", object.hash)));
     }
+    repository.remember_orders(orders);
+    repository.store_orders().await?;
     // The file of an earlier release has an id of another form.
     repository.publish(&manifest).await
 }
@@ -348,8 +378,10 @@ pub fn verify_pinned(
         check.take(segment, &Content::of(segment, content(&segment.object)?.into()), drop)?;
     }
     // A file that was cut off is told only by reading it to its end.
-    if let Some((name, _)) = next(path, &mut entries)? {
-        return Err(damaged(path, format!("{name} does not belong to it")));
+    while let Some((name, bytes)) = next(path, &mut entries)? {
+        if decode_order(&name, &bytes).is_none() {
+            return Err(damaged(path, format!("{name} does not belong to it")));
+        }
     }
     check.finish()
 }
@@ -388,14 +420,15 @@ mod tests {
         let path = folder.path().join("backup.tar.gz");
         let (chain, store) = (Hash([1; 32]), Arc::new(InMemory::new()));
         let bucket = Repository::new(store.clone(), "bucket", "", chain, None);
-        let (lineage, _) = bucket.put(Bytes::from_static(b"lineage"), false).await.unwrap();
+        let content = Bytes::from(encode(&cretoai_archive::Lineage(Vec::new())));
+        let (lineage, _) = bucket.put(content.clone(), false).await.unwrap();
         let id = bucket.publish(&manifest(chain, lineage)).await.unwrap();
         export(&bucket, &id, &path).await.unwrap();
         let place = format!("{chain}/objects/{}", lineage.name());
         store.put(&place.into(), "damage".into()).await.unwrap();
         bucket.get(&lineage).await.unwrap_err();
         assert_eq!(import(&bucket, &path).await.unwrap(), id);
-        assert_eq!(&bucket.get(&lineage).await.unwrap()[..], b"lineage");
+        assert_eq!(bucket.get(&lineage).await.unwrap(), content);
     }
 
     #[tokio::test]

@@ -342,16 +342,16 @@ impl Manifest {
         (sizes.fold(0, u64::saturating_add), count)
     }
 
-    /// Returns the least version for a new backup with these certificates. Until its chain has been
-    /// raised, release 0.4 may have to read it.
+    /// Returns the least version for a new backup with these certificates. Until its chain or an
+    /// ancestor has been raised, release 0.4 may have to read it.
     pub(crate) fn least_version(lineage: &Lineage) -> u32 {
-        let protocol = lineage.0.last().map(|chain| {
+        let protocols = lineage.0.iter().map(|chain| {
             chain
                 .epochs
                 .last()
                 .map_or(chain.genesis.genesis.protocol, |end| end.validators.protocol)
         });
-        if protocol >= Some(PROTOCOL_3) { VERSION_3 } else { VERSION }
+        if protocols.max() >= Some(PROTOCOL_3) { VERSION_3 } else { VERSION }
     }
 
     /// Raises the version to the lowest one that describes the content.

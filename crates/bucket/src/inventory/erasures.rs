@@ -27,11 +27,11 @@ async fn gather(
     repository: &Repository,
     lineage: &Lineage,
     named: BTreeSet<OrderName>,
+    directories: &[Hash],
     first: u64,
 ) -> Result<Orders, BackupError> {
-    let directories = directories(lineage);
-    let mut orders = repository.read_orders(lineage, &named, &directories).await?;
-    for chain_id in &directories {
+    let mut orders = repository.read_orders(lineage, &named, directories).await?;
+    for chain_id in directories {
         let lost: BTreeSet<u64> = orders.lost_from(first).map(|name| name.sequence).collect();
         if lost.is_empty() {
             break;
@@ -43,7 +43,7 @@ async fn gather(
             Err(error) => warn!(%error, "cannot derive an erasure order from its record"),
             Ok(()) => {}
         }
-        orders = repository.read_orders(lineage, &named, &directories).await?;
+        orders = repository.read_orders(lineage, &named, directories).await?;
     }
     Ok(orders)
 }
@@ -76,12 +76,22 @@ async fn lineage_orders(
     lineage: &Lineage,
     first: u64,
 ) -> Result<Orders, BackupError> {
-    let mut named = BTreeSet::new();
+    let (mut named, mut listed) = (BTreeSet::new(), Vec::new());
     for chain_id in directories(lineage) {
         let look = |manifest: Manifest, _| named.extend(manifest.erasures);
-        repository.of_chain(chain_id).visit_manifests(Paging::Lazy, look).await?;
+        let directory = repository.of_chain(chain_id);
+        match directory.visit_manifests(Paging::Lazy, look).await {
+            Ok(_) => listed.push(chain_id),
+            // Credentials may be limited to the running chain's directory.
+            Err(error)
+                if error.is_forbidden() && !repository.is_of_chain(&chain_id.to_string()) =>
+            {
+                directory.check_no_orders().await?;
+            }
+            Err(error) => return Err(error),
+        }
     }
-    gather(repository, lineage, named, first).await
+    gather(repository, lineage, named, &listed, first).await
 }
 
 /// Stores the orders of a new backup's lineage, and names them in its manifest.
@@ -104,16 +114,40 @@ pub(crate) async fn timeline_orders(
     if timeline.is_listed {
         return Box::pin(lineage_orders(repository, &timeline.lineage, first)).await;
     }
-    warn!("cannot list the bucket, so erasure orders after this backup go unnoticed");
-    let named = timeline.manifest.erasures.iter().copied().collect();
-    repository.read_orders(&timeline.lineage, &named, &[]).await
+    unlisted_orders(repository, &timeline.manifest, &timeline.lineage).await
+}
+
+/// As [`timeline_orders`], for the records of one backup.
+pub(crate) async fn backup_orders(
+    repository: &Repository,
+    manifest: &Manifest,
+    lineage: &Lineage,
+) -> Result<Orders, BackupError> {
+    match Box::pin(lineage_orders(repository, lineage, manifest.first())).await {
+        Err(error) if error.is_forbidden() => unlisted_orders(repository, manifest, lineage).await,
+        orders => orders,
+    }
+}
+
+/// Returns the orders that a manifest names, unless a marker says that there may be others.
+async fn unlisted_orders(
+    repository: &Repository,
+    manifest: &Manifest,
+    lineage: &Lineage,
+) -> Result<Orders, BackupError> {
+    for chain_id in directories(lineage) {
+        repository.of_chain(chain_id).check_no_orders().await?;
+    }
+    let named = manifest.erasures.iter().copied().collect();
+    repository.read_orders(lineage, &named, &[]).await
 }
 
 impl Inventory {
     /// Returns the orders of the ledger. Its newest manifest names all that older ones do.
     pub(crate) async fn orders(&self) -> Result<Orders, BackupError> {
         let named = self.head.erasures.iter().copied().collect();
-        Box::pin(gather(self.repository(), &self.lineage, named, self.first())).await
+        let listed = directories(&self.lineage);
+        Box::pin(gather(self.repository(), &self.lineage, named, &listed, self.first())).await
     }
 
     /// Gives each erasure order two copies in the chain's directory under the current key. Describes

@@ -23,7 +23,7 @@ pub use check::Checked;
 pub use copy::{Copied, copy, copy_settled_anchor_logs};
 pub use duty::accept_loss;
 pub use erasures::forget_order;
-pub(crate) use erasures::{attach_orders, timeline_orders};
+pub(crate) use erasures::{attach_orders, backup_orders, timeline_orders};
 pub use hole::Hole;
 pub(crate) use join::prepend_older_records;
 pub use rebuild::rebuild;

@@ -13,6 +13,7 @@ use crate::{
 };
 use bytes::Bytes;
 use cretoai_archive::Lineage;
+use cretoai_erasure::Verb;
 use cretoai_types::{Hash, decode, encode};
 use object_store::path::Path;
 use std::{
@@ -24,6 +25,8 @@ use tracing::warn;
 
 pub(crate) const ERASURES: &str = "erasures";
 const FORGOTTEN: &str = "forgotten-";
+/// The marker that tells credentials which cannot list the directory that it has orders.
+const PRESENT: &str = "present";
 
 /// An order that this process has read or replayed.
 #[derive(Clone, Debug)]
@@ -103,6 +106,9 @@ impl Repository {
             .filter(|(_, known)| !known.is_stored)
             .map(|(name, known)| (*name, known.clone()))
             .collect();
+        if !pending.is_empty() && !Box::pin(self.has_order_marker()).await? {
+            Box::pin(self.overwrite(&self.path_in(ERASURES, PRESENT), PRESENT.into())).await?;
+        }
         for (name, known) in pending {
             let content =
                 known.order.as_ref().map_or_else(|| tombstone(&name).into_bytes(), encode);
@@ -114,6 +120,30 @@ impl Repository {
                 .and_modify(|now| now.is_stored = now.order == known.order);
         }
         Ok(())
+    }
+
+    async fn has_order_marker(&self) -> Result<bool, BackupError> {
+        match self.read_optional(&self.path_in(ERASURES, PRESENT), 64).await {
+            // A damaged or archived marker still exists.
+            Err(error) if error.is_lost() => Ok(true),
+            marker => Ok(marker?.is_some()),
+        }
+    }
+
+    /// Fails if this directory, which cannot be listed, is known to have orders.
+    pub(crate) async fn check_no_orders(&self) -> Result<(), BackupError> {
+        match Box::pin(self.has_order_marker()).await {
+            Ok(true) => Err(BackupError::Settings(format!(
+                "{} has erasure orders, which these credentials cannot list; allow them to list it",
+                self.location()
+            ))),
+            // Without the permission to list, S3 responds with 403 for a missing object.
+            Err(error) if error.is_forbidden() => {
+                warn!(%error, "any erasure orders in this directory go unnoticed");
+                Ok(())
+            }
+            marker => marker.map(drop),
+        }
     }
 
     async fn write_unless_intact(&self, path: Path, content: Bytes) -> Result<(), BackupError> {
@@ -210,11 +240,13 @@ impl Repository {
         Ok(orders)
     }
 
-    /// Remembers the first of `copies` that is intact and authentic.
+    /// Remembers the first of `copies` that is intact.
     async fn read_order(&self, name: OrderName, copies: &[StoredCopy]) -> Result<(), BackupError> {
         for &StoredCopy { ref path, key, is_tombstone, .. } in copies {
-            // Anybody who can write to the bucket can add an unencrypted one.
-            if !self.decrypts(key) || (key.is_none() && self.key_id().is_some()) {
+            // Anybody who can write to the bucket can add an unencrypted one, so that alone must
+            // reveal nothing.
+            let is_trusted = key.is_some() || self.key_id().is_none();
+            if !self.decrypts(key) || (is_tombstone && !is_trusted) {
                 continue;
             }
             let object = if is_tombstone {
@@ -228,9 +260,12 @@ impl Repository {
                 }
                 Err(error) => return Err(error),
                 Ok(_) if is_tombstone => self.remember_forgotten(name),
-                Ok(content) => self.remember_orders(Vec::from_iter(
-                    decode(&content).ok().filter(|order| OrderName::of(order) == name),
-                )),
+                Ok(content) => self.remember_orders(Vec::from_iter(decode(&content).ok().filter(
+                    |order: &ChainOrder| {
+                        OrderName::of(order) == name
+                            && (is_trusted || order.1.order.verb == Verb::Hide)
+                    },
+                ))),
             }
             if self.known_orders().contains_key(&name) {
                 break;

@@ -21,6 +21,7 @@
 //! PREFIX/CHAIN/inventory/NAME     the sequence from which the bucket must hold the ledger
 //! PREFIX/CHAIN/losses/NAME        a hole that an administrator has accepted; encrypted
 //! PREFIX/CHAIN/erasures/NAME      an erasure order of the chain or an ancestor; encrypted
+//! PREFIX/CHAIN/erasures/present   there once the directory has an order
 //! PREFIX/CHAIN/unreadable/NAME    there while an object is known to fail a read
 //! PREFIX/CHAIN/rereads/NAME       the re-read cursor of objects before the newest backup
 //! PREFIX/CHAIN/expiry/NAME        the running time that the next expiry has waited; encrypted

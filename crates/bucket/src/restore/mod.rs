@@ -178,6 +178,16 @@ pub async fn restore_into(
     // earlier attempt keeps its start, so it needs everything after them.
     let resumed = targets.iter().map(|target| target.sequence).filter(|it| *it > 0).min();
     let first = resumed.map_or(first, |sequence| first.min(sequence + 1));
+    // A node does not say where its records start, so it may have any of the backup's.
+    if resumed.is_some()
+        && let Some(hidden) =
+            last_hidden(&orders, first.min(source.timeline.manifest.first()), end)?
+    {
+        return Err(BackupError::Settings(format!(
+            "the restore cannot be resumed, because a node may already have record {hidden}, of \
+             which a later order hides an entry; give the nodes empty volumes"
+        )));
+    }
     let hidden = last_hidden(&orders, first, end)?;
     let first = hidden.map_or(first, |hidden| hidden + 1);
     let scope = PlanScope { retained, end, hides_entries: orders.has_kept_hide(first) };
