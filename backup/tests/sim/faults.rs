@@ -33,10 +33,11 @@ pub enum Fault {
     Node,
     /// All nodes are lost, and the chain is restored.
     Disaster,
-    /// Damage, a return and damage again, with a repair after each. Seeds rarely draw these steps in
-    /// a row, so a search for a mutant can ask for them.
+    /// Damage, a return and damage again, with a repair after each. Seeds rarely draw these steps
+    /// in a row, so a search for a mutant can ask for them.
     Relapse,
-    /// An event has to be hidden. Seeds draw their orders separately, and a search can ask for more.
+    /// An event has to be hidden. Seeds draw their orders separately, and a search can ask for
+    /// more.
     Leak,
 }
 

@@ -337,7 +337,8 @@ impl Timeline {
         Ok(())
     }
 
-    /// The number of segments that [`Self::retain`] drops. Loads the pages of the others up to `end`.
+    /// The number of segments that [`Self::retain`] drops. Loads the pages of the others up to
+    /// `end`.
     pub(crate) async fn count_expired(
         &mut self,
         repository: &Repository,

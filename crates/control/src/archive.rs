@@ -153,8 +153,8 @@ pub struct RestorePlan {
     pub payloads: u64,
     /// Whether the node stores the records as segments. Sending blocks requires it.
     pub sealed: bool,
-    /// Whether the records include an order that hides entries. A release that would ignore the order
-    /// refuses this field.
+    /// Whether the records include an order that hides entries. A release that would ignore the
+    /// order refuses this field.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub hides_entries: bool,
 }

@@ -1,8 +1,8 @@
 //! The erasure orders of a ledger in a bucket.
 //!
 //! Invariant: an order has two objects of its own before an increment or a verified backup has its
-//! record, and nothing deletes them. Manifests repeat their names. While a named order can be neither
-//! read nor derived from its record, no content is served.
+//! record, and nothing deletes them. Manifests repeat their names. While a named order can be
+//! neither read nor derived from its record, no content is served.
 
 mod finder;
 mod masks;

@@ -70,7 +70,8 @@ async fn derive(directory: &Repository, sequences: &BTreeSet<u64>) -> Result<(),
     Ok(())
 }
 
-/// Returns the orders that any object or manifest of a lineage names, for the records from `first` on.
+/// Returns the orders that any object or manifest of a lineage names, for the records from `first`
+/// on.
 async fn lineage_orders(
     repository: &Repository,
     lineage: &Lineage,
@@ -150,8 +151,8 @@ impl Inventory {
         Box::pin(gather(self.repository(), &self.lineage, named, &listed, self.first())).await
     }
 
-    /// Gives each erasure order two copies in the chain's directory under the current key. Describes
-    /// one that is lost.
+    /// Gives each erasure order two copies in the chain's directory under the current key.
+    /// Describes one that is lost.
     ///
     /// # Errors
     /// The bucket failed, or refuses writes.

@@ -97,8 +97,8 @@ pub async fn open(
     open_paged(repository, id, expected, Paging::Eager).await
 }
 
-/// As [`open`], for a timeline that is only passed to [`restore_timeline`] or [`restore_into`]. They
-/// load those pages of its manifest that they need.
+/// As [`open`], for a timeline that is only passed to [`restore_timeline`] or [`restore_into`].
+/// They load those pages of its manifest that they need.
 ///
 /// # Errors
 /// Those of [`Timeline::open`].

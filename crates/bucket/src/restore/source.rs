@@ -180,7 +180,8 @@ impl<'a> Source<'a> {
         found
     }
 
-    /// Returns this timeline's segments followed by the end of `other`, if that backup starts later.
+    /// Returns this timeline's segments followed by the end of `other`, if that backup starts
+    /// later.
     async fn joined_with(&self, other: &Timeline) -> Result<Option<Self>, BackupError> {
         let (own, count) = (&self.timeline.manifest, self.index_of(other.manifest.sequence));
         let joint = own
@@ -217,8 +218,8 @@ impl<'a> Source<'a> {
         Ok((older, mark))
     }
 
-    /// Returns the last sequence of the first readable segment that ends after `time`, or else of the
-    /// timeline.
+    /// Returns the last sequence of the first readable segment that ends after `time`, or else of
+    /// the timeline.
     async fn sequence_after(&mut self, time: Timestamp) -> Result<u64, BackupError> {
         let after_ms = u64::try_from(time.as_millisecond() + 1).unwrap_or(0);
         loop {
