@@ -126,6 +126,28 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/v1/erasures": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Lists the valid orders that hide or show entries.
+         * @description Each of `orders` has `sequence`, `recordedMs`, `timeMs`, `verb`, `reason` and `targets`. A target
+         *     is a `topic` with `spans` of positions, such as `12-3..14-0`. For each position, the order with
+         *     the latest `timeMs` wins. The caller must be allowed to read the topic `creto.erasure`.
+         */
+        get: operations["list_erasures"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/v1/evidence": {
         parameters: {
             query?: never;
@@ -320,8 +342,8 @@ export interface paths {
         };
         /**
          * Looks a payload up by its id.
-         * @description The response for an executed payload never changes. It is the bytes, with their position in
-         *     headers, or JSON for a client that prefers it.
+         * @description The response for an executed payload is the bytes, with their position in headers, or JSON for a
+         *     client that prefers it. A hidden payload gets 410 `erased`, with the same headers.
          */
         get: operations["look_up"];
         put?: never;
@@ -1960,6 +1982,16 @@ export interface operations {
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
+            /** @description The payload was ordered too late and will never execute, or the records have expired */
+            410: {
+                headers: {
+                    "X-Creto-Outcome"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
             /** @description The server failed */
             500: {
                 headers: {
@@ -2013,6 +2045,79 @@ export interface operations {
             /** @description A header, a parameter or the body is wrong */
             400: {
                 headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The server failed */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The server is not ready, overloaded, or about to stop */
+            503: {
+                headers: {
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    list_erasures: {
+        parameters: {
+            query?: {
+                /** @description Only orders from this sequence on. */
+                from?: number;
+                /** @description Only orders up to this sequence, which the server must have executed. */
+                to?: number;
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The orders, by ascending sequence */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": Record<string, never>;
+                };
+            };
+            /** @description A header, a parameter or the body is wrong */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The server does not have it, or not yet */
+            404: {
+                headers: {
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The payload was ordered too late and will never execute, or the records have expired */
+            410: {
+                headers: {
+                    "X-Creto-Outcome"?: string;
                     [name: string]: unknown;
                 };
                 content: {
