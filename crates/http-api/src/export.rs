@@ -41,10 +41,14 @@ use utoipa_axum::{router::OpenApiRouter, routes};
 const MAX_COLUMNS: usize = 64;
 /// Encoding may triple a warning, and proxies allow 4 KiB for all headers.
 const MAX_WARNING_BYTES: usize = 1_000;
-/// A chunk of the body ends with the part of a line that brings it to this size.
-const CHUNK_BYTES: usize = 1 << 20;
+/// The memory that an export reserves for a chunk, which may end with a large part of a line.
+const RESERVED_BYTES: usize = 1 << 20;
+/// A chunk is sent once it has this size, so that it stays in the CPU's cache until it is written.
+const CHUNK_BYTES: usize = 120 << 10;
+/// The room for such a chunk and its last line, which then needs no reallocation.
+const BUFFER_BYTES: usize = 128 << 10;
 /// The most that a large event is charged, because the largest exceeds one caller's share.
-const LARGE_EVENT_BYTES: usize = 4 * CHUNK_BYTES;
+const LARGE_EVENT_BYTES: usize = 4 * RESERVED_BYTES;
 /// How often a page is requested again while the ledger is unavailable.
 const RETRIES: usize = 5;
 const BACKOFF: Duration = Duration::from_secs(1);
@@ -126,7 +130,7 @@ async fn export_entries(
     let place = place
         .ok_or_else(|| ApiError::overloaded("this server has reached its limit of streams"))?;
     let mut reserved = api.exporting.charge(place.caller);
-    if !reserved.grow(CHUNK_BYTES) {
+    if !reserved.grow(RESERVED_BYTES) {
         return Err(ApiError::overloaded("this server has reached its limit of exports"));
     }
     let (first, search, complete) = retry_from_first(|| async {
@@ -353,7 +357,7 @@ impl Export {
                 return Ok(None);
             }
         }
-        let mut lines = Vec::new();
+        let mut lines = Vec::with_capacity(BUFFER_BYTES);
         while lines.len() < CHUNK_BYTES
             && let Some((entry, mut details)) = self.pending.pop_front()
         {
@@ -380,7 +384,8 @@ impl Export {
     /// A frame with the next lines of the current page. A line of several parts ends the stream.
     async fn frame(&mut self) -> Result<Option<Bytes>, ApiError> {
         self.check_admitted()?;
-        let (mut frame, mut lines, mut last) = (ExportFrame::default(), Vec::new(), None);
+        let (mut frame, mut lines, mut last) =
+            (ExportFrame::default(), Vec::with_capacity(BUFFER_BYTES), None);
         let mut is_cut_short = false;
         while lines.len() < CHUNK_BYTES
             && let Some((entry, mut details)) = self.pending.pop_front()
