@@ -33,7 +33,7 @@ pub enum Erase {
     /// Shows what a query matches, and writes a plan to hide it.
     Plan {
         #[command(flatten)]
-        named: Named<PlanArguments>,
+        named: Box<Named<PlanArguments>>,
         /// A name from spec.api.clients with the roles read and extract, instead of --server.
         #[arg(long, value_name = "NAME")]
         client: Option<String>,
@@ -59,7 +59,8 @@ pub struct Named<A: Args> {
 pub async fn run(scope: &Scope, command: &Erase) -> Result<()> {
     let cluster = |name| Cluster { scope, name, forwarded: RefCell::default() };
     match command {
-        Erase::Plan { named: Named { name, arguments }, client } => {
+        Erase::Plan { named, client } => {
+            let Named { name, arguments } = &**named;
             plan(arguments, cluster(name).server(arguments, client.as_deref()).await?).await
         }
         Erase::Hide(Named { name, arguments }) => hide(&cluster(name), arguments).await,

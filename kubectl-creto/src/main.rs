@@ -109,7 +109,7 @@ enum Verb {
   kubectl creto erase hide prod erasure.json")]
     Erase {
         #[command(subcommand)]
-        command: Box<erase::Erase>,
+        command: erase::Erase,
     },
     /// Exchanges the files with which several owners found a chain and change its validators.
     Ceremony(Ceremony),
