@@ -587,7 +587,7 @@ async fn frames_hold_whole_lines_and_end_before_a_line_of_several_parts() {
         data: Some(encode_base64(&vec![b'x'; size])),
         ..EntryView::default()
     };
-    let entries = (0..).zip([30_000, 30_000, 1, 100_000, 1]).map(entry).collect();
+    let entries = (0..).zip([3_000, 3_000, 1, 100_000, 1]).map(entry).collect();
     let path = format!("/v1/export?format=csv-exact{}", "&column=event".repeat(25));
     let request = Request::get(path).header("accept", cretoai_entry::ExportFrame::MEDIA_TYPE);
     let text = finding(entries, 0).send(request.body(Body::empty()).unwrap()).await.text;
