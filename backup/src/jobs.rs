@@ -61,7 +61,7 @@ pub async fn verify<N: Nodes>(
 ) -> Result<Value> {
     let mut result = json!(verify_with(repository, id, chain_hash, reread, base).await?);
     let identity = Box::pin(add_to_verification(repository, reread, &mut result)).await;
-    let manifest = repository.manifest(id).await?;
+    let manifest = repository.sparse_manifest(id).await?;
     let identity = match identity {
         Some(identity) => identity,
         None => repository.identity(&manifest, false).await?,
@@ -101,7 +101,7 @@ async fn add_to_verification(
     result: &mut Value,
 ) -> Option<ArchiveIdentity> {
     let checked = async {
-        let inventory = Inventory::open(repository).await?.maintain().await?;
+        let inventory = Inventory::open_sparse(repository).await?.maintain().await?;
         let (inventory, overdue) = inventory.reread_older(reread).await?;
         if let Err(error) = inventory.replicate().await {
             tracing::warn!(%error, "cannot repair the second copies of older manifests and documents");

@@ -55,18 +55,21 @@ impl Archiver {
         ensure!(is_current, "the archive is not up to date");
         let anchor = match *cached {
             Some((end, anchor)) if end == timeline.manifest.chain_hash => anchor,
-            _ => self.newest_anchor(&timeline).await?,
+            _ => self.newest_anchor(timeline.clone()).await?,
         };
         *cached = Some((timeline.manifest.chain_hash, anchor));
         anchorer.anchor(anchor, self.repository.now().as_millisecond().try_into()?).await
     }
 
     /// The newest record that executed a payload. Only such a record can end an extract.
-    async fn newest_anchor(&self, timeline: &Timeline) -> Result<Anchor> {
-        let Timeline { id, manifest, lineage, .. } = timeline;
-        let genesis = &lineage.0.last().context("the lineage is empty")?.genesis.genesis;
-        let own = manifest.segments.partition_point(|it| it.last <= genesis.opening().0);
-        for index in (own..manifest.segments.len()).rev() {
+    async fn newest_anchor(&self, mut timeline: Timeline) -> Result<Anchor> {
+        let mut sequence = timeline.manifest.sequence;
+        while sequence > timeline.opening() && sequence >= timeline.manifest.first() {
+            self.repository.load_range(&mut timeline.manifest, sequence..=sequence).await?;
+            let Timeline { id, manifest, lineage, .. } = &timeline;
+            let index = manifest.segments.partition_point(|segment| segment.last < sequence);
+            sequence =
+                manifest.segments[..index].last().map_or(0, |before| before.last.min(sequence - 1));
             let mut contents = pin!(timeline.contents(&self.repository, index));
             let (segment, content) = contents.try_next().await?.context("a segment is missing")?;
             let (mut newest, mut has_executed) = (None, false);
@@ -91,6 +94,7 @@ impl Archiver {
                 return Ok(anchor);
             }
         }
-        Ok(Anchor::of_genesis(genesis))
+        let chain = timeline.lineage.0.last().context("the lineage is empty")?;
+        Ok(Anchor::of_genesis(&chain.genesis.genesis))
     }
 }

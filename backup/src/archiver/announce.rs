@@ -67,7 +67,8 @@ impl Archiver {
     }
 
     async fn is_logged(&self, entry: Announcement<'_>, after: u64) -> Result<bool> {
-        let (timeline, (name, data)) = (self.current_timeline().await?, entry.topic_and_data());
+        let (mut timeline, (name, data)) = (self.current_timeline().await?, entry.topic_and_data());
+        self.repository.load_range(&mut timeline.manifest, after..=u64::MAX).await?;
         let is_entry = |(payload, outcome): (&Payload, &Outcome)| {
             *outcome == Outcome::Executed
                 && payload.topic.as_ref().is_some_and(|topic| topic.as_str() == name)

@@ -90,10 +90,10 @@ impl Archiver {
     /// A backup is held, the archive is not current, no node logged the cutoff, or another chain
     /// may need an ancestor's records.
     pub async fn expire(&self, max_age: Duration, now: Timestamp) -> Result<Option<Cutoff>> {
-        let timeline = self.current_timeline().await?;
+        let mut timeline = self.current_timeline().await?;
         let includes_ancestors = self.expires_ancestors && timeline.lineage.0.len() > 1;
         let before_ms = self.expiry_time(&timeline, max_age, now).await?;
-        let mut last = self.last_expired(&timeline, before_ms).await?;
+        let mut last = self.last_expired(&mut timeline, before_ms).await?;
         if last.is_none() && includes_ancestors {
             let inventory = Inventory::open(&self.repository).await?;
             last = inventory.older_cutoff(before_ms).await?;
@@ -172,14 +172,25 @@ impl Archiver {
     /// Returns the last sequence of the timeline that may expire, and the chain hash after it.
     async fn last_expired(
         &self,
-        timeline: &Timeline,
+        timeline: &mut Timeline,
         before_ms: u64,
     ) -> Result<Option<(u64, Hash)>> {
+        // The pages on both sides of that time may have the cutoff.
+        let old = loop {
+            let old = timeline.count_before(&self.repository, before_ms).await?;
+            let end_of = |index: usize| {
+                timeline.manifest.segments.get(index).map_or(u64::MAX, |segment| segment.last)
+            };
+            let around = end_of(old.saturating_sub(1))..=end_of(old);
+            if !self.repository.load_range(&mut timeline.manifest, around).await? {
+                break old;
+            }
+        };
         let segments = &timeline.manifest.segments;
         let merged = segments.len() - timeline.increments.len();
         // An extract from the cutoff on needs the record before it, so one more object stays.
-        let old = timeline.count_before(&self.repository, before_ms).await?.min(merged);
-        let old = if cretoai_bucket::planted!(ExpiryIgnoresAge) { merged } else { old };
+
+        let old = if cretoai_bucket::planted!(ExpiryIgnoresAge) { merged } else { old.min(merged) };
         let last = old.checked_sub(2).and_then(|index| segments.get(index));
         Ok(last.map(|segment| (segment.last, segment.chain_hash)))
     }

@@ -61,8 +61,9 @@ impl Archiver {
     async fn check_base(&self) {
         let id = self.state().timeline.as_ref().map(|timeline| timeline.id.clone());
         let Some(id) = id else { return };
-        let checked =
-            async { self.repository.check_present(&self.repository.manifest(&id).await?).await };
+        let checked = async {
+            self.repository.check_present(&self.repository.sparse_manifest(&id).await?).await
+        };
         if let Err(error) = checked.await {
             info!(%error, "opening the newest backup again");
             self.state().base = None;
@@ -81,7 +82,7 @@ impl Archiver {
 
     /// Compares the bucket with what it must hold. [`Self::status`] shows the result.
     pub async fn take_inventory(&self) {
-        match Inventory::open(&self.repository).await {
+        match Inventory::open_sparse(&self.repository).await {
             // The rounds report that there is no verified backup.
             Err(BackupError::Settings(_) | BackupError::Key { .. }) => {}
             inventory => self.note_inventory(inventory).await,

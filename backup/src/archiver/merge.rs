@@ -104,8 +104,10 @@ impl Archiver {
             let mut lock_warning = warnings.into_iter().find(|it| it.starts_with(LOCK_WARNING));
             // Only the first merge of a day extends the locks by itself.
             if lock_warning.is_none() && self.state().lock_warning.is_some() {
-                lock_warning =
-                    repository.extend_locks(&id, &repository.manifest(&id).await?).await.err();
+                lock_warning = repository
+                    .extend_locks(&id, &repository.sparse_manifest(&id).await?)
+                    .await
+                    .err();
             }
             let mut state = self.state();
             (state.timeline, state.needs_merge, state.is_stuck) = (None, false, false);
@@ -128,7 +130,7 @@ impl Archiver {
         }
         if sweeps
             && let Err(error) =
-                async { Inventory::open(&self.repository).await?.replicate().await }.await
+                async { Inventory::open_sparse(&self.repository).await?.replicate().await }.await
         {
             warn!(%error, "cannot repair the second copies of older manifests and documents");
         }

@@ -18,7 +18,7 @@ pub mod watermark;
 
 use crate::{
     BackupError,
-    cutoff::{expired, expired_segments},
+    cutoff::expired_segments,
     history::{LATEST, claimed_hash},
     manifest::{MERGED, Summary},
     prune::LAST_COPY_WARNING,
@@ -300,11 +300,14 @@ impl Archiver {
             _ => {}
         }
         let is_due = base.is_some_and(|base| {
+            // The new manifest then names the order, and the summaries follow.
+            let has_order = state
+                .sequence
+                .is_some_and(|end| self.repository.has_order_in(base.sequence + 1..=end));
             base.key != self.repository.key_id()
                 || state.has_expired_segments
                 || state.lacks_marker
-// Its manifest then names the order, and the summaries follow.
-|| state.sequence.is_some_and(|end| self.repository.has_order_in(base.sequence + 1..=end))
+                || has_order
                 || self.repository.now().duration_since(base.made_at) >= MERGE_AGE
                 || (is_blocked && state.refusal.is_none() && state.sequence > Some(base.sequence))
         });
@@ -390,7 +393,8 @@ impl Archiver {
     /// Checks that no lifecycle rule or person has removed an object of a backup. Consecutive calls
     /// cover all objects, one page of the listing each.
     async fn audit(&self, id: &str) -> Result<(), BackupError> {
-        let (base, after) = (self.repository.manifest(id).await?, self.state().audited.clone());
+        let (base, after) =
+            (self.repository.sparse_manifest(id).await?, self.state().audited.clone());
         let audited = self.repository.check_page(&base, &after).await?;
         let mut state = self.state();
         (state.audited, state.rounds_cached) = (audited, 0);
@@ -399,8 +403,8 @@ impl Archiver {
     }
 
     async fn open(&self) -> Result<Timeline, BackupError> {
-        let timeline = Timeline::open_buffered(&self.repository, LATEST, 0).await?;
-        let manifest = self.repository.manifest(&timeline.id).await?;
+        let timeline = Timeline::open_sparse(&self.repository, LATEST).await?;
+        let mut manifest = self.repository.sparse_manifest(&timeline.id).await?;
         self.state().recorded_end = manifest.sequence;
         self.repository.check_encryption(&self.cluster, &timeline.lineage).await?;
         self.repository.store_orders().await?;
@@ -411,14 +415,15 @@ impl Archiver {
         }
         self.state().identity = Some(self.repository.identity(&manifest, false).await?);
         let (mut base, cutoff) = (manifest.summary(), self.repository.cutoff(&self.cluster).await?);
-        let expired = expired(cutoff.as_ref(), manifest.start, &manifest.segments);
+        let expired = self.repository.expired_in(cutoff.as_ref(), &mut manifest).await?;
         // Expired records are no gap, and nodes need not wait for a backup of them.
         if base.first <= expired.saturating_add(1) {
             base.first = 1;
         }
         let has_expired_segments = expired_segments(&manifest, expired) > 0;
         let lacks_marker = self.repository.reread_cursor(&timeline.id).await?.is_none();
-        let inventory = Inventory::of_backup(&self.repository, manifest, timeline.lineage.clone());
+        let inventory =
+            Inventory::of_backup_sparse(&self.repository, manifest, timeline.lineage.clone());
         self.take_inventory_briefly(Box::pin(inventory)).await;
         let mut state = self.state();
         (state.base, state.rounds_cached) = (Some(base), 0);

@@ -1,7 +1,7 @@
 //! Writes search summaries after each merge, apart from the rounds.
 
 use super::Archiver;
-use crate::reader::summarize;
+use cretoai_bucket::source::Summarizer;
 use std::time::Duration;
 use tokio::time::sleep;
 use tracing::{info, warn};
@@ -12,14 +12,14 @@ const BACKOFF: Duration = Duration::from_secs(60);
 impl Archiver {
     /// Summarizes each new backup, until it is dropped. In between it sends no request.
     pub async fn run_summaries(&self) {
-        let mut summarized = None;
+        let (mut summarizer, mut summarized) = (Summarizer::default(), None);
         loop {
             sleep(POLL_INTERVAL).await;
             let base = self.state().base.clone();
             if base.is_none() || base == summarized {
                 continue;
             }
-            match summarize(&self.repository).await {
+            match summarizer.run(&self.repository).await {
                 Ok(written) => {
                     info!(written, "summaries are up to date");
                     summarized = base;

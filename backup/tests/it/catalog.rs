@@ -296,3 +296,41 @@ async fn backup_that_stands_in_for_the_end_does_not_shorten_the_start() {
         restore(&repository, "latest", None, Some(Point::Sequence(5)), Vec::new()).await.unwrap();
     assert_eq!((restored.first, restored.sequence, restored.payloads), (None, 5, 5));
 }
+
+#[tokio::test]
+async fn latest_takes_the_records_before_its_backup_from_another_one() {
+    // The later start is between two objects of the earlier backup, or within one.
+    for (first, is_damaged) in [(3, false), (4, false), (4, true)] {
+        let mut chain = Chain::raised();
+        let repository = in_memory(&chain);
+        chain.grow(2, 0).grow(2, 0).grow(1, 0);
+        let mut pruned = chain.clone();
+        pruned.grow(2, 0).first = first;
+        pruned.verified_backup(&repository, "prod").await;
+        let whole = chain.grow(1, 0).verified_backup(&repository, "prod").await;
+        if is_damaged {
+            let lost = repository.manifest(&whole).await.unwrap().segments.pop().unwrap();
+            repository.remove_object(&lost.object.name()).await.unwrap();
+            verify(&repository, &whole, None).await.unwrap_err();
+        }
+        for (point, end) in
+            [(None, 7), (Some(Point::Sequence(5)), 5), (Some(Point::Sequence(2)), 2)]
+        {
+            let restored = restore(&repository, "latest", None, point, Vec::new()).await.unwrap();
+            assert_eq!((restored.first, restored.sequence, restored.payloads), (None, end, end));
+        }
+    }
+}
+
+#[tokio::test]
+async fn archived_object_of_another_backup_makes_latest_start_after_it() {
+    let (mock, mut chain) = (Mock::start("access-key").await, chain_of(3));
+    let repository = bucket("chains", &mock.url).repository(chain.id).unwrap();
+    let mut pruned = chain.clone();
+    pruned.grow(2, 0).first = 3;
+    pruned.verified_backup(&repository, "prod").await;
+    let whole = chain.grow(1, 0).verified_backup(&repository, "prod").await;
+    let oldest = repository.manifest(&whole).await.unwrap().segments[0].object.name();
+    mock.state().archived.insert(format!("some/team a/{}/objects/{oldest}", chain.id));
+    assert_eq!(restored(&repository).await, (5, 4));
+}

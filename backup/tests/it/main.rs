@@ -28,6 +28,7 @@ mod segments;
 #[cfg(feature = "external-tools")]
 mod servers;
 mod slow_nodes;
+mod sparse;
 
 use chain::Chain;
 use cretoai_backup::{

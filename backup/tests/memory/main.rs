@@ -21,12 +21,15 @@ use std::sync::Arc;
 
 #[global_allocator]
 static HEAP: PeakAlloc = PeakAlloc;
+/// Held by each test, because all threads share the counters.
+static HEAP_USER: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
 
 const BACKUPS: u32 = 64;
 const SEGMENTS: u32 = 500;
 
 #[tokio::test]
 async fn many_backups_take_the_memory_of_one_manifest() {
+    let _heap = HEAP_USER.lock().await;
     let bucket = Repository::new(Arc::new(InMemory::new()), "bucket", "", Hash::ZERO, None);
     let object =
         |n: u32| Object { hash: Hash::of_bytes(&n.to_le_bytes()), bytes: 1, stored: 1, key: None };

@@ -1,6 +1,6 @@
 //! The cost of routine work by the number of objects in the archive.
 
-use crate::{HEAP, chain::Chain};
+use crate::{HEAP, HEAP_USER, chain::Chain};
 use async_trait::async_trait;
 use cretoai_backup::{
     archiver::{Archiver, LiveSource, Nodes},
@@ -16,7 +16,7 @@ use cretoai_backup::{
 use cretoai_bucket::source::Catalog;
 use cretoai_types::Hash;
 use futures::{
-    StreamExt,
+    FutureExt, StreamExt,
     stream::{self, BoxStream},
 };
 use jiff::SignedDuration;
@@ -28,7 +28,7 @@ use std::{
     collections::BTreeMap,
     fmt,
     sync::{
-        Arc,
+        Arc, Mutex,
         atomic::{AtomicU64, Ordering::Relaxed},
     },
     time::Duration,
@@ -42,18 +42,32 @@ struct Counted {
     requests: AtomicU64,
     listings: AtomicU64,
     bytes: AtomicU64,
+    costs: Mutex<Vec<Cost>>,
 }
 
-fn synthetic(sequence: u64) -> Segment {
+#[derive(Clone, Debug)]
+struct Cost {
+    work: &'static str,
+    requests: u64,
+    listings: u64,
+    bytes: u64,
+    heap: u64,
+}
+
+const LISTING: &str = "daily backup: the listing";
+
+/// The segments in a page and after the last one, on average. Left to chance, the latter would decide
+/// the ratios.
+const PAGED: u64 = 1024;
+const UNPAGED: u64 = 640;
+
+fn synthetic(sequence: u64, count: u64) -> Segment {
     let hash = Hash::of_bytes(&sequence.to_le_bytes());
     let object = Object { hash, bytes: 16 << 20, stored: 16 << 20, key: None };
-    Segment {
-        object,
-        last: sequence,
-        chain_hash: Hash::of_bytes(&hash.0),
-        payloads: 0,
-        blocks: true,
-    }
+    let mut chain_hash = Hash::of_bytes(&hash.0);
+    let ends_page = (count - sequence) % PAGED == UNPAGED;
+    chain_hash.0[..2].fill(u8::from(!ends_page));
+    Segment { object, last: sequence, chain_hash, payloads: 0, blocks: true }
 }
 
 impl fmt::Display for Counted {
@@ -93,20 +107,24 @@ impl ObjectStore for Counted {
     fn list(&self, prefix: Option<&Path>) -> BoxStream<'static, Result<ObjectMeta>> {
         let Some(directory) = prefix.filter(|path| path.filename() == Some("objects")).cloned()
         else {
-            self.requests.fetch_add(1, Relaxed);
+            let listed = self.store.list(prefix).count().now_or_never().unwrap() as u64;
+            self.requests.fetch_add(listed.div_ceil(1000).max(1), Relaxed);
             return self.store.list(prefix);
         };
         self.listings.fetch_add(1, Relaxed);
-        let objects = (1..=self.synthetic).map(synthetic).map(move |Segment { object, .. }| {
-            let (location, size) = (directory.clone().join(object.name()), object.stored);
-            Ok(ObjectMeta {
-                location,
-                last_modified: <_>::default(),
-                size,
-                e_tag: None,
-                version: None,
-            })
-        });
+        let count = self.synthetic;
+        let objects = (1..=count).map(move |sequence| synthetic(sequence, count)).map(
+            move |Segment { object, .. }| {
+                let (location, size) = (directory.clone().join(object.name()), object.stored);
+                Ok(ObjectMeta {
+                    location,
+                    last_modified: <_>::default(),
+                    size,
+                    e_tag: None,
+                    version: None,
+                })
+            },
+        );
         stream::iter(objects).chain(self.store.list(prefix)).boxed()
     }
 
@@ -128,16 +146,17 @@ impl ObjectStore for Counted {
 }
 
 impl Counted {
-    async fn measure(&self, name: &str, work: impl Future) {
+    async fn measure<T>(&self, name: &'static str, work: impl Future<Output = T>) -> T {
         let take =
             || [&self.requests, &self.listings, &self.bytes].map(|count| count.swap(0, Relaxed));
         take();
         HEAP.reset_peak_usage();
         let before = HEAP.current_usage();
-        work.await;
-        let ([requests, listings, bytes], heap) = (take(), HEAP.peak_usage() - before);
-        let (objects, kib, mib) = (self.synthetic, bytes >> 10, heap >> 20);
-        println!("| {name} | {objects} | {requests} | {listings} | {kib} | {mib} |");
+        let result = work.await;
+        let [requests, listings, bytes] = take();
+        let heap = HEAP.peak_usage().saturating_sub(before) as u64;
+        self.costs.lock().unwrap().push(Cost { work: name, requests, listings, bytes, heap });
+        result
     }
 }
 
@@ -151,57 +170,86 @@ impl Nodes for OneNode {
 }
 
 #[tokio::test]
+async fn only_the_daily_listing_makes_more_requests_in_a_larger_archive() {
+    let _heap = HEAP_USER.lock().await;
+    for (small, large) in costs(6_000).await.into_iter().zip(costs(6_000 + 6 * PAGED).await) {
+        assert_eq!(large.listings, u64::from(large.work == LISTING), "{large:?}");
+        // The newest records may fill a page.
+        assert!(
+            large.work == LISTING || large.requests <= small.requests + 4,
+            "{small:?} {large:?}"
+        );
+    }
+}
+
+#[tokio::test]
 #[ignore = "a benchmark; CRETO_OBJECTS sets the larger size"]
 async fn cost_by_number_of_objects() {
-    println!("| work | objects | other requests | listings of objects | KiB | heap, MiB |");
-    for count in
-        [10_000, std::env::var("CRETO_OBJECTS").map_or(1_000_000, |it| it.parse().unwrap())]
-    {
-        let mut chain = Chain::raised();
-        chain.raise().skip(count - 2).grow(1, 0).grow(1, 0);
-        let (store, chain_id) =
-            (Arc::new(Counted { synthetic: count, ..Counted::default() }), chain.id);
-        let process = || Repository::new(store.clone(), "bucket", "", chain_id, None);
-        let setup = process();
-        let short = chain.backup(&setup, "prod").await.unwrap().id;
-        let mut manifest = setup.manifest(&short).await.unwrap();
-        manifest.segments.splice(..0, (1..=count).map(synthetic));
-        manifest.segments[count as usize - 1].chain_hash =
-            manifest.start.take().unwrap().chain_hash;
-        setup.withdraw(&short).await.unwrap();
-        setup.mark_verified(&setup.publish(&manifest).await.unwrap()).await.unwrap();
-        drop((setup, manifest));
-
-        chain.grow(1, 1);
-        let daily = async {
-            let id = chain.backup(&process(), "prod").await.unwrap().id;
-            let reread = Reread { period: SignedDuration::from_hours(168), limit: Some(0) };
-            let prune = Some((Retention { count: Some(1), max_age: None }, Tracked::default()));
-            let options = Verification { reread, prune, ..Verification::default() };
-            let result =
-                jobs::verify(&process(), &id, options, || Ok(None::<OneNode>)).await.unwrap();
-            assert!(
-                result["missingRecords"].is_null() && result["pruned"]["failure"].is_null(),
-                "{result}"
-            );
+    let count = std::env::var("CRETO_OBJECTS").map_or(1_000_000, |it| it.parse().unwrap());
+    println!(
+        "| 10000 and {count} objects | listings of objects | other requests | KiB | heap, KiB |"
+    );
+    for (small, large) in costs(10_000).await.into_iter().zip(costs(count).await) {
+        let pair = |of: fn(&Cost) -> u64| {
+            let (small, large) = (of(&small), of(&large));
+            format!("{small}, {large} ({:.1} times)", large as f64 / small as f64)
         };
-        store.measure("daily backup", daily).await;
-        store.measure("reader's start", async { Catalog::open(&process()).await.unwrap() }).await;
-        let restore = async {
-            let (repository, point) = (process(), Some(Point::Sequence(count + 2)));
-            let timeline = open_lazily(&repository, "latest", None).await.unwrap();
-            let newest = Retained { max_age: None, max_size: Some(1) };
-            restore_timeline(&repository, timeline, point, newest, Vec::new()).await.unwrap()
-        };
-        store.measure("restore point", restore).await;
-
-        let lag = Duration::from_secs(60);
-        let archiver = Archiver::new(process(), OneNode(Arc::new(chain)), (chain_id, "prod"), lag);
-        let merge = async || {
-            archiver.merge().await.unwrap();
-            assert!(archiver.round().await.unwrap());
-        };
-        merge().await;
-        store.measure("merge", merge()).await;
+        let pairs = [
+            pair(|cost| cost.requests),
+            pair(|cost| cost.bytes >> 10),
+            pair(|cost| cost.heap >> 10),
+        ];
+        println!("| {} | {} | {} |", large.work, large.listings, pairs.join(" | "));
     }
+}
+
+async fn costs(count: u64) -> Vec<Cost> {
+    let mut chain = Chain::raised();
+    chain.raise().skip(count - 2).grow(1, 0).grow(1, 0);
+    let (store, chain_id) =
+        (Arc::new(Counted { synthetic: count, ..Counted::default() }), chain.id);
+    let process = || Repository::new(store.clone(), "bucket", "", chain_id, None);
+    let setup = process();
+    let short = chain.backup(&setup, "prod").await.unwrap().id;
+    let mut manifest = setup.manifest(&short).await.unwrap();
+    manifest.segments.splice(..0, (1..=count).map(move |sequence| synthetic(sequence, count)));
+    manifest.segments[count as usize - 1].chain_hash = manifest.start.take().unwrap().chain_hash;
+    setup.withdraw(&short).await.unwrap();
+    setup.mark_verified(&setup.publish(&manifest).await.unwrap()).await.unwrap();
+    drop((setup, manifest));
+
+    chain.grow(1, 1);
+    let upload = async { chain.backup(&process(), "prod").await.unwrap().id };
+    let id = store.measure("daily backup: upload", upload).await;
+    let verifier = process();
+    store.measure(LISTING, verifier.sparse_manifest(&id)).await.unwrap();
+    let daily = async {
+        let reread = Reread { period: SignedDuration::from_hours(168), limit: Some(0) };
+        let prune = Some((Retention { count: Some(1), max_age: None }, Tracked::default()));
+        let options = Verification { reread, prune, ..Verification::default() };
+        let result = jobs::verify(&verifier, &id, options, || Ok(None::<OneNode>)).await.unwrap();
+        assert!(
+            result["missingRecords"].is_null() && result["pruned"]["failure"].is_null(),
+            "{result}"
+        );
+    };
+    store.measure("daily backup: verify and prune", daily).await;
+    store.measure("reader's start", async { Catalog::open(&process()).await.unwrap() }).await;
+    let restore = async {
+        let (repository, point) = (process(), Some(Point::Sequence(count + 2)));
+        let timeline = open_lazily(&repository, "latest", None).await.unwrap();
+        let newest = Retained { max_age: None, max_size: Some(1) };
+        restore_timeline(&repository, timeline, point, newest, Vec::new()).await.unwrap()
+    };
+    store.measure("restore point", restore).await;
+
+    let lag = Duration::from_secs(60);
+    let archiver = Archiver::new(process(), OneNode(Arc::new(chain)), (chain_id, "prod"), lag);
+    let merge = async || {
+        archiver.merge().await.unwrap();
+        assert!(archiver.round().await.unwrap());
+    };
+    merge().await;
+    store.measure("merge", merge()).await;
+    store.costs.lock().unwrap().clone()
 }

@@ -129,6 +129,15 @@ impl Bucket {
         })
     }
 
+    /// Whether a verified backup of `chain` has the record in an intact object, and no page of the
+    /// chain has lost both copies.
+    pub fn is_backed_up(&self, chain: &str, sequence: u64) -> bool {
+        let mut own = self.clone();
+        own.objects.retain(|path, _| path.starts_with(chain) && split(path).1 != "continuous");
+        let mut pages = own.objects.keys().filter(|path| split(path).1 == "pages");
+        pages.all(|path| own.other_copy(path).is_some()) && own.is_named(sequence)
+    }
+
     /// The intact other copy of a manifest, a page, certificates or an erasure order.
     pub fn other_copy(&self, path: &str) -> Option<String> {
         if let (chain, "erasures", name) = split(path) {

@@ -39,6 +39,8 @@ pub enum Fault {
     /// An event has to be hidden. Seeds draw their orders separately, and a search can ask for
     /// more.
     Leak,
+    /// The ledger starts long enough for several pages, and a page or an object in one is damaged.
+    PagedDamage,
 }
 
 impl Fault {
@@ -62,7 +64,7 @@ impl Fault {
         match self {
             Self::Overlap => 0,
             Self::Damage => 4,
-            Self::PutBack | Self::Unmount | Self::Node => 2,
+            Self::PutBack | Self::Unmount | Self::Node | Self::PagedDamage => 2,
             _ => 1,
         }
     }
@@ -184,6 +186,7 @@ impl Simulation {
     pub async fn inject(&mut self, fault: Fault, launch: &Launch) {
         match fault {
             Fault::Damage => self.damage_an_object(),
+            Fault::PagedDamage => self.damage_a_page_or_its_object(),
             Fault::PutBack => self.put_back(),
             Fault::Disrupt => {
                 let trigger = self.draw_trigger();
@@ -240,6 +243,21 @@ impl Simulation {
                 world.damage(bucket, &twin, harm);
             }
             self.victim = Some(path);
+        }
+    }
+
+    fn damage_a_page_or_its_object(&mut self) {
+        let harm = self.draw_harm();
+        let mut world = self.shared.lock();
+        let (bucket, objects) = (world.destination, &world.buckets[world.destination].objects);
+        let paths = world.pages.iter().flat_map(|(page, named)| named.iter().chain([page]));
+        let intact: Vec<_> = paths
+            .filter(|path| objects.get(*path).is_some_and(Object::is_intact))
+            .cloned()
+            .collect();
+        if let Some(path) = self.rng.choose(&intact) {
+            world.damage(bucket, path, harm);
+            self.victim = Some(path.clone());
         }
     }
 

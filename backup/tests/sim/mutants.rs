@@ -1,7 +1,9 @@
 //! Shows that the checker notices a missing guard.
 
 use crate::{
-    faults::Fault::{self, Damage, Disaster, Leak, MissingKey, Move, Relapse, Unmount},
+    faults::Fault::{
+        self, Damage, Disaster, Leak, MissingKey, Move, PagedDamage, PutBack, Relapse, Unmount,
+    },
     scenario::run_with,
 };
 use cretoai_bucket::mutants::{Mutant, plant};
@@ -50,6 +52,16 @@ const MUTANTS: &[(Mutant, &[Fault], u64)] = &[
     (Mutant::PruneSharedPages, &[], 24),
     (Mutant::CopySkipsPages, &[Move, Move], 16),
     (Mutant::ListingNeverExpires, &[Damage], 1),
+    (Mutant::PageIgnoresMissing, &[PagedDamage], 6),
+    (Mutant::PageIgnoresSizes, &[PagedDamage], 6),
+    (Mutant::PageIgnoresMarks, &[PagedDamage], 3),
+    (Mutant::VerifyAssumesIntact, &[PagedDamage], 30),
+    (Mutant::PruneSkipsPages, &[PagedDamage], 0),
+    (
+        Mutant::RestoreIgnoresEarlierBackups,
+        &[Damage, PutBack, PutBack, Disaster, Disaster, Disaster],
+        24,
+    ),
     (Mutant::IncrementBeforeOrders, &[Leak, Leak, Leak], 0),
     (Mutant::ReaderKeepsOldMasks, &[Leak, Leak, Leak], 0),
     (Mutant::LostOrdersIgnored, &[Leak, Leak, Damage], 3),

@@ -300,6 +300,9 @@ impl Simulation {
                     point,
                     result.warning.is_some_and(|text| text.contains("existed")),
                 );
+                if max_size.is_none() {
+                    judge_start(&process.shared, &stated);
+                }
                 Ok(stated)
             },
         );
@@ -404,5 +407,20 @@ fn judge_restore(
     if let Some(cause) = cause {
         let detail = format!("it states {stated:?}, and the node has {held:?}");
         world.violate((Invariant::Contained, Actor::Restore, cause), detail);
+    }
+}
+
+/// Without a retention, `latest` does not start just after a record that a verified backup of its
+/// chain has intact.
+fn judge_start(shared: &Shared, restored: &RangeInclusive<u64>) {
+    let mut world = shared.lock();
+    let (chain, before) = (world.ledger.chain_id.to_string(), restored.start() - 1);
+    let bucket = &world.buckets[world.mount_point.unwrap_or(world.destination)];
+    if before > world.last_withheld(*restored.end())
+        && !world.is_expired(before)
+        && bucket.is_backed_up(&chain, before)
+    {
+        let kind = (Invariant::Contained, Actor::Restore, Cause::StartIgnored);
+        world.violate(kind, format_args!("record {before} is not restored"));
     }
 }

@@ -117,7 +117,9 @@ impl Simulation {
             reader_cache: rng.pick(&[0, 1 << 20]),
         };
         let has_leaks = focus.contains(&Fault::Leak);
-        let protocols = if has_leaks { [3, 3] } else { [2, 3] };
+        let draws_pages = focus.is_empty() && Rng::new(seed, "pages").percent(30);
+        let has_pages = draws_pages || focus.contains(&Fault::PagedDamage);
+        let protocols = if has_leaks || has_pages { [3, 3] } else { [2, 3] };
         let mut world =
             World::new(rng.pick(&[1, 1, 3]), rng.pick(&[1, 4, 12]), rng.pick(&protocols));
         world.max_age = (has_archiver && rng.percent(35)).then_some(4 * DAY);
@@ -127,6 +129,7 @@ impl Simulation {
             .iter()
             .filter(|(_, chance)| rng.percent(*chance))
             .map(|(fault, _)| *fault)
+            .chain(draws_pages.then_some(Fault::PagedDamage))
             .collect();
         let faults = if focus.is_empty() { faults } else { focus.to_vec() };
         world.has_directories = faults.contains(&Fault::Unmount);
@@ -166,7 +169,9 @@ impl Simulation {
         for fault in &self.faults {
             steps.extend([Step::Fault(*fault)].repeat(fault.weight()));
         }
-        self.write();
+        for _ in 0..if self.faults.contains(&Fault::PagedDamage) { 12 } else { 1 } {
+            self.write();
+        }
         if self.shared.with(|world| world.ledger.protocol() == 2) && self.rng.percent(40) {
             let faults = std::mem::take(&mut self.faults);
             for _ in 0..self.rng.range(1, 4) {

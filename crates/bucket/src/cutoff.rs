@@ -32,6 +32,21 @@ pub fn expired_segments(manifest: &Manifest, cutoff: u64) -> usize {
 }
 
 impl Repository {
+    /// As [`expired`], for a manifest that may be sparse. It loads the page with the cutoff.
+    ///
+    /// # Errors
+    /// Those of [`Self::load_range`].
+    pub async fn expired_in(
+        &self,
+        cutoff: Option<&Cutoff>,
+        manifest: &mut Manifest,
+    ) -> Result<u64, BackupError> {
+        if let Some(cutoff) = cutoff.filter(|cutoff| cutoff.sequence >= manifest.first()) {
+            self.load_range(manifest, cutoff.sequence..=cutoff.sequence).await?;
+        }
+        Ok(expired(cutoff, manifest.start, &manifest.segments))
+    }
+
     /// The newest cutoff of the cluster that a manifest names.
     ///
     /// # Errors

@@ -23,7 +23,7 @@ const SIGNATURE_BYTES: u64 = 4627;
 /// The largest unpacked size of one object, in bytes. Objects are unpacked in memory.
 pub(crate) const MAX_OBJECT: u64 = 1 << 30;
 /// The most segments in the pages of one manifest: 256 TiB in objects of full size.
-const MAX_PAGED: usize = 1 << 24;
+pub(crate) const MAX_PAGED: usize = 1 << 24;
 /// The hexadecimal digits of the hash in an id: 128 bits.
 const DIGITS: usize = 32;
 /// The form of the time in an id.
@@ -252,12 +252,13 @@ impl Manifest {
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         // All its keys are text, so that nothing in it has no JSON form.
-        let Some(page) = self.pages.last() else {
+        if self.pages.is_empty() {
             return serde_json::to_vec_pretty(self).unwrap_or_default();
-        };
-        let paged = self.segments.partition_point(|segment| segment.last <= page.last);
-        serde_json::to_vec_pretty(&self.with_segments(self.segments[paged..].to_vec()))
-            .unwrap_or_default()
+        }
+        serde_json::to_vec_pretty(
+            &self.with_segments(self.segments[self.first_unpaged()..].to_vec()),
+        )
+        .unwrap_or_default()
     }
 
     /// Returns a copy with other segments.
@@ -368,16 +369,18 @@ impl Manifest {
         [self.lineage].into_iter().chain(self.snapshot).collect()
     }
 
-    /// All objects that it names.
+    /// The objects that it names, apart from those behind placeholders.
     pub fn objects(&self) -> impl Iterator<Item = &Object> {
-        let segments = self.segments.iter().map(|segment| &segment.object);
+        let loaded = self.segments.iter().filter(|segment| self.page_behind(segment).is_none());
+        let segments = loaded.map(|segment| &segment.object);
         std::iter::once(&self.lineage).chain(&self.snapshot).chain(segments)
     }
 
     /// The bytes that it takes in the bucket, shared with others or not.
     #[must_use]
     pub fn stored(&self) -> u64 {
-        self.objects().map(|object| object.stored).fold(0, u64::saturating_add)
+        let segments = self.segments.iter().map(|segment| segment.object);
+        segments.chain(self.certificates()).map(|object| object.stored).fold(0, u64::saturating_add)
     }
 
     /// Checks that `id` names these bytes, and returns the time in it.
@@ -407,9 +410,17 @@ impl Manifest {
         if [TIME, SECONDS].iter().all(|form| manifest.made_at.strftime(form).to_string() != time) {
             return Err(format!("it was made at {}, and its id says {time:?}", manifest.made_at));
         }
-        let paged = manifest.pages.iter().map(|page| page.segments).fold(0, usize::saturating_add);
-        if paged > MAX_PAGED || !manifest.pages.is_sorted_by(|one, next| one.last < next.last) {
+        if manifest.paged_segments() > MAX_PAGED
+            || !manifest.pages.is_sorted_by(|one, next| one.last < next.last)
+        {
             return Err(format!("its pages are out of order, or name over {MAX_PAGED} objects"));
+        }
+        if manifest
+            .pages
+            .last()
+            .is_some_and(|page| manifest.segments.iter().any(|segment| segment.last <= page.last))
+        {
+            return Err("its segments overlap its pages".to_owned());
         }
         if let Some(object) = manifest.objects().find(|object| object.bytes > MAX_OBJECT) {
             return Err(format!("it names an object of {} bytes; none is so large", object.bytes));

@@ -77,12 +77,24 @@ pub enum Mutant {
     RestoreNeverStartsLate,
     /// `latest` cannot reach the increments after a lost one.
     RestoreStopsAtGap,
+    /// `latest` starts with its own backup, although another one has the records before it.
+    RestoreIgnoresEarlierBackups,
     /// Prune removes pages that backups still name.
     PruneSharedPages,
     /// A copy writes a manifest without its pages.
     CopySkipsPages,
     /// A process lists a large directory only once.
     ListingNeverExpires,
+    /// A page counts as intact although the listing lacks one of its objects.
+    PageIgnoresMissing,
+    /// A page counts as intact although one of its objects has another size.
+    PageIgnoresSizes,
+    /// A page counts as intact although one of its objects is marked.
+    PageIgnoresMarks,
+    /// A verification relies on the previous one instead of a listing.
+    VerifyAssumesIntact,
+    /// Prune releases an object without loading the pages that may name it.
+    PruneSkipsPages,
     /// An increment is written without the objects of its erasure orders.
     IncrementBeforeOrders,
     /// A running reader does not look for new orders.

@@ -14,7 +14,7 @@ use crate::{
     gc::Collector,
     history::{self, Records},
     manifest::is_merged,
-    repository::{Listed, Repository, age},
+    repository::{Listed, Paging, Repository, age},
 };
 use jiff::{SignedDuration, Timestamp};
 use serde::Serialize;
@@ -137,7 +137,7 @@ async fn contained<'a>(
     backups: &[Listed],
     pruned: &mut Pruned,
 ) -> Result<Vec<(&'a str, &'a str)>, BackupError> {
-    let anchor = repository.manifest(plan.anchor).await?;
+    let anchor = repository.sparse_manifest(plan.anchor).await?;
     let trust = repository.trust();
     match history::check(repository, plan.anchor, &anchor, backups).await {
         // The chain hashes in the manifests are still compared.
@@ -150,13 +150,14 @@ async fn contained<'a>(
     let witness_id = if is_trusted { plan.anchor } else { plan.longest };
     let mut witness = (plan.anchor, anchor);
     if witness_id != plan.anchor {
-        let longest = repository.manifest(witness_id).await?;
+        let longest = repository.sparse_manifest(witness_id).await?;
         if repository.key_of(&longest.lineage).is_ok() {
             witness = (witness_id, longest);
         }
     }
     repository.check_present(&witness.1).await?;
     let cutoff = repository.cutoff(&witness.1.cluster).await?;
+    repository.expired_in(cutoff.as_ref(), &mut witness.1).await?;
     let (witness, mut records) = (witness.0, Records::new(repository, &witness.1));
     records.cutoff = cutoff;
     records.check(witness, plan.anchor).await?;
@@ -265,10 +266,10 @@ async fn remove(
         }
     }
     let look = |manifest, is_verified| collector.retain(&manifest, is_verified);
-    let backups = repository.look_through(look).await?;
+    let backups = repository.visit_manifests(Paging::Sparse, look).await?;
     let is_there = |id: &String| backups.iter().any(|backup| backup.id == *id);
     for id in tracked.listed.iter().filter(|id| !is_there(id)).take(AT_A_TIME) {
-        if matches!(repository.manifest(id).await, Err(BackupError::Missing(_))) {
+        if matches!(repository.sparse_manifest(id).await, Err(BackupError::Missing(_))) {
             pruned.backups.push(id.clone());
         }
     }
@@ -287,7 +288,7 @@ async fn remove(
     }
     let has_conflict = pruned.failure.is_some();
     for (id, successor) in gone {
-        let manifest = match repository.manifest(id).await {
+        let manifest = match repository.sparse_manifest(id).await {
             // Another run has removed it.
             Err(BackupError::Missing(_)) => continue,
             manifest => manifest?,
@@ -296,7 +297,7 @@ async fn remove(
         if !is_merged(&manifest.cluster) && pruned.backups.len() >= AT_A_TIME {
             continue;
         }
-        let successor = repository.manifest(successor).await?;
+        let successor = repository.sparse_manifest(successor).await?;
         let unconfirmed = collector.check_replaced(&manifest, &successor).await?;
         if let Err(error) = repository.withdraw(id).await {
             pruned.fail(&error);
@@ -333,7 +334,7 @@ async fn remove(
     for entry in repository.catalog().await? {
         let is_damaged = backups.iter().any(|backup| backup.id == entry.id && !backup.verified);
         if is_damaged {
-            collector.add_copies(&repository.manifest(&entry.id).await?);
+            collector.add_copies(&repository.sparse_manifest(&entry.id).await?);
         }
     }
     let (garbage, warning) = collector.garbage(&verified, now).await?;
@@ -364,7 +365,7 @@ async fn remove_increments(
         if within.is_empty() {
             continue;
         }
-        let manifest = repository.manifest(&backup.id).await?;
+        let manifest = repository.sparse_manifest(&backup.id).await?;
         repository.check_present(&manifest).await?;
         let mut records = Records::new(repository, &manifest);
         for name in within {

@@ -2,8 +2,8 @@
 
 use crate::{
     BackupError,
-    manifest::{Manifest, Object, Position, Segment, VERSION, is_merged},
-    repository::{Listed, Repository, age},
+    manifest::{Manifest, Object, Page, Position, Segment, VERSION, is_merged},
+    repository::{Listed, Paging, Repository, age},
     verify::{progress, segments},
 };
 use cretoai_archive::Lineage;
@@ -32,12 +32,16 @@ pub(crate) struct Writer {
     pub(crate) blocks: bool,
     /// Whether it is the continuous archiver.
     pub(crate) is_archiver: bool,
+    /// The sequence of its cluster's cutoff.
+    pub(crate) cutoff: Option<u64>,
 }
 
 /// The content of the bucket before a new backup.
 pub(crate) struct Known {
     /// The segments of the backup on which the new one builds. The key ring decrypts them.
     pub(crate) segments: Vec<Segment>,
+    /// The pages for which some of them are placeholders.
+    pub(crate) pages: Vec<Page>,
     /// The position before them, if that backup lacks the start of the chain.
     pub(crate) start: Option<Position>,
     /// The newest backup without its segments up to the last lost one.
@@ -45,9 +49,9 @@ pub(crate) struct Known {
     /// The last one, if it is small. It is read again with the records that came since, as long as
     /// the node has all of it. So many small backups do not make many small segments.
     pub(crate) rest: Option<Segment>,
-    /// The number of segments without that one. A whole backup notes nothing before it has more,
+    /// The last sequence without that one. A whole backup notes nothing before it has more,
     /// because it may be of a node that lies.
-    pub(crate) count: usize,
+    pub(crate) last: u64,
     /// The certificates of backups.
     pub(crate) lineages: Vec<Object>,
     /// Whether other objects may be damaged: one is marked, or the newest backup was not verified.
@@ -90,7 +94,7 @@ async fn bases(
             }
             newest = Some(manifest);
         };
-        let all = repository.look_through(look).await?;
+        let all = repository.visit_manifests(Paging::Sparse, look).await?;
         let before = forks.len();
         for manifest in newest.iter().chain(&verified) {
             let theirs = match repository.get(&manifest.lineage).await {
@@ -115,7 +119,8 @@ pub(crate) async fn known(
     writer: Writer,
 ) -> Result<Known, BackupError> {
     let key = repository.key_id();
-    let Bases { newest, verified, all: backups } = bases(repository, lineage, writer).await?;
+    let Bases { mut newest, mut verified, all: backups } =
+        bases(repository, lineage, writer).await?;
     let may_be_ours =
         |backup: &&Listed| backup.manifest.as_ref().ok().is_none_or(|summary| summary.key == key);
     let summaries = backups.iter().filter(|it| it.verified).flat_map(|it| &it.manifest);
@@ -140,18 +145,33 @@ pub(crate) async fn known(
     });
     // A verification that was interrupted or never ran casts no doubt on what an earlier one read.
     let is_intact = doubt && !repository.has_damaged(&backups).await?;
-    let intact = verified.as_ref().filter(|_| is_intact).map(|it| it.segments.clone());
-    let intact = intact.unwrap_or_default();
     repository.recheck_unreadable().await?;
     let mut unfinished = unfinished(repository).await?;
     unfinished.retain(|manifest| manifest.version == VERSION || writer.blocks);
     let (listing, mut faults) = (repository.listing().await?, BTreeMap::new());
-    for manifest in newest.iter().chain(&verified).chain(&unfinished) {
+    let checkpoint = lineage.0.last().and_then(|chain| chain.checkpoint.as_ref());
+    let end = checkpoint.map(|checkpoint| checkpoint.state.sequence.0);
+    for manifest in newest.iter_mut().chain(&mut verified).chain(&mut unfinished) {
+        listing.load_suspects(manifest).await?;
+        // The new backup may start or end within a page.
+        for sequence in writer.cutoff.into_iter().chain(end) {
+            repository.load_range(manifest, sequence..=sequence).await?;
+        }
         for object in listing.suspects(manifest) {
             let fault = listing.fault(&object).await?;
             faults.extend(fault.map(|fault| (object.name(), fault.to_string())));
         }
     }
+    if doubt {
+        for manifest in newest.iter_mut().chain(&mut unfinished) {
+            match &mut verified {
+                Some(verified) => repository.align(manifest, verified).await?,
+                None => drop(repository.load_range(manifest, 0..=u64::MAX).await?),
+            }
+        }
+    }
+    let intact = verified.as_ref().filter(|_| is_intact).map(|it| it.segments.clone());
+    let intact = intact.unwrap_or_default();
     faults.retain(|_, _| !crate::planted!(MergeNeverRepairs));
     let is_there = |segment: &Segment| {
         repository.decrypts(segment.object.key) && !faults.contains_key(&segment.object.name())
@@ -159,7 +179,7 @@ pub(crate) async fn known(
     let reach = |segments: &[Segment]| segments.last().map_or(0, |last| last.last);
     let lineages = [&newest, &verified].into_iter().flatten().map(|it| it.lineage).collect();
     let (mut known, mut lost) = (Vec::<Segment>::new(), Vec::new());
-    let (mut start, mut remainder) = (None, newest.clone());
+    let (mut start, mut pages, mut remainder) = (None, Vec::new(), newest.clone());
     // The ends of two backups are different objects. If that of the newest one is damaged, the
     // other may hold records that the node has deleted.
     for manifest in [newest, verified].into_iter().flatten().chain(unfinished) {
@@ -174,13 +194,13 @@ pub(crate) async fn known(
             let skipped = common_prefix(present, &known).max(common_prefix(present, &intact));
             let skipped =
                 replayed.map_or(skipped, |replayed| replayed.until.clamp(skipped, usable));
-            let (sound, damage) = sound(repository, present, skipped).await?;
+            let (sound, damage) = sound(repository, present, &manifest.pages, skipped).await?;
             (usable, error) = (sound, damage.map(|damage| damage.to_string()).or(error));
         }
         lost.extend(segments.get(usable).map(|segment| segment.last).zip(error));
         segments.truncate(usable);
         if reach(&segments) > reach(&known) {
-            (known, start) = (segments, manifest.start);
+            (known, start, pages) = (segments, manifest.start, manifest.pages);
         }
     }
     let lost = lost.into_iter().find(|(last, _)| *last > reach(&known));
@@ -189,18 +209,23 @@ pub(crate) async fn known(
     if let Some(manifest) = &mut remainder {
         manifest
             .skip(manifest.segments.iter().rposition(|it| !is_there(it)).map_or(0, |at| at + 1));
-        while doubt && let (sound, Some(_)) = sound(repository, &manifest.segments, 0).await? {
+        while doubt
+            && let (sound, Some(_)) =
+                sound(repository, &manifest.segments, &manifest.pages, 0).await?
+        {
             manifest.skip(sound + 1);
         }
     }
     let min_reused = if writer.is_archiver { SEGMENT } else { MIN_REUSED };
-    let rest = known.pop_if(|last| last.object.bytes < min_reused as u64);
+    let rest = known
+        .pop_if(|last| last.object.bytes < min_reused as u64 && last.page_in(&pages).is_none());
     let summaries = backups.iter().filter(|it| it.verified).flat_map(|it| &it.manifest);
     let merged_at = summaries.filter(|it| is_merged(&it.cluster)).map(|it| it.made_at).max();
     Ok(Known {
-        count: known.len(),
+        last: reach(&known),
         merged_at,
         segments: known,
+        pages,
         start,
         remainder,
         rest,
@@ -232,20 +257,24 @@ fn common_prefix(one: &[Segment], other: &[Segment]) -> usize {
     one.iter().zip(other).take_while(|(one, other)| one == other).count()
 }
 
-/// The number of segments before the first lost one, and its error. It skips the first `intact`.
+/// The number of segments before the first lost one, and its error. It skips the first `intact`,
+/// and the placeholders of `pages`: reading a large archive back would take days, so the re-reads
+/// cover those.
 async fn sound(
     repository: &Repository,
     all: &[Segment],
+    pages: &[Page],
     intact: usize,
 ) -> Result<(usize, Option<BackupError>), BackupError> {
-    let mut sound = intact;
-    let mut segments = pin!(segments(repository, all.get(sound..).unwrap_or_default()));
-    loop {
-        match segments.try_next().await {
-            Ok(Some(_)) => sound += 1,
-            Ok(None) => return Ok((sound, None)),
-            Err(error) if error.is_lost() => return Ok((sound, Some(error))),
-            Err(error) => return Err(error),
+    let loaded = all.iter().copied().enumerate().skip(intact);
+    let (indexes, due): (Vec<_>, Vec<_>) =
+        loaded.filter(|(_, segment)| segment.page_in(pages).is_none()).unzip();
+    let mut reads = pin!(segments(repository, &due));
+    for index in indexes {
+        match reads.try_next().await {
+            Err(error) if error.is_lost() => return Ok((index, Some(error))),
+            read => drop(read?),
         }
     }
+    Ok((all.len(), None))
 }

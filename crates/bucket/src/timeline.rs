@@ -89,6 +89,15 @@ impl Timeline {
         Self::open_with(repository, id, capacity, false, Paging::Eager).await
     }
 
+    /// Like [`Self::open`], with a [sparse](Repository::sparse_manifest) manifest and no increments
+    /// in memory.
+    ///
+    /// # Errors
+    /// Those of [`Self::open`].
+    pub async fn open_sparse(repository: &Repository, id: &str) -> Result<Self, BackupError> {
+        Self::open_with(repository, id, 0, false, Paging::Sparse).await
+    }
+
     /// Like [`Self::open`], and continues after lost increments. Each gap is a segment that cannot
     /// be read.
     ///
@@ -107,7 +116,7 @@ impl Timeline {
         Self::open_with(repository, id, BUFFERED, !crate::planted!(RestoreStopsAtGap), paging).await
     }
 
-    async fn open_with(
+    pub(crate) async fn open_with(
         repository: &Repository,
         id: &str,
         capacity: usize,
@@ -480,7 +489,16 @@ impl Timeline {
             return Err(BackupError::Missing(increment));
         }
         let Some(name) = self.increments.iter().find(|name| name.object == segment.object) else {
-            return Ok(Content::of(segment, repository.get(&segment.object).await?));
+            let content = Content::of(segment, repository.get(&segment.object).await?);
+            // A restore of `latest` may take only the first records of another backup's object.
+            if self.is_latest && content.last().is_some_and(|(last, _)| last.0 > segment.last) {
+                let damaged = |why: Fault| BackupError::Damaged {
+                    object: segment.object.name(),
+                    why: why.to_string(),
+                };
+                return content.clip(first..=segment.last).map_err(damaged);
+            }
+            return Ok(content);
         };
         let content = Content::of_blocks(match self.buffered.iter().find(|it| it.0 == *name) {
             Some((_, blocks)) => blocks.clone(),

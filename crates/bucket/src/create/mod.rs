@@ -148,7 +148,9 @@ pub async fn create(
     repository: &Repository,
     subject: Subject,
 ) -> Result<Created, BackupError> {
-    match attempt(node, repository, subject.clone()).await {
+    // The archiver lists by itself, and its verification would discard an assumed index.
+    let view = repository.assuming_verified(!is_merged(&subject.cluster));
+    match attempt(node, &view, subject.clone()).await {
         // The copy to a new key has marked all unreadable objects, so they are replaced now.
         Err(error) if error.is_lost() => {
             warn!(%error, "starting the backup again without this object");
@@ -173,9 +175,11 @@ async fn attempt(
     if info.is_some_and(|info| info.requires_archived) && !crate::planted!(NewArchiveOwesNothing) {
         repository.require_whole_ledger().await?;
     }
-    let writer = Writer { blocks, is_archiver: is_merged(&subject.cluster) };
-    let mut known = awake(node, AWAKE, known(repository, &lineage, writer)).await?;
     let cutoff = if blocks { repository.cutoff(&subject.cluster).await? } else { None };
+    let is_archiver = is_merged(&subject.cluster);
+    let writer =
+        Writer { blocks, is_archiver, cutoff: cutoff.as_ref().map(|cutoff| cutoff.sequence) };
+    let mut known = awake(node, AWAKE, Box::pin(known(repository, &lineage, writer))).await?;
     let expired = cutoff::expired(cutoff.as_ref(), known.start, &known.segments);
     // A node may still have records that have expired in the bucket.
     let first = first.max(expired.saturating_add(1));
@@ -205,7 +209,7 @@ async fn attempt(
     let Made { mut manifest, mut new_data } = upload.run(&mut known).await?;
     // The cutoff may have moved during the upload.
     let cutoff = if blocks { repository.reencrypt_cutoff(&manifest.cluster).await? } else { None };
-    let expired = cutoff::expired(cutoff.as_ref(), manifest.start, &manifest.segments);
+    let expired = repository.expired_in(cutoff.as_ref(), &mut manifest).await?;
     manifest.skip(expired_segments(&manifest, expired));
     new_data += awake(node, AWAKE, reencrypt(repository, &mut manifest, known.doubt)).await?;
     if manifest.start.is_some_and(|start| start.sequence > expired) {
@@ -283,6 +287,8 @@ async fn reencrypt(
     if manifest.segments.iter().all(|segment| segment.object.key == key) {
         return Ok(0);
     }
+    repository.load_range(manifest, 0..=u64::MAX).await?;
+    let repository = &repository.assuming_verified(false);
     let listing = &repository.listing().await?;
     let copies = stream::iter(manifest.segments.clone()).map(|Segment { object, .. }| async move {
         if let Some(copy) =
@@ -445,7 +451,7 @@ mod tests {
         let bucket = Repository::new(Arc::new(InMemory::new()), "bucket", "", Hash::ZERO, None);
         backup(&bucket, 1, &CONTENT).await;
         for is_archiver in [false, true] {
-            let writer = Writer { blocks: true, is_archiver };
+            let writer = Writer { blocks: true, is_archiver, cutoff: None };
             let known = super::known(&bucket, &Lineage(Vec::new()), writer).await.unwrap();
             assert_eq!(
                 (known.rest.is_some(), known.segments.is_empty()),

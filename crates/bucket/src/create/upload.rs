@@ -36,8 +36,8 @@ pub(super) struct Made {
 
 /// The note in the bucket about an unfinished backup.
 struct Note {
-    /// The number of its segments.
-    segments: usize,
+    /// Its last sequence.
+    last: u64,
     written: Option<Instant>,
 }
 
@@ -48,14 +48,15 @@ impl Note {
         let certified = manifest.segments.iter().take(certified);
         let segments = certified.take_while(|segment| segment.object.bytes > 0).count();
         let is_recent = self.written.is_some_and(|written| written.elapsed() < NOTES);
-        if segments <= self.segments || is_recent {
+        let last = manifest.segments[..segments].last().map_or(0, |segment| segment.last);
+        if last <= self.last || is_recent {
             return;
         }
         let mut unfinished = manifest.clone();
         unfinished.segments.truncate(segments);
         unfinished.set_version();
         match repository.note(&unfinished).await {
-            Ok(()) => self.segments = segments,
+            Ok(()) => self.last = last,
             Err(error) => warn!(%error, "cannot write the resume marker"),
         }
         self.written = Some(Instant::now());
@@ -98,7 +99,8 @@ impl Upload<'_> {
         if is_pruned(&made)
             && let Some(remainder) = known.remainder.take()
         {
-            (known.start, known.segments) = (remainder.start, remainder.segments);
+            (known.start, known.segments, known.pages) =
+                (remainder.start, remainder.segments, remainder.pages);
             made = self.records(known).await;
         }
         match made {
@@ -142,6 +144,7 @@ impl Upload<'_> {
         let (end, chain_hash) = replay.end();
         let mut manifest =
             Manifest { sequence: end.0, chain_hash, start: known.start, ..self.empty.clone() };
+        manifest.pages.clone_from(&known.pages);
         manifest.segments.reserve_exact(known.segments.len() + SPARE_SEGMENTS);
         // Another owner of the chain may have a newer backup already, of a node that was further.
         manifest.segments.extend(known.segments.iter().filter(|segment| segment.last <= end.0));
@@ -153,7 +156,7 @@ impl Upload<'_> {
             return Err(wrong(format!("the newest backup has another record {end}")));
         }
         let (mut uploads, mut new_data, mut orders) = (Uploads::new(), 0, Vec::new());
-        let (mut note, mut certified) = (Note { segments: known.count, written: None }, 0);
+        let (mut note, mut certified) = (Note { last: known.last, written: None }, 0);
         let mut next = self.segment_after(replay.sequence(), end).await?;
         while let Some(content) = next {
             let from = replay.sequence().next();

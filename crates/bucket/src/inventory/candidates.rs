@@ -3,9 +3,8 @@
 use super::{Cause, Chain, Span};
 use crate::{
     BackupError,
-    cutoff::expired,
     manifest::{Manifest, owner},
-    repository::{Listed, Listing, Repository},
+    repository::{Listed, Listing, Paging, Repository},
 };
 use cretoai_control::archiver::Cutoff;
 use object_store::path::Path;
@@ -55,6 +54,9 @@ pub(super) struct Candidates {
 
 /// Returns the reason why a span cannot be read, as far as the listing of its directory shows.
 async fn fault(listing: &Listing<'_>, span: &Span) -> Result<Option<Cause>, BackupError> {
+    if span.page.is_some() {
+        return Ok(None);
+    }
     let object = span.segment.object;
     let is_unreadable = match span.increment {
         Some(_) => listing.unreadable.contains(&span.path()),
@@ -70,13 +72,18 @@ async fn fault(listing: &Listing<'_>, span: &Span) -> Result<Option<Cause>, Back
 
 impl Candidates {
     /// Reads other manifests only if `head` lacks a record.
-    pub(super) async fn gather(chains: &[Chain], head: &Manifest) -> Result<Self, BackupError> {
+    pub(super) async fn gather(
+        chains: &[Chain],
+        head: &mut Manifest,
+        paging: Paging,
+    ) -> Result<Self, BackupError> {
         let own = &chains[0].directory;
         let before_head = head.first() - 1;
         let mut candidates = Self { before_head, lacking: before_head, ..Self::default() };
         candidates.note_cutoff(own, head, None).await?;
         candidates.backups.push(None);
         let mut listing = own.listing().await?;
+        listing.load_suspects(head).await?;
         let mut faults = BTreeMap::new();
         for span in Span::of_manifest(own, head) {
             if let Some(fault) = fault(&listing, &span).await? {
@@ -84,6 +91,11 @@ impl Candidates {
                 candidates.damaged.push(span.path().to_string());
                 faults.insert(span.first, fault);
             }
+        }
+        if faults.values().any(|fault| *fault == Cause::Missing)
+            && let Err(error) = Box::pin(own.mark_incomplete(head)).await
+        {
+            tracing::debug!(%error, "cannot mark the backup as incomplete");
         }
         for span in
             Span::of_manifest(own, head).filter(|span| span.segment.last <= candidates.lacking)
@@ -103,7 +115,7 @@ impl Candidates {
                 listing.unreadable.append(&mut later);
             }
             let cluster = (depth == 0).then_some(owner(&head.cluster));
-            let count = candidates.add_backups(chain, &listing, cluster).await?;
+            let count = candidates.add_backups(chain, &listing, cluster, paging).await?;
             candidates.has_ancestor |= depth > 0 && count > 0;
             // A chain's increments start after its genesis.
             if chains.get(depth + 1).is_none_or(|parent| parent.end < candidates.lacking) {
@@ -118,11 +130,11 @@ impl Candidates {
     async fn note_cutoff(
         &mut self,
         directory: &Repository,
-        manifest: &Manifest,
+        manifest: &mut Manifest,
         ancestor_end: Option<u64>,
     ) -> Result<(), BackupError> {
         let cutoff = directory.cutoff(&manifest.cluster).await?;
-        let sequence = expired(cutoff.as_ref(), manifest.start, &manifest.segments);
+        let sequence = directory.expired_in(cutoff.as_ref(), manifest).await?;
         let limit = ancestor_end.map_or(u64::MAX, |end| end.min(self.before_head));
         if ancestor_end.is_some() && self.cutoff < sequence && sequence <= limit {
             self.inherited = cutoff;
@@ -138,9 +150,11 @@ impl Candidates {
         chain: &Chain,
         listing: &Listing<'_>,
         cluster: Option<&str>,
+        paging: Paging,
     ) -> Result<usize, BackupError> {
         let directory = &chain.directory;
-        let (mut backups, damaged) = (directory.backups().await?, directory.damaged().await?);
+        let (mut backups, damaged) =
+            (directory.backups_with(paging).await?, directory.damaged().await?);
         self.has_lost_manifest |= backups.iter().any(|backup| backup.manifest.is_err())
             || !directory.markers_without_manifest().await?.is_empty();
         backups.retain(|backup| backup.verified || damaged.contains(&backup.id));
@@ -155,13 +169,15 @@ impl Candidates {
             if is_useless || !(is_own || directory.decrypts(summary.key)) {
                 continue;
             }
-            let manifest = match directory.manifest(id).await {
+            let mut manifest = match directory.manifest_with(id, paging).await {
                 // Pruning has removed it since the listing, because another backup contains it.
                 Err(BackupError::Missing(_)) => continue,
                 manifest => manifest?,
             };
+            listing.load_suspects(&mut manifest).await?;
+            directory.load_range(&mut manifest, chain.end..=chain.end).await?;
             if is_own && clusters.insert((owner(&summary.cluster), summary.first)) {
-                self.note_cutoff(directory, &manifest, cluster.is_none().then_some(chain.end))
+                self.note_cutoff(directory, &mut manifest, cluster.is_none().then_some(chain.end))
                     .await?;
             }
             let backup = SourceBackup { directory: Arc::clone(directory), id: id.clone() };

@@ -50,7 +50,7 @@ impl Inventory {
             starts_at_cutoff: self.is_expired,
             sequence: self.last(),
             chains: self.chain_ids().iter().map(ToString::to_string).collect(),
-            objects: self.spans.iter().filter(|span| span.fault.is_none()).count(),
+            objects: self.spans.iter().filter(|span| span.fault.is_none()).map(Span::objects).sum(),
             holes: self.holes.clone(),
             damaged_objects: self.damaged.iter().take(MAX_DAMAGED).cloned().collect(),
         }
@@ -77,7 +77,13 @@ impl Inventory {
     }
 
     async fn retake(self) -> Result<Self, BackupError> {
-        let taken = Box::pin(Self::of_backup(&self.chains[0].directory, self.head, self.lineage));
+        let taken = Box::pin(Self::with_spans(
+            &self.chains[0].directory,
+            self.head,
+            self.lineage,
+            Vec::new(),
+            self.paging,
+        ));
         Ok(Self { id: self.id, ..taken.await? })
     }
 
@@ -90,14 +96,14 @@ impl Inventory {
         self.repository().doubt_stored_orders();
         self.repository().store_orders().await?;
         self.repository().replicate_metadata([MARKERS, IDENTITY]).await?;
-        self.repository().store_pages(&self.head.pages, &self.head.segments, true).await?;
+        self.repository().store_pages(&self.head, true).await?;
         for SourceBackup { directory, id } in &self.older {
-            match directory.manifest(id).await {
+            match directory.manifest_with(id, self.paging).await {
                 // Pruning has removed it, because a newer backup contains it.
                 Err(BackupError::Missing(_)) => {}
                 Err(error) => return Err(error),
                 Ok(manifest) => {
-                    directory.store_pages(&manifest.pages, &manifest.segments, true).await?;
+                    directory.store_pages(&manifest, true).await?;
                     directory.replicate_backup(id, &manifest).await?;
                 }
             }
@@ -119,7 +125,7 @@ impl Inventory {
                 |span: &Span| span.fault.is_none() && read.insert((span.first, span.path()));
             let due: Vec<usize> =
                 (0..self.spans.len()).filter(|at| is_due(&self.spans[*at])).collect();
-            let failed = self.replay(due).await?;
+            let failed = self.replay(&self.spans, due).await?;
             if failed.is_empty() || crate::planted!(CheckIgnoresFailedReads) {
                 break;
             }
@@ -187,7 +193,7 @@ impl Inventory {
     /// # Errors
     /// As [`Self::replay_all`].
     pub async fn reread_older(self, reread: Reread) -> Result<(Self, u64), BackupError> {
-        let older: Vec<_> = self.older_spans().map(|span| span.segment).collect();
+        let older: Vec<_> = self.older_spans().cloned().collect();
         if older.is_empty() {
             return Ok((self, 0));
         }
@@ -197,12 +203,10 @@ impl Inventory {
         if let Some((name, object)) = cursors.first().filter(|_| reread.period.as_secs() > 0) {
             since = repository.document(CURSORS, name, object).await?.unwrap_or(since);
         }
-        let share = reread.share(&older, since, now);
-        let due = if reread.period.as_secs() > 0 { &share.due } else { &older };
-        let position = |last| self.spans.partition_point(|span| span.segment.last < last);
-        let failed = self
-            .replay(due.iter().map(|segment| position(segment.last)).collect::<Vec<_>>())
-            .await?;
+        let reread =
+            Reread { limit: reread.limit.filter(|_| reread.period.as_secs() > 0), ..reread };
+        let share = reread.share_of(older.into_iter(), since, now).await?;
+        let failed = self.replay(&share.due, 0..share.due.len()).await?;
         let number = now.as_millisecond().unsigned_abs();
         repository.replace_documents(CURSORS, number, &share.cursor, &cursors).await?;
         let inventory = if failed.is_empty() { self } else { self.retake().await? };
@@ -212,10 +216,11 @@ impl Inventory {
     /// Replays the spans at these positions, and returns the positions of the unreadable ones.
     async fn replay(
         &self,
+        spans: &[Span],
         positions: impl IntoIterator<Item = usize>,
     ) -> Result<BTreeSet<usize>, BackupError> {
         let reads = stream::iter(positions).map(|at| async move {
-            let is_readable = is_readable(&self.spans[at], &self.eras).await?;
+            let is_readable = is_readable(&spans[at], &self.eras).await?;
             Ok::<_, BackupError>((!is_readable).then_some(at))
         });
         let failed: Vec<Option<usize>> = reads.buffered(AHEAD).try_collect().await?;

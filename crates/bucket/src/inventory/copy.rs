@@ -156,7 +156,7 @@ impl Transfer<'_> {
         let certificates = manifest.certificates().into_iter().map(|it| (path(&it), Some(it)));
         let (mut written, has_certificates) = self.copy_readable(certificates.collect()).await?;
         if !crate::planted!(CopySkipsPages) {
-            to.store_pages(&manifest.pages, &manifest.segments, true).await?;
+            to.store_pages(&manifest, true).await?;
         }
         match to.manifest_bytes(id).await {
             Err(error) if error.is_lost() => {

@@ -102,6 +102,13 @@ pub(crate) async fn prepend_older_records(
     manifest: &mut Manifest,
     lineage: &Lineage,
 ) -> Result<(), BackupError> {
+    let sparse = Inventory::of_backup_sparse(repository, manifest.clone(), lineage.clone()).await?;
+    if sparse.adjoining().is_empty() {
+        return Ok(());
+    }
+    // The running count of payloads changes in every segment.
+    repository.load_range(manifest, 0..=u64::MAX).await?;
+    let repository = &repository.assuming_verified(false);
     let inventory = Inventory::of_backup(repository, manifest.clone(), lineage.clone()).await?;
     inventory.prepend_to(manifest).await
 }

@@ -36,7 +36,7 @@ use crate::{
     content::Content,
     history::select,
     manifest::{Manifest, Object, Segment},
-    repository::{DOCUMENTS, ERASURES, IDENTITY, REPLICAS, Repository},
+    repository::{DOCUMENTS, ERASURES, IDENTITY, Paging, REPLICAS, Repository},
     timeline::Timeline,
     verify::Check,
 };
@@ -81,6 +81,7 @@ pub struct Inventory {
     older: Vec<SourceBackup>,
     /// The paths of the objects of `head` that are not intact.
     damaged: Vec<String>,
+    paging: Paging,
 }
 
 impl Inventory {
@@ -89,9 +90,22 @@ impl Inventory {
     /// # Errors
     /// The bucket failed, or has no backup whose certificates can be read.
     pub async fn open(repository: &Repository) -> Result<Self, BackupError> {
-        match Self::open_once(repository).await {
-            // A merge may have replaced the newest backup meanwhile.
-            Err(BackupError::Missing(_)) => Self::open_once(repository).await,
+        Self::open_with(repository, Paging::Eager).await
+    }
+
+    /// As [`Self::open`], with one span for each intact page. It names the same holes, and serves
+    /// to report and maintain the archive, but not to replay, copy or expire records.
+    ///
+    /// # Errors
+    /// Those of [`Self::open`].
+    pub async fn open_sparse(repository: &Repository) -> Result<Self, BackupError> {
+        Self::open_with(repository, Paging::Sparse).await
+    }
+
+    async fn open_with(repository: &Repository, paging: Paging) -> Result<Self, BackupError> {
+        match Box::pin(Self::open_once(repository, paging)).await {
+            // A merge may have replaced the newest backup meanwhile, or one of its pages is lost.
+            Err(error) if error.is_lost() => Box::pin(Self::open_once(repository, paging)).await,
             opened => opened,
         }
     }
@@ -110,13 +124,16 @@ impl Inventory {
         })
     }
 
-    async fn open_once(repository: &Repository) -> Result<Self, BackupError> {
-        let (id, _) = select(repository, &repository.backups().await?).await?;
+    async fn open_once(repository: &Repository, paging: Paging) -> Result<Self, BackupError> {
+        let (id, _) = select(repository, &repository.backups_with(paging).await?).await?;
         let Timeline { manifest, lineage, .. } =
-            Timeline::open_buffered(repository, &id, 0).await?;
+            Timeline::open_with(repository, &id, 0, false, paging).await?;
         // The gateway vouches for the end in the manifest, so the certificates must lead there.
         Check::begin(&id, &manifest, &lineage)?;
-        Ok(Self { id: Some(id), ..Self::of_backup(repository, manifest, lineage).await? })
+        Ok(Self {
+            id: Some(id),
+            ..Self::with_spans(repository, manifest, lineage, Vec::new(), paging).await?
+        })
     }
 
     /// Takes the inventory up to a backup, which need not be published yet.
@@ -128,15 +145,28 @@ impl Inventory {
         head: Manifest,
         lineage: Lineage,
     ) -> Result<Self, BackupError> {
-        Self::with_spans(repository, head, lineage, Vec::new()).await
+        Self::with_spans(repository, head, lineage, Vec::new(), Paging::Eager).await
+    }
+
+    /// As [`Self::of_backup`], with the limits of [`Self::open_sparse`].
+    ///
+    /// # Errors
+    /// Those of [`Self::of_backup`].
+    pub async fn of_backup_sparse(
+        repository: &Repository,
+        head: Manifest,
+        lineage: Lineage,
+    ) -> Result<Self, BackupError> {
+        Self::with_spans(repository, head, lineage, Vec::new(), Paging::Sparse).await
     }
 
     /// As [`Self::of_backup`]. The spans in `unnamed` serve for records that no backup has.
     async fn with_spans(
         repository: &Repository,
-        head: Manifest,
+        mut head: Manifest,
         lineage: Lineage,
         unnamed: Vec<Span>,
+        paging: Paging,
     ) -> Result<Self, BackupError> {
         let eras = lineage.verify(head.chain_id, &MlDsa87).map_err(|why| BackupError::Refused {
             object: format!("the certificates of chain {}", head.chain_id),
@@ -149,7 +179,8 @@ impl Inventory {
         });
         let own = Chain { directory: Arc::new(repository.clone()), end: head.sequence };
         let chains: Vec<Chain> = [own].into_iter().chain(ancestors).collect();
-        let mut candidates = Candidates::gather(&chains, &head).await?;
+        repository.load_if(&mut head, |_| paging == Paging::Eager).await?;
+        let mut candidates = Candidates::gather(&chains, &mut head, paging).await?;
         candidates.add_unnamed(unnamed);
         let duty = Duty::load(&chains, &head, &candidates).await?;
         let damaged = std::mem::take(&mut candidates.damaged);
@@ -167,6 +198,7 @@ impl Inventory {
             duty,
             older,
             damaged,
+            paging,
         };
         inventory.is_expired = (1..=inventory.duty.expired).contains(&(inventory.first() - 1));
         Ok(inventory)

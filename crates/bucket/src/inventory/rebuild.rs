@@ -5,7 +5,7 @@ use crate::{
     BackupError,
     content::Content,
     manifest::{MERGED, Manifest, Object, Position, Segment, owner},
-    repository::Repository,
+    repository::{Paging, Repository},
     verify::{Verified, check_snapshot, verify},
 };
 use bytes::Bytes;
@@ -125,8 +125,14 @@ pub async fn rebuild(
             start: Some(end),
             segments: Vec::new(),
         };
-        let inventory =
-            Inventory::with_spans(repository, manifest.clone(), lineage, spans.clone()).await?;
+        let inventory = Inventory::with_spans(
+            repository,
+            manifest.clone(),
+            lineage,
+            spans.clone(),
+            Paging::Eager,
+        )
+        .await?;
         if !inventory.adjoining().iter().any(|span| orphans.contains(&span.path())) {
             continue;
         }

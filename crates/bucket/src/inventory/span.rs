@@ -5,7 +5,7 @@ use crate::{
     content::{Content, Fault},
     increment::IncrementName,
     key::{BackupKey, KeyId},
-    manifest::{Manifest, Object, Segment},
+    manifest::{Manifest, Object, Page, Position, Segment},
     repository::Repository,
 };
 use cretoai_archive::{ArchiveError, Era, Replay, Taken};
@@ -35,6 +35,8 @@ pub(crate) struct Span {
     /// The directory of the object, which may be that of an ancestor chain.
     pub(crate) source: Arc<Repository>,
     pub(crate) increment: Option<Box<IncrementName>>,
+    /// Set if the span stands for all objects of an intact page, as in a sparse manifest.
+    pub(crate) page: Option<Box<Page>>,
     pub(crate) first: u64,
     /// The chain hash before the first record, if that has one and it is known.
     pub(crate) previous: Option<Hash>,
@@ -54,7 +56,8 @@ impl fmt::Display for Span {
         if !self.has_object() {
             return write!(f, "the backup of records {first} to {last}");
         }
-        write!(f, "object {} (records {first} to {last})", object.name())
+        let kind = if self.page.is_some() { "page" } else { "object" };
+        write!(f, "{kind} {} (records {first} to {last})", object.name())
     }
 }
 
@@ -64,6 +67,7 @@ impl Span {
         Self {
             source: Arc::clone(source),
             increment: None,
+            page: None,
             first,
             previous: None,
             segment: Segment { object, last, chain_hash: Hash::ZERO, payloads: 0, blocks: true },
@@ -79,17 +83,45 @@ impl Span {
         source: &Arc<Repository>,
         manifest: &Manifest,
     ) -> impl DoubleEndedIterator<Item = Self> {
-        manifest.segments.iter().enumerate().map(|(index, segment)| {
-            let (before, previous, payloads) = manifest
-                .before(index)
-                .map_or((0, None, 0), |at| (at.sequence, Some(at.chain_hash), at.payloads));
-            Self {
-                previous,
-                segment: *segment,
-                payloads: segment.payloads.checked_sub(payloads),
-                ..Self::new(source, segment.object, before.saturating_add(1), segment.last)
-            }
+        manifest.segments.iter().enumerate().map(|(index, segment)| Self {
+            page: manifest.page_behind(segment).map(Box::new),
+            ..Self::after(source, manifest.before(index), segment)
         })
+    }
+
+    fn after(source: &Arc<Repository>, before: Option<Position>, segment: &Segment) -> Self {
+        let (before, previous, payloads) =
+            before.map_or((0, None, 0), |at| (at.sequence, Some(at.chain_hash), at.payloads));
+        Self {
+            previous,
+            segment: *segment,
+            payloads: segment.payloads.checked_sub(payloads),
+            ..Self::new(source, segment.object, before.saturating_add(1), segment.last)
+        }
+    }
+
+    /// Returns the spans that a page's span stands for, given the `segments` of that page.
+    pub(crate) fn parts(&self, segments: &[Segment]) -> impl Iterator<Item = Self> {
+        let payloads = self.payloads.map_or(u64::MAX, |count| self.segment.payloads - count);
+        let mut before = self.previous.map(|chain_hash| Position {
+            sequence: self.first - 1,
+            chain_hash,
+            payloads,
+        });
+        segments
+            .iter()
+            .map(move |segment| Self::after(&self.source, before.replace(segment.end()), segment))
+    }
+
+    /// Returns the spans of single objects that this one stands for.
+    pub(crate) async fn load(&self) -> Result<Vec<Self>, BackupError> {
+        let Some(page) = self.page.as_deref() else { return Ok(vec![self.clone()]) };
+        Ok(self.parts(&Box::pin(self.source.page(*page)).await?).collect())
+    }
+
+    /// Returns the number of objects that it stands for.
+    pub(crate) fn objects(&self) -> usize {
+        self.page.as_ref().map_or(1, |page| page.segments)
     }
 
     /// Whether a manifest or an increment names an object for these records.
@@ -125,6 +157,9 @@ impl Span {
     pub(crate) async fn download(&self) -> Result<Content, BackupError> {
         Ok(match &self.increment {
             _ if !self.has_object() => return Err(BackupError::Missing(self.to_string())),
+            _ if self.page.is_some() => {
+                return Err(BackupError::Settings(format!("{self} is not loaded")));
+            }
             Some(name) => Content::of_blocks(self.source.increment(name).await?.1.blocks.into()),
             None => Content::of(&self.segment, self.source.get(&self.segment.object).await?),
         })

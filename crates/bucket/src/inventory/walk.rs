@@ -26,6 +26,8 @@ struct Walk {
     last: u64,
     /// The chain hash after `last`. It is unknown before a range that no backup names.
     chain_hash: Option<Hash>,
+    /// The sequences at which the walk may end.
+    cutoffs: [u64; 2],
 }
 
 /// Returns consecutive spans, oldest first, and the older backups that name them.
@@ -45,6 +47,7 @@ pub(super) async fn select(
         current: Vec::new(),
         last,
         chain_hash,
+        cutoffs: [cutoff, duty.cutoff.map_or(0, |(sequence, _)| sequence)],
     };
     let mut spans = Vec::with_capacity(walk.earlier.len().max(head.segments.len()));
     let (mut ranks, mut intact) =
@@ -105,6 +108,10 @@ impl Walk {
             };
             let Some(best) = (0..self.current.len()).min_by_key(order) else { return Ok(None) };
             let Candidate { mut span, rank } = self.current.swap_remove(best);
+            if span.page.is_some() && !self.takes_whole(&span, rank) {
+                self.add_parts(&span, rank).await?;
+                continue;
+            }
             let is_whole = span.segment.last == last && span.payloads.is_some();
             let mut claimed = is_whole.then_some(span.segment.chain_hash);
             if span.increment.is_some() && span.fault.is_none() {
@@ -130,6 +137,27 @@ impl Walk {
             }
             return Ok(Some(Candidate { span, rank }));
         }
+    }
+
+    /// Whether the walk would choose every object of a page, one after another.
+    fn takes_whole(&self, page: &Span, rank: usize) -> bool {
+        let earlier = self.earlier.iter().rev();
+        let mut inside = earlier.take_while(|other| other.span.segment.last >= page.first);
+        page.segment.last == self.last
+            && self.chain_hash.is_none_or(|needed| needed == page.segment.chain_hash)
+            && !self.cutoffs.iter().any(|cutoff| (page.first..self.last).contains(cutoff))
+            && inside.all(|other| other.rank > rank)
+    }
+
+    /// Makes each object of a page a candidate.
+    async fn add_parts(&mut self, page: &Span, rank: usize) -> Result<(), BackupError> {
+        for span in page.load().await?.into_iter().filter(|span| span.first <= self.last) {
+            let list =
+                if span.segment.last < self.last { &mut self.earlier } else { &mut self.current };
+            list.push(Candidate { span, rank });
+        }
+        self.earlier.sort_by_key(|candidate| candidate.span.segment.last);
+        Ok(())
     }
 
     /// Leaves the oldest records of a faulty span or an increment to a readable object.

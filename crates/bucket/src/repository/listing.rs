@@ -2,19 +2,17 @@
 
 use super::{
     Repository,
-    object_index::{LIST_PAGE, ObjectIndex, Stored},
+    object_index::{ObjectIndex, Stored},
 };
 use crate::{
     BackupError,
-    manifest::{Manifest, Object},
+    key::KeyId,
+    manifest::{Manifest, Object, Page},
 };
 use object_store::path::Path;
 use std::{
     collections::BTreeSet,
-    sync::{
-        Arc,
-        atomic::{AtomicUsize, Ordering},
-    },
+    sync::atomic::{AtomicUsize, Ordering},
 };
 
 /// The objects that are looked up one by one before a reused listing is taken again.
@@ -23,7 +21,7 @@ const MAX_LOOKUPS: usize = 256;
 /// The objects of one chain's directory, and the marks of unreadable ones.
 pub(crate) struct Listing<'a> {
     repository: &'a Repository,
-    index: Arc<ObjectIndex>,
+    index: ObjectIndex,
     /// The lookups that may still correct the index. It is 0 if that is current.
     lookups_left: AtomicUsize,
     pub(crate) unreadable: BTreeSet<Path>,
@@ -35,19 +33,62 @@ impl Listing<'_> {
         let take_one = |left: usize| left.checked_sub(1);
         match self.lookups_left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take_one) {
             Err(_) => {}
-            Ok(1) => {
-                let (index, _) = self.repository.list_objects(None, usize::MAX).await?;
-                *self.index.objects() = std::mem::take(&mut *index.objects());
+            Ok(1) => self.refresh().await?,
+            Ok(_) => {
+                let stored = Box::pin(self.repository.stat(object)).await?;
+                self.index.objects().set(object, stored);
             }
-            Ok(_) => self.index.set(object, Box::pin(self.repository.stat(object)).await?),
         }
-        Ok(self.index.get(object))
+        Ok(self.listed(object))
+    }
+
+    /// Returns what the index says of an object.
+    pub(crate) fn listed(&self, object: &Object) -> Option<Stored> {
+        self.index.objects().get(object)
+    }
+
+    async fn refresh(&self) -> Result<(), BackupError> {
+        let (objects, _) = Box::pin(self.repository.list_objects(None)).await?;
+        *self.index.objects() = objects;
+        self.apply_marks();
+        Ok(())
+    }
+
+    fn apply_marks(&self) {
+        let own = self.unreadable.iter().filter(|path| path.prefix_matches(&self.repository.root));
+        for object in own.filter_map(|path| Object::parse_name(path.filename()?)) {
+            if !crate::planted!(PageIgnoresMarks) {
+                self.index.objects().set_unreadable(&object);
+            }
+        }
+    }
+
+    /// Returns the pages that backups named when a large directory was listed.
+    pub(crate) fn pages(&self) -> Vec<Page> {
+        self.index.objects().paged.pages.clone()
+    }
+
+    /// Whether all objects of a page are intact, and have a `key` that the ring has too.
+    pub(crate) fn is_page_intact(&self, page: &Page, key: Option<KeyId>) -> bool {
+        self.repository.decrypts(key) && self.index.objects().paged.is_intact(page, key)
+    }
+
+    /// Loads the pages that are not intact, so that the remaining placeholders need no check.
+    /// Returns whether it loaded any.
+    pub(crate) async fn load_suspects(&self, manifest: &mut Manifest) -> Result<bool, BackupError> {
+        self.apply_marks();
+        if self.index.objects().is_refuted {
+            self.refresh().await?;
+        }
+        let key = manifest.lineage.key;
+        self.repository.load_if(manifest, |page| !self.is_page_intact(page, key)).await
     }
 
     /// Returns the objects that `is_wanted` accepts, oldest first. Their content's size is unknown.
+    /// It skips those that [`Self::pages`] name.
     pub(crate) fn select(&self, is_wanted: impl Fn(&Object, Stored) -> bool) -> Vec<Object> {
         let objects = self.index.objects();
-        let all = objects.iter().map(|(&(hash, key), found)| {
+        let all = objects.loose.iter().map(|(&(hash, key), found)| {
             (Object { hash, bytes: 0, stored: found.size, key }, *found)
         });
         let mut wanted: Vec<_> = all.filter(|(object, found)| is_wanted(object, *found)).collect();
@@ -109,7 +150,8 @@ impl Listing<'_> {
         Ok(None)
     }
 
-    /// Returns the objects of a backup that [`Self::fault`] has to look at.
+    /// Returns the objects of a backup that [`Self::fault`] has to look at. A sparse manifest
+    /// must have passed [`Self::load_suspects`].
     pub(crate) fn suspects(&self, manifest: &Manifest) -> Vec<Object> {
         let is_suspect = |object: &&Object| self.unrecorded(object) != Some(**object);
         manifest.objects().filter(is_suspect).copied().collect()
@@ -117,13 +159,23 @@ impl Listing<'_> {
 
     /// Fails unless every object of a backup is intact.
     pub(crate) async fn check(&self, manifest: &Manifest) -> Result<(), BackupError> {
-        self.first_fault(self.suspects(manifest)).await?.map_or(Ok(()), |(_, fault)| Err(fault))
+        let mut manifest = manifest.clone();
+        self.load_suspects(&mut manifest).await?;
+        loop {
+            if let Some((_, fault)) = self.first_fault(self.suspects(&manifest)).await? {
+                return Err(fault);
+            }
+            // The lookups may have caused a new listing.
+            if !self.load_suspects(&mut manifest).await? {
+                return Ok(());
+            }
+        }
     }
 
     /// Returns `object` with its listed size, unless it is known to be bad. This is for objects
     /// whose size no manifest records yet, which the verification of the new backup reads.
     pub(crate) fn unrecorded(&self, object: &Object) -> Option<Object> {
-        let found = self.index.get(object)?;
+        let found = self.listed(object)?;
         let is_marked = !self.unreadable.is_empty()
             && self.unreadable.contains(&self.repository.object(&object.name()));
         (found.size > 0 && !is_marked).then_some(Object { stored: found.size, ..*object })
@@ -135,9 +187,27 @@ impl Repository {
         let unreadable = self.unreadable().await?;
         let (index, lookups_left) = match self.reusable_index() {
             Some(index) => (index, MAX_LOOKUPS),
-            None => (self.new_index().await?, 0),
+            None => (Box::pin(self.new_index()).await?, 0),
         };
-        Ok(Listing { repository: self, index, lookups_left: lookups_left.into(), unreadable })
+        let listing =
+            Listing { repository: self, index, lookups_left: lookups_left.into(), unreadable };
+        listing.apply_marks();
+        Ok(listing)
+    }
+
+    /// Returns `manifest` with the pages loaded that are known not to be intact. It uses even an
+    /// expired listing, so that it does not hold up a round of the archiver.
+    pub(super) async fn with_known_suspects(
+        &self,
+        manifest: &Manifest,
+    ) -> Result<Manifest, BackupError> {
+        let mut manifest = manifest.clone();
+        if manifest.pages.iter().any(|page| manifest.has_placeholder(page)) {
+            let (unreadable, index) = (self.unreadable().await?, self.index_for_pages().await?);
+            let listing = Listing { repository: self, index, lookups_left: 0.into(), unreadable };
+            Box::pin(listing.load_suspects(&mut manifest)).await?;
+        }
+        Ok(manifest)
     }
 
     /// As [`Self::listing`], and never reuses one.
@@ -159,14 +229,23 @@ impl Repository {
         after: &str,
     ) -> Result<String, BackupError> {
         let unreadable = self.unreadable().await?;
-        let (index, end) = self.list_objects(Some(after.max("0")), LIST_PAGE).await?;
-        let listing = Listing {
-            repository: self,
-            index: Arc::new(index),
-            lookups_left: 0.into(),
-            unreadable,
-        };
-        let mut suspects = listing.suspects(manifest);
+        let (index, end) = self.list_objects(Some(after.max("0"))).await?;
+        let listing =
+            Listing { repository: self, index: index.into(), lookups_left: 0.into(), unreadable };
+        if let Some(index) = self.cached_index() {
+            let start = (!after.is_empty()).then(|| Object::parse_name(after));
+            let end = end.as_deref().map(Object::parse_name);
+            // A foreign name does not tell where the range is.
+            if start != Some(None) && end != Some(None) {
+                index.objects().paged.audit(
+                    start.flatten(),
+                    end.flatten(),
+                    listing.select(|_, _| true).into_iter(),
+                );
+            }
+        }
+        let manifest = self.with_known_suspects(manifest).await?;
+        let mut suspects = listing.suspects(&manifest);
         suspects.retain(|object| {
             let name = object.name();
             *name > *after && end.as_ref().is_none_or(|end| name <= *end)

@@ -42,7 +42,7 @@ impl Repository {
             // An answer was lost, and the write was tried again. Or the server refused this write
             // because of another one that may yet fail.
             Err(Error::AlreadyExists { .. }) => {
-                self.manifest(&id).await?;
+                self.sparse_manifest(&id).await?;
                 Ok(id)
             }
             // Not every server knows conditions. The id names the content, so there is no other.
@@ -72,6 +72,15 @@ impl Repository {
     /// [`BackupError::Missing`], [`BackupError::Damaged`] or [`BackupError::Bucket`].
     pub async fn manifest(&self, id: &str) -> Result<Manifest, BackupError> {
         self.manifest_with(id, Paging::Eager).await
+    }
+
+    /// As [`Self::manifest`]. In a large backup, each page that the last listing showed to be intact
+    /// is one placeholder segment until [`Self::load_range`] loads it.
+    ///
+    /// # Errors
+    /// Those of [`Self::manifest`].
+    pub async fn sparse_manifest(&self, id: &str) -> Result<Manifest, BackupError> {
+        self.manifest_with(id, Paging::Sparse).await
     }
 
     pub(crate) async fn manifest_with(
@@ -156,7 +165,7 @@ impl Repository {
     /// # Errors
     /// [`BackupError::Bucket`].
     pub async fn backups(&self) -> Result<Vec<Listed>, BackupError> {
-        self.backups_with(Paging::Eager).await
+        self.backups_with(Paging::Sparse).await
     }
 
     pub(crate) async fn backups_with(&self, paging: Paging) -> Result<Vec<Listed>, BackupError> {

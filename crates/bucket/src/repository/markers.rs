@@ -1,7 +1,7 @@
 //! The markers of verified, damaged and held backups.
 
 use super::{Listed, Repository, io::is_immutable};
-use crate::BackupError;
+use crate::{BackupError, manifest::Manifest};
 use jiff::Timestamp;
 use object_store::{ObjectStoreExt, path::Path};
 use std::collections::BTreeSet;
@@ -34,7 +34,7 @@ impl Repository {
 
     /// Marks a backup as verified, with all re-reads done that were due up to `cursor`.
     pub(crate) async fn mark_reread(&self, id: &str, cursor: Timestamp) -> Result<(), BackupError> {
-        Box::pin(self.replicate_backup(id, &self.manifest(id).await?)).await?;
+        Box::pin(self.replicate_backup(id, &self.sparse_manifest(id).await?)).await?;
         let path = self.verified_path(id);
         let written = self.store.put(&path, cursor.to_string().into_bytes().into()).await;
         match written.map_err(|error| self.failed("writing", &path, &error)) {
@@ -57,6 +57,31 @@ impl Repository {
         // Without this mark, the next backup would trust what an older one shares with this one.
         let written = self.mark(&self.damaged_path(id)).await;
         self.remove(&self.verified_path(id)).await.and(written)
+    }
+
+    fn incomplete_path(&self) -> Path {
+        self.path_in("incomplete", "newest")
+    }
+
+    /// Whether an inventory has found a bad object in this backup, or in a later one.
+    pub(super) async fn is_incomplete(&self, manifest: &Manifest) -> Result<bool, BackupError> {
+        match self.read(&self.incomplete_path(), 64).await {
+            Err(error) if error.is_lost() => Ok(false),
+            text => Ok(String::from_utf8_lossy(&text?)
+                .parse()
+                .is_ok_and(|at: Timestamp| at >= manifest.made_at)),
+        }
+    }
+
+    /// Keeps other programs from assuming that a large backup is intact. A missing object has no
+    /// mark of its own. Without this one, the next verification fails, and the backup after it lists.
+    pub(crate) async fn mark_incomplete(&self, manifest: &Manifest) -> Result<(), BackupError> {
+        if manifest.paged_segments() >= self.thresholds.sparse_segments
+            && !self.is_incomplete(manifest).await?
+        {
+            self.overwrite(&self.incomplete_path(), manifest.made_at.to_string().into()).await?;
+        }
+        Ok(())
     }
 
     /// Whether one of `backups` was found damaged, and has not been verified since.

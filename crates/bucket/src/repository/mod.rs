@@ -23,6 +23,7 @@
 //! PREFIX/CHAIN/erasures/NAME      an erasure order of the chain or an ancestor; encrypted
 //! PREFIX/CHAIN/erasures/present   there once the directory has an order
 //! PREFIX/CHAIN/unreadable/NAME    there while an object is known to fail a read
+//! PREFIX/CHAIN/incomplete/newest  the time of the newest large backup that has lacked an object
 //! PREFIX/CHAIN/rereads/NAME       the re-read cursor of objects before the newest backup
 //! PREFIX/CHAIN/expiry/NAME        the running time that the next expiry has waited; encrypted
 //! PREFIX/CHAIN/verifying/NAME     how far an interrupted verification has come; encrypted
@@ -45,6 +46,7 @@ mod manifests;
 mod markers;
 mod object_index;
 mod objects;
+mod page_index;
 mod pages;
 mod replicas;
 mod superseded;
@@ -86,6 +88,7 @@ use std::{
         Arc, Mutex, MutexGuard, PoisonError,
         atomic::{AtomicU64, Ordering},
     },
+    time::Duration,
 };
 
 /// The directory of increments.
@@ -99,6 +102,28 @@ const MANIFEST_CACHE_BYTES: usize = 32 << 20;
 const PAGE_CACHE_BYTES: usize = 512 << 20;
 const INCREMENT_CACHE_BYTES: usize = 1 << 20;
 const RESIZED_CACHE_BYTES: usize = 1 << 20;
+
+/// The sizes from which an archive is treated as a large one.
+#[derive(Clone, Copy, Debug)]
+struct Thresholds {
+    /// The least number of segments in a page. The average is about twice that, and the most 8 times.
+    page_segments: usize,
+    /// The number of objects from which a listing is reused.
+    reused_objects: usize,
+    /// The number of paged segments from which a sparse manifest has placeholders.
+    sparse_segments: usize,
+    /// The age up to which a verified backup of any size may stand in for a listing.
+    assumed_age: Duration,
+}
+
+impl Thresholds {
+    const DEFAULT: Self = Self {
+        page_segments: 512,
+        reused_objects: 5_000,
+        sparse_segments: 5_000,
+        assumed_age: Duration::ZERO,
+    };
+}
 
 /// A backup that is in the bucket.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -123,11 +148,11 @@ pub(crate) struct Caches {
     orders: Mutex<BTreeMap<OrderName, erasures::KnownOrder>>,
     damage: Mutex<unreadable::Damage>,
     /// By the directory of their chain.
-    indexes: Mutex<BTreeMap<Path, Arc<ObjectIndex>>>,
+    indexes: Mutex<BTreeMap<Path, ObjectIndex>>,
 }
 
 impl Caches {
-    fn indexes(&self) -> MutexGuard<'_, BTreeMap<Path, Arc<ObjectIndex>>> {
+    fn indexes(&self) -> MutexGuard<'_, BTreeMap<Path, ObjectIndex>> {
         self.indexes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -152,8 +177,8 @@ pub struct Repository {
     bytes_read: Arc<AtomicU64>,
     pub(crate) caches: Arc<Caches>,
     keeps_manifests: bool,
-    min_page_segments: usize,
-    min_reused_objects: usize,
+    thresholds: Thresholds,
+    assumes_verified: bool,
     allows_plaintext: bool,
     replaces_others: bool,
     /// Set in the archiver's view: the sequence from which it lists increments.
@@ -194,8 +219,8 @@ impl Repository {
                 indexes: Mutex::default(),
             }),
             keeps_manifests: false,
-            min_page_segments: pages::MIN_PAGE_SEGMENTS,
-            min_reused_objects: object_index::MIN_REUSED_OBJECTS,
+            thresholds: Thresholds::DEFAULT,
+            assumes_verified: false,
             allows_plaintext: false,
             replaces_others: false,
             first_increment: None,
@@ -206,7 +231,10 @@ impl Repository {
     #[cfg(feature = "mutants")]
     #[must_use]
     pub fn scaled_down(self) -> Self {
-        Self { min_page_segments: 2, min_reused_objects: 8, ..self }
+        let assumed_age = Duration::from_hours(48);
+        let thresholds =
+            Thresholds { page_segments: 2, reused_objects: 8, sparse_segments: 1, assumed_age };
+        Self { thresholds, ..self }
     }
 
     /// Replaces the system's clock.

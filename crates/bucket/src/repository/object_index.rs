@@ -3,14 +3,21 @@
 //! A listing takes a request for every 1,000 objects. A large directory's is therefore reused for a
 //! time that grows with it, up to a day, so that the rate of requests stays the same. An index that
 //! is reused may miss a loss until then, but never reports one without asking the bucket.
+//!
+//! The upload of a backup and the reader give up no copy, so they may assume that the objects of a
+//! recently verified backup are intact, and list only once they meet damage.
 
-use super::Repository;
-use crate::{BackupError, key::KeyId, manifest::Object};
+use super::{Paging, Repository, page_index::PageIndex};
+use crate::{
+    BackupError,
+    key::KeyId,
+    manifest::{Manifest, Object},
+};
 use cretoai_types::Hash;
-use futures::{StreamExt, TryStreamExt};
+use futures::{FutureExt, StreamExt, TryStreamExt, future::BoxFuture};
 use object_store::{GetOptions, ObjectMeta, ObjectStore};
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
@@ -18,11 +25,15 @@ use tokio::time::Instant;
 
 /// The names in one response of a listing.
 pub(super) const LIST_PAGE: usize = 1000;
-/// The number of objects from which an index is reused.
-pub(super) const MIN_REUSED_OBJECTS: usize = 5 * LIST_PAGE;
 /// A million objects are listed once a day.
 const TTL_PER_OBJECT: Duration = Duration::from_micros(86_400);
 const MAX_TTL: Duration = Duration::from_hours(24);
+/// If other backups have more pages than this beside the verified one's, a listing is cheaper.
+const MAX_UNSHARED_PAGES: usize = 64;
+
+fn ttl(objects: usize) -> Duration {
+    TTL_PER_OBJECT.saturating_mul(u32::try_from(objects).unwrap_or(u32::MAX)).min(MAX_TTL)
+}
 
 /// What the bucket says of an object.
 #[derive(Clone, Copy, Debug)]
@@ -38,84 +49,199 @@ impl From<&ObjectMeta> for Stored {
     }
 }
 
-type Objects = BTreeMap<(Hash, Option<KeyId>), Stored>;
-
 #[derive(Debug)]
-pub(super) struct ObjectIndex {
-    objects: Mutex<Objects>,
+pub(super) struct Objects {
+    /// The objects that are not in `paged`.
+    pub(super) loose: BTreeMap<(Hash, Option<KeyId>), Stored>,
+    pub(super) paged: PageIndex,
+    /// The number of listed names.
+    count: usize,
+    /// Whether a verified backup stands in for the listing.
+    is_assumed: bool,
+    /// Whether that assumption has met damage.
+    pub(super) is_refuted: bool,
     expires_at: Instant,
+}
+
+impl Objects {
+    fn new() -> Self {
+        let (loose, paged) = (BTreeMap::new(), PageIndex::default());
+        Self {
+            loose,
+            paged,
+            count: 0,
+            is_assumed: false,
+            is_refuted: false,
+            expires_at: Instant::now(),
+        }
+    }
+
+    pub(super) fn get(&self, object: &Object) -> Option<Stored> {
+        self.loose.get(&(object.hash, object.key)).copied().or_else(|| self.paged.get(object))
+    }
+
+    pub(super) fn set(&mut self, object: &Object, stored: Option<Stored>) {
+        self.is_refuted |= self.is_assumed && stored.is_none();
+        if !self.paged.set(object, stored) {
+            match stored {
+                Some(stored) => self.loose.insert((object.hash, object.key), stored),
+                None => self.loose.remove(&(object.hash, object.key)),
+            };
+        }
+    }
+
+    /// Records that an object has failed a read.
+    pub(super) fn set_unreadable(&mut self, object: &Object) {
+        self.is_refuted |= self.is_assumed;
+        self.paged.invalidate_object(object);
+    }
+
+    fn use_pages(&mut self, paged: PageIndex) {
+        self.paged = paged;
+        self.loose.retain(|&(hash, key), stored| {
+            !self.paged.set(&Object { hash, bytes: 0, stored: 0, key }, Some(*stored))
+        });
+    }
+
+    fn is_expired(&self) -> bool {
+        Instant::now() >= self.expires_at && !crate::planted!(ListingNeverExpires)
+    }
+}
+
+/// The [`Objects`] that all tasks of a process share.
+#[derive(Clone, Debug)]
+pub(super) struct ObjectIndex(Arc<Mutex<Objects>>);
+
+impl From<Objects> for ObjectIndex {
+    fn from(objects: Objects) -> Self {
+        Self(Arc::new(Mutex::new(objects)))
+    }
 }
 
 impl ObjectIndex {
     pub(super) fn objects(&self) -> MutexGuard<'_, Objects> {
-        self.objects.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    pub(super) fn get(&self, object: &Object) -> Option<Stored> {
-        self.objects().get(&(object.hash, object.key)).copied()
-    }
-
-    pub(super) fn set(&self, object: &Object, stored: Option<Stored>) {
-        match stored {
-            Some(stored) => self.objects().insert((object.hash, object.key), stored),
-            None => self.objects().remove(&(object.hash, object.key)),
-        };
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl Repository {
-    /// Lists at most `limit` objects after the name `after`. Also returns the last name, if the
-    /// limit was reached.
+    /// Lists all objects, or one response's worth after the name `after`. Also returns the last
+    /// name, if more may follow.
     pub(super) async fn list_objects(
         &self,
         after: Option<&str>,
-        limit: usize,
-    ) -> Result<(ObjectIndex, Option<String>), BackupError> {
+    ) -> Result<(Objects, Option<String>), BackupError> {
         let path = self.root.clone().join("objects");
-        let listed = match after {
-            Some(after) => self.store.list_with_offset(Some(&path), &self.object(after)),
-            None => self.store.list(Some(&path)),
+        let (listed, limit) = match after {
+            Some(after) => {
+                (self.store.list_with_offset(Some(&path), &self.object(after)), LIST_PAGE)
+            }
+            None => (self.store.list(Some(&path)), usize::MAX),
         };
         let mut listed = listed.take(limit).map_err(|error| self.failed("listing", &path, &error));
-        let (mut objects, mut count, mut last) = (Objects::new(), 0, None);
+        let (mut objects, mut last) = (Objects::new(), None);
         while let Some(found) = listed.try_next().await? {
             let name = found.location.filename().unwrap_or_default();
             if let Some(object) = Object::parse_name(name) {
-                objects.insert((object.hash, object.key), Stored::from(&found));
+                objects.set(&object, Some(Stored::from(&found)));
             }
-            count += 1;
-            last = (count == limit).then(|| name.to_owned());
+            objects.count += 1;
+            last = (objects.count == limit).then(|| name.to_owned());
+            if after.is_none() && objects.count == self.thresholds.reused_objects {
+                objects.use_pages(Box::pin(PageIndex::read(self)).await?);
+            }
         }
-        let ttl = TTL_PER_OBJECT.saturating_mul(u32::try_from(count).unwrap_or(u32::MAX));
-        Ok((
-            ObjectIndex {
-                objects: Mutex::new(objects),
-                expires_at: Instant::now() + ttl.min(MAX_TTL),
-            },
-            last,
-        ))
+        objects.paged.finish();
+        objects.expires_at = Instant::now() + ttl(objects.count);
+        Ok((objects, last))
+    }
+
+    /// Returns a view in which a recent verification may stand in for a listing. Nothing may be
+    /// verified, deleted or sent as a watermark through such a view.
+    pub(crate) fn assuming_verified(&self, assumes_verified: bool) -> Self {
+        Self { assumes_verified, ..self.clone() }
+    }
+
+    /// Returns the last index, even if it has expired or this view may not use it.
+    pub(super) fn cached_index(&self) -> Option<ObjectIndex> {
+        self.caches.indexes().get(&self.root).cloned()
+    }
+
+    fn may_assume(&self) -> bool {
+        self.assumes_verified || crate::planted!(VerifyAssumesIntact)
+    }
+
+    fn last_index(&self) -> Option<ObjectIndex> {
+        self.cached_index().filter(|index| self.may_assume() || !index.objects().is_assumed)
     }
 
     /// Returns the index of an earlier listing, unless it has expired.
-    pub(super) fn reusable_index(&self) -> Option<Arc<ObjectIndex>> {
-        let mut indexes = self.caches.indexes();
-        indexes.retain(|_, index| {
-            Instant::now() < index.expires_at || crate::planted!(ListingNeverExpires)
-        });
-        indexes.get(&self.root).cloned()
+    pub(super) fn reusable_index(&self) -> Option<ObjectIndex> {
+        self.last_index().filter(|index| !index.objects().is_expired())
     }
 
-    pub(super) async fn new_index(&self) -> Result<Arc<ObjectIndex>, BackupError> {
-        let index = Arc::new(self.list_objects(None, usize::MAX).await?.0);
-        if index.objects().len() >= self.min_reused_objects {
-            self.caches.indexes().insert(self.root.clone(), Arc::clone(&index));
+    pub(super) async fn new_index(&self) -> Result<ObjectIndex, BackupError> {
+        let index = ObjectIndex::from(self.list_objects(None).await?.0);
+        if index.objects().count >= self.thresholds.reused_objects {
+            self.caches.indexes().insert(self.root.clone(), index.clone());
+        } else {
+            self.caches.indexes().remove(&self.root);
         }
         Ok(index)
     }
 
+    /// Returns the index that decides which pages a sparse manifest leaves out. It may have expired,
+    /// because whoever judges the objects takes a [`super::Listing`].
+    pub(super) fn index_for_pages(&self) -> BoxFuture<'_, Result<ObjectIndex, BackupError>> {
+        async {
+            if let Some(index) = self.last_index() {
+                return Ok(index);
+            }
+            if self.may_assume()
+                && let Some(objects) = self.verified_objects().await?
+            {
+                let index = ObjectIndex::from(objects);
+                self.caches.indexes().insert(self.root.clone(), index.clone());
+                return Ok(index);
+            }
+            self.new_index().await
+        }
+        .boxed()
+    }
+
+    /// Returns the objects of the newest verified backup, unless it is old or any backup is damaged.
+    async fn verified_objects(&self) -> Result<Option<Objects>, BackupError> {
+        let (mut newest, mut pages) = (None, BTreeSet::new());
+        let look = |manifest: Manifest, is_verified: bool| {
+            pages.extend(manifest.pages.iter().map(|page| page.hash));
+            if is_verified && manifest.lineage.key == self.key_id() {
+                newest = Some(manifest);
+            }
+        };
+        let backups = self.visit_manifests(Paging::Lazy, look).await?;
+        let Some(manifest) = newest else { return Ok(None) };
+        let ttl = ttl(manifest.paged_segments());
+        // Twice the time lets a daily backup rely on that of the day before.
+        let max_age = (2 * ttl).max(self.thresholds.assumed_age);
+        if self.now().duration_since(manifest.made_at).unsigned_abs() > max_age
+            || pages.len() > manifest.pages.len() + MAX_UNSHARED_PAGES
+            || self.has_damaged(&backups).await?
+            || self.is_incomplete(&manifest).await?
+        {
+            return Ok(None);
+        }
+        let (paged, expires_at) = (PageIndex::of_verified(&manifest), Instant::now() + ttl);
+        let mut objects = Objects { paged, is_assumed: true, expires_at, ..Objects::new() };
+        let modified = manifest.made_at.as_second();
+        for object in manifest.objects() {
+            objects.set(object, Some(Stored { size: object.stored, modified }));
+        }
+        Ok(Some(objects))
+    }
+
     /// Makes the next listing ask the bucket about this object, which is gone or has changed.
     pub(super) fn forget(&self, object: &Object) {
-        self.reusable_index().iter().for_each(|index| index.set(object, None));
+        self.cached_index().iter().for_each(|index| index.objects().set(object, None));
     }
 
     /// Asks the bucket about one object.

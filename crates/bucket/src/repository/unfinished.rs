@@ -32,12 +32,12 @@ impl Repository {
         self.list("unfinished").await
     }
 
-    /// The note of an unfinished backup under this name.
+    /// The note of an unfinished backup under this name, as a sparse manifest.
     ///
     /// # Errors
     /// Those of [`Self::manifest`].
     pub async fn noted(&self, name: &str) -> Result<Manifest, BackupError> {
-        self.load_pages(whole(|| self.noted_once(name)).await?, Paging::Eager).await
+        self.load_pages(whole(|| self.noted_once(name)).await?, Paging::Sparse).await
     }
 
     async fn noted_once(&self, name: &str) -> Result<Manifest, BackupError> {

@@ -24,10 +24,9 @@ impl Repository {
         let Some(retention) = s3.retention(&self.manifest_path(id)).await.map_err(refused)? else {
             return Ok(());
         };
-        // Only the stored manifest names its pages.
+        // The caller's manifest may be sparse, or name no pages yet.
         let stored = self.manifest(id).await.map_err(|error| format!("{LOCK_WARNING}: {error}"))?;
-        let mut own: Vec<_> =
-            manifest.objects().map(|object| self.object(&object.name())).collect();
+        let mut own: Vec<_> = stored.objects().map(|object| self.object(&object.name())).collect();
         own.extend(stored.pages.iter().flat_map(|page| self.page_paths(page)));
         s3.extend(own, &retention).await.map_err(refused)?;
         let others = self.other_paths(id, manifest).await;

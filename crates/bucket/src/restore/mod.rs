@@ -5,6 +5,7 @@
 //! node. `latest` starts after the newest records that have no intact copy, and says so. Any
 //! restore starts after the entries that only the erasure orders which it leaves out hide.
 
+mod earlier;
 mod source;
 
 use crate::{
@@ -150,6 +151,7 @@ pub async fn restore_into(
     retained: Retained,
     nodes: Vec<Box<dyn RestoreSink>>,
 ) -> Result<Verified, BackupError> {
+    let own_first = timeline.manifest.first();
     let has_fallback = timeline.is_latest && !timeline.manifest.pages.is_empty();
     let expected = timeline.is_confirmed.then_some(timeline.manifest.chain_hash);
     let select = |timeline| Box::pin(Selection::new(repository, timeline, point, retained));
@@ -201,7 +203,7 @@ pub async fn restore_into(
         if resumed.is_none() {
             plan_all(&mut targets, &source.timeline, scope).await?;
         }
-        warnings.extend(skip_holes(&mut source, end).await?);
+        warnings.extend(skip_holes(&mut source, own_first, end).await?);
     }
     if let Some(hidden) = hidden.filter(|_| source.timeline.manifest.first() <= first) {
         source.start_after(hidden).await?;
@@ -244,10 +246,22 @@ struct Selection<'a> {
 impl<'a> Selection<'a> {
     async fn new(
         repository: &'a Repository,
-        timeline: Timeline,
+        mut timeline: Timeline,
         point: Option<Point>,
         retained: Retained,
     ) -> Result<Self, BackupError> {
+        let own_first = timeline.manifest.first();
+        if timeline.is_latest && own_first > 1 {
+            let end = match point {
+                None => timeline.manifest.sequence,
+                Some(Point::Sequence(sequence)) => sequence,
+                Some(Point::Time(_)) => own_first,
+            };
+            // Otherwise retention would drop the earlier records again.
+            if timeline.count_expired(repository, retained, end).await? == 0 {
+                Box::pin(earlier::prepend_earlier(repository, &mut timeline)).await?;
+            }
+        }
         // Locating may switch to another backup, which knows nothing of later records.
         let completeness = timeline.check_complete();
         let mut source = Source::new(repository, timeline);
@@ -295,10 +309,18 @@ fn last_hidden(orders: &Orders, first: u64, end: u64) -> Result<Option<u64>, Bac
 
 /// Drops the segments up to the newest one before `end` that has no intact copy, and describes
 /// that. A node cannot skip records once it has some, so this reads them all before any is sent.
-async fn skip_holes(source: &mut Source<'_>, end: u64) -> Result<Option<String>, BackupError> {
+async fn skip_holes(
+    source: &mut Source<'_>,
+    own_first: u64,
+    end: u64,
+) -> Result<Option<String>, BackupError> {
     let Some((index, error)) = source.newest_hole(0..source.index_of(end)).await? else {
         return Ok(None);
     };
+    // Its storage class can give it back. The restore does not wait for another backup's object.
+    if matches!(error, BackupError::Archived(_)) && source.sequence_before(index + 1) >= own_first {
+        return Err(error);
+    }
     source.timeline.manifest.skip(index + 1);
     let first = source.timeline.manifest.first();
     let warning = format!(

@@ -130,8 +130,6 @@ impl<'a> Source<'a> {
         let mut reads = pin!(self.read_all(indexes.rev()));
         while let Some((index, read)) = reads.next().await {
             match read {
-                // Its storage class can give it back.
-                Err(error @ BackupError::Archived(_)) => return Err(error),
                 Err(error) if error.is_lost() => return Ok(Some((index, error))),
                 read => drop(read?),
             }

@@ -1,6 +1,6 @@
 //! The inventory as a reader uses it: which object holds which records, and their certificates.
 
-use super::filter::{self, Filter};
+use super::{filter, filter_pages::ListedFilter, spans::Spans};
 use crate::{
     BackupError,
     inventory::{Hole, Inventory, eras_from},
@@ -40,10 +40,10 @@ pub struct Catalog {
     pub problem: Option<String>,
     /// The hidden positions, also by orders after the range.
     pub masks: Arc<Masks>,
-    pub(super) spans: Vec<Span>,
+    pub(super) spans: Spans,
     pub(super) eras: Vec<Era>,
-    /// The merged filters over `spans`, in ascending order and without overlaps.
-    pub(super) filters: Vec<Filter>,
+    /// The merged filters in the bucket, in ascending order.
+    pub(super) filters: Vec<ListedFilter>,
 }
 
 impl Catalog {
@@ -52,7 +52,12 @@ impl Catalog {
     /// # Errors
     /// The bucket failed, has no verified backup that can be read, or has lost an erasure order.
     pub async fn open(repository: &Repository) -> Result<Self, BackupError> {
-        let inventory = Inventory::open(repository).await?;
+        Self::open_in(&repository.assuming_verified(true)).await
+    }
+
+    /// As [`Self::open`], in the given view of the repository.
+    pub(super) async fn open_in(repository: &Repository) -> Result<Self, BackupError> {
+        let inventory = Inventory::open_sparse(repository).await?;
         let (mut holes, problem) = (inventory.holes(), inventory.problem());
         let orders = inventory.orders().await?;
         orders.check(inventory.first())?;
@@ -66,18 +71,9 @@ impl Catalog {
         let (chain_id, last, chain_hash) = (head.chain_id, head.sequence, head.chain_hash);
         let expired = is_expired && lost == 0;
         let range = CatalogRange { chain_id, first, last, chain_hash, expired };
-        // This renames their summaries and filters, so those with hidden content are not read.
-        for span in &mut spans {
-            span.masked = masks.digest(span.first..=span.segment.last).map(Box::new);
-        }
-        let filters = Filter::listed(&repository.list(filter::DIRECTORY).await?, &spans);
+        let spans = Spans::new(spans, Arc::clone(&masks));
+        let filters = ListedFilter::among(repository, repository.list(filter::DIRECTORY).await?);
         Ok(Self { range, lineage, holes, problem, masks, spans, eras, filters })
-    }
-
-    /// The spans that have records from `first` to `last`.
-    pub(super) fn overlapping(&self, first: u64, last: u64) -> &[Span] {
-        let rest = &self.spans[self.spans.partition_point(|span| span.segment.last < first)..];
-        &rest[..rest.partition_point(|span| span.first.max(first) <= last)]
     }
 
     /// Whether a hole starts at `sequence`. A page ends there, so that the records before it are

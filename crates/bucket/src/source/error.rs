@@ -47,6 +47,11 @@ impl ReadError {
         Self::Object { object: span.to_string(), source: Box::new(source) }
     }
 
+    /// Describes the failure to read a page of a manifest.
+    pub(super) fn of_page(source: BackupError) -> Self {
+        Self::Object { object: "a page of the manifest".to_owned(), source: Box::new(source) }
+    }
+
     /// Whether the error concerns one object, so that others may still be read.
     #[must_use]
     pub fn is_local(&self) -> bool {

@@ -11,7 +11,7 @@ use cretoai_search::{Part, ReadRecord, Task};
 use cretoai_types::{Epoch, Hash, MAX_FOLLOWING, Outcome, Payload, Proof, Sequence};
 use std::{
     io,
-    ops::{ControlFlow, RangeInclusive},
+    ops::{ControlFlow, Range, RangeInclusive},
 };
 
 impl RecordSource for Scan<'_> {
@@ -67,17 +67,17 @@ impl EntryIndex for Scan<'_> {
         mut visit: impl FnMut(Coverage, T) -> Result<ControlFlow<()>, ReadError>,
     ) -> Result<(), ReadError> {
         let (first, last) = (*records.start(), *records.end());
-        let mut spans: Vec<&Span> = self.catalog.overlapping(first, last).iter().collect();
-        if descending {
-            spans.reverse();
-        }
-        let mut following = spans.clone().into_iter().skip(1);
+        let Range { start, end } = self.overlapping(first, last)?;
+        let positions = (start..end)
+            .map(|position| if descending { start + end - 1 - position } else { position });
+        let mut following = positions.clone().skip(1);
         let visit = |span: &Span, result| {
-            self.is_before_hole.set(following.next().is_some_and(|next| next.fault.is_some()));
+            self.is_before_hole
+                .set(following.next().is_some_and(|next| self.catalog.spans.has_fault(next)));
             let records = span.first.max(first)..=span.segment.last.min(last);
             Ok(visit(Coverage { records, holes: Vec::new() }, result)?.break_value())
         };
-        self.find_map(spans, |summary| query(summary, &records), visit).map(drop)
+        self.find_map(positions, |summary| query(summary, &records), visit).map(drop)
     }
 
     fn entries(&self, candidates: &Candidates) -> Result<Vec<EntryView>, ReadError> {

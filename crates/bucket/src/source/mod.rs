@@ -6,12 +6,14 @@
 mod catalog;
 mod error;
 pub(crate) mod filter;
+mod filter_pages;
 mod index;
 mod ledger;
 mod object;
 mod record;
 mod scan;
 mod search;
+mod spans;
 mod summarize;
 mod summary;
 
@@ -19,7 +21,7 @@ pub use catalog::{Catalog, CatalogRange};
 pub use error::ReadError;
 pub use record::ArchivedRecord;
 pub use scan::Scan;
-pub use summarize::summarize;
+pub use summarize::{Summarizer, summarize};
 
 use crate::{
     BackupError,

@@ -3,7 +3,7 @@
 use super::{
     Archive, FAN_OUT, ReadError,
     catalog::{Catalog, Span},
-    filter::Pages,
+    filter_pages::Pages,
     index,
     object::Replayed,
     record::ArchivedRecord,
@@ -118,11 +118,33 @@ impl<'a> Scan<'a> {
         Err(ReadError::TimedOut)
     }
 
+    /// Returns the span at a position of the catalog.
+    pub(super) fn span(&self, position: usize) -> Result<&'a Span, ReadError> {
+        self.runtime.block_on(self.catalog.spans.get(position)).map_err(ReadError::of_page)
+    }
+
+    /// As [`Self::span`], for a position that may be the one after all spans.
+    pub(super) fn span_unless_end(&self, position: usize) -> Result<Option<&'a Span>, ReadError> {
+        (position < self.catalog.spans.len()).then(|| self.span(position)).transpose()
+    }
+
+    /// Returns the positions of the spans that have records from `first` to `last`.
+    pub(super) fn overlapping(&self, first: u64, last: u64) -> Result<Range<usize>, ReadError> {
+        self.runtime
+            .block_on(self.catalog.spans.overlapping(first, last))
+            .map_err(ReadError::of_page)
+    }
+
     fn load(&self, sequence: u64) -> Result<Arc<Replayed>, ReadError> {
-        let span = self.catalog.overlapping(sequence, sequence).first();
-        let span = span.ok_or(ReadError::OutOfRange(sequence))?;
-        let current = self.object.borrow().clone().filter(|object| object.span.first == span.first);
-        if let Some(object) = current.or_else(|| self.archive.objects.get(&span.id())) {
+        let has_it = |object: &Arc<Replayed>| {
+            (object.span.first..=object.span.segment.last).contains(&sequence)
+        };
+        if let Some(current) = self.object.borrow().clone().filter(has_it) {
+            return Ok(current);
+        }
+        let position = self.overlapping(sequence, sequence)?.next();
+        let span = self.span(position.ok_or(ReadError::OutOfRange(sequence))?)?;
+        if let Some(object) = self.archive.objects.get(&span.id()) {
             return Ok(object);
         }
         self.check_deadline()?;
@@ -174,22 +196,22 @@ impl<'a> Scan<'a> {
     /// ahead double, so that an early result costs few.
     pub(super) fn find_map<T: Send, R>(
         &self,
-        spans: impl IntoIterator<Item = &'a Span>,
+        positions: impl IntoIterator<Item = usize>,
         query: impl Fn(&dyn SpanIndex) -> io::Result<T> + Sync,
         mut visit: impl FnMut(&Span, T) -> Result<Option<R>, ReadError>,
     ) -> Result<Option<R>, ReadError> {
-        self.try_find_map(spans, query, |span, found| visit(span, found?))
+        self.try_find_map(positions, query, |span, found| visit(span, found?))
     }
 
     /// As [`Self::find_map`], and leaves it to `visit` whether an unreadable span ends the search.
     pub(super) fn try_find_map<T: Send, R>(
         &self,
-        spans: impl IntoIterator<Item = &'a Span>,
+        positions: impl IntoIterator<Item = usize>,
         query: impl Fn(&dyn SpanIndex) -> io::Result<T> + Sync,
         mut visit: impl FnMut(&Span, Result<T, ReadError>) -> Result<Option<R>, ReadError>,
     ) -> Result<Option<R>, ReadError> {
-        let (archive, runtime, mut spans, mut width) =
-            (self.archive, self.runtime, spans.into_iter(), 1);
+        let (archive, runtime, mut positions, mut width) =
+            (self.archive, self.runtime, positions.into_iter(), 1);
         let run = |storage: Storage<'a>| query(&Summary::open(storage)?);
         // An earlier release's summary serves until the archiver has written this release's.
         let run_stored = |span: &'a Span| {
@@ -205,14 +227,13 @@ impl<'a> Scan<'a> {
             let (mut batch, mut unread) = (Vec::new(), Vec::new());
             while unread.len() < width
                 && batch.len() < BATCH
-                && let Some(span) = spans.next()
+                && let Some(position) = positions.next()
             {
-                let filtered =
-                    self.filters.index(span).map(|index| query(&index)).filter(|result| {
-                        !result
-                            .as_ref()
-                            .is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock)
-                    });
+                let span = self.span(position)?;
+                let index = self.filters.index(span).map_err(ReadError::of_page)?;
+                let filtered = index.map(|index| query(&index)).filter(|result| {
+                    !result.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock)
+                });
                 let is_last = filtered
                     .as_ref()
                     .is_some_and(|result| result.is_err() || self.is_out_of_time());

@@ -2,7 +2,6 @@
 
 use super::{
     ArchivedRecord, ReadError,
-    catalog::Span,
     scan::Scan,
     summary::{payload_key, topic_key, vertex_key},
 };
@@ -25,7 +24,7 @@ enum Lookup<R> {
     Found(R),
 }
 
-impl<'a> Scan<'a> {
+impl Scan<'_> {
     /// Returns a page of at most `limit` records. With a topic, other records are not downloaded.
     ///
     /// # Errors
@@ -51,7 +50,7 @@ impl<'a> Scan<'a> {
         };
         if let Some(key) = topic.map(topic_key) {
             self.find_map(
-                self.catalog.overlapping(from.0, last),
+                self.overlapping(from.0, last)?,
                 |summary| records_with_key(summary, &key, &(from.0..=last)),
                 |span, sequences| Ok(add(sequences, span.segment.last)?.then_some(())),
             )?;
@@ -71,21 +70,24 @@ impl<'a> Scan<'a> {
         records: RangeInclusive<u64>,
         mut check: impl FnMut(ArchivedRecord) -> Result<Lookup<R>, ReadError>,
     ) -> Result<Option<R>, ReadError> {
-        let recent: Vec<u64> =
-            self.archive.objects.recent(RECENT).iter().map(|it| it.span.first).collect();
-        let overlapping = self.catalog.overlapping(*records.start(), *records.end());
-        let Some(newest) = overlapping.last() else { return Ok(None) };
+        let overlapping = self.overlapping(*records.start(), *records.end())?;
+        let Some(newest) = overlapping.clone().next_back() else { return Ok(None) };
+        let newest = self.span(newest)?;
         let progress_key =
             Hash::of_bytes(&encode(&(key, records.start(), records.end(), newest.id())));
         // All records from this one on are known not to have the key.
         let mut searched =
             self.archive.searched.get(&progress_key).unwrap_or(newest.segment.last + 1);
-        let mut spans: Vec<&'a Span> =
-            overlapping.iter().rev().filter(|span| span.first < searched).collect();
-        spans.sort_by_key(|span| recent.iter().position(|it| *it == span.first).unwrap_or(RECENT));
+        let remaining = overlapping.start..self.overlapping(0, searched - 1)?.end;
+        let mut recent = Vec::new();
+        for object in self.archive.objects.recent(RECENT) {
+            let position = self.overlapping(object.span.first, object.span.first)?.next();
+            recent.extend(position.filter(|at| remaining.contains(at) && !recent.contains(at)));
+        }
+        let others = remaining.rev().filter(|position| !recent.contains(position));
         let (mut failure, mut without_key) = (None, BTreeMap::new());
         let found = self.try_find_map(
-            spans,
+            recent.iter().copied().chain(others),
             |summary| records_with_key(summary, key, &records),
             |span, sequences| {
                 let lookup = sequences.and_then(|sequences| {
@@ -127,9 +129,9 @@ impl<'a> Scan<'a> {
             let (first, _) =
                 self.spans_around(end.saturating_sub(VALIDITY_WINDOW_MS))?.into_inner();
             let (_, last) = self.spans_around(end.saturating_add(1))?.into_inner();
-            let Some(first) = self.catalog.spans.get(first) else { return Ok(None) };
+            let Some(first) = self.span_unless_end(first)? else { return Ok(None) };
             records = first.first
-                ..=self.catalog.spans.get(last).map_or(u64::MAX, |span| span.segment.last);
+                ..=self.span_unless_end(last)?.map_or(u64::MAX, |span| span.segment.last);
         }
         let mut newest = None;
         let executed = self.find_key(&payload_key(id), records, |record| {
@@ -165,13 +167,11 @@ impl<'a> Scan<'a> {
         while low < high {
             let middle = low.midpoint(high);
             let readable = self.try_find_map(
-                &spans[middle..high],
+                middle..high,
                 |summary| summary.last_time_ms(),
                 |span, end| match end {
                     Err(error) if error.is_local() => Ok(None),
-                    end => {
-                        Ok(Some((spans.partition_point(|other| other.first < span.first), end?)))
-                    }
+                    end => Ok(Some((self.overlapping(span.first, span.first)?.start, end?))),
                 },
             )?;
             match readable {
@@ -189,20 +189,18 @@ impl<'a> Scan<'a> {
     /// An object or summary cannot be read.
     pub fn first_since(&self, time_ms: u64) -> Result<Sequence, ReadError> {
         let (first, last) = self.spans_around(time_ms)?.into_inner();
-        let spans = &self.catalog.spans;
-        let earlier = match spans.get(last) {
+        let next = self.span_unless_end(last)?;
+        let earlier = match next {
             Some(span) => self.object(span.first)?.times.partition_point(|time| *time < time_ms),
             None => 0,
         };
         if earlier == 0 && first < last {
             // The time may lie in the unreadable span, whose error names it.
-            self.object(spans[last - 1].segment.last)?;
-            return Err(ReadError::Internal(format!(
-                "{} has no readable summary",
-                spans[last - 1]
-            )));
+            let unreadable = self.span(last - 1)?;
+            self.object(unreadable.segment.last)?;
+            return Err(ReadError::Internal(format!("{unreadable} has no readable summary")));
         }
-        Ok(Sequence(match spans.get(last) {
+        Ok(Sequence(match next {
             Some(span) => self.read(span.first + earlier as u64)?.sequence(),
             None => self.catalog.range.last + 1,
         }))

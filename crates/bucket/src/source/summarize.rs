@@ -9,9 +9,11 @@ use super::{
 };
 use crate::{
     BackupError,
-    key::{BackupKey, KeyId},
+    inventory::Hole,
+    key::BackupKey,
     repository::{Repository, age},
 };
+use cretoai_types::Hash;
 use futures::{StreamExt, stream};
 use object_store::ObjectMeta;
 use std::{
@@ -22,8 +24,9 @@ use std::{
         Arc,
         atomic::{AtomicUsize, Ordering},
     },
+    time::Duration,
 };
-use tokio::task::spawn_blocking;
+use tokio::{task::spawn_blocking, time::Instant};
 use tracing::{info, warn};
 
 /// The size of the sample of summaries that each call reads again, to find damaged ones.
@@ -33,6 +36,8 @@ const MIN_UNMERGED: usize = 16;
 const CONCURRENT_READS: usize = 8;
 /// How long a filter of other spans stays, because the reader of another owner may use it.
 const FOREIGN_SECONDS: i64 = 24 * 3600;
+/// The time between two passes over all summaries of a large archive.
+const FULL_PASS_INTERVAL: Duration = Duration::from_hours(24);
 
 /// Writes the missing summaries, newest first, rewrites damaged ones, merges their filters, and
 /// removes what belongs to deleted objects. Returns how many summaries it wrote. It skips unreadable
@@ -41,32 +46,82 @@ const FOREIGN_SECONDS: i64 = 24 * 3600;
 /// # Errors
 /// The bucket failed, or has no verified backup.
 pub async fn summarize(repository: &Repository) -> Result<usize, BackupError> {
-    let listed = repository.list(DIRECTORY).await?.into_iter();
-    let mut unused: BTreeMap<_, _> = listed.map(|(name, found)| (name, found.size)).collect();
-    let catalog = Arc::new(Catalog::open(repository).await?);
-    let sample = RandomState::new().hash_one(()) as usize;
-    let job = Job { repository, catalog, sample, written: AtomicUsize::new(0) };
-    let count = job.catalog.spans.len();
-    let mut has_summary = vec![false; count];
-    for (position, span) in job.catalog.spans.iter().enumerate().rev() {
-        let is_due = (position + count - sample % count) % count < SCRUBBED;
-        has_summary[position] = match unused.remove(&summary::name(span)) {
-            None => job.reencrypt(span, &unused).await? || job.write(span).await?,
-            // The header alone fills a page.
-            Some(size) if is_due || size < SEALED_PAGE as u64 => job.terms(span).await?.is_some(),
-            Some(_) => true,
+    Summarizer::default().run(repository).await
+}
+
+/// Runs [`summarize`] repeatedly. In a large archive it lists all summaries once a day, and
+/// otherwise handles only the new objects and a sample of the others.
+#[derive(Default)]
+pub struct Summarizer {
+    last: Option<Pass>,
+}
+
+/// What the last pass has covered.
+struct Pass {
+    /// The start of the last full pass.
+    listed_at: Instant,
+    first: u64,
+    holes: Vec<Hole>,
+    masks: Option<Hash>,
+    /// The newest span that the next merge does not replace.
+    settled: Span,
+    /// The first sequence of the newest filter, which may still grow.
+    open_from: u64,
+}
+
+impl Pass {
+    /// Whether `catalog` differs only by new and expired records.
+    async fn is_continued_by(&self, catalog: &Catalog) -> Result<bool, BackupError> {
+        let Self { first, settled, .. } = self;
+        let Some(position) = catalog.spans.overlapping(settled.first, settled.first).await?.next()
+        else {
+            return Ok(false);
         };
+        Ok(summary::name(catalog.spans.get(position).await?) == summary::name(settled)
+            && catalog.range.first >= *first
+            && catalog.holes == self.holes
+            && catalog.masks.digest(0..=u64::MAX) == self.masks)
     }
-    if !unused.is_empty() {
-        // Another owner's reader may use an object that this catalog lacks.
-        let objects = repository.objects().await?;
-        unused.retain(|name, _| {
-            name.split_once('-').is_some_and(|(_, object)| !objects.contains_key(object))
+}
+
+impl Summarizer {
+    /// Brings the summaries up to date, and returns how many it wrote.
+    ///
+    /// # Errors
+    /// Those of [`summarize`].
+    pub async fn run(&mut self, repository: &Repository) -> Result<usize, BackupError> {
+        let catalog = Arc::new(Catalog::open_in(repository).await?);
+        let last = match &self.last {
+            Some(last)
+                if catalog.spans.is_sparse()
+                    && last.listed_at.elapsed() < FULL_PASS_INTERVAL
+                    && last.is_continued_by(&catalog).await? =>
+            {
+                Some(last)
+            }
+            _ => None,
+        };
+        let (listed_at, from) =
+            last.map_or((Instant::now(), 0), |last| (last.listed_at, last.open_from));
+        let spans =
+            Arc::new(catalog.spans.cloned(catalog.spans.overlapping(from, u64::MAX).await?).await?);
+        let (sample, written) = (RandomState::new().hash_one(()) as usize, AtomicUsize::new(0));
+        let job = Job { repository, catalog, spans, is_full: last.is_none(), sample, written };
+        let has_summary = match last {
+            Some(last) => job.write_after(last.settled.segment.last).await?,
+            None => job.write_missing().await?,
+        };
+        let open_from = job.merge_filters(&has_summary).await?.unwrap_or(from);
+        self.last = job.spans.iter().nth_back(1).map(|settled| Pass {
+            listed_at,
+            first: job.catalog.range.first,
+            holes: job.catalog.holes.clone(),
+            masks: job.catalog.masks.digest(0..=u64::MAX),
+            settled: settled.clone(),
+            open_from,
         });
+        Ok(job.written.into_inner())
     }
-    remove(repository, DIRECTORY, unused.into_keys().collect()).await;
-    job.merge_filters(&has_summary).await?;
-    Ok(job.written.into_inner())
 }
 
 async fn remove(repository: &Repository, directory: &str, unused: Vec<String>) {
@@ -80,16 +135,68 @@ async fn remove(repository: &Repository, directory: &str, unused: Vec<String>) {
     }
 }
 
-/// One call of [`summarize`].
+/// One pass.
 struct Job<'a> {
     repository: &'a Repository,
     catalog: Arc<Catalog>,
+    /// All spans of the catalog in a full pass, and otherwise the newest ones.
+    spans: Arc<Vec<Span>>,
+    is_full: bool,
     /// A random number that selects what is scrubbed.
     sample: usize,
     written: AtomicUsize,
 }
 
 impl Job<'_> {
+    /// Compares the spans with a listing of the summaries. Returns whether each has one afterwards.
+    async fn write_missing(&self) -> Result<Vec<bool>, BackupError> {
+        let (repository, count) = (self.repository, self.spans.len());
+        let listed = repository.list(DIRECTORY).await?.into_iter();
+        let mut unused: BTreeMap<_, _> = listed.map(|(name, found)| (name, found.size)).collect();
+        let mut has_summary = vec![false; count];
+        for (position, span) in self.spans.iter().enumerate().rev() {
+            let is_due = (position + count - self.sample % count) % count < SCRUBBED;
+            has_summary[position] = match unused.remove(&summary::name(span)) {
+                None => self.reencrypt(span, &unused).await? || self.write(span).await?,
+                // The header alone fills a page.
+                Some(size) if is_due || size < SEALED_PAGE as u64 => {
+                    self.terms(span).await?.is_some()
+                }
+                Some(_) => true,
+            };
+        }
+        if !unused.is_empty() {
+            // Another owner's reader may use an object that this catalog lacks.
+            let objects = repository.objects().await?;
+            unused.retain(|name, _| {
+                name.split_once('-').is_some_and(|(_, object)| !objects.contains_key(object))
+            });
+        }
+        remove(repository, DIRECTORY, unused.into_keys().collect()).await;
+        Ok(has_summary)
+    }
+
+    /// As [`Self::write_missing`] without a listing, after a pass that has reached `sequence`.
+    async fn write_after(&self, sequence: u64) -> Result<Vec<bool>, BackupError> {
+        let mut has_summary: Vec<_> = self.spans.iter().map(|span| span.fault.is_none()).collect();
+        for (position, span) in self.spans.iter().enumerate().rev() {
+            if span.first > sequence
+                && has_summary[position]
+                && summary::terms(self.repository, span).await?.is_none()
+            {
+                has_summary[position] = self.write(span).await?;
+            }
+        }
+        let (all, count) = (&self.catalog.spans, self.catalog.spans.len());
+        for offset in 0..SCRUBBED.min(count) {
+            let span = all.get((self.sample % count + offset) % count).await?;
+            if span.fault.is_none() {
+                self.terms(span).await?;
+            }
+        }
+        Ok(has_summary)
+    }
+
     /// Writes the summary of a span. Returns false if that is impossible.
     async fn write(&self, span: &Span) -> Result<bool, BackupError> {
         if span.fault.is_some() {
@@ -159,13 +266,14 @@ impl Job<'_> {
         if self.write(span).await? { summary::terms(self.repository, span).await } else { Ok(None) }
     }
 
-    /// Merges the runs of spans that have no full filter, and removes the outdated filters.
-    async fn merge_filters(&self, has_summary: &[bool]) -> Result<(), BackupError> {
-        let (repository, spans) = (self.repository, &self.catalog.spans);
+    /// Merges the runs of spans that have no full filter, and removes the outdated filters. Returns
+    /// the first sequence of the newest filter.
+    async fn merge_filters(&self, has_summary: &[bool]) -> Result<Option<u64>, BackupError> {
+        let (repository, spans) = (self.repository, &self.spans);
         let mut unused = repository.list(filter::DIRECTORY).await?;
         let mut filters = Filter::listed(&unused, spans);
         if let Some(due) = self.sample.checked_rem(filters.len())
-            && !filters[due].is_intact(repository, spans).await?
+            && !filters[due].is_intact(repository).await?
         {
             let damaged = filters.remove(due);
             warn!(name = damaged.name, "rewriting a damaged filter");
@@ -198,22 +306,21 @@ impl Job<'_> {
         });
         let unused = unused.into_iter().map(|(name, _)| name).collect();
         remove(repository, filter::DIRECTORY, unused).await;
-        Ok(())
+        Ok(kept.last().map(|filter| spans[filter.spans.start].first))
     }
 
     /// Whether a filter that this catalog does not use may go.
     fn is_outdated(&self, name: &str, found: &ObjectMeta) -> bool {
-        let key = name.split_once('.').and_then(|(_, key)| KeyId::try_from(key.to_owned()).ok());
         let first = name.split('-').next().and_then(|first| first.parse::<u64>().ok());
-        self.repository.decrypts(key)
+        self.repository.decrypts(filter::key_in(name))
             && (first.is_some_and(|first| first < self.catalog.range.first)
-                || Filter::parse(name, &self.catalog.spans).is_some()
-                || age(found, self.repository.now()) >= FOREIGN_SECONDS)
+                || Filter::parse(name, &self.spans).is_some()
+                || (self.is_full && age(found, self.repository.now()) >= FOREIGN_SECONDS))
     }
 
     /// Writes the filters of a run of spans, and returns them.
     async fn merge(&self, run: Range<usize>) -> Result<Vec<Filter>, BackupError> {
-        let reads = run.clone().map(|position| self.terms(&self.catalog.spans[position]));
+        let reads = run.clone().map(|position| self.terms(&self.spans[position]));
         let mut reads = stream::iter(Vec::from_iter(reads)).buffered(CONCURRENT_READS);
         let (mut filters, mut start, mut terms, mut count) = (Vec::new(), run.start, Vec::new(), 0);
         while let Some(own) = reads.next().await.transpose()? {
@@ -223,7 +330,7 @@ impl Job<'_> {
             let end = start + terms.len();
             if is_unreadable || end == run.end || filter::is_full(terms.len(), count) {
                 let terms = std::mem::take(&mut terms);
-                if let Some(filter) = Filter::new(&self.catalog.spans, start..end, count) {
+                if let Some(filter) = Filter::new(&self.spans, start..end, count) {
                     self.write_filter(filter.clone(), terms).await?;
                     filters.push(filter);
                 }
@@ -235,8 +342,8 @@ impl Job<'_> {
 
     async fn write_filter(&self, filter: Filter, terms: Vec<Vec<u32>>) -> Result<(), BackupError> {
         let path = self.repository.path_in(filter::DIRECTORY, &filter.name);
-        let catalog = Arc::clone(&self.catalog);
-        let sealed = spawn_blocking(move || filter.build(&catalog.spans, terms)).await;
+        let spans = Arc::clone(&self.spans);
+        let sealed = spawn_blocking(move || filter.build(&spans, terms)).await;
         let sealed = sealed.map_err(|error| BackupError::Settings(error.to_string()))??;
         self.repository.overwrite(&path, sealed).await.map(drop)
     }

@@ -6,7 +6,7 @@ use crate::{
     increment::IncrementName,
     key::OLD_KEYS,
     manifest::{Manifest, Object, Summary, owner, owner_tag},
-    repository::{Listed, Repository},
+    repository::{Listed, Paging, Repository},
 };
 use cretoai_archive::Lineage;
 use cretoai_types::decode;
@@ -94,6 +94,7 @@ fn encrypted_after(
 /// Returns the highest sequence in the unverified backups, and in the newest objects that no backup
 /// names, or 0. Those may be of an interrupted backup as well as of a lost one.
 pub(crate) async fn unverified_end(repository: &Repository) -> Result<u64, BackupError> {
+    let repository = &repository.assuming_verified(false);
     let (mut named, mut end) = (BTreeSet::new(), 0);
     let look = |manifest: Manifest, is_verified: bool| {
         named.extend(manifest.objects().map(|object| object.hash));
@@ -101,7 +102,7 @@ pub(crate) async fn unverified_end(repository: &Repository) -> Result<u64, Backu
             end = end.max(manifest.sequence);
         }
     };
-    repository.look_through(look).await?;
+    repository.visit_manifests(Paging::Sparse, look).await?;
     let is_unnamed =
         |object: &Object, _| !named.contains(&object.hash) && repository.decrypts(object.key);
     for object in repository.listing().await?.select(is_unnamed).into_iter().rev().take(MAX_UNNAMED)

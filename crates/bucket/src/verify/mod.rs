@@ -16,9 +16,10 @@ use crate::{
     BackupError,
     content::{Content, Fault},
     erasure::OrderFinder,
+    inventory::Span,
     manifest::{Manifest, Object, Position, Segment, VERSION_3, is_merged},
     point::Mark,
-    repository::{Listed, Repository},
+    repository::{Listed, Listing, Repository},
 };
 use bytes::Bytes;
 use cretoai_archive::{ArchiveError, Lineage, Replay, Taken};
@@ -28,7 +29,7 @@ use futures::{Stream, StreamExt, TryStreamExt, stream};
 use jiff::{SignedDuration, Timestamp};
 use progress::Progress;
 use serde::Serialize;
-use std::sync::Arc;
+use std::{ops::Range, sync::Arc};
 use tracing::{info, warn};
 
 /// Objects that are downloaded ahead.
@@ -252,7 +253,7 @@ async fn resume(
         let until = resumed.map_or(index, |resumed| resumed.until);
         if until > index {
             info!(skipped = until - index, "resuming a verification");
-            let (_, suspect) = by_presence(repository, &manifest.segments[index..until]).await?;
+            let suspect = faulty(&repository.listing().await?, manifest, index..until).await?;
             segments(repository, &suspect).try_for_each(|_| async { Ok(()) }).await?;
         }
         replay(repository, id, manifest, until, Some(&mut progress)).await
@@ -264,20 +265,22 @@ async fn resume(
     Ok((verified?, started_at))
 }
 
-/// Splits segments into those that are intact as far as a listing shows, and the others.
-async fn by_presence(
-    repository: &Repository,
-    segments: &[Segment],
-) -> Result<(Vec<Segment>, Vec<Segment>), BackupError> {
-    let (listing, mut intact, mut others) =
-        (repository.listing().await?, Vec::with_capacity(segments.len()), Vec::new());
-    for segment in segments {
-        match listing.fault(&segment.object).await? {
-            Some(_) if !crate::planted!(VerifyTrustsOldObjects) => others.push(*segment),
-            _ => intact.push(*segment),
+/// Returns the loaded segments at these indexes that are not intact, as far as a listing shows.
+async fn faulty(
+    listing: &Listing<'_>,
+    manifest: &Manifest,
+    indexes: Range<usize>,
+) -> Result<Vec<Segment>, BackupError> {
+    let mut faulty = Vec::new();
+    for segment in &manifest.segments[indexes] {
+        if manifest.page_behind(segment).is_none()
+            && listing.fault(&segment.object).await?.is_some()
+            && !crate::planted!(VerifyTrustsOldObjects)
+        {
+            faulty.push(*segment);
         }
     }
-    Ok((intact, others))
+    Ok(faulty)
 }
 
 /// Verifies the certificates and the snapshot, and replays the segments from `index` on.
@@ -369,19 +372,21 @@ pub async fn verify_with(
     reread: Reread,
     trusted: Option<&str>,
 ) -> Result<Verified, BackupError> {
-    let manifest = repository.manifest(id).await?;
+    let mut manifest = repository.sparse_manifest(id).await?;
     expect(id, &manifest, expected)?;
     let (backups, now) = (repository.backups().await?, repository.now());
     let verified = async {
         history::check(repository, id, &manifest, &backups).await?;
         history::check_increments(repository, id, &manifest, &backups).await?;
-        match base(id, &manifest, &backups, trusted) {
-            _ if reread.period.as_secs() <= 0 => {
-                Ok((replay(repository, id, &manifest, 0, None).await?, now))
-            }
-            Some(base) => incremental(repository, id, &manifest, base, reread).await,
-            None => resume(repository, id, &manifest, 0).await,
+        let is_incremental = reread.period.as_secs() > 0;
+        if is_incremental && let Some(base) = base(id, &manifest, &backups, trusted) {
+            return Box::pin(incremental(repository, id, &mut manifest, base, reread)).await;
         }
+        repository.load_range(&mut manifest, 0..=u64::MAX).await?;
+        if is_incremental {
+            return resume(repository, id, &manifest, 0).await;
+        }
+        Ok((replay(repository, id, &manifest, 0, None).await?, now))
     };
     let verified = verified.await;
     match &verified {
@@ -428,12 +433,15 @@ fn base<'a>(
 async fn incremental(
     repository: &Repository,
     id: &str,
-    manifest: &Manifest,
+    manifest: &mut Manifest,
     base: &str,
     reread: Reread,
 ) -> Result<(Verified, Timestamp), BackupError> {
     let cursor = repository.reread_cursor(base).await?;
-    let base = repository.manifest(base).await?;
+    let mut base = repository.sparse_manifest(base).await?;
+    let listing = repository.listing().await?;
+    listing.load_suspects(manifest).await?;
+    repository.align(manifest, &mut base).await?;
     let same = |(one, other): &(&Segment, &Segment)| one == other;
     let skipped = base.segments.iter().take_while(|it| it.last < manifest.first()).count();
     let theirs =
@@ -449,17 +457,20 @@ async fn incremental(
         }
     }
     // The last segment is always replayed: it ties the records to the certificate.
-    let (old, new) =
-        manifest.segments.split_at(shared.min(manifest.segments.len().saturating_sub(1)));
+    let old = shared.min(manifest.segments.len().saturating_sub(1));
+    let first_new = manifest.before(old).map_or(0, |position| position.sequence.saturating_add(1));
+    repository.load_range(manifest, first_new..=u64::MAX).await?;
     let since = cursor.map_or(base.made_at, |cursor| cursor.min(base.made_at));
     drop(base);
-    let (present, suspect) = by_presence(repository, old).await?;
-    let share = reread.share(&present, since, repository.now());
-    info!(new = new.len(), old = old.len(), reread = share.due.len(), "verifying incrementally");
+    let mut due = faulty(&listing, manifest, 0..old).await?;
+    let source = Arc::new(repository.clone());
+    let spans = Span::of_manifest(&source, manifest).take(old);
+    let share = reread.share_of(spans, since, repository.now()).await?;
+    info!(first_new, reread = share.due.len(), "verifying incrementally");
     // Reading checks the content against its hash, and that content was replayed before.
-    let due = [suspect, share.due].concat();
+    due.extend(share.due.iter().map(|span| span.segment));
     segments(repository, &due).try_for_each(|_| async { Ok(()) }).await?;
-    let (verified, _) = resume(repository, id, manifest, old.len()).await?;
+    let (verified, _) = resume(repository, id, manifest, old).await?;
     let reread_overdue = Some(share.overdue).filter(|bytes| *bytes > 0);
     Ok((Verified { reread_overdue, ..verified }, share.cursor))
 }

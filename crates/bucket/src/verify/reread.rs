@@ -4,8 +4,11 @@
 //! records up to which time the reads are done. Invariant: the cursor never passes an unread
 //! object, so a limit delays the rotation but skips nothing.
 
-use crate::manifest::{Object, Segment};
+use crate::{BackupError, inventory::Span, manifest::Object};
 use jiff::{SignedDuration, Timestamp};
+
+/// The number of due objects from which those beyond the limit are dropped while pages are read.
+const MIN_TRIMMED: usize = 4096;
 
 /// How a verification treats objects that an earlier one has replayed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -18,8 +21,9 @@ pub struct Reread {
 
 /// The share of one verification.
 pub(crate) struct Share {
-    pub(crate) due: Vec<Segment>,
-    /// The bytes that are due too, but exceed the limit.
+    pub(crate) due: Vec<Span>,
+    /// The bytes that are due too, but exceed the limit. With a limit of zero, those in pages that
+    /// are not loaded are an estimate.
     pub(crate) overdue: u64,
     pub(crate) cursor: Timestamp,
 }
@@ -32,29 +36,62 @@ impl Reread {
         after + (i128::from(phase) - after).rem_euclid(self.period.as_millis().max(1))
     }
 
-    pub(crate) fn share(&self, old: &[Segment], since: Timestamp, now: Timestamp) -> Share {
+    /// Selects among `old`, and reads the pages of placeholders one at a time.
+    pub(crate) async fn share_of(
+        &self,
+        old: impl Iterator<Item = Span>,
+        since: Timestamp,
+        now: Timestamp,
+    ) -> Result<Share, BackupError> {
         // After the clock went back, everything is due.
         let since = if since > now {
             now.checked_sub(self.period).unwrap_or(Timestamp::MIN)
         } else {
             since
         };
-        let times = old.iter().map(|segment| (self.due(&segment.object, since), segment));
-        let mut due: Vec<_> =
-            times.filter(|(time, _)| *time <= now.as_millisecond().into()).collect();
-        due.sort_by_key(|(time, _)| *time);
+        let period = self.period.as_millis().max(1);
+        let is_due = |span: &Span| {
+            self.period.as_secs() <= 0
+                || self.due(&span.segment.object, since) <= now.as_millisecond().into()
+        };
+        let (mut share, mut kept) = (Share { due: Vec::new(), overdue: 0, cursor: now }, 0);
+        for span in old {
+            match span.page.as_deref() {
+                None => share.due.extend(Some(span).filter(is_due)),
+                Some(page) if self.limit == Some(0) => {
+                    let elapsed = now.duration_since(since).as_millis().min(period);
+                    let bytes = u64::try_from(i128::from(page.stored) * elapsed / period)
+                        .unwrap_or(u64::MAX);
+                    (share.overdue, share.cursor) = (share.overdue.saturating_add(bytes), since);
+                }
+                Some(page) => {
+                    let segments = span.source.read_page(*page).await?;
+                    share.due.extend(span.parts(&segments).filter(is_due));
+                }
+            }
+            if share.due.len() > MIN_TRIMMED.max(2 * kept) {
+                self.trim(&mut share, since);
+                kept = share.due.len();
+            }
+        }
+        self.trim(&mut share, since);
+        Ok(share)
+    }
+
+    /// Counts what exceeds the limit as overdue, and moves the cursor before it.
+    fn trim(&self, share: &mut Share, since: Timestamp) {
+        let time = |span: &Span| self.due(&span.segment.object, since);
+        share.due.sort_by_cached_key(time);
         let (limit, mut bytes) = (self.limit.unwrap_or(u64::MAX), 0_u64);
-        let first = due.first().map(|(time, _)| *time).filter(|_| limit > 0);
-        let within = due.iter().take_while(|(time, segment)| {
-            bytes = bytes.saturating_add(segment.object.stored);
-            bytes <= limit || Some(*time) == first
+        let first = share.due.first().map(time).filter(|_| limit > 0);
+        let within = share.due.iter().take_while(|span| {
+            bytes = bytes.saturating_add(span.segment.object.stored);
+            bytes <= limit || Some(time(span)) == first
         });
-        let overdue = due.split_off(within.count());
-        let next = overdue.first().map(|(time, _)| i64::try_from(time - 1).unwrap_or_default());
-        Share {
-            due: due.into_iter().map(|(_, segment)| *segment).collect(),
-            overdue: overdue.iter().map(|(_, segment)| segment.object.stored).sum(),
-            cursor: next.map_or(now, |ms| Timestamp::from_millisecond(ms).unwrap_or(since)),
+        for span in share.due.drain(within.count()..) {
+            let before = i64::try_from(time(&span) - 1).unwrap_or_default();
+            share.cursor = share.cursor.min(Timestamp::from_millisecond(before).unwrap_or(since));
+            share.overdue = share.overdue.saturating_add(span.segment.object.stored);
         }
     }
 }
@@ -62,8 +99,11 @@ impl Reread {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::repository::Repository;
     use cretoai_types::Hash;
-    use std::collections::BTreeSet;
+    use futures::FutureExt;
+    use object_store::memory::InMemory;
+    use std::{collections::BTreeSet, sync::Arc};
 
     const WEEK: SignedDuration = SignedDuration::from_hours(7 * 24);
 
@@ -71,27 +111,40 @@ mod tests {
         Timestamp::UNIX_EPOCH + SignedDuration::from_hours(24) * (500 + day)
     }
 
-    /// 700 segments of one byte.
-    fn segments() -> Vec<Segment> {
-        let segment = |last: u64| {
+    /// The share among so many objects of one byte.
+    fn share(reread: Reread, objects: u64, since: Timestamp, now: Timestamp) -> Share {
+        let source = Arc::new(Repository::new(Arc::new(InMemory::new()), "", "", Hash::ZERO, None));
+        let span = |last: u64| {
             let hash = Hash::of_bytes(&last.to_le_bytes());
-            let object = Object { hash, bytes: 1, stored: 1, key: None };
-            Segment { object, last, chain_hash: hash, payloads: 0, blocks: false }
+            Span::new(&source, Object { hash, bytes: 1, stored: 1, key: None }, last, last)
         };
-        (0..700).map(segment).collect()
+        reread.share_of((0..objects).map(span), since, now).now_or_never().unwrap().unwrap()
+    }
+
+    #[test]
+    fn backlog_that_is_trimmed_in_steps_skips_nothing() {
+        let reread = Reread { period: WEEK, limit: Some(3_000) };
+        let (mut cursor, mut read) = (night(0), BTreeSet::new());
+        for week in 1..=5 {
+            let share = share(reread, 15_000, cursor, night(7 * week));
+            assert_eq!(share.overdue, 12_000);
+            read.extend(share.due.iter().map(|span| span.first));
+            cursor = share.cursor;
+        }
+        assert_eq!(read.len(), 15_000);
     }
 
     #[test]
     fn nightly_runs_reread_each_object_once_per_period_in_even_shares() {
         let (reread, mut read) = (Reread { period: WEEK, limit: None }, BTreeSet::new());
         for day in 0..7 {
-            let share = reread.share(&segments(), night(day), night(day + 1));
+            let share = share(reread, 700, night(day), night(day + 1));
             assert!((70..130).contains(&share.due.len()) && share.overdue == 0);
-            assert!(share.due.iter().all(|segment| read.insert(segment.last)));
+            assert!(share.due.iter().all(|span| read.insert(span.first)));
         }
         assert_eq!(read.len(), 700);
         for (since, now) in [(0, 7), (1, 0)] {
-            assert_eq!(reread.share(&segments(), night(since), night(now)).due.len(), 700);
+            assert_eq!(share(reread, 700, night(since), night(now)).due.len(), 700);
         }
     }
 
@@ -100,13 +153,13 @@ mod tests {
         let reread = Reread { period: WEEK, limit: Some(50) };
         let (mut cursor, mut read) = (night(0), BTreeSet::new());
         for day in 1..=14 {
-            let share = reread.share(&segments(), cursor, night(day));
+            let share = share(reread, 700, cursor, night(day));
             assert!(share.due.len() == 50 && share.overdue > 0, "day {day}");
-            read.extend(share.due.iter().map(|segment| segment.last));
+            read.extend(share.due.iter().map(|span| span.first));
             cursor = share.cursor;
         }
         assert_eq!(read.len(), 700);
-        let raised = Reread { limit: Some(700), ..reread }.share(&segments(), cursor, night(15));
+        let raised = share(Reread { limit: Some(700), ..reread }, 700, cursor, night(15));
         assert_eq!((raised.overdue, raised.cursor), (0, night(15)));
     }
 }

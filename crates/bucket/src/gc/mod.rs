@@ -5,20 +5,21 @@
 //! is usually the short last segment of a replaced backup, but after the loss of a manifest it may
 //! be the only copy of its records.
 
+mod references;
+
 use crate::{
     BackupError,
     content::Content,
-    cutoff::expired,
     increment::IncrementName,
-    key::KeyId,
     manifest::{Manifest, Object, owner},
-    repository::{COPY, Listed, PAGES, REPLICAS, Repository, Stored, age},
+    repository::{COPY, Listed, Listing, PAGES, REPLICAS, Repository, Stored, age},
 };
 use bytes::Bytes;
 use cretoai_archive::Lineage;
-use cretoai_types::{Hash, Snapshot, decode};
+use cretoai_types::{Snapshot, decode};
 use jiff::Timestamp;
 use object_store::path::Path;
+use references::{References, overlap};
 use std::{
     collections::{BTreeMap, BTreeSet},
     ops::RangeInclusive,
@@ -30,59 +31,27 @@ pub const LAST_COPY_WARNING: &str = "kept objects that no manifest names";
 /// The time for which an object that nothing names may belong to an unfinished backup.
 const MIN_OBJECT_AGE_SECONDS: i64 = 24 * 3600;
 
-/// Identifies an object or a page in less memory than its name.
-type ObjectId = (Hash, Option<KeyId>);
-
-const fn id_of(object: &Object) -> ObjectId {
-    (object.hash, object.key)
-}
-
-/// What the manifests say of an object.
-#[derive(Default)]
-struct References {
-    /// The number of those that name it. It is 0 if this run has released it.
-    count: u32,
-    /// Whether it is among [`Collector::copies`].
-    is_copy: bool,
-}
-
 /// One run of the collector.
 pub(crate) struct Collector<'a> {
     repository: &'a Repository,
-    references: BTreeMap<ObjectId, References>,
-    /// The records of each object of a backup that was verified.
-    copies: Vec<(RangeInclusive<u64>, Object)>,
+    references: References,
+    /// The copies that a listing does not show to be intact.
+    unusable: BTreeSet<String>,
     /// The objects that this run has read intact.
     confirmed: BTreeSet<String>,
     /// The number of deleted objects.
     pub(crate) removed: usize,
 }
 
-/// Returns the records and the object of each segment.
-fn copies_in(manifest: &Manifest) -> impl Iterator<Item = (RangeInclusive<u64>, Object)> {
-    manifest.segments.iter().enumerate().map(|(index, segment)| {
-        let before = manifest.before(index).map_or(0, |position| position.sequence);
-        (before.saturating_add(1)..=segment.last, segment.object)
-    })
-}
-
-/// Returns the IDs of a backup's objects and pages.
-fn ids_in(manifest: &Manifest) -> impl Iterator<Item = ObjectId> {
-    let pages = manifest.pages.iter().filter(|_| !crate::planted!(PruneSharedPages));
-    manifest.objects().map(id_of).chain(pages.map(|page| (page.hash, None)))
-}
-
 impl<'a> Collector<'a> {
     pub(crate) fn new(repository: &'a Repository) -> Self {
-        let (references, copies) = (BTreeMap::new(), Vec::new());
-        Self { repository, references, copies, confirmed: BTreeSet::new(), removed: 0 }
+        let (references, unusable) = (References::default(), BTreeSet::new());
+        Self { repository, references, unusable, confirmed: BTreeSet::new(), removed: 0 }
     }
 
     /// Keeps the objects of a backup.
     pub(crate) fn retain(&mut self, manifest: &Manifest, is_verified: bool) {
-        for id in ids_in(manifest) {
-            self.references.entry(id).or_default().count += 1;
-        }
+        self.references.retain(manifest);
         if is_verified {
             self.add_copies(manifest);
         }
@@ -90,24 +59,18 @@ impl<'a> Collector<'a> {
 
     /// Lets the intact objects of a backup stand in for orphans.
     pub(crate) fn add_copies(&mut self, manifest: &Manifest) {
-        self.copies.reserve_exact(manifest.segments.len().saturating_sub(self.copies.len()));
-        for copy in copies_in(manifest) {
-            if let Some(references) = self.references.get_mut(&id_of(&copy.1))
-                && !std::mem::replace(&mut references.is_copy, true)
-            {
-                self.copies.push(copy);
-            }
-        }
+        self.references.add_copies(manifest);
     }
 
-    /// Returns the number of manifests that name an object, or `None` for an orphan.
     fn count(&self, object: &Object) -> Option<u32> {
-        self.references.get(&id_of(object)).map(|references| references.count)
+        self.references.count(object)
     }
 
     fn is_referenced(&self, name: &str) -> bool {
-        Object::parse_name(name.trim_start_matches(COPY))
-            .is_some_and(|object| self.count(&object) > Some(0))
+        Object::parse_name(name.trim_start_matches(COPY)).is_some_and(|object| {
+            self.count(&object) > Some(0)
+                || (self.references.has_page(object.hash) && !crate::planted!(PruneSharedPages))
+        })
     }
 
     async fn read_back(&mut self, object: &Object) -> Result<(), BackupError> {
@@ -124,12 +87,13 @@ impl<'a> Collector<'a> {
         successor: &Manifest,
         records: RangeInclusive<u64>,
     ) -> Result<(), BackupError> {
-        let first = successor.segments.partition_point(|segment| segment.last < *records.start());
-        for (index, segment) in successor.segments.iter().enumerate().skip(first) {
-            if successor.before(index).is_some_and(|before| before.sequence >= *records.end()) {
-                break;
-            }
+        let mut next = successor.first().max(*records.start());
+        while next <= *records.end()
+            && let Some(segment) = self.repository.segment_at(successor, next).await?
+        {
             self.read_back(&segment.object).await?;
+            let Some(after) = segment.last.max(next).checked_add(1) else { break };
+            next = after;
         }
         Ok(())
     }
@@ -142,12 +106,10 @@ impl<'a> Collector<'a> {
         successor: &Manifest,
     ) -> Result<Vec<Object>, BackupError> {
         let mut unconfirmed = Vec::new();
-        for (records, object) in copies_in(manifest) {
-            if self.count(&object) <= Some(1) {
-                match self.read_back_in(successor, records).await {
-                    Err(BackupError::Key { .. }) => unconfirmed.push(object),
-                    read => read?,
-                }
+        for (records, object) in self.references.exclusive(self.repository, manifest).await? {
+            match self.read_back_in(successor, records).await {
+                Err(BackupError::Key { .. }) => unconfirmed.push(object),
+                read => read?,
             }
         }
         // Those records can be verified only with the backup's certificates.
@@ -157,17 +119,10 @@ impl<'a> Collector<'a> {
         Ok(unconfirmed)
     }
 
-    /// Releases the objects of a removed backup. The `unconfirmed` ones become orphans.
+    /// Releases the objects of a removed backup, after [`Self::check_replaced`].
+    /// The `unconfirmed` ones become orphans.
     pub(crate) fn release(&mut self, manifest: &Manifest, unconfirmed: &[Object]) {
-        for id in ids_in(manifest) {
-            self.references.entry(id).and_modify(|References { count, .. }| {
-                *count =
-                    if crate::planted!(PruneSharedObjects) { 0 } else { count.saturating_sub(1) }
-            });
-        }
-        for object in unconfirmed {
-            self.references.remove(&id_of(object));
-        }
+        self.references.release(manifest, unconfirmed);
     }
 
     /// Deletes an increment whose records are in `successor`.
@@ -182,6 +137,41 @@ impl<'a> Collector<'a> {
         Ok(())
     }
 
+    /// Returns the listed objects that `is_old` accepts and that no manifest names.
+    async fn unreferenced(
+        &mut self,
+        listing: &Listing<'_>,
+        is_old: impl Fn(Stored) -> bool,
+    ) -> Result<Vec<Object>, BackupError> {
+        let (repository, references, mut objects) =
+            (self.repository, &mut self.references, Vec::new());
+        for page in listing.pages() {
+            if references.has_page(page.hash) {
+                continue;
+            }
+            let segments = match repository.page(page).await {
+                // Another run has deleted it. The next listing shows what is left of its objects.
+                Err(error) if error.is_lost() => continue,
+                segments => segments?,
+            };
+            let records = segments.first().map_or(0, |first| first.last)..=page.last;
+            references.load(repository, |named| overlap(&named.records, &records)).await?;
+            objects.extend(segments.iter().map(|segment| segment.object));
+        }
+        objects.retain(|object| listing.listed(object).is_some_and(&is_old));
+        // The selection may include the objects of any page that is not intact.
+        while references
+            .load(repository, |named| !listing.is_page_intact(&named.page, named.key))
+            .await?
+        {}
+        objects
+            .extend(listing.select(|object, found| is_old(found) && self.count(object) <= Some(0)));
+        objects.retain(|object| self.count(object) <= Some(0));
+        objects.sort_by_key(|object| (object.hash, object.key));
+        objects.dedup_by_key(|object| (object.hash, object.key));
+        Ok(objects)
+    }
+
     /// Returns the objects that no backup needs, and why others are kept. `verified` are the
     /// backups that stay.
     pub(crate) async fn garbage(
@@ -190,22 +180,22 @@ impl<'a> Collector<'a> {
         now: Timestamp,
     ) -> Result<(Vec<String>, Option<String>), BackupError> {
         let listing = self.repository.listing().await?;
-        let mut unusable = BTreeSet::new();
-        for (_, object) in &self.copies {
-            if self.count(object) <= Some(0) || listing.fault(object).await?.is_some() {
-                unusable.insert(id_of(object));
+        let is_old = |found: Stored| now.as_second() - found.modified > MIN_OBJECT_AGE_SECONDS;
+        let candidates = self.unreferenced(&listing, is_old).await?;
+        let copies: Vec<_> = self.references.copies().map(|(_, object)| *object).collect();
+        for object in copies {
+            if listing.fault(&object).await?.is_some() {
+                self.unusable.insert(object.name());
             }
         }
-        self.copies.retain(|(_, object)| !unusable.contains(&id_of(object)));
-        let is_old = |found: Stored| now.as_second() - found.modified > MIN_OBJECT_AGE_SECONDS;
-        // Oldest first, because a retention policy releases them in that order.
         let mut unused = Vec::new();
-        for object in listing.select(|object, found| is_old(found) && self.count(object) <= Some(0))
-        {
+        for object in candidates {
             // A backup that takes an object over writes it again.
             let found = listing.current(&object).await?.filter(|found| is_old(*found));
             unused.extend(found.map(|found| (object, found)));
         }
+        // Oldest first, because a retention policy releases them in that order.
+        unused.sort_by_key(|(_, found)| found.modified);
         let orphans: Vec<_> =
             unused.iter().filter(|(object, _)| self.count(object).is_none()).collect();
         let (redundant, warning) = self.judge(verified, &orphans).await?;
@@ -237,12 +227,14 @@ impl<'a> Collector<'a> {
         if names.is_empty() && others.is_empty() {
             return Ok(());
         }
+        let judged: BTreeSet<_> = self.references.unloaded().map(|named| named.page.hash).collect();
         for (name, _) in self.repository.list("backups").await? {
             let new = name.strip_suffix(".json").filter(|id| known.iter().all(|old| old.id != *id));
             if let Some(id) = new {
-                self.retain(&self.repository.manifest(id).await?, false);
+                self.retain(&self.repository.sparse_manifest(id).await?, false);
             }
         }
+        self.references.load(self.repository, |named| !judged.contains(&named.page.hash)).await?;
         names.retain(|name| !self.is_referenced(name));
         others.retain(|(name, _)| !self.is_referenced(name));
         for name in names {
@@ -257,10 +249,15 @@ impl<'a> Collector<'a> {
 
     /// Whether objects that were read back hold all of `records`.
     async fn is_covered(&mut self, records: RangeInclusive<u64>) -> Result<bool, BackupError> {
+        self.references.load(self.repository, |page| overlap(&page.records, &records)).await?;
+        let mut copies: Vec<_> = self
+            .references
+            .copies()
+            .filter(|(range, _)| overlap(range, &records))
+            .cloned()
+            .collect();
+        copies.retain(|(_, object)| !self.unusable.contains(&object.name()));
         let (mut next, last) = records.into_inner();
-        let overlaps = |range: &RangeInclusive<u64>| next <= *range.end() && *range.start() <= last;
-        let mut copies: Vec<_> =
-            self.copies.iter().filter(|(range, _)| overlaps(range)).cloned().collect();
         copies.sort_by_key(|(range, _)| *range.start());
         for (range, object) in copies {
             if next <= last && range.contains(&next) {
@@ -276,9 +273,12 @@ impl<'a> Collector<'a> {
 
     /// Whether objects that the key ring decrypts hold all records up to `end`, by their manifests.
     fn lists_all_up_to(&self, end: u64) -> bool {
-        let readable =
-            self.copies.iter().filter(|(_, object)| self.repository.decrypts(object.key));
+        let readable = self.references.copies().filter(|(_, object)| {
+            self.repository.decrypts(object.key) && !self.unusable.contains(&object.name())
+        });
         let mut ranges: Vec<_> = readable.map(|(range, _)| range.clone().into_inner()).collect();
+        let intact = self.references.unloaded().filter(|page| page.is_copy);
+        ranges.extend(intact.map(|page| page.records.clone().into_inner()));
         ranges.sort_unstable();
         let next = ranges.into_iter().fold(1, |next, (first, last)| {
             if first <= next { next.max(last.saturating_add(1)) } else { next }
@@ -378,8 +378,8 @@ async fn cutoff(repository: &Repository, verified: &[&Listed]) -> Result<u64, Ba
     let mut sequences = Vec::new();
     for (cluster, id) in newest {
         let Some(cutoff) = repository.cutoff(cluster).await? else { return Ok(0) };
-        let manifest = repository.manifest(id).await?;
-        sequences.push(expired(Some(&cutoff), manifest.start, &manifest.segments));
+        let mut manifest = repository.sparse_manifest(id).await?;
+        sequences.push(repository.expired_in(Some(&cutoff), &mut manifest).await?);
     }
     Ok(sequences.into_iter().min().unwrap_or(0))
 }

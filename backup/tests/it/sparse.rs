@@ -1,0 +1,249 @@
+//! Large archives, whose routine work leaves intact pages unloaded. It must give the results that
+//! loading them all gives.
+
+use crate::{
+    KEEP_ONE,
+    chain::Chain,
+    reader::{Served, chain_of, encrypted, summaries},
+};
+use cretoai_backup::{
+    inventory::Inventory,
+    manifest::Manifest,
+    prune::prune_at,
+    reader::summarize,
+    repository::Repository,
+    verify::{Reread, verify_with},
+};
+use cretoai_bucket::source::Summarizer;
+use cretoai_control::archiver::Cutoff;
+use futures::TryStreamExt;
+use jiff::{SignedDuration, Timestamp};
+use object_store::{ObjectStore, ObjectStoreExt, memory::InMemory, path::Path};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
+
+/// Verifies against the previous backup, and reads no old object.
+const LISTING_ONLY: Reread = Reread { period: SignedDuration::from_hours(168), limit: Some(0) };
+
+/// A verified backup of 40 objects with one record each.
+struct Archive {
+    store: Arc<InMemory>,
+    chain: Chain,
+    first: Manifest,
+}
+
+impl Archive {
+    async fn new() -> Self {
+        let (store, mut chain) = (Arc::default(), chain_of(38));
+        let repository = encrypted(&store, chain.raise()).scaled_down();
+        let id = chain.verified_backup(&repository, "prod").await;
+        let first = repository.manifest(&id).await.unwrap();
+        assert!(repository.sparse_manifest(&id).await.unwrap().segments.len() < 25);
+        Self { store, chain, first }
+    }
+
+    fn fork(&self) -> Self {
+        Self {
+            store: Arc::new(self.store.fork()),
+            chain: self.chain.clone(),
+            first: self.first.clone(),
+        }
+    }
+
+    /// A program that has just started.
+    fn process(&self) -> Repository {
+        encrypted(&self.store, &self.chain).scaled_down()
+    }
+
+    fn path_of(&self, record: u64) -> Path {
+        let name = self.first.segments[record as usize - 1].object.name();
+        format!("{}/objects/{name}", self.first.chain_id).into()
+    }
+
+    async fn names(&self, directory: &str) -> BTreeSet<String> {
+        let listed = self.store.list(Some(&format!("{}/{directory}", self.chain.id).into()));
+        listed
+            .map_ok(|found| found.location.filename().unwrap().to_owned())
+            .try_collect()
+            .await
+            .unwrap()
+    }
+
+    /// Appends a record, and makes and verifies a backup.
+    async fn back_up(&mut self, reread: Reread) -> Result<String, String> {
+        let uploader = self.process();
+        let id = self.chain.grow(1, 0).backup(&uploader, "prod").await.unwrap().id;
+        let verified = verify_with(&self.process(), &id, None, reread, None).await;
+        verified.map(|_| id).map_err(|error| error.to_string())
+    }
+
+    async fn assert_same_inventory(&self, holes: &[u64]) {
+        let sparse = Inventory::open_sparse(&self.process()).await.unwrap().report();
+        assert_eq!(sparse, Inventory::open(&self.process()).await.unwrap().report());
+        assert_eq!(
+            Vec::from_iter(sparse.holes.iter().flat_map(|hole| hole.first..=hole.last)),
+            holes
+        );
+    }
+}
+
+#[tokio::test]
+async fn loss_within_a_page_fails_at_most_one_backup_and_costs_only_its_record() {
+    let healthy = Archive::new().await;
+    for lost in 10..16 {
+        let mut archive = healthy.fork();
+        match lost % 2 {
+            0 => archive.store.delete(&archive.path_of(lost)).await.unwrap(),
+            _ => drop(archive.store.put(&archive.path_of(lost), "short".into()).await.unwrap()),
+        }
+        let mut checked = archive.fork();
+        checked.assert_same_inventory(&[lost]).await;
+        checked.back_up(LISTING_ONLY).await.expect("a known loss is repaired at once");
+
+        archive.back_up(LISTING_ONLY).await.unwrap_err();
+
+        let mut repaired = archive.fork();
+        repaired.back_up(LISTING_ONLY).await.unwrap();
+        repaired.assert_same_inventory(&[]).await;
+
+        archive.chain.first = 40;
+        archive.back_up(LISTING_ONLY).await.unwrap();
+        archive.assert_same_inventory(&[lost]).await;
+    }
+}
+
+#[tokio::test]
+async fn reread_finds_an_altered_object_within_a_page() {
+    let mut archive = Archive::new().await;
+    let zeros = vec![0; archive.first.segments[9].object.stored as usize];
+    archive.store.put(&archive.path_of(10), zeros.into()).await.unwrap();
+    archive.back_up(LISTING_ONLY).await.unwrap();
+    let all_due = Reread { period: SignedDuration::from_secs(1), limit: None };
+    assert!(archive.back_up(all_due).await.unwrap_err().contains(archive.path_of(10).as_ref()));
+    archive.assert_same_inventory(&[10]).await;
+}
+
+#[tokio::test]
+async fn expiry_at_any_record_leaves_exactly_what_the_new_backup_names() {
+    let whole = Archive::new().await;
+    for expired in &whole.first.segments[8..16] {
+        let mut archive = whole.fork();
+        let cutoff = Cutoff {
+            chain_id: archive.chain.id.to_string(),
+            cluster: "prod".into(),
+            sequence: expired.last,
+            chain_hash: expired.chain_hash.to_string(),
+            before_ms: 0,
+            max_age_seconds: 1,
+        };
+        archive.process().put_cutoff(&cutoff).await.unwrap();
+        archive.assert_same_inventory(&[]).await;
+        let id = archive.back_up(LISTING_ONLY).await.unwrap();
+        let later = Timestamp::now() + SignedDuration::from_hours(72);
+        prune_at(&archive.process(), KEEP_ONE, None, <_>::default(), later).await;
+
+        let manifest = archive.process().manifest(&id).await.unwrap();
+        assert_eq!(manifest.first(), expired.last + 1);
+        assert_eq!(
+            archive.names("objects").await,
+            manifest.objects().map(|object| object.name()).collect()
+        );
+        assert_eq!(archive.names("pages").await.len(), 2 * manifest.pages.len());
+        assert_eq!(archive.process().publish(&manifest).await.unwrap(), id, "the same pages");
+    }
+}
+
+#[tokio::test]
+async fn reader_serves_the_pages_of_a_chain_and_of_its_ancestor() {
+    let mut archive = Archive::new().await;
+    for is_restored in [false, true] {
+        if is_restored {
+            archive.chain = archive.chain.restored();
+            archive.chain.first = 30;
+            archive.back_up(LISTING_ONLY).await.unwrap();
+            archive.assert_same_inventory(&[]).await;
+        }
+        summarize(&archive.process()).await.unwrap();
+        let cold = async || Served::start(&archive.process()).await;
+        let all = Served::start(&encrypted(&archive.store, &archive.chain))
+            .await
+            .search("sender=shop")
+            .await;
+        assert_eq!(all.len(), 38);
+        assert_eq!(cold().await.search("sender=shop").await, all);
+        assert!(cold().await.search("sender=shop&order=desc").await.iter().rev().eq(&all));
+        assert_eq!(
+            cold().await.code(&format!("payloads/{}", archive.chain.id)).await,
+            "unknown_payload"
+        );
+        for entry in all.iter().step_by(7) {
+            let record = entry.sequence;
+            let time = Timestamp::from_millisecond((1_000 + record).cast_signed()).unwrap();
+            assert_eq!(
+                cold().await.sequences(&format!("since={time}&to={}", record + 1)).await,
+                [record, record + 1]
+            );
+            assert_eq!(cold().await.sequences(&format!("subject=user/{record}")).await, [record]);
+            assert_eq!(
+                cold().await.get(&format!("entries/{}", entry.id)).await.body,
+                format!("event {record}")
+            );
+        }
+    }
+}
+
+#[tokio::test]
+async fn reader_that_relied_on_a_verification_names_the_hole_that_it_meets() {
+    let archive = Archive::new().await;
+    archive.store.delete(&archive.path_of(10)).await.unwrap();
+    let repository = archive.process();
+    assert_eq!(Served::start(&repository).await.code("records/10").await, "history_missing");
+    assert!(Served::start(&repository).await.problem().await.contains("records 10 to 10"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn summarizer_keeps_up_between_its_daily_listings() {
+    let (mut archive, mut summarizer) = (Archive::new().await, Summarizer::default());
+    let repository = archive.process();
+    assert_eq!(summarizer.run(&repository).await.unwrap(), 40);
+    let unused = Path::from(format!("{}/summaries/of-nothing", archive.chain.id));
+    archive.store.put(&unused, "".into()).await.unwrap();
+    for filter in ["1-39-", "1-55-", "1-55-"] {
+        (0..7).for_each(|_| _ = archive.chain.grow(1, 0));
+        archive.back_up(LISTING_ONLY).await.unwrap();
+        assert_eq!(summarizer.run(&repository).await.unwrap(), 8);
+        let filters = Vec::from_iter(archive.names("filters").await);
+        assert!(matches!(&filters[..], [only] if only.starts_with(filter)), "{filters:?}");
+    }
+    assert!(summaries(&archive.store, &archive.chain).await.contains(&unused));
+    tokio::time::advance(Duration::from_hours(24)).await;
+    assert_eq!(summarizer.run(&repository).await.unwrap(), 0);
+    assert_eq!(summaries(&archive.store, &archive.chain).await.len(), 64);
+}
+
+#[tokio::test(start_paused = true)]
+async fn audit_finds_a_loss_within_a_page_before_the_next_listing() {
+    let archive = Archive::new().await;
+    let (repository, id) = (archive.process(), archive.first.id());
+    let sparse = repository.sparse_manifest(&id).await.unwrap();
+    let lost = archive.first.segments[9].object.name();
+    for after in ["", &lost] {
+        repository.check_page(&sparse, after).await.unwrap();
+        assert_eq!(repository.sparse_manifest(&id).await.unwrap(), sparse);
+    }
+    archive.store.delete(&archive.path_of(10)).await.unwrap();
+    repository.check_present(&sparse).await.expect("the listing is reused");
+    assert!(repository.check_page(&sparse, "").await.unwrap_err().to_string().contains(&lost));
+    repository.check_present(&sparse).await.unwrap_err();
+}
+
+#[tokio::test]
+async fn page_with_segments_out_of_order_is_damaged() {
+    let archive = Archive::new().await;
+    let second = archive.first.pages[0].segments;
+    for (index, last) in [(0, 1_000), (second, 1)] {
+        let mut forged = archive.first.clone();
+        forged.segments[index].last = last;
+        let id = archive.process().publish(&forged).await.unwrap();
+        assert!(archive.process().manifest(&id).await.unwrap_err().is_lost());
+    }
+}

@@ -1,0 +1,96 @@
+//! Extends `latest` backwards, so that its start does not depend on which backup has its end.
+
+use crate::{
+    BackupError,
+    content::Content,
+    cutoff::expired_segments,
+    manifest::{Manifest, Position, Segment, owner},
+    repository::{Paging, Repository},
+    timeline::Timeline,
+    verify::Check,
+};
+use tracing::{info, warn};
+
+/// Puts the records that other backups of the chain have just before `timeline` in front of it,
+/// unless they have expired.
+pub(super) async fn prepend_earlier(
+    repository: &Repository,
+    timeline: &mut Timeline,
+) -> Result<(), BackupError> {
+    if crate::planted!(RestoreIgnoresEarlierBackups) {
+        return Ok(());
+    }
+    let cluster = owner(&timeline.manifest.cluster).to_owned();
+    let expired = repository.cutoff(&cluster).await?.map_or(0, |cutoff| cutoff.sequence);
+    let (mut backups, catalog) =
+        (repository.backups_with(Paging::Lazy).await?, repository.catalog().await?);
+    // One that was found damaged after its verification still has its entry, and is tried last.
+    backups.sort_by_key(|backup| backup.verified);
+    let usable = backups
+        .iter()
+        .filter(|backup| backup.verified || catalog.iter().any(|entry| entry.id == backup.id));
+    let mut usable: Vec<_> =
+        usable.filter_map(|backup| Some((&backup.id, backup.manifest.as_ref().ok()?))).collect();
+    usable.retain(|(_, summary)| {
+        owner(&summary.cluster) == cluster && repository.decrypts(summary.key)
+    });
+    while let Some(start) = timeline.manifest.start.filter(|start| start.sequence > expired)
+        && let Some(index) = usable
+            .iter()
+            .rposition(|(_, summary)| (summary.first..=summary.sequence).contains(&start.sequence))
+    {
+        let (id, _) = usable.remove(index);
+        let mut earlier = match up_to(repository, timeline, id, start).await {
+            Err(error) if error.is_lost() => {
+                warn!(%error, id, "cannot take earlier records from this backup");
+                continue;
+            }
+            earlier => earlier?,
+        };
+        earlier.skip(expired_segments(&earlier, expired));
+        info!(id, first = earlier.first(), "taking earlier records from another backup");
+        let (manifest, payloads) =
+            (&mut timeline.manifest, earlier.segments.last().map_or(0, |joint| joint.payloads));
+        repository.load_range(manifest, 0..=u64::MAX).await?;
+        for segment in &mut manifest.segments {
+            segment.payloads =
+                segment.payloads.saturating_sub(start.payloads).saturating_add(payloads);
+        }
+        manifest.segments.splice(..0, earlier.segments);
+        manifest.start = earlier.start;
+    }
+    Ok(())
+}
+
+/// Returns the segments of the backup `id` up to `end`. The last one's object may have more records.
+async fn up_to(
+    repository: &Repository,
+    timeline: &Timeline,
+    id: &str,
+    end: Position,
+) -> Result<Manifest, BackupError> {
+    let damaged = |why: String| BackupError::Damaged {
+        object: format!("record {} of backup {id}", end.sequence),
+        why,
+    };
+    let mut manifest = repository.manifest_with(id, Paging::Lazy).await?;
+    repository.load_range(&mut manifest, end.sequence..=end.sequence).await?;
+    let index = manifest.segments.partition_point(|segment| segment.last < end.sequence);
+    let joint =
+        *manifest.segments.get(index).ok_or_else(|| damaged("no object has it".to_owned()))?;
+    let content = Content::of(&joint, repository.get(&joint.object).await?);
+    // The timeline's certificates also prove these records, even if the backup has lost its own.
+    let from_joint =
+        Manifest { start: manifest.before(index), ..timeline.manifest.with_segments(Vec::new()) };
+    let check = Check::begin(id, &from_joint, &timeline.lineage)?;
+    let replayed =
+        content.clip(0..=end.sequence).and_then(|records| check.position_after(&records));
+    let Position { sequence, chain_hash, payloads } =
+        replayed.map_err(|why| damaged(why.to_string()))?;
+    if (sequence, chain_hash) != (end.sequence, end.chain_hash) {
+        return Err(damaged("it has another chain hash".to_owned()));
+    }
+    manifest.segments.splice(index.., [Segment { last: sequence, chain_hash, payloads, ..joint }]);
+    repository.load_range(&mut manifest, 0..=sequence).await?;
+    Ok(manifest)
+}
