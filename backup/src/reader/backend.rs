@@ -25,6 +25,8 @@ use std::{
 use tokio::{runtime::Handle, sync::watch, task::spawn_blocking, time::timeout};
 
 const PERMIT_TIMEOUT: Duration = Duration::from_secs(8);
+/// The time for which a read waits for a catalog that avoids the damage which it has met.
+const REFRESH_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The backend of one request.
 #[derive(Clone)]
@@ -50,32 +52,59 @@ impl BucketBackend {
         }
     }
 
+    /// Runs `read`. If it meets damage, it runs once more, because another object may have the records.
     fn read<T: Send + 'static>(
         &self,
-        read: impl FnOnce(Scan<'_>) -> Result<T, ReadError> + Send + 'static,
+        read: impl Fn(Scan<'_>) -> Result<T, ReadError> + Send + Sync + 'static,
     ) -> Answer<'_, T> {
         async move {
             // A gateway closes its connection only if it no longer waits.
             drop_after_half_close(Duration::ZERO);
-            let (reader, catalog) = (Arc::clone(&self.reader), self.catalog()?);
-            let permit = timeout(PERMIT_TIMEOUT, Arc::clone(&reader.permits).acquire_owned()).await;
-            let permit = permit.map_err(|_| ApiError::overloaded("too many reads are queued"))?;
-            let cancel = CancelOnDrop::default();
-            let is_cancelled = cancel.flag();
-            let result = spawn_blocking(move || {
-                let (_permit, runtime) = (permit, Handle::current());
-                let scan = Scan::new(&reader.archive, &catalog, &runtime);
-                read(scan.cancelled_by(is_cancelled)).map_err(|error| {
-                    reader.is_stale.fetch_or(error.is_local(), Ordering::Relaxed);
-                    if !matches!(error, ReadError::OutOfRange(_) | ReadError::Lost { .. }) {
-                        reader.errors.fetch_add(1, Ordering::Relaxed);
-                    }
-                    api_error(range_of(&catalog), &error)
-                })
-            });
-            result.await.map_err(|error| ApiError::internal(error.to_string()))?
+            let (read, catalog) = (Arc::new(read), self.catalog()?);
+            let mut result = self.read_in(Arc::clone(&catalog), Arc::clone(&read)).await?;
+            if matches!(result, Err(ReadError::Object { is_new_damage: true, .. }))
+                && !cretoai_bucket::planted!(ReaderTriesOneCopy)
+                && let Some(refreshed) = self.refreshed(&catalog).await
+            {
+                result = self.read_in(refreshed, read).await?;
+            }
+            result.map_err(|error| {
+                if !matches!(error, ReadError::OutOfRange(_) | ReadError::Lost { .. }) {
+                    self.reader.errors.fetch_add(1, Ordering::Relaxed);
+                }
+                api_error(range_of(&catalog), &error)
+            })
         }
         .boxed()
+    }
+
+    async fn read_in<T: Send + 'static>(
+        &self,
+        catalog: Arc<Catalog>,
+        read: Arc<impl Fn(Scan<'_>) -> Result<T, ReadError> + Send + Sync + 'static>,
+    ) -> Result<Result<T, ReadError>, ApiError> {
+        let reader = Arc::clone(&self.reader);
+        let permit = timeout(PERMIT_TIMEOUT, Arc::clone(&reader.permits).acquire_owned()).await;
+        let permit = permit.map_err(|_| ApiError::overloaded("too many reads are queued"))?;
+        let cancel = CancelOnDrop::default();
+        let is_cancelled = cancel.flag();
+        let result = spawn_blocking(move || {
+            let (_permit, runtime) = (permit, Handle::current());
+            let scan = Scan::new(&reader.archive, &catalog, &runtime);
+            read(scan.cancelled_by(is_cancelled)).inspect_err(|error| {
+                reader.is_stale.fetch_or(error.is_local(), Ordering::Relaxed);
+            })
+        });
+        result.await.map_err(|error| ApiError::internal(error.to_string()))
+    }
+
+    /// Returns a new catalog, unless its range differs from the one that the response names.
+    async fn refreshed(&self, old: &Catalog) -> Option<Arc<Catalog>> {
+        let reader = Arc::clone(&self.reader);
+        // The refresh must finish even if this request ends.
+        let refresh = tokio::spawn(async move { reader.refresh().await });
+        timeout(REFRESH_TIMEOUT, refresh).await.ok()?.ok()?;
+        self.reader.catalog().ok().filter(|new| new.range == old.range)
     }
 }
 

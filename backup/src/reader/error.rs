@@ -11,7 +11,7 @@ use cretoai_types::Sequence;
 /// Converts the error of a read of the archive that has this `range`.
 pub(super) fn api_error(range: HistoryRange, error: &ReadError) -> ApiError {
     match error {
-        ReadError::Object { object, source } => describe(object, source),
+        ReadError::Object { object, source, .. } => describe(object, source),
         ReadError::Lost { first, last } => records_lost(&(*first..=*last)),
         ReadError::OutOfRange(sequence) if *sequence < range.first => range.refusal("sequence"),
         ReadError::OutOfRange(sequence) => ApiError::unknown_record(Sequence(*sequence)),

@@ -61,13 +61,15 @@ async fn read_only_programs_report_damage_and_restore_after_it() {
 }
 
 #[tokio::test]
-async fn restore_takes_the_copy_under_the_old_key_for_a_damaged_one() {
+async fn reader_and_restore_take_the_copy_under_the_old_key_for_a_damaged_one() {
     let (mock, mut chain, _, paths) = backed_up().await;
     let keyed = Bucket { encryption_key: Some("7".repeat(64)), ..bucket("chains", &mock.url) };
     let repository = keyed.repository(chain.id).unwrap();
     chain.grow(1, 0).verified_backup(&repository, "prod").await;
     let copy = format!("{}.{}", paths[1], repository.key_id().unwrap());
+    let reader = Served::start(&keyed.repository(chain.id).unwrap()).await;
     mock.state().objects.remove(&copy).unwrap();
+    reader.get("records/2").await.success().unwrap();
     assert_eq!(restored(&repository).await, (5, 5));
 }
 

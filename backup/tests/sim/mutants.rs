@@ -62,6 +62,7 @@ const MUTANTS: &[(Mutant, &[Fault], u64)] = &[
         &[Damage, PutBack, PutBack, Disaster, Disaster, Disaster],
         24,
     ),
+    (Mutant::ReaderTriesOneCopy, &[Damage, PutBack, PutBack, Disaster, Disaster, Disaster], 379),
     (Mutant::IncrementBeforeOrders, &[Leak, Leak, Leak], 0),
     (Mutant::ReaderKeepsOldMasks, &[Leak, Leak, Leak], 0),
     (Mutant::LostOrdersIgnored, &[Leak, Leak, Damage], 3),

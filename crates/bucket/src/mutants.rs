@@ -99,6 +99,8 @@ pub enum Mutant {
     IncrementBeforeOrders,
     /// A running reader does not look for new orders.
     ReaderKeepsOldMasks,
+    /// A read fails on a damaged object, although another one has its records.
+    ReaderTriesOneCopy,
     /// An order that cannot be read hides nothing.
     LostOrdersIgnored,
     /// A copy leaves out the orders.

@@ -13,6 +13,8 @@ pub enum ReadError {
         object: String,
         /// The cause.
         source: Box<BackupError>,
+        /// Whether it is lost or damaged although the catalog took it for intact.
+        is_new_damage: bool,
     },
     /// The records are in a hole that an administrator has accepted.
     #[error("records {first} to {last} are lost, and an administrator has accepted that")]
@@ -44,12 +46,17 @@ impl ReadError {
         if span.is_accepted && !matches!(source, BackupError::Bucket { .. }) {
             return Self::Lost { first: span.first, last: span.segment.last };
         }
-        Self::Object { object: span.to_string(), source: Box::new(source) }
+        let is_new_damage = span.fault.is_none() && source.is_lost();
+        Self::Object { object: span.to_string(), is_new_damage, source: Box::new(source) }
     }
 
     /// Describes the failure to read a page of a manifest.
     pub(super) fn of_page(source: BackupError) -> Self {
-        Self::Object { object: "a page of the manifest".to_owned(), source: Box::new(source) }
+        Self::Object {
+            object: "a page of the manifest".to_owned(),
+            is_new_damage: source.is_lost(),
+            source: Box::new(source),
+        }
     }
 
     /// Whether the error concerns one object, so that others may still be read.
