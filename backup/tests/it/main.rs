@@ -16,6 +16,7 @@ mod forks;
 mod identity;
 mod inventory;
 mod last_copy;
+mod late_start;
 mod lifecycle;
 mod mock;
 mod network;

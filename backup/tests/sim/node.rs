@@ -259,7 +259,10 @@ impl LiveSource for Client {
     async fn live_lineage(&self) -> Result<Bytes, ControlError> {
         self.request("lineage", |world| {
             // Only a merge asks for this, and does so first.
-            world.programs[self.process.id].job_started = world.tick;
+            let program = &mut world.programs[self.process.id];
+            let reuses = Instant::now() < program.listing_expires_at;
+            program.job_started = world.tick;
+            program.job_checked = if reuses { program.listed } else { world.tick };
             Ok(encode(&world.ledger.lineage(world.node_end(self.node))).into())
         })
         .await

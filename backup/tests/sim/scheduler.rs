@@ -48,6 +48,10 @@ pub struct Program {
     pub job_started: u64,
     /// The tick at which it last listed the objects.
     pub listed: u64,
+    /// The time until which the manual lets it reuse that listing.
+    pub listing_expires_at: Instant,
+    /// The tick of the listing that its current merge may reuse, or else [`Self::job_started`].
+    pub job_checked: u64,
     /// The tick at which it last listed the marks of unreadable objects.
     pub marks_listed: u64,
     /// The last mount point that it took for the destination.
@@ -154,6 +158,8 @@ impl Scheduler {
             started: tick,
             job_started: tick,
             listed: tick,
+            listing_expires_at: Instant::now(),
+            job_checked: tick,
             marks_listed: tick,
             mount_point: None,
             met: Vec::new(),

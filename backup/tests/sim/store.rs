@@ -22,6 +22,10 @@ use std::{
     fmt,
     time::{Duration, UNIX_EPOCH},
 };
+use tokio::time::Instant;
+
+/// The time for which a listing may be reused: a day for a million objects.
+const TTL_PER_OBJECT: Duration = Duration::from_micros(86_400);
 
 /// One program's client of one bucket.
 #[derive(Clone, Debug)]
@@ -64,7 +68,11 @@ impl Store {
             match split(prefix.as_ref()) {
                 _ if self.bucket != world.destination => {}
                 (chain, ..) if chain != world.ledger.chain_id.to_string() => {}
-                (_, "objects", _) => program.listed = world.tick,
+                (_, "objects", _) => {
+                    let count = world.buckets[bucket].listed(prefix.as_ref()).count() as u32;
+                    program.listed = world.tick;
+                    program.listing_expires_at = Instant::now() + TTL_PER_OBJECT * count;
+                }
                 (_, "unreadable", _) => program.marks_listed = world.tick,
                 _ => {}
             }

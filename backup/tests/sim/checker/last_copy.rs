@@ -176,7 +176,7 @@ impl World {
     /// of those that are intact in the source.
     fn judge_marker(&mut self, program: usize, index: usize, marker: &str) {
         let (bucket, checked) =
-            (&self.buckets[index], self.checked_at(program, self.programs[program].job_started));
+            (&self.buckets[index], self.checked_at(program, self.programs[program].job_checked));
         let Contents::Manifest { objects, end } = &bucket.manifest_of(marker).unwrap().contents
         else {
             return;

@@ -99,9 +99,15 @@ impl Upload<'_> {
         if is_pruned(&made)
             && let Some(remainder) = known.remainder.take()
         {
-            (known.start, known.segments, known.pages) =
-                (remainder.start, remainder.segments, remainder.pages);
-            made = self.records(known).await;
+            // The node may have the end of the lost object, and prune it before the next backup.
+            if self.first < remainder.first() {
+                made = self.whole(known).await;
+            }
+            if is_pruned(&made) {
+                (known.start, known.segments, known.pages) =
+                    (remainder.start, remainder.segments, remainder.pages);
+                made = self.records(known).await;
+            }
         }
         match made {
             made if is_pruned(&made) && self.blocks => self.whole(known).await,

@@ -4,12 +4,61 @@ use crate::{
     BackupError,
     content::Content,
     cutoff::expired_segments,
-    manifest::{Manifest, Position, Segment, owner},
+    manifest::{Manifest, Position, Segment, Summary, owner},
     repository::{Paging, Repository},
     timeline::Timeline,
     verify::Check,
 };
-use tracing::{info, warn};
+use tracing::info;
+
+/// Returns the backups of the timeline's cluster that were ever verified, the preferred one last.
+async fn usable_backups(
+    repository: &Repository,
+    timeline: &Timeline,
+) -> Result<Vec<(String, Summary)>, BackupError> {
+    let (mut backups, catalog) =
+        (repository.backups_with(Paging::Lazy).await?, repository.catalog().await?);
+    // One that was found damaged after its verification still has its entry.
+    backups.retain(|backup| backup.verified || catalog.iter().any(|entry| entry.id == backup.id));
+    backups.sort_by_key(|backup| backup.verified);
+    let cluster = owner(&timeline.manifest.cluster);
+    let readable =
+        backups.into_iter().filter_map(|backup| Some((backup.id, backup.manifest.ok()?)));
+    Ok(readable
+        .filter(|(_, summary)| {
+            owner(&summary.cluster) == cluster && repository.decrypts(summary.key)
+        })
+        .collect())
+}
+
+/// Returns the sequence of the cutoff of the timeline's cluster, or 0.
+pub(super) async fn last_expired(
+    repository: &Repository,
+    timeline: &Timeline,
+) -> Result<u64, BackupError> {
+    Ok(repository.cutoff(&timeline.manifest.cluster).await?.map_or(0, |cutoff| cutoff.sequence))
+}
+
+/// Opens the longest backup that starts before `timeline`, to stand in for `latest`, unless the
+/// earlier records have expired.
+pub(super) async fn open_earlier(
+    repository: &Repository,
+    timeline: &Timeline,
+) -> Result<Option<Timeline>, BackupError> {
+    let first = timeline.manifest.first();
+    if first - 1 <= last_expired(repository, timeline).await? {
+        return Ok(None);
+    }
+    let mut usable = usable_backups(repository, timeline).await?;
+    usable.retain(|(_, summary)| summary.first < first);
+    let Some((id, _)) = usable.iter().max_by_key(|(_, summary)| summary.sequence) else {
+        return Ok(None);
+    };
+    let mut earlier = Timeline::open_paged(repository, id, Paging::Lazy).await?;
+    earlier.is_latest = true;
+    prepend_earlier(repository, &mut earlier).await?;
+    Ok(Some(earlier))
+}
 
 /// Puts the records that other backups of the chain have just before `timeline` in front of it,
 /// unless they have expired.
@@ -20,29 +69,17 @@ pub(super) async fn prepend_earlier(
     if crate::planted!(RestoreIgnoresEarlierBackups) {
         return Ok(());
     }
-    let cluster = owner(&timeline.manifest.cluster).to_owned();
-    let expired = repository.cutoff(&cluster).await?.map_or(0, |cutoff| cutoff.sequence);
-    let (mut backups, catalog) =
-        (repository.backups_with(Paging::Lazy).await?, repository.catalog().await?);
-    // One that was found damaged after its verification still has its entry, and is tried last.
-    backups.sort_by_key(|backup| backup.verified);
-    let usable = backups
-        .iter()
-        .filter(|backup| backup.verified || catalog.iter().any(|entry| entry.id == backup.id));
-    let mut usable: Vec<_> =
-        usable.filter_map(|backup| Some((&backup.id, backup.manifest.as_ref().ok()?))).collect();
-    usable.retain(|(_, summary)| {
-        owner(&summary.cluster) == cluster && repository.decrypts(summary.key)
-    });
+    let expired = last_expired(repository, timeline).await?;
+    let mut usable = usable_backups(repository, timeline).await?;
     while let Some(start) = timeline.manifest.start.filter(|start| start.sequence > expired)
         && let Some(index) = usable
             .iter()
             .rposition(|(_, summary)| (summary.first..=summary.sequence).contains(&start.sequence))
     {
         let (id, _) = usable.remove(index);
-        let mut earlier = match up_to(repository, timeline, id, start).await {
+        let mut earlier = match up_to(repository, timeline, &id, start).await {
             Err(error) if error.is_lost() => {
-                warn!(%error, id, "cannot take earlier records from this backup");
+                info!(%error, id, "cannot take earlier records from this backup");
                 continue;
             }
             earlier => earlier?,

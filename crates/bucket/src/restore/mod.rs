@@ -29,7 +29,7 @@ use cretoai_control::{
 use cretoai_types::{CheckpointCertificate, Hash, encode};
 use futures::{StreamExt, future::try_join_all};
 use source::Source;
-use std::pin::pin;
+use std::{ops::RangeInclusive, pin::pin};
 use tracing::{info, warn};
 
 /// A node without a chain that takes an archive. Each response is its progress.
@@ -203,13 +203,26 @@ pub async fn restore_into(
         if resumed.is_none() {
             plan_all(&mut targets, &source.timeline, scope).await?;
         }
-        warnings.extend(skip_holes(&mut source, own_first, end).await?);
+        warnings.extend(skip_holes(&mut source, own_first, first..=end).await?);
     }
     if let Some(hidden) = hidden.filter(|_| source.timeline.manifest.first() <= first) {
         source.start_after(hidden).await?;
         warnings.push(format!(
             "the restore starts at record {first}, because it leaves out the order that hides an \
              entry of record {hidden}; the history reader serves the older records"
+        ));
+    }
+    let start = source.timeline.manifest.first();
+    // Retention and expiry were asked for, and need no warning.
+    if warnings.is_empty()
+        && skipped == 0
+        && start > 1
+        && (!source.timeline.is_listed
+            || start - 1 > earlier::last_expired(repository, &source.timeline).await?)
+    {
+        warnings.push(format!(
+            "the restore starts at record {start}, as its backup does; `cretoai-backup check` \
+             tells whether the bucket has the older records"
         ));
     }
     if source.timeline.is_latest && point.is_none() {
@@ -224,8 +237,11 @@ pub async fn restore_into(
     Ok(Verified {
         sequence: end,
         chain_hash: checkpoint.state.chain_hash.to_string(),
-        payloads: up_to_mark
-            .saturating_sub(payloads.saturating_sub(source.timeline.manifest.payloads())),
+        payloads: source
+            .timeline
+            .manifest
+            .payloads()
+            .saturating_sub(payloads.saturating_sub(up_to_mark)),
         time,
         warning,
         ..check.progress()
@@ -266,7 +282,7 @@ impl<'a> Selection<'a> {
         let completeness = timeline.check_complete();
         let mut source = Source::new(repository, timeline);
         let mark = match point {
-            Some(point) => Some(source.locate(point).await?),
+            Some(point) => Some(source.locate_across_holes(point).await?),
             None if source.timeline.is_latest => {
                 // This fails with the sequence to pass if the newest object is lost.
                 source.locate(Point::Sequence(source.timeline.manifest.sequence)).await?;
@@ -307,22 +323,31 @@ fn last_hidden(orders: &Orders, first: u64, end: u64) -> Result<Option<u64>, Bac
     Ok(hidden)
 }
 
-/// Drops the segments up to the newest one before `end` that has no intact copy, and describes
+/// Drops the segments up to the newest one of `records` that has no intact copy, and describes
 /// that. A node cannot skip records once it has some, so this reads them all before any is sent.
+/// The records before `own_first` are from other backups.
 async fn skip_holes(
     source: &mut Source<'_>,
-    own_first: u64,
-    end: u64,
+    mut own_first: u64,
+    records: RangeInclusive<u64>,
 ) -> Result<Option<String>, BackupError> {
-    let Some((index, error)) = source.newest_hole(0..source.index_of(end)).await? else {
-        return Ok(None);
-    };
-    // Its storage class can give it back. The restore does not wait for another backup's object.
-    if matches!(error, BackupError::Archived(_)) && source.sequence_before(index + 1) >= own_first {
-        return Err(error);
+    let (mut intact_from, mut cause) = (*records.end(), None);
+    while let Some((index, error)) = source.newest_hole(0..source.index_of(intact_from)).await? {
+        let after = source.sequence_before(index + 1).saturating_add(1);
+        // Its storage class can give it back. The restore does not wait for another backup's object.
+        if matches!(error, BackupError::Archived(_)) && after > own_first {
+            return Err(error);
+        }
+        // An object that fails only some of its reads must not be taken again and again.
+        if cause.replace(error).is_some() && after >= intact_from {
+            source.timeline.manifest.skip(index + 1);
+            break;
+        }
+        source.replace_through(index, *records.start()).await?;
+        (intact_from, own_first) = (after, own_first.max(after));
     }
-    source.timeline.manifest.skip(index + 1);
     let first = source.timeline.manifest.first();
+    let Some(error) = cause.filter(|_| first > *records.start()) else { return Ok(None) };
     let warning = format!(
         "the restore starts at record {first}, because an object before it is lost or damaged; \
          older records stay in the bucket, and `cretoai-backup check` names the hole"

@@ -1,5 +1,6 @@
 //! Reads the records of a restore, and finds where it can start and end.
 
+use super::earlier::{open_earlier, prepend_earlier};
 use crate::{
     BackupError,
     content::{Content, Fault},
@@ -135,6 +136,40 @@ impl<'a> Source<'a> {
             }
         }
         Ok(None)
+    }
+
+    /// Drops the segments up to the lost one at `index`, and takes what other backups have of their
+    /// records, back to the segment with `first`.
+    pub(super) async fn replace_through(
+        &mut self,
+        index: usize,
+        first: u64,
+    ) -> Result<(), BackupError> {
+        self.timeline.manifest.skip(index + 1);
+        self.clipped = self.clipped.split_off(&self.timeline.manifest.first());
+        Box::pin(prepend_earlier(self.repository, &mut self.timeline)).await?;
+        let unwanted = self.index_of(first);
+        self.timeline.manifest.skip(unwanted);
+        Ok(())
+    }
+
+    /// As [`Self::locate`]. For a point before the start of `latest`, a backup from before the hole
+    /// becomes the timeline.
+    pub(super) async fn locate_across_holes(&mut self, point: Point) -> Result<Mark, BackupError> {
+        let found = self.locate(point).await;
+        while matches!(found, Err(BackupError::Outside { .. }))
+            && let Timeline { id, manifest, lineage, is_latest: true, is_confirmed: false, .. } =
+                &self.timeline
+            && Search::begin(id, manifest, lineage, point).is_ok()
+            && let Some(earlier) = Box::pin(open_earlier(self.repository, &self.timeline)).await?
+        {
+            *self = Self::new(self.repository, earlier);
+            match Box::pin(self.locate(point)).await {
+                Err(BackupError::Outside { .. }) => {}
+                located => return located,
+            }
+        }
+        found
     }
 
     /// Finds the last checkpoint up to `point`. Few objects hold one, so after a loss the end of an

@@ -98,6 +98,8 @@ impl Reread {
 
 #[cfg(test)]
 mod tests {
+    #![allow(clippy::unwrap_used)]
+
     use super::*;
     use crate::repository::Repository;
     use cretoai_types::Hash;
