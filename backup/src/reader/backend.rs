@@ -52,7 +52,7 @@ impl BucketBackend {
         }
     }
 
-    /// Runs `read`. If it meets damage, it runs once more, because another object may have the records.
+    /// Runs `read`, and once more if it meets damage, because another object may have the records.
     fn read<T: Send + 'static>(
         &self,
         read: impl Fn(Scan<'_>) -> Result<T, ReadError> + Send + Sync + 'static,

@@ -2,7 +2,8 @@
 
 use crate::{bucket, chain::Chain, continuous::restored, in_memory, mock::Mock, reader::chain_of};
 use cretoai_backup::{
-    BackupError, point::Point, repository::Repository, restore::restore, verify::verify,
+    BackupError, inventory::Inventory, point::Point, repository::Repository, restore::restore,
+    verify::verify,
 };
 use jiff::Timestamp;
 
@@ -103,4 +104,17 @@ async fn archived_object_of_another_backup_makes_latest_start_after_it() {
     let oldest = repository.manifest(&whole).await.unwrap().segments[0].object.name();
     mock.state().archived.insert(format!("some/team a/{}/objects/{oldest}", chain.id));
     assert_eq!(restored(&repository).await, (5, 4));
+}
+
+#[tokio::test]
+async fn unverified_backup_shows_the_start_of_a_bucket_that_records_none() {
+    let mut chain = chain_of(3);
+    let repository = in_memory(&chain);
+    let id = chain.backup(&repository, "prod").await.unwrap().id;
+    let lost = repository.manifest(&id).await.unwrap().segments[0];
+    repository.remove_object(&lost.object.name()).await.unwrap();
+    chain.first = 2;
+    chain.verified_backup(&repository, "prod").await;
+    let problem = Inventory::open(&repository).await.unwrap().problem();
+    assert!(problem.unwrap().contains("records 1 to 1"));
 }

@@ -130,7 +130,7 @@ impl Bucket {
     }
 
     /// Whether a verified backup of `chain` has the record in an intact object, and no page of the
-    /// chain has lost both copies.
+    /// chain has lost both copies. An empty `chain` stands for all.
     pub fn is_backed_up(&self, chain: &str, sequence: u64) -> bool {
         let mut own = self.clone();
         own.objects.retain(|path, _| path.starts_with(chain) && split(path).1 != "continuous");

@@ -219,12 +219,22 @@ impl Simulation {
             self.scheduler.settle().await;
         }
         let is_quick = self.rng.percent(30);
+        self.reader = None;
+        // The reader may be the first to meet the damage.
+        let unchecked =
+            if !is_quick && self.rng.percent(50) { Some(self.read_history().await) } else { None };
         self.check(is_quick, &self.normal());
         self.scheduler.settle().await;
 
         self.reader = None;
-        let served = self.read_history().await;
-        if let Some(sequence) = baseline.served.difference(&served).find(|it| !is_lost(it)) {
+        let mut served = self.read_history().await;
+        served
+            .retain(|sequence| unchecked.as_ref().is_none_or(|earlier| earlier.contains(sequence)));
+        // The reader also takes copies from the directories of ancestors.
+        let has_copy = |sequence| self.shared.lock().buckets[bucket].is_backed_up("", sequence);
+        if let Some(sequence) =
+            baseline.served.difference(&served).find(|it| !is_lost(it) || has_copy(**it))
+        {
             let detail = format!("record {sequence} is not served");
             self.shared.lock().violate((Invariant::Contained, Actor::Reader, cause), detail);
         }

@@ -4,9 +4,10 @@ use crate::{
     BackupError,
     erasure::Orders,
     inventory::{Inventory, timeline_orders},
+    readahead::read_ahead,
     repository::Repository,
     timeline::Timeline,
-    verify::{self, AHEAD, Check},
+    verify::{self, Check},
 };
 use cretoai_archive::Taken;
 use cretoai_erasure::Masks;
@@ -16,7 +17,7 @@ use cretoai_verify::{
     Options,
     extract::{Scope, Writer},
 };
-use futures::{StreamExt, TryStreamExt, stream};
+use futures::TryStreamExt;
 use std::{
     fs::File,
     io::{self, BufReader, BufWriter, Write},
@@ -57,14 +58,16 @@ impl Feed<'_> {
         let lineage = verify::lineage(repository, id, &manifest).await?;
         let inventory = &Inventory::of_backup(repository, manifest, lineage).await?;
         let spans = inventory.spans_since(since_ms).await?;
-        let reads = stream::iter(0..spans.len()).map(|index| async move {
+        let reads = (0..spans.len()).map(|index| async move {
             let span = &spans[index];
             if span.fault.is_some() {
                 return Err(BackupError::Settings(inventory.describe_hole(span)));
             }
             Ok((span, span.download().await?))
         });
-        let mut contents = pin!(reads.buffered(AHEAD));
+        let mut contents = pin!(read_ahead(reads, |read: &Result<_, _>| read
+            .as_ref()
+            .is_err_and(BackupError::is_lost)));
         while self.needs_records()
             && let Some((span, content)) = contents.try_next().await?
         {

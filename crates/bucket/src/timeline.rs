@@ -10,9 +10,9 @@ use crate::{
     history::{self, LATEST},
     increment::{IncrementName, extend_lineage},
     manifest::{Manifest, Object, Position, Segment},
+    readahead::read_ahead,
     repository::{Listed, Paging, Repository},
     verify::{
-        AHEAD,
         end::{unreadable_after, unverified_end},
         lineage,
     },
@@ -516,9 +516,9 @@ impl Timeline {
         index: usize,
     ) -> impl Stream<Item = Result<(Segment, Content), BackupError>> + 'a {
         let segments = self.manifest.segments.iter().copied().enumerate().skip(index);
-        let contents = stream::iter(segments).map(move |(index, segment)| async move {
+        let contents = segments.map(move |(index, segment)| async move {
             Ok((segment, self.content(repository, index, &segment).await?))
         });
-        contents.buffered(AHEAD)
+        read_ahead(contents, |read| read.as_ref().is_err_and(BackupError::is_lost))
     }
 }

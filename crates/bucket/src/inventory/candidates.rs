@@ -42,6 +42,8 @@ pub(super) struct Candidates {
     pub(super) inherited: Option<Cutoff>,
     /// Whether a backup of this cluster is known to have lost its manifest.
     pub(super) has_lost_manifest: bool,
+    /// The first sequence of any backup of this cluster and chain, even one that is not verified.
+    pub(super) first_named: Option<u64>,
     /// Whether the directory of an ancestor chain has a backup.
     pub(super) has_ancestor: bool,
     /// The sequence before the start of the newest backup.
@@ -157,6 +159,9 @@ impl Candidates {
             (directory.backups_with(paging).await?, directory.damaged().await?);
         self.has_lost_manifest |= backups.iter().any(|backup| backup.manifest.is_err())
             || !directory.markers_without_manifest().await?.is_empty();
+        let summaries = backups.iter().flat_map(|backup| &backup.manifest);
+        let own = summaries.filter(|summary| cluster == Some(owner(&summary.cluster)));
+        self.first_named = own.map(|summary| summary.first).chain(self.first_named).min();
         backups.retain(|backup| backup.verified || damaged.contains(&backup.id));
         backups.sort_by_key(|backup| backup.verified);
         let mut clusters = BTreeSet::new();

@@ -2,11 +2,8 @@
 
 use super::{Cause, Hole, Inventory, Span, candidates::SourceBackup, duty::MARKERS};
 use crate::{
-    BackupError,
-    history::LATEST,
-    repository::IDENTITY,
-    timeline::Timeline,
-    verify::{AHEAD, Reread},
+    BackupError, history::LATEST, readahead::AHEAD, repository::IDENTITY, timeline::Timeline,
+    verify::Reread,
 };
 use cretoai_archive::Era;
 use futures::{StreamExt, TryStreamExt, stream};

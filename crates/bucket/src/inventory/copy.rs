@@ -9,8 +9,8 @@ use crate::{
     BackupError,
     client_list::parse_revision,
     manifest::Object,
+    readahead::AHEAD,
     repository::{COPY, REPLICAS, Repository, or_replica},
-    verify::AHEAD,
 };
 use bytes::Bytes;
 use cretoai_types::Hash;

@@ -102,8 +102,11 @@ impl Duty {
         }
         let held = candidates.all.iter().map(|candidate| candidate.span.first).min();
         let held = held.unwrap_or(head.first()).min(head.first());
-        // A bucket of an earlier release has no marker, and owes what it has.
-        let is_doubtful = recorded.iter().all(Option::is_none) && candidates.has_lost_manifest;
+        // A bucket of an earlier release has no marker, and owes what it has or names.
+        let is_unmarked = recorded.iter().all(Option::is_none);
+        let held =
+            candidates.first_named.filter(|_| is_unmarked).map_or(held, |first| first.min(held));
+        let is_doubtful = is_unmarked && candidates.has_lost_manifest;
         let owes_all = is_doubtful || (is_required && !candidates.has_ancestor);
         let first = recorded.iter().flatten().copied().fold(held, u64::min);
         let first = if owes_all { 1 } else { first };

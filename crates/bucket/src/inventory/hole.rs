@@ -1,6 +1,6 @@
 //! A range of records that the bucket must hold, but cannot supply.
 
-use super::span::{Cause, Span};
+use super::{Cause, Span};
 use crate::key::OLD_KEYS;
 use serde::Serialize;
 use std::fmt;

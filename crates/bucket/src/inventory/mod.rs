@@ -16,9 +16,10 @@ mod join;
 mod period;
 mod rebuild;
 mod receive;
-mod span;
 mod walk;
 
+pub use crate::span::Cause;
+pub(crate) use crate::span::{Span, eras_from};
 pub use check::Checked;
 pub use copy::{Copied, copy, copy_settled_anchor_logs};
 pub use duty::accept_loss;
@@ -28,8 +29,6 @@ pub use hole::Hole;
 pub(crate) use join::prepend_older_records;
 pub use rebuild::rebuild;
 pub use receive::receive;
-pub use span::Cause;
-pub(crate) use span::{Span, eras_from};
 
 use crate::{
     BackupError,

@@ -1,9 +1,6 @@
 //! The one test of whether a copy is intact: it is listed, has no mark, and has its recorded size.
 
-use super::{
-    Repository,
-    object_index::{ObjectIndex, Stored},
-};
+use super::{Repository, Stored, object_index::ObjectIndex};
 use crate::{
     BackupError,
     key::KeyId,
@@ -195,19 +192,21 @@ impl Repository {
         Ok(listing)
     }
 
-    /// Returns `manifest` with the pages loaded that are known not to be intact. It uses even an
-    /// expired listing, so that it does not hold up a round of the archiver.
-    pub(super) async fn with_known_suspects(
+    /// Returns the pages behind a manifest's placeholders that are no longer known to be intact,
+    /// given these marks. It uses even an expired listing, and sends no request.
+    pub(super) fn suspect_pages(
         &self,
         manifest: &Manifest,
-    ) -> Result<Manifest, BackupError> {
-        let mut manifest = manifest.clone();
-        if manifest.pages.iter().any(|page| manifest.has_placeholder(page)) {
-            let (unreadable, index) = (self.unreadable().await?, self.index_for_pages().await?);
+        unreadable: BTreeSet<Path>,
+    ) -> Vec<Page> {
+        let mut pages: Vec<_> =
+            manifest.segments.iter().filter_map(|segment| manifest.page_behind(segment)).collect();
+        if let Some(index) = self.cached_index() {
             let listing = Listing { repository: self, index, lookups_left: 0.into(), unreadable };
-            Box::pin(listing.load_suspects(&mut manifest)).await?;
+            listing.apply_marks();
+            pages.retain(|page| !listing.is_page_intact(page, manifest.lineage.key));
         }
-        Ok(manifest)
+        pages
     }
 
     /// As [`Self::listing`], and never reuses one.
@@ -244,7 +243,9 @@ impl Repository {
                 );
             }
         }
-        let manifest = self.with_known_suspects(manifest).await?;
+        let (pages, mut manifest) =
+            (self.suspect_pages(manifest, listing.unreadable.clone()), manifest.clone());
+        self.load_if(&mut manifest, |page| pages.contains(page)).await?;
         let mut suspects = listing.suspects(&manifest);
         suspects.retain(|object| {
             let name = object.name();

@@ -59,7 +59,7 @@ pub(crate) use erasures::ERASURES;
 pub(crate) use identity::{ABANDON_EARLIER, IDENTITY};
 pub(crate) use io::or_replica;
 pub(crate) use listing::Listing;
-pub(crate) use object_index::Stored;
+pub(crate) use objects::Stored;
 pub(crate) use pages::{PAGES, Paging};
 pub(crate) use replicas::{COPY, DOCUMENTS};
 pub(crate) use unfinished::note_of;

@@ -7,7 +7,7 @@
 //! The upload of a backup and the reader give up no copy, so they may assume that the objects of a
 //! recently verified backup are intact, and list only once they meet damage.
 
-use super::{Paging, Repository, page_index::PageIndex};
+use super::{Paging, Repository, Stored, page_index::PageIndex};
 use crate::{
     BackupError,
     key::KeyId,
@@ -15,7 +15,7 @@ use crate::{
 };
 use cretoai_types::Hash;
 use futures::{FutureExt, StreamExt, TryStreamExt, future::BoxFuture};
-use object_store::{GetOptions, ObjectMeta, ObjectStore};
+use object_store::{GetOptions, ObjectStore};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::{Arc, Mutex, MutexGuard, PoisonError},
@@ -33,20 +33,6 @@ const MAX_UNSHARED_PAGES: usize = 64;
 
 fn ttl(objects: usize) -> Duration {
     TTL_PER_OBJECT.saturating_mul(u32::try_from(objects).unwrap_or(u32::MAX)).min(MAX_TTL)
-}
-
-/// What the bucket says of an object.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Stored {
-    pub(crate) size: u64,
-    /// The time of its last write, in Unix seconds.
-    pub(crate) modified: i64,
-}
-
-impl From<&ObjectMeta> for Stored {
-    fn from(found: &ObjectMeta) -> Self {
-        Self { size: found.size, modified: found.last_modified.timestamp() }
-    }
 }
 
 #[derive(Debug)]
@@ -131,6 +117,12 @@ impl Repository {
         &self,
         after: Option<&str>,
     ) -> Result<(Objects, Option<String>), BackupError> {
+        // In a directory that is known to be large, reading the pages first keeps the listing recent.
+        let (mut objects, mut last) = (Objects::new(), None);
+        let is_large = after.is_none() && self.cached_index().is_some();
+        if is_large {
+            objects.use_pages(Box::pin(PageIndex::read(self)).await?);
+        }
         let path = self.root.clone().join("objects");
         let (listed, limit) = match after {
             Some(after) => {
@@ -139,7 +131,6 @@ impl Repository {
             None => (self.store.list(Some(&path)), usize::MAX),
         };
         let mut listed = listed.take(limit).map_err(|error| self.failed("listing", &path, &error));
-        let (mut objects, mut last) = (Objects::new(), None);
         while let Some(found) = listed.try_next().await? {
             let name = found.location.filename().unwrap_or_default();
             if let Some(object) = Object::parse_name(name) {
@@ -147,7 +138,7 @@ impl Repository {
             }
             objects.count += 1;
             last = (objects.count == limit).then(|| name.to_owned());
-            if after.is_none() && objects.count == self.thresholds.reused_objects {
+            if after.is_none() && !is_large && objects.count == self.thresholds.reused_objects {
                 objects.use_pages(Box::pin(PageIndex::read(self)).await?);
             }
         }

@@ -20,6 +20,20 @@ use std::collections::BTreeMap;
 /// of the time that [`crate::prune`] leaves to objects that nothing names.
 const FRESH_SECONDS: i64 = 12 * 3600;
 
+/// What the bucket says of an object.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Stored {
+    pub(crate) size: u64,
+    /// The time of its last write, in Unix seconds.
+    pub(crate) modified: i64,
+}
+
+impl From<&ObjectMeta> for Stored {
+    fn from(found: &ObjectMeta) -> Self {
+        Self { size: found.size, modified: found.last_modified.timestamp() }
+    }
+}
+
 impl Repository {
     pub(crate) fn object(&self, name: &str) -> Path {
         self.root.clone().join("objects").join(name)

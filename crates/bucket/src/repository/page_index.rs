@@ -3,7 +3,7 @@
 //! Invariant: a page counts as intact only while each of its objects is listed with its recorded
 //! size and has not failed a read. Routine work then needs to read neither the page nor its objects.
 
-use super::{Paging, Repository, object_index::Stored, pages::CONCURRENCY};
+use super::{Paging, Repository, Stored, pages::CONCURRENCY};
 use crate::{
     BackupError,
     key::KeyId,

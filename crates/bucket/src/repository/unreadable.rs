@@ -100,36 +100,25 @@ impl Repository {
     }
 
     /// Whether an object of `manifest` is marked, or has looked lost to this process since the last
-    /// call. While no object is, it lists only the marks.
+    /// call, or is behind the placeholder of a page that is no longer intact. It lists only the marks.
     ///
     /// # Errors
     /// [`BackupError::Bucket`].
     pub async fn has_new_damage(&self, manifest: &Manifest) -> Result<bool, BackupError> {
         let is_marked = self.has_marked_object(manifest).await?;
-        let suspects = self.caches.damage().suspects.clone();
-        let has_damage = is_marked || self.names_any(manifest, &suspects).await?;
-        self.caches.damage().suspects.retain(|name| !suspects.contains(name));
-        Ok(has_damage)
+        let suspects = std::mem::take(&mut self.caches.damage().suspects);
+        let is_suspect = |object: &Object| suspects.contains(&object.name());
+        Ok(is_marked || (!suspects.is_empty() && manifest.objects().any(is_suspect)))
     }
 
+    /// Whether an object of `manifest` is marked, or may be because its page is no longer intact.
     pub(crate) async fn has_marked_object(&self, manifest: &Manifest) -> Result<bool, BackupError> {
         let marked = self.unreadable().await?;
         let own = marked.iter().filter(|path| path.prefix_matches(&self.root));
-        let names = own.map(|path| object_name(path).to_owned()).collect();
-        self.names_any(manifest, &names).await
-    }
-
-    /// Whether a manifest, which may be sparse, names one of these damaged objects.
-    async fn names_any(
-        &self,
-        manifest: &Manifest,
-        names: &BTreeSet<String>,
-    ) -> Result<bool, BackupError> {
-        if names.is_empty() {
-            return Ok(false);
-        }
-        let manifest = self.with_known_suspects(manifest).await?;
-        Ok(manifest.objects().any(|object| names.contains(&object.name())))
+        let names: BTreeSet<&str> = own.map(object_name).collect();
+        let is_marked =
+            !names.is_empty() && manifest.objects().any(|object| names.contains(&*object.name()));
+        Ok(is_marked || !self.suspect_pages(manifest, marked).is_empty())
     }
 
     /// Reads a marked object. Returns its error, or `None` if it is repaired or gone.

@@ -6,12 +6,13 @@ use crate::{
     content::{Content, Fault},
     inventory::Inventory,
     point::{Mark, Point, Search},
+    readahead::read_ahead,
     repository::{Paging, Repository},
     timeline::Timeline,
-    verify::{AHEAD, Check},
+    verify::Check,
 };
 use cretoai_types::CheckpointCertificate;
-use futures::{Stream, StreamExt, stream};
+use futures::{Stream, StreamExt};
 use jiff::Timestamp;
 use std::{
     collections::BTreeMap,
@@ -97,9 +98,8 @@ impl<'a> Source<'a> {
         &self,
         indexes: impl Iterator<Item = usize>,
     ) -> impl Stream<Item = (usize, Result<Content, BackupError>)> {
-        stream::iter(indexes)
-            .map(move |at| async move { (at, self.read(at).await) })
-            .buffered(AHEAD)
+        let reads = indexes.map(move |at| async move { (at, self.read(at).await) });
+        read_ahead(reads, |(_, read)| read.as_ref().is_err_and(BackupError::is_lost))
     }
 
     async fn other_copy(&self, index: usize) -> Result<Option<Content>, BackupError> {

@@ -16,24 +16,22 @@ use crate::{
     BackupError,
     content::{Content, Fault},
     erasure::OrderFinder,
-    inventory::Span,
     manifest::{Manifest, Object, Position, Segment, VERSION_3, is_merged},
     point::Mark,
+    readahead::read_ahead,
     repository::{Listed, Listing, Repository},
+    span::Span,
 };
 use bytes::Bytes;
 use cretoai_archive::{ArchiveError, Lineage, Replay, Taken};
 use cretoai_control::keys::MlDsa87;
 use cretoai_types::{Hash, PROTOCOL_3, Sequence, Snapshot, decode};
-use futures::{Stream, StreamExt, TryStreamExt, stream};
+use futures::{Stream, TryStreamExt};
 use jiff::{SignedDuration, Timestamp};
 use progress::Progress;
 use serde::Serialize;
 use std::{ops::Range, sync::Arc};
 use tracing::{info, warn};
-
-/// Objects that are downloaded ahead.
-pub(crate) const AHEAD: usize = 2;
 
 /// The facts that a verified backup proves.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -217,9 +215,11 @@ pub(crate) fn segments<'a>(
     repository: &'a Repository,
     segments: &'a [Segment],
 ) -> impl Stream<Item = Result<(Segment, Bytes), BackupError>> + 'a {
-    let contents = stream::iter(segments)
-        .map(move |segment| async move { Ok((*segment, repository.get(&segment.object).await?)) });
-    contents.buffered(AHEAD)
+    let contents = segments
+        .iter()
+        .copied()
+        .map(move |segment| async move { Ok((segment, repository.get(&segment.object).await?)) });
+    read_ahead(contents, |read| read.as_ref().is_err_and(BackupError::is_lost))
 }
 
 /// Verifies an encoded snapshot against the certificates of its chain.

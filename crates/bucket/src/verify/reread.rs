@@ -4,7 +4,7 @@
 //! records up to which time the reads are done. Invariant: the cursor never passes an unread
 //! object, so a limit delays the rotation but skips nothing.
 
-use crate::{BackupError, inventory::Span, manifest::Object};
+use crate::{BackupError, manifest::Object, span::Span};
 use jiff::{SignedDuration, Timestamp};
 
 /// The number of due objects from which those beyond the limit are dropped while pages are read.
