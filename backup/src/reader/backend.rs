@@ -28,6 +28,10 @@ const PERMIT_TIMEOUT: Duration = Duration::from_secs(8);
 /// The time for which a read waits for a catalog that avoids the damage which it has met.
 const REFRESH_TIMEOUT: Duration = Duration::from_secs(2);
 
+const fn is_new_damage(error: &ReadError) -> bool {
+    matches!(error, ReadError::Object { is_new_damage: true, .. })
+}
+
 /// The backend of one request.
 #[derive(Clone)]
 pub(super) struct BucketBackend {
@@ -62,16 +66,14 @@ impl BucketBackend {
             drop_after_half_close(Duration::ZERO);
             let (read, catalog) = (Arc::new(read), self.catalog()?);
             let mut result = self.read_in(Arc::clone(&catalog), Arc::clone(&read)).await?;
-            if matches!(result, Err(ReadError::Object { is_new_damage: true, .. }))
+            if result.as_ref().is_err_and(is_new_damage)
                 && !cretoai_bucket::planted!(ReaderTriesOneCopy)
                 && let Some(refreshed) = self.refreshed(&catalog).await
             {
                 result = self.read_in(refreshed, read).await?;
             }
             result.map_err(|error| {
-                if !matches!(error, ReadError::OutOfRange(_) | ReadError::Lost { .. }) {
-                    self.reader.errors.fetch_add(1, Ordering::Relaxed);
-                }
+                self.reader.errors.fetch_add(is_new_damage(&error).into(), Ordering::Relaxed);
                 api_error(range_of(&catalog), &error)
             })
         }
@@ -93,6 +95,12 @@ impl BucketBackend {
             let scan = Scan::new(&reader.archive, &catalog, &runtime);
             read(scan.cancelled_by(is_cancelled)).inspect_err(|error| {
                 reader.is_stale.fetch_or(error.is_local(), Ordering::Relaxed);
+                // This also runs if the client has left. New damage counts only if its retry fails.
+                if !is_new_damage(error)
+                    && !matches!(error, ReadError::OutOfRange(_) | ReadError::Lost { .. })
+                {
+                    reader.errors.fetch_add(1, Ordering::Relaxed);
+                }
             })
         });
         result.await.map_err(|error| ApiError::internal(error.to_string()))
