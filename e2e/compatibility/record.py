@@ -19,6 +19,7 @@ import audit_trail
 import derived_fields
 import directory_bucket
 import exit_codes
+import hiding
 import record_history
 import senders
 from harness import API, HOST, RELEASED, Programs, request, wait_for
@@ -136,6 +137,9 @@ def main(source: Path, binaries: Path, commit: str) -> None:
         if is_0_4_or_later:
             derived_fields.record_profiles(programs, saved)
             directory_bucket.record(programs, saved / "directory", saved / "history", scratch)
+        if programs.has("cretoai-node", "erase"):
+            hiding.record(programs, saved / "hiding")
+            seal(programs, saved / "hiding/chain/node-0/node.toml")
         with tarfile.open(RELEASED / f"{commit}.tar.xz", "w:xz", preset=9) as output:
             output.add(saved, ".", filter=anonymous)
         if is_0_4_or_later:

@@ -7,7 +7,13 @@ Prints the commit of a version or of a longer or shorter hash. The default is th
 
 import sys
 
-RELEASES = {"0.1": "ccc1d406", "0.2": "23c1703a", "0.3": "c3529222", "0.4": "78b17372"}
+RELEASES = {
+    "0.1": "ccc1d406",
+    "0.2": "23c1703a",
+    "0.3": "c3529222",
+    "0.4": "78b17372",
+    "0.5": "b0f36f16",
+}
 
 
 def since(version: str) -> list[str]:

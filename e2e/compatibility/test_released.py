@@ -11,6 +11,7 @@ import audit_trail
 import auditor
 import derived_fields
 import directory_bucket
+import hiding
 import interfaces
 import pytest
 import recovery_file
@@ -252,3 +253,22 @@ def test_directory_bucket_with_every_kind_of_object_reads_as_before(programs, sa
             "missing": listed["missing"],
         }
     assert list(differences(old["results"], new, stable=True)) == []
+
+
+@pytest.mark.parametrize("release", since("0.5"))
+def test_stored_orders_keep_hiding_and_stored_plans_still_work(programs, saved, tmp_path):
+    directory, extract = saved / "hiding", tmp_path / "new.extract"
+    assert list(directory.glob("chain/node-0/db/segments/*.ids"))
+    for kind in ("erasures", "catalog", "identity"):
+        assert list(directory.glob(f"bucket/*/{kind}/*")), kind
+    flags = [*hiding.place(directory), f"--topic={hiding.TOPIC}", f"--file={extract}"]
+    programs.run("cretoai-backup", "extract", *flags)
+    for file in (directory / "erased.extract", extract):
+        assert hiding.subjects_in(programs, directory, file) == ["planned", "visible"]
+
+    with programs.chain(directory / "chain"):
+        assert senders.subjects(hiding.TOPIC) == ["planned", "visible"]
+        hiding.erase(programs, directory, "hide", "planned")
+        assert senders.subjects(hiding.TOPIC) == ["visible"]
+        hiding.erase(programs, directory, "show", "hidden")
+        assert senders.subjects(hiding.TOPIC) == ["hidden", "visible"]

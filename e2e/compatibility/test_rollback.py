@@ -21,6 +21,14 @@ PYTHON_VERIFIER = """
 import sys, cretoai
 print(cretoai.verify(*(open(path, "rb").read() for path in sys.argv[1:])).payload)
 """
+STRICT_REPORT = """
+import sys, warnings, cretoai
+warnings.simplefilter("error")
+with cretoai.Client(sys.argv[1]) as ledger:
+    for query in sys.argv[2:]:
+        assert len(list(ledger.search(query=query))) == ledger.count(query=query).total > 0
+        b"".join(ledger.export(query=query))
+"""
 JAVASCRIPT_VERIFIER = """
 import { readFileSync } from "node:fs";
 import { verify } from "./src/index.js";
@@ -232,7 +240,7 @@ def test_released_verifiers_accept_receipts_of_a_new_chain(programs, verify_as_r
 @pytest.mark.javascript
 @pytest.mark.parametrize("release", since("0.3"))
 def test_released_verifiers_accept_entries_from_converted_segments(
-    programs, released, verify_as_released, tmp_path
+    programs, release, released, verify_as_released, tmp_path
 ):
     chain, extract, receipt = tmp_path / "chain", tmp_path / "a.extract", tmp_path / "a.receipt"
     genesis, config = chain / "genesis", chain / "node-0/node.toml"
@@ -244,7 +252,10 @@ def test_released_verifiers_accept_entries_from_converted_segments(
     programs.run("cretoai-node", "db", "compact", "--config", config)
     assert list(chain.glob("node-0/db/segments/*.ids"))
     refusal = released.attempt("cretoai-node", "db", "verify", "--config", config)
-    assert "has format 7" in refusal.stdout + refusal.stderr
+    if release in since("0.5"):
+        assert refusal.returncode == 0, refusal.stderr
+    else:
+        assert "has format 7" in refusal.stdout + refusal.stderr
 
     with programs.chain(chain):
         programs.run("cretoai", "extract", "--topic", "audit", "--file", extract)
@@ -257,7 +268,7 @@ def test_released_verifiers_accept_entries_from_converted_segments(
 
 @pytest.mark.parametrize("release", since("0.3"))
 def test_release_accepts_an_extract_only_after_show(programs, release, released, tmp_path):
-    chain, plan, accepted = tmp_path / "chain", tmp_path / "plan.json", {}
+    chain, plan, codes = tmp_path / "chain", tmp_path / "plan.json", {}
     programs.run("cretoai-node", "init", "--host", HOST, chain)
     with programs.chain(chain):
         wait_for("protocol version 3", lambda: status(0)["chainProtocol"] == 3)
@@ -267,8 +278,9 @@ def test_release_accepts_an_extract_only_after_show(programs, release, released,
             programs.run("cretoai-node", "erase", verb, plan, "--dir", chain)
             programs.run("cretoai", "extract", "--topic", "audit", "--file", tmp_path / verb)
             verify = "cretoai", "verify", tmp_path / verb, "--genesis", chain / "genesis"
-            accepted[verb] = released.attempt(*verify).returncode == 0
-    assert accepted == {"hide": False, "show": True}
+            codes[verb] = released.attempt(*verify).returncode
+    # From 0.5 on, a verifier knows erased rows, and says that the extract is incomplete.
+    assert codes == {"hide": 3 if release in since("0.5") else 1, "show": 0}
 
 
 @pytest.mark.parametrize("release", since("0.4"))
@@ -399,3 +411,15 @@ def test_query_on_nodes_of_another_revision_is_warned_of_or_refused(programs, re
     with programs.chain(chain), released.gateway(chain) as server:
         await_counts(server)
         assert ask(server, "counts?q=ip:10.0.0.0/8")["code"] == "older_nodes"
+
+
+@pytest.mark.parametrize("release", since("0.4"))
+def test_released_python_client_gets_no_warning_on_a_complete_result(programs, release, tmp_path):
+    source = subprocess.check_output(["git", "archive", release, "clients/python/src"], cwd=ROOT)
+    subprocess.run(["tar", "-x", "-C", tmp_path], input=source, check=True)
+    programs.run("cretoai-node", "init", "--host", HOST, tmp_path / "chain")
+    with programs.chain(tmp_path / "chain"):
+        audit_trail.log(['{"actor": "u1"}', '{"actor": "u2", "to": "u1", "path": "C:\\\\temp"}'])
+        queries = ["actor:u1", "recordTime:<=2099-01-01", 'path:"C:\\temp"']
+        command = [sys.executable, "-c", STRICT_REPORT, API, *queries]
+        subprocess.run(command, cwd=tmp_path / "clients/python/src", check=True, timeout=120)
