@@ -197,6 +197,10 @@ fn explain(error: Error, query: &Query) -> anyhow::Error {
     }
 }
 
+fn advise(advice: &str) {
+    eprintln!("cretoai: note: {}", printable(advice));
+}
+
 fn warn_of_lacking(all: &[Lacking]) {
     for Lacking { field, topics, sampled, .. } in all {
         let entries = if *sampled { "no recent entry" } else { "no entry" };
@@ -222,6 +226,7 @@ struct Printer {
     printed: u64,
     last: Option<Cursor>,
     warned: Option<String>,
+    has_advised: bool,
     has_named_lacking: bool,
     /// The number of unevaluated events that have been reported as left out.
     left_out: u64,
@@ -244,6 +249,7 @@ impl Printer {
             printed: 0,
             last: None,
             warned: None,
+            has_advised: false,
             has_named_lacking: false,
             left_out: 0,
             without_fields: 0,
@@ -267,6 +273,10 @@ impl Printer {
         if let Some(warning) = entries.warning().filter(|it| self.warned.as_deref() != Some(*it)) {
             eprintln!("cretoai: the result may be incomplete: {}", printable(warning));
             self.warned = Some(warning.to_owned());
+        }
+        if let Some(advice) = entries.advice().filter(|_| !self.has_advised) {
+            advise(advice);
+            self.has_advised = true;
         }
     }
 

@@ -26,6 +26,7 @@ TYPES |= {"serial": "long", "@timestamp": "date", "message": "text"}
 MAPPING = {name: {"type": kind} for name, kind in TYPES.items()} | {
     "error.reason": {"type": "text", "fields": {"whole": {"type": "keyword"}}}
 }
+INSIDE = ("value_inside_field",)
 
 
 @dataclass(frozen=True)
@@ -35,7 +36,7 @@ class Tree:
     manual: Dsl
     """The meaning that the manual gives it."""
     warnings: tuple[str, ...] = ()
-    """A part of the warning of each form in which the two differ."""
+    """The code of the advice for each form in which the two differ."""
     is_refused: bool = False
     precedence: int = 3
 
@@ -97,7 +98,7 @@ def wildcard(rng: Random) -> Tree:
     dsl = {"query_string": {"fields": [field], "query": pattern.replace("/", "\\/")}}
     tree = same(named(rng, field, pattern), dsl)
     if field == "error.reason":
-        return replace(tree, manual={"wildcard": {f"{field}.whole": pattern}}, warnings=("inside",))
+        return replace(tree, manual={"wildcard": {f"{field}.whole": pattern}}, warnings=INSIDE)
     return tree
 
 
@@ -109,7 +110,7 @@ def words(rng: Random) -> Tree:
         return same(value, {"multi_match": {"query": text, "type": "phrase", "lenient": True}})
     tree = same(named(rng, field, value), {"match_phrase": {field: text}})
     if field == "error.reason":
-        return replace(tree, manual={"term": {f"{field}.whole": text}}, warnings=("inside",))
+        return replace(tree, manual={"term": {f"{field}.whole": text}}, warnings=INSIDE)
     return tree
 
 
@@ -131,7 +132,8 @@ def comparison(rng: Random) -> Tree:
     forms = [f"{field} {sign} {spelled(rng, text)}", field + sign + text]
     forms += [named(rng, field, sign + text), named(rng, field, bracketed.replace("%", text))]
     kibana, manual = ({"range": {field: {operator: one}}} for one in limits)
-    return Tree(rng.choice(forms), kibana, manual, ("rounds up",) if kibana != manual else ())
+    advice = ("limit_not_rounded",) if kibana != manual else ()
+    return Tree(rng.choice(forms), kibana, manual, advice)
 
 
 def two_values(rng: Random) -> Tree:
@@ -142,7 +144,7 @@ def two_values(rng: Random) -> Tree:
     terms = [{"term": {field: one}} for one in values]
     either, both = boolean("should", *terms), boolean("filter", *terms)
     if operator == " ":
-        return Tree(text, either, both, ("must both match",))
+        return Tree(text, either, both, ("values_must_all_match",))
     return same(text, either if operator == " or " else both)
 
 

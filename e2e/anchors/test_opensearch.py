@@ -57,8 +57,8 @@ def verdict(tree: Tree, kibana: int, manual: int) -> str:
         return f"{tree.text}: matches {found:x}, not {manual:x}"
     if found == kibana:
         return "equal"
-    is_warned = any(text in counts.get("warning", "") for text in tree.warnings)
-    return "warned" if is_warned else f"{tree.text}: differs with {counts.get('warning')}"
+    is_warned = any(code in counts.get("adviceCodes", []) for code in tree.warnings)
+    return "warned" if is_warned else f"{tree.text}: differs with {counts.get('advice')}"
 
 
 def test_no_query_differs_from_opensearch_in_silence(lab: Lab) -> None:

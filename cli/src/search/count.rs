@@ -1,7 +1,7 @@
 //! `cretoai count`.
 
 use super::{
-    Selection, explain,
+    Selection, advise, explain,
     output::{printable, time},
     progress::Progress,
     warn_of_lacking, warn_of_unevaluated,
@@ -74,6 +74,9 @@ pub(crate) async fn run(client: &Client, options: &Options, json: bool) -> Resul
     warn_of_lacking(&counts.lacking);
     if let Some(warning) = &counts.warning {
         eprintln!("cretoai: the result may be incomplete: {}", printable(warning));
+    }
+    if let Some(advice) = &counts.advice {
+        advise(advice);
     }
     warn_of_unevaluated(counts.unevaluated, "not counted");
     if !counts.complete {

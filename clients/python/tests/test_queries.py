@@ -15,6 +15,7 @@ from cretoai import (
     FieldCounts,
     IncompleteResult,
     LackingField,
+    QueryAdvice,
     Refused,
     UnexpectedResponse,
     Unreachable,
@@ -109,6 +110,26 @@ def test_count_adds_up_unevaluated_events_and_warns_with_their_number() -> None:
 
     with pytest.warns(IncompleteResult, match=r"too costly \(unevaluated: [23]\)"):
         assert client(respond).count().unevaluated == 5
+
+
+def test_category_of_a_warning_follows_its_member_and_never_its_wording() -> None:
+    text = "a limit is the instant 2026-01-01"
+    coded = {"warning": text, "warningCodes": ["a"]}
+    for members, headers, kind, codes in [
+        ({"advice": text, "adviceCodes": ["a"]}, {"x-creto-advice": text}, QueryAdvice, ("a",)),
+        (coded, {"x-creto-warning": text}, IncompleteResult, ("a",)),
+        ({"warning": text}, {"x-creto-warning": text}, IncompleteResult, ("unknown",)),
+    ]:
+        if codes == ("a",):
+            headers = headers | {f"{name}-codes": "a" for name in headers}
+        export = httpx.Response(200, headers=CSV | headers, content=b"id\r\n")
+        responses = [part({}, 0, [], **members), export]
+        ledger = client(lambda _, responses=responses: responses.pop(0))
+        with pytest.warns(kind) as warned:
+            ledger.count()
+            list(ledger.export(format="csv"))
+        seen = [(each.category, each.message.codes, each.filename) for each in warned]
+        assert seen == [(kind, codes, __file__)] * 2
 
 
 def test_export_retries_only_until_it_has_begun_and_then_fails_loudly() -> None:

@@ -40,10 +40,17 @@ import { Refused, UnexpectedResponse, Unreachable, pause } from "./transport.js"
  * @property {"recordTime" | "eventTime"} [sort] It needs a server of 0.5.
  * @property {boolean} [exactIntegers] Gives the integers of `event` that a number would round, such
  *   as 64-bit ids, as `bigint`.
- * @property {(message: string) => void} [onWarning] Hears why the result may be incomplete, which
- *   fields of a `query` a topic lacks, and when `follow` waits for a server. The default is
- *   `console.warn`.
+ * @property {Listener} [onWarning] Hears why the result may be incomplete, which fields of a
+ *   `query` a topic lacks, and when `follow` waits for a server. The default is `console.warn`.
+ * @property {Listener} [onAdvice] Hears why the query may not ask what was meant, although its
+ *   result is complete. The default is `console.warn`.
  * @property {AbortSignal} [signal]
+ */
+/**
+ * Takes a message for people, and its codes for programs, such as `pruned`. A warning from a
+ * server before 0.6 has the code `unknown`.
+ *
+ * @typedef {(message: string, details: { codes: string[] }) => void} Listener
  */
 /**
  * An entry as a server reports it. `event` is a JSON value, the text of a line, or else `data`.
@@ -85,6 +92,7 @@ const PATIENCE = 15_000;
 const COUNT_SILENCE = 30_000;
 // An export is silent while the server reads entries that do not match.
 const EXPORT_SILENCE = 600_000;
+const LISTENERS = ["onWarning", "onAdvice"];
 const FILTERS = [
   ...["topic", "subject", "related", "subjectPrefix", "sender", "actor", "action", "outcome"],
   ...["fields", "contains", "sha256", "since", "eventSince", "eventUntil", "cursor"],
@@ -141,6 +149,16 @@ function incompleteness({ warning, complete, from, unevaluated }) {
   if (unevaluated) return `${warning} (unevaluated: ${unevaluated})`;
   return warning || (complete ? undefined : `the server holds no records before ${from}`);
 }
+
+/**
+ * The codes of the text that `incompleteness` returns.
+ *
+ * @param {{ warning?: string, warningCodes?: string[] }} page
+ */
+const warningCodes = (page) => page.warningCodes ?? [page.warning ? "unknown" : "pruned"];
+
+/** @type {Listener} */
+const toConsole = (message) => console.warn(message);
 
 /**
  * The times of a request, as the server resolved them.
@@ -248,9 +266,12 @@ export class Events {
    * @returns {AsyncGenerator<LogEntry, void, void>}
    */
   async *entries(options, follows) {
-    const names = [...FILTERS, "onWarning", ...(follows ? [] : ["until", "newestFirst", "sort"])];
+    const names = [...FILTERS, ...LISTENERS, ...(follows ? [] : ["until", "newestFirst", "sort"])];
     const given = only(options, [...names, "exactIntegers"]);
-    const { signal, newestFirst, exactIntegers, onWarning = console.warn, ...filters } = given;
+    const { onWarning = toConsole, onAdvice = toConsole, ...rest } = given;
+    const { signal, newestFirst, exactIntegers, ...filters } = rest;
+    /** @param {string} message */
+    const onOutage = (message) => onWarning(message, { codes: ["outage"] });
     const parseJson = exactIntegers ? parseExactly : JSON.parse;
     /** @type {Waiting} `onOutage` is set after a first response, so a wrong address still fails. */
     const waiting = { signal };
@@ -258,7 +279,7 @@ export class Events {
     if (newestFirst) query.order = "desc";
     if (follows && !query.since && !query.cursor) {
       query.from = (await this.#get("/v1/status", {}, json("sequence"), waiting)).sequence + 1;
-      waiting.onOutage = onWarning;
+      waiting.onOutage = onOutage;
     }
     /** @type {Parser} */
     const parse = (body, type, head) => {
@@ -272,22 +293,28 @@ export class Events {
         const isOld = ["bad_query", "older_nodes"].includes(error.problem?.code);
         if (!isOld || !query.related) throw error;
         delete query.related;
-        return { warning: "before 0.3, servers match only the exact subject", ...(await get()) };
+        const warning = "before 0.3, servers match only the exact subject";
+        return { warning, warningCodes: ["other_release"], ...(await get()) };
       });
       const warning = incompleteness(page);
       if (warning && (page.unevaluated || !warned.has(page.warning))) {
-        onWarning(warning);
+        onWarning(warning, { codes: warningCodes(page) });
         warned.add(page.warning);
       }
-      for (const { field, topics } of (isFirst && query.q && page.lacking) || []) {
-        onWarning(`the newest entries of ${topics.join(", ")} lack the field ${field}`);
+      if (page.advice && !warned.has(page.advice)) {
+        onAdvice(page.advice, { codes: page.adviceCodes });
+        warned.add(page.advice);
       }
-      if (follows) waiting.onOutage = onWarning;
+      for (const { field, topics } of (isFirst && query.q && page.lacking) || []) {
+        const message = `the newest entries of ${topics.join(", ")} lack the field ${field}`;
+        onWarning(message, { codes: ["lacking_field"] });
+      }
+      if (follows) waiting.onOutage = onOutage;
       for (const view of page.entries) {
         // An entry in parts may have been hidden since it was listed.
         const entry = await this.#entry(view, parseJson, waiting).catch((error) => {
           if (!(error instanceof Refused && error.problem.code === "erased")) throw error;
-          onWarning(`entry ${view.id} is erased`);
+          onWarning(`entry ${view.id} is erased`, { codes: ["hidden_entries"] });
         });
         if (entry) yield entry;
       }
@@ -302,9 +329,9 @@ export class Events {
 
   /** @param {CountOptions} [options] */
   async count(options) {
-    const names = [...FILTERS, "until", "onWarning", "by", "top", "intervalMs", "time"];
-    const { signal, onWarning = console.warn, by, top = 10, ...rest } = only(options, names);
-    const { intervalMs: interval, ...filters } = rest;
+    const names = [...FILTERS, "until", ...LISTENERS, "by", "top", "intervalMs", "time"];
+    const { onWarning = toConsole, onAdvice = toConsole, ...rest } = only(options, names);
+    const { signal, by, top = 10, intervalMs: interval, ...filters } = rest;
     const query = toQuery(filters);
     Object.assign(query, { by: fieldNames("by", by), top: requestedTop(top), interval });
     /** @type {Parser} */
@@ -320,7 +347,9 @@ export class Events {
     } while (query.cursor);
     const counts = addUp(parts, top);
     for (const part of parts) part.unevaluated &&= counts.unevaluated;
-    for (const warning of new Set(parts.map(incompleteness))) if (warning) onWarning(warning);
+    const warnings = new Map(parts.map((part) => [incompleteness(part), warningCodes(part)]));
+    for (const [warning, codes] of warnings) if (warning) onWarning(warning, { codes });
+    if (parts[0].advice) onAdvice(parts[0].advice, { codes: parts[0].adviceCodes });
     return counts;
   }
 
@@ -329,9 +358,9 @@ export class Events {
    * @returns {AsyncGenerator<Uint8Array, void, void>}
    */
   async *export(options) {
-    const names = [...FILTERS, "until", "onWarning", "newestFirst", "sort", "format", "columns"];
-    const given = only(options, names);
-    const { signal, onWarning = console.warn, newestFirst, columns, ...filters } = given;
+    const names = [...FILTERS, "until", ...LISTENERS, "newestFirst", "sort", "format", "columns"];
+    const { onWarning = toConsole, onAdvice = toConsole, ...rest } = only(options, names);
+    const { signal, newestFirst, columns, ...filters } = rest;
     const order = newestFirst ? "desc" : undefined;
     const query = { ...toQuery(filters), column: fieldNames("columns", columns), order };
     /** @type {AsyncIterable<Uint8Array> | Uint8Array[]} */
@@ -341,9 +370,14 @@ export class Events {
     /** @type {Parser} */
     const parse = (_, type, head) => (isExport(type) ? head : undefined);
     const head = await this.#get("/v1/export", query, parse, waiting);
-    if (head.get("x-creto-complete") === "false") onWarning("records of the period are pruned");
-    const warning = head.get("x-creto-warning");
-    if (warning) onWarning(decodeURIComponent(warning));
+    if (head.get("x-creto-complete") === "false") {
+      onWarning("records of the period are pruned", { codes: ["pruned"] });
+    }
+    for (const [kind, listener] of Object.entries({ warning: onWarning, advice: onAdvice })) {
+      const text = head.get(`x-creto-${kind}`);
+      const codes = head.get(`x-creto-${kind}-codes`) ?? "unknown";
+      if (text) listener(decodeURIComponent(text), { codes: codes.split(",") });
+    }
     try {
       yield* body;
     } catch (cause) {

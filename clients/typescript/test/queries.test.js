@@ -91,6 +91,23 @@ test("a count adds up unevaluated events, and warns with their number", async ()
   assert.deepEqual([counts.unevaluated, warnings], [4, ["too costly (unevaluated: 4)"]]);
 });
 
+test("advice does not reach onWarning, and both have their codes", async () => {
+  const heard = [];
+  const listener = (kind) => (message, { codes }) => heard.push([kind, message, codes]);
+  const listeners = { onWarning: listener("warning"), onAdvice: listener("advice") };
+  const advice = { advice: "a", adviceCodes: ["limit_not_rounded"] };
+  await mock(() => part({}, 0, [], advice)).count(listeners);
+  await mock(() => part({}, 0, [], { warning: "w", warningCodes: ["pruned"] })).count(listeners);
+  const page = { entries: [], from: 1, to: 1, complete: true, warning: "w", ...advice };
+  await mock(() => Response.json(page)).search(listeners).next();
+  const headers = { "content-type": "text/csv", "x-creto-advice": "a" };
+  headers["x-creto-advice-codes"] = "limit_not_rounded";
+  await mock(() => new Response("id", { headers })).export(listeners).next();
+  const advised = ["advice", "a", ["limit_not_rounded"]];
+  const warned = (code) => ["warning", "w", [code]];
+  assert.deepEqual(heard, [advised, warned("pruned"), warned("unknown"), advised, advised]);
+});
+
 test("an export retries only until it has begun, and then fails loudly", async () => {
   const [chunks, warnings] = [[Uint8Array.of(1)], []];
   const pull = (stream) => (chunks[0] ? stream.enqueue(chunks.pop()) : stream.error(new Error()));

@@ -723,6 +723,10 @@ export interface components {
         };
         /** @description The numbers of the entries that match a query. */
         Counts: {
+            /** @description Why the query may not ask what was meant. It never means that the result is incomplete. */
+            advice?: string | null;
+            /** @description The causes that `advice` names, for programs. */
+            adviceCodes?: string[];
             /** @description False if the period includes records that this server does not hold or cannot read. */
             complete: boolean;
             /** @description The values of each field that `by` names. */
@@ -760,6 +764,8 @@ export interface components {
             untimed: number;
             /** @description Why the numbers may be lower than the caller expects. */
             warning?: string | null;
+            /** @description The causes that `warning` names, for programs. Servers before 0.6 send none. */
+            warningCodes?: string[];
         };
         /**
          * @description What a retry of an intake request does.
@@ -768,6 +774,10 @@ export interface components {
         Delivery: "at-least-once" | "exactly-once";
         /** @description A page of search results. */
         EntryPage: {
+            /** @description Why the query may not ask what was meant. It never means that the result is incomplete. */
+            advice?: string | null;
+            /** @description The causes that `advice` names, for programs. */
+            adviceCodes?: string[];
             /** @description False if the search includes records that this server does not hold or cannot read. */
             complete: boolean;
             /** @description The entries, in the requested order. */
@@ -788,6 +798,8 @@ export interface components {
             unevaluated?: number;
             /** @description Why the page may lack entries that the caller expects. */
             warning?: string | null;
+            /** @description The causes that `warning` names, for programs. Servers before 0.6 send none. */
+            warningCodes?: string[];
         };
         /** @description An entry, or a raw payload with a topic. A raw payload has no `sender`. */
         EntryView: {
@@ -1403,6 +1415,8 @@ export interface components {
             truncated: boolean;
             /** @description Why the list may lack entries that the caller expects. */
             warning?: string | null;
+            /** @description The causes that `warning` names, for programs. Servers before 0.6 send none. */
+            warningCodes?: string[];
         };
         /** @description The usage of a node's volume, and its forecast. */
         StorageStatus: {
@@ -2374,10 +2388,16 @@ export interface operations {
             /** @description The lines */
             200: {
                 headers: {
+                    /** @description Why the query may not ask what was meant, percent-encoded */
+                    "X-Creto-Advice"?: string | null;
+                    /** @description The codes of that advice, separated by commas */
+                    "X-Creto-Advice-Codes"?: string | null;
                     /** @description False if records of the period are pruned */
                     "X-Creto-Complete"?: boolean;
-                    /** @description Why the query may not mean what is expected, percent-encoded */
+                    /** @description Why entries may be missing, percent-encoded */
                     "X-Creto-Warning"?: string | null;
+                    /** @description The codes of that warning, separated by commas */
+                    "X-Creto-Warning-Codes"?: string | null;
                     [name: string]: unknown;
                 };
                 content: {

@@ -103,13 +103,22 @@ export type Filters = {
      */
     exactIntegers?: boolean | undefined;
     /**
-     * Hears why the result may be incomplete, which
-     * fields of a `query` a topic lacks, and when `follow` waits for a server. The default is
-     * `console.warn`.
+     * Hears why the result may be incomplete, which fields of a
+     * `query` a topic lacks, and when `follow` waits for a server. The default is `console.warn`.
      */
-    onWarning?: ((message: string) => void) | undefined;
+    onWarning?: Listener | undefined;
+    /**
+     * Hears why the query may not ask what was meant, although its
+     * result is complete. The default is `console.warn`.
+     */
+    onAdvice?: Listener | undefined;
     signal?: AbortSignal | undefined;
 };
+/**
+ * Takes a message for people, and its codes for programs, such as `["pruned"]`. A warning from a
+ * server before 0.6 has the code `unknown`.
+ */
+export type Listener = (message: string, codes: string[]) => void;
 /**
  * An entry as a server reports it. `event` is a JSON value, the text of a line, or else `data`.
  */

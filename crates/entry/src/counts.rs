@@ -86,6 +86,15 @@ pub struct Counts {
     /// Why the numbers may be lower than the caller expects.
     #[serde(skip_serializing_if = "Option::is_none", default)]
     pub warning: Option<String>,
+    /// The causes that `warning` names, for programs. Servers before 0.6 send none.
+    #[serde(rename = "warningCodes", skip_serializing_if = "Vec::is_empty", default)]
+    pub warning_codes: Vec<String>,
+    /// Why the query may not ask what was meant. It never means that the result is incomplete.
+    #[serde(skip_serializing_if = "Option::is_none", default)]
+    pub advice: Option<String>,
+    /// The causes that `advice` names, for programs.
+    #[serde(rename = "adviceCodes", skip_serializing_if = "Vec::is_empty", default)]
+    pub advice_codes: Vec<String>,
 }
 
 const fn is_zero(count: &u64) -> bool {

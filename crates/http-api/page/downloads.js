@@ -46,9 +46,11 @@ async function exportMatches(format) {
     save(name, await new Response(body).blob());
     const isComplete = response.headers.get("X-Creto-Complete") !== "false";
     const gap = isComplete ? "" : " It omits the records of this period that the server lacks.";
-    const warning = response.headers.get("X-Creto-Warning");
-    const advice = warning ? `Note: ${escaped(decodeURIComponent(warning))}. ` : "";
-    const note = `${advice}An export proves nothing; an extract does.`;
+    const notices = ["X-Creto-Warning", "X-Creto-Advice"]
+      .map((header) => response.headers.get(header))
+      .filter(Boolean)
+      .map((text) => `Note: ${escaped(decodeURIComponent(text))}. `);
+    const note = `${notices.join("")}An export proves nothing; an extract does.`;
     show(isComplete ? "good" : "waits", `Saved ${name}`, `${count(bytes, "byte")}.${gap}`, note);
   } catch (error) {
     if (signal !== exporting.signal) return;

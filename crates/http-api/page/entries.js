@@ -86,7 +86,8 @@ async function load(path, from) {
     page.complete === false && "This server lacks some records of this period.",
   ];
   showMessage("entries-note", notes.filter(Boolean).join(" "));
-  showMessage("entries-warning", page.warning && `Note: ${page.warning}.`);
+  const notices = [page.warning, page.advice].filter(Boolean).map((text) => `Note: ${text}.`);
+  showMessage("entries-warning", notices.join(" "));
   // The page asks for a token itself.
   showFailure(failure?.problem?.status === 401 ? undefined : failure);
   if (failure) clearCounts(view);

@@ -75,7 +75,7 @@ export function showLacking(lacking = []) {
 }
 
 function show(failure) {
-  const { total, next, untimed, unevaluated, complete, warning } = counts ?? {};
+  const { total, next, untimed, unevaluated, complete, warning, advice } = counts ?? {};
   const number = counts && count(total, "event");
   const state = failure ? "Not counted" : "Counting…";
   const isPartial = next || !complete || unevaluated;
@@ -86,7 +86,9 @@ function show(failure) {
     complete === false && "Records that this server lacks are not counted.",
     unevaluated && `The counts omit ${count(unevaluated, "event")} too costly for a profile.`,
     untimed && `The histogram omits ${count(untimed, "event")} without an event time.`,
-    warning && !at("entries-warning").textContent.includes(warning) && `Note: ${warning}.`,
+    ...[warning, advice].map(
+      (text) => text && !at("entries-warning").textContent.includes(text) && `Note: ${text}.`,
+    ),
   ];
   showMessage("counts-note", notes.filter(Boolean).join(" "));
   at("count-more").hidden = Boolean(running) || !(next || failure);

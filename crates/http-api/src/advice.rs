@@ -1,17 +1,18 @@
-//! Warnings about a search that is valid, but may not ask what its author meant.
+//! Decides which warnings and which advice a search gets. See [`crate::notices`] for the difference.
 
 use crate::{
     cancel_on_drop,
     filter::hidden_topic,
+    matches::{OLDER_WARNING, UNEVALUATED_WARNING},
+    notices::Notices,
     request::{Api, unix_ms},
     scan_loop::{FIRST_BUDGET, scaled},
 };
 use cretoai_entry::EntryView;
-use cretoai_search::{Goal, Listing, Scan, Search, Selection};
+use cretoai_search::{Goal, Listing, Notice, Scan, Search, Selection};
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 
-pub(crate) const FUTURE_WARNING: &str = "the period starts in the future";
 /// A request of this age stops looking for near misses. Released clients wait 4 s.
 const DEADLINE: Duration = Duration::from_secs(3);
 
@@ -24,21 +25,34 @@ pub(crate) struct FirstPage {
     /// Whether this server holds all records of the period.
     pub(crate) is_held: bool,
     pub(crate) is_empty: bool,
+    /// Whether it is a page of `/v1/entries`. Every release reports a future period as a warning
+    /// there, and programs rely on it. In a count or an export it is advice.
+    pub(crate) is_listing: bool,
 }
 
-/// One text of several warnings.
-pub(crate) fn joined(warnings: impl IntoIterator<Item = String>) -> Option<String> {
-    warnings.into_iter().reduce(|text, next| format!("{text}; also, {next}"))
+pub(crate) fn future_period() -> Notice {
+    Notice::new("future_period", "the period starts in the future")
 }
 
-/// The warnings that the text of a search's query has.
-pub(crate) fn query_warnings(search: &Search) -> impl Iterator<Item = String> {
-    search.event.query.iter().flat_map(|query| query.warnings()).cloned()
+/// The warnings about entries that the backend has left out of one page.
+pub(crate) fn omissions(unreadable: Option<u64>, unevaluated: u64, is_other: bool) -> Notices {
+    let damaged = unreadable.map(|sequence| {
+        Notice::new("damaged_records", format!("damaged records were skipped, first {sequence}"))
+    });
+    let unevaluated = (unevaluated > 0).then(|| Notice::new("unevaluated", UNEVALUATED_WARNING));
+    let other_release = is_other.then(|| Notice::new("other_release", OLDER_WARNING));
+    let warnings = [damaged, unevaluated, other_release].into_iter().flatten().collect();
+    Notices { warnings, advice: Vec::new() }
+}
+
+/// The advice that follows from the text of a search's query.
+pub(crate) fn query_advice(search: &Search) -> &[Notice] {
+    search.event.query.as_ref().map_or(&[], |query| query.advice())
 }
 
 impl Api {
     /// Describes a recent near miss. It is advice, so a failure only leaves it out.
-    async fn near_miss(&self, search: &Search, is_thorough: bool) -> Option<String> {
+    async fn near_miss(&self, search: &Search, is_thorough: bool) -> Option<Notice> {
         let mut probe = Search { descending: true, skip_parts: false, limit: 1, ..search.clone() };
         probe.listing = Listing::Plain;
         probe.event.selection = Some(Selection::NearMisses);
@@ -54,31 +68,32 @@ impl Api {
         self.evaluate(move || search.explain_near_miss(&entry, event.as_deref())).await.ok()?
     }
 
-    /// Why the first response to a search may have other matches than its caller expects.
-    pub(crate) async fn advice(&self, search: &Search, page: FirstPage) -> Option<String> {
+    /// Adds why the first response to a search may have other matches than its caller expects.
+    pub(crate) async fn explain(&self, search: &Search, page: FirstPage, notices: &mut Notices) {
         if search.cursor.is_some() {
-            return None;
+            return;
         }
+        let Notices { warnings, advice } = notices;
         if page.is_empty && page.since_ms.max(search.event.since_ms) > Some(unix_ms()) {
-            return Some(FUTURE_WARNING.into());
+            let list = if page.is_listing { warnings } else { advice };
+            list.push(future_period());
+            return;
         }
-        let hidden = hidden_topic(search, &self.rules()).map(|topic| {
-            format!("topic {topic:?} stores digests only; search it by the HMAC of a subject")
-        });
-        let mut near_miss = None;
+        advice.extend_from_slice(query_advice(search));
         if !page.has_from && self.has_scans() && search.may_have_near_misses() {
             let probe = self.near_miss(search, page.is_empty);
-            near_miss = timeout_at(page.started + DEADLINE, probe).await.ok().flatten();
+            advice.extend(timeout_at(page.started + DEADLINE, probe).await.ok().flatten());
         }
-        let erased = self.hidden_warning(search).await;
-        let text = joined(
-            erased.into_iter().chain(hidden).chain(query_warnings(search)).chain(near_miss),
-        )?;
+        warnings.extend(self.hidden_warning(search).await);
+        warnings.extend(hidden_topic(search, &self.rules()).map(|topic| {
+            let message =
+                format!("topic {topic:?} stores digests only; search it by the HMAC of a subject");
+            Notice::new("digests_only", message)
+        }));
         // Clients show a warning instead of their own about pruned records.
-        Some(if page.is_held {
-            text
-        } else {
-            format!("the server holds no records before {}, and {text}", search.from)
-        })
+        if !page.is_held && !warnings.is_empty() {
+            let message = format!("the server holds no records before {}", search.from);
+            warnings.insert(0, Notice::new("pruned", message));
+        }
     }
 }

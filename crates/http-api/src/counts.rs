@@ -2,10 +2,9 @@
 
 use crate::{
     ApiError, TopicGrant,
-    advice::{FirstPage, joined},
+    advice::{FirstPage, omissions},
     cancel::end_with_caller,
     filter::{Filter, bad},
-    matches::{OLDER_WARNING, UNEVALUATED_WARNING},
     openapi::Refusal,
     parameters::{LARGEST, number, period, sequence},
     request::{Api, Shared},
@@ -86,15 +85,14 @@ async fn count(
     let (scanned, lacking) = join(api.scan_counts(&search, grouping), lacking).await;
     let scanned = scanned?;
     let mut counts = scanned.counts;
-    let warning = match scanned.unreadable {
-        Some(sequence) if !may_skip => return Err(api.ledger.unreadable_error(sequence)),
-        Some(sequence) => Some(format!("damaged records were skipped, first {sequence}")),
-        None if counts.unevaluated > 0 => Some(UNEVALUATED_WARNING.into()),
-        None => scanned.is_other_revision.then(|| OLDER_WARNING.into()),
-    };
-    let is_empty = counts.total == 0;
-    let first = FirstPage { started, since_ms: period[0], has_from: !may_skip, is_held, is_empty };
-    counts.warning = joined(warning.into_iter().chain(api.advice(&search, first).await));
+    if let Some(sequence) = scanned.unreadable.filter(|_| !may_skip) {
+        return Err(api.ledger.unreadable_error(sequence));
+    }
+    let mut notices = omissions(scanned.unreadable, counts.unevaluated, scanned.is_other_revision);
+    let (since_ms, has_from, is_empty) = (period[0], !may_skip, counts.total == 0);
+    let first = FirstPage { started, since_ms, has_from, is_held, is_empty, is_listing: false };
+    api.explain(&search, first, &mut notices).await;
+    notices.assign_to(&mut counts);
     (counts.from, counts.to, counts.lacking) = (search.from, search.to, lacking);
     counts.complete = is_held && scanned.unreadable.is_none();
     counts.next = scanned.next.map(|cursor| cursor.to_string());

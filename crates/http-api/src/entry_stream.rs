@@ -2,10 +2,11 @@
 
 use crate::{
     ApiError, Rights, Search, TopicGrant,
-    advice::{joined, query_warnings},
+    advice::query_advice,
     filter::{Filter, cursor},
     history::ends_stream,
     matches::{Matches, OLDER_WARNING},
+    notices::joined,
     openapi::Refusal,
     request::{Api, Shared, of},
     streams::Place,
@@ -88,8 +89,8 @@ async fn follow_entries(
     let rights = rights.map(|Extension(rights)| rights);
     let deadline = Instant::now() + MAX_AGE;
     let mut start = format!("id: {position}\n\n");
-    if let Some(warning) = joined(query_warnings(&search)) {
-        start += &format!(": {}\n\n", warning.replace(['\r', '\n'], " "));
+    if let Some(advice) = joined(query_advice(&search)) {
+        start += &format!(": {}\n\n", advice.replace(['\r', '\n'], " "));
     }
     let follower = Follower {
         api: api.detached(),

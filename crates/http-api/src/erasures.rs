@@ -12,7 +12,7 @@ use axum::{
     response::Response,
 };
 use cretoai_erasure::{OrderList, TOPIC};
-use cretoai_search::Search;
+use cretoai_search::{Notice, Search};
 use cretoai_serve::Caller;
 use cretoai_types::{Sequence, Topic};
 use serde::Deserialize;
@@ -20,7 +20,6 @@ use std::{ops::Range, sync::Arc};
 use utoipa::IntoParams;
 use utoipa_axum::{router::OpenApiRouter, routes};
 
-/// `cretoai import` recognises both warnings by the words "hidden entries".
 const HIDDEN_WARNING: &str = "the period holds hidden entries, which no search returns or counts";
 const UNKNOWN_WARNING: &str =
     "the erasure orders cannot be read, so the period may hold hidden entries";
@@ -48,15 +47,15 @@ impl Api {
 
     /// Warns if the topics and records of a search have hidden entries. It must not depend on any
     /// other filter, or it would confirm a guess.
-    pub(crate) async fn hidden_warning(&self, search: &Search) -> Option<String> {
+    pub(crate) async fn hidden_warning(&self, search: &Search) -> Option<Notice> {
         if search.is_empty() {
             return None;
         }
         let Ok(masks) = self.ledger.masks(Sequence(search.from)).await else {
-            return Some(UNKNOWN_WARNING.into());
+            return Some(Notice::new("orders_unreadable", UNKNOWN_WARNING));
         };
         let has_hidden = masks.topics(search.from..=search.to).any(|topic| search.has_topic(topic));
-        has_hidden.then(|| HIDDEN_WARNING.into())
+        has_hidden.then(|| Notice::new("hidden_entries", HIDDEN_WARNING))
     }
 }
 

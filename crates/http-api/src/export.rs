@@ -5,7 +5,7 @@
 
 use crate::{
     ApiError, Rights, TopicGrant,
-    advice::{FirstPage, joined},
+    advice::{FirstPage, omissions},
     cancel::end_with_caller,
     counts::check_names,
     filter::{Filter, bad},
@@ -24,7 +24,7 @@ use axum::{
     http::{HeaderMap, HeaderName, StatusCode, Uri, header},
     response::{IntoResponse, Response},
 };
-use cretoai_client::{api::Problem, encoded};
+use cretoai_client::api::Problem;
 use cretoai_entry::{EntryDetails, ExportFrame};
 use cretoai_intake::FieldRule;
 use cretoai_search::{Fields, ListedEntry, Mapping, Search, Table, TableFormat, ViewBuffer};
@@ -39,8 +39,6 @@ use utoipa::IntoParams;
 use utoipa_axum::{router::OpenApiRouter, routes};
 
 const MAX_COLUMNS: usize = 64;
-/// Encoding may triple a warning, and proxies allow 4 KiB for all headers.
-const MAX_WARNING_BYTES: usize = 1_000;
 /// The memory that an export reserves for a chunk, which may end with a large part of a line.
 const RESERVED_BYTES: usize = 1 << 20;
 /// A chunk is sent once it has this size, so that it stays in the CPU's cache until it is written.
@@ -89,7 +87,13 @@ struct Layout {
             headers(("X-Creto-Complete" = bool,
                 description = "False if records of the period are pruned"),
                 ("X-Creto-Warning" = Option<String>,
-                description = "Why the query may not mean what is expected, percent-encoded"))),
+                description = "Why entries may be missing, percent-encoded"),
+                ("X-Creto-Warning-Codes" = Option<String>,
+                description = "The codes of that warning, separated by commas"),
+                ("X-Creto-Advice" = Option<String>,
+                description = "Why the query may not ask what was meant, percent-encoded"),
+                ("X-Creto-Advice-Codes" = Option<String>,
+                description = "The codes of that advice, separated by commas"))),
         Refusal<400>, Refusal<404>, Refusal<410>, Refusal<500>, Refusal<503>,
     )
 )]
@@ -141,15 +145,18 @@ async fn export_entries(
     .await?;
     // Pruned records have their own header.
     let (since_ms, is_empty) = (period[0], first.0.found.entries.is_empty());
-    let page = FirstPage { started, since_ms, has_from: false, is_held: true, is_empty };
-    let older = first.0.is_other_version.then(|| OLDER_WARNING.to_owned());
-    let advice = if position.is_start() { api.advice(&search, page).await } else { None };
-    let warning = joined(older.into_iter().chain(advice)).map(|text| {
-        [(
-            "x-creto-warning",
-            encoded(&text[..text.floor_char_boundary(MAX_WARNING_BYTES)]).to_string(),
-        )]
-    });
+    let page = FirstPage {
+        started,
+        since_ms,
+        has_from: false,
+        is_held: true,
+        is_empty,
+        is_listing: false,
+    };
+    let mut notices = omissions(None, 0, first.0.is_other_version);
+    if position.is_start() {
+        api.explain(&search, page, &mut notices).await;
+    }
     let (header, rights) = (Bytes::from(table.header()), rights.map(|Extension(rights)| rights));
     let (api, pending, large, next) = (api.detached(), VecDeque::new(), None, None);
     let mut export = Export {
@@ -197,7 +204,7 @@ async fn export_entries(
         (HeaderName::from_static("x-accel-buffering"), "no"),
         (HeaderName::from_static("x-creto-complete"), if complete { "true" } else { "false" }),
     ];
-    Ok((head, warning, Body::from_stream(start.chain(chunks))).into_response())
+    Ok((head, notices.headers(), Body::from_stream(start.chain(chunks))).into_response())
 }
 
 /// The request for the next page, which ends when the client leaves.

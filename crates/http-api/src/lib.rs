@@ -38,6 +38,7 @@ mod lookup;
 mod matches;
 mod metrics;
 mod naming;
+mod notices;
 mod openapi;
 mod outcomes;
 mod page;

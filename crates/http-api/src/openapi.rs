@@ -164,6 +164,21 @@ fn describe_entry(document: &mut Written) {
     }
 }
 
+/// Adds the members of a count's notices to the responses whose Rust types have no place for them.
+fn describe_notices(document: &mut Written) {
+    let schemas = &mut document.components.get_or_insert_default().schemas;
+    let RefOr::T(Schema::Object(counts)) = cretoai_entry::Counts::schema() else { return };
+    for (name, members) in [
+        ("EntryPage", &["warningCodes", "advice", "adviceCodes"][..]),
+        ("SourceList", &["warningCodes"]),
+    ] {
+        if let Some(RefOr::T(Schema::Object(response))) = schemas.get_mut(name) {
+            let own = counts.properties.iter().filter(|(own, _)| members.contains(&own.as_str()));
+            response.properties.extend(own.map(|(name, schema)| (name.clone(), schema.clone())));
+        }
+    }
+}
+
 /// Adds what a gateway's middleware returns, which no handler declares.
 fn describe_gateway(document: &mut Written) {
     let components = document.components.get_or_insert_default();
@@ -186,6 +201,7 @@ fn text(mut document: Written, description: Description) -> String {
     description.title.clone_into(&mut document.info.title);
     describe_node(&mut document);
     describe_entry(&mut document);
+    describe_notices(&mut document);
     describe_gateway(&mut document);
     if description.tokens {
         let bearer = Http::new(HttpAuthScheme::Bearer);

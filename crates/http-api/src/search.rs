@@ -5,10 +5,11 @@
 
 use crate::{
     ApiError, TopicGrant,
-    advice::{FirstPage, joined},
+    advice::{FirstPage, omissions},
     cancel::end_with_caller,
     filter::{Filter, bad},
-    matches::{Described, Matches, OLDER_WARNING, UNEVALUATED_WARNING, unevaluated_error},
+    matches::{Described, Matches, unevaluated_error},
+    notices::NoticeMembers,
     openapi::Refusal,
     parameters::{LARGEST, number, period, sequence},
     request::{Api, Shared},
@@ -79,8 +80,8 @@ struct Page {
     from: u64,
     to: u64,
     complete: bool,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    warning: Option<String>,
+    #[serde(flatten)]
+    notices: NoticeMembers,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     lacking: Vec<Lacking>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -163,24 +164,23 @@ impl Api {
         let lacking = async { if is_first { self.lacking(&search).await } else { Vec::new() } };
         let (matches, lacking) = join(self.locate_sorted(&search, position.clone()), lacking).await;
         let (Matches { found, is_other_version }, next) = matches?;
-        let warning = match found.unreadable {
-            Some(sequence) if !may_skip => return Err(self.ledger.unreadable_error(sequence)),
-            Some(sequence) => Some(format!("damaged records were skipped, first {sequence}")),
-            None if found.unevaluated > 0 => Some(UNEVALUATED_WARNING.into()),
-            None if is_other_version => Some(OLDER_WARNING.into()),
-            None => None,
-        };
-        let is_empty = found.entries.is_empty();
-        let first =
-            FirstPage { started, since_ms: period[0], has_from: !may_skip, is_held, is_empty };
-        let advice = if position.is_start() { self.advice(&search, first).await } else { None };
+        if let Some(sequence) = found.unreadable.filter(|_| !may_skip) {
+            return Err(self.ledger.unreadable_error(sequence));
+        }
+        let mut notices = omissions(found.unreadable, found.unevaluated, is_other_version);
+        if position.is_start() {
+            let (since_ms, has_from, is_empty) = (period[0], !may_skip, found.entries.is_empty());
+            let first =
+                FirstPage { started, since_ms, has_from, is_held, is_empty, is_listing: true };
+            self.explain(&search, first, &mut notices).await;
+        }
         Ok(Page {
             entries: self.describe(&search, found.entries).await?,
             next: next.map(|position| position.to_string()),
             from: search.from,
             to: search.to,
             complete: is_held && found.unreadable.is_none(),
-            warning: joined(warning.into_iter().chain(advice)),
+            notices: notices.members(),
             lacking,
             unevaluated: NonZeroU64::new(found.unevaluated),
         })

@@ -2,9 +2,10 @@
 
 use crate::{
     ApiError, ReadBackend, Search, TopicGrant,
-    advice::FUTURE_WARNING,
+    advice::future_period,
     cancel::end_with_caller,
     filter::{Filter, bad},
+    notices::{NoticeMembers, Notices},
     openapi::Refusal,
     parameters::{LARGEST, number, period, sequence},
     request::{Api, Shared, unix_ms},
@@ -14,6 +15,7 @@ use axum::{Extension, http::Uri, response::Response};
 use cretoai_entry::{ExpectedSender, SourceList};
 use cretoai_search::Census;
 use cretoai_serve::Caller;
+use serde::Serialize;
 use std::{num::NonZeroU64, sync::Arc};
 use utoipa_axum::{router::OpenApiRouter, routes};
 
@@ -53,12 +55,21 @@ pub async fn sender_state(
     Ok(ExpectedSender { sender: sender.into(), interval_ms, last_ms, silent })
 }
 
+/// A [`SourceList`] with the codes of its warning.
+#[derive(Serialize)]
+struct Sources {
+    #[serde(flatten)]
+    list: SourceList,
+    #[serde(flatten)]
+    notices: NoticeMembers,
+}
+
 async fn count(
     api: &Api,
     mut search: Search,
     period: [Option<u64>; 2],
     interval_ms: Option<NonZeroU64>,
-) -> Result<SourceList, ApiError> {
+) -> Result<Sources, ApiError> {
     let is_held = api.resolve(&mut search, period).await?;
     let list = if search.is_empty() {
         Census::new(&search, None).finish()
@@ -66,9 +77,10 @@ async fn count(
         api.ledger.sources(search.clone(), interval_ms).await?
     };
     let is_future = list.sources.is_empty() && period[0] > Some(unix_ms());
-    let warning =
-        if is_future { Some(FUTURE_WARNING.into()) } else { api.hidden_warning(&search).await };
-    Ok(SourceList { complete: is_held && list.complete, warning, ..list })
+    let warning = if is_future { Some(future_period()) } else { api.hidden_warning(&search).await };
+    let notices = Notices { warnings: warning.into_iter().collect(), advice: Vec::new() }.members();
+    let list = SourceList { complete: is_held && list.complete, warning: None, ..list };
+    Ok(Sources { list, notices })
 }
 
 /// Lists topics and senders, with the number of their entries and the time of the last.
@@ -133,7 +145,7 @@ async fn list_sources(
     let period = period([("since", since.as_deref()), ("until", until.as_deref())], unix_ms())?;
     let interval = interval.map(|text| number("interval", &text, 1_000..=LARGEST)).transpose()?;
     let attempt = || count(&api, search.clone(), period, interval.and_then(NonZeroU64::new));
-    let mut list = retry_from_first(attempt).await?;
+    let mut sources = retry_from_first(attempt).await?;
     for (sender, interval_ms) in rules.expected_intervals.iter() {
         if search.sender.as_ref().is_some_and(|wanted| wanted != sender) {
             continue;
@@ -145,8 +157,8 @@ async fn list_sources(
         // A caller does not learn who writes to other topics.
         if !matches!(rights.as_deref(), Some(TopicGrant::Only { .. })) || checked.last_ms.is_some()
         {
-            list.expected.push(checked);
+            sources.list.expected.push(checked);
         }
     }
-    api.json(caller, &list)
+    api.json(caller, &sources)
 }

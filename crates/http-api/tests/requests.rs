@@ -450,12 +450,13 @@ async fn relayed_entry_names_a_sender_only_if_its_gateway_is_authenticated() {
 #[tokio::test]
 async fn sources_and_their_histogram_warn_of_a_period_in_the_future() {
     let api = Api(Arc::new(Backend { newest: Some(Sequence(1)), ..Backend::default() }));
-    let future = Some("the period starts in the future");
+    let future = Some("future_period");
     for (since, warning) in
         [("2200-01-01", future), ("2200-01-01&interval=1000", future), ("1h", None)]
     {
         let reply = api.get(&format!("/v1/sources?since={since}")).await;
-        assert_eq!((reply.status, reply.json["warning"].as_str()), (200, warning), "{since}");
+        assert_eq!((reply.status, reply.json["warningCodes"][0].as_str()), (200, warning));
+        assert_eq!(reply.json["warning"].is_string(), warning.is_some(), "{since}");
     }
 }
 
@@ -514,7 +515,8 @@ async fn export_whose_first_event_cannot_be_read_is_refused_with_a_status() {
 async fn unevaluated_events_are_counted_in_a_page_and_fail_an_export() {
     let page = finding(Vec::new(), 2).get("/v1/entries").await.json;
     assert_eq!(page["unevaluated"], 2);
-    assert!(page["warning"].as_str().unwrap().contains("budget"));
+    assert!(page["warning"].is_string());
+    assert_eq!(page["warningCodes"], json!(["unevaluated"]));
     finding(Vec::new(), 2).get("/v1/export").await.assert_error(400, "budget on 2 events");
     // A gateway compares this page with those of earlier releases.
     let ordinary = json!({ "entries": [], "from": 1, "to": 1, "complete": true });

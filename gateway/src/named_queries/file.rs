@@ -45,8 +45,9 @@ fn validate(Item { name, q: text, window_seconds }: Item) -> Result<NamedQuery> 
     let window = window_seconds.unwrap_or(DEFAULT_WINDOW_SECONDS);
     ensure!(WINDOW_SECONDS.contains(&window), "window_seconds is {window}; use 60 to 86400");
     let query = Query::parse(&text, 0, absolute_time).map_err(|error| anyhow!("q {error}"))?;
-    for warning in query.warnings() {
-        tracing::warn!(query = name, warning, "a named query may not mean what is expected");
+    for advice in query.advice() {
+        let (code, warning) = (advice.code, &advice.message);
+        tracing::warn!(query = name, code, warning, "a named query may not mean what is expected");
     }
     Ok(NamedQuery { name, text, query: Arc::new(query), window_ms: 1_000 * window })
 }

@@ -5,7 +5,6 @@ import dataclasses
 import json
 import math
 import os
-import re
 import time
 import warnings
 from collections import deque
@@ -51,12 +50,6 @@ EARLY = ("receipt_not_ready", "unknown_record", "unknown_payload")
 COUNT_TIMEOUT = httpx.Timeout(30.0, connect=CONNECT)
 # An export is silent while the server reads entries that do not match.
 EXPORT_TIMEOUT = httpx.Timeout(600.0, connect=CONNECT)
-# A server puts advice after its other warnings, so a text that starts with advice has no other.
-ADVICE = re.compile(
-    r"two values of |a network needs |a limit is the instant |entry \S+ has "
-    r"|[^;]* is compared as a whole"
-)
-FUTURE = "the period starts in the future"
 
 
 def to_json(value: object) -> object:
@@ -122,28 +115,36 @@ def names(argument: str, value: str | Sequence[str]) -> list[str]:
     return list(listed)
 
 
-def category(warning: str, *, is_listing: bool) -> type[Warning]:
-    """An unknown warning may mean missing entries. Listings report a future period as that too."""
-    is_advice = ADVICE.match(warning) or (warning == FUTURE and not is_listing)
-    return QueryAdvice if is_advice else IncompleteResult
+def warn(
+    kind: type[IncompleteResult | QueryAdvice], text: str, codes: Sequence[str], stacklevel: int
+) -> None:
+    """Issues a warning with its codes. `stacklevel` counts from the caller."""
+    warning = kind(text)
+    warning.codes = tuple(codes)
+    warnings.warn(warning, stacklevel=stacklevel + 1)
 
 
 def warn_if_pruned(export: httpx.Response) -> None:
     """Warns the caller of `export`."""
     if export.headers.get("x-creto-complete") == "false":
-        warnings.warn("records of the period are pruned", IncompleteResult, stacklevel=3)
-    if warning := unquote(export.headers.get("x-creto-warning", "")):
-        warnings.warn(warning, category(warning, is_listing=False), stacklevel=3)
+        warn(IncompleteResult, "records of the period are pruned", ["pruned"], 3)
+    if text := unquote(export.headers.get("x-creto-warning", "")):
+        codes = export.headers.get("x-creto-warning-codes", "unknown")
+        warn(IncompleteResult, text, codes.split(","), 3)
+    if text := unquote(export.headers.get("x-creto-advice", "")):
+        codes = export.headers.get("x-creto-advice-codes", "unknown")
+        warn(QueryAdvice, text, codes.split(","), 3)
 
 
 def warn_if_incomplete(page: dict[str, Any]) -> None:
     """Warns the caller of a public method whose call got this page or count."""
-    if page.get("warning") or not page["complete"]:
-        pruned = f"the server holds no records before {page['from']}"
+    if text := page.get("warning"):
         count = f" (unevaluated: {page['unevaluated']})" if page.get("unevaluated") else ""
-        text = (page.get("warning") or pruned) + count
-        kind = category(text, is_listing="total" not in page)
-        warnings.warn(text, kind if page["complete"] else IncompleteResult, stacklevel=5)
+        warn(IncompleteResult, text + count, page.get("warningCodes") or ["unknown"], 5)
+    elif not page["complete"]:
+        warn(IncompleteResult, f"the server holds no records before {page['from']}", ["pruned"], 5)
+    if text := page.get("advice"):
+        warn(QueryAdvice, text, page.get("adviceCodes") or ["unknown"], 5)
 
 
 @contextmanager
@@ -251,6 +252,7 @@ class EventCalls(Calls):
                     raise
                 page = yield from self._query("/v1/entries", parse, pages.query, pages.is_endless)
                 page.setdefault("warning", "before 0.3, servers match only the exact subject")
+                page.setdefault("warningCodes", ["other_release"])
             warn_if_incomplete(page)
             for field, topics in lacking_in(page).items() if pages.warns_of_fields else ():
                 lacking = f"the newest entries of {', '.join(topics)} lack the field {field}"
@@ -279,7 +281,7 @@ class EventCalls(Calls):
             except Refused as refused:
                 if refused.problem["code"] != "erased":
                     raise
-            warnings.warn(f"entry {view['id']} is erased", IncompleteResult, stacklevel=5)
+            warn(IncompleteResult, f"entry {view['id']} is erased", ["hidden_entries"], 5)
         return None
 
     def _count(

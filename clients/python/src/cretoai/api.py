@@ -617,6 +617,7 @@ SourceList = TypedDict(
         "to": int,
         "truncated": bool,
         "warning": NotRequired[str | None],
+        "warningCodes": NotRequired[list[str]],
     },
 )
 
@@ -718,6 +719,8 @@ class BatchAnswers(TypedDict):
 EntryPage = TypedDict(
     "EntryPage",
     {
+        "advice": NotRequired[str | None],
+        "adviceCodes": NotRequired[list[str]],
         "complete": bool,
         "entries": list[EntryView],
         "from": int,
@@ -725,6 +728,7 @@ EntryPage = TypedDict(
         "to": int,
         "unevaluated": NotRequired[int],
         "warning": NotRequired[str | None],
+        "warningCodes": NotRequired[list[str]],
     },
 )
 
@@ -1007,6 +1011,8 @@ class VertexView(TypedDict):
 Counts = TypedDict(
     "Counts",
     {
+        "advice": NotRequired[str | None],
+        "adviceCodes": NotRequired[list[str]],
         "complete": bool,
         "fields": list[FieldCounts],
         "from": int,
@@ -1018,6 +1024,7 @@ Counts = TypedDict(
         "unevaluated": NotRequired[int],
         "untimed": int,
         "warning": NotRequired[str | None],
+        "warningCodes": NotRequired[list[str]],
     },
 )
 

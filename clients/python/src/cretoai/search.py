@@ -48,9 +48,15 @@ class Filters(TypedDict, total=False):
 class IncompleteResult(UserWarning):
     """A search may lack entries, for example because old records are pruned."""
 
+    codes: tuple[str, ...] = ()
+    """The causes, such as `pruned`. A warning from a server before 0.6 has the code `unknown`."""
+
 
 class QueryAdvice(UserWarning):
     """A result is complete, but its query may not ask what was meant."""
+
+    codes: tuple[str, ...] = ()
+    """The causes, such as `value_outside_field`."""
 
 
 class LackingField(UserWarning):

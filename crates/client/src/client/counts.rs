@@ -2,7 +2,7 @@
 
 use super::{
     Client,
-    entries::{share_before, with_resolved_times},
+    entries::{add_codes, share_before, with_resolved_times},
 };
 use crate::{Query, server::Error};
 use cretoai_entry::Counts;
@@ -43,6 +43,7 @@ impl Client {
             let mut page: Counts = self.get_slow(&format!("/v1/counts?{query}")).await?.json()?;
             (sum.next, sum.complete) = (page.next.take(), sum.complete && page.complete);
             sum.warning = sum.warning.or(page.warning.take());
+            add_codes(&mut sum.warning_codes, page.warning_codes.drain(..));
             sum.add(page);
             sum.keep_top(10 * Counts::MAX_TOP);
         }

@@ -30,14 +30,29 @@ pub(super) fn share_before(cursor: &str, from: u64, to: u64) -> f64 {
     (sequence.saturating_sub(from) as f64 / (to.saturating_sub(from) as f64 + 1.0)).min(1.0)
 }
 
+/// Adds the codes that a list does not have yet.
+pub(super) fn add_codes(list: &mut Vec<String>, codes: impl IntoIterator<Item = String>) {
+    for code in codes {
+        if !list.contains(&code) {
+            list.push(code);
+        }
+    }
+}
+
 /// The members of a page for which [`EntryPage`] has no place.
 #[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
 struct PageDetails {
     entries: Vec<EntryDetails>,
     #[serde(default)]
     lacking: Vec<Lacking>,
     #[serde(default)]
     unevaluated: u64,
+    #[serde(default)]
+    warning_codes: Vec<String>,
+    advice: Option<String>,
+    #[serde(default)]
+    advice_codes: Vec<String>,
 }
 
 /// The cursor of a page. Skipping the entries costs a fraction of parsing them.
@@ -71,6 +86,9 @@ pub struct Entries {
     page: VecDeque<(EntryView, EntryDetails)>,
     details: EntryDetails,
     warning: Option<String>,
+    warning_codes: Vec<String>,
+    advice: Option<String>,
+    advice_codes: Vec<String>,
     lacking: Vec<Lacking>,
     unevaluated: u64,
     /// The first and the last sequence, once a page has named them.
@@ -125,6 +143,26 @@ impl Entries {
     #[must_use]
     pub fn warning(&self) -> Option<&str> {
         self.warning.as_deref()
+    }
+
+    /// The codes of all warnings so far, such as `pruned` or `hidden_entries`. A warning from a
+    /// server before 0.6 has the code `unknown`.
+    #[must_use]
+    pub fn warning_codes(&self) -> &[String] {
+        &self.warning_codes
+    }
+
+    /// Why the query may not ask what was meant, once the first page has arrived. Advice never
+    /// means that the results are incomplete.
+    #[must_use]
+    pub fn advice(&self) -> Option<&str> {
+        self.advice.as_deref()
+    }
+
+    /// The codes of [`Self::advice`].
+    #[must_use]
+    pub fn advice_codes(&self) -> &[String] {
+        &self.advice_codes
     }
 
     /// The filtered fields that some of the searched topics lack, once the first page has arrived.
@@ -221,6 +259,7 @@ impl Entries {
                     && matches!(&*code, "bad_query" | "older_nodes") =>
             {
                 self.warning = Some("before 0.3, servers match only the exact subject".into());
+                add_codes(&mut self.warning_codes, ["other_release".into()]);
                 query.remove("related");
                 self.query = Some(query);
                 return Ok(());
@@ -228,6 +267,15 @@ impl Entries {
             page => page?,
         };
         let details: PageDetails = response.json()?;
+        let implied = match &page.warning {
+            Some(_) => details.warning_codes.is_empty().then_some("unknown"),
+            None => (!page.complete).then_some("pruned"),
+        };
+        let codes = details.warning_codes.into_iter().chain(implied.map(str::to_owned));
+        add_codes(&mut self.warning_codes, codes);
+        if details.advice.is_some() {
+            (self.advice, self.advice_codes) = (details.advice, details.advice_codes);
+        }
         let pruned = || format!("the server holds no records before {}", page.from);
         self.warning = page.warning.or((!page.complete).then(pruned)).or(self.warning.take());
         self.has_connected = true;
@@ -273,6 +321,9 @@ impl Client {
             page: VecDeque::new(),
             details: EntryDetails::default(),
             warning: None,
+            warning_codes: Vec::new(),
+            advice: None,
+            advice_codes: Vec::new(),
             lacking: Vec::new(),
             unevaluated: 0,
             range: None,

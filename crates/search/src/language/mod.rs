@@ -6,6 +6,7 @@ mod parse;
 mod token;
 mod value;
 
+use crate::Notice;
 use cretoai_entry::Cursor;
 pub(crate) use number::Number;
 pub use parse::SyntaxError;
@@ -40,8 +41,8 @@ impl Query {
 
     /// The forms that Kibana reads differently, each with the one that was probably meant.
     #[must_use]
-    pub fn warnings(&self) -> &[String] {
-        &self.notes.warnings
+    pub fn advice(&self) -> &[Notice] {
+        &self.notes.advice
     }
 
     /// Whether it has a form that 0.4 accepts with an unrelated meaning, such as a CIDR.

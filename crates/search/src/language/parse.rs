@@ -1,6 +1,6 @@
 //! The grammar. `NOT` binds tighter than `AND`, and `AND` tighter than `OR`.
 //!
-//! Invariant: syntax that Lucene or Kibana would read differently is an error or has a warning.
+//! Invariant: syntax that Lucene or Kibana would read differently is an error or gets advice.
 
 use super::{
     Expr, Field, Number, Phrase, Predicate, Test, Wildcard,
@@ -10,7 +10,7 @@ use super::{
     },
     value::{network, period, precision_ms, typed},
 };
-use crate::time::rfc3339;
+use crate::{Notice, time::rfc3339};
 use cretoai_entry::clip_subject;
 use nom::{
     Err, Parser,
@@ -31,7 +31,7 @@ const MAX_BYTES: usize = 2_048;
 const MAX_DEPTH: usize = 16;
 /// Each may be evaluated for every entry of a scan.
 const MAX_TERMS: usize = 64;
-const MAX_WARNINGS: usize = 4;
+const MAX_ADVICE: usize = 4;
 
 /// Why a text is no query.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -55,7 +55,7 @@ type ParseTime<'c> = &'c dyn Fn(&str) -> Result<u64, String>;
 /// What the spelling of a query tells beside its meaning.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Notes {
-    pub(super) warnings: Vec<String>,
+    pub(super) advice: Vec<Notice>,
     pub(super) needs_revision: bool,
 }
 
@@ -71,7 +71,7 @@ pub(super) fn query(
     let notes = &RefCell::default();
     let grammar = Grammar { depth: 0, field: None, terms: &Cell::new(0), notes, parse_time };
     if let Some(escape) = kql_escape(text) {
-        grammar.warn(format!(
+        grammar.advise("escape_not_decoded", format!(
             "{escape} is not decoded as in Kibana; write the character itself in double quotes, \
              or \\\\ for a backslash"
         ));
@@ -150,10 +150,10 @@ fn refuse_ambiguous_not(input: &str) -> Parsed<'_, ()> {
 }
 
 impl Grammar<'_> {
-    fn warn(self, warning: String) {
-        let warnings = &mut self.notes.borrow_mut().warnings;
-        if warnings.len() < MAX_WARNINGS && !warnings.contains(&warning) {
-            warnings.push(warning);
+    fn advise(self, code: &'static str, message: String) {
+        let (advice, notice) = (&mut self.notes.borrow_mut().advice, Notice::new(code, message));
+        if advice.len() < MAX_ADVICE && !advice.contains(&notice) {
+            advice.push(notice);
         }
     }
 
@@ -173,9 +173,12 @@ impl Grammar<'_> {
             if let Some(field) = valued_field(&operand).filter(|_| operator.is_none())
                 && operands.iter().any(|earlier| valued_field(earlier) == Some(field))
             {
-                self.warn(format!(
-                    "two values of {field} must both match; write {field}:(a OR b) for either"
-                ));
+                self.advise(
+                    "values_must_all_match",
+                    format!(
+                        "two values of {field} must both match; write {field}:(a OR b) for either"
+                    ),
+                );
             }
             operands.push(operand);
         }
@@ -275,7 +278,8 @@ impl Grammar<'_> {
             }
             None => {
                 if network(&text).is_some() {
-                    self.warn(format!("a network needs a field; write address:\"{text}\""));
+                    let message = format!("a network needs a field; write address:\"{text}\"");
+                    self.advise("network_without_field", message);
                 }
                 return Ok(Expr::Leaf(Test::Phrase(phrase)));
             }
@@ -375,15 +379,15 @@ impl Grammar<'_> {
             }
         };
         if let Bound::Excluded(Limit::Time(start, length @ 2..)) = low {
-            self.warn(rounding_warning(field, ">=", start, length));
+            self.advise("limit_not_rounded", rounding_advice(field, ">=", start, length));
         }
         if let Bound::Included(Limit::Time(start, length @ 2..)) = high {
-            self.warn(rounding_warning(field, "<", start, length));
+            self.advise("limit_not_rounded", rounding_advice(field, "<", start, length));
         }
         let predicate =
             range(low.as_ref(), high.as_ref()).map_err(|problem| mistake(input, problem))?;
         if matches!(predicate, Predicate::Numbers(..)) && is_timestamp(field) {
-            self.warn(format!(
+            self.advise("numeric_time_limit", format!(
                 "a number is compared only with numbers; if {field} holds dates, write the limit \
                  as one, such as 2026-03-01"
             ));
@@ -393,7 +397,7 @@ impl Grammar<'_> {
 }
 
 /// After `>` and `<=`, Kibana takes the end of the day, minute or second that a limit names.
-fn rounding_warning(field: &Field, operator: &str, start_ms: u64, length_ms: u64) -> String {
+fn rounding_advice(field: &Field, operator: &str, start_ms: u64, length_ms: u64) -> String {
     let (start, end) = (rfc3339(start_ms), rfc3339(start_ms.saturating_add(length_ms)));
     let end = end.trim_end_matches("T00:00:00.000Z");
     format!(

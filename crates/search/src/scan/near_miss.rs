@@ -4,7 +4,7 @@
 //! a profile may not know where an event names its actor, target or address.
 
 use crate::{
-    Field, Mapping, Search,
+    Field, Mapping, Notice, Search,
     event::Event,
     language::{Expr, Phrase, Predicate, Test},
 };
@@ -87,7 +87,7 @@ impl Search {
 
     /// Says which term has nearly matched an entry, and what would match it.
     #[must_use]
-    pub fn explain_near_miss(&self, entry: &EntryView, bytes: Option<&[u8]>) -> Option<String> {
+    pub fn explain_near_miss(&self, entry: &EntryView, bytes: Option<&[u8]>) -> Option<Notice> {
         let mapping = Mapping { rules: &self.event.rules, profiles: &self.event.profiles };
         let explain = |event: &Event<'_>, test: &Test| {
             let (Loose { anywhere, inside }, at) = (loosen(test)?, entry.cursor());
@@ -101,14 +101,20 @@ impl Search {
                 _ => return None,
             };
             Some(match inside {
-                Some(_) => format!(
-                    "{field} is compared as a whole, but entry {at} has {text:?} inside it or in \
+                Some(_) => Notice::new(
+                    "value_inside_field",
+                    format!(
+                        "{field} is compared as a whole, but entry {at} has {text:?} inside it or in \
                      another case; write {field}:*{}*, or contains:{text:?} for any case",
-                    escaped(text)
+                        escaped(text)
+                    ),
                 ),
-                None => format!(
-                    "entry {at} has {text:?}, but not as its {field}; search for {text:?} without \
+                None => Notice::new(
+                    "value_outside_field",
+                    format!(
+                        "entry {at} has {text:?}, but not as its {field}; search for {text:?} without \
                      a field to find all such events"
+                    ),
                 ),
             })
         };

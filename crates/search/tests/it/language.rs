@@ -162,34 +162,34 @@ fn word_matches_no_name_of_a_member() {
 }
 
 #[test]
-fn numeric_limit_of_a_timestamp_has_a_warning() {
+fn numeric_limit_of_a_timestamp_gets_advice() {
     for text in ["@timestamp>=1772323200000", "@timestamp>=2026", "/time:[2025 TO 2026]"] {
-        assert!(parse(text).unwrap().warnings()[0].contains("only with numbers"), "{text}");
+        assert_eq!(parse(text).unwrap().advice()[0].code, "numeric_time_limit", "{text}");
     }
     for text in ["@timestamp>=2026-03-01", "response_time>2026"] {
-        assert_eq!(parse(text).unwrap().warnings(), [""; 0], "{text}");
+        assert_eq!(parse(text).unwrap().advice(), [], "{text}");
     }
 }
 
 #[test]
-fn escapes_of_kql_keep_their_meaning_and_have_a_warning() {
+fn escapes_of_kql_keep_their_meaning_and_get_advice() {
     for text in [r"v:a\tb", r#"v:"a\tb""#, r"name:caf\u00e9", r"a\\\nb"] {
-        assert!(parse(text).unwrap().warnings()[0].contains("not decoded"), "{text}");
+        assert_eq!(parse(text).unwrap().advice()[0].code, "escape_not_decoded", "{text}");
     }
     for text in [r#"v:"C:\\temp""#, r#"v:"C:\users\é""#, r"a\u123é"] {
-        assert_eq!(parse(text).unwrap().warnings(), [""; 0], "{text}");
+        assert_eq!(parse(text).unwrap().advice(), [], "{text}");
     }
     assert_matches(JSON, br#"{"v":"C:\\temp","w":"a\tb"}"#, &[r#"v:"C:\temp""#], &[r#"w:"a\tb""#]);
 }
 
 #[test]
-fn only_forms_that_kibana_reads_differently_have_a_warning() {
+fn only_forms_that_kibana_reads_differently_get_advice() {
     for text in ["t:[2024-03-01 TO 2024-03-31]", "t > 2024-03-31", "a:(1 2)", "a:b c a:d", "::/0"] {
-        assert_eq!(parse(text).unwrap().warnings().len(), 1, "{text}");
+        assert_eq!(parse(text).unwrap().advice().len(), 1, "{text}");
     }
-    assert!(parse("t<=2024-03-31").unwrap().warnings()[0].ends_with(" t:<2024-04-01"));
+    assert!(parse("t<=2024-03-31").unwrap().advice()[0].message.ends_with(" t:<2024-04-01"));
     for text in ["a b", "a:1 and a:2", "a>1 a<5", "a:1 -a:2", "message:(a b)", "t<2024-03-31"] {
-        assert_eq!(parse(text).unwrap().warnings(), [""; 0], "{text}");
+        assert_eq!(parse(text).unwrap().advice(), [], "{text}");
     }
 }
 
