@@ -7,14 +7,16 @@ mod journal;
 mod plan;
 mod preview;
 mod progress;
+mod repeats;
 mod scan;
 mod send;
 mod stored;
+mod writers;
 
 use crate::{
     print,
     search::output::printable,
-    source::{Doubt, Flags, Settings, list},
+    source::{Doubt, Flags, Settings, Tail, list},
 };
 use anyhow::{Context, Result, bail, ensure};
 use bytes::Bytes;
@@ -28,6 +30,7 @@ use std::{
     path::{Path, PathBuf},
     time::Duration,
 };
+use writers::Writers;
 
 /// A dry run also serves without a server.
 const DRY_RUN_TIMEOUT: Duration = Duration::from_secs(2);
@@ -56,9 +59,13 @@ pub(crate) struct Options {
     /// machine, after the loss of the journal, or for exports that overlap.
     #[arg(long)]
     skip_stored: bool,
-    /// Says that nothing appends to the files any more, so a last line needs no line end.
+    /// Stores a last record without a line end even if its file seems to be in use.
     #[arg(long)]
     finished: bool,
+    /// Always leaves a last record without a line end for the next import. Use it for logs that
+    /// another host or user appends to.
+    #[arg(long, conflicts_with = "finished")]
+    live: bool,
     /// The file that remembers what is imported. The default is one for each chain and topic, under
     /// --home.
     #[arg(long, value_name = "FILE")]
@@ -143,13 +150,20 @@ pub(crate) async fn run(
     let topic = options.topic.as_ref().map(Topic::as_str);
     let settings = Settings::new(&options.flags, topic, &options.accept)?;
     let mut inputs = list(&options.paths, &options.flags.exclude)?;
-    inputs.iter_mut().for_each(|input| input.reading.may_grow = !options.finished);
     let mut target = None;
     if let Some(topic) = topic.filter(|_| !options.dry_run) {
         let destination = Destination::find(client, topic).await?;
         let journal = Journal::open(&destination.journal(options, home)?, &destination)?;
         inputs.retain(|input| !journal.owns(&input.path));
         target = Some((destination, journal));
+    }
+    let writers = Writers::new();
+    for input in &mut inputs {
+        input.reading.tail = match (options.finished, options.live) {
+            (true, _) => Tail::Complete,
+            (_, true) => Tail::Waits,
+            _ => writers.tail(input).with_context(|| format!("reading {}", input.name))?,
+        };
     }
     let previewed = reachable(client, topic.filter(|_| options.dry_run)).await;
     let state = match (&target, &previewed, &options.journal) {
@@ -160,8 +174,9 @@ pub(crate) async fn run(
     };
     let mut files =
         plan::files(inputs, &state, &settings, options.skip_copies, options.skip_stored)?;
-    if let Some(topic) = topic.filter(|_| target.is_some() || previewed.is_some()) {
-        stored::check(client, topic, &mut files, &state, &settings, options.skip_stored).await?;
+    if let Some(destination) = target.as_ref().map(|(own, _)| own).or(previewed.as_ref()) {
+        let skips = options.skip_stored;
+        stored::check(client, destination, &mut files, &state, &settings, skips).await?;
     }
     drop(state);
     let (events, new) = preview::totals(&files);

@@ -10,7 +10,8 @@ mod json;
 mod tests;
 mod text;
 
-pub(crate) use input::{Input, Reading, list};
+pub(crate) use input::{Input, Reading, Tail, list};
+pub(crate) use text::WRITE_BUFFER_BYTES;
 
 use anyhow::{Result, anyhow, bail};
 use clap::{Args, ValueEnum};
@@ -55,6 +56,8 @@ pub(crate) enum Doubt {
     /// Files that begin like an imported one, are a changed one, or have stored events.
     /// Those are stored again.
     Repeats,
+    /// Files that may have been imported and then hidden. Such events are published again.
+    Hidden,
 }
 
 /// The flags that say how to read the files.

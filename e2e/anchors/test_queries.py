@@ -171,8 +171,8 @@ def test_second_machine_imports_only_what_the_ledger_lacks(lab, client):
     Path("app.log").write_bytes(b"a \r\nb\n")
     lab.run(*command)
     assert "already has an import of it" in lab.attempt(*command).stderr
-    Path("app.log").write_bytes(b"c\nb\nb\na \r\n")
-    assert "already has its event 2" in lab.attempt(*command).stderr
+    Path("app.log").write_bytes(b"a \r\nb\nc\nb\n")
+    assert "already has its event 1" in lab.attempt(*command).stderr
     lab.run(*command, "--skip-stored")
     stored = client.search(query="NOT action:creto.import")
     assert [entry.event.strip() for entry in stored] == ["a", "b", "c", "b"]

@@ -32,6 +32,9 @@ pub(super) struct Source {
     /// Whether its latest import left out events that the ledger had.
     #[serde(default)]
     pub(super) skips_stored: bool,
+    /// When its first import began, in Unix milliseconds. It is 0 if a release before 0.6 wrote it.
+    #[serde(default)]
+    pub(super) began_ms: u64,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -8,7 +8,7 @@ use super::{
     progress::Progress,
     scan::{Fingerprint, chunks},
 };
-use crate::source::{Doubt, Format, Input, Reader, Reading, Settings};
+use crate::source::{Doubt, Format, Input, Reader, Reading, Settings, Tail};
 use anyhow::{Result, bail};
 use cretoai_entry::sha256;
 use cretoai_search::Fields;
@@ -23,6 +23,12 @@ const SAMPLED_EVENTS: u64 = 3;
 /// The newest sources with the same first event, for each of which a file may be read again.
 const RELINKED: usize = 4;
 const REPORTED_DOUBTS: usize = 10;
+/// The fewest events that a file must share with another, or with the topic, to repeat it.
+pub(super) const MIN_SHARED_EVENTS: usize = 3;
+/// A fingerprint is too coarse to tell that a file of so few events is the start of another.
+const EXACT_PREFIXES: u64 = 2 * MAX_HEADER_LINES;
+/// The most lines that count as a header. A log whose lines all start with `#` is still guarded.
+const MAX_HEADER_LINES: u64 = 32;
 
 pub(super) struct File {
     pub(super) input: Input,
@@ -45,12 +51,17 @@ pub(super) struct File {
     pub(super) renamed_from: Option<String>,
     /// The number of its first event that is in no batch.
     pub(super) next: u64,
+    /// How many of its first events show no repeat: the lines of a header, such as `#Version: 1.0`,
+    /// or events with which another known file begins too.
+    pub(super) shared_start: u64,
     /// The numbers and the SHA-256 of some events, for which the ledger is asked.
     pub(super) probes: Vec<(u64, String)>,
     /// The numbers of the events from `next` on that the ledger has, in ascending order.
     pub(super) stored: Vec<u64>,
     /// The source whose last event was only the start of a record of this file.
     pub(super) completes: Option<usize>,
+    /// The digests of its first 1, 2, 3 and so on events, up to [`EXACT_PREFIXES`].
+    early_digests: Vec<u128>,
     /// The sources with whose events it begins, the shortest first.
     prefixes: Vec<usize>,
 }
@@ -78,6 +89,11 @@ const fn is_probed(offset: u64) -> bool {
     offset == 0 || (offset.is_power_of_two() && offset.trailing_zeros().is_multiple_of(3))
 }
 
+/// Whether a line looks like a directive of the W3C format or of Zeek, and unlike `#17 paid`.
+fn is_directive(line: &[u8]) -> bool {
+    line.strip_prefix(b"#").is_some_and(|rest| !rest.first().is_some_and(u8::is_ascii_digit))
+}
+
 fn read(
     input: Input,
     (sources, index): (&[Source], &ByFirstEvent),
@@ -88,8 +104,8 @@ fn read(
     let reader = Reader::open(&input, settings)?;
     let (format, mut sample, mut prefixes, mut digests) =
         (reader.format, Vec::new(), Vec::new(), Vec::new());
-    let mut candidates: &[usize] = &[];
-    let (mut probes, mut last) = (Vec::new(), Vec::new());
+    let (mut candidates, mut early_digests): (&[usize], _) = (&[], Vec::new());
+    let (mut probes, mut last, mut header) = (Vec::new(), Vec::new(), 0);
     let (fingerprint, ending) = chunks(
         reader,
         |event, running| {
@@ -99,13 +115,17 @@ fn read(
             if running.count <= sampled {
                 sample.push(settings.fields(event));
             }
-            // The probes are densest where an earlier import may have stopped.
             let number = running.count - 1;
-            let starts = candidates.iter().map(|id| sources[*id].next).chain([0]);
+            if number == header && header < MAX_HEADER_LINES && is_directive(event) {
+                header += 1;
+            }
+            // The probes are densest where an earlier import may have stopped.
+            let starts = candidates.iter().map(|id| sources[*id].next).chain([0, header]);
             if starts.filter_map(|start| number.checked_sub(start)).any(is_probed) {
                 probes.push((number, sha256(event)));
             }
             event.clone_into(&mut last);
+            early_digests.extend((running.count <= EXACT_PREFIXES).then(|| running.digest()));
             prefixes.extend(candidates.iter().filter(|id| {
                 let known = &sources[**id].fingerprint;
                 known.count == running.count && known.digest == running.digest()
@@ -133,9 +153,11 @@ fn read(
         has_tail: ending.has_tail,
         renamed_from: None,
         next: 0,
+        shared_start: header,
         probes,
         stored: Vec::new(),
         completes: None,
+        early_digests,
         prefixes,
     })
 }
@@ -148,14 +170,14 @@ fn relink(
     state: &State,
     mut read: impl FnMut(Input) -> Result<File>,
 ) -> Result<File> {
-    let modes = [(false, false), (true, false), (true, true)];
+    let modes = [(false, Tail::Complete), (true, Tail::Complete), (true, Tail::Waits)];
     let modes = if file.format == Format::Multiline { &modes[..] } else { &modes[..1] };
     for &id in candidates {
         let source = &state.sources[id];
-        for &(ignores_timestamps, may_grow) in modes {
+        for &(ignores_timestamps, tail) in modes {
             let limit = (source.sha256 != file.sha256).then_some(source.size);
             let mut input = file.input.clone();
-            input.reading = Reading { may_grow, limit, ignores_timestamps };
+            input.reading = Reading { tail, limit, ignores_timestamps };
             // A failure means that the source is another file.
             let earlier = read(input).ok();
             let Some(mut earlier) = earlier.filter(|own| own.fingerprint == source.fingerprint)
@@ -247,7 +269,7 @@ pub(super) fn files(
     drop(progress);
     assign(&mut files, sources);
     // The files of this run are compared like sources.
-    let mut known = sources.to_vec();
+    let (mut known, mut early_digests) = (sources.to_vec(), HashMap::new());
     let stored = sources.iter().filter(|source| source.fingerprint.count > 0);
     let digests: HashSet<&str> = stored.map(|source| &*source.sha256).collect();
     for file in &mut files {
@@ -265,19 +287,34 @@ pub(super) fn files(
             file.renamed_from = Some(sources[id].path.clone()).filter(|path| *path != file.path());
             file.new = own.count - file.next + state.unconfirmed(id);
             (known[id].path, known[id].fingerprint) = (file.path(), own.clone());
+            early_digests.insert(id, file.early_digests.clone());
         }
     }
     for file in files.iter_mut().filter(|file| file.source.is_none()) {
         let (path, own, name) = (file.path(), &file.fingerprint, &file.input.name);
+        let header = file.shared_start;
         let alike = || starting_like(&index, &own.marks).iter().map(|id| &known[*id]);
         let copied = alike().find(|other| other.fingerprint == *own);
+        let is_prefix = |short: &Fingerprint, long: &Vec<u128>| {
+            short.count > header && long.get(short.count as usize - 1) == Some(&short.digest)
+        };
+        let is_similar = |id: &&usize| {
+            let other = &known[**id];
+            let shared = other.fingerprint.agreement(own).saturating_sub(header);
+            (other.path == path && shared > 0)
+                || (other.fingerprint.begins_like(own) && shared >= MIN_SHARED_EVENTS as u64)
+                || is_prefix(&other.fingerprint, &file.early_digests)
+                || early_digests.get(*id).is_some_and(|long| is_prefix(own, long))
+        };
         let similar =
-            alike().find(|other| other.path == path || other.fingerprint.begins_like(own));
+            starting_like(&index, &own.marks).iter().find(is_similar).map(|id| &known[*id]);
         let doubt = match (copied, similar) {
             (Some(original), _) if skips_copies => {
                 (file.copy_of, file.new) = (Some(original.path.clone()), 0);
                 continue;
             }
+            // The logs of two days without a request are equal.
+            _ if own.count > 0 && own.count <= header => None,
             (Some(other), _) => {
                 Some(format!("it has the events of {}; pass --skip-copies", other.path))
             }
@@ -298,7 +335,15 @@ pub(super) fn files(
             doubt.map(|why| format!("{name}: {why}, or --accept repeats to import all of it")),
         );
         own.marks.first().inspect(|mark| index.entry(**mark).or_default().push(known.len()));
+        early_digests.insert(known.len(), file.early_digests.clone());
         known.push(Source { path, fingerprint: own.clone(), ..Source::default() });
+    }
+    for file in &mut files {
+        let (own, path) = (&file.fingerprint, file.path());
+        let alike = starting_like(&index, &own.marks).iter().map(|id| &known[*id]);
+        let others = alike.filter(|other| other.path != path || other.fingerprint != *own);
+        let agreements = others.map(|other| other.fingerprint.agreement(own).min(MAX_HEADER_LINES));
+        file.shared_start = agreements.fold(file.shared_start, u64::max);
     }
     refuse(doubts).map(|()| files)
 }

@@ -43,6 +43,13 @@ pub(super) struct Fingerprint {
 }
 
 impl Fingerprint {
+    /// The number of events with which two files are known to begin alike. It is a power of two, so
+    /// they may agree for almost twice as long.
+    pub(super) fn agreement(&self, other: &Self) -> u64 {
+        let pairs = self.marks.iter().zip(&other.marks);
+        (1_u64 << pairs.take_while(|(own, other)| own == other).count().min(63)) / 2
+    }
+
     /// Whether two files agree as far as that can be told, which is half of the shorter or more.
     pub(super) fn begins_like(&self, other: &Self) -> bool {
         self.marks.iter().zip(&other.marks).next_back().is_some_and(|(own, other)| own == other)

@@ -11,6 +11,7 @@ use super::{
     preview::totals,
     progress::Progress,
     scan::{Chunk, chunks},
+    stored::FILE_ACTION,
 };
 use crate::source::{Format, Reader, Settings};
 use anyhow::{Context, Result, anyhow, ensure};
@@ -177,7 +178,10 @@ impl Sender<'_> {
     fn register(&self, file: &File) -> Result<usize> {
         let journal = &mut *self.journal.borrow_mut();
         let id = file.source.unwrap_or(journal.state.sources.len());
-        let earlier = journal.state.sources.get(id).cloned().unwrap_or_default();
+        let earlier = journal.state.sources.get(id).cloned().unwrap_or_else(|| {
+            let began_ms = self.client.new_naming(Duration::ZERO).valid_until_ms;
+            Source { began_ms, ..Source::default() }
+        });
         let skips_stored = !file.stored.is_empty();
         if earlier.skips_stored != skips_stored
             || (&earlier.path, &earlier.sha256) != (&file.path(), &file.sha256)
@@ -199,6 +203,7 @@ impl Sender<'_> {
                     next,
                     recorded,
                     skips_stored,
+                    began_ms: earlier.began_ms,
                 },
             ))?;
         }
@@ -238,7 +243,7 @@ impl Sender<'_> {
             return Ok(None);
         }
         let entry = json!({
-            "action": "creto.import", "subject": file.input.name, "file": file.input.name,
+            "action": FILE_ACTION, "subject": file.input.name, "file": file.input.name,
             "sha256": file.sha256, "bytes": file.size(), "format": file.description,
             "events": count, "newEvents":
                 count.saturating_sub(recorded.unwrap_or(0) + file.stored.len() as u64),

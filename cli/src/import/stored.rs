@@ -15,15 +15,17 @@ use crate::{
 };
 use anyhow::{Context, Result};
 use cretoai_client::{Client, EntryView, Error, Query};
-use cretoai_entry::{json, sha256};
+use cretoai_entry::sha256;
 use futures::{StreamExt, TryStreamExt, stream};
 use std::{
-    cell::RefCell,
-    collections::{BTreeSet, HashMap, HashSet},
+    cell::{Cell, RefCell},
+    collections::{BTreeSet, HashMap},
     time::{Duration, Instant},
 };
 
-const CONCURRENCY: usize = 8;
+/// The action of the entry that describes an imported file.
+pub(super) const FILE_ACTION: &str = "creto.import";
+pub(super) const CONCURRENCY: usize = 8;
 const PAGE: usize = 1_000;
 /// The newest entries that are looked for in the files.
 const RECENT: usize = 100;
@@ -55,15 +57,20 @@ impl Planned {
     }
 }
 
-struct Ledger<'a> {
+pub(super) struct Ledger<'a> {
     client: &'a Client,
     topic: &'a str,
     /// Why its responses may lack entries.
     warnings: RefCell<BTreeSet<String>>,
+    /// The codes of the warnings of its latest search.
+    codes: RefCell<Vec<String>>,
+    /// Whether a file has an equal line that was taken for a recurring one. A hidden event next to
+    /// it would make a real overlap look like that.
+    pub(super) has_unexplained_hit: Cell<bool>,
 }
 
 /// The numbers of a file's events by their SHA-256, for the digests that are wanted.
-fn occurrences(
+pub(super) fn occurrences(
     file: &File,
     settings: &Settings,
     is_wanted: impl Fn(&String) -> bool,
@@ -92,7 +99,7 @@ impl Ledger<'_> {
     }
 
     /// Visits up to `most` matches, and returns their number. It waits for a server that is down.
-    async fn search(
+    pub(super) async fn search(
         &self,
         query: Query,
         most: usize,
@@ -124,62 +131,53 @@ impl Ledger<'_> {
             }
         }
         self.warnings.borrow_mut().extend(entries.warning().map(printable));
+        self.codes.replace(entries.warning_codes().to_vec());
         Ok(count)
     }
 
-    async fn count(&self, digest: &str, most: usize) -> Result<usize> {
+    pub(super) async fn count(&self, digest: &str, most: usize) -> Result<usize> {
         self.search(Query::new().with("sha256", digest).newest_first(), most, drop).await
     }
 
-    /// The SHA-256 of each file that has an entry.
-    async fn imported_files(&self) -> Result<HashSet<String>> {
-        let digest = |entry: EntryView| {
-            Some(json::scalar(json::member(&entry.event()?, "sha256")?)?.into_owned())
-        };
-        let (query, mut digests) = (Query::new().action("creto.import"), HashSet::new());
-        self.search(query, usize::MAX, |entry| digests.extend(digest(entry))).await?;
-        Ok(digests)
+    /// Whether the topic may have hidden entries among the records that a query covers.
+    async fn may_hide(&self, query: Query, destination: &Destination) -> Result<bool> {
+        self.search(query.newest_first(), 1, drop).await?;
+        Ok(self.codes.borrow().iter().any(|code| match code.as_str() {
+            "hidden_entries" | "orders_unreadable" => true,
+            // A server of 0.5 can hide entries, but gives its warnings no codes.
+            "unknown" => destination.derives_keys,
+            _ => false,
+        }))
     }
 
-    /// The number of a new event of the file that the ledger has, among its probes.
-    async fn first_stored(&self, file: &File, settings: &Settings) -> Result<Option<u64>> {
-        let mut earlier = None;
-        for (number, digest) in file.probes.iter().filter(|(number, _)| *number >= file.next) {
-            if self.count(digest, 1).await? == 0 {
-                continue;
-            }
-            if earlier.is_none() && file.next > 0 {
-                let is_probe = |own: &String| file.probes.iter().any(|(_, probe)| probe == own);
-                earlier = Some(occurrences(file, settings, is_probe)?);
-            }
-            let equal = earlier.as_ref().and_then(|all| all.get(digest));
-            let own = equal.map_or(0, |all| all.partition_point(|other| *other < file.next));
-            if own == 0 || self.count(digest, own + 1).await? > own {
-                return Ok(Some(*number));
-            }
-        }
-        Ok(None)
-    }
-
-    async fn doubts(&self, files: &[&mut File], settings: &Settings) -> Result<Vec<String>> {
-        let has_unknown = files.iter().any(|file| file.source.is_none());
-        let imported = if has_unknown { self.imported_files().await? } else { HashSet::new() };
-        let doubt = async |file: &File| {
-            let what = if file.source.is_none() && imported.contains(&file.sha256) {
-                Some("an import of it".to_owned())
-            } else {
-                self.first_stored(file, settings).await?.map(|at| format!("its event {}", at + 1))
-            };
-            anyhow::Ok(what.map(|what| {
-                format!(
-                    "{}: the topic already has {what}; pass --skip-stored to import only what it \
-                     lacks, or --accept repeats if the events are new",
-                    file.input.name
-                )
-            }))
+    /// Fails if the import could publish hidden events again.
+    ///
+    /// No search confirms a hidden event, so only the journal can tell that a file is not the one
+    /// that was hidden. It can do so for the time since its first import. For example, a daily
+    /// import goes on after a password was hidden, but a run that has lost its journal stops.
+    async fn refuse_hidden(
+        &self,
+        destination: &Destination,
+        state: &State,
+        is_skipping: bool,
+        has_unknown_file: bool,
+    ) -> Result<()> {
+        let unknown_period = match state.sources.first().map(|source| source.began_ms) {
+            _ if is_skipping || self.has_unexplained_hit.get() => Query::new(),
+            _ if !has_unknown_file => return Ok(()),
+            None => Query::new(),
+            // Releases before 0.6 noted no time. Their journals count as complete, as they did.
+            Some(0) => return Ok(()),
+            Some(began_ms) => Query::new().with("until", began_ms),
         };
-        let doubts = stream::iter(files).map(|file| doubt(file)).buffered(CONCURRENCY);
-        Ok(doubts.try_collect::<Vec<_>>().await?.into_iter().flatten().collect())
+        anyhow::ensure!(
+            !self.may_hide(unknown_period, destination).await?,
+            "nothing was written: the topic may have hidden entries, which no search can compare \
+             with the files, and this import would store again any of them that the files have; \
+             use the journal of the earlier imports without --skip-stored, or make sure that the \
+             files have no hidden event and pass --accept hidden"
+        );
+        Ok(())
     }
 
     /// Asks for every new event of a file.
@@ -217,13 +215,15 @@ fn is_forbidden(error: &anyhow::Error) -> bool {
 /// Fails if the topic has events that the files would add. With `skips_stored` it marks those.
 pub(super) async fn check(
     client: &Client,
-    topic: &str,
+    destination: &Destination,
     files: &mut [File],
     state: &State,
     settings: &Settings,
     skips_stored: bool,
 ) -> Result<()> {
-    let ledger = Ledger { client, topic, warnings: RefCell::default() };
+    let (warnings, codes, has_unexplained_hit) = Default::default();
+    let topic = &destination.topic;
+    let ledger = Ledger { client, topic, warnings, codes, has_unexplained_hit };
     // An interrupted import goes on skipping, because a sample may miss what is left.
     let was_skipping = |file: &File| {
         let source = file.source.map(|id| &state.sources[id]);
@@ -232,21 +232,20 @@ pub(super) async fn check(
     let is_skipping = skips_stored || files.iter().any(was_skipping);
     let mut planned =
         if is_skipping { Planned::resume(files, state, settings)? } else { Planned::default() };
-    let (skipping, mut sampled): (Vec<_>, Vec<_>) = files
-        .iter_mut()
-        .filter(|file| file.copy_of.is_none() && file.next < file.fingerprint.count)
-        .partition(|file| skips_stored || was_skipping(file));
-    if settings.accepts(Doubt::Repeats) {
-        sampled.clear();
-    }
-    if skipping.is_empty() && sampled.is_empty() {
+    let has_new = |file: &File| file.copy_of.is_none() && file.next < file.fingerprint.count;
+    let skips = |file: &File| has_new(file) && (skips_stored || was_skipping(file));
+    let is_sampled =
+        |file: &&File| has_new(file) && !skips(file) && !settings.accepts(Doubt::Repeats);
+    let (sampled, has_skipping): (Vec<_>, _) =
+        (files.iter().filter(is_sampled).collect(), files.iter().any(skips));
+    if !has_skipping && sampled.is_empty() {
         return Ok(());
     }
     // An interrupted import leaves scattered events after the last entry of a file.
-    let (mut has_only_hmacs, mut is_finished, mut recent) = (None, false, HashSet::new());
+    let (mut has_only_hmacs, mut is_finished, mut recent) = (None, false, Vec::new());
     let newest = ledger.search(Query::new().newest_first(), RECENT, |entry| {
         has_only_hmacs.get_or_insert(entry.hmac_sha256.is_some());
-        is_finished |= entry.action.as_deref() == Some("creto.import");
+        is_finished |= entry.action.as_deref() == Some(FILE_ACTION);
         recent.extend(entry.sha256.filter(|_| !is_finished));
     });
     let obstacle = match newest.await {
@@ -254,24 +253,14 @@ pub(super) async fn check(
         Err(error) => return Err(error).context("asking the ledger; nothing was written"),
         Ok(_) if has_only_hmacs == Some(true) => Some("the topic stores only salted digests"),
         Ok(found) => {
-            for file in sampled.iter_mut().filter(|_| !recent.is_empty()) {
-                for (digest, numbers) in occurrences(file, settings, |own| recent.contains(own))? {
-                    file.probes.extend(numbers.last().map(|number| (*number, digest)));
-                }
-                file.probes.sort();
-            }
             if found > 0 {
-                refuse(ledger.doubts(&sampled, settings).await?)?;
+                refuse(ledger.repeats((files, &sampled), &recent, settings).await?)?;
             }
-            // No search confirms a hidden event, so it would be published again.
-            let has_hidden =
-                ledger.warnings.borrow().iter().any(|text| text.contains("hidden entries"));
-            anyhow::ensure!(
-                !has_hidden || skipping.is_empty() || settings.accepts(Doubt::Repeats),
-                "the topic has hidden entries, which --skip-stored would store again; remove them \
-                 from the files, and pass --accept repeats"
-            );
-            for file in skipping {
+            if !settings.accepts(Doubt::Repeats) && !settings.accepts(Doubt::Hidden) {
+                let has_unknown = sampled.iter().any(|file| file.source.is_none());
+                ledger.refuse_hidden(destination, state, has_skipping, has_unknown).await?;
+            }
+            for file in files.iter_mut().filter(|file| skips(file)) {
                 ledger.mark_stored(file, settings, &mut planned, found == 0).await?;
             }
             None

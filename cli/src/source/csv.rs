@@ -2,7 +2,7 @@
 
 mod rows;
 
-use super::{Doubt, Reading, Settings, Sink};
+use super::{Doubt, Reading, Settings, Sink, Tail};
 use anyhow::{Result, bail, ensure};
 use rows::{Row, Rows};
 use std::{collections::HashSet, io::BufRead};
@@ -181,11 +181,11 @@ pub(super) fn read(
     reading: Reading,
     sink: Sink<'_>,
 ) -> Result<(String, bool)> {
-    let head = match memchr::memrchr2(b'\n', b'\r', head) {
-        Some(end) if reading.may_grow => &head[..=end],
-        _ => head,
+    let terminated = memchr::memrchr2(b'\n', b'\r', head).map_or(head, |end| &head[..=end]);
+    let sample = match reading.tail {
+        Tail::Waits => Sample::detect(terminated, settings)?,
+        _ => Sample::detect(head, settings)?,
     };
-    let sample = Sample::detect(head, settings)?;
     let (names, line, has_header) = header(&sample, settings)?;
     let names: Vec<String> = names.iter().map(|name| name.trim().to_owned()).collect();
     let mut seen = HashSet::new();
@@ -193,7 +193,10 @@ pub(super) fn read(
         bail!("two columns are named {name:?}; pass --skip-lines {line} and name the --columns");
     }
     let mut rows = Rows::new(text, sample.separator, line)?;
-    rows.may_grow = reading.may_grow;
+    rows.tail = reading.tail;
+    if !settings.accepts(Doubt::RaggedRows) {
+        rows.min_cells = names.iter().rposition(|name| !name.is_empty()).map_or(0, |last| last + 1);
+    }
     let mut count = 0;
     while let Some(row) = rows.next()? {
         // Concatenated files repeat their header.

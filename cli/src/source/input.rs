@@ -8,7 +8,7 @@ use encoding_rs_io::DecodeReaderBytesBuilder;
 use flate2::read::MultiGzDecoder;
 use std::{
     cell::RefCell,
-    collections::HashSet,
+    collections::{BTreeSet, HashSet},
     fs::{self, File},
     io::{self, BufRead, BufReader, Read},
     path::{Path, PathBuf},
@@ -46,11 +46,23 @@ pub(crate) struct Input {
     pub(crate) reading: Reading,
 }
 
+/// What happens to a last record that has no line end.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Tail {
+    /// It is an event, or an error if it is invalid.
+    #[default]
+    Complete,
+    /// It waits for a later import if it is visibly cut, such as a JSON object that is not closed.
+    WaitsIfCut,
+    /// It waits for a later import.
+    Waits,
+}
+
 /// How one file is cut into events, beside the flags.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Reading {
-    /// Whether a program may still append to it, unless it is compressed or a pipe.
-    pub(crate) may_grow: bool,
+    /// It does not apply to a compressed file or a pipe, which cannot grow.
+    pub(crate) tail: Tail,
     /// The number of bytes to read, after decompression.
     pub(crate) limit: Option<u64>,
     /// Whether each line without indentation starts an event, as in the imports of 0.4.
@@ -150,6 +162,16 @@ fn peek(mut stream: Box<dyn Read>, size: u64) -> io::Result<(Vec<u8>, Box<dyn Re
     Ok((head.clone(), Box::new(io::Cursor::new(head).chain(stream))))
 }
 
+/// The bytes of a file, without its compression.
+struct Decompressed {
+    file: Digested,
+    /// The names of the compressions that were removed.
+    layers: Vec<String>,
+    /// The first bytes of `stream`.
+    start: Vec<u8>,
+    stream: Box<dyn Read>,
+}
+
 /// The text of a file, without a BOM.
 pub(super) struct Opened {
     pub(super) text: Box<dyn BufRead>,
@@ -175,12 +197,8 @@ impl Input {
         Ok(Self { name: name.display().to_string(), path: "-".into(), size, copy, reading })
     }
 
-    /// With `may_be_binary`, NUL bytes are no reason to refuse the file.
-    pub(super) fn open(
-        &self,
-        encoding: Option<&'static Encoding>,
-        may_be_binary: bool,
-    ) -> Result<Opened> {
+    /// Opens the file, and removes its compression.
+    fn decompress(&self) -> Result<Decompressed> {
         let file = File::open(self.copy.as_deref().map_or(&*self.path, NamedTempFile::path))?;
         let state = (file.take(self.size), digest::Context::new(&digest::SHA256));
         let (file, mut layers) = (Digested(Rc::new(RefCell::new(state))), Vec::new());
@@ -197,8 +215,40 @@ impl Input {
             (start, stream) =
                 peek(decoder, 512).with_context(|| format!("its {name} is damaged"))?;
         }
-        let is_plain_file = layers.is_empty() && self.copy.is_none();
-        let may_grow = self.reading.may_grow && (is_plain_file || self.reading.limit.is_some());
+        Ok(Decompressed { file, layers, start, stream })
+    }
+
+    /// Returns the SHA-256 of the first bytes after decompression, for each of the sizes that the
+    /// file reaches. A log that has grown since an import still starts with the imported bytes.
+    pub(crate) fn prefix_digests(&self, sizes: &BTreeSet<u64>) -> Result<HashSet<String>> {
+        let mut stream = BufReader::with_capacity(BUFFER_BYTES, self.decompress()?.stream);
+        let (mut context, mut offset) = (digest::Context::new(&digest::SHA256), 0);
+        let mut digests = HashSet::new();
+        for &size in sizes {
+            while offset < size {
+                let buffer = stream.fill_buf()?;
+                if buffer.is_empty() {
+                    return Ok(digests);
+                }
+                let count = (buffer.len() as u64).min(size - offset) as usize;
+                context.update(&buffer[..count]);
+                stream.consume(count);
+                offset += count as u64;
+            }
+            digests.insert(hex::encode(context.clone().finish()));
+        }
+        Ok(digests)
+    }
+
+    /// With `may_be_binary`, NUL bytes are no reason to refuse the file.
+    pub(super) fn open(
+        &self,
+        encoding: Option<&'static Encoding>,
+        may_be_binary: bool,
+    ) -> Result<Opened> {
+        let Decompressed { file, mut layers, start, mut stream } = self.decompress()?;
+        let can_grow = (layers.is_empty() && self.copy.is_none()) || self.reading.limit.is_some();
+        let tail = if can_grow { self.reading.tail } else { Tail::Complete };
         stream = Box::new(stream.take(self.reading.limit.unwrap_or(u64::MAX)));
         for (offset, signature, what) in CONTAINERS {
             let fits = start.get(offset..).is_some_and(|rest| rest.starts_with(signature));
@@ -220,6 +270,6 @@ impl Input {
             "it has NUL bytes; leave it out with --exclude, or pass --format lines if it is text"
         );
         let text = Box::new(BufReader::with_capacity(BUFFER_BYTES, stream));
-        Ok(Opened { text, head, layers, reading: Reading { may_grow, ..self.reading }, file })
+        Ok(Opened { text, head, layers, reading: Reading { tail, ..self.reading }, file })
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! An event keeps its bytes. Arrays are streamed, so only one event has to fit into memory.
 
-use super::{Doubt, MAX_EVENT_BYTES, Reading, Settings, Sink, not_utf8};
+use super::{Doubt, MAX_EVENT_BYTES, Reading, Settings, Sink, Tail, not_utf8};
 use anyhow::{Result, anyhow, bail, ensure};
 use cretoai_entry::json;
 use cretoai_intake::profile::Profile;
@@ -268,7 +268,7 @@ pub(super) fn read(
         }
         let size = match window.measure(WRAPPER_BYTES) {
             // Only an earlier event tells a log that grows from a damaged download.
-            Err(_) if reading.may_grow && window.is_cut_line() && documents > 0 => {
+            Err(_) if reading.tail != Tail::Complete && window.is_cut_line() && documents > 0 => {
                 return Ok((layout, true));
             }
             size => size?,

@@ -1,6 +1,6 @@
 //! Text, by lines.
 
-use super::{Format, MAX_EVENT_BYTES, Reading, Settings, Sink, not_utf8};
+use super::{Format, MAX_EVENT_BYTES, Reading, Settings, Sink, Tail, not_utf8};
 use anyhow::{Result, ensure};
 use regex::bytes::Regex;
 use std::{
@@ -17,7 +17,11 @@ static TIMESTAMP: LazyLock<Result<Regex, regex::Error>> = LazyLock::new(|| {
     ))
 });
 /// A text whose size is a multiple of this probably ends where its writer's buffer did.
-const WRITE_BUFFER_BYTES: usize = 4_096;
+pub(crate) const WRITE_BUFFER_BYTES: usize = 4_096;
+
+pub(super) fn ends_within_a_character(text: &[u8]) -> bool {
+    str::from_utf8(text).is_err_and(|error| error.error_len().is_none())
+}
 
 pub(super) fn read(
     text: &mut dyn BufRead,
@@ -52,7 +56,13 @@ pub(super) fn read(
             Some(last) => *last != end && size <= MAX_EVENT_BYTES,
             None => !message.is_empty() && bytes.is_multiple_of(WRITE_BUFFER_BYTES),
         };
-        if is_cut && reading.may_grow {
+        let waits = || match reading.tail {
+            Tail::Complete => false,
+            // --format lines accepts any bytes, so there a partial character shows nothing.
+            Tail::WaitsIfCut => format != Some(Format::Lines) && ends_within_a_character(line),
+            Tail::Waits => true,
+        };
+        if is_cut && waits() {
             return Ok((layout.into(), true));
         }
         if size > 0 && line.trim_ascii().is_empty() {

@@ -1,6 +1,10 @@
 //! `cretoai import` against an intake that can lose part of a request.
 
+// Only on Linux does an import see that a file is open for writing.
+#[cfg(target_os = "linux")]
 mod lives;
+mod repeats;
+mod tails;
 
 use cretoai_entry::{EntryView, sha256};
 use serde_json::{Value, json};
@@ -24,29 +28,51 @@ struct Intake {
     failing: Option<mpsc::Sender<TcpStream>>,
     /// The status with which searches fail.
     search_error: Option<u16>,
+    /// The code of a warning that searches get. An empty one is not sent, as by a server of 0.5.
     search_warning: Option<&'static str>,
+    /// When the records that cause that warning were written, in Unix milliseconds.
+    warning_since_ms: u64,
     /// How many more requests a server of 0.4 handles.
     old_requests: usize,
 }
 
-/// The response to a search by a digest, for the entries of files, or for any entry.
+/// The response to a search by a digest, for the entries of files, or for any entry. Each event is
+/// in a record of its own.
 fn search(request: &str, intake: &Intake) -> String {
     if let Some(status) = intake.search_error {
         return format!("HTTP/1.1 {status} Error\r\nconnection: close\r\n\r\n");
     }
-    let matches = intake.events.iter().rev().filter(|event| match request.split_once("sha256=") {
-        Some((_, digest)) => digest.starts_with(&sha256(event.as_bytes())),
-        None => !request.contains("action=") || event.contains("creto.import"),
-    });
-    let view = |event: &String| EntryView {
-        data: Some(cretoai_control::api::encode_base64(event.as_bytes())),
-        sha256: Some(sha256(event.as_bytes())),
-        action: event.contains("creto.import").then(|| "creto.import".into()),
-        ..EntryView::default()
+    let parameter = |name: &str| {
+        request.split(['?', '&', ' ']).find_map(|pair| pair.strip_prefix(name)?.strip_prefix('='))
     };
-    let entries: Vec<_> = matches.take(100).map(view).collect();
+    let mut entries: Vec<_> = (1..)
+        .zip(&intake.events)
+        .map(|(sequence, event)| EntryView {
+            sequence,
+            data: Some(cretoai_control::api::encode_base64(event.as_bytes())),
+            sha256: Some(sha256(event.as_bytes())),
+            action: event.contains("creto.import").then(|| "creto.import".into()),
+            ..EntryView::default()
+        })
+        .collect();
+    if parameter("order") == Some("desc") {
+        entries.reverse();
+    }
+    if let Some(cursor) = parameter("cursor").map(|cursor| cursor.replace("%2D", "-")) {
+        let at = entries.iter().position(|entry| entry.cursor().to_string() == cursor).unwrap();
+        entries.drain(..=at);
+    }
+    entries.retain(|entry| {
+        parameter("sha256").is_none_or(|digest| entry.sha256.as_deref() == Some(digest))
+            && (parameter("action").is_none() || entry.action.is_some())
+    });
+    entries.truncate(100);
+    let until_ms = parameter("until").map_or(u64::MAX, |until| until.parse().unwrap());
+    let code = intake.search_warning.filter(|_| intake.warning_since_ms < until_ms);
     let page = json!({
-        "entries": entries, "from": 1, "to": 1, "complete": true, "warning": intake.search_warning,
+        "entries": entries, "from": 1, "to": 1, "complete": true,
+        "warning": code.map(|_| "any wording"),
+        "warningCodes": Vec::from_iter(code.filter(|code| !code.is_empty())),
     });
     format!("HTTP/1.1 200 OK\r\nconnection: close\r\n\r\n{page}")
 }
@@ -252,6 +278,7 @@ fn unterminated_record_waits_and_an_imported_fragment_blocks_nothing() {
     ] {
         let lab = Lab::new();
         let import = |more: &str| {
+            let more = if more.is_empty() { " --live" } else { more };
             let summary = lab.run(&format!("-o json {IMPORT}{flags}{more}")).unwrap();
             (lab.take().0.len(), summary.contains(name))
         };
@@ -273,7 +300,7 @@ fn file_that_was_cut_by_indentation_goes_on_so() {
     lab.run(&format!("{IMPORT} --record-start ^\\S")).unwrap();
     assert_eq!(lab.take().0.len(), 2);
     lab.write("logs/a.log", &(record(1) + &record(2)[..25]));
-    lab.run(&format!("{IMPORT} --format multiline")).unwrap();
+    lab.run(&format!("{IMPORT} --format multiline --live")).unwrap();
     lab.write("logs/a.log", &(record(1) + &record(2)));
     lab.run(&format!("{IMPORT} --format multiline")).unwrap();
     assert!(matches!(&lab.take().0[..], [first, _] if first.contains("12:00:02")));
@@ -292,7 +319,7 @@ fn scattered_events_of_an_import_whose_journal_is_lost_are_a_doubt() {
 #[test]
 fn skip_stored_does_not_publish_hidden_entries_unasked() {
     let lab = Lab::new();
-    lab.intake.lock().unwrap().search_warning = Some("the period holds hidden entries");
+    lab.intake.lock().unwrap().search_warning = Some("hidden_entries");
     lab.write("logs/a.log", "a\n");
     assert!(lab.run(&format!("{IMPORT} --skip-stored")).unwrap_err().contains("would store again"));
     lab.run(&format!("{IMPORT} --skip-stored --accept repeats")).unwrap();

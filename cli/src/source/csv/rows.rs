@@ -3,7 +3,7 @@
 //! The `csv` crate reads a quote that is never closed as one cell with the rest of the file. An
 //! import has to refuse that.
 
-use crate::source::{MAX_EVENT_BYTES, not_utf8};
+use crate::source::{MAX_EVENT_BYTES, Tail, not_utf8, text::ends_within_a_character};
 use anyhow::{Result, bail, ensure};
 use std::io::{BufRead, Bytes, Read};
 
@@ -38,9 +38,10 @@ pub(super) struct Rows<R> {
     separator: u8,
     line: u64,
     previous: u8,
-    /// Whether a row needs its line end.
-    pub(super) may_grow: bool,
-    /// Whether a row was left out for that.
+    pub(super) tail: Tail,
+    /// A last row without a line end is visibly cut if it has fewer cells.
+    pub(super) min_cells: usize,
+    /// Whether the last row was left out, and waits for a later import.
     pub(super) has_tail: bool,
 }
 
@@ -52,7 +53,8 @@ impl<R: BufRead> Rows<R> {
             separator,
             line: 1,
             previous: 0,
-            may_grow: false,
+            tail: Tail::Complete,
+            min_cells: 0,
             has_tail: false,
         };
         while rows.line < first_line && rows.byte()?.is_some() {}
@@ -66,6 +68,21 @@ impl<R: BufRead> Rows<R> {
         Ok(Some(byte))
     }
 
+    /// Whether the row in which the text ends is left for a later import.
+    fn waits(&self, row: &Row, cell: &[u8], state: State) -> bool {
+        match (self.tail, state) {
+            (Tail::Complete, _) => false,
+            // A quote that has swallowed further lines may never be closed, so that is an error.
+            (_, State::Quoted) => row.line == self.line,
+            (Tail::WaitsIfCut, _) => {
+                let is_blank = cell.is_empty() && row.filled() == 0;
+                let is_short = row.cells.len() + 1 < self.min_cells;
+                (is_short && !is_blank) || ends_within_a_character(cell)
+            }
+            (Tail::Waits, _) => true,
+        }
+    }
+
     pub(super) fn next(&mut self) -> Result<Option<Row>> {
         let mut row = Row { line: self.line, cells: Vec::new() };
         let (mut cell, mut state, mut size) = (Vec::new(), State::Start, 0);
@@ -74,8 +91,7 @@ impl<R: BufRead> Rows<R> {
             size += 1;
             ensure!(size <= MAX_ROW_BYTES, "the row at line {line} exceeds 2 MiB; close its quote");
             match (state, byte) {
-                // A quote that has swallowed further lines may never be closed.
-                (_, None) if self.may_grow && (state != State::Quoted || line == self.line) => {
+                (_, None) if self.waits(&row, &cell, state) => {
                     self.has_tail = size > 1;
                     return Ok(None);
                 }

@@ -1,5 +1,8 @@
 //! Seeded lives of a log. The ledger never has a fragment or a copy, and a finished import leaves
 //! it with every terminated line. A refusal writes nothing, and its advice works.
+//!
+//! Text logs start with a header, and all logs have a line that recurs. The program keeps the live
+//! file open, and some of the files that it has closed lack their last line end.
 
 use super::{IMPORT, Lab};
 use flate2::{Compression, write::GzEncoder};
@@ -13,6 +16,15 @@ use std::{
     sync::mpsc,
     time::Duration,
 };
+
+const HEADER: &str = "#Version: 1.0\n#Fields: id status\n";
+const RECURRING: [&str; 2] = ["healthy", r#"{"healthy":true}"#];
+
+/// Whether several files may have the line. Without the journal, it may be stored once too often
+/// or, by `--skip-stored`, once too seldom.
+fn is_shared(line: &str) -> bool {
+    line.starts_with('#') || RECURRING.contains(&line)
+}
 
 struct Life {
     lab: Lab,
@@ -37,11 +49,17 @@ impl Life {
     }
 
     fn log(&mut self) {
+        if !self.is_json && self.text.len() == self.rotated {
+            self.text += HEADER;
+        }
         for _ in 0..self.rng.random_range(1..12) {
             let id = self.text.len();
             let line =
                 if self.is_json { format!("{{\"id\":{id}}}\n") } else { format!("{id} paid\n") };
             self.text += &line.repeat(if self.rng.random_ratio(1, 6) { 2 } else { 1 });
+            if self.rng.random_ratio(1, 4) {
+                self.text.extend([RECURRING[usize::from(self.is_json)], "\n"]);
+            }
         }
         let end = self.rng.random_range(self.flushed..=self.text.len());
         self.flush(end);
@@ -50,7 +68,8 @@ impl Life {
     fn rotate(&mut self) {
         self.log();
         let name = format!("logs/app.log.{}", self.text.len());
-        self.lab.write(&name, &self.text[self.rotated..]);
+        let end = self.text.len() - usize::from(self.rng.random_ratio(1, 2));
+        self.lab.write_aged(&name, &self.text[self.rotated..end], Duration::from_secs(7_200));
         self.plain.push(name);
         self.rotated = self.text.len();
         self.flush(self.rotated);
@@ -76,6 +95,8 @@ impl Life {
     fn attempt(&mut self, flags: &str, is_killed: bool) -> Option<String> {
         let (failing, arrivals) = mpsc::channel();
         self.lab.intake.lock().unwrap().failing = is_killed.then_some(failing);
+        let live = self.lab.directory.path().join("logs/app.log");
+        let _writer = fs::File::options().append(true).open(live).unwrap();
         let arguments = format!("{IMPORT} --concurrency 1 --journal {}{flags}", self.journals[0]);
         let mut command = self.lab.command(&arguments);
         let mut import = command.stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
@@ -117,7 +138,12 @@ impl Life {
             let mut whole: Vec<_> =
                 lines.filter(|line| line.ends_with(['\n', '}'])).map(str::trim).collect();
             whole.sort_unstable();
-            assert_eq!(self.stored(), whole);
+            let mut stored = self.stored();
+            if self.used.len() > 1 {
+                stored.dedup_by(|one, other| one == other && is_shared(one));
+                whole.dedup_by(|one, other| one == other && is_shared(one));
+            }
+            assert_eq!(stored, whole);
         }
     }
 }
