@@ -1,7 +1,7 @@
 # Each target runs a script that documents itself, installs what it needs, and may be run again.
 .DEFAULT_GOAL := help
 .PHONY: $(shell sed -n 's/^\([a-z0-9-]*\):.*\#\#.*/\1/p' $(lastword $(MAKEFILE_LIST)))
-quickstart demo demo-down docker-demo e2e hosts platform clients compatibility robustness: export CRETO_PROFILE ?= dev
+quickstart demo demo-shell demo-down docker-demo e2e hosts platform clients compatibility robustness: export CRETO_PROFILE ?= dev
 TEST_BINARIES := CRETO_ROCKSDB=$${CRETO_ROCKSDB:-prebuilt} scripts/build/binaries
 TESTS := env -u CRETO_IMAGE_REPOSITORY -u COSIGN_KEY -u COSIGN_PRIVATE_KEY -u COSIGN_PASSWORD scripts/check/tests
 .NOTPARALLEL:
@@ -18,6 +18,9 @@ quickstart: ## build node and CLI, start a chain, verify an extract; needs no ro
 demo: ## the operator and four validators on Kubernetes; without root or CRETO_KUBECONFIG, on the embedded chain
 	@scripts/demo/run up
 
+demo-shell: ## a shell in which kubectl, kubectl creto, helm and cretoai reach the demo's Kubernetes
+	@scripts/demo/kubernetes shell
+
 demo-down: ## remove what the demo left running
 	@scripts/demo/run down
 
@@ -27,12 +30,12 @@ check: ## the quick loop: format, clippy, unit tests
 test: ## the first tier: every crate, both clients, a real chain, backups and released data; needs no root
 	@$(TESTS) first
 
-test-all: ## make test, then the second tier: lints, all seeds, browser, Docker, Kubernetes; needs root and Go
+test-all: ## what CI runs: quick lints, make test, then clippy, more seeds, browser, Kubernetes; needs root and Go
 	@$(TESTS) prepare && $(MAKE) --no-print-directory test && $(TESTS) second
 
 test-release: export CRETO_PROFILE := release
 test-release: export CRETO_ROCKSDB := tuned
-test-release: ## its stages that run binaries or images, on release binaries, and make hosts; checks image sizes
+test-release: ## its stages that run binaries or images, on release binaries, and the demos and make hosts; checks image sizes
 	@$(TESTS) prepare && $(TESTS) first && $(TESTS) second
 
 build: ## the binaries, in target/release, with the tuned RocksDB
@@ -58,7 +61,7 @@ docker-demo-down: ## remove it, with its volumes
 
 ##@ Parts of make test-all
 
-suite: ## one suite of either tier; NAME=rust, clients, released, slow, lint, simulator, browser, robustness, packages, docker or kubernetes
+suite: ## one suite of either tier; NAME=rust, clients, released, slow, lint, simulator, browser, robustness, packages, kubernetes, docker or demos
 	@$(TESTS) $(NAME)
 
 lint: ## all static checks: Rust, Python, shell, licences, charts, alerts, docs
@@ -83,6 +86,9 @@ mutants: ## the simulator must catch every known bug (1 min)
 	@scripts/check/sim mutants
 
 ##@ Long checks
+
+explore: ## every exploration on fresh seeds, in rounds of about 15 min; MINUTES=20
+	@MINUTES=$(or $(MINUTES),20) $(TESTS) explore
 
 model: ## model-check the protocol (8 min)
 	@scripts/long/model
@@ -109,7 +115,7 @@ install-test: ## cargo install from git with and without --locked, and a project
 cross-check: ## type-check the CLI for Windows and macOS, and the node for macOS
 	@scripts/long/cross-check
 
-rollback: ## build RELEASE=0.4, the previous one; it takes turns with this commit on one chain
+rollback: ## build RELEASE=0.5, the previous one; it takes turns with this commit on one chain
 	@scripts/long/released rollback $(RELEASE)
 
 keycloak: ## OIDC rules and the explorer's sign-in against a real Keycloak; needs Java 17, Maven, Node.js and Chromium (3 min)

@@ -8,9 +8,26 @@ permissions: { contents: read }
 defaults: { run: { shell: bash } }
 
 jobs:
+  # The builds take hours, so what would fail the last step fails here first.
+  preconditions:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 10
+    steps:
+      - uses: actions/checkout@v7
+      - name: The tag names the version
+        run: grep -qx "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
+      - name: The signing key and its password are set
+        env:
+          COSIGN_PRIVATE_KEY: ${{ secrets.COSIGN_PRIVATE_KEY }}
+          COSIGN_PASSWORD: ${{ secrets.COSIGN_PASSWORD }}
+        run: |
+          : "${COSIGN_PRIVATE_KEY:?add this secret to the repository}"
+          : "${COSIGN_PASSWORD:?add this secret to the repository}"
+
   # The CLI for auditors' laptops. No test runs there, so the file's name says
   # "untested". The job below signs it with the other files.
   cli:
+    needs: preconditions
     strategy:
       matrix:
         include:
@@ -19,13 +36,13 @@ jobs:
     runs-on: ${{ matrix.os }}
     env: { AWS_LC_SYS_PREBUILT_NASM: "1" }
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - run: rustup toolchain install 1.95 --profile minimal
       - run: cargo +1.95 build --locked --release -p cretoai-cli
       - run: target/release/${{ matrix.binary }} --version
       - run: RUSTUP_TOOLCHAIN=1.95 python scripts/release/licences THIRD-PARTY-LICENSES cretoai-cli
       - run: tar -czf "cretoai-${GITHUB_REF_NAME#v}-${{ matrix.platform }}-untested.tar.gz" LICENSE THIRD-PARTY-LICENSES -C target/release ${{ matrix.binary }}
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with: { name: "cli-${{ matrix.platform }}", path: "cretoai-*.tar.gz" }
 
   release:
@@ -35,12 +52,10 @@ jobs:
     permissions: { contents: read, packages: write }
     container: { image: "docker.io/library/rust:1.95-bookworm", options: --privileged }
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - uses: ./.github/actions/setup
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v8
         with: { pattern: "cli-*", merge-multiple: true, path: target/cli }
-      - name: The tag names the version
-        run: grep -qx "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
       - name: Log in to the registry
         env: { TOKEN: "${{ github.token }}" }
         run: |
@@ -54,7 +69,7 @@ jobs:
           CRETO_EXTRA_FILES: target/cli
           CRETO_ARCHITECTURES: amd64 arm64
           CRETO_RELEASES: https://github.com/${{ github.repository }}/releases/download/${{ github.ref_name }}
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with: { name: release, path: target/dist }
 
   draft:
@@ -62,7 +77,7 @@ jobs:
     runs-on: ubuntu-24.04
     permissions: { contents: write }
     steps:
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v8
         with: { name: release, path: release }
       - run: gh release create "$GITHUB_REF_NAME" --draft --verify-tag --repo "$GITHUB_REPOSITORY" release/*
         env: { GH_TOKEN: "${{ github.token }}" }

@@ -16,8 +16,8 @@ jobs:
     timeout-minutes: 120
     # As a new contributor runs it: without root or micromamba.
     steps:
-      - uses: actions/checkout@v4
-      - uses: actions/cache@v4
+      - uses: actions/checkout@v7
+      - uses: actions/cache@v5
         with:
           path: ~/.cache/creto
           key: first-tier-${{ runner.arch }}-${{ github.run_id }}
@@ -25,7 +25,7 @@ jobs:
       - run: rustup default 1.95 && sudo apt-get update -qq && sudo apt-get install -y libclang-dev
       - run: make test
       - if: always()
-        uses: actions/upload-artifact@v4
+        uses: actions/upload-artifact@v7
         with: { name: test, path: target/test }
 
   suite:
@@ -34,17 +34,17 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        suite: [slow, lint, simulator, browser, robustness, packages, docker, kubernetes]
+        suite: [slow, lint, simulator, browser, robustness, packages, kubernetes]
     runs-on: ubuntu-24.04
     timeout-minutes: 180
     # The images are made of Debian's packages, and the local Kubernetes needs namespaces of its own.
     container: { image: "docker.io/library/rust:1.95-bookworm", options: --privileged }
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - uses: ./.github/actions/setup
       - run: make suite NAME=${{ matrix.suite }}
       - if: always()
-        uses: actions/upload-artifact@v4
+        uses: actions/upload-artifact@v7
         with: { name: "${{ matrix.suite }}", path: target/test }
 
   audit:
@@ -52,6 +52,6 @@ jobs:
     timeout-minutes: 30
     container: { image: "docker.io/library/rust:1.95-bookworm" }
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - uses: ./.github/actions/setup
       - run: make audit

@@ -21,7 +21,7 @@ from traffic import Traffic
 # One seed, because each start and final check costs as much as two operations. It names its
 # operations, and any other number may take the place of 2.
 DEFAULT_OPERATIONS = "erasure,data_object,undelete,manifest,lying_node,restore,new_destination"
-# The default seed follows the sources. Its remainder selects 403 responses, and no latency.
+# `make explore` sets CRETO_SEED. The seed's remainder selects 403 responses, and no latency.
 DEFAULT_SEEDS = f"{int(os.environ.get('CRETO_SEED', '0')) // 4 * 4 + 2}:{DEFAULT_OPERATIONS}"
 SEEDS = os.environ.get("SEEDS") or DEFAULT_SEEDS
 STEPS = 6

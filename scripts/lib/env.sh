@@ -59,13 +59,6 @@ venv_python() {
     return 1
 }
 
-# Prints a seed that changes whenever a file below the paths does.
-source_seed() { # PATH...
-    local hash
-    hash=$(find "$@" -type f ! -path '*/__pycache__/*' -print0 | sort -z | xargs -0 cat | sha256sum)
-    echo $((16#${hash:0:8}))
-}
-
 # Prints the nextest filterset of the Rust tests that `make test` leaves out.
 second_tier_filter() { grep -vE '^(#|$)' .config/second-tier.txt | sed 's/.*/(&)/' | paste -sd '|'; }
 

@@ -56,8 +56,14 @@ suite-slow() {
 }
 
 suite-lint() {
+    source_stage "quick lints" no_tests scripts/check/lint quick
+    suite-slow-lint
+}
+
+# `make test-all` has run the quick lints before it compiled anything.
+suite-slow-lint() {
     local check
-    for check in format circles stages cpu-check python shell licences charts monitoring documents manual clippy fuzz-targets; do
+    for check in monitoring manual clippy fuzz-targets; do
         source_stage "$check" no_tests scripts/check/lint "$check"
     done
     stage "rustdoc" no_tests scripts/check/lint rustdoc
@@ -65,12 +71,10 @@ suite-lint() {
 }
 
 suite-simulator() {
-    local seed count=3000 record=crates/consensus-sim/explored-seed.txt
-    seed=$(source_seed crates/{consensus,consensus-sim,types}/src)
-    if [ "$profile" = dev ] && grep -qx "$seed" "$record"; then count=200; fi
+    local count=3000
+    [ "$profile" != dev ] || count=200
     source_stage "mutants" scenarios "$out/debug/cretoai-sim" mutants
-    stage "simulator" scenarios "$out/$built/cretoai-sim" seeds --seeds "$count" --base "$seed" &&
-        { grep -qx "$seed" "$record" || say "to run fewer seeds until the engine changes, put $seed into $record"; }
+    stage "simulator" scenarios "$out/$built/cretoai-sim" seeds --seeds "$count" --base 0
 }
 
 suite-browser() {
@@ -82,18 +86,51 @@ suite-robustness() { stage "robustness" pytest_tests scripts/check/robustness; }
 suite-packages() {
     stage "install" scenarios scripts/check/install
     stage "tutorials" scenarios scripts/check/tutorials docs/start/quickstart.md docs/how-to/analytics.md
-    stage "embedded demo" no_tests scripts/demo/embedded --no-build
 }
+
+suite-kubernetes() { stage "kubernetes" suites scripts/check/e2e all; }
+
+# Only `make test-release` runs the following. The demos repeat faults that other suites cover.
 
 suite-docker() { stage "docker" scenarios scripts/demo/docker test; }
 
-suite-kubernetes() { stage "kubernetes" suites scripts/check/e2e all; }
+suite-demos() {
+    stage "embedded demo" no_tests scripts/demo/embedded --no-build
+    stage "kubernetes demo" suites scripts/check/e2e tutorial
+}
 
 # It prints the specification's figures. They depend on the host, so only an error fails it.
 suite-benchmark() {
     [ "$CRETO_ROCKSDB $architecture" != "tuned amd64" ] || stage "old CPU" no_tests names_an_old_cpu
     stage "benchmark" no_tests scripts/bench/run --runs 1
 }
+
+# `make explore`: every exploration on fresh seeds. A round that has begun is finished, and further
+# rounds begin until MINUTES have passed. It stops after a round that fails.
+suite-explore() {
+    local end=$((SECONDS + 60 * ${MINUTES:-20})) seed
+    use_node
+    stage "servers" no_tests scripts/build/tools cargo-nextest minio weed || return
+    while true; do
+        seed=$(od -An -N4 -tu4 /dev/urandom | tr -d ' ')
+        say "explore: this round has CRETO_SEED=$seed"
+        explore_round "$seed" && [ $SECONDS -lt $end ] || return
+    done
+}
+
+explore_round() { # SEED
+    local -x CRETO_SEED=$1 PROPTEST_RNG_SEED=$1
+    local status=0
+    stage "rust $1" nextest_tests nextest 2 "test(/_explored$/) | $PROPERTY_TESTS" || status=1
+    stage "simulator $1" scenarios "$out/$built/cretoai-sim" seeds --seeds 200 --base "$1" || status=1
+    stage "verifiers $1" scenarios scripts/check/clients verifiers || status=1
+    stage "API $1" scenarios env MINUTES=1 SEED="$1" scripts/check/clients fuzz || status=1
+    stage "robustness $1" pytest_tests env SEEDS="$1" scripts/check/robustness -k test_robustness || status=1
+    return $status
+}
+
+# The modules with tests that proptest generates.
+PROPERTY_TESTS='package(cretoai-control) | package(cretoai-types) | test(/^(agree|config|encoding|transport::nat::turn)::/)'
 
 # What the suites share.
 

@@ -3,11 +3,11 @@ description: What the verbs of the Makefile need on a Debian with Rust, and the 
 runs:
   using: composite
   steps:
-    - uses: actions/setup-go@v5
+    - uses: actions/setup-go@v7
       with: { go-version: "1.26", cache: false }
-    - uses: actions/setup-node@v4
+    - uses: actions/setup-node@v7
       with: { node-version: "22" }
-    - uses: actions/cache@v4
+    - uses: actions/cache@v5
       with:
         path: ~/.cache/creto
         key: creto-${{ runner.arch }}-${{ github.job }}-${{ strategy.job-index }}-${{ github.run_id }}
