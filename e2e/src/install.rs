@@ -51,7 +51,7 @@ impl Installation {
                 SYSTEM,
                 "--wait",
                 "--timeout",
-                "60s",
+                "300s",
             ]),
         )
         .await
@@ -71,7 +71,7 @@ impl Installation {
         command
             .args(["upgrade", "--install", &self.release])
             .arg(&chart)
-            .args(["-n", &self.namespace, "--wait", "--timeout", "120s"])
+            .args(["-n", &self.namespace, "--wait", "--timeout", "600s"])
             .args([
                 "--set-string",
                 &set("image.repository", &settings.operator_image.repository),

@@ -5,7 +5,7 @@
 //! bring it back. `/ready` says whether this node serves clients.
 
 use super::{ApiError, ServerState};
-use crate::config::MetricsSection;
+use crate::{config::MetricsSection, runtime::NOT_WAITING};
 use axum::{
     Router,
     extract::State,
@@ -46,7 +46,8 @@ async fn health(State(server): State<Arc<ServerState>>) -> impl IntoResponse {
 async fn ready(State(server): State<Arc<ServerState>>) -> impl IntoResponse {
     let status = server.status();
     let code = if status.ready { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
-    (code, format!("{}\n", status.waiting_for))
+    let text = if status.waiting_for == NOT_WAITING { "ready" } else { &status.waiting_for };
+    (code, format!("{text}\n"))
 }
 
 async fn metrics(

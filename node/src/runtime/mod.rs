@@ -69,6 +69,7 @@ use reconfig::Orders;
 use safety::stop_for_safety;
 use scrub::ScrubThread;
 use signatures::{Believing, Readers, Unheard};
+pub(crate) use status::NOT_WAITING;
 use std::{
     sync::{Arc, Weak},
     time::{Duration, Instant},

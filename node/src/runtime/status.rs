@@ -513,11 +513,14 @@ impl Snapshot {
             ready: hindrance.is_none(),
             waiting_for: hindrance
                 .or_else(|| self.progress.warning())
-                .unwrap_or_else(|| "nothing: it is a caught-up validator with a quorum".to_owned()),
+                .unwrap_or_else(|| NOT_WAITING.to_owned()),
             waiting_ms: self.progress.stalled_ms(),
         }
     }
 }
+
+/// What a node waits for if it is ready and has no warning.
+pub(crate) const NOT_WAITING: &str = "nothing: it is a caught-up validator with a quorum";
 
 fn millis(since: &Instant) -> u64 {
     u64::try_from(since.elapsed().as_millis()).unwrap_or(u64::MAX)
