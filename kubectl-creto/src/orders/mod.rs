@@ -8,6 +8,7 @@ mod accidental;
 mod backup;
 mod bucket;
 mod ceremony;
+mod copy;
 mod cost;
 mod destination;
 mod drill;

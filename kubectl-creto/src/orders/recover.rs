@@ -15,7 +15,8 @@ use super::{
     },
     relay::Relay,
     restore::{
-        Restore, check_not_continued, continued, inspect, prepare_namespace, recovery, volume_size,
+        Restore, check_not_continued, continued, continued_in_place, inspect, prepare_namespace,
+        recovery, volume_size,
     },
     status_of,
 };
@@ -180,10 +181,7 @@ fn from_file(
 ) -> Result<CretoCluster, Error> {
     let is_partial = recovery.sequence.is_some() || recovery.time.is_some();
     let mut new = CretoCluster::new(&file.name, file.spec.clone());
-    new.spec = continued(&new, recovery);
-    if !is_copy {
-        new.spec.api.clone_from(&file.spec.api);
-    }
+    new.spec = if is_copy { continued(&new, recovery) } else { continued_in_place(&new, recovery) };
     if wanted.drill {
         new.spec.backup = None;
         new.spec.storage.records.iter_mut().for_each(|records| records.require_archived = None);

@@ -18,7 +18,7 @@ use cretoai_bucket::{
 };
 use cretoai_crds::{
     Bootstrap, CretoBackup, CretoBackupStatus, CretoCluster, CretoClusterSpec, Destination,
-    GatewayService, Recovery, Rotation,
+    Recovery, Rotation,
 };
 use k8s_openapi::{
     api::core::v1::{Namespace, Secret},
@@ -251,7 +251,8 @@ pub async fn restore(scope: &Scope, wanted: &Restore) -> Result<(), Error> {
     if !new.spec.api.iter().any(|api| api.authenticates()) {
         eprintln!("warning: it admits anonymous clients; --recovery-file restores authentication");
     }
-    if let Some(like) = like.filter(|like| new.spec.api != like.spec.api) {
+    let service = |of: &CretoCluster| of.spec.api.as_ref().map(|api| api.service.clone());
+    if let Some(like) = like.filter(|like| service(&new) != service(like)) {
         eprintln!(
             "external clients still reach {}: move its spec.api.service to {} to switch them over",
             like.name_any(),
@@ -497,8 +498,15 @@ fn with_defaults(recovery: Recovery) -> Result<CretoClusterSpec, Error> {
     serde_json::from_value(spec).map_err(|error| Error::NoSettings(error.to_string()))
 }
 
-/// The settings of `like`, for a chain that continues a backup.
+/// The settings of `like`, for a copy that continues a backup beside it.
 pub(super) fn continued(like: &CretoCluster, recovery: Recovery) -> CretoClusterSpec {
+    let mut spec = continued_in_place(like, recovery);
+    super::copy::detach(&mut spec);
+    spec
+}
+
+/// The settings of `like`, for a chain that continues a backup and takes its place.
+pub(super) fn continued_in_place(like: &CretoCluster, recovery: Recovery) -> CretoClusterSpec {
     let mut spec = like.spec.clone();
     spec.bootstrap = Some(Bootstrap { recovery });
     (spec.paused, spec.hibernate) = (false, false);
@@ -506,10 +514,6 @@ pub(super) fn continued(like: &CretoCluster, recovery: Recovery) -> CretoCluster
     // run a chain of two validators.
     if spec.members.take().is_some() && spec.replicas == 2 {
         spec.replicas = 4;
-    }
-    // By a name in DNS, for example, clients would otherwise reach both chains.
-    if let Some(api) = &mut spec.api {
-        api.service = GatewayService::default();
     }
     // The new validators have new keys.
     let schedule = spec.keys.rotation.schedule.take();
@@ -522,6 +526,7 @@ mod tests {
     #![allow(clippy::unwrap_used)]
 
     use super::*;
+    use cretoai_crds::GatewayService;
     use serde_json::json;
 
     #[test]
