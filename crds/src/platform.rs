@@ -129,6 +129,6 @@ pub struct Placement {
 }
 
 /// One more schema of an affinity would exceed the size limit of the CRD.
-fn any_object(_: &mut schemars::SchemaGenerator) -> schemars::Schema {
+pub(crate) fn any_object(_: &mut schemars::SchemaGenerator) -> schemars::Schema {
     schemars::json_schema!({ "type": "object", "x-kubernetes-preserve-unknown-fields": true })
 }

@@ -84,6 +84,11 @@ pub struct CretoClusterStatus {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 31), inner(length(max = 63)))]
     pub outdated_claims: Vec<String>,
+    /// The last valid affinity of each component in `spec.placement`. It stays in use while the
+    /// spec has an invalid one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(schema_with = "crate::platform::any_object")]
+    pub accepted_affinities: Option<serde_json::Value>,
     /// Growth of the validators' volumes, as far as it is known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub storage: Option<StorageStatus>,

@@ -22,6 +22,7 @@ pub mod identity;
 pub mod members;
 mod notice;
 pub mod observe;
+mod placement;
 pub mod plan;
 pub mod preflight;
 pub mod reconcile;

@@ -4,7 +4,8 @@
 //! a CRD may be older or newer than this operator, and it must never act on a number that it does
 //! not understand.
 
-use crate::{drift, names::Names, timing::Timing, version};
+use super::placement;
+use crate::{names::Names, timing::Timing, version};
 use cretoai_control::{api::decode_base64, keys::MlDsa87, peer_address::PeerAddress};
 use cretoai_crds::{
     AdminSigner, ApiClient, Continuous, CretoCluster, CretoClusterSpec, CretoClusterStatus,
@@ -17,8 +18,7 @@ use cretoai_roster::budget::ACCEPT_DISRUPTION;
 use cretoai_types::{
     FaultModel, Genesis, GenesisMember, MAX_MEMBERS, PublicKey, Quorum, Signature, Verifier,
 };
-use k8s_openapi::{api::core::v1::Affinity, apimachinery::pkg::apis::meta::v1::Condition};
-use serde_json::json;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use std::net::{IpAddr, SocketAddr, SocketAddrV4};
 
 pub use crate::schedule::{cron as schedule, never_fires as never_comes};
@@ -67,6 +67,8 @@ pub struct Cluster {
     pub recovery_file: Option<Digests>,
     /// Why the manifest does not control the spec, with the fix.
     pub ownership_fault: Option<String>,
+    /// Why `spec` has an earlier affinity in place of the one that the resource names.
+    pub placement_fault: Option<String>,
     /// The status after the last pass.
     pub status: CretoClusterStatus,
 }
@@ -176,7 +178,6 @@ impl Cluster {
             other => return Err(Invalid::Replicas(other)),
         };
         let spec = &cluster.spec;
-        check_affinities(spec)?;
         let exchanges = spec.keys.replaces_admin();
         if spec.owners().is_some() && (spec.api.is_some() || spec.bootstrap.is_some() || exchanges)
         {
@@ -214,7 +215,19 @@ impl Cluster {
         let annotation = |name: &str| cluster.metadata.annotations.as_ref()?.get(name);
         let mut spec = spec.clone();
         spec.backup.iter_mut().for_each(|backup| backup.resolve_key(&names.cluster));
+        let running = cluster.status.as_ref().filter(|status| placement::is_recorded(status));
+        let accepted = running.and_then(|status| status.accepted_affinities.as_ref());
+        let placement_fault = match placement::keep_accepted(&mut spec, accepted) {
+            Some((component, why)) if running.is_none() => {
+                return Err(Invalid::Affinity(component.into(), why));
+            }
+            fault => fault.map(|(component, why)| {
+                let invalid = Invalid::Affinity(component.into(), why);
+                format!("{invalid}; until then, those pods keep their last valid affinity")
+            }),
+        };
         Ok(Self {
+            placement_fault,
             names,
             uid,
             generation,
@@ -410,22 +423,6 @@ impl Cluster {
     pub const fn quorum(&self) -> Quorum {
         Quorum::new(self.replicas + self.external.len(), FaultModel::Byzantine)
     }
-}
-
-/// The CRD has no schema for the affinities in `spec.placement`.
-fn check_affinities(spec: &CretoClusterSpec) -> Result<(), Invalid> {
-    for (component, placement) in json!(spec.placement).as_object().into_iter().flatten() {
-        let Some(given) = placement.get("affinity") else { continue };
-        let fault = match serde_path_to_error::deserialize::<_, Affinity>(given) {
-            Ok(parsed) => drift::difference(given, &json!(parsed))
-                .map(|lost| lost.replace("is missing", "is unknown")),
-            Err(error) => Some(error.to_string()),
-        };
-        if let Some(fault) = fault {
-            return Err(Invalid::Affinity(component.clone(), fault));
-        }
-    }
-    Ok(())
 }
 
 /// The key that a signer has, as the spec says.

@@ -2850,6 +2850,12 @@ spec:
             description: The observed state of the cluster.
             nullable: true
             properties:
+              acceptedAffinities:
+                description: |-
+                  The last valid affinity of each component in `spec.placement`. It stays in use while the
+                  spec has an invalid one.
+                type: object
+                x-kubernetes-preserve-unknown-fields: true
               agreedAt:
                 description: Time at which f+1 or more nodes last agreed on facts of the chain.
                 format: date-time

@@ -184,6 +184,10 @@ pub struct Plan {
     pub ungrown: Vec<String>,
     /// Claims of validators that have another class than the spec names.
     pub outdated_claims: Vec<String>,
+    /// The validators' claims that are being deleted under running pods, with advice.
+    pub deleted_claims: Option<String>,
+    /// A validator's claim that its storage class will never bind, with advice.
+    pub unbound_claim: Option<String>,
     /// The conflict with another operator, while it lasts.
     pub operator_conflict: Option<String>,
 }
@@ -260,6 +264,8 @@ pub fn plan(view: &View, settings: &Settings, now_ms: u64) -> Plan {
         volume_size: volumes::smallest(view),
         ungrown: volumes::ungrown(view),
         outdated_claims: volumes::of_another_class(view),
+        deleted_claims: volumes::deleted(view),
+        unbound_claim: volumes::unbound(view),
         operator_conflict: None,
     };
     match decision {

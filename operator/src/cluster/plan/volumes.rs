@@ -86,19 +86,74 @@ pub(super) fn expansions(view: &View) -> Vec<Step> {
         .collect()
 }
 
+/// Why waiting does not get a claim its volume.
+#[derive(PartialEq, Eq)]
+enum FailingClass {
+    /// The claim has an earlier class, which fails to provision it.
+    Outdated,
+    /// The spec still names the claim's class, which does not exist.
+    Missing,
+}
+
+fn failing_class(view: &View, ordinal: usize, claim: &Volume) -> Option<FailingClass> {
+    let (_, failure) = view.pods.get(&ordinal)?.trouble.as_ref()?.split_once(NO_VOLUME)?;
+    // Kubernetes reports a missing class only in the text of an Event.
+    let not_found = |class: &String| format!("storage.k8s.io {class:?} not found");
+    let is_missing = claim.class.as_ref().is_some_and(|class| failure.contains(&not_found(class)));
+    match &view.cluster.spec.storage.storage_class_name {
+        Some(_) if has_another_class(view, claim) => Some(FailingClass::Outdated),
+        Some(_) => is_missing.then_some(FailingClass::Missing),
+        // A class that does not exist is not the default one.
+        None => is_missing.then_some(FailingClass::Outdated),
+    }
+}
+
+/// Describes the first claim of a validator that [`failed_claims`] leaves to a person.
+pub(super) fn unbound(view: &View) -> Option<String> {
+    if !view.cluster.status.bootstrapped {
+        return None;
+    }
+    view.validators().into_iter().find_map(|ordinal| {
+        let claim = view.volumes.get(&ordinal).filter(|claim| claim.pending && !claim.departing)?;
+        let first_step = match failing_class(view, ordinal, claim)? {
+            FailingClass::Outdated => "unless you are restoring its volume by hand,",
+            FailingClass::Missing => {
+                "create that class, or correct spec.storage.storageClassName and"
+            }
+        };
+        Some(format!(
+            "PersistentVolumeClaim {} gets no volume from the storage class {:?}; {first_step} run \
+             `kubectl creto replace {}`",
+            claim.name,
+            claim.class.as_deref().unwrap_or_default(),
+            view.cluster.names.pod(ordinal),
+        ))
+    })
+}
+
+/// Describes the claims of validators that only their running pods keep from being deleted.
+pub(super) fn deleted(view: &View) -> Option<String> {
+    let ordinals = view.validators().into_iter().filter(|ordinal| view.loses_volume(*ordinal));
+    let names: Vec<&str> =
+        ordinals.filter_map(|ordinal| Some(view.volumes.get(&ordinal)?.name.as_str())).collect();
+    (!names.is_empty()).then(|| {
+        format!(
+            "PersistentVolumeClaim {} is being deleted, so the next eviction or deletion of its pod \
+             destroys the volume; to keep the data, make a backup, and set \
+             spec.persistentVolumeReclaimPolicy to Retain on the PersistentVolume that `kubectl get \
+             pvc {}` names",
+            names.join(", "),
+            names.join(" ")
+        )
+    })
+}
+
 /// Deletes the claims that an earlier class fails to provision; the StatefulSet recreates them.
 /// A validator's claim stays, because it may wait for a volume that is being restored by hand.
 pub(super) fn failed_claims(view: &View, identity: &ChainIdentity) -> Vec<Step> {
     let validators = view.validators();
     let steps = view.volumes.iter().filter_map(|(ordinal, claim)| {
-        let (_, failure) = view.pods.get(ordinal)?.trouble.as_ref()?.split_once(NO_VOLUME)?;
-        let is_outdated = match &view.cluster.spec.storage.storage_class_name {
-            Some(_) => has_another_class(view, claim),
-            // A class that does not exist is not the default one.
-            None => {
-                failure.contains(&format!("storage.k8s.io {:?} not found", claim.class.as_ref()?))
-            }
-        };
+        let is_outdated = failing_class(view, *ordinal, claim)? == FailingClass::Outdated;
         let is_unused = claim.pending && (identity.born.is_none() || !validators.contains(ordinal));
         let is_ours = claim.cluster_uid.as_ref() == Some(&identity.cluster_uid);
         (is_outdated && is_unused && is_ours && !claim.departing).then(|| Step::Remove {

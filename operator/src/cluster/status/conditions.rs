@@ -319,9 +319,13 @@ fn progressing(cluster: &Cluster, plan: &Plan, errors: &[Arc<StepError>]) -> Fin
             }
         }
         Stage::Born => {
+            if let Some(advice) = &plan.unbound_claim {
+                return finding("False", Reason::VolumeUnbound, advice.clone());
+            }
             let (status, reason, message) = changes(plan).unwrap_or_else(|| rollout(plan));
             let is_idle = matches!(reason, Reason::Settled | Reason::WaitingForWindow);
-            if let Some(fault) = spec::schedule_fault(cluster).filter(|_| is_idle) {
+            let fault = cluster.placement_fault.clone().or_else(|| spec::schedule_fault(cluster));
+            if let Some(fault) = fault.filter(|_| is_idle) {
                 return finding("False", Reason::Refused(RefusalReason::InvalidSpec), fault);
             }
             match (&plan.membership.asked, &plan.membership.protocol) {
@@ -524,6 +528,12 @@ fn degraded(
     }
     if let Some(taken) = &plan.taken {
         return finding("True", Reason::Refused(taken.reason), taken.message.clone());
+    }
+    if let Some(advice) = &plan.deleted_claims {
+        return finding("True", Reason::VolumeDeleted, advice.clone());
+    }
+    if let Some(advice) = &plan.unbound_claim {
+        return finding("True", Reason::VolumeUnbound, advice.clone());
     }
     if let Some((_, reason, message)) = changes(plan).filter(|_| plan.membership.blocked) {
         return finding("True", reason, message);

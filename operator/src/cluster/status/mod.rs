@@ -35,6 +35,7 @@ use crate::{
     cluster::{
         apply::StepError,
         members::MemberState,
+        placement,
         plan::{Plan, Stage},
         validate::Cluster,
     },
@@ -56,6 +57,27 @@ const FACTS_STAY: SignedDuration = SignedDuration::from_secs(30);
 
 /// The most entries of `status.imageHistory`, as in the CRD.
 const IMAGE_HISTORY: usize = 8;
+
+/// The further conditions that become Unknown while the spec is invalid. A stale True would claim,
+/// for example, that the gateways have dropped a client that the same edit removed. The conditions
+/// that record a past event, such as the preflight check or a proven violation, stay as they are.
+/// So does RecoveryFileCurrent, whose reason holds back pruning until a new backup key is saved.
+const EVALUATED_FROM_SPEC: [&str; 14] = [
+    condition::WITNESSED,
+    condition::HISTORY,
+    condition::CREDENTIALS,
+    condition::TOKENS,
+    condition::CERTIFICATE,
+    condition::KEYS,
+    condition::FAILURE_DOMAINS,
+    condition::MONITORED,
+    condition::ROUTED,
+    condition::PRUNING,
+    condition::SEARCH,
+    condition::HISTORY_COMPLETE,
+    condition::FILLING,
+    condition::HOSTS,
+];
 
 /// The status after a pass. `errors` are the steps that failed.
 #[must_use]
@@ -140,6 +162,7 @@ pub fn derive(
     }
     status.storage_size.clone_from(&plan.volume_size);
     status.outdated_claims.clone_from(&plan.outdated_claims);
+    status.accepted_affinities = placement::accepted(&cluster.spec);
     status.ungrown_since = (!plan.ungrown.is_empty()).then(|| {
         // The next generation of the spec waits anew.
         let is_known = previous.observed_generation == Some(cluster.generation);
@@ -200,7 +223,7 @@ pub fn without_view(
     findings.extend(has_backups.then(|| finding(condition::BACKUP, "False")));
     let archive = previous.archive.as_ref().filter(|archive| !archive.place.is_empty());
     findings.extend(archive.map(|_| finding(condition::ARCHIVING, "Unknown")));
-    for kind in [condition::WITNESSED, condition::HISTORY] {
+    for kind in EVALUATED_FROM_SPEC {
         findings.extend(find(&previous.conditions, kind).map(|_| finding(kind, "Unknown")));
     }
     status.conditions = conditions(&previous.conditions, findings, generation, now);

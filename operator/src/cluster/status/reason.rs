@@ -40,8 +40,10 @@ pub enum Reason {
     RolloutBlocked,
     /// `spec.image` does not support the chain's protocol version.
     ImageTooOld,
-    /// A pod is not replaced, because somebody deleted its volume claim.
+    /// Somebody deleted the volume claim of a running pod, which is therefore not replaced.
     VolumeDeleted,
+    /// A validator's claim gets no volume from its storage class, and only a person may delete it.
+    VolumeUnbound,
     /// Volumes have not grown to the size that they ask for.
     VolumesTooSmall,
     /// The API server lets the StatefulSet create no pods.
@@ -161,6 +163,7 @@ impl Reason {
             Self::ImageTooOld => "ImageTooOld",
             Self::RolloutBlocked => "RolloutBlocked",
             Self::VolumeDeleted => "VolumeDeleted",
+            Self::VolumeUnbound => "VolumeUnbound",
             Self::VolumesTooSmall => "VolumesTooSmall",
             Self::PodsRefused => "PodsRefused",
             Self::GatewayNotReady => "GatewayNotReady",

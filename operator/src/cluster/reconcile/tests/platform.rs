@@ -181,6 +181,8 @@ async fn components_have_their_own_placement_and_clients_their_own_annotations()
     };
     let (mut spec, set) = (run.setup.get(CLUSTER).unwrap()["spec"].take(), run.setup.get(SET));
     spec["api"]["clients"][0]["secretAnnotations"] = json!({ "copy-to": "logging" });
+    let leaver = json!({ "name": "leaver", "roles": ["read"] });
+    spec["api"]["clients"].as_array_mut().unwrap().push(leaver);
     for (component, name) in
         [("gateway", "api"), ("archiver", "archiver"), ("history", "history"), ("jobs", "")]
     {
@@ -200,9 +202,22 @@ async fn components_have_their_own_placement_and_clients_their_own_annotations()
         assert_eq!(secret["metadata"]["annotations"]["copy-to"].as_str(), expected);
     }
     spec["placement"]["jobs"]["affinity"] = json!({ "nodeAfinity": { "a": 1 } });
-    run.setup.change(&spec).await;
+    let cron_job = run.setup.get(CRON_JOB).unwrap()["spec"].take();
+    // The same edit revokes a client, which the typo must not hold back.
+    spec["api"]["clients"].as_array_mut().unwrap().pop();
+    assert!(run.setup.get(&format!("{SECRETS}/prod-client-leaver")).is_some());
+    run.setup.edit_spec(&spec);
+    run.reconcile(3).await;
     let [status, _, message] = run.setup.condition(condition::STALLED);
     assert!(status == "True" && message.contains("nodeAfinity"), "{message}");
+    assert_eq!(run.setup.get(&format!("{SECRETS}/prod-client-leaver")), None);
+    assert_eq!(run.setup.get(CRON_JOB).unwrap()["spec"], cron_job);
+
+    // A spec that stops the whole reconcile leaves no condition that claims to describe it.
+    assert_eq!(run.setup.condition(condition::CREDENTIALS)[0], "True");
+    spec["replicas"] = json!(2);
+    run.setup.change(&spec).await;
+    assert_eq!(run.setup.condition(condition::CREDENTIALS)[0], "Unknown");
 }
 
 #[tokio::test]

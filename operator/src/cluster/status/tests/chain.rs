@@ -224,11 +224,8 @@ fn a_status_without_a_look_keeps_the_facts() {
         (before.sequence, &before.members, Some(7))
     );
     assert_eq!(is(&status, condition::READY).0, "Unknown");
-    assert_eq!(
-        is(&status, condition::KEYS),
-        is(&before, condition::KEYS),
-        "what was not looked at stays"
-    );
+    assert_eq!(is(&status, condition::KEYS).0, "Unknown", "it was not evaluated");
+    assert_eq!(is(&status, condition::BYZANTINE), is(&before, condition::BYZANTINE));
 }
 
 #[test]

@@ -239,3 +239,38 @@ fn a_pod_that_stays_because_of_its_volume_is_told_apart_from_what_a_person_may_a
         assert_eq!(is(&told, kind).1, "VolumeDeleted");
     }
 }
+
+#[test]
+fn deleted_claim_of_a_running_validator_is_reported_without_a_rollout() {
+    let world = World::alive(4);
+    let mut view = world.view();
+    view.volumes.get_mut(&2).unwrap().departing = true;
+    let status = status_of(&view, &[], world.now());
+    let (value, reason, message) = is(&status, condition::DEGRADED);
+    assert_eq!((value, reason), ("True", "VolumeDeleted"));
+    assert!(message.contains("data-prod-2"), "{message}");
+}
+
+#[test]
+fn validator_claim_that_its_class_never_binds_stalls_and_names_the_command() {
+    let missing = "storageclass.storage.k8s.io \"typo\" not found";
+    for (class, failure, stalls) in [
+        (Some("fast"), missing, true),
+        (Some("typo"), missing, true),
+        (None, missing, true),
+        (Some("typo"), "the provisioner is busy", false),
+    ] {
+        let world = World::alive(4);
+        let mut view = world.view();
+        view.cluster.status.bootstrapped = true;
+        view.cluster.spec.storage.storage_class_name = class.map(str::to_owned);
+        let (claim, pod) = (view.volumes.get_mut(&3).unwrap(), view.pods.get_mut(&3).unwrap());
+        (claim.pending, claim.class) = (true, Some("typo".into()));
+        (pod.running, pod.ready) = (false, false);
+        pod.trouble = Some(format!("gets no volume: {failure}"));
+        let status = status_of(&view, &[], world.now());
+        let stalled = find(&status.conditions, condition::STALLED).unwrap();
+        assert_eq!((stalled.status == "True", stalled.reason == "VolumeUnbound"), (stalls, stalls));
+        assert_eq!(stalled.message.contains("`kubectl creto replace prod-3`"), stalls);
+    }
+}
