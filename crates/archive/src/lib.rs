@@ -11,6 +11,8 @@
 //! The rule: an archive holds only decisions of the chain and certificates that quorums signed for
 //! others to see. It holds no key, no single vote and no node's own view.
 
+#[cfg(feature = "counters")]
+pub mod counters;
 mod error;
 mod frame;
 mod lineage;
@@ -23,6 +25,7 @@ pub use frame::{Frame, FrameError, Frames, MAX_FRAME, OrderedVertex, UnsignedVer
 pub use lineage::{ChainProof, Era, Increment, Lineage};
 pub use replay::{Finished, Placed, PlacedUnsigned, Replay, Taken};
 pub use segment::{
-    Block, BlockEncoder, BlockInfo, BlockVersion, Blocks, Decoded, LaneRange, MAX_BLOCK, ReadAt,
-    Segment, SegmentError, SegmentFrames, SegmentInfo, StoredPayload, StoredVertex, Writer,
+    Block, BlockEncoder, BlockInfo, BlockVersion, Blocks, Decoded, LaneRange, MAX_BLOCK,
+    PackedEnvelope, ReadAt, Segment, SegmentError, SegmentFrames, SegmentInfo, StoredPayload,
+    StoredVertex, Writer,
 };

@@ -2,9 +2,9 @@
 
 use super::{
     BlockEncoder, BlockInfo, CERTIFICATE_MAGIC, Decoded, HEADER_MAGIC, PREFIX, SegmentError,
-    body::{BlockVersion, compress, compress_predicted, decompress, split_off_end},
+    body::{self, BlockVersion, Check, compress, compress_predicted, decompress, split_off_end},
     checked, damaged, narrow, parse_prefix,
-    payloads::{self, SplitFrame, StoredPayload},
+    payloads::{SplitFrame, StoredPayload},
     predictor::{Direction, transform},
     skippable, with_checksum,
 };
@@ -113,9 +113,8 @@ impl Header {
         body: &[u8],
         offset: u64,
     ) -> Result<Vec<SplitFrame<StoredPayload>>, SegmentError> {
-        let frames = payloads::parse(&self.decompress(body, offset)?, |_, _| {});
-        let mut frames =
-            frames.ok_or_else(|| damaged(offset, "the block has a malformed frame"))?;
+        self.body.check(body, "body", offset)?;
+        let mut frames = body::parse(self.version, body, self.frame_bytes as usize, offset)?;
         if self.is_whole() {
             transform(Direction::Decode, self.info.domain, &mut frames);
         }
@@ -200,6 +199,7 @@ impl Block {
     /// Encodes the frames that `info` describes, in a version up to `newest`.
     pub(super) fn encode(
         newest: BlockVersion,
+        check: Check,
         mut info: BlockInfo,
         mut frames: Vec<Frame>,
         certificate: Option<&CheckpointCertificate>,
@@ -214,7 +214,8 @@ impl Block {
             frames = split.into_iter().map(SplitFrame::join).collect();
         }
         let plain = Bytes::from(Frame::concat(&frames)?);
-        let predicted = if newest == BlockVersion::V2 { compress_predicted(&plain)? } else { None };
+        let predicted =
+            if newest == BlockVersion::V2 { compress_predicted(&plain, check)? } else { None };
         let (version, body) = match predicted {
             Some(body) => (BlockVersion::V2, body),
             None => (BlockVersion::V1, compress(&plain)?),
@@ -280,7 +281,7 @@ impl Block {
         let plain = self.header.decompress(body, self.offset)?;
         let body = match version {
             BlockVersion::V1 => Some(compress(&plain)?),
-            BlockVersion::V2 => compress_predicted(&plain)?,
+            BlockVersion::V2 => compress_predicted(&plain, Check::ByEncoder)?,
         };
         let Some(body) = body else { return Ok(self) };
         let header = Header { version, body: Part::of(&body)?, ..self.header.clone() };
@@ -353,7 +354,13 @@ impl Block {
         let Some(certificate) = found.filter(|_| info.ends_record() && !info.certified) else {
             return Ok(self);
         };
-        Self::encode(self.version(), info.clone(), self.frames()?, Some(certificate))
+        Self::encode(
+            self.version(),
+            Check::ByEncoder,
+            info.clone(),
+            self.frames()?,
+            Some(certificate),
+        )
     }
 
     /// The block without the records outside `first..=last`. One without any is unchanged.

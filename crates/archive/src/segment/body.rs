@@ -1,6 +1,9 @@
 //! Compresses the frames of a block.
 
-use super::{SegmentError, damaged, envelopes};
+use super::{
+    SegmentError, damaged, envelopes, packed,
+    payloads::{self, SplitFrame, StoredPayload},
+};
 use borsh::{BorshDeserialize, BorshSerialize};
 use bytes::Bytes;
 use cretoai_types::PROTOCOL_3;
@@ -24,6 +27,16 @@ impl BlockVersion {
     pub const fn of_protocol(protocol: u32) -> Self {
         if protocol >= PROTOCOL_3 { Self::V2 } else { Self::V1 }
     }
+}
+
+/// How a new body of version 2 is shown to decode to its frames.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Check {
+    /// The encoder hashes each event, and then decodes the body and compares it.
+    #[default]
+    ByEncoder,
+    /// The encoder believes the digests of envelopes. Its caller replays the block.
+    ByReplay,
 }
 
 /// A body of this size comes from a busy chain, where sealing competes with clients.
@@ -59,15 +72,46 @@ pub(super) fn compress(plain: &[u8]) -> Result<Vec<u8>, SegmentError> {
 }
 
 /// Encodes a body of version 2, unless the frames have no predictable envelope. The result may
-/// replace the only copy of the frames, so it is decoded and compared.
-pub(super) fn compress_predicted(plain: &Bytes) -> Result<Option<Vec<u8>>, SegmentError> {
-    let Some(sections) = envelopes::pack(plain) else { return Ok(None) };
+/// replace the only copy of the frames, so it must pass a check.
+pub(super) fn compress_predicted(
+    plain: &Bytes,
+    check: Check,
+) -> Result<Option<Vec<u8>>, SegmentError> {
+    let Some(sections) = envelopes::pack(plain, check) else { return Ok(None) };
     let frames = sections.iter().map(|section| compress(section));
     let body = frames.collect::<Result<Vec<_>, _>>()?.concat();
-    if !decompress(BlockVersion::V2, &body, plain.len(), 0).is_ok_and(|read| read == *plain) {
+    if check == Check::ByEncoder
+        && !decompress(BlockVersion::V2, &body, plain.len(), 0).is_ok_and(|read| read == *plain)
+    {
         return Err(SegmentError::Invalid("a new block does not decode to its frames".to_owned()));
     }
     Ok(Some(body))
+}
+
+/// Undoes the compression of a body, whose frames have `length` bytes. In version 2 the result is
+/// the sections, which are shorter.
+fn inflate(body: &[u8], length: usize, offset: u64) -> Result<Bytes, SegmentError> {
+    #[cfg(feature = "counters")]
+    crate::counters::DECOMPRESSIONS.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
+    let mut bytes = vec![0; length];
+    let written = zstd_safe::decompress(bytes.as_mut_slice(), body)
+        .map_err(|code| damaged(offset, zstd_safe::get_error_name(code)))?;
+    bytes.truncate(written);
+    bytes.shrink_to_fit();
+    Ok(bytes.into())
+}
+
+fn restore(
+    version: BlockVersion,
+    inflated: Bytes,
+    length: usize,
+    offset: u64,
+) -> Result<Bytes, SegmentError> {
+    let plain = match version {
+        BlockVersion::V1 => (inflated.len() == length).then_some(inflated),
+        BlockVersion::V2 => envelopes::unpack(&inflated, length).map(Bytes::from),
+    };
+    plain.ok_or_else(|| damaged(offset, "the block's body is malformed"))
 }
 
 /// Restores exactly `length` bytes of frames from the body of the block at `offset`.
@@ -77,14 +121,24 @@ pub(super) fn decompress(
     length: usize,
     offset: u64,
 ) -> Result<Bytes, SegmentError> {
-    let mut bytes = vec![0; length];
-    let written = zstd_safe::decompress(bytes.as_mut_slice(), body)
-        .map_err(|code| damaged(offset, zstd_safe::get_error_name(code)))?;
-    let plain = match version {
-        BlockVersion::V1 => (written == length).then_some(bytes),
-        BlockVersion::V2 => envelopes::unpack(&bytes[..written], length),
-    };
-    plain.map(Bytes::from).ok_or_else(|| damaged(offset, "the block's body is malformed"))
+    restore(version, inflate(body, length, offset)?, length, offset)
+}
+
+/// Returns the frames that [`decompress`] restores, but leaves their envelopes packed.
+pub(super) fn parse(
+    version: BlockVersion,
+    body: &[u8],
+    length: usize,
+    offset: u64,
+) -> Result<Vec<SplitFrame<StoredPayload>>, SegmentError> {
+    let inflated = inflate(body, length, offset)?;
+    if version == BlockVersion::V2
+        && let Some(frames) = packed::parse(&inflated, length)
+    {
+        return Ok(frames);
+    }
+    payloads::parse(&restore(version, inflated, length, offset)?, |_, _| {})
+        .ok_or_else(|| damaged(offset, "the block has a malformed frame"))
 }
 
 pub(super) fn split_off_end(bytes: &[u8], length: usize) -> (&[u8], &[u8]) {

@@ -111,7 +111,7 @@ impl Decoded {
             size_of::<StoredVertex>()
                 + size_of_val(vertex.header.links.as_slice())
                 + vertex.signature.as_ref().map_or(0, |_| 2 * Signature::SIZE)
-                + vertex.payloads.iter().map(|it| each + it.encoded_len()).sum::<usize>()
+                + vertex.payloads.iter().map(|it| each + it.weight()).sum::<usize>()
                 + items_bytes(&vertex.items)
         });
         records.chain(vertices).sum()

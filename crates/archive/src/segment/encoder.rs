@@ -1,6 +1,6 @@
 //! Groups frames into blocks.
 
-use super::{Block, BlockInfo, BlockVersion, SegmentError};
+use super::{Block, BlockInfo, BlockVersion, SegmentError, body::Check};
 use crate::{Frame, MAX_FRAME};
 use cretoai_types::{CheckpointCertificate, Domain};
 
@@ -34,6 +34,7 @@ impl Pending {
 #[derive(Debug, Default)]
 pub struct BlockEncoder {
     version: BlockVersion,
+    pub(super) check: Check,
     /// Complete records. They wait for more records or for their certificate.
     ready: Option<Pending>,
     /// The record whose vertices are arriving.
@@ -54,7 +55,7 @@ impl BlockEncoder {
     /// # Errors
     /// The last record lacks vertices.
     pub fn finish(&mut self) -> Result<Option<Block>, SegmentError> {
-        std::mem::replace(self, Self::new(self.version)).flush()
+        std::mem::replace(self, Self { check: self.check, ..Self::new(self.version) }).flush()
     }
 
     /// Adds the next frame: a record, each of its vertices, and optionally its certificate. Returns
@@ -130,7 +131,8 @@ impl BlockEncoder {
         pending: Pending,
         certificate: Option<&CheckpointCertificate>,
     ) -> Result<Block, SegmentError> {
-        let block = Block::encode(self.version, pending.info, pending.frames, certificate)?;
+        let Pending { info, frames, .. } = pending;
+        let block = Block::encode(self.version, self.check, info, frames, certificate)?;
         self.last = Some(block.info().clone());
         Ok(block)
     }

@@ -6,8 +6,8 @@
 //! These rules are frozen with the block version. They deliberately share no code with the intake,
 //! whose envelope may change. `docs/reference/segments.md` specifies them.
 
-use super::payloads;
-use aws_lc_rs::digest::{SHA256, digest};
+use super::{body::Check, payloads};
+use aws_lc_rs::digest::SHA256;
 use bytes::Bytes;
 use memchr::{memchr, memmem};
 use std::sync::LazyLock;
@@ -18,10 +18,11 @@ const SUBJECT: &[u8] = br#","subject":""#;
 const DIGEST: &[u8] = br#","sha256":""#;
 const SIZE: &[u8] = br#"","size":"#;
 const DATA: &[u8] = br#","data":"#;
-const KEY_BYTES: usize = 16;
+pub(super) const KEY_BYTES: usize = 16;
 const DIGEST_DIGITS: usize = 64;
 
 /// An entry's flags. Bits 0 to 3 mark the [`Entry::parts`] that differ from the previous entry's.
+const PARTS: u8 = 0b1111;
 const HAS_GAP: u8 = 1 << 4;
 const HAS_POSITION: u8 = 1 << 5;
 const HAS_SUBJECT: u8 = 1 << 6;
@@ -29,22 +30,73 @@ const IS_TEXT: u8 = 1 << 7;
 
 /// The fields from which a payload is rebuilt.
 #[derive(Clone, Copy, Default)]
-struct Entry<'b> {
-    key: &'b [u8],
+pub(super) struct Entry<'b> {
+    pub(super) key: &'b [u8],
     /// Validity and topic, the request id, and the text before and after the subject.
-    parts: [&'b [u8]; 4],
+    pub(super) parts: [&'b [u8]; 4],
     /// The event's position in its request.
-    position: usize,
+    pub(super) position: usize,
     /// The subject's offset in `data` and its length. With length 0 it ends at the next quote.
     subject: Option<(usize, usize)>,
     /// Whether `data` is the event as a JSON string, instead of the event itself.
-    is_text: bool,
-    data: &'b [u8],
+    pub(super) is_text: bool,
+    pub(super) data: &'b [u8],
+}
+
+/// The variable pieces of an envelope, except for its digest.
+#[derive(Clone, Copy)]
+pub(super) struct Envelope<'b> {
+    pub(super) request: &'b [u8],
+    pub(super) position: usize,
+    /// The text before the subject, the subject, and the text after it.
+    pub(super) members: [&'b [u8]; 3],
+    /// The size of the event, in bytes.
+    pub(super) size: usize,
+    pub(super) data: &'b [u8],
+}
+
+impl Envelope<'_> {
+    /// The length of the text that [`Self::write`] appends.
+    pub(super) fn encoded_len(&self) -> usize {
+        let digits = |number: usize| number.checked_ilog10().unwrap_or(0) as usize + 1;
+        let fixed = START.len() + DIGEST.len() + DIGEST_DIGITS + SIZE.len() + DATA.len() + 1;
+        let members: usize = self.members.iter().map(|piece| piece.len()).sum();
+        let numbers = digits(self.position) + digits(self.size);
+        fixed + self.request.len() + members + numbers + self.data.len()
+    }
+
+    /// Appends the text that precedes the member `sha256`.
+    pub(super) fn write_head(&self, output: &mut Vec<u8>) {
+        let ([before, subject, after], mut digits) = (self.members, [0; 20]);
+        for piece in [START, self.request, decimal(self.position, &mut digits)] {
+            output.extend_from_slice(piece);
+        }
+        [before, subject, after].iter().for_each(|piece| output.extend_from_slice(piece));
+    }
+
+    /// Appends the whole envelope.
+    pub(super) fn write(&self, digest: &[u8; 32], output: &mut Vec<u8>) {
+        self.write_head(output);
+        let (mut hex, mut digits) = (const_hex::Buffer::<32>::new(), [0; 20]);
+        let (hex, size) = (hex.format(digest).as_bytes(), decimal(self.size, &mut digits));
+        for piece in [DIGEST, hex, SIZE, size, DATA, self.data, b"}"] {
+            output.extend_from_slice(piece);
+        }
+    }
+}
+
+pub(super) fn sha256(event: &[u8]) -> [u8; 32] {
+    #[cfg(feature = "counters")]
+    crate::counters::DIGESTS.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
+    let mut bytes = [0; 32];
+    bytes.copy_from_slice(aws_lc_rs::digest::digest(&SHA256, event).as_ref());
+    bytes
 }
 
 impl<'b> Entry<'b> {
-    /// Guesses the fields of an encoded payload, which ends with `envelope`.
-    fn guess(payload: &'b [u8], envelope: &'b [u8]) -> Option<Self> {
+    /// Guesses the fields of an encoded payload, which ends with `envelope`. Also returns the
+    /// digest that the envelope claims.
+    fn guess(payload: &'b [u8], envelope: &'b [u8]) -> Option<(Self, [u8; 32])> {
         static FINDERS: LazyLock<[memmem::Finder<'_>; 2]> =
             LazyLock::new(|| [DIGEST, SUBJECT].map(memmem::Finder::new));
         let mut rest = envelope.strip_prefix(START)?.strip_suffix(b"}")?;
@@ -52,7 +104,9 @@ impl<'b> Entry<'b> {
         let id = rest.split_off(..memchr(b'"', rest)?)?;
         let (request, position) = id.split_at(memchr::memrchr(b'-', id)? + 1);
         let members = rest.split_off(..FINDERS[0].find(rest)?)?;
-        rest = rest.get(DIGEST.len() + DIGEST_DIGITS..)?.strip_prefix(SIZE)?;
+        let digits = rest.split_off(..DIGEST.len() + DIGEST_DIGITS)?;
+        let digest = const_hex::decode_to_array(&digits[DIGEST.len()..]).ok()?;
+        rest = rest.strip_prefix(SIZE)?;
         let size = parse_decimal(rest.split_off(..memchr(b',', rest)?)?)?;
         let data = rest.strip_prefix(DATA)?;
         let found = FINDERS[1].find(members).and_then(|start| {
@@ -64,34 +118,40 @@ impl<'b> Entry<'b> {
         });
         let (before, subject, after) = found.unwrap_or((members, None, &[]));
         let (parts, position) = ([topic, request, before, after], parse_decimal(position)?);
-        Some(Self { key, parts, position, subject, is_text: size != data.len(), data })
+        Some((Self { key, parts, position, subject, is_text: size != data.len(), data }, digest))
     }
 
-    /// Appends the encoded payload.
-    fn write(&self, output: &mut Vec<u8>, scratch: &mut Vec<u8>) -> Option<()> {
-        let [topic, request, before, after] = self.parts;
+    /// Returns the pieces of the envelope, and the event. That of a text is written to `scratch`.
+    pub(super) fn resolve<'s>(&self, scratch: &'s mut Vec<u8>) -> Option<(Envelope<'b>, &'s [u8])>
+    where
+        'b: 's,
+    {
+        let Self { parts: [_, request, before, after], position, data, .. } = *self;
         let subject = match self.subject {
-            None => &[],
+            None => &data[..0],
             Some((offset, length)) => {
-                let rest = self.data.get(offset..)?;
+                let rest = data.get(offset..)?;
                 rest.get(..if length == 0 { memchr(b'"', rest)? } else { length })?
             }
         };
-        let event = if self.is_text { unquote(self.data, scratch)? } else { self.data };
-        let mut hex = [0; DIGEST_DIGITS];
-        const_hex::encode_to_slice(digest(&SHA256, event), &mut hex).ok()?;
-        let (mut position, mut size) = ([0; 20], [0; 20]);
-        let position = decimal(self.position, &mut position);
-        let size = decimal(event.len(), &mut size);
-        let envelope = [
-            START, request, position, before, subject, after, DIGEST, &hex, SIZE, size, DATA,
-            self.data, b"}",
-        ];
-        let length = u32::try_from(envelope.iter().map(|piece| piece.len()).sum::<usize>()).ok()?;
-        output.extend_from_slice(self.key);
-        output.extend_from_slice(topic);
-        output.extend_from_slice(&length.to_le_bytes());
-        envelope.iter().for_each(|piece| output.extend_from_slice(piece));
+        let event = if self.is_text { unquote(data, scratch)? } else { data };
+        let members = [before, subject, after];
+        Some((Envelope { request, position, members, size: event.len(), data }, event))
+    }
+
+    /// Appends the encoded payload. Unless a digest is given, the event is hashed.
+    fn write(
+        &self,
+        digest: Option<[u8; 32]>,
+        output: &mut Vec<u8>,
+        scratch: &mut Vec<u8>,
+    ) -> Option<()> {
+        let (envelope, event) = self.resolve(scratch)?;
+        let length = u32::try_from(envelope.encoded_len()).ok()?;
+        for piece in [self.key, self.parts[0], &length.to_le_bytes()] {
+            output.extend_from_slice(piece);
+        }
+        envelope.write(&digest.unwrap_or_else(|| sha256(event)), output);
         Some(())
     }
 }
@@ -109,7 +169,7 @@ fn decimal(mut number: usize, digits: &mut [u8; 20]) -> &[u8] {
 }
 
 /// The content of a JSON string whose escapes each stand for one byte.
-fn unquote<'s>(string: &[u8], text: &'s mut Vec<u8>) -> Option<&'s [u8]> {
+pub(super) fn unquote<'s>(string: &[u8], text: &'s mut Vec<u8>) -> Option<&'s [u8]> {
     let mut rest = string.strip_prefix(b"\"")?.strip_suffix(b"\"")?;
     text.clear();
     while let Some(at) = memchr(b'\\', rest) {
@@ -152,16 +212,17 @@ fn take_bytes<'b>(input: &mut &'b [u8]) -> Option<&'b [u8]> {
 
 /// Splits a body of version 1 into sections, which compress best separately. Returns `None` unless
 /// they are shorter than the body.
-pub(super) fn pack(body: &Bytes) -> Option<[Vec<u8>; 5]> {
+pub(super) fn pack(body: &Bytes, check: Check) -> Option<[Vec<u8>; 5]> {
     let mut sections: [Vec<u8>; 5] = Default::default();
     let [literals, control, numbers, keys, events] = &mut sections;
     let (mut previous, mut end) = (Entry::default(), 0);
     let (mut rebuilt, mut scratch) = (Vec::new(), Vec::new());
     payloads::parse(body, |range, envelope| {
         let (gap, payload) = (&body[end..range.start], &body[range.clone()]);
-        let Some(entry) = Entry::guess(payload, envelope) else { return };
+        let Some((entry, claimed)) = Entry::guess(payload, envelope) else { return };
+        let digest = (check == Check::ByReplay).then_some(claimed);
         rebuilt.clear();
-        if entry.write(&mut rebuilt, &mut scratch).is_none() || rebuilt != payload {
+        if entry.write(digest, &mut rebuilt, &mut scratch).is_none() || rebuilt != payload {
             return;
         }
         let flags = control.len();
@@ -203,14 +264,25 @@ pub(super) fn pack(body: &Bytes) -> Option<[Vec<u8>; 5]> {
     (sections.iter().map(Vec::len).sum::<usize>() < body.len()).then_some(sections)
 }
 
-/// Restores a body of `length` bytes from its concatenated sections. Returns `None` if they are
-/// malformed or describe another length.
-pub(super) fn unpack(mut packed: &[u8], length: usize) -> Option<Vec<u8>> {
+/// An entry of a packed body.
+pub(super) struct Predicted<'b> {
+    /// The number of literal bytes that precede it in the body.
+    pub(super) offset: usize,
+    /// Whether one of its parts differs from that of the entry before it.
+    pub(super) has_new_parts: bool,
+    pub(super) entry: Entry<'b>,
+}
+
+/// Passes the entries of concatenated sections to `visit`, in order, and returns the literal bytes
+/// around them. Returns `None` if the sections are malformed, or if `visit` does.
+pub(super) fn read_sections<'b>(
+    mut packed: &'b [u8],
+    mut visit: impl FnMut(&'b [u8], Predicted<'b>) -> Option<()>,
+) -> Option<&'b [u8]> {
     let mut next = || take_bytes(&mut packed);
-    let mut sections = [next()?, next()?, next()?, next()?, next()?];
-    let [literals, control, numbers, keys, events] = &mut sections;
-    let (mut body, mut scratch) = (Vec::with_capacity(length), Vec::new());
-    let mut entry = Entry::default();
+    let (literals, mut sections) = (next()?, [next()?, next()?, next()?, next()?]);
+    let [control, numbers, keys, events] = &mut sections;
+    let (mut entry, mut offset) = (Entry::default(), 0_usize);
     while let Some(&flags) = control.split_off_first() {
         for (bit, part) in entry.parts.iter_mut().enumerate() {
             if flags & (1 << bit) != 0 {
@@ -218,7 +290,7 @@ pub(super) fn unpack(mut packed: &[u8], length: usize) -> Option<Vec<u8>> {
             }
         }
         if flags & HAS_GAP != 0 {
-            body.extend_from_slice(literals.split_off(..take_number(control)?)?);
+            offset = offset.checked_add(take_number(control)?)?;
         }
         entry.position = match flags & HAS_POSITION {
             0 => entry.position.checked_add(1)?,
@@ -231,13 +303,21 @@ pub(super) fn unpack(mut packed: &[u8], length: usize) -> Option<Vec<u8>> {
         entry.is_text = flags & IS_TEXT != 0;
         entry.key = keys.split_off(..KEY_BYTES)?;
         entry.data = events.split_off(..take_number(numbers)?)?;
-        entry.write(&mut body, &mut scratch)?;
-        // Repeating a long part costs one byte, so a small input could fill all memory.
-        if body.len() > length {
-            return None;
-        }
+        visit(literals, Predicted { offset, has_new_parts: flags & PARTS != 0, entry })?;
     }
-    body.extend_from_slice(std::mem::take(literals));
-    let is_consumed = packed.is_empty() && sections.iter().all(|section| section.is_empty());
-    (is_consumed && body.len() == length).then_some(body)
+    (packed.is_empty() && sections.iter().all(|section| section.is_empty())).then_some(literals)
+}
+
+/// Restores a body of `length` bytes from its concatenated sections. Returns `None` if they are
+/// malformed or describe another length.
+pub(super) fn unpack(packed: &[u8], length: usize) -> Option<Vec<u8>> {
+    let (mut body, mut scratch, mut copied) = (Vec::with_capacity(length), Vec::new(), 0);
+    let literals = read_sections(packed, |literals, Predicted { offset, entry, .. }| {
+        body.extend_from_slice(literals.get(std::mem::replace(&mut copied, offset)..offset)?);
+        entry.write(None, &mut body, &mut scratch)?;
+        // Repeating a long part costs one byte, so a small input could fill all memory.
+        (body.len() <= length).then_some(())
+    })?;
+    body.extend_from_slice(literals.get(copied..)?);
+    (body.len() == length).then_some(body)
 }

@@ -218,6 +218,20 @@ impl<R: ReadAt> Segment<R> {
         Ok(self.locate(number)?.header.info)
     }
 
+    /// The bytes of the blocks that hold a record before `sequence`, with their index entries.
+    /// Removing those records frees no more than that.
+    ///
+    /// # Errors
+    /// The index cannot be read.
+    pub fn bytes_before(&self, sequence: Sequence) -> Result<u64, SegmentError> {
+        let Some(mut number) = self.find(sequence.max(self.info.first))? else {
+            return Ok(self.info.bytes);
+        };
+        number += u32::from(self.block_info(number)?.first < sequence);
+        let start = if number < self.info.blocks { self.locate(number)?.start } else { self.index };
+        Ok(start + u64::from(number) * entry_bytes(&self.info) as u64)
+    }
+
     /// A block as it is stored.
     ///
     /// # Errors

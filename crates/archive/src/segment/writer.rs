@@ -1,6 +1,8 @@
 //! Writes a segment.
 
-use super::{Block, BlockEncoder, BlockVersion, SegmentError, SegmentInfo, index::IndexBuilder};
+use super::{
+    Block, BlockEncoder, BlockVersion, SegmentError, SegmentInfo, body::Check, index::IndexBuilder,
+};
 use crate::Frame;
 use cretoai_types::Domain;
 use std::io::Write;
@@ -22,6 +24,16 @@ impl<W: Write> Writer<W> {
     /// The same, but [`Self::push`] writes blocks up to `version`.
     pub fn with_version(output: W, version: BlockVersion) -> Self {
         Self { output, encoder: BlockEncoder::new(version), index: IndexBuilder::default() }
+    }
+
+    /// Leaves it to the caller to prove that new blocks decode to their frames. The writer then
+    /// hashes no event and decodes no block.
+    ///
+    /// The caller must [replay](crate::Replay::take_block) every block before it relies on the
+    /// segment. That fails if a payload imitates an envelope with a wrong digest. Such records need
+    /// a writer that does its own checks.
+    pub const fn leave_checks_to_replay(&mut self) {
+        self.encoder.check = Check::ByReplay;
     }
 
     /// Adds the next frame, as [`BlockEncoder::push`] does.

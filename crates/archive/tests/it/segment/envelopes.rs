@@ -114,14 +114,16 @@ fn transcoding_gives_the_bytes_of_the_other_encoder_and_clipping_keeps_the_versi
 }
 
 #[test]
-fn decoded_payloads_share_one_buffer_and_one_topic() {
-    for version in [V1, V2] {
-        let block = blocks(&chain_of(vec![all_forms()]).segment_in(version)).remove(0);
-        for pair in block.decode().unwrap().vertices[0].payloads.windows(2) {
-            let [one, next] = [0, 1].map(|at| pair[at].data().as_ptr_range().end.addr());
-            assert_eq!(next - one, pair[1].to_payload().encoded_len());
-            assert!(std::ptr::eq(pair[0].topic().unwrap(), pair[1].topic().unwrap()));
-        }
+fn decoded_payloads_are_equal_in_both_versions_and_share_one_topic() {
+    let chain = chain_of(vec![all_forms(), vec![all_forms().remove(1)]]);
+    let [old, new] =
+        [V1, V2].map(|version| blocks(&chain.segment_in(version))[0].decode().unwrap());
+    assert!(old == new);
+    let packed =
+        Vec::from_iter(new.vertices[0].payloads.iter().filter(|it| it.envelope().is_some()));
+    assert!(packed.len() > 40);
+    for pair in packed.windows(2) {
+        assert!(std::ptr::eq(pair[0].topic().unwrap(), pair[1].topic().unwrap()));
     }
 }
 
@@ -154,6 +156,9 @@ fn forged_sections_fail_the_replay_or_give_the_original_frames() {
             let at = random.below(body.len());
             body[at] ^= 1 << random.below(8);
         });
+        // Transcoding restores the whole body, and decoding leaves the envelopes packed.
+        let restored = forged.clone().transcode(V1).and_then(|block| block.frames());
+        assert!(restored.ok() == forged.frames().ok(), "round {round}");
         if forged.frames().is_ok_and(|frames| frames != original) {
             assert!(chain.replay().take_block(&forged).is_err(), "round {round}");
         }
