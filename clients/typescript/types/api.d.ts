@@ -828,6 +828,8 @@ export interface components {
             hmacSha256?: string | null;
             /** @description The id of its payload. */
             id: string;
+            /** @description True if the event cannot be reassembled, because one of its parts is pruned or hidden. */
+            incomplete?: boolean;
             /**
              * Format: int32
              * @description Its position in that record, from 0.

@@ -183,15 +183,65 @@ fn take_string<'a>(text: &mut &'a str, opening: &str) -> Option<Cow<'a, str>> {
     Some(value.into())
 }
 
+/// Takes the usual members that precede an entry's digest off the text.
+fn take_head<'a>(text: &mut &'a str) -> Option<Wire<'a>> {
+    const START: &str =
+        r#"{"specversion":"1.0","type":"ai.creto.entry.v1","source":"urn:creto:intake","id":""#;
+    let mut wire = Wire::new(ENTRY, take_string(text, START)?);
+    wire.sender = take_string(text, r#","sender":""#);
+    wire.subject = take_string(text, r#","subject":""#);
+    wire.datacontenttype = take_string(text, r#","datacontenttype":""#);
+    Some(wire)
+}
+
+/// The members that precede the digest, in an envelope of the usual layout.
+///
+/// A store may keep an envelope without its digest, which follows from the event. Such an entry is
+/// intact by construction, so a reader needs only this head and the member `data`.
+#[derive(Clone, Debug)]
+pub struct Head<'a> {
+    pub(crate) sender: Cow<'a, str>,
+    pub(crate) subject: Option<Cow<'a, str>>,
+    pub(crate) content_type: Cow<'a, str>,
+}
+
+impl<'a> Head<'a> {
+    /// Parses the text before the member `sha256`. Returns `None` for any other layout.
+    #[must_use]
+    pub fn parse(text: &'a [u8]) -> Option<Self> {
+        let mut text = str::from_utf8(text).ok()?;
+        let wire = take_head(&mut text).filter(|_| text.is_empty())?;
+        Some(Self {
+            sender: wire.sender?,
+            subject: wire.subject,
+            content_type: wire.datacontenttype?,
+        })
+    }
+
+    /// Returns the subject.
+    #[must_use]
+    pub fn subject(&self) -> Option<&str> {
+        self.subject.as_deref()
+    }
+
+    /// Returns the event that [`read`] finds in the envelope with this head, the right digest and
+    /// size, and this `data`. `is_text` says that they are those of the content of a JSON string.
+    /// Returns `None` if only [`read`] can tell what the envelope is.
+    #[must_use]
+    pub fn event<'d>(&self, data: &'d [u8], is_text: bool) -> Option<Cow<'d, [u8]>> {
+        let text = str::from_utf8(data).ok()?;
+        match (is_json(&self.content_type), is_text) {
+            (true, false) => serde_json::from_str::<&RawValue>(text).ok().map(|_| data.into()),
+            (false, true) => Some(serde_json::from_str::<String>(text).ok()?.into_bytes().into()),
+            _ => None,
+        }
+    }
+}
+
 /// Parses the usual layout of an inline entry, which every node does for every event. Any other
 /// text is left to the general parser.
 fn parse_usual(mut text: &str) -> Option<Wire<'_>> {
-    const START: &str =
-        r#"{"specversion":"1.0","type":"ai.creto.entry.v1","source":"urn:creto:intake","id":""#;
-    let mut wire = Wire::new(ENTRY, take_string(&mut text, START)?);
-    wire.sender = take_string(&mut text, r#","sender":""#);
-    wire.subject = take_string(&mut text, r#","subject":""#);
-    wire.datacontenttype = take_string(&mut text, r#","datacontenttype":""#);
+    let mut wire = take_head(&mut text)?;
     wire.sha256 = take_string(&mut text, r#","sha256":""#);
     let (size, rest) = text.strip_prefix(r#","size":"#)?.split_once(',')?;
     wire.size = serde_json::from_str(size).ok()?;

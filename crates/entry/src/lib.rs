@@ -16,7 +16,7 @@ mod view;
 
 pub use assemble::{Assembler, MissingPart};
 pub use counts::{Counts, FieldCounts, Interval, Lacking, ValueCount};
-pub use envelope::{Content, Entry, Metadata, Part, Stored, is_reserved, read};
+pub use envelope::{Content, Entry, Head, Metadata, Part, Stored, is_reserved, read};
 pub use export::ExportFrame;
 pub use sources::{Bucket, ExpectedSender, Source, SourceList};
 pub use view::{

@@ -1,7 +1,7 @@
 //! The JSON of the intake and search routes.
 
 use crate::{
-    envelope::{ContentRef, StoredRef, read_ref},
+    envelope::{ContentRef, Head, StoredRef, read_ref},
     sha256_text,
 };
 use base64::{Engine, engine::general_purpose::STANDARD};
@@ -147,6 +147,9 @@ pub struct EntryDetails {
     /// True if the derived fields are unknown, because a profile exceeded its budget on the event.
     #[serde(skip_serializing_if = "std::ops::Not::not", default)]
     pub unevaluated: bool,
+    /// True if the event cannot be reassembled, because one of its parts is pruned or hidden.
+    #[serde(skip_serializing_if = "std::ops::Not::not", default)]
+    pub incomplete: bool,
 }
 
 /// A payload at the position where it executed.
@@ -249,6 +252,18 @@ impl EntryView {
                 None
             }
         })
+    }
+
+    /// Overwrites the view as [`ExecutedPayload::parse_into`] does for an entry with this head and
+    /// an event of `size` bytes, but leaves `sha256` out.
+    pub fn load_head(&mut self, at: Cursor, time_ms: u64, topic: &str, head: &Head<'_>, size: u64) {
+        let earlier = take(self);
+        (self.sequence, self.index, self.time_ms) = (at.sequence, at.index, time_ms);
+        self.topic = recycled(Some(earlier.topic), topic);
+        self.sender = Some(recycled(earlier.sender, &head.sender));
+        self.subject = head.subject().map(|subject| recycled(earlier.subject, subject));
+        self.content_type = Some(recycled(earlier.content_type, &head.content_type));
+        self.size = Some(size);
     }
 
     /// The SHA-256 of the file that a raw payload of `cretoai notarize` stands for.

@@ -4,6 +4,7 @@ use crate::record::{Head, RecordData, Selection};
 use cretoai_client::api::Place;
 use cretoai_entry::ExecutedPayload;
 use cretoai_erasure::{Masks, OrderContext, Position, RecordedOrder, TOPIC};
+use cretoai_search::ScanPayload;
 use cretoai_types::{Outcome, Payload, Sequence, Topic, Validators, Verifier};
 use cretoai_verify::extract::Erasure;
 use std::{collections::BTreeSet, ops::ControlFlow};
@@ -34,14 +35,19 @@ pub fn erasure_orders<R: RecordData>(
     Ok(orders)
 }
 
+/// Whether no mask hides an executed payload.
+#[must_use]
+pub fn is_visible(masks: &Masks, payload: &ScanPayload<'_>) -> bool {
+    erasure_at(masks, payload.topic(), (payload.at.sequence, payload.at.index)).is_none()
+}
+
 /// Wraps the visitor of [`crate::executed`], so that it gets no hidden payload.
 pub fn unless_hidden(
     masks: &Masks,
     mut each: impl FnMut(ExecutedPayload<'_>),
 ) -> impl FnMut(ExecutedPayload<'_>) {
     move |executed| {
-        let at = (executed.at.sequence, executed.at.index);
-        if executed.payload.topic.iter().all(|topic| masks.get(topic.as_str(), at).is_none()) {
+        if is_visible(masks, &executed.into()) {
             each(executed);
         }
     }

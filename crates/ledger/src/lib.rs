@@ -15,13 +15,16 @@ mod scan;
 mod search;
 mod source;
 
-pub use erasure::{erasure_at, erasure_orders, is_hidden, unless_hidden};
+pub use erasure::{erasure_at, erasure_orders, is_hidden, is_visible, unless_hidden};
 pub use extract::extract_page;
 pub use listing::{
     Decided, OrderedVertex, PAGE_PAYLOADS, RecordPager, decided, ordered_payload, ordered_vertex,
 };
 pub use lookup::{Receipted, lookup, receipt};
-pub use record::{Head, PayloadRef, Payloads, RecordData, Selection, VertexRef, executed};
+pub use record::{
+    Head, PayloadRef, Payloads, RecordData, Selection, VertexRef, executed, executed_as_stored,
+    rebuilding,
+};
 pub use scan::{EntryScan, scan};
 pub use search::{Candidates, Coverage, EntryIndex, count_sources, search};
 pub use source::{PageProgress, RecordSource};

@@ -3,8 +3,9 @@
 //! A source lends its payloads in the form in which it holds them, so a scan of whole blocks copies
 //! and hashes only the payloads that it returns.
 
-use cretoai_archive::StoredPayload;
+use cretoai_archive::{PackedEnvelope, StoredPayload};
 use cretoai_entry::{Cursor, ExecutedPayload};
+use cretoai_search::{PackedPayload, PayloadBuffer, PayloadForm, ScanPayload};
 use cretoai_types::{
     DecodeError, Domain, EncodedPayload, Hash, Height, NodeId, Outcome, OutcomeLeaf, Payload,
     Record, Topic, VertexHeader,
@@ -208,6 +209,41 @@ impl<'a, E> PayloadRef<'a, E> {
     }
 }
 
+/// A payload of a block, with its packed envelope.
+struct Packed<'a>(&'a StoredPayload, &'a PackedEnvelope);
+
+impl PackedPayload for Packed<'_> {
+    fn topic(&self) -> Option<&Topic> {
+        self.0.topic()
+    }
+
+    fn write_head(&self, output: &mut Vec<u8>) {
+        self.1.write_head(output);
+    }
+
+    fn data(&self) -> &[u8] {
+        self.1.data()
+    }
+
+    fn is_text(&self) -> bool {
+        self.1.is_text()
+    }
+
+    fn digest(&self) -> [u8; 32] {
+        *self.1.digest()
+    }
+
+    fn copy_to(&self, target: &mut Payload) {
+        self.0.copy_to(target);
+    }
+}
+
+/// Wraps a visitor of whole payloads as one for [`executed_as_stored`].
+pub fn rebuilding(mut each: impl FnMut(ExecutedPayload<'_>)) -> impl FnMut(ScanPayload<'_>) {
+    let mut buffer = PayloadBuffer::default();
+    move |payload| each(buffer.load(payload))
+}
+
 /// Passes the executed payloads that have a topic to `each`, in order. `wanted` limits them to
 /// these indexes, which are sorted and distinct.
 ///
@@ -217,6 +253,18 @@ pub fn executed<R: RecordData>(
     record: &R,
     wanted: Option<&[u32]>,
     each: &mut dyn FnMut(ExecutedPayload<'_>),
+) -> Result<(), R::Error> {
+    executed_as_stored(record, wanted, &mut rebuilding(each))
+}
+
+/// As [`executed`], but rebuilds no envelope that a block has packed.
+///
+/// # Errors
+/// As [`RecordData::scan`].
+pub fn executed_as_stored<R: RecordData>(
+    record: &R,
+    wanted: Option<&[u32]>,
+    each: &mut dyn FnMut(ScanPayload<'_>),
 ) -> Result<(), R::Error> {
     let Head { domain: Domain { chain_id, .. }, record: Record { proposal, .. }, .. } =
         record.head();
@@ -230,14 +278,19 @@ pub fn executed<R: RecordData>(
             });
             if payload.outcome == Outcome::Executed && payload.topic().is_some() && is_wanted {
                 let at = Cursor { sequence: proposal.sequence.0, index: payload.index };
-                let payload = &*match payload.body {
-                    Body::Stored(stored) => {
-                        stored.copy_to(&mut buffer);
-                        Cow::Borrowed(&buffer)
-                    }
-                    _ => payload.decode()?,
-                };
-                each(ExecutedPayload { chain_id, at, time_ms: proposal.time_ms, payload });
+                let time_ms = proposal.time_ms;
+                let mut pass =
+                    |form: PayloadForm<'_>| each(ScanPayload { chain_id, at, time_ms, form });
+                match payload.body {
+                    Body::Stored(stored) => match stored.envelope() {
+                        Some(envelope) => pass(PayloadForm::Packed(&Packed(stored, envelope))),
+                        None => {
+                            stored.copy_to(&mut buffer);
+                            pass(PayloadForm::Whole(&buffer));
+                        }
+                    },
+                    _ => pass(PayloadForm::Whole(&*payload.decode()?)),
+                }
             }
         }
         Ok(ControlFlow::Continue(()))

@@ -47,10 +47,12 @@ pub use pager::{Found, Pager, assemble};
 pub use query::{EventFilter, Search};
 pub use rows::{EncodedGroup, GroupHead};
 pub use scan::{
-    Goal, Grouping, Plan, ReadRecord, RecordMatches, Scan, ScanPager, Scanned, Scanner, Selection,
-    SortKey, Task,
+    Goal, Grouping, PackedPayload, PayloadBuffer, PayloadForm, Plan, ReadRecord, RecordMatches,
+    Scan, ScanPager, ScanPayload, Scanned, Scanner, Selection, SortKey, Task,
 };
 pub use sources::Census;
-pub use summary::{EARLIER_SUMMARY_FORMATS, Extent, Part, ReadAt, SUMMARY_FORMAT, Summary};
+pub use summary::{
+    EARLIER_SUMMARY_FORMATS, Extent, Part, ReadAt, SUMMARY_FORMAT, SUMMARY_IDENTITY, Summary,
+};
 pub use table::{Table, TableFormat, event_text};
 pub use time::rfc3339;

@@ -2,10 +2,11 @@
 //!
 //! Invariant: equal lists have equal encodings, so that a node can vouch for a page by its hash.
 
+use crate::{PayloadBuffer, PayloadForm, ScanPayload};
 use base64::{Engine, engine::general_purpose::STANDARD};
 use borsh::{BorshDeserialize, BorshSerialize};
 use bytes::{Bytes, BytesMut};
-use cretoai_entry::{Cursor, EntryView, ExecutedPayload};
+use cretoai_entry::{Cursor, EntryView};
 use std::{borrow::Cow, io, sync::Arc};
 
 /// Events share buffers that grow to this size.
@@ -223,20 +224,20 @@ pub(crate) struct Lister {
     buffer: BytesMut,
     /// The size of all events so far. A few matches thus hold no large buffer.
     copied: usize,
+    rebuilt: PayloadBuffer,
 }
 
 impl Lister {
-    /// `view` and `event` are the result of [`ExecutedPayload::parse_into`].
+    /// `view` and `event` are those of the payload. The view of a packed one needs no digest.
     pub(crate) fn list(
         &mut self,
-        payload: ExecutedPayload<'_>,
+        payload: ScanPayload<'_>,
         view: &EntryView,
         event: Option<&[u8]>,
         listing: Listing,
     ) -> ListedEntry {
-        let digest = view.sha256.as_ref().and_then(|text| const_hex::decode_to_array(text).ok());
-        let (Some(event), Some(sha256)) = (event, digest) else {
-            return payload.complete(view.clone(), event.map(<[u8]>::to_vec)).into();
+        let Some(event) = event else {
+            return self.rebuilt.load(payload).complete(view.clone(), None).into();
         };
         let (EntryView { topic, sender, content_type, attributes, .. }, base) = (view, &self.base);
         if (topic, sender, content_type, attributes)
@@ -251,8 +252,15 @@ impl Lister {
             });
         }
         let identity = (listing != Listing::Brief).then(|| Identity {
-            id: payload.payload.id(payload.chain_id).0,
-            sha256,
+            id: self.rebuilt.load(payload).payload.id(payload.chain_id).0,
+            sha256: match payload.form {
+                PayloadForm::Packed(packed) => packed.digest(),
+                // An event is present only if it matches its digest, which is thus well-formed.
+                PayloadForm::Whole(_) => {
+                    let text = view.sha256.as_deref().unwrap_or_default();
+                    const_hex::decode_to_array(text).unwrap_or_default()
+                }
+            },
             subject: view.subject.clone(),
         });
         if self.buffer.capacity() < event.len() {
@@ -271,7 +279,7 @@ mod tests {
     #![allow(clippy::unwrap_used)]
 
     use super::*;
-    use cretoai_entry::Metadata;
+    use cretoai_entry::{ExecutedPayload, Metadata};
     use cretoai_types::{Hash, Payload};
     use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 
@@ -313,7 +321,7 @@ mod tests {
                 lister = Lister::default();
             }
             let event = executed.parse_into(&mut view).unwrap();
-            listed.push(lister.list(executed, &view, event.as_deref(), listing));
+            listed.push(lister.list(executed.into(), &view, event.as_deref(), listing));
             views.push(executed.view().unwrap());
         }
         let mut out = Vec::new();

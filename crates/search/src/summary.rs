@@ -48,6 +48,10 @@ const INLINE_BYTES: usize = 64;
 
 /// Names the encoding and the terms of a summary, in ASCII letters and digits.
 pub const SUMMARY_FORMAT: &[u8] = MAGIC;
+/// The bytes that tell one summary from another of the same records: the span of its extent, whose
+/// checksum covers the random seed.
+pub const SUMMARY_IDENTITY: Range<usize> =
+    MAGIC.len() + EXTENT * SPAN_BYTES..MAGIC.len() + (EXTENT + 1) * SPAN_BYTES;
 /// The formats of earlier releases that can be opened, the newest first.
 pub const EARLIER_SUMMARY_FORMATS: &[&[u8]] = &[b"CRETOSI3", b"CRETOSI2"];
 

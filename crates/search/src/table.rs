@@ -23,6 +23,8 @@ const EXACT_DIGITS: usize = 15;
 const PART_BYTES: usize = 1 << 20;
 /// Stands for a derived field if a profile has exceeded its budget.
 const UNEVALUATED: &str = "(unevaluated)";
+/// Stands for an event that lacks a part, and for its members.
+const INCOMPLETE: &str = "(incomplete)";
 const CSV_COLUMNS: &str =
     "recordTime topic sender actor action target result address eventTime subject id cursor event";
 
@@ -152,6 +154,14 @@ impl Table {
         self.columns.is_empty()
     }
 
+    /// Whether a line needs more of an event in parts than its entry carries.
+    #[must_use]
+    pub fn reads_event(&self) -> bool {
+        let is_carried =
+            |column: &Field| column.is_of_entry() || matches!(column.name(), "id" | "cursor");
+        self.has_entry() || !self.columns.iter().all(is_carried)
+    }
+
     /// Whether a line has a derived field.
     #[must_use]
     pub fn has_derived_fields(&self) -> bool {
@@ -243,7 +253,10 @@ impl Table {
             }
             event.fields.get_or_init(|| fields);
             (first..end).try_for_each(|number| {
-                self.write_cell(out, number, value(event, &self.columns[number]))
+                let column = &self.columns[number];
+                let is_unknown = details.incomplete && !column.is_of_entry();
+                let unknown = is_unknown.then(|| (INCOMPLETE.into(), false));
+                self.write_cell(out, number, value(event, column).or(unknown))
             })
         })?;
         Ok((end < self.columns.len()).then_some(end))

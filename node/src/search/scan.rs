@@ -34,7 +34,7 @@ impl EntryScan for Indexed<'_, &dyn NodeHandle> {
                 let chain_hash =
                     self.source.executed(Sequence(sequence), wanted, &mut |payload| {
                         count += 1;
-                        each(payload);
+                        each(payload.into());
                     })?;
                 if chain_hash.is_none() || wanted.is_some_and(|wanted| wanted.len() != count) {
                     let detail = format!("entries of record {sequence} are missing");

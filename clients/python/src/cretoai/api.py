@@ -144,6 +144,10 @@ class EntryView(TypedDict):
     """
     The id of its payload.
     """
+    incomplete: NotRequired[bool]
+    """
+    True if the event cannot be reassembled, because one of its parts is pruned or hidden.
+    """
     index: int
     """
     Its position in that record, from 0.

@@ -114,7 +114,8 @@ impl EntryScan for Scan<'_> {
         for task in tasks {
             self.check_deadline()?;
             let result = work(task, &|sequence, wanted, each| {
-                executed(&self.read(sequence)?, wanted, &mut unless_hidden(self.masks(), each))
+                let each = &mut unless_hidden(self.masks(), |payload| each(payload.into()));
+                executed(&self.read(sequence)?, wanted, each)
             });
             if consume(task, result)?.is_break() {
                 break;

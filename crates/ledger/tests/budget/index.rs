@@ -106,7 +106,7 @@ impl EntryScan for Index {
     ) -> Result<(), Infallible> {
         for task in tasks {
             let result = work(task, &|sequence, wanted, each| {
-                self.executed(sequence, wanted).for_each(each);
+                self.executed(sequence, wanted).for_each(|payload| each(payload.into()));
                 Ok(())
             });
             if consume(task, result)?.is_break() {

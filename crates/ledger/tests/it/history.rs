@@ -1,8 +1,9 @@
 //! A history in memory whose events are encoded in every way, and indexes of it.
 
-use crate::model::Event;
+use crate::{blocks::StoredRecord, model::Event};
 use cretoai_entry::{Cursor, EntryView, ExecutedPayload, Metadata};
-use cretoai_ledger::{Candidates, Coverage, EntryIndex, EntryScan};
+use cretoai_erasure::Masks;
+use cretoai_ledger::{Candidates, Coverage, EntryIndex, EntryScan, executed_as_stored, is_visible};
 use cretoai_search::{Builder, FilterSize, Part, ReadAt, ReadRecord, Reassembly, Summary, Task};
 use cretoai_types::{Hash, Payload};
 use rand::{Rng, rngs::StdRng};
@@ -55,22 +56,28 @@ fn encode(event: &Event, way: u32) -> (&'static str, Vec<u8>) {
 
 pub struct History {
     /// The payloads of the records from 1 on.
-    records: Vec<Vec<Payload>>,
+    pub records: Vec<Vec<Payload>>,
     by_id: HashMap<Hash, Payload>,
     pub events: Vec<(Cursor, Event)>,
+    pub masks: Masks,
 }
 
 impl History {
     /// `large` events are stored in parts, which may lie in the record before their entry.
     pub fn random(rng: &mut StdRng, count: usize, large: usize) -> Self {
-        let mut history =
-            Self { records: vec![Vec::new()], by_id: HashMap::new(), events: Vec::new() };
+        let (by_id, events, masks) = Default::default();
+        let mut history = Self { records: vec![Vec::new()], by_id, events, masks };
         for number in 0..count {
             let event = Event::random(rng, number);
             let is_large = large > 0 && number % (count / large) == 7;
             let way = if is_large { 9 } else { rng.random_range(0..20_u32).saturating_sub(11) };
             let (content_type, bytes) = encode(&event, way);
-            let metadata = Metadata { content_type: content_type.into(), ..Metadata::default() };
+            let metadata = Metadata {
+                id: format!("00ff-{number}"),
+                content_type: content_type.into(),
+                subject: (number % 3 == 1).then(|| event.token.clone()),
+                ..Metadata::default()
+            };
             let mut add = |history: &mut Self, data| {
                 while rng.random_ratio(1, 6) {
                     history.records.push(Vec::new());
@@ -103,10 +110,12 @@ impl History {
     }
 
     fn executed(&self, sequence: u64) -> impl Iterator<Item = ExecutedPayload<'_>> {
-        self.records[sequence as usize - 1].iter().zip(0..).map(move |(payload, index)| {
-            let at = Cursor { sequence, index };
-            ExecutedPayload { chain_id: Hash::ZERO, at, time_ms: sequence * 100, payload }
-        })
+        let all =
+            self.records[sequence as usize - 1].iter().zip(0..).map(move |(payload, index)| {
+                let at = Cursor { sequence, index };
+                ExecutedPayload { chain_id: Hash::ZERO, at, time_ms: sequence * 100, payload }
+            });
+        all.filter(|payload| is_visible(&self.masks, &(*payload).into()))
     }
 
     fn part(&self, records: RangeInclusive<u64>, kind: Kind) -> Box<dyn Part> {
@@ -148,6 +157,7 @@ impl History {
             parts: starts.map(part).collect(),
             reads: Cell::new(0),
             damaged: None,
+            blocks: Vec::new(),
         }
     }
 }
@@ -177,6 +187,17 @@ pub struct Index<'a> {
     /// The number of payloads that scans have read.
     pub reads: Cell<usize>,
     pub damaged: Option<u64>,
+    /// If there are any, scans read the records from these.
+    blocks: Vec<StoredRecord>,
+}
+
+impl Index<'_> {
+    pub fn in_blocks(self) -> Self {
+        let block = |(sequence, payloads): (u64, &Vec<Payload>)| {
+            StoredRecord::new(sequence, sequence * 100, payloads.clone())
+        };
+        Self { blocks: (1..).zip(&self.history.records).map(block).collect(), ..self }
+    }
 }
 
 impl EntryIndex for Index<'_> {
@@ -237,12 +258,20 @@ impl EntryScan for Index<'_> {
                 if self.damaged == Some(sequence) {
                     return Err("damaged");
                 }
+                if let Some(block) = self.blocks.get(sequence as usize - 1) {
+                    let Ok(()) = executed_as_stored(block, wanted, &mut |payload| {
+                        if is_visible(&self.history.masks, &payload) {
+                            each(payload);
+                        }
+                    });
+                    return Ok(());
+                }
                 let is_wanted = |one: &ExecutedPayload<'_>| {
                     wanted.is_none_or(|all| all.contains(&one.at.index))
                 };
                 for payload in self.history.executed(sequence).filter(is_wanted) {
                     self.reads.update(|reads| reads + 1);
-                    each(payload);
+                    each(payload.into());
                 }
                 Ok(())
             });

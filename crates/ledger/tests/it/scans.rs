@@ -12,13 +12,13 @@ use std::{collections::BTreeMap, num::NonZeroU64, sync::Arc};
 
 const HOUR_MS: u64 = 3_600_000;
 
-fn scan_of(history: &History, text: &str, goal: Goal) -> Scan {
+pub fn scan_of(history: &History, text: &str, goal: Goal) -> Scan {
     let mut search = Search { from: 1, to: history.last(), limit: 1_000, ..Search::default() };
     search.event.query = Some(Arc::new(Query::parse(text, 0, parse_at).unwrap()));
     Scan { search, goal, budget: u64::MAX }
 }
 
-fn pages(index: &Index<'_>, mut scan: Scan) -> Vec<Scanned> {
+pub fn pages(index: &Index<'_>, mut scan: Scan) -> Vec<Scanned> {
     let mut pages: Vec<Scanned> = Vec::new();
     loop {
         let page = cretoai_ledger::scan(index, &scan).unwrap();

@@ -1,7 +1,7 @@
 //! Scans: searches and counts that may have to read every entry.
 //!
 //! A scan tests its query four times, each time with more knowledge: against the word filters, a
-//! row, the bytes of a payload, and the parsed event. Each test passes what it cannot judge.
+//! row, the stored bytes of an event, and the parsed event. Each test passes what it cannot judge.
 //!
 //! Invariant: the page of a scan depends only on the chain and the [`Scan`]. Its budget counts all
 //! entries that it passes, whether or not an index has let it skip them.
@@ -9,6 +9,7 @@
 mod leaf;
 mod near_miss;
 mod page;
+mod payload;
 mod plan;
 mod prefilter;
 mod scanner;
@@ -17,6 +18,7 @@ mod tally;
 mod task;
 
 pub use page::ScanPager;
+pub use payload::{PackedPayload, PayloadBuffer, PayloadForm, ScanPayload};
 pub use scanner::{ReadRecord, RecordMatches, Scanner};
 pub use selection::{Selection, SortKey};
 pub use task::{Plan, Task};

@@ -36,11 +36,13 @@ fn hides_text(digits: Option<&[u8]>) -> bool {
 pub(super) struct Haystack(Vec<u8>);
 
 impl Haystack {
-    /// Returns a payload in lower case, unless it may hide text. Its event must not be in parts, in
-    /// protobuf or in another charset.
-    pub(super) fn load(&mut self, payload: &[u8]) -> Option<&[u8]> {
+    /// Returns the concatenated pieces of a payload in lower case, unless they may hide text. Its
+    /// event must not be in parts, in protobuf or in another charset.
+    pub(super) fn load(&mut self, pieces: &[&[u8]]) -> Option<&[u8]> {
         self.0.clear();
-        self.0.extend(payload.iter().map(u8::to_ascii_lowercase));
+        for piece in pieces {
+            self.0.extend(piece.iter().map(u8::to_ascii_lowercase));
+        }
         let text = &self.0[..];
         let is_hiding = |at: usize| match text[at..] {
             [b'\\', b'u', ..] => hides_text(text.get(at + 2..at + 6)),

@@ -1,8 +1,8 @@
 //! Finds the matches in the records of one task. Several threads share a scanner.
 
 use super::{
-    Goal, Grouping, Plan, Scan, Selection, SortKey, Task, leaf::Leaf, prefilter::Haystack,
-    tally::Tally, task::Work,
+    Goal, Grouping, PayloadBuffer, PayloadForm, Plan, Scan, ScanPayload, Selection, SortKey, Task,
+    leaf::Leaf, prefilter::Haystack, tally::Tally, task::Work,
 };
 use crate::{
     Field, Fields, Mapping,
@@ -12,8 +12,9 @@ use crate::{
     pager::PAGE_BYTES,
     rows::{Kind, Row, RowGroup, weight},
 };
-use cretoai_entry::{Cursor, EntryView, ExecutedPayload};
+use cretoai_entry::{Cursor, EntryView, Head};
 use std::{
+    cell::Cell,
     collections::{BTreeMap, BTreeSet},
     ops::RangeInclusive,
     sync::{
@@ -30,7 +31,7 @@ const TASK_BYTES: usize = 2 << 20;
 /// Passes the executed payloads of a record to a function, in order: those at some sorted indexes,
 /// or all that have a topic.
 pub type ReadRecord<'r, E> =
-    &'r dyn Fn(u64, Option<&[u32]>, &mut dyn FnMut(ExecutedPayload<'_>)) -> Result<(), E>;
+    &'r dyn Fn(u64, Option<&[u32]>, &mut dyn FnMut(ScanPayload<'_>)) -> Result<(), E>;
 
 /// What a scan found in one record.
 pub struct RecordMatches<E> {
@@ -85,12 +86,22 @@ pub struct Scanner<'a> {
     pub(super) scan: &'a Scan,
     pub(super) expr: Expr<Leaf>,
     has_needles: bool,
+    /// Whether a test or a count needs the digests of events, which a packed payload lacks.
+    reads_digests: bool,
     /// For [`Goal::Fields`], a test of each field's existence.
     probes: Vec<Leaf>,
     /// By topic, the numbers of the probes that an entry has passed.
     seen: Mutex<BTreeMap<String, BTreeSet<usize>>>,
     /// The number and the weight of the page's entries so far. A task lists only what can follow.
     listed: [AtomicUsize; 2],
+}
+
+/// The bytes in which a payload has all text that a test can find.
+#[derive(Clone, Copy)]
+enum Searchable<'a> {
+    Payload(&'a [u8]),
+    /// The member `data` of a usual envelope, a separator, and its subject.
+    Entry([&'a [u8]; 3]),
 }
 
 /// The state of one task.
@@ -100,6 +111,8 @@ struct Worker<'w, E> {
     haystack: Haystack,
     /// The entry that was parsed last.
     view: EntryView,
+    /// The memory for the head of a packed payload, and for a rebuilt one.
+    buffers: Option<(Vec<u8>, PayloadBuffer)>,
     lister: Lister,
     /// The number of matches, and the size of all but the last.
     matches: usize,
@@ -121,8 +134,12 @@ impl<'a> Scanner<'a> {
         let fields = if scan.goal == Goal::Fields { search.filtered_fields() } else { Vec::new() };
         let probes = fields.into_iter().map(|field| compile(Test::Field(field, Predicate::Exists)));
         let probes: Vec<Leaf> = probes.collect();
+        let tests_digest = |leaf: &&Leaf| matches!(leaf.test, Test::Field(Field::Sha256, _));
+        let reads_digests = expr.leaves().iter().any(tests_digest)
+            || matches!(&scan.goal, Goal::Counts(grouping) if grouping.by.contains(&Field::Sha256));
         Self {
             scan,
+            reads_digests,
             has_needles: expr.leaves().into_iter().chain(&probes).any(|leaf| leaf.needle.is_some()),
             expr,
             probes,
@@ -253,8 +270,17 @@ impl<'a> Scanner<'a> {
     ) -> Vec<RecordMatches<E>> {
         let (haystack, view, lister) = Default::default();
         let [matches, last_bytes] = self.listed.each_ref().map(|sum| sum.load(Relaxed));
-        let mut worker =
-            Worker { scanner: self, read, haystack, view, lister, matches, bytes: 0, last_bytes };
+        let mut worker = Worker {
+            scanner: self,
+            read,
+            haystack,
+            view,
+            buffers: None,
+            lister,
+            matches,
+            bytes: 0,
+            last_bytes,
+        };
         match &task.0 {
             Work::Rows(encoded) => match encoded.decode() {
                 Ok(group) => worker.rows(plan, &group, records),
@@ -299,11 +325,16 @@ impl<E> Worker<'_, E> {
         let (search, mut result) =
             (&self.scanner.scan.search, RecordMatches::unchecked(sequence, Vec::new()));
         let read = (self.read)(sequence, None, &mut |payload| {
-            let Some(bytes) = payload.parse_into(&mut self.view) else { return };
-            result.weight += weight(&self.view);
-            if search.has_topic(&self.view.topic) && search.is_ahead(payload.at) {
-                self.entry(payload, bytes.as_deref(), false, &mut result);
-            }
+            self.parse_if(
+                payload,
+                |_, _| true,
+                |worker, payload, bytes| {
+                    result.weight += weight(&worker.view);
+                    if search.has_topic(&worker.view.topic) && search.is_ahead(payload.at) {
+                        worker.entry(payload, bytes, false, &mut result);
+                    }
+                },
+            );
         });
         self.order(&mut result.entries);
         RecordMatches { error: read.err(), ..result }
@@ -419,40 +450,87 @@ impl<E> Worker<'_, E> {
         Ok(())
     }
 
-    fn payload(
+    /// Loads a payload into `view` and passes it to `then` with its event, unless it is a part.
+    ///
+    /// `is_wanted` decides first, by the pieces of the payload that may have searchable text. A
+    /// packed payload is rebuilt only if it has an unusual form, or if the scan needs its digest.
+    fn parse_if(
         &mut self,
-        payload: ExecutedPayload<'_>,
-        group: &RowGroup,
-        (row, is_exact, mut is_match): (&Row, bool, bool),
-        result: &mut RecordMatches<E>,
+        payload: ScanPayload<'_>,
+        is_wanted: impl FnOnce(&mut Haystack, Searchable<'_>) -> bool,
+        then: impl FnOnce(&mut Self, ScanPayload<'_>, Option<&[u8]>),
     ) {
-        let scanner = self.scanner;
-        if scanner.has_needles && !is_match {
-            let Kind { is_in_parts, is_encoded, .. } = group.kinds[row.kind];
-            let haystack = if is_in_parts || is_encoded {
-                None
-            } else {
-                self.haystack.load(&payload.payload.data)
-            };
-            let judge = |leaf: &Leaf| {
-                leaf.judge_row(group, row, is_exact).or_else(|| leaf.judge_bytes(haystack))
-            };
-            let verdict = scanner.screen(&group.kinds[row.kind].topic, judge);
-            is_match = verdict == Some(true);
-            if verdict == Some(false) || (is_match && self.count_row(group, row, is_exact, result))
+        let (mut text, mut buffer) = self.buffers.take().unwrap_or_default();
+        let usual = match payload.form {
+            PayloadForm::Packed(packed) if !self.scanner.reads_digests => {
+                text.clear();
+                packed.write_head(&mut text);
+                Head::parse(&text).zip(packed.topic()).map(|(head, topic)| (packed, head, topic))
+            }
+            _ => None,
+        };
+        if let Some((packed, head, topic)) = usual {
+            let subject = head.subject().unwrap_or_default().as_bytes();
+            if is_wanted(&mut self.haystack, Searchable::Entry([packed.data(), b"\"", subject])) {
+                if let Some(event) = head.event(packed.data(), packed.is_text()) {
+                    let size = event.len() as u64;
+                    self.view.load_head(payload.at, payload.time_ms, topic.as_str(), &head, size);
+                    then(self, payload, Some(&event));
+                } else {
+                    let whole = buffer.load(payload);
+                    if let Some(event) = whole.parse_into(&mut self.view) {
+                        then(self, whole.into(), event.as_deref());
+                    }
+                }
+            }
+        } else {
+            let whole = buffer.load(payload);
+            if is_wanted(&mut self.haystack, Searchable::Payload(&whole.payload.data))
+                && let Some(event) = whole.parse_into(&mut self.view)
             {
-                return;
+                then(self, whole.into(), event.as_deref());
             }
         }
-        if let Some(bytes) = payload.parse_into(&mut self.view) {
-            self.entry(payload, bytes.as_deref(), is_match, result);
-        }
+        self.buffers = Some((text, buffer));
+    }
+
+    fn payload(
+        &mut self,
+        payload: ScanPayload<'_>,
+        group: &RowGroup,
+        (row, is_exact, is_match): (&Row, bool, bool),
+        result: &mut RecordMatches<E>,
+    ) {
+        let (scanner, kind) = (self.scanner, &group.kinds[row.kind]);
+        let verdict = Cell::new(is_match.then_some(true));
+        let is_wanted = |haystack: &mut Haystack, searchable: Searchable<'_>| {
+            if scanner.has_needles && !is_match {
+                let haystack = match searchable {
+                    _ if kind.is_in_parts || kind.is_encoded => None,
+                    Searchable::Payload(data) => haystack.load(&[data]),
+                    // A malformed envelope is a raw payload, all of whose bytes are its event.
+                    Searchable::Entry(_) if kind.sender.is_none() => None,
+                    Searchable::Entry(pieces) => haystack.load(&pieces),
+                };
+                let judge = |leaf: &Leaf| {
+                    leaf.judge_row(group, row, is_exact).or_else(|| leaf.judge_bytes(haystack))
+                };
+                verdict.set(scanner.screen(&kind.topic, judge));
+            }
+            verdict.get() != Some(false)
+        };
+        self.parse_if(payload, is_wanted, |worker, payload, bytes| {
+            let is_match = verdict.get() == Some(true);
+            if !(is_match && worker.count_row(group, row, is_exact, result)) {
+                worker.entry(payload, bytes, is_match, result);
+            }
+        });
     }
 
     /// Judges the entry in `view`.
     fn entry(
         &mut self,
-        payload: ExecutedPayload<'_>,
+        payload: ScanPayload<'_>,
         bytes: Option<&[u8]>,
         is_match: bool,
         result: &mut RecordMatches<E>,
