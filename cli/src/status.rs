@@ -1,6 +1,6 @@
 //! `cretoai status`: one node, its quorum and its disk.
 
-use crate::{line, print};
+use crate::{line, print, search::output::printable};
 use anyhow::Result;
 use cretoai_client::{Client, api::NodeStatus};
 use cretoai_control::{
@@ -47,6 +47,9 @@ fn describe(report: &NodeReport) -> String {
     }
     if let Some(missing) = report.missing_records {
         text += &format!("history: no peer supplied the first {missing} records\n");
+    }
+    if let Some(wait) = &report.pruning_wait {
+        text += &format!("pruning waits: {}\n", printable(&wait.detail));
     }
     if let Some(storage) = &report.storage {
         text += &format!("disk: {}\n", disk(storage));

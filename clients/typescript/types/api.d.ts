@@ -1121,6 +1121,7 @@ export interface components {
             nodeId?: number | null;
             /** @description The other members, as this node sees them. */
             peers: components["schemas"]["PeerStatus"][];
+            pruningWait?: components["schemas"]["PruningWaitStatus"] | null;
             quorum?: components["schemas"]["QuorumStatus"] | null;
             /** @description Whether the node is a validator with a connected quorum and has caught up. */
             ready: boolean;
@@ -1285,6 +1286,16 @@ export interface components {
             title: string;
             /** @description A URN that ends with `code`. */
             type: string;
+        };
+        /** @description The reason why a node keeps records that exceed a retention limit. */
+        PruningWaitStatus: {
+            /**
+             * @description `backup_running`, `not_archived`, `no_snapshot`, `chain_time`, `partial_batch` or
+             *     `reclaiming`. Later releases may add codes.
+             */
+            code: string;
+            /** @description The reason and what ends the wait, for people. */
+            detail: string;
         };
         /** @description The quorum sizes of an epoch. */
         QuorumStatus: {

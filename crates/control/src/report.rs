@@ -26,6 +26,20 @@ pub struct NodeReport {
     /// The number of older records that the backfill gave up, because no peer supplied them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub missing_records: Option<u64>,
+    /// Present while records exceed a retention limit and the node keeps them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pruning_wait: Option<PruningWaitStatus>,
+}
+
+/// The reason why a node keeps records that exceed a retention limit.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct PruningWaitStatus {
+    /// `backup_running`, `not_archived`, `no_snapshot`, `chain_time`, `partial_batch` or
+    /// `reclaiming`. Later releases may add codes.
+    pub code: String,
+    /// The reason and what ends the wait, for people.
+    pub detail: String,
 }
 
 impl From<NodeStatus> for NodeReport {

@@ -12,7 +12,9 @@ use axum::{
     routing::get,
 };
 use cretoai_client::api::Problem;
-use cretoai_control::report::{BackfillStatus, Conversion, NodeReport, StorageStatus};
+use cretoai_control::report::{
+    BackfillStatus, Conversion, NodeReport, PruningWaitStatus, StorageStatus,
+};
 use cretoai_entry::EntryDetails;
 use std::{borrow::Cow, collections::BTreeMap, sync::Arc};
 use utoipa::{
@@ -43,7 +45,7 @@ use utoipa_swagger_ui::Config;
         (name = "evidence", description = "Proofs that a validator broke a rule"),
         (name = "status", description = "The status that one server reports"),
     ),
-    components(schemas(Problem, StorageStatus, Conversion, BackfillStatus)),
+    components(schemas(Problem, StorageStatus, Conversion, BackfillStatus, PruningWaitStatus)),
 )]
 struct Document;
 

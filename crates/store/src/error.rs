@@ -54,7 +54,7 @@ pub enum StorageError {
     /// An id file is missing or damaged. Only lookups that no other file answers fail.
     #[error(
         "the payload ids of records {first} to {last} cannot be read from {path}: {what}; a \
-         running node rebuilds them from its segments"
+         running node rebuilds them from the segments of those records, once they are intact"
     )]
     IdGap {
         /// The file.

@@ -11,6 +11,8 @@ use std::collections::HashMap;
 pub(crate) struct Indexer {
     /// Whether to leave out payloads that did not execute, whose rows depend on earlier records.
     executed_only: bool,
+    /// Whether to leave out payloads that executed, because an id file will list them.
+    skips_executed: bool,
     /// The outcomes in the batch, which the database does not have yet.
     decided: HashMap<Hash, Outcome>,
     /// Newer outcomes. They enter the map only for a payload that did not execute, which is rare.
@@ -24,6 +26,11 @@ impl Indexer {
     /// For records that precede those in the store. The default is for records that follow them.
     pub(crate) fn executed_only() -> Self {
         Self { executed_only: true, ..Self::default() }
+    }
+
+    /// For records that follow those in the store, and get their id file before anybody reads them.
+    pub(crate) fn without_executed() -> Self {
+        Self { skips_executed: true, ..Self::default() }
     }
 
     /// Adds the payloads of the vertex at a position of a record.
@@ -94,7 +101,7 @@ impl Indexer {
         outcome: Outcome,
     ) -> Result<bool, StorageError> {
         if self.executed_only || matches!(outcome, Outcome::Executed | Outcome::Duplicate { .. }) {
-            return Ok(outcome == Outcome::Executed);
+            return Ok(outcome == Outcome::Executed && !self.skips_executed);
         }
         self.decided.extend(self.unmapped.drain(..));
         let known = match self.decided.get(&id) {

@@ -17,6 +17,22 @@
 //! may come with a later turn: see `vertex_files`. From protocol 2 on, certified records move from
 //! this tail into segment files: see `sealed`.
 
+/// Whether a test has removed this guard.
+#[cfg(feature = "mutants")]
+macro_rules! planted {
+    ($mutant:ident) => {
+        $crate::mutants::is_planted($crate::mutants::Mutant::$mutant)
+    };
+}
+
+/// Without the feature `mutants`, no guard can be removed.
+#[cfg(not(feature = "mutants"))]
+macro_rules! planted {
+    ($mutant:ident) => {
+        false
+    };
+}
+
 mod consensus;
 mod db;
 mod erasure;
@@ -25,11 +41,15 @@ mod flags;
 mod ids;
 mod index;
 mod metrics;
+#[cfg(feature = "mutants")]
+pub mod mutants;
+mod pruning_wait;
 mod read;
 mod recovery;
 mod retention;
 mod retention_clock;
 mod sealed;
+mod size_limit;
 #[doc(hidden)]
 pub mod sync;
 mod tail;
@@ -58,9 +78,10 @@ pub use db::sizes::Sizes;
 pub use error::StorageError;
 use error::is_locked;
 pub use flags::Flag;
-use ids::{catalog::IdCatalog, sweep::IdSweep};
+use ids::{catalog::IdCatalog, replayed::ReplayedIds, sweep::IdSweep};
 use index::Indexer;
 pub use metrics::StoreMetrics;
+pub use pruning_wait::PruningWait;
 pub use read::fetch::{MAX_BLOCK_BYTES, fits_frame};
 use recovery::files;
 pub use recovery::files::{length_of, numbered};
@@ -254,6 +275,7 @@ pub struct Storage {
     range: Mutex<Option<Range>>,
     sweep: Mutex<Sweep>,
     id_sweep: Mutex<IdSweep>,
+    replayed_ids: Mutex<Option<ReplayedIds>>,
     states: Mutex<consensus::snapshot::States>,
     /// The second of the chain's time before which `recent` has no rows.
     forgotten: AtomicU64,
@@ -263,6 +285,8 @@ pub struct Storage {
     /// Each [`RetentionHold`] has a clone.
     retention_holds: Arc<()>,
     unfreed: Mutex<Unfreed>,
+    space: Mutex<size_limit::Space>,
+    pruning_wait: Mutex<Option<PruningWait>>,
     erasure: Mutex<Option<erasure::ScannedOrders>>,
     /// No record after this sequence has a payload in the topic of erasure orders.
     last_with_order: AtomicU64,
@@ -368,12 +392,15 @@ impl Storage {
             range: Mutex::new(None),
             sweep: Mutex::default(),
             id_sweep: Mutex::default(),
+            replayed_ids: Mutex::default(),
             states: Mutex::default(),
             forgotten: AtomicU64::default(),
             pruning: Mutex::default(),
             watermarks: Mutex::default(),
             retention_holds: Arc::default(),
             unfreed: Mutex::default(),
+            space: Mutex::default(),
+            pruning_wait: Mutex::default(),
             erasure: Mutex::default(),
             last_with_order: AtomicU64::new(u64::MAX),
         }

@@ -6,19 +6,32 @@
 //! no other node may have them any more for a repair.
 
 use super::{
-    CONSENSUS, Location, PAYLOADS, Storage, StorageError, consensus::snapshot::Base,
-    consensus::votes::STATE, tail::lanes::place,
+    CONSENSUS, Location, PAYLOADS, PruningWait, Storage, StorageError, StoredRecord,
+    consensus::snapshot::Base, consensus::votes::STATE, tail::lanes::place,
 };
-use crate::sync::lock;
-use cretoai_types::{ChainState, Genesis, Hash, Outcome, Sequence};
+use crate::{size_limit::Reclaim, sync::lock};
+use cretoai_types::{ChainState, Genesis, Hash, Outcome, Sequence, encode};
 use rocksdb::WriteBatch;
 use std::collections::BTreeSet;
 
 /// The most records and payloads that go in one batch, where one record may exceed the second.
-const RECORDS: u64 = 256;
+pub(crate) const RECORDS: u64 = 256;
 const PAYLOADS_AT_ONCE: usize = 1 << 16;
 /// The places that are looked at while a turn waits.
 const PLACES: usize = 64;
+/// Upper bounds of the bytes that a deletion frees: in the small rows of a vertex, in an id file
+/// for a payload, and in a row for each byte of its tombstone.
+const VERTEX_ROW_BYTES: u64 = 512;
+const ID_ENTRY_BYTES: u64 = 12;
+const ROW_PER_TOMBSTONE: u64 = 3;
+
+/// What a look at the oldest records did.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Step {
+    Deleted,
+    /// Nothing was deleted. There is a reason if records exceed a limit.
+    Kept(Option<PruningWait>),
+}
 
 /// The part of the records that node.toml asks to keep. At the least, all that a joining node needs
 /// stays.
@@ -26,7 +39,7 @@ const PLACES: usize = 64;
 pub struct Retention {
     /// Records are kept for so many milliseconds of the chain's time.
     pub age_ms: Option<u64>,
-    /// Tables have at most so many bytes.
+    /// The store has at most so many bytes, not counting those that it can reclaim.
     pub bytes: Option<u64>,
 }
 
@@ -63,33 +76,61 @@ impl Storage {
     /// # Errors
     /// When the store cannot be read or written.
     pub fn prune_at(&self, retention: Retention, wall_ms: u64) -> Result<bool, StorageError> {
-        let more = self.delete_due(retention, wall_ms)?;
+        let mut step = self.delete_due(retention, wall_ms)?;
+        if let Some(limit) = retention.bytes
+            && step != Step::Deleted
+            && !self.is_retention_held()
+        {
+            match self.reclaim_for_limit(limit)? {
+                Reclaim::NotDue => {}
+                Reclaim::Continues => step = Step::Kept(Some(PruningWait::Reclaiming)),
+                Reclaim::Measured => step = self.delete_due(retention, wall_ms)?,
+            }
+        }
+        self.set_pruning_wait(if let Step::Kept(wait) = step { wait } else { None });
         self.free_segments(&lock(&self.pruning))?;
         if let Some(limit) = retention.bytes {
             self.free_tables(limit)?;
         }
         self.free_vertex_files(&lock(&self.pruning))?;
-        Ok(more)
+        Ok(matches!(step, Step::Deleted | Step::Kept(Some(PruningWait::Reclaiming))))
     }
 
-    fn delete_due(&self, retention: Retention, wall_ms: u64) -> Result<bool, StorageError> {
+    fn delete_due(&self, retention: Retention, wall_ms: u64) -> Result<Step, StorageError> {
         // A node that begins at a snapshot waits for this, and not for tables to be written anew.
         let _pruning = lock(&self.pruning);
-        if self.is_retention_held() {
-            return Ok(false);
-        }
         let Some((genesis, newest)) =
             self.genesis()?.zip(self.get::<ChainState>(CONSENSUS, STATE)?)
         else {
-            return Ok(false);
+            return Ok(Step::Kept(None));
         };
-        let Some(needed) = self.served_snapshot(newest.time_ms)? else { return Ok(false) };
+        let is_old = |stored: &StoredRecord, now_ms: u64| {
+            let time_ms = stored.record.proposal.time_ms;
+            retention.age_ms.is_some_and(|age_ms| time_ms.saturating_add(age_ms) < now_ms)
+        };
+        let is_large = match retention.bytes {
+            Some(limit) => self.lasting_bytes()?.is_some_and(|lasting| lasting > limit),
+            None => false,
+        };
         let first = self.first()?;
+        let wait = |reason| {
+            let is_due = is_large
+                || (retention.age_ms.is_some()
+                    && undamaged(self.record_at(first))?.is_some_and(|it| is_old(&it, wall_ms)));
+            Ok(Step::Kept(is_due.then_some(reason)))
+        };
+        if self.is_retention_held() {
+            return wait(PruningWait::BackupRunning);
+        }
+        let needed = self.served_snapshot(newest.time_ms)?.map(|needed| needed.state.sequence);
         let mut last = Sequence(first.0.saturating_add(RECORDS - 1));
         // The last record that goes tells where the others begin.
         let newest_to_go = loop {
-            if last > needed.state.sequence {
-                return Ok(false);
+            if last > newest.sequence {
+                return wait(PruningWait::PartialBatch(last));
+            }
+            if Some(last) > needed {
+                return wait(PruningWait::NoSnapshot(last));
             }
             if let Some(readable) = undamaged(self.record_at(last))? {
                 break readable;
@@ -97,26 +138,17 @@ impl Storage {
             last = self.skip_damage(last);
         };
         // Either clock alone may be ahead.
-        let now_ms = newest.time_ms.min(wall_ms);
-        let is_old =
-            |age_ms: u64| newest_to_go.record.proposal.time_ms.saturating_add(age_ms) < now_ms;
-        let is_large = |bytes: u64| self.retained_bytes() > bytes;
-        if !retention.age_ms.is_some_and(is_old) && !retention.bytes.is_some_and(is_large) {
-            return Ok(false);
+        if !is_large && !is_old(&newest_to_go, wall_ms) {
+            return wait(PruningWait::PartialBatch(last));
+        }
+        if !is_large && !is_old(&newest_to_go, newest.time_ms) {
+            return wait(PruningWait::ChainTime(last));
         }
         if !self.may_prune(last)? {
-            return Ok(false);
+            return Ok(Step::Kept(Some(PruningWait::NotArchived(last))));
         }
         self.delete_oldest(&genesis.genesis, first, last)?;
-        Ok(true)
-    }
-
-    /// The bytes that count against the size limit. Space that is freed without deleting another
-    /// record does not.
-    fn retained_bytes(&self) -> u64 {
-        let deleted =
-            self.untrimmed_bytes() + self.transient_id_bytes() + lock(&self.unfreed).bytes;
-        self.sizes().live.saturating_sub(deleted)
+        Ok(Step::Deleted)
     }
 
     /// The next sequence to try after an unreadable record. A segment that cannot be opened is
@@ -139,7 +171,7 @@ impl Storage {
         let mut batch = WriteBatch::default();
         let mut unfreed = lock(&self.unfreed);
         let (mut authors, mut payloads) = (BTreeSet::new(), 0);
-        let mut open = Vec::new();
+        let (mut open, mut freed) = (Vec::new(), 0);
         let chain_id = genesis.chain_id();
         let mut newest = None;
         let mut next = first;
@@ -151,6 +183,11 @@ impl Storage {
             };
             next = sequence.next();
             let decided_by = self.domain_of(chain_id, sequence, finalized.epoch)?.chain_id;
+            if !self.is_sealed(sequence) {
+                let certificate = undamaged(self.checkpoint_at(sequence))?;
+                freed += (encode(&finalized).len() + encode(&certificate).len()) as u64
+                    + VERTEX_ROW_BYTES * finalized.places.len() as u64;
+            }
             for ((author, tip), outcomes) in finalized.places().zip(&finalized.outcomes) {
                 unfreed.add(author, tip.height);
                 if decided_by == chain_id {
@@ -158,7 +195,9 @@ impl Storage {
                 }
                 let vertex = self.compact_of(sequence, author, tip).map(Some);
                 let Some(vertex) = undamaged(vertex)? else { continue };
-                unfreed.bytes += self.stored_size(&place(author, tip))?;
+                let bytes = self.stored_size(&place(author, tip))?;
+                unfreed.bytes += bytes;
+                freed += bytes + ID_ENTRY_BYTES * outcomes.len() as u64;
                 payloads += outcomes.len();
                 self.delete_topics(&mut batch, sequence, &vertex.payloads)?;
                 for (payload, outcome) in vertex.payloads.iter().zip(outcomes) {
@@ -199,6 +238,9 @@ impl Storage {
         };
         self.delete_below(&mut batch, &base, authors)?;
         self.delete_open(&open, sequence)?;
+        let tombstones = batch.size_in_bytes() + size_of_val(open.as_slice());
+        freed += ROW_PER_TOMBSTONE * tombstones as u64;
+        lock(&self.space).note_pruned(first, sequence, freed);
         self.commit_alike(batch)
     }
 
@@ -229,6 +271,10 @@ impl Storage {
         sequence: Sequence,
     ) -> Result<(), StorageError> {
         let is_here = match outcome {
+            // The row of a payload in an id file is usually gone, and a tombstone takes space.
+            Outcome::Executed if self.ids.covers(sequence) => {
+                !matches!(self.get::<Location>(PAYLOADS, &id.0), Ok(None))
+            }
             Outcome::Executed => true,
             Outcome::Duplicate { .. } => false,
             _ => undamaged(self.location_row(&id))?.is_some_and(|place| place.sequence == sequence),
@@ -246,26 +292,7 @@ mod tests {
 
     use super::*;
     use crate::{StorageOptions, metrics::StoreMetrics};
-    use cretoai_types::encode;
     use std::sync::Arc;
-
-    #[test]
-    fn size_limit_ignores_obsolete_tables_that_an_iterator_pins() {
-        let directory = tempfile::tempdir().unwrap();
-        let options = StorageOptions { cache_bytes: 8 << 20, write_buffer_bytes: 8 << 20 };
-        let metrics = Arc::new(StoreMetrics::unregistered().unwrap());
-        let storage = Storage::open(directory.path(), options, metrics).unwrap();
-        let mut batch = WriteBatch::default();
-        storage.put(&mut batch, CONSENSUS, b"row", &vec![7; 100_000]).unwrap();
-        storage.commit(batch, false).unwrap();
-        storage.flush().unwrap();
-
-        let _reader = storage.db.raw_iterator_cf(&storage.family(CONSENSUS).unwrap());
-        storage.compact_tables().unwrap();
-        assert!(storage.sizes().tables > 200_000, "both copies are on disk");
-        let retained = storage.retained_bytes();
-        assert!((100_000..150_000).contains(&retained), "{retained}");
-    }
 
     #[test]
     fn a_payload_that_executes_while_its_early_copy_is_deleted_keeps_its_place() {

@@ -111,6 +111,9 @@ impl Storage {
         lock(&self.watermarks).required = require_archived;
         // A held retention does not find out what is due.
         let is_held = self.is_retention_held();
+        if !retention.is_on() {
+            self.set_pruning_wait(None);
+        }
         let more = retention.is_on() && self.prune_at(retention, wall_ms)?;
         let mut watermarks = lock(&self.watermarks);
         watermarks.awaited = watermarks.refused.take().or(watermarks.awaited.filter(|_| is_held));

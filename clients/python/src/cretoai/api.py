@@ -543,6 +543,22 @@ class Problem(TypedDict):
     """
 
 
+class PruningWaitStatus(TypedDict):
+    """
+    The reason why a node keeps records that exceed a retention limit.
+    """
+
+    code: str
+    """
+    `backup_running`, `not_archived`, `no_snapshot`, `chain_time`, `partial_batch` or
+    `reclaiming`. Later releases may add codes.
+    """
+    detail: str
+    """
+    The reason and what ends the wait, for people.
+    """
+
+
 class QuorumStatus(TypedDict):
     """
     The quorum sizes of an epoch.
@@ -846,6 +862,7 @@ class NodeStatus(TypedDict):
     """
     The other members, as this node sees them.
     """
+    pruningWait: NotRequired[PruningWaitStatus | None]
     quorum: NotRequired[QuorumStatus | None]
     ready: bool
     """

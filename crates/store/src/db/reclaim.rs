@@ -18,8 +18,8 @@ use std::{
 
 /// The part of the size limit that deleted vertices may still take, and for how long. RocksDB
 /// rewrites the keys of most other vertices to free their space.
-const UNFREED: u64 = 32;
-const FREE_WITHIN: Duration = Duration::from_secs(600);
+pub(crate) const UNFREED: u64 = 32;
+pub(crate) const FREE_WITHIN: Duration = Duration::from_secs(600);
 /// Sealed vertices are compacted away once their blob files have this many bytes and a sixteenth
 /// of all. Under steady load, most die in the memtable and the rest in ordinary compactions.
 const SEALED_BYTES: u64 = 128 << 20;
@@ -60,7 +60,7 @@ impl Storage {
         let is_due = |unfreed: &Unfreed| unfreed.bytes >= limit / UNFREED || unfreed.is_old();
         if is_due(&lock(&self.unfreed)) {
             self.reclaim(true)
-        } else if self.untrimmed_bytes() >= limit / UNFREED {
+        } else if self.untrimmed_bytes()? >= limit / UNFREED {
             self.trim_oldest_segment()
         } else {
             Ok(())
@@ -92,7 +92,8 @@ impl Storage {
         Ok(())
     }
 
-    fn reclaim(&self, should_trim: bool) -> Result<(), StorageError> {
+    /// Compacts the rows of sealed and pruned vertices away.
+    pub(crate) fn reclaim(&self, should_trim: bool) -> Result<(), StorageError> {
         let unfreed = std::mem::take(&mut *lock(&self.unfreed));
         let sealed = self.sealed();
         let has_segments = sealed > Sequence(0);
@@ -112,6 +113,27 @@ impl Storage {
         let (from, to) = (checkpoint(Sequence(0)), checkpoint(sealed));
         self.db.compact_range_cf(&self.family(CONSENSUS)?, Some(from), Some(to));
         if should_trim { self.trim_oldest_segment() } else { Ok(()) }
+    }
+
+    /// The bytes in the current tables of a column family.
+    pub(crate) fn family_bytes(&self, name: &'static str) -> Result<u64, StorageError> {
+        let bytes =
+            self.db.property_int_value_cf(&self.family(name)?, "rocksdb.live-sst-files-size");
+        Ok(bytes.map_err(|e| self.failed(e))?.unwrap_or_default())
+    }
+
+    /// Rewrites the tables of a column family without their deleted rows, unless the disk lacks
+    /// room for a copy. Returns whether it did.
+    pub(crate) fn compact_family(&self, name: &'static str) -> Result<bool, StorageError> {
+        let reserve = lock(&self.segments.settings).reserve;
+        let needed = self.family_bytes(name)?.saturating_add(reserve / 2);
+        if self.free_bytes().map_err(|e| self.in_folder(e))? < needed {
+            return Ok(false);
+        }
+        let mut options = CompactOptions::default();
+        options.set_bottommost_level_compaction(BottommostLevelCompaction::ForceOptimized);
+        self.db.compact_range_cf_opt(&self.family(name)?, None::<&[u8]>, None::<&[u8]>, &options);
+        Ok(true)
     }
 
     /// Empties `edges` and `index_timestamp`, once after each start. Release 0.1 writes them, and

@@ -58,7 +58,6 @@ fn scan(segment: &OpenSegment, first: Sequence, last: Sequence) -> Result<Scanne
             break;
         }
     }
-    scanned.entries.sort_unstable();
     Ok(scanned)
 }
 
@@ -87,7 +86,7 @@ impl Storage {
     }
 
     /// The next retained records of one intact segment that lie in one gap, or else in no file.
-    fn unindexed(&self) -> Result<Option<(Sequence, Sequence)>, StorageError> {
+    pub(crate) fn unindexed(&self) -> Result<Option<(Sequence, Sequence)>, StorageError> {
         let (files, retained) = (self.ids.files(), self.first()?);
         let gaps = files.iter().filter(|file| file.is_gap());
         let gaps = gaps.map(|gap| (gap.info.first, gap.info.last));
@@ -112,8 +111,16 @@ impl Storage {
         if gap.is_none() && free < segment.info().bytes.saturating_add(sealing.reserve / 2) {
             return Ok(false);
         }
-        let scanned = background::run(|| scan(&segment, first, last));
-        let Scanned { entries, last, has_old_block } = scanned
+        let replayed = self.take_replayed_ids(first, last);
+        let sorted = || {
+            let mut scanned = match replayed {
+                Some((entries, last)) => Scanned { entries, last, has_old_block: false },
+                None => scan(&segment, first, last)?,
+            };
+            scanned.entries.sort_unstable();
+            Ok(scanned)
+        };
+        let Scanned { entries, last, has_old_block } = background::run(sorted)
             .map_err(|e| self.in_folder(e))?
             .map_err(|error| self.segment_failed(segment.info(), error))?;
         // Indexed records are not visited again, so their segment is converted first. After a crash
@@ -128,11 +135,13 @@ impl Storage {
         Ok(true)
     }
 
-    /// The files to merge, or the oldest alone once a quarter of it is pruned.
+    /// The files to merge, or the oldest alone once a quarter of it is pruned. With `is_eager`, any
+    /// pruned record suffices.
     fn mergeable(&self, retained: Sequence, is_eager: bool) -> Vec<Arc<IdFile>> {
         let (files, mut run, mut next) = (self.ids.files(), Vec::new(), Sequence(0));
         for file in files.iter().filter(|file| file.info.last >= retained && !file.is_gap()) {
-            if file.info.bytes_before(retained) > file.info.bytes() / 4 {
+            let is_trimmed = file.info.bytes_before(retained) > file.info.bytes() / 4;
+            if is_trimmed || (is_eager && file.info.first < retained) {
                 return vec![Arc::clone(file)];
             }
             if std::mem::replace(&mut next, file.info.last.next()) != file.info.first {

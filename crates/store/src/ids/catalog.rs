@@ -64,6 +64,11 @@ impl IdCatalog {
         containing(&self.files(), file.info.last).is_some_and(|now| now.info == file.info)
     }
 
+    /// Whether the payloads that executed in a record need no rows.
+    pub(crate) fn covers(&self, sequence: Sequence) -> bool {
+        containing(&self.files(), sequence).is_some()
+    }
+
     pub(crate) fn has_gap(&self) -> bool {
         self.files().iter().any(|file| file.is_gap())
     }

@@ -4,7 +4,7 @@ use super::{
     catalog::{IdFile, containing},
     file::{Entry, short_hash},
 };
-use crate::{History, Location, PAYLOADS, StorageError};
+use crate::{History, Location, PAYLOADS, StorageError, sync::lock};
 use cretoai_archive::BlockVersion;
 use cretoai_types::{Hash, Outcome, Sequence, VALIDITY_WINDOW_MS};
 use std::{ops::Range, sync::Arc};
@@ -16,12 +16,25 @@ impl History {
     /// When the store cannot be read. [`StorageError::IdGap`] if the payload may have executed in
     /// records whose id file is lost.
     pub fn location(&self, id: &Hash) -> Result<Option<Location>, StorageError> {
+        self.location_valid_until(id, None)
+    }
+
+    /// As [`Self::location`]. If the payload's `valid_until_ms` is known, damage fails the lookup
+    /// only if it lies in records in which the payload can have executed.
+    ///
+    /// # Errors
+    /// As [`Self::location`].
+    pub fn location_valid_until(
+        &self,
+        id: &Hash,
+        valid_until_ms: Option<u64>,
+    ) -> Result<Option<Location>, StorageError> {
         let row = self.location_row(id)?;
         if row.is_some_and(|row| row.outcome == Outcome::Executed) {
             return Ok(row);
         }
         // Once an execution has lost its row, a late retry gets one. The execution still counts.
-        if let Some(executed) = self.sealed_location(id)? {
+        if let Some(executed) = self.sealed_location(id, valid_until_ms)? {
             return Ok(Some(executed));
         }
         match row {
@@ -58,17 +71,40 @@ impl History {
         self.ids.files().len()
     }
 
-    fn sealed_location(&self, id: &Hash) -> Result<Option<Location>, StorageError> {
+    /// Whether a payload with this validity can have executed in some sealed records. The catalog
+    /// has the times of their segments, so no file is read.
+    fn may_execute_in(&self, valid_until_ms: u64, first: Sequence, last: Sequence) -> bool {
+        let catalog = lock(&self.segments.catalog);
+        let earliest_ms = catalog.containing(first).map_or(0, |info| info.first_time_ms);
+        let latest_ms = catalog.containing(last).map_or(u64::MAX, |info| info.last_time_ms);
+        let window = earliest_ms..=latest_ms.saturating_add(VALIDITY_WINDOW_MS);
+        (window.contains(&valid_until_ms) || planted!(GapFailsEveryLookup))
+            && !planted!(GapHidesPayloads)
+    }
+
+    fn sealed_location(
+        &self,
+        id: &Hash,
+        valid_until_ms: Option<u64>,
+    ) -> Result<Option<Location>, StorageError> {
+        let matters =
+            |first, last| valid_until_ms.is_none_or(|it| self.may_execute_in(it, first, last));
         loop {
             let (files, mut failure) = (self.ids.files(), None);
             // A payload executes once, so a hit is the answer whatever else cannot be read.
             for file in files.iter().rev() {
-                let hits = self.hits(file, id).map_err(|error| failure = Some(error));
-                for hit in hits.into_iter().flatten() {
+                let hits = self.hits(file, id).unwrap_or_else(|error| {
+                    if matters(file.info.first, file.info.last) {
+                        failure = Some(error);
+                    }
+                    Vec::new()
+                });
+                for hit in hits {
                     match self.confirm(id, hit) {
                         Ok(None) => {}
                         Ok(found) => return Ok(found),
-                        Err(error) => failure = Some(error),
+                        Err(error) if matters(hit.sequence, hit.sequence) => failure = Some(error),
+                        Err(_) => {}
                     }
                 }
             }

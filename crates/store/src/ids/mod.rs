@@ -13,11 +13,13 @@
 //! - A row is dropped only after a file that covers it was synced, read back and registered
 //!   durably. A reader that tries the row first and the files second therefore misses nothing.
 //! - A range stays registered while it has a retained record. If its file is lost it is a *gap*:
-//!   no id is reported as unknown until the file is rebuilt from the segments.
+//!   no id that may be in its records is reported as unknown until the file is rebuilt from the
+//!   segments.
 //! - A turn of the engine reads no id file, so a gap never stops consensus.
 
 mod build;
 pub(crate) mod catalog;
 mod file;
 mod lookup;
+pub(crate) mod replayed;
 pub(crate) mod sweep;

@@ -19,8 +19,6 @@ const NAME: &CStr = c"creto.SealedIds";
 const INTERVAL: Duration = Duration::from_secs(600);
 /// The rows in one step of a sweep, for which sealing waits.
 const STEP_ROWS: u64 = 1 << 20;
-/// The size of an entry in an id file, rounded up. Its row is several times larger.
-const ENTRY_BYTES: u64 = 8;
 /// The size of a row in a table, rounded up.
 const ROW_BYTES: u64 = 64;
 
@@ -109,12 +107,24 @@ impl Storage {
         Ok(to.is_some())
     }
 
-    /// An estimate of the bytes in id files whose records are pruned, or whose rows still exist. A
-    /// size limit must not delete records for them.
-    pub(crate) fn transient_id_bytes(&self) -> u64 {
-        let first = self.pruned().unwrap_or_default();
-        let pruned = self.ids.files().first().map_or(0, |file| file.info.bytes_before(first));
-        let rows = self.id_rows().unwrap_or(u64::MAX);
-        pruned + lock(&self.id_sweep).redundant_rows.min(rows) * ENTRY_BYTES
+    /// An upper bound of the bytes that redundant rows, deleted rows and their tombstones take.
+    fn id_row_garbage(&self) -> Result<u64, StorageError> {
+        let tables = self.db.live_files().map_err(|e| self.failed(e))?;
+        let tables = tables.iter().filter(|table| table.column_family_name == PAYLOADS);
+        let rows = tables.map(|table| 2 * table.num_deletions).sum::<u64>();
+        let rows = rows.saturating_add(lock(&self.id_sweep).redundant_rows);
+        Ok(rows.saturating_mul(ROW_BYTES).min(self.family_bytes(PAYLOADS)?))
+    }
+
+    /// Compacts all rows of ids, if an eighth of them may be garbage. Ids are random, so that
+    /// rewrites every table. Returns an upper bound of the garbage that is left. The caller holds
+    /// the sealing lock.
+    pub(crate) fn compact_id_rows(&self) -> Result<u64, StorageError> {
+        let is_due = self.id_row_garbage()? > self.family_bytes(PAYLOADS)? / 8;
+        if is_due && self.compact_family(PAYLOADS)? {
+            *lock(&self.id_sweep) =
+                IdSweep { finished: Some(Instant::now()), ..IdSweep::default() };
+        }
+        self.id_row_garbage()
     }
 }

@@ -2,7 +2,8 @@
 
 use crate::{History, StorageError};
 use cretoai_entry::{EntryView, ExecutedPayload};
-use cretoai_ledger::{RecordData, RecordSource};
+use cretoai_ledger::{RecordData, RecordSource, rebuilding};
+use cretoai_search::ScanPayload;
 use cretoai_types::{Hash, Sequence};
 use std::sync::atomic::Ordering;
 
@@ -25,7 +26,7 @@ impl History {
         })
     }
 
-    /// As [`Self::entries`], with the payloads as they are stored.
+    /// As [`Self::entries`], with whole payloads.
     ///
     /// # Errors
     /// When the store cannot be read.
@@ -36,10 +37,24 @@ impl History {
         wanted: Option<&[u32]>,
         each: &mut dyn FnMut(ExecutedPayload<'_>),
     ) -> Result<Option<Hash>, StorageError> {
+        self.executed_as_stored(chain_id, sequence, wanted, &mut rebuilding(each))
+    }
+
+    /// As [`Self::executed`], but rebuilds no envelope that a block has packed.
+    ///
+    /// # Errors
+    /// When the store cannot be read.
+    pub fn executed_as_stored(
+        &self,
+        chain_id: Hash,
+        sequence: Sequence,
+        wanted: Option<&[u32]>,
+        each: &mut dyn FnMut(ScanPayload<'_>),
+    ) -> Result<Option<Hash>, StorageError> {
         let Some(record) = self.source(chain_id).record(sequence)? else { return Ok(None) };
         // The bound is read after the record, whose write raised it first.
         if sequence.0 <= self.last_with_topic.load(Ordering::Acquire) {
-            cretoai_ledger::executed(&record, wanted, each)?;
+            cretoai_ledger::executed_as_stored(&record, wanted, each)?;
         }
         Ok(Some(record.head().chain_hash))
     }

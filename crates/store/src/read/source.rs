@@ -13,13 +13,25 @@ impl History {
     /// Returns the records of the chain `chain_id` and its ancestors, for [`cretoai_ledger`].
     #[must_use]
     pub fn source(&self, chain_id: Hash) -> impl RecordSource<Error = StorageError> {
-        Source { history: self, chain_id }
+        self.source_for_lookup(chain_id, None)
+    }
+
+    /// The same for the lookup of a payload, as [`Self::location_valid_until`] does it.
+    #[must_use]
+    pub fn source_for_lookup(
+        &self,
+        chain_id: Hash,
+        valid_until_ms: Option<u64>,
+    ) -> impl RecordSource<Error = StorageError> {
+        Source { history: self, chain_id, valid_until_ms }
     }
 }
 
 struct Source<'a> {
     history: &'a History,
     chain_id: Hash,
+    /// The validity of the payload that is looked up, if it is known.
+    valid_until_ms: Option<u64>,
 }
 
 /// Where a record was when it was opened. One in the tail stays readable if it is sealed later.
@@ -50,7 +62,7 @@ impl<'a> RecordSource for Source<'a> {
     }
 
     fn locate(&self, id: &Hash) -> Result<Option<Cursor>, StorageError> {
-        let location = self.history.location(id)?;
+        let location = self.history.location_valid_until(id, self.valid_until_ms)?;
         Ok(location.map(|found| Cursor { sequence: found.sequence.0, index: found.index }))
     }
 

@@ -1,6 +1,6 @@
 //! The in-memory list of segments, and the caches of their open files and decoded blocks.
 
-use super::cache::Cache;
+use super::{cache::Cache, settings::Sealing};
 use crate::sync::lock;
 use cretoai_archive::{Decoded, Segment, SegmentInfo};
 use cretoai_types::{Hash, Height, NodeId, Sequence};
@@ -32,7 +32,7 @@ pub(crate) struct Catalog {
     pub(super) records: u64,
 }
 
-pub(super) const fn records_in(info: &SegmentInfo) -> u64 {
+const fn records_in(info: &SegmentInfo) -> u64 {
     info.last.0 + 1 - info.first.0
 }
 
@@ -118,10 +118,10 @@ pub(crate) struct Segments {
     /// The next id of an open segment or a temporary file.
     pub(super) next_id: AtomicU64,
     /// Held through each step of sealing.
-    pub(super) sealing: Mutex<()>,
+    pub(crate) sealing: Mutex<()>,
     pub(super) backlog: AtomicU64,
-    /// The free space reserve at the last step of sealing, in bytes.
-    pub(super) reserve: AtomicU64,
+    /// The settings at the last step of sealing.
+    pub(crate) settings: Mutex<Sealing>,
     /// Whether old history was sealed since its space was last reclaimed.
     pub(super) is_converting: AtomicBool,
     /// Whether the start kept an unregistered file.
@@ -139,7 +139,7 @@ impl Default for Segments {
             next_id: AtomicU64::default(),
             sealing: Mutex::default(),
             backlog: AtomicU64::default(),
-            reserve: AtomicU64::default(),
+            settings: Mutex::default(),
             is_converting: AtomicBool::default(),
             has_orphans: AtomicBool::default(),
             is_protocol_3: AtomicBool::default(),

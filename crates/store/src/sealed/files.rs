@@ -1,10 +1,7 @@
 //! The life cycle of segment files: written under a temporary name, synced, read back, renamed,
 //! registered, and finally deleted.
 
-use super::{
-    catalog::{OpenSegment, records_in},
-    output::Output,
-};
+use super::{catalog::OpenSegment, output::Output};
 use crate::sync::lock;
 use crate::{
     FORMAT, History, METADATA, Storage, StorageError, WITH_SEGMENTS,
@@ -326,7 +323,7 @@ impl Storage {
         let segment = self.segment(first)?.filter(|segment| segment.entry.first < first);
         let Some(segment) = segment else { return Ok(()) };
         let free = self.free_bytes().map_err(|e| self.in_folder(e))?;
-        let reserve = self.segments.reserve.load(Ordering::Relaxed);
+        let reserve = lock(&self.segments.settings).reserve;
         if free < segment.entry.bytes.saturating_add(reserve / 2) {
             return Ok(());
         }
@@ -358,14 +355,21 @@ impl Storage {
         self.install_segment(staged, WriteBatch::default(), &pruning)
     }
 
-    /// An estimate of the bytes that pruned records still take in the oldest segment.
-    pub(crate) fn untrimmed_bytes(&self) -> u64 {
-        let Some(first) = self.pruned() else { return 0 };
-        let catalog = lock(&self.segments.catalog);
-        let share = |info: &Arc<SegmentInfo>| {
-            info.bytes.saturating_mul(first.0 - info.first.0) / records_in(info)
+    /// An upper bound of the bytes that pruned records still take in segments.
+    pub(crate) fn untrimmed_bytes(&self) -> Result<u64, StorageError> {
+        let Some(first) = self.pruned() else { return Ok(0) };
+        let (whole, partial) = {
+            let catalog = lock(&self.segments.catalog);
+            let pruned = catalog.since(Sequence(0)).take_while(|info| info.last < first);
+            let partial = catalog.containing(first).filter(|info| info.first < first).cloned();
+            (pruned.map(|info| info.bytes).sum::<u64>(), partial)
         };
-        catalog.containing(first).map_or(0, share)
+        let Some(info) = partial else { return Ok(whole) };
+        let read = || {
+            let before = self.segment(first)?.map(|segment| segment.bytes_before(first));
+            before.transpose().map_err(|error| self.segment_failed(&info, error))
+        };
+        Ok(whole + undamaged(read())?.unwrap_or(info.bytes))
     }
 
     /// Hard-links all segments and id files into a frozen copy, or copies them to another file

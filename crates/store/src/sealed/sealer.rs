@@ -4,9 +4,10 @@
 use super::{files::Staged, pacer::Pacer, settings::Sealing};
 use crate::sync::lock;
 use crate::{
-    FINALIZED, Storage, StorageError, db::background, tail::lanes::Place, tail::lanes::place,
+    FINALIZED, Storage, StorageError, db::background, ids::replayed::ReplayedIds,
+    tail::lanes::Place, tail::lanes::place,
 };
-use cretoai_archive::{Era, Frame, Replay};
+use cretoai_archive::{BlockVersion, Era, Frame, Replay};
 use cretoai_consensus::MAX_RECORDS;
 use cretoai_control::clock::unix_ms;
 use cretoai_control::keys::MlDsa87;
@@ -26,6 +27,10 @@ const ENDED_RECORDS: u64 = 64;
 const MAX_UNSIGNED_DISTANCE: u64 = 512;
 /// Sealing is paced while the tail is smaller than this many segments, and the disk has room for them.
 const PACED_SEGMENTS: u64 = 3;
+/// Upper bounds of the rows that sealing makes redundant: the small ones of a vertex, and that of
+/// a payload.
+const VERTEX_ROW_BYTES: u64 = 1_024;
+const PAYLOAD_ROW_BYTES: u64 = 80;
 
 /// The epoch in which a run of tail records begins.
 struct Source {
@@ -43,6 +48,8 @@ struct Sealed {
     staged: Staged,
     places: Vec<Place>,
     bytes: u64,
+    /// Its ids, if it gets an id file.
+    ids: Option<ReplayedIds>,
 }
 
 impl Storage {
@@ -53,7 +60,7 @@ impl Storage {
     /// When the store cannot be read or written. No record is lost.
     pub fn seal(&self, sealing: &Sealing) -> Result<bool, StorageError> {
         let _sealing = lock(&self.segments.sealing);
-        self.segments.reserve.store(sealing.reserve, Ordering::Relaxed);
+        *lock(&self.segments.settings) = *sealing;
         self.drop_unused_indexes()?;
         self.release_orphans()?;
         let Some((genesis, stable)) = self.sealable()? else { return Ok(false) };
@@ -80,7 +87,8 @@ impl Storage {
     fn is_behind(&self, sealing: &Sealing) -> bool {
         let max_tail = sealing.segment_bytes.saturating_mul(PACED_SEGMENTS);
         let is_unlogged = *lock(&self.unlogged);
-        is_unlogged || self.seal_backlog() > STEP_RECORDS || self.vertex_files.bytes() > max_tail
+        (is_unlogged || self.seal_backlog() > STEP_RECORDS || self.vertex_files.bytes() > max_tail)
+            && !self.has_many_replayed_ids()
     }
 
     /// Seals every certified record, and compacts the database to its lasting size. `progress`
@@ -96,13 +104,14 @@ impl Storage {
     ) -> Result<Option<Sequence>, StorageError> {
         let _sealing = lock(&self.segments.sealing);
         let Some((genesis, stable)) = self.sealable()? else { return Ok(None) };
-        self.segments.reserve.store(sealing.reserve, Ordering::Relaxed);
+        *lock(&self.segments.settings) = *sealing;
         self.drop_unused_indexes()?;
         let reclaim_and_fail =
             |error: StorageError| self.reclaim_sealed(true).and(Err::<bool, _>(error));
         while self.seal_next(&genesis, &stable, sealing, true).or_else(reclaim_and_fail)? {
             self.reclaim_sealed(self.free_bytes().is_ok_and(|free| free / 2 < sealing.reserve))?;
             while self.merge_next(sealing, false)? {}
+            while self.has_many_replayed_ids() && self.index_sealed(sealing, false)? {}
             progress(self.sealed().0, stable.state.sequence.0);
         }
         self.trim_oldest_segment()?;
@@ -111,6 +120,26 @@ impl Storage {
         self.free_vertex_files(&lock(&self.pruning))?;
         self.compact_tables()?;
         Ok(Some(self.sealed()))
+    }
+
+    /// Does one step of what [`Self::compact`] does to the records up to `until`, and to their
+    /// files. Returns whether there may be more to do. The caller holds the sealing lock.
+    pub(crate) fn shrink_history(&self, until: Sequence) -> Result<bool, StorageError> {
+        let Some((genesis, stable)) = self.sealable()? else { return Ok(false) };
+        let sealing = *lock(&self.segments.settings);
+        let is_unsealed = self.sealed() < until && !planted!(LimitSkipsSealing);
+        if is_unsealed && self.seal_next(&genesis, &stable, &sealing, true)? {
+            // The rows of a long conversion must not pile up beside their segments.
+            return self.reclaim_sealed(false).map(|()| true);
+        }
+        self.trim_oldest_segment()?;
+        // The limit ends this on a busy chain, which has new segments all the time.
+        let is_unindexed = self.unindexed()?.is_some_and(|(first, _)| first <= until);
+        if self.index_sealed(&sealing, true)? && is_unindexed {
+            return Ok(true);
+        }
+        while self.merge_next(&sealing, true)? {}
+        Ok(false)
     }
 
     /// For tests: stages a segment of the oldest rows, calls `pause` with its last sequence, and
@@ -140,7 +169,9 @@ impl Storage {
     }
 
     /// The genesis and the stable checkpoint, if the chain runs protocol 2.
-    fn sealable(&self) -> Result<Option<(Genesis, CheckpointCertificate)>, StorageError> {
+    pub(crate) fn sealable(
+        &self,
+    ) -> Result<Option<(Genesis, CheckpointCertificate)>, StorageError> {
         let Some((signed, stable)) = self.genesis()?.zip(self.stable()?) else { return Ok(None) };
         let genesis = signed.genesis;
         let validators = self.validators_of(&genesis, self.state(&genesis)?.epoch)?;
@@ -278,9 +309,16 @@ impl Storage {
                 || self.seal_backlog() > STEP_RECORDS;
             let tail = || self.vertex_files.bytes();
             let mut pacer = Pacer::new(tail(), if is_urgent { 0 } else { max_tail });
-            let pace = |share: f64| pacer.wait((bytes as f64 * share) as u64, tail);
-            let (staged, places) = self.write_segment(source, &certified, *last, pace)?;
-            Ok(Some(Sealed { staged, places, bytes }))
+            let mut pace = |share: f64| pacer.wait((bytes as f64 * share) as u64, tail);
+            let mut write =
+                |is_checked| self.write_segment(source, &certified, *last, is_checked, &mut pace);
+            let sealed = match write(false) {
+                // A payload may imitate an envelope with a wrong digest. Only the encoder's own
+                // checks notice which one, and store it as it is.
+                Err(StorageError::Seal { .. }) if !planted!(SealNeverChecks) => write(true),
+                sealed => sealed,
+            };
+            Ok(Some(Sealed { bytes, ..sealed? }))
         };
         background::run(write).map_err(|e| self.in_folder(e))?
     }
@@ -329,21 +367,28 @@ impl Storage {
         Ok((certified, bytes))
     }
 
-    /// Writes a segment, reads it back, and verifies it against its certificates. `progress` gets the
-    /// share of that work that is done.
+    /// Writes a segment, reads it back, and verifies it against its certificates. That replay
+    /// proves every byte, so it is the only decoding unless `is_checked`. `progress` gets the share
+    /// of the work that is done.
     fn write_segment(
         &self,
         source: &Source,
         certified: &[Sequence],
         last: Sequence,
+        is_checked: bool,
         mut progress: impl FnMut(f64),
-    ) -> Result<(Staged, Vec<Place>), StorageError> {
+    ) -> Result<Sealed, StorageError> {
         let records = (last.next().0 - source.first.0) as f64;
         let share = |at: Sequence| at.0.saturating_sub(source.first.0) as f64 / records;
         let failed = |error| self.segment_write_failed(error);
         let tips = self.required_record(last)?.record.proposal.cut;
         let previous = self.required_record(source.first)?.record.proposal.prev;
         let (mut new, mut places) = (self.create_segment()?, Vec::new());
+        if !is_checked {
+            new.writer.leave_checks_to_replay();
+        }
+        let mut ids =
+            (new.version == BlockVersion::V2).then(|| ReplayedIds::new(source.first, last));
         let mut push = |frame| new.writer.push(source.domain, frame).map_err(failed);
         let mut next = source.first;
         for end in certified.iter().copied() {
@@ -371,17 +416,24 @@ impl Storage {
         let mut replay = Replay::of_eras(vec![era], Arc::new(MlDsa87));
         let staged = self.stage_segment(new, |block| {
             progress(0.5 + share(block.info().first) / 2.0);
-            replay.take_block(block).map(drop)
+            let taken = replay.take_block(block)?;
+            if let Some(ids) = &mut ids {
+                taken.iter().for_each(|frame| ids.add(frame));
+            }
+            Ok(())
         })?;
         if replay.certified() != Some(last) {
             let what = format!("no certificate covers record {last}");
             return Err(StorageError::Seal { path: self.path.clone(), what });
         }
-        Ok((staged, places))
+        Ok(Sealed { staged, places, bytes: 0, ids })
     }
 
     /// Registers a segment and deletes its rows, in one batch.
-    fn replace_rows(&self, Sealed { staged, places, bytes }: Sealed) -> Result<(), StorageError> {
+    fn replace_rows(
+        &self,
+        Sealed { staged, places, bytes, ids }: Sealed,
+    ) -> Result<(), StorageError> {
         let pruning = lock(&self.pruning);
         let (first, last) = (staged.info.first, staged.info.last);
         if self.base()?.is_some_and(|base| last <= base.sequence) {
@@ -408,7 +460,14 @@ impl Storage {
         if !is_unlogged && self.own_checkpoint()?.is_none_or(|own| own.state.sequence < last) {
             self.commit(WriteBatch::default(), true)?;
         }
+        // The segment's own size stands for the certificates.
+        let rows =
+            VERTEX_ROW_BYTES * places.len() as u64 + PAYLOAD_ROW_BYTES * staged.info.payloads;
+        lock(&self.space).note_sealed(first, bytes + rows + staged.info.bytes);
         self.register(staged, batch, false, &pruning)?;
+        if let Some(ids) = ids {
+            self.keep_replayed_ids(ids);
+        }
         {
             let mut unfreed = lock(&self.unfreed);
             lanes.iter().for_each(|lane| unfreed.add(lane.author, lane.last));

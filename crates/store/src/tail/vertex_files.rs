@@ -429,29 +429,54 @@ impl Storage {
         empty.into_iter().try_for_each(|number| self.remove_vertex_file(number))
     }
 
-    /// Moves the vertices that are left in an old file into their rows. They were undecided when
-    /// its last vertex came, so they are few. An author could otherwise keep each file here with a
-    /// vertex that is decided late or never.
-    fn empty_vertex_file(&self, number: u64, contents: &Contents) -> Result<(), StorageError> {
+    /// Visits the places and extents of the vertices in a file that still have their rows.
+    fn visit_extents(
+        &self,
+        number: u64,
+        contents: &Contents,
+        mut visit: impl FnMut(&[u8], Extent) -> Result<(), StorageError>,
+    ) -> Result<(), StorageError> {
         let family = self.family(VERTICES)?;
         for (author, (lowest, highest)) in &contents.lanes {
             let mut options = ReadOptions::default();
             options.set_iterate_range(slot_of(*author, *lowest)..slot_of(*author, highest.next()));
             for row in self.db.iterator_cf_opt(&family, options, IteratorMode::Start) {
                 let (place, row) = row.map_err(|e| self.failed(e))?;
-                if Extent::of(&row).is_none_or(|extent| extent.number != number) {
-                    continue;
-                }
-                // A turn may delete it at any moment.
-                let unlogged = lock(&self.unlogged);
-                if let Some(vertex) = self.encoded(&place)? {
-                    let mut batch = WriteBatch::default();
-                    batch.put_cf(&family, &place, &*vertex);
-                    self.write_alike(batch, &unlogged)?;
+                if let Some(extent) = Extent::of(&row).filter(|extent| extent.number == number) {
+                    visit(&place, extent)?;
                 }
             }
         }
         Ok(())
+    }
+
+    /// The bytes of sealed and pruned vertices in the oldest file. After
+    /// [`Self::free_vertex_files`], no other file has any.
+    pub(crate) fn dead_vertex_bytes(&self) -> Result<u64, StorageError> {
+        let Some((number, contents)) = self.contents()?.next().transpose()? else { return Ok(0) };
+        let mut dead = contents.bytes;
+        self.visit_extents(number, &contents, |_, extent| {
+            dead = dead.saturating_sub(extent.length.into());
+            Ok(())
+        })?;
+        Ok(dead)
+    }
+
+    /// Moves the vertices that are left in an old file into their rows. They were undecided when
+    /// its last vertex came, so they are few. An author could otherwise keep each file here with a
+    /// vertex that is decided late or never.
+    fn empty_vertex_file(&self, number: u64, contents: &Contents) -> Result<(), StorageError> {
+        let family = self.family(VERTICES)?;
+        self.visit_extents(number, contents, |place, _| {
+            // A turn may delete it at any moment.
+            let unlogged = lock(&self.unlogged);
+            if let Some(vertex) = self.encoded(place)? {
+                let mut batch = WriteBatch::default();
+                batch.put_cf(&family, place, &*vertex);
+                self.write_alike(batch, &unlogged)?;
+            }
+            Ok(())
+        })
     }
 
     /// Gives all files a second name in another folder, or a copy on another file system.

@@ -3,3 +3,4 @@
 pub(super) mod format1;
 pub(super) mod offline;
 pub(super) mod rebuild;
+mod rebuild_writer;

@@ -70,6 +70,7 @@ impl Stopped {
         for error in checks.into_iter().filter_map(Result::err) {
             verified.faults.truncate(MAX_FAULTS - 1);
             verified.faults.insert(0, error.brief());
+            verified.needs_repair = true;
         }
         Ok(verified)
     }
@@ -113,6 +114,9 @@ pub struct Verified {
     pub bytes: u64,
     /// The faults, in the order of the chain, at most [`MAX_FAULTS`].
     pub faults: Vec<String>,
+    /// Whether a fault lies in the database itself. A running node rebuilds id files by itself, and
+    /// fetches segments from the other validators.
+    pub needs_repair: bool,
 }
 
 /// The most faults in the list. One damaged table may bring thousands.
@@ -120,6 +124,18 @@ pub const MAX_FAULTS: usize = 20;
 
 impl Verified {
     fn fault(&mut self, fault: String) {
+        self.needs_repair = true;
+        self.list(fault);
+    }
+
+    /// Notes an error, with a prefix that says where it was met.
+    fn error(&mut self, prefix: &str, error: &StorageError) {
+        let heals = matches!(error, StorageError::IdGap { .. } | StorageError::Segment { .. });
+        self.needs_repair |= !heals || planted!(VerifyAlwaysAsksForRepair);
+        self.list(format!("{prefix}{}", error.brief()));
+    }
+
+    fn list(&mut self, fault: String) {
         if self.faults.len() < MAX_FAULTS {
             self.faults.push(fault);
         }
@@ -214,14 +230,14 @@ impl Storage {
                 segment.map(|it| it?.verify(|_| Ok(())).map_err(|e| self.segment_failed(&info, e)));
             match checked {
                 Some(Err(error)) => {
-                    verified.fault(error.brief());
+                    verified.error("", &error);
                     damaged_segments.insert(info.first);
                 }
                 _ => verified.bytes += info.bytes,
             }
         }
         for error in self.check_id_files(self.first()?, Sequence(u64::MAX), |_| true) {
-            verified.fault(error.brief());
+            verified.error("", &error);
         }
         let state = self.state(genesis)?;
         let beginnings = self.beginnings(genesis)?;
@@ -240,7 +256,7 @@ impl Storage {
                     previous = None;
                 }
                 Err(error) => {
-                    verified.fault(format!("sequence {sequence}: {}", error.brief()));
+                    verified.error(&format!("sequence {sequence}: "), &error);
                     // The following records are judged by themselves.
                     previous = None;
                 }
@@ -253,7 +269,7 @@ impl Storage {
             verified.fault(format!("the state does not follow from sequence {}", state.sequence));
         }
         if let Err(error) = self.check_stable(genesis) {
-            verified.fault(format!("the stable checkpoint: {}", error.brief()));
+            verified.error("the stable checkpoint: ", &error);
         }
         Ok(verified)
     }

@@ -9,13 +9,12 @@
 use crate::{
     CONSENSUS, Finalized, Sealing, Storage, StorageError,
     consensus::votes::STATE,
-    index::Indexer,
     places_of,
-    tools::offline::Stopped,
-    transfer::{
-        rescue::Rescue,
-        rows::{FullRecord, Import},
+    tools::{
+        offline::Stopped,
+        rebuild_writer::{Provenance, RebuildWriter},
     },
+    transfer::{rescue::Rescue, rows::FullRecord},
 };
 use cretoai_consensus::{
     MAX_RECORDS, Message,
@@ -73,8 +72,6 @@ pub struct Rebuilt {
 /// Bytes of rows that are written at a time.
 const BATCH: usize = 4 << 20;
 
-/// The records between two rounds of sealing, which keep the new store as small as the old one.
-const SEAL_EVERY: u64 = 16_384;
 /// The bytes of vertices that one request asks for. The response may have several frames.
 const FETCH_BYTES: u32 = 64 << 10;
 
@@ -120,6 +117,7 @@ impl Stopped {
         let mut rebuilt = Rebuilt::default();
         let (before, mut previous, mut cut) = self.beginning(genesis)?;
         let mut rescue = Rescue::default();
+        let mut writer = RebuildWriter::new(self, into, state.time_ms);
         // A record from this store, or else through the importer.
         let mut read = |sequence, previous, others: &mut _, rebuilt: &mut Rebuilt| {
             rescue
@@ -140,10 +138,8 @@ impl Stopped {
                 let error = error.brief();
                 self.damaged(format!("no validator has the restored record {sequence}: {error}"))
             })?;
-            let mut import = Import::default();
-            import.add(into, &record)?;
-            into.commit(import.batch, false)?;
-            self.seal_if_due(sequence, into)?;
+            let domain = self.domain_of(chain_id, sequence, record.finalized.epoch)?;
+            writer.add(domain, record, Provenance::Restored)?;
             rebuilt.decisions += 1;
             told(sequence.0, state.sequence.0);
         }
@@ -156,10 +152,13 @@ impl Stopped {
             let validators = self.validators_of(genesis, epoch)?;
             let whole = read(sequence, Some(previous), others, &mut rebuilt).ok();
             let lacks_checkpoint = whole.is_none() && self.sealed_checkpoint_at(sequence).is_err();
-            let FullRecord { finalized, vertices, certificate } = match whole {
+            let provenance = if whole.is_some() { Provenance::Whole } else { Provenance::Pieced };
+            let record = match whole {
                 Some(whole) => whole,
                 // Completes the readable parts with consensus messages, which any release serves.
                 None => {
+                    // The outcomes may have to be derived from the records before this one.
+                    writer.finish_segment()?;
                     let held = self.finalized(sequence).ok().flatten();
                     let held = held.filter(|held| follows(held, sequence, previous, &domain));
                     if held.is_none() && !fetched.contains_key(&sequence) {
@@ -196,24 +195,18 @@ impl Stopped {
                     FullRecord { finalized, vertices, certificate }
                 }
             };
-            let mut batch = WriteBatch::default();
-            for vertex in &vertices {
-                into.put_vertex(&mut batch, vertex)?;
-            }
-            into.put_finalized(&mut batch, &mut Indexer::default(), &finalized, vertices.iter())?;
-            into.put_filed(&mut batch, finalized.record.proposal.sequence)?;
-            if let Some(certificate) = certificate {
-                into.put_kept(&mut batch, &Proof::Checkpoint(certificate))?;
-            }
-            into.commit(batch, false)?;
-            self.seal_if_due(sequence, into)?;
+            previous = record.finalized.chain_hash;
+            cut = record.finalized.record.proposal.cut.clone();
+            writer.add(domain, record, provenance)?;
             if lacks_checkpoint {
                 self.fetch_checkpoint(others, (chain_id, &validators), sequence, into)?;
             }
-            (previous, cut) = (finalized.chain_hash, finalized.record.proposal.cut);
             rebuilt.decisions += 1;
             told(sequence.0, state.sequence.0);
         }
+        writer.finish_segment()?;
+        // Its temporary file takes space.
+        drop(rescue);
         if previous != state.chain_hash {
             return Err(self.damaged("the chain that can be read does not lead to its state"));
         }
@@ -236,13 +229,6 @@ impl Stopped {
     ) -> Result<FullRecord, StorageError> {
         let (finalized, vertices) = self.sound_decision(chain_id, sequence, previous)?;
         Ok(FullRecord { finalized, vertices, certificate: self.sealed_checkpoint_at(sequence)? })
-    }
-
-    fn seal_if_due(&self, sequence: Sequence, into: &Storage) -> Result<(), StorageError> {
-        if sequence.0.is_multiple_of(SEAL_EVERY) && self.sealed() > Sequence(0) {
-            while into.seal(&Sealing::default())? {}
-        }
-        Ok(())
     }
 
     /// Replaces the lost certificate of a checkpoint interval. If no peer has it, the next

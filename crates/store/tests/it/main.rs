@@ -7,6 +7,7 @@ mod damage;
 mod engines;
 mod erasure;
 mod extracts;
+mod life;
 mod pruned;
 mod recent;
 mod restored;

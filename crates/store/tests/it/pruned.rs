@@ -125,7 +125,7 @@ fn retention_deletes_old_records_and_leaves_what_a_joining_node_needs() {
     cluster.restart(1);
     let storage = &cluster.validators[1].storage;
     storage.wait_for_compactions().unwrap();
-    let bytes = storage.sizes().tables - 1;
+    let bytes = storage.sizes().tables / 4 * 3;
     let smaller = Retention { age_ms: None, bytes: Some(bytes) };
     assert!(storage.prune(smaller).unwrap() && !storage.prune(smaller).unwrap());
     assert!(storage.sizes().tables <= bytes);

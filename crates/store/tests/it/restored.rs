@@ -76,7 +76,7 @@ fn the_records_of_an_earlier_chain_go_like_all_others_and_leave_no_row() {
     cluster.restart(1);
     let storage = &cluster.validators[1].storage;
     storage.wait_for_compactions().unwrap();
-    let smaller = Retention { age_ms: None, bytes: Some(storage.sizes().tables - 1) };
+    let smaller = Retention { age_ms: None, bytes: Some(storage.sizes().tables / 8 * 7) };
     assert!(storage.prune(smaller).unwrap() && !storage.prune(smaller).unwrap());
     assert_eq!(storage.first().unwrap(), Sequence(257));
 

@@ -54,8 +54,11 @@ async fn measure(bench: &Bench<'_>, bucket: &Bucket<'_>, nodes: &Nodes<'_>) -> R
         .args(nodes.names().zip(&addresses).map(|(name, at)| format!("--node={name}=http://{at}")));
     let _gateway = spawn("gateway", gateway.arg("--genesis").arg(nodes.folder().join(GENESIS)))?;
     let (node, gateway) = (server(addresses[0])?, server(GATEWAY.parse()?)?);
-    let advance =
-        async || anyhow::Ok(node.post("/v1/payloads", vec![0], 4_096, TIMEOUT).await?.success()?);
+    // These records alone must exceed the size limit, so that all earlier ones are pruned.
+    let advance = async || {
+        let data: Vec<u8> = (0..4_096).map(|_| rand::random()).collect();
+        anyhow::Ok(node.post("/v1/payloads", data, 4_096, TIMEOUT).await?.success()?)
+    };
     let serves = |sequence: u64| {
         let gateway = &gateway;
         patiently(move || async move {

@@ -141,6 +141,14 @@ fn verify(node: &Node) -> anyhow::Result<()> {
     if verified.faults.is_empty() {
         return Ok(());
     }
+    if !verified.needs_repair {
+        bail!(
+            "{} has damaged files that a running node replaces. Start the node: it rebuilds id \
+             files from its segments, and fetches segments from the other validators. Only if it \
+             does not start, run `cretoai-node db repair`",
+            node.config.storage.path.display()
+        );
+    }
     bail!(
         "{} is damaged. Leave it as it is, and run `cretoai-node db repair` while the other \
          validators run: it rebuilds the database",
@@ -149,7 +157,7 @@ fn verify(node: &Node) -> anyhow::Result<()> {
 }
 
 fn told(verified: &Verified) -> String {
-    let Verified { decisions, payloads, rows, bytes, faults } = verified;
+    let Verified { decisions, payloads, rows, bytes, faults, .. } = verified;
     let mut text = format!(
         "{decisions} decisions with {payloads} payloads, {rows} rows ({}): {}",
         size(*bytes),

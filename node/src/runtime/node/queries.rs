@@ -337,7 +337,9 @@ impl NodeHandle for Node {
         let storage = *lock(&self.volume);
         let backfill = self.store.storage().backfill_status();
         let missing_records = self.store.storage().missing_records();
-        NodeReport { status: self.status(), chain_protocol, storage, backfill, missing_records }
+        let pruning_wait = self.store.storage().pruning_wait().map(Into::into);
+        let status = self.status();
+        NodeReport { status, chain_protocol, storage, backfill, missing_records, pruning_wait }
     }
 
     fn death(&self) -> Option<String> {

@@ -16,7 +16,7 @@ pub(super) fn id_files(storage: &Storage) -> Vec<PathBuf> {
     files(&storage.path().join("segments"), "ids")
 }
 
-fn alone(checkpoint_interval: u64) -> Cluster {
+pub(super) fn alone(checkpoint_interval: u64) -> Cluster {
     let mut genesis = Genesis { protocol: 3, ..genesis(&SEEDS[..1], WALL) };
     genesis.parameters.checkpoint_interval = checkpoint_interval;
     Cluster::on(genesis.clone(), SEEDS[..1].to_vec(), |storage| put_genesis(storage, &genesis))
@@ -200,6 +200,41 @@ fn late_retry_is_never_reported_as_expired_even_after_its_execution_is_pruned() 
         seal_all(storage, &EACH_INTERVAL);
     }
     assert_eq!((faults(storage, &cluster.genesis), storage.damage()), (vec![], None));
+}
+
+/// The rows of `payloads` in tables, by RocksDB's estimate, and the bytes of those tables.
+fn id_rows(storage: &Storage) -> (u64, u64) {
+    let id_bytes: u64 = id_files(storage).iter().map(|it| fs::metadata(it).unwrap().len()).sum();
+    let family = storage.family_sizes().into_iter().find(|it| it.name == "payloads").unwrap();
+    (family.rows, family.bytes - id_bytes)
+}
+
+#[test]
+fn sweep_waits_for_free_space_and_a_failing_seal_does_not_delay_a_gap() {
+    let mut cluster = alone(4);
+    let ids: Vec<_> = (0..8).map(|n| append(&mut cluster, entry(n))).collect();
+    settle(&mut cluster);
+    let storage = &cluster.validators[0].storage;
+    // The rows are swept after the step that indexes the last segment.
+    while storage.id_file_count() < 2 {
+        assert!(storage.seal(&EACH_INTERVAL).unwrap());
+    }
+    let no_space = Sealing { reserve: u64::MAX, ..EACH_INTERVAL };
+    seal_all(storage, &no_space);
+    assert_eq!(id_rows(storage).0, 8, "a compaction could fill the disk");
+    seal_all(storage, &EACH_INTERVAL);
+    assert_eq!(id_rows(storage), (0, 0));
+
+    id_files(storage).iter().for_each(|file| fs::remove_file(file).unwrap());
+    for n in 8..12 {
+        append(&mut cluster, entry(n));
+    }
+    settle(&mut cluster);
+    cluster.restart(0);
+    let storage = &cluster.validators[0].storage;
+    assert!(storage.seal(&no_space).unwrap(), "an error would make the caller back off");
+    assert!(storage.seal(&no_space).is_err());
+    assert!(ids.iter().all(|id| storage.location(id).unwrap().is_some()));
 }
 
 /// Seals each record alone. Returns the most files that a lookup of an unknown id ever reads.

@@ -6,6 +6,7 @@ mod damage;
 mod ids;
 mod retention;
 mod salvage;
+mod work;
 
 use cretoai_consensus::engine::{Turn, Write};
 use cretoai_store::{Receipted, Sealing, Storage};

@@ -5,9 +5,10 @@ use cretoai_consensus::{
     Message,
     engine::{Turn, Write},
 };
-use cretoai_store::{Receipted, Retention, Sealing, StorageError};
+use cretoai_store::{PruningWait, Receipted, Retention, Sealing, StorageError};
 use cretoai_store_harness::{
-    Cluster, EACH_INTERVAL, SEEDS, WALL, archived, genesis, grown, put_genesis, seal_all, until,
+    Cluster, EACH_INTERVAL, SEEDS, WALL, archived, genesis, grown, open, put_genesis, raw,
+    seal_all, until,
 };
 use cretoai_types::{Epoch, Genesis, Height, NodeId, Sequence};
 use std::{
@@ -56,6 +57,37 @@ fn size_limit_does_not_count_pruned_records_that_wait_for_a_trim() {
     let limit = Retention { bytes: Some(storage.sizes().tables - 1), ..limit };
     while storage.prune(limit).unwrap() {}
     assert_eq!((storage.first().unwrap().0, storage.segments()[0].first.0), (257, 257));
+}
+
+#[test]
+fn pruning_writes_no_tombstone_without_a_row_and_says_why_it_waits() {
+    let mut cluster = long_chain(3);
+    cluster.validators[0].storage.compact(&Sealing::default(), |_, _| {}).unwrap();
+    assert!(cluster.validators[0].storage.prune(BY_AGE).unwrap());
+    // A start writes everything into tables.
+    cluster.restart_after(0, |path| drop(open(path)));
+    cluster.restart_after(0, |path| {
+        let tables = raw(path).live_files().unwrap().into_iter();
+        let of_ids = tables.filter(|table| table.column_family_name == "payloads");
+        assert_eq!(of_ids.map(|table| table.num_deletions).sum::<u64>(), 0);
+    });
+
+    let storage = &cluster.validators[0].storage;
+    let wait = |retention, wall_ms| {
+        while storage.prune_guarded(retention, wall_ms, false).unwrap() {}
+        storage.pruning_wait()
+    };
+    let (tiny, hour) = (Retention { age_ms: None, bytes: Some(1) }, 3_600_000);
+    let hourly = Retention { age_ms: Some(hour), bytes: None };
+    assert_eq!(wait(hourly, WALL + hour / 2), None);
+    assert_eq!(wait(hourly, WALL + 2 * hour), Some(PruningWait::ChainTime(Sequence(512))));
+    let hold = storage.hold_retention();
+    assert_eq!(wait(BY_AGE, WALL + hour), Some(PruningWait::BackupRunning));
+    drop(hold);
+    while storage.prune_guarded(tiny, WALL, true).unwrap() {}
+    assert_eq!(storage.pruning_wait(), Some(PruningWait::NotArchived(Sequence(512))));
+    assert_eq!(wait(tiny, WALL), Some(PruningWait::PartialBatch(Sequence(768))));
+    assert_eq!(wait(Retention::default(), WALL), None);
 }
 
 #[test]

@@ -1,0 +1,77 @@
+//! The ids of new segments, between their replay and their id file.
+//!
+//! The replay that verifies a new segment computes every id. Keeping them saves the id file a
+//! second pass, which would hash every event again. They are only a cache: after a restart, or if
+//! too many wait, the id file is built from the segment.
+
+use super::file::{Entry, short_hash};
+use crate::{Storage, sync::lock};
+use cretoai_archive::Taken;
+use cretoai_types::{Outcome, Sequence};
+
+/// Indexing is not deferred once this many ids wait, and no further ones are kept.
+const MAX_ENTRIES: usize = 1 << 19;
+
+/// The executed payloads of consecutive records, in their order.
+pub(crate) struct ReplayedIds {
+    first: Sequence,
+    last: Sequence,
+    entries: Vec<Entry>,
+}
+
+impl ReplayedIds {
+    pub(crate) const fn new(first: Sequence, last: Sequence) -> Self {
+        Self { first, last, entries: Vec::new() }
+    }
+
+    /// Adds the payloads of the next frame.
+    pub(crate) fn add(&mut self, taken: &Taken) {
+        let (sequence, first, ids, outcomes) = match (&taken.vertex, &taken.unsigned) {
+            (Some(it), _) => (it.sequence, it.first, it.vertex.payload_ids(), &it.outcomes),
+            (_, Some(it)) => (it.sequence, it.first, &it.payload_ids[..], &it.outcomes),
+            (None, None) => return,
+        };
+        for (index, (id, outcome)) in (first..).zip(ids.iter().zip(outcomes)) {
+            if *outcome == Outcome::Executed || planted!(ReplayListsAllOutcomes) {
+                self.entries.push(Entry { hash: short_hash(id), sequence, index });
+            }
+        }
+    }
+}
+
+impl Storage {
+    /// Keeps the ids of a segment that was just registered, if they continue those that wait.
+    pub(crate) fn keep_replayed_ids(&self, mut new: ReplayedIds) {
+        match &mut *lock(&self.replayed_ids) {
+            Some(kept) if kept.last.next() == new.first && kept.entries.len() < MAX_ENTRIES => {
+                kept.last = new.last;
+                kept.entries.append(&mut new.entries);
+            }
+            Some(_) => {}
+            none => *none = Some(new),
+        }
+    }
+
+    pub(crate) fn has_many_replayed_ids(&self) -> bool {
+        lock(&self.replayed_ids).as_ref().is_some_and(|kept| kept.entries.len() >= MAX_ENTRIES)
+    }
+
+    /// Removes the ids of the records from `first` on, at most up to `last`, if they are here.
+    /// Returns them with the last record that they cover. The ids of earlier records are dropped.
+    pub(super) fn take_replayed_ids(
+        &self,
+        first: Sequence,
+        last: Sequence,
+    ) -> Option<(Vec<Entry>, Sequence)> {
+        let mut slot = lock(&self.replayed_ids);
+        let mut kept =
+            slot.take_if(|kept| kept.first <= first).filter(|kept| first <= kept.last)?;
+        let last = last.min(kept.last);
+        let later = kept.entries.split_off(kept.entries.partition_point(|it| it.sequence <= last));
+        if last < kept.last {
+            *slot = Some(ReplayedIds { first: last.next(), last: kept.last, entries: later });
+        }
+        kept.entries.retain(|entry| entry.sequence >= first);
+        Some((kept.entries, last))
+    }
+}

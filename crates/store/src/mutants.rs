@@ -1,0 +1,40 @@
+//! Deliberate removals of single guards. The test of a store's life must catch each.
+
+use crate::sync::lock;
+use std::sync::Mutex;
+
+/// A missing guard.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Mutant {
+    /// The size limit counts every byte on the disk.
+    LimitCountsGarbage,
+    /// The size limit deletes records although sealing the tail would meet it.
+    LimitSkipsSealing,
+    /// No status says why pruning waits.
+    WaitUnreported,
+    /// A lost id file fails the lookups of payloads that cannot be in its records.
+    GapFailsEveryLookup,
+    /// A lookup with a validity passes over every lost id file.
+    GapHidesPayloads,
+    /// An id file from a replay also lists the payloads that did not execute.
+    ReplayListsAllOutcomes,
+    /// A segment whose replay fails is not written again with the encoder's checks.
+    SealNeverChecks,
+    /// A repair writes sealed records as rows.
+    RepairExpandsSegments,
+    /// A repair forgets the recent payloads of sealed records.
+    RepairForgetsRecent,
+    /// A verification asks for a repair although a start heals the store.
+    VerifyAlwaysAsksForRepair,
+}
+
+static PLANTED: Mutex<Option<Mutant>> = Mutex::new(None);
+
+/// Removes a guard in all stores of this process, or with `None` puts it back.
+pub fn plant(mutant: Option<Mutant>) {
+    *lock(&PLANTED) = mutant;
+}
+
+pub(crate) fn is_planted(mutant: Mutant) -> bool {
+    *lock(&PLANTED) == Some(mutant)
+}
