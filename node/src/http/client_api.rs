@@ -170,6 +170,17 @@ impl LocalBackend {
     }
 }
 
+/// Looks a payload up, but reports no absence while the node is catching up. The node is asked
+/// first, because it may reach the payload and catch up right after the lookup.
+fn unless_behind<T>(
+    ledger: &dyn handle::NodeHandle,
+    look_up: impl FnOnce() -> Result<T, Unreadable>,
+    is_absent: impl FnOnce(&T) -> bool,
+) -> Result<T, Unreadable> {
+    let (is_behind, found) = (ledger.is_catching_up()?, look_up()?);
+    if is_behind && is_absent(&found) { Err(Unreadable::CatchingUp) } else { Ok(found) }
+}
+
 fn refused(error: SubmitError) -> ApiError {
     match error {
         SubmitError::Full { retry_after_ms } => {
@@ -303,9 +314,14 @@ impl ReadBackend for LocalBackend {
         .boxed()
     }
 
-    fn lookup(&self, id: Hash, _: Option<u64>) -> Answer<'_, Located> {
+    fn lookup(&self, id: Hash, valid_until_ms: Option<u64>) -> Answer<'_, Located> {
         async move {
-            let found = self.read(move |ledger| ledger.lookup(&id)).await?;
+            let found = self.read(move |ledger| match valid_until_ms {
+                // The verdict on a late retry waits for a record after its validity.
+                Some(ms) => ledger.lookup_valid_until(&id, ms),
+                None => unless_behind(ledger, || ledger.lookup(&id), Option::is_none),
+            });
+            let found = found.await?;
             Ok(found.map_or_else(|| Located::Absent(unknown_payload(self, &id)), Located::Found))
         }
         .boxed()
@@ -319,7 +335,9 @@ impl ReadBackend for LocalBackend {
         async move {
             let start = Instant::now();
             loop {
-                match self.read(move |ledger| ledger.receipt(&id)).await? {
+                let is_absent = |receipted: &Receipted| *receipted == Receipted::Unknown;
+                let read = self.read(move |it| unless_behind(it, || it.receipt(&id), is_absent));
+                match read.await? {
                     Receipted::Unknown => return Err(unknown_payload(self, &id)),
                     Receipted::Ready(receipt) => return Ok(receipt),
                     Receipted::NotYet(_) if start.elapsed() >= RECEIPT_WAIT => {

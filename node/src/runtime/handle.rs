@@ -12,6 +12,7 @@ use cretoai_client::api::{EvidenceList, NodeStatus};
 use cretoai_control::{keys::SecretKey, report::NodeReport};
 use cretoai_entry::{EntryView, ExecutedPayload};
 use cretoai_erasure::Masks;
+use cretoai_search::ScanPayload;
 use cretoai_serve::Caller;
 use cretoai_types::{
     Epoch, EpochStep, Hash, Height, NodeId, Origin, Payload, Proposal, PublicKey, Ready, Sequence,
@@ -52,6 +53,24 @@ pub trait NodeHandle: Send + Sync + 'static {
     /// # Errors
     /// [`Unreadable`].
     fn lookup(&self, id: &Hash) -> Result<Option<Lookup>, Unreadable>;
+
+    /// As [`Self::lookup`], for a payload whose validity is known. Damage in records in which it
+    /// cannot have executed does not fail the lookup.
+    ///
+    /// # Errors
+    /// [`Unreadable`].
+    fn lookup_valid_until(&self, id: &Hash, _ms: u64) -> Result<Option<Lookup>, Unreadable> {
+        self.lookup(id)
+    }
+
+    /// Whether the node knows that it lacks decided records, so that it cannot tell that a payload
+    /// is absent. May read the disk.
+    ///
+    /// # Errors
+    /// [`Unreadable`].
+    fn is_catching_up(&self) -> Result<bool, Unreadable> {
+        Ok(false)
+    }
 
     /// The receipt for a payload, which may be short. May read the disk.
     ///
@@ -135,6 +154,19 @@ pub trait NodeHandle: Send + Sync + 'static {
         _each: &mut dyn FnMut(ExecutedPayload<'_>),
     ) -> Result<Option<Hash>, Unreadable> {
         Ok(None)
+    }
+
+    /// As [`crate::storage::History::executed_as_stored`].
+    ///
+    /// # Errors
+    /// [`Unreadable`].
+    fn executed_as_stored(
+        &self,
+        sequence: Sequence,
+        wanted: Option<&[u32]>,
+        each: &mut dyn FnMut(ScanPayload<'_>),
+    ) -> Result<Option<Hash>, Unreadable> {
+        self.executed(sequence, wanted, &mut |payload| each(payload.into()))
     }
 
     /// Whether the free space of the disk is below its reserve.
@@ -304,6 +336,9 @@ pub enum Unreadable {
     /// The node may hold entries whose erasure orders it has not replayed yet.
     #[error("this node is joining the chain, and serves no content until it has caught up")]
     Syncing,
+    /// The node lacks records that the others have decided.
+    #[error("this node is catching up, and the payload may be in a record that it still lacks")]
+    CatchingUp,
     /// The node began at a snapshot, and evidence counted before it.
     #[error("this node started from a snapshot and lacks earlier evidence")]
     OlderEvidence,

@@ -312,7 +312,7 @@ impl Snapshot {
     /// What too few members tell is part of a reason and never one by itself: a liar could
     /// otherwise make every node look unready.
     pub(super) fn hindrance(&self, node: &NodeFacts) -> Option<String> {
-        let Quorum { n, q, w, .. } = self.validators.quorum();
+        let Quorum { n, q, .. } = self.validators.quorum();
         if self.join_blocked.is_some() && self.role != engine::Role::Stale {
             return self.blocked_join();
         }
@@ -372,9 +372,15 @@ impl Snapshot {
                 self.lacking()
             ));
         }
+        let behind = self.decisions_behind()?;
+        Some(format!("catching up: {behind} decisions behind the others"))
+    }
+
+    /// How far a correct member is ahead, if that is more than the usual delay.
+    pub(super) fn decisions_behind(&self) -> Option<u64> {
+        let w = self.validators.quorum().w;
         let known = believed(self.peers.values().map(|heard| heard.executed.0), w);
-        let behind = known.unwrap_or_default().saturating_sub(self.sequence.0);
-        (behind > CAUGHT_UP).then(|| format!("catching up: {behind} decisions behind the others"))
+        Some(known?.saturating_sub(self.sequence.0)).filter(|behind| *behind > CAUGHT_UP)
     }
 
     /// Names the members that are silent while this node starts, and what to check. QUIC's first

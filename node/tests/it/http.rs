@@ -113,6 +113,9 @@ pub struct Fake {
     pub reads: AtomicUsize,
     /// The last sequence of the chain that this one continues.
     pub continues: AtomicUsize,
+    pub is_catching_up: AtomicBool,
+    /// The validities that lookups have named.
+    pub validities: Mutex<Vec<u64>>,
     /// Records up to there were pruned, and belong to no other chain.
     pub is_pruned: AtomicBool,
     /// The record of a vertex is pruned while the vertex is read, and the first 100 records while
@@ -200,6 +203,15 @@ impl Ledger for Fake {
     ) -> Vec<Result<SubmitTicket, SubmitError>> {
         self.together.lock().unwrap().push(payloads.len());
         payloads.into_iter().map(|payload| self.submit(payload, caller)).collect()
+    }
+
+    fn lookup_valid_until(&self, id: &Hash, ms: u64) -> Result<Option<Lookup>, Unreadable> {
+        self.validities.lock().unwrap().push(ms);
+        self.lookup(id)
+    }
+
+    fn is_catching_up(&self) -> Result<bool, Unreadable> {
+        Ok(self.is_catching_up.load(Ordering::SeqCst))
     }
 
     fn lookup(&self, id: &Hash) -> Result<Option<Lookup>, Unreadable> {

@@ -17,7 +17,8 @@ use cretoai_consensus::Message;
 use cretoai_control::report::NodeReport;
 use cretoai_entry::ExecutedPayload;
 use cretoai_erasure::Masks;
-use cretoai_ledger::{RecordData, is_hidden, unless_hidden};
+use cretoai_ledger::{RecordData, is_hidden, is_visible, rebuilding};
+use cretoai_search::ScanPayload;
 use cretoai_serve::Caller;
 use cretoai_types::{
     Epoch, EpochStep, Hash, Height, NodeId, Origin, Payload, Proposal, PublicKey, Ready, Sequence,
@@ -34,8 +35,10 @@ impl Node {
     }
 
     /// A payload that a decision ordered.
-    fn stored(&self, id: &Hash) -> Result<Option<Lookup>, Unreadable> {
-        let found = cretoai_ledger::lookup(&self.store.storage().source(self.facts.chain_id), id)?;
+    fn stored(&self, id: &Hash, valid_until_ms: Option<u64>) -> Result<Option<Lookup>, Unreadable> {
+        let storage = self.store.storage();
+        let source = storage.source_for_lookup(self.facts.chain_id, valid_until_ms);
+        let found = cretoai_ledger::lookup(&source, id)?;
         let Some((place, payload)) = found else { return Ok(None) };
         if payload.topic.is_some() {
             let (masks, first) = self.current_masks()?;
@@ -138,7 +141,15 @@ impl NodeHandle for Node {
     }
 
     fn lookup(&self, id: &Hash) -> Result<Option<Lookup>, Unreadable> {
-        find(|| lock(&self.pending).payloads.contains_key(id), || self.stored(id))
+        find(|| lock(&self.pending).payloads.contains_key(id), || self.stored(id, None))
+    }
+
+    fn lookup_valid_until(&self, id: &Hash, ms: u64) -> Result<Option<Lookup>, Unreadable> {
+        find(|| lock(&self.pending).payloads.contains_key(id), || self.stored(id, Some(ms)))
+    }
+
+    fn is_catching_up(&self) -> Result<bool, Unreadable> {
+        Ok(self.is_joining()? || lock(&self.snapshot).decisions_behind().is_some())
     }
 
     fn receipt(&self, id: &Hash) -> Result<Receipted, Unreadable> {
@@ -194,18 +205,31 @@ impl NodeHandle for Node {
         wanted: Option<&[u32]>,
         each: &mut dyn FnMut(ExecutedPayload<'_>),
     ) -> Result<Option<Hash>, Unreadable> {
+        self.executed_as_stored(sequence, wanted, &mut rebuilding(each))
+    }
+
+    fn executed_as_stored(
+        &self,
+        sequence: Sequence,
+        wanted: Option<&[u32]>,
+        each: &mut dyn FnMut(ScanPayload<'_>),
+    ) -> Result<Option<Hash>, Unreadable> {
         let (masks, first) = self.current_masks()?;
         if sequence < first {
             return Ok(None);
         }
-        let each = &mut unless_hidden(&masks, each);
+        let each = &mut |payload: ScanPayload<'_>| {
+            if is_visible(&masks, &payload) {
+                each(payload);
+            }
+        };
         if wanted.is_none()
             && let Some(record) = self.cached(sequence)
         {
-            cretoai_ledger::executed(&record, None, each)?;
+            cretoai_ledger::executed_as_stored(&record, None, each)?;
             return Ok(Some(record.head().chain_hash));
         }
-        Ok(self.store.storage().executed(self.facts.chain_id, sequence, wanted, each)?)
+        Ok(self.store.storage().executed_as_stored(self.facts.chain_id, sequence, wanted, each)?)
     }
 
     fn is_low_on_space(&self) -> bool {

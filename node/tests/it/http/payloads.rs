@@ -233,6 +233,31 @@ async fn a_payload_is_read_back_as_bytes_or_json() {
 }
 
 #[tokio::test]
+async fn node_that_is_catching_up_serves_what_it_has_and_reports_no_absence() {
+    let fake = Arc::new(Fake::default());
+    let ports = ports(Some(Arc::clone(&fake))).await;
+    let id = post(ports.clients, "/v1/payloads", OCTETS, b"hello").await.json()["id"].clone();
+    fake.is_catching_up.store(true, Ordering::SeqCst);
+    let known = format!("/v1/payloads/{}", id.as_str().unwrap());
+    assert_eq!(get(ports.clients, &known, "").await.status, 200);
+    for route in ["payloads", "entries", "receipts"] {
+        let path = format!("/v1/{route}/{}", "0".repeat(64));
+        let (status, code, _) = get(ports.clients, &path, "").await.error();
+        assert_eq!((status, code.as_str()), (503, "not_ready"), "{route}");
+    }
+}
+
+#[tokio::test]
+async fn lookup_of_a_late_retry_names_its_validity() {
+    let fake = Arc::new(Fake::default());
+    let ports = ports(Some(Arc::clone(&fake))).await;
+    let until = super::now_ms() - 5_000;
+    let headers = format!("{OCTETS}Idempotency-Key: late\r\nValid-Until: {until}\r\n");
+    post(ports.clients, "/v1/payloads", &headers, b"hello").await;
+    assert_eq!(fake.validities.lock().unwrap().first(), Some(&until));
+}
+
+#[tokio::test]
 async fn a_receipt_is_handed_out_as_a_file_once_there_is_one() {
     let fake = Arc::new(Fake::default());
     let ports = ports(Some(Arc::clone(&fake))).await;
