@@ -2,13 +2,15 @@
 //!
 //! Parts never overlap. A file is not synced: its blocks have checksums, and a gap is rebuilt.
 //!
-//! Parts hold nothing of hidden entries. A file's name has the digest of the masks in its range, so
-//! one that was built with other masks is rebuilt too.
+//! A part holds nothing that was hidden when it was built, and a file's name has the digest of
+//! those masks. A later order makes the part *stale*: it is replaced in the background, and
+//! meanwhile serves the records that the order does not name.
 
 use super::source::Source;
 use cretoai_erasure::Masks;
-use cretoai_search::{Builder, Extent, Part, ReadAt, Summary};
+use cretoai_search::{Builder, Extent, Part, ReadAt, SUMMARY_IDENTITY, Summary};
 use std::{
+    cell::LazyCell,
     collections::BTreeMap,
     fs::{self, File},
     io,
@@ -17,12 +19,38 @@ use std::{
     sync::Arc,
 };
 
+/// A start recognizes the files that lack at most this many of the newest orders.
+const MAX_MISSED_ORDERS: usize = 8;
+
 /// Opened for each read, because a long chain has more summaries than a process may keep open.
-pub(super) struct SummaryFile(PathBuf);
+pub(super) struct SummaryFile {
+    path: PathBuf,
+    /// Checksums only prove that a file is intact. Another summary of the same records hashes its
+    /// terms with another seed, so it would find nothing. These bytes tell the two apart.
+    identity: Identity,
+}
+
+type Identity = [u8; SUMMARY_IDENTITY.end - SUMMARY_IDENTITY.start];
+
+fn identity_of(file: &File) -> io::Result<Identity> {
+    let mut identity = Identity::default();
+    file.read_exact_at(&mut identity, SUMMARY_IDENTITY.start as u64).map(|()| identity)
+}
+
+fn open_summary(path: PathBuf) -> io::Result<Summary<SummaryFile>> {
+    Summary::open(SummaryFile { identity: identity_of(&File::open(&path)?)?, path })
+}
 
 impl ReadAt for SummaryFile {
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()> {
-        File::open(&self.0)?.read_exact_at(buffer, offset)
+        let file = File::open(&self.path)?;
+        file.read_exact_at(buffer, offset)?;
+        // A copy over the file writes its start first, so this comes after the read.
+        if identity_of(&file)? != self.identity {
+            let why = format!("{} was replaced by another file", self.path.display());
+            return Err(io::Error::new(io::ErrorKind::InvalidData, why));
+        }
+        Ok(())
     }
 }
 
@@ -53,7 +81,7 @@ pub(super) fn store(
     let path = directory.join(file_name(builder.extent(), masks));
     fs::create_dir_all(directory)?;
     fs::write(&path, builder.encode())?;
-    Summary::open(SummaryFile(path)).map(Some)
+    open_summary(path).map(Some)
 }
 
 /// The builder of new records, and the one that fills a gap backwards.
@@ -71,10 +99,10 @@ pub(super) struct Index {
     pub(super) summaries: BTreeMap<u64, Summary<SummaryFile>>,
     pub(super) builders: [Builder; 2],
     pub(super) refresh: Option<Refresh>,
-    /// The masks with which all parts were built.
+    /// The masks with which all parts were built, except for the stale ones.
     pub(super) masks: Arc<Masks>,
-    /// The first record whose part an order has dropped. Its replacement needs no more disk space.
-    pub(super) dropped: u64,
+    /// The masks of the summaries that later orders have changed, by their first sequence.
+    pub(super) stale: BTreeMap<u64, Arc<Masks>>,
 }
 
 impl Index {
@@ -93,45 +121,69 @@ impl Index {
         paths.sort();
         let next = (newest + 1).max(first);
         let (mut summaries, mut limit) = (BTreeMap::new(), next);
-        let is_ours = |(sequence, hash)| {
-            source.read(sequence, Some(&[]), &mut drop).is_ok_and(|it| it == Some(hash))
+        let (orders, mut stale) = (masks.orders(), BTreeMap::new());
+        let earlier = LazyCell::new(|| {
+            let counts = (0..orders.len()).rev().take(MAX_MISSED_ORDERS);
+            Vec::from_iter(counts.map(|count| Arc::new(Masks::from_iter(orders[..count].to_vec()))))
+        });
+        // `None` if the record is pruned or damaged.
+        let is_ours = |extent: &Extent| {
+            let (sequence, hash) = extent.tip?;
+            Some(source.read(sequence, Some(&[]), &mut drop).ok()?? == hash)
         };
         for path in paths.into_iter().rev() {
-            match Summary::open(SummaryFile(path.clone())) {
-                // A chain hash also vouches for all earlier records.
-                Ok(summary)
-                    if summary.extent().end <= limit
-                        && path.ends_with(file_name(summary.extent(), &masks))
-                        && (!summaries.is_empty() || summary.extent().tip.is_some_and(is_ours)) =>
-                {
-                    limit = summary.extent().start;
-                    summaries.insert(limit, summary);
-                }
+            let summary = match open_summary(path.clone()) {
                 Err(error) if !is_damage(&error) => return Err(error),
-                _ => fs::remove_file(path)?,
+                opened => opened.ok(),
+            };
+            let usable = summary.and_then(|summary| {
+                let extent = summary.extent();
+                let fits = |masks: &&Arc<Masks>| path.ends_with(file_name(extent, masks));
+                let own = Some(&masks).filter(fits).or_else(|| earlier.iter().find(fits))?;
+                // The chain hash of a later summary vouches for records that cannot be read.
+                let is_usable = extent.end <= limit && is_ours(extent).unwrap_or(limit < next);
+                is_usable.then_some((summary, own))
+            });
+            let Some((summary, own)) = usable else {
+                fs::remove_file(path)?;
+                continue;
+            };
+            limit = summary.extent().start;
+            summaries.insert(limit, summary);
+            if !Arc::ptr_eq(own, &masks) {
+                stale.insert(limit, Arc::clone(own));
             }
         }
         // Recent records first: they are what most searches and all streams want.
         let builders = [next; 2].map(|start| Builder::new(start, rand::random()));
-        Ok(Self { summaries, builders, refresh: None, masks, dropped: u64::MAX })
+        Ok(Self { summaries, builders, refresh: None, masks: Arc::clone(&masks), stale })
     }
 
-    /// Drops the parts that newer masks change.
-    pub(super) fn apply(&mut self, masks: Arc<Masks>) -> io::Result<()> {
-        let old = Arc::clone(&self.masks);
-        let is_stale = |extent: &Extent| file_name(extent, &old) != file_name(extent, &masks);
-        for builder in self.builders.iter_mut().filter(|builder| is_stale(builder.extent())) {
-            self.dropped = self.dropped.min(builder.extent().start);
-            *builder = Builder::new(builder.extent().end, rand::random());
+    /// Takes newer masks, and notes the parts that they change. Such a builder is stored.
+    pub(super) fn apply(&mut self, directory: &Path, masks: Arc<Masks>) -> io::Result<()> {
+        let differs =
+            |extent: &Extent, own: &Masks| file_name(extent, own) != file_name(extent, &masks);
+        for builder in &mut self.builders {
+            if differs(builder.extent(), &self.masks) {
+                let summary = store(directory, builder, &self.masks)?;
+                self.summaries.extend(summary.map(|summary| (summary.extent().start, summary)));
+                *builder = Builder::new(builder.extent().end, rand::random());
+            }
         }
-        self.refresh = None;
-        let stale = self.summaries.iter().filter(|(_, summary)| is_stale(summary.extent()));
-        for start in Vec::from_iter(stale.map(|(start, _)| *start)) {
-            self.dropped = self.dropped.min(start);
-            self.remove(start)?;
+        self.refresh.take_if(|refresh| differs(refresh.builder.extent(), &self.masks));
+        for (start, summary) in &self.summaries {
+            let own = self.stale.remove(start).unwrap_or_else(|| Arc::clone(&self.masks));
+            if differs(summary.extent(), &own) {
+                self.stale.insert(*start, own);
+            }
         }
         self.masks = masks;
         Ok(())
+    }
+
+    /// The masks with which a part was built.
+    pub(super) fn masks_of(&self, part: &dyn Part) -> &Arc<Masks> {
+        self.stale.get(&part.extent().start).unwrap_or(&self.masks)
     }
 
     /// The part that covers a record.
@@ -150,7 +202,8 @@ impl Index {
     }
 
     pub(super) fn remove(&mut self, start: u64) -> io::Result<()> {
-        match self.summaries.remove(&start).map(|summary| fs::remove_file(summary.storage.0)) {
+        self.stale.remove(&start);
+        match self.summaries.remove(&start).map(|summary| fs::remove_file(summary.storage.path)) {
             Some(Err(error)) if error.kind() != io::ErrorKind::NotFound => Err(error),
             _ => Ok(()),
         }

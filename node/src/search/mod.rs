@@ -5,6 +5,7 @@
 //!
 //! Invariant: a search never passes over a record in silence.
 
+mod changes;
 mod index;
 mod query;
 mod read_ahead;
@@ -169,7 +170,7 @@ impl SearchIndex {
     fn advance_in_background(&self, source: &dyn NodeHandle) -> io::Result<bool> {
         let covered = self.coverage.borrow().clone();
         let is_backfill = source.held().is_some_and(|(first, newest)| {
-            (first < covered.start || self.outdated().is_some())
+            (first < covered.start || self.outdated().or(self.stale()).is_some())
                 && newest < covered.end + MAX_TAIL_LAG
         });
         let advance = || self.advance(&source);
@@ -200,11 +201,7 @@ impl SearchIndex {
         if !self.read(|index| index.builders[TAIL].extent().end >= held.0).unwrap_or(false) {
             self.replace(Some(Index::open(&self.directory, source, held, masks)?));
         } else if self.read(|index| index.masks != masks)? {
-            self.write(|index| {
-                let applied = index.apply(masks);
-                self.coverage.send_modify(|it| it.start = index.covered_before(it.end));
-                applied
-            })??;
+            self.write(|index| index.apply(&self.directory, masks))??;
         }
         let tries_holes = tried.is_none_or(|at| at.elapsed() >= RETRY);
         if tries_holes {
@@ -239,7 +236,7 @@ impl SearchIndex {
         })?
     }
 
-    /// Indexes new records, then older ones, and then those that another release has indexed.
+    /// Indexes new records, then older ones, and then those of stale and outdated summaries.
     fn step(&self, source: &impl Source, (first, newest): (u64, u64)) -> io::Result<bool> {
         let (mut bytes, mut has_warned) = (0, false);
         for _ in 0..STEP_RECORDS {
@@ -251,11 +248,7 @@ impl SearchIndex {
                 break;
             } else if end <= newest {
                 (TAIL, end, end)
-            } else if start > first
-                && (start - first <= STEP_RECORDS
-                    || source.has_space()
-                    || self.read(|index| index.dropped < start)?)
-            {
+            } else if start > first && (start - first <= STEP_RECORDS || source.has_space()) {
                 (BACKFILL, start, start - 1)
             } else {
                 return self.refresh(source, first);

@@ -1,11 +1,14 @@
 //! Searches and counts. The index is locked for one part at a time, never while records are read.
 
-use super::{SearchIndex, index::is_damage, lock, read_ahead::read_ahead, source::Source};
+use super::{
+    SearchIndex, changes::Changes, index::is_damage, lock, read_ahead::read_ahead, source::Source,
+};
 use axum::http::StatusCode;
 use cretoai_entry::{EntryView, SourceList};
+use cretoai_erasure::Masks;
 use cretoai_http_api::ApiError;
 use cretoai_ledger::{Candidates, Coverage, EntryIndex, count_sources};
-use cretoai_search::{Found, Part, Search};
+use cretoai_search::{Builder, Found, Part, Search};
 use cretoai_types::{Hash, Payload, Sequence};
 use std::{
     io,
@@ -18,11 +21,19 @@ use std::{
 /// How long a search may scan for want of current summaries. Nodes must end their pages alike, so
 /// it then fails.
 const MAX_SCAN: Duration = Duration::from_secs(5);
+/// The most changed records that are read between two looks at the deadline.
+const CHANGED_RECORDS: u64 = 64;
+/// How often a query runs while erasure orders keep arriving.
+const ATTEMPTS: usize = 3;
 
 /// The index together with the records that it was derived from.
 pub(super) struct Indexed<'a, S> {
     pub(super) index: &'a SearchIndex,
     pub(super) source: &'a S,
+    /// The masks that the result must follow.
+    pub(super) masks: Arc<Masks>,
+    /// The search whose topics alone matter. The budget of a scan counts the entries of all topics.
+    pub(super) scope: Option<&'a Search>,
     /// When a search that has to scan gives up.
     pub(super) deadline: Option<Instant>,
     /// The number of threads that read records.
@@ -42,11 +53,17 @@ impl<S: Source> EntryIndex for Indexed<'_, S> {
         query: impl Fn(&dyn Part, &RangeInclusive<u64>) -> io::Result<T> + Sync,
         mut visit: impl FnMut(Coverage, T) -> Result<ControlFlow<()>, ApiError>,
     ) -> Result<(), ApiError> {
+        let (started, mut changes) = (Instant::now(), Vec::new());
         while !left.is_empty() {
             if self.deadline.is_some_and(|deadline| Instant::now() >= deadline) {
                 return Err(refreshing());
             }
-            let (coverage, result) = self.index.visit(&mut left, descending, &query)?;
+            let (coverage, result) = self.visit(&mut left, descending, &mut changes, &query)?;
+            // Only a scan has a budget for the records that it reads whole.
+            let is_long_run = coverage.holes.len() as u64 >= CHANGED_RECORDS;
+            if is_long_run && self.scope.is_some() && started.elapsed() >= MAX_SCAN {
+                return Err(applying());
+            }
             if visit(coverage, result)?.is_break() {
                 break;
             }
@@ -78,6 +95,71 @@ impl<S: Source> EntryIndex for Indexed<'_, S> {
     }
 }
 
+impl<S> Indexed<'_, S> {
+    /// Reads the part at one end of `left`, and takes its records off. Where orders have changed a
+    /// part, it yields the unchanged and the changed records in turns, the latter as holes.
+    /// `changes` caches those for the masks of each part.
+    fn visit<T>(
+        &self,
+        left: &mut RangeInclusive<u64>,
+        descending: bool,
+        changes: &mut Vec<(Arc<Masks>, Changes)>,
+        read: impl FnOnce(&dyn Part, &RangeInclusive<u64>) -> io::Result<T>,
+    ) -> Result<(Coverage, T), ApiError> {
+        let (from, to) = left.clone().into_inner();
+        let next = if descending { to } else { from };
+        let visited = self.index.read(|index| {
+            let mut part = index.part(next)?;
+            let (start, own) = (part.extent().start, index.masks_of(part));
+            let (mut first, mut last) = (from.max(start), to.min(part.extent().end - 1));
+            let holes;
+            if *own != self.masks {
+                let known = changes.iter().position(|(masks, _)| Arc::ptr_eq(masks, own));
+                let position = known.unwrap_or_else(|| {
+                    let matters = |topic: &str| self.scope.is_none_or(|it| it.has_topic(topic));
+                    changes.push((Arc::clone(own), Changes::between(own, &self.masks, matters)));
+                    changes.len() - 1
+                });
+                let (run, is_changed) = changes.get(position)?.1.run_around(next);
+                (first, last) = (first.max(*run.start()), last.min(*run.end()));
+                if is_changed {
+                    first = first.max(next.saturating_sub(CHANGED_RECORDS - 1));
+                    last = last.min(next.saturating_add(CHANGED_RECORDS - 1));
+                    holes = unindexed(first..=last);
+                    part = &holes;
+                }
+            }
+            let records = first..=last;
+            *left = if descending { from..=first - 1 } else { last + 1..=to };
+            let result = read(part, &records);
+            if let Err(error) = &result
+                && is_damage(error)
+                && lock(&self.index.damaged).insert(start)
+            {
+                tracing::warn!(%error, first = start, "a file of the search index is rebuilt");
+            }
+            let holes = part.extent().holes.range(records.clone()).copied().collect();
+            Some(result.map(|result| (Coverage { records, holes }, result)))
+        });
+        let visited = visited.ok().flatten().ok_or_else(|| self.index.behind())?;
+        visited.map_err(|error| match error.kind() {
+            io::ErrorKind::Unsupported => refreshing(),
+            _ => ApiError::not_ready(&format!("the search index cannot be read: {error}")),
+        })
+    }
+}
+
+/// A part in which every record is a hole, so that a query reads it whole.
+fn unindexed(records: RangeInclusive<u64>) -> Builder {
+    let mut builder = Builder::new(*records.start(), [0; 32]);
+    records.for_each(|sequence| builder.push(sequence, None, builder.record()));
+    builder
+}
+
+fn applying() -> ApiError {
+    indexing("the search index is applying an erasure order")
+}
+
 fn indexing(detail: impl Into<String>) -> ApiError {
     ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "indexing", detail)
         .fix("retry after Retry-After, or narrow the search with since or from")
@@ -105,8 +187,11 @@ impl SearchIndex {
             let scans = search.event.reads_fields()
                 && self.outdated().is_some_and(|(_, end)| search.from < end);
             let deadline = scans.then(|| Instant::now() + MAX_SCAN);
-            let indexed = Indexed { index: self, source, deadline, threads: 2 };
-            self.masked(source, || cretoai_ledger::search(&indexed, search))
+            self.masked(source, |masks| {
+                let scope = Some(search);
+                let indexed = Indexed { index: self, source, masks, scope, deadline, threads: 2 };
+                cretoai_ledger::search(&indexed, search)
+            })
         } else {
             Err(self.behind())
         };
@@ -120,51 +205,29 @@ impl SearchIndex {
         search: &Search,
         interval_ms: Option<NonZeroU64>,
     ) -> Result<SourceList, ApiError> {
-        let indexed = Indexed { index: self, source, deadline: None, threads: 2 };
-        let counted = self.masked(source, || count_sources(&indexed, search, interval_ms));
+        let counted = self.masked(source, |masks| {
+            let scope = Some(search);
+            let indexed = Indexed { index: self, source, masks, scope, deadline: None, threads: 2 };
+            count_sources(&indexed, search, interval_ms)
+        });
         check_held(source, search).and(counted)
     }
 
-    /// Runs a query, and discards its result unless the index had the source's masks throughout.
+    /// Runs a query with the source's masks, and again if an order arrives meanwhile.
     pub(super) fn masked<T>(
         &self,
         source: &impl Source,
-        query: impl FnOnce() -> Result<T, ApiError>,
+        query: impl Fn(Arc<Masks>) -> Result<T, ApiError>,
     ) -> Result<T, ApiError> {
-        let used = self.read(|index| Arc::clone(&index.masks)).map_err(|_| self.behind())?;
-        let result = query();
-        if used == source.current_masks()? {
-            return result;
-        }
-        self.wanted.notify_one();
-        Err(indexing("the search index is applying an erasure order"))
-    }
-
-    /// Reads the part at one end of `left`, and takes its records off.
-    fn visit<T>(
-        &self,
-        left: &mut RangeInclusive<u64>,
-        descending: bool,
-        read: impl FnOnce(&dyn Part, &RangeInclusive<u64>) -> io::Result<T>,
-    ) -> Result<(Coverage, T), ApiError> {
-        let (from, to) = left.clone().into_inner();
-        let visited = self.read(|index| {
-            let part = index.part(if descending { to } else { from })?;
-            let extent = part.extent();
-            let records = from.max(extent.start)..=to.min(extent.end - 1);
-            *left = if descending { from..=extent.start - 1 } else { extent.end..=to };
-            let result = read(part, &records);
-            if result.as_ref().is_err_and(is_damage) {
-                lock(&self.damaged).insert(extent.start);
+        self.read(|_| ()).map_err(|_| self.behind())?;
+        let mut masks = source.current_masks()?;
+        for _ in 0..ATTEMPTS {
+            let result = query(Arc::clone(&masks));
+            if std::mem::replace(&mut masks, source.current_masks()?) == masks {
+                return result;
             }
-            let holes = extent.holes.range(records.clone()).copied().collect();
-            Some(result.map(|result| (Coverage { records, holes }, result)))
-        });
-        let visited = visited.ok().flatten().ok_or_else(|| self.behind())?;
-        visited.map_err(|error| match error.kind() {
-            io::ErrorKind::Unsupported => refreshing(),
-            _ => ApiError::not_ready(&format!("the search index cannot be read: {error}")),
-        })
+        }
+        Err(applying())
     }
 
     pub(super) fn behind(&self) -> ApiError {

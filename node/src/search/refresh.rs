@@ -1,5 +1,5 @@
-//! Replaces the summaries whose fields are those of another release. Each serves searches until its
-//! replacement is complete.
+//! Replaces the summaries that an erasure order has changed, and those whose fields are of another
+//! release. Each serves searches until its replacement is complete.
 
 use super::{
     STEP_BYTES, STEP_RECORDS, SearchIndex,
@@ -19,11 +19,20 @@ impl SearchIndex {
         newest.ok().flatten()
     }
 
+    /// The records of the newest summary that an order has changed.
+    pub(super) fn stale(&self) -> Option<(u64, u64)> {
+        let newest = self.read(|index| {
+            let extent = index.summaries.get(index.stale.keys().next_back()?)?.extent();
+            Some((extent.start, extent.end))
+        });
+        newest.ok().flatten()
+    }
+
     /// Does a bounded amount of work. Returns whether there may be more.
     pub(super) fn refresh(&self, source: &impl Source, first: u64) -> io::Result<bool> {
-        let Some((start, end)) = self.outdated().filter(|_| source.has_space()) else {
-            return Ok(false);
-        };
+        // A stale summary has traces of hidden entries, and its replacement is no larger.
+        let next = self.stale().or_else(|| self.outdated().filter(|_| source.has_space()));
+        let Some((start, end)) = next else { return Ok(false) };
         let resumed = self.write(|index| index.refresh.take())?;
         let mut builder = match resumed {
             Some(own) if own.start == start && own.builder.extent().end >= first => own.builder,

@@ -32,9 +32,9 @@ impl EntryScan for Indexed<'_, &dyn NodeHandle> {
             work(task, &|sequence, wanted, each| {
                 let mut count = 0;
                 let chain_hash =
-                    self.source.executed(Sequence(sequence), wanted, &mut |payload| {
+                    self.source.executed_as_stored(Sequence(sequence), wanted, &mut |payload| {
                         count += 1;
-                        each(payload.into());
+                        each(payload);
                     })?;
                 if chain_hash.is_none() || wanted.is_some_and(|wanted| wanted.len() != count) {
                     let detail = format!("entries of record {sequence} are missing");
@@ -69,15 +69,17 @@ impl SearchIndex {
 
     /// Returns one page of a scan. Blocks.
     pub(crate) fn scan(&self, source: &dyn NodeHandle, scan: &Scan) -> Result<Scanned, ApiError> {
-        let indexed = Indexed {
+        let indexed = |masks| Indexed {
             index: self,
             source: &source,
+            masks,
+            scope: None,
             deadline: None,
             // A task that ran ahead would add fields from beyond the end of the page.
             threads: if scan.goal == Goal::Fields { 1 } else { *THREADS },
         };
         let page = if scan.search.to < self.coverage.borrow().end {
-            self.masked(&source, || nicer(|| cretoai_ledger::scan(&indexed, scan))?)
+            self.masked(&source, |masks| nicer(|| cretoai_ledger::scan(&indexed(masks), scan))?)
         } else {
             Err(self.behind())
         };

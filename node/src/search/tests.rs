@@ -268,44 +268,97 @@ fn every_filter_equals_a_scan_across_sealing_pruning_restarts_and_crashes() {
     }
 }
 
-#[test]
-fn index_follows_erasure_orders_and_serves_nothing_before_it_has_applied_them() {
-    let (directory, mut records) = (tempfile::tempdir().unwrap(), Records::new(1, 1, 60));
-    let (mut index, mut rng) = (open(directory.path()), StdRng::seed_from_u64(7));
-    for time_ms in 0..40 {
-        let first = (rng.random_range(1..records.newest), rng.random_range(0..3));
-        let last = (records.newest.min(first.0 + rng.random_range(0..9)), 3);
-        let targets = vec![Target { topic: "1".into(), spans: vec![Span { first, last }] }];
-        let verb = if rng.random_bool(0.6) { Verb::Hide } else { Verb::Show };
-        let order = Order { time_ms, verb, reason: Reason::Secret, targets };
-        let order = RecordedOrder { sequence: records.newest + 1, recorded_ms: 0, order };
-        records.masks = Arc::new(records.masks.orders().iter().cloned().chain([order]).collect());
-        assert_eq!(index.search(&records, &records.everything()).unwrap_err().code(), "indexing");
-        assert_eq!(
-            index.sources(&records, &records.everything(), None).unwrap_err().code(),
-            "indexing"
-        );
-        if rng.random_bool(0.3) {
-            index.close();
-            index = open(directory.path());
-        }
-        records.newest += 2;
-        assert_complete(&index, &records);
-        assert_counts(&index, &records, records.everything());
-    }
+fn add_order(records: &mut Records, verb: Verb, span: Span) {
+    let targets = vec![Target { topic: "1".into(), spans: vec![span] }];
+    let time_ms = records.masks.orders().len() as u64;
+    let order = Order { time_ms, verb, reason: Reason::Secret, targets };
+    let order = RecordedOrder { sequence: records.newest + time_ms, recorded_ms: 0, order };
+    records.masks = Arc::new(records.masks.orders().iter().cloned().chain([order]).collect());
 }
 
 #[test]
-fn parts_that_an_order_drops_are_rebuilt_without_headroom() {
+fn searches_follow_an_erasure_order_at_once_and_throughout_the_mending_of_the_index() {
+    let (directory, mut records) = (tempfile::tempdir().unwrap(), Records::new(1, 1, 60));
+    let (mut index, mut rng) = (open(directory.path()), StdRng::seed_from_u64(7));
+    settle(&index, &records);
+    for _ in 0..25 {
+        let first = (rng.random_range(1..records.newest), rng.random_range(0..3));
+        let last = (records.newest.min(first.0 + rng.random_range(0..30)), 3);
+        let verb = if rng.random_bool(0.6) { Verb::Hide } else { Verb::Show };
+        add_order(&mut records, verb, Span { first, last });
+        // The next order may find the index before, amid or after its mending.
+        for _ in 0..rng.random_range(1..4) {
+            let search = random_search(&mut rng, &records);
+            assert_counts(&index, &records, records.everything());
+            for search in [search, records.everything()] {
+                assert_eq!(all_pages(&index, &records, search.clone()), records.scan(&search));
+            }
+            if rng.random_bool(0.2) {
+                index.close();
+                index = open(directory.path());
+            }
+            records.newest += 1;
+            index.advance(&records).unwrap();
+        }
+    }
+    assert_complete(&index, &records);
+    assert_eq!(index.stale(), None);
+}
+
+#[test]
+fn order_costs_other_topics_no_read_and_its_files_are_replaced_without_headroom() {
     let (directory, mut records) = (tempfile::tempdir().unwrap(), Records::new(1, 1, 400));
     let index = open(directory.path());
     settle(&index, &records);
-    let targets = vec![Target::new("1", [(390, 0)])];
-    let order = Order { time_ms: 0, verb: Verb::Hide, reason: Reason::Secret, targets };
-    records.masks =
-        Arc::new(Masks::from_iter([RecordedOrder { sequence: 400, recorded_ms: 0, order }]));
-    records.has_space = false;
+    let before = files(&index);
+    add_order(&mut records, Verb::Hide, Span { first: (1, 0), last: (400, 9) });
+    // Any read of this record would show in the result.
+    let lacks_topic = |sequence: &u64| records.record(*sequence).iter().all(|it| it.topic != "0");
+    records.damaged = (1..400).find(lacks_topic);
+    let other = Search { topics: Some(["0".into()].into()), limit: 1_000, ..records.everything() };
+    let found = index.search(&records, &other).unwrap();
+    assert_eq!((found.entries, found.unreadable), (records.scan(&other), None));
+
+    (records.damaged, records.has_space) = (None, false);
     assert_complete(&index, &records);
+    assert!(files(&index).is_disjoint(&before));
+}
+
+#[test]
+fn intact_file_of_another_index_is_rebuilt_instead_of_believed() {
+    let records = Records::new(1, 1, 50);
+    let build = |records: &Records| {
+        let directory = tempfile::tempdir().unwrap();
+        let index = open(directory.path());
+        settle(&index, records);
+        (index, directory)
+    };
+    let copy = |from: &SearchIndex, to: &SearchIndex| {
+        for file in files(from) {
+            std::fs::copy(&file, to.directory.join(file.file_name().unwrap())).unwrap();
+        }
+    };
+    // The same records, with other seeds, under a running index.
+    let ((index, directory), (twin, _twin)) = (build(&records), build(&records));
+    copy(&twin, &index);
+    let search = Search { sender: Some("1".into()), limit: 1_000, ..records.everything() };
+    while let Err(error) = index.search(&records, &search) {
+        assert_eq!(error.status(), 503);
+        settle(&index, &records);
+    }
+    assert_complete(&index, &records);
+
+    // The older records of another history, before a start.
+    let (foreign, _foreign) = build(&Records::new(2, 1, 10));
+    foreign.close();
+    index.close();
+    let newest = files(&index).pop_last().unwrap();
+    files(&index)
+        .iter()
+        .filter(|it| **it != newest)
+        .for_each(|it| std::fs::remove_file(it).unwrap());
+    copy(&foreign, &index);
+    assert_complete(&open(directory.path()), &records);
 }
 
 #[test]
