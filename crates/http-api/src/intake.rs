@@ -33,7 +33,7 @@ use cretoai_types::SignedGenesis;
 use serde::Deserialize;
 use std::{sync::Arc, time::Duration};
 use tokio::time::timeout;
-use utoipa::IntoParams;
+use utoipa::{IntoParams, Path, openapi::path::Operation};
 use utoipa_axum::{router::OpenApiRouter, routes};
 
 const DECODER_WAIT: Duration = Duration::from_secs(3);
@@ -64,10 +64,17 @@ impl Capacity {
 }
 
 pub(crate) fn documented() -> OpenApiRouter<Arc<Shared>> {
+    // The two paths differ only in their descriptions, and in the keys that they derive.
+    let (schemas, mut batch, handler) = routes!(intake_batch);
+    for operation in batch.paths.values_mut().filter_map(|path| path.post.as_mut()) {
+        let Operation { parameters, request_body, responses, .. } = __path_intake::operation();
+        (operation.parameters, operation.request_body) = (parameters, request_body);
+        operation.responses = responses;
+    }
     let mut router = OpenApiRouter::new()
         .routes(routes!(intake))
         .routes(routes!(intake_otlp_logs))
-        .routes(routes!(intake_batch))
+        .routes((schemas, batch, handler))
         .route("/v1/intake/{topic}/batch", head(probe).options(probe));
     for path in ["/v1/intake/{topic}", "/v1/intake/{topic}/v1/logs"] {
         let probes = head(probe).options(probe);
@@ -329,35 +336,7 @@ async fn intake_otlp_logs(api: WriteApi, request: Request) -> Response {
 /// As `POST /v1/intake/{topic}`, but no event reveals the key of another, so the id of a hidden
 /// entry confirms no guess. `Idempotency-Key` must be random and secret. Send every retry to the
 /// same path.
-#[utoipa::path(
-    post,
-    path = "/v1/intake/{topic}/batch",
-    tag = "entries",
-    params(
-        ("topic" = String, Path, min_length = 1, max_length = 64, example = "audit",
-            description = "The topic of the entries"),
-        IntakeQuery,
-        ("Idempotency-Key" = Option<String>, Header, min_length = 1, max_length = 255,
-            description = "With Valid-Until, a retry of the same request adds no entry"),
-        ("Valid-Until" = Option<u64>, Header,
-            description = "Unix milliseconds, 1 to 45 s ahead, the same in every retry"),
-    ),
-    request_body(
-        content(
-            (serde_json::Value = "application/json"),
-            (String = "application/x-ndjson"),
-            (String = "text/plain"),
-            (Object = "application/cloudevents+json"),
-            (inline(Binary) = "application/octet-stream"),
-        ),
-        description = "JSON (an event, an array or a Kubernetes EventList), lines, a CloudEvent, \
-            or the bytes of one event",
-    ),
-    responses(
-        (status = 200, description = "All events are final", body = IntakeResult),
-        Refusal<400>, Refusal<404>, Refusal<410>, Refusal<413>, Refusal<415>, Refusal<503>,
-    )
-)]
+#[utoipa::path(post, path = "/v1/intake/{topic}/batch", tag = "entries")]
 async fn intake_batch(api: WriteApi, request: Request) -> Response {
     intake(api, request).await
 }
