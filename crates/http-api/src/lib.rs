@@ -54,6 +54,7 @@ mod scan;
 mod scan_form;
 mod scan_loop;
 mod search;
+mod search_loop;
 mod shipper;
 mod sign_in;
 mod sources;

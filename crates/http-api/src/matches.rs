@@ -102,6 +102,15 @@ impl Api {
         if let Some(matches) = self.scanned(search).await? {
             return Ok(matches);
         }
+        if self.is_compared {
+            self.search_once(search).await
+        } else {
+            self.search_in_steps(search).await
+        }
+    }
+
+    /// Returns the backend's page of a search by postings.
+    pub(crate) async fn search_once(&self, search: &Search) -> Result<Matches, ApiError> {
         let (mut search, mut is_other_version) = (search.clone(), false);
         let mut found = self.ledger.search(search.clone()).await;
         // A search that worked before an upgrade keeps working during it, with a warning.

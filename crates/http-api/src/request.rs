@@ -47,12 +47,15 @@ pub(crate) struct Api {
     shared: Arc<Shared>,
     pub(crate) ledger: Arc<dyn ReadBackend>,
     pub(crate) writes: Option<Arc<dyn WriteBackend>>,
+    /// Whether the caller may compare the response with that of another server. A page of a search
+    /// must then not end by time.
+    pub(crate) is_compared: bool,
 }
 
 impl Api {
     pub(crate) fn open(shared: &Arc<Shared>, request: &Extensions) -> Self {
         let (ledger, writes) = (shared.open)(request);
-        Self { shared: Arc::clone(shared), ledger, writes }
+        Self { shared: Arc::clone(shared), ledger, writes, is_compared: false }
     }
 
     /// Returns the context for a streamed body, which outlives its request. All streams count as

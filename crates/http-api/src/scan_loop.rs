@@ -17,14 +17,14 @@ pub(crate) const MAX_BUDGET: u64 = 1 << 19;
 const PROFILE_COST: u64 = 32;
 /// The time that a page should take, and the most by which its budget grows.
 const PAGE_TIME: Duration = Duration::from_millis(300);
-const MAX_GROWTH: f64 = 4.0;
+pub(crate) const MAX_GROWTH: f64 = 4.0;
 /// A search starts no further page after this time, or after the shorter one if it has a match.
-const SEARCH_TIME: Duration = Duration::from_secs(1);
+pub(crate) const SEARCH_TIME: Duration = Duration::from_secs(1);
 const MATCH_TIME: Duration = Duration::from_millis(400);
 /// Nor does it with so many bytes of events.
 pub(crate) const SEARCH_BYTES: usize = 2 << 20;
 /// A search then abandons a later page. Released clients wait 4 s.
-const SEARCH_DEADLINE: Duration = Duration::from_secs(3);
+pub(crate) const SEARCH_DEADLINE: Duration = Duration::from_secs(3);
 /// A count starts no further page after this time, or with so many intervals or bytes of values.
 const COUNT_TIME: Duration = Duration::from_millis(2_500);
 const MAX_INTERVALS: usize = 10_000;

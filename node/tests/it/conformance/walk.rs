@@ -66,7 +66,9 @@ impl Walk<'_> {
         let (query, mut cursor, mut found) =
             (format!("entries?{query}"), String::new(), Vec::new());
         loop {
-            let page: EntryPage = self.get(&format!("{query}{cursor}")).await.json().unwrap();
+            // Like a gateway, it names the end of the range, so that no page ends by time.
+            let path = format!("{query}&to={}{cursor}", u32::MAX);
+            let page: EntryPage = self.get(&path).await.json().unwrap();
             assert!(page.complete, "{query}");
             let pages = self.pages(&query);
             let next = page.next.as_deref().unwrap_or("end");

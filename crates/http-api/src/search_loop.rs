@@ -1,0 +1,75 @@
+//! The loop that fills a client's page of a search by postings, in steps.
+//!
+//! A backend ends such a page by its matches, so that nodes end it alike. But each match may cost
+//! the decompression of a block, and a thousand of them take seconds on a slow host. So the loop
+//! asks for a few matches at a time, and ends the page when its time is up. A slow host then gives
+//! more pages instead of a timeout.
+
+use crate::{
+    ApiError,
+    matches::Matches,
+    request::Api,
+    scan_loop::{MAX_GROWTH, SEARCH_BYTES, SEARCH_DEADLINE, SEARCH_TIME},
+};
+use cretoai_search::{ListedEntry, Search};
+use std::time::Duration;
+use tokio::time::{Instant, timeout_at};
+
+/// The matches of the first step, and the fewest of a later one.
+const FIRST_STEP: usize = 128;
+const MIN_STEP: usize = 16;
+/// The time that a step should take. After 250 ms a gateway would also ask another node.
+const STEP_TIME: Duration = Duration::from_millis(150);
+/// About as many entries of a record share a block.
+const BLOCK_ENTRIES: u32 = 256;
+/// A page ends by time only once its matches lie in this many blocks. Fewer are no work worth a
+/// page, so a small result comes whole however busy the host is.
+const MIN_BLOCKS: usize = 64;
+
+/// An estimate of the number of blocks that hold some entries.
+fn blocks_of(entries: &[ListedEntry]) -> usize {
+    let block = |entry: &ListedEntry| {
+        let at = entry.cursor();
+        (at.sequence, at.index / BLOCK_ENTRIES)
+    };
+    entries.chunk_by(|one, next| block(one) == block(next)).count()
+}
+
+impl Api {
+    /// Searches until a page is full, or for about a second.
+    pub(crate) async fn search_in_steps(&self, search: &Search) -> Result<Matches, ApiError> {
+        let mut step = Search { limit: search.limit.min(FIRST_STEP), ..search.clone() };
+        let started = Instant::now();
+        let mut page = self.search_once(&step).await?;
+        let (mut listed, mut elapsed) = (page.found.entries.len(), started.elapsed());
+        loop {
+            let found = &mut page.found;
+            let bytes: usize = found.entries.iter().map(ListedEntry::data_len).sum();
+            let left = search.limit.saturating_sub(found.entries.len());
+            // A step with fewer matches has met another limit of the backend.
+            let is_full = left == 0 || listed < step.limit || bytes >= SEARCH_BYTES;
+            let is_worth_a_page = blocks_of(&found.entries) >= MIN_BLOCKS;
+            if found.next.is_none()
+                || is_full
+                || (is_worth_a_page && started.elapsed() >= SEARCH_TIME)
+            {
+                return Ok(page);
+            }
+            let factor = STEP_TIME.div_duration_f64(elapsed).min(MAX_GROWTH);
+            step.limit = ((step.limit as f64 * factor) as usize).max(MIN_STEP).min(left);
+            step.cursor = found.next;
+            let step_started = Instant::now();
+            // Matches come before a failure, which the next request reports.
+            let Ok(Ok(next)) = timeout_at(started + SEARCH_DEADLINE, self.search_once(&step)).await
+            else {
+                return Ok(page);
+            };
+            (listed, elapsed) = (next.found.entries.len(), step_started.elapsed());
+            found.entries.extend(next.found.entries);
+            found.unevaluated += next.found.unevaluated;
+            (found.next, found.unreadable) =
+                (next.found.next, found.unreadable.or(next.found.unreadable));
+            page.is_other_version |= next.is_other_version;
+        }
+    }
+}
