@@ -15,7 +15,7 @@ use cretoai_entry::Cursor;
 use cretoai_search::{Table, TableFormat};
 use cretoai_verify::{extract::parse_time, time::parse_at};
 use export::Exporter;
-use output::{columns, human_line, printable, table_row, time};
+use output::{columns, human_line, incomplete_line, printable, table_row, time};
 use progress::Progress;
 use std::{io::Write, time::Duration};
 
@@ -359,7 +359,12 @@ impl Printer {
                         ["TIME", "ACTOR", "ACTION", "SUBJECT", "OUTCOME", "EVENT TIME", "ID"];
                     writeln!(self.buffer, "{}", columns(head))?;
                 }
-                let line = if self.table { table_row(&entry) } else { human_line(&entry) };
+                let line = match (self.table, entries.details().incomplete) {
+                    (true, false) => table_row(&entry),
+                    (true, true) => table_row(&entry) + "  (incomplete)",
+                    (false, false) => human_line(&entry),
+                    (false, true) => incomplete_line(&entry),
+                };
                 writeln!(self.buffer, "{line}")?;
             }
             (self.left, self.printed) = (self.left - 1, self.printed + 1);

@@ -32,6 +32,16 @@ pub(super) fn human_line(entry: &EntryView) -> String {
         (None, Some(digest)) => format!("(digest only: {})", printable(digest)),
         (None, None) => format!("({} bytes of binary data)", entry.size.unwrap_or_default()),
     };
+    line_with(entry, &event)
+}
+
+/// The line of an entry whose event cannot be reassembled.
+pub(super) fn incomplete_line(entry: &EntryView) -> String {
+    let size = entry.size.unwrap_or_default();
+    line_with(entry, &format!("(incomplete: a part of its {size} bytes is pruned or hidden)"))
+}
+
+fn line_with(entry: &EntryView, event: &str) -> String {
     let sender = entry.sender.as_deref().map_or("(raw)".into(), |it| format!("by {}", quoted(it)));
     let subject = entry.subject.as_deref().map(|it| format!(" about {}", quoted(it)));
     let fields = [("actor", &entry.actor), ("action", &entry.action), ("outcome", &entry.outcome)];

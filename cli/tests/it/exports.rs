@@ -1,11 +1,13 @@
 //! `cretoai search` against a server whose exports break off or are of no use.
 
 use cretoai_entry::{EntryView, ExportFrame};
-use serde_json::json;
+use serde_json::{Value, json};
 use std::{
+    fs::{self, File},
     io::{self, BufRead, BufReader, Write},
     net::{TcpListener, TcpStream},
     process::Command,
+    sync::atomic::{AtomicBool, Ordering},
     thread,
 };
 
@@ -35,13 +37,43 @@ fn respond(mut stream: TcpStream, export_head: &str, cut: usize) -> io::Result<(
     write!(stream, "HTTP/1.1 {export_head}\r\nconnection: close\r\n\r\n{body:.cut$}")
 }
 
-/// Checks that a search prints each entry once, and returns their topics.
-fn origins(export_head: String, cut: usize) -> String {
+/// Starts a server that responds to each request with `respond`, and returns its flag.
+fn serve(respond: impl Fn(TcpStream) -> io::Result<()> + Send + 'static) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let server = format!("--server=http://{}", listener.local_addr().unwrap());
-    thread::spawn(move || {
-        listener.incoming().flatten().for_each(|stream| drop(respond(stream, &export_head, cut)))
+    thread::spawn(move || listener.incoming().flatten().for_each(|stream| drop(respond(stream))));
+    server
+}
+
+/// The standard output and error of a search, in their order. `page` is its first page.
+fn search_after(page: Value, flags: &[&str]) -> String {
+    let is_first = AtomicBool::new(true);
+    let server = serve(move |mut stream| {
+        if !is_first.swap(false, Ordering::Relaxed) {
+            return respond(stream, &framed(), 1_000);
+        }
+        let lines = BufReader::new(&stream).lines().map_while(Result::ok);
+        lines.take_while(|line| !line.is_empty()).for_each(drop);
+        write!(stream, "HTTP/1.1 200 OK\r\nconnection: close\r\n\r\n{page}")
     });
+    let home = tempfile::tempdir().unwrap();
+    let output = File::create(home.path().join("output")).unwrap();
+    let status = Command::new(env!("CARGO_BIN_EXE_cretoai"))
+        .args([&server, "search"])
+        .args(flags)
+        .arg("--home")
+        .arg(home.path())
+        .stdout(output.try_clone().unwrap())
+        .stderr(output)
+        .status();
+    let text = fs::read_to_string(home.path().join("output")).unwrap();
+    assert!(status.unwrap().success(), "{text}");
+    text
+}
+
+/// Checks that a search prints each entry once, and returns their topics.
+fn origins(export_head: String, cut: usize) -> String {
+    let server = serve(move |stream| respond(stream, &export_head, cut));
     let home = tempfile::tempdir().unwrap();
     let output = Command::new(env!("CARGO_BIN_EXE_cretoai"))
         .args([&server, "search", "--format=csv-exact", "--column=cursor", "--column=topic"])
@@ -77,5 +109,32 @@ fn search_reads_pages_if_the_export_is_refused_unframed_or_has_a_warning() {
         framed() + "\r\nx-creto-warning: older",
     ] {
         assert_eq!(origins(head, 1_000), "ppppppppp");
+    }
+}
+
+#[test]
+fn warning_of_an_empty_first_page_precedes_the_lines_of_the_export() {
+    let page = json!({
+        "entries": [], "next": "0-0", "from": 0, "to": 0, "complete": true, "warning": "beware",
+    });
+    let text = search_after(page, &["--format=csv-exact", "--column=cursor", "--column=topic"]);
+    assert!(text.find("beware").unwrap() < text.find("\"0-1\",\"f\"").unwrap(), "{text}");
+}
+
+#[test]
+fn incomplete_event_is_marked_in_every_form_of_output() {
+    let entry = json!({
+        "id": "a", "sequence": 1, "index": 0, "timeMs": 0, "topic": "t", "parts": 2, "size": 9,
+        "incomplete": true,
+    });
+    let page = json!({ "entries": [entry], "from": 1, "to": 1, "complete": true });
+    for (flags, mark) in [
+        (&[][..], "(incomplete"),
+        (&["--table"], "(incomplete)"),
+        (&["--format=csv"], "\"(incomplete)\""),
+        (&["--format=jsonl"], "\"incomplete\":true"),
+    ] {
+        let text = search_after(page.clone(), flags);
+        assert!(text.contains(mark), "{flags:?}: {text}");
     }
 }

@@ -77,3 +77,18 @@ def test_search_continues_after_an_entry_that_was_hidden_since_its_listing() -> 
 
     with pytest.warns(IncompleteResult, match="entry a is erased"):
         assert [entry.id for entry in client_of(respond).search()] == ["b"]
+
+
+def test_search_marks_events_that_lack_a_part_and_continues() -> None:
+    view = {"id": "c", "sequence": 1, "index": 0, "timeMs": 0, "topic": "audit", "data": ""}
+    large = {name: value for name, value in view.items() if name != "data"} | {"parts": 2}
+    views = [large | {"id": "a", "incomplete": True}, large | {"id": "b"}, view]
+
+    def respond(request: httpx.Request) -> httpx.Response:
+        if request.url.path != "/v1/entries":
+            assert request.url.path == "/v1/entries/b"
+            return httpx.Response(404, json={"code": "missing_part"})
+        return httpx.Response(200, json={"entries": views, "complete": True, "from": 1, "to": 1})
+
+    found = [(entry.id, entry.incomplete, entry.data) for entry in client_of(respond).search()]
+    assert found == [("a", True, None), ("b", True, None), ("c", False, b"")]

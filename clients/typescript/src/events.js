@@ -450,8 +450,13 @@ export class Events {
   async #entry(view, parseJson, waiting) {
     waiting.signal?.throwIfAborted();
     let data;
-    if (view.parts) {
-      data = await this.#get(`/v1/entries/${encodeURIComponent(view.id)}`, {}, octets, waiting);
+    if (view.parts && !view.incomplete) {
+      try {
+        data = await this.#get(`/v1/entries/${encodeURIComponent(view.id)}`, {}, octets, waiting);
+      } catch (error) {
+        if (!(error instanceof Refused && error.problem.code === "missing_part")) throw error;
+        view = { ...view, incomplete: true };
+      }
     } else if (view.data != null) {
       data = Uint8Array.from(atob(view.data), (char) => char.charCodeAt(0));
     }

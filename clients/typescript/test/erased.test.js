@@ -53,3 +53,24 @@ test("a search continues after an entry that was hidden since its listing", asyn
   for await (const { id } of client.search({ onWarning: (text) => seen.push(text) })) seen.push(id);
   assert.deepEqual(seen, ["entry a is erased", "b"]);
 });
+
+test("a search marks events that lack a part, and continues", async (context) => {
+  const entries = [{ id: "a", parts: 2, incomplete: true }, { id: "b", parts: 2 }, { id: "c" }];
+  const problem = { status: 404, code: "missing_part", title: "Not Found", detail: "it is pruned" };
+  const fetched = [];
+  const client = await clientOf(context, (url) => {
+    if (!url.startsWith("/v1/entries/")) {
+      return [200, "application/json", JSON.stringify({ entries, complete: true })];
+    }
+    fetched.push(url.slice(0, "/v1/entries/b".length));
+    return [404, "application/problem+json", JSON.stringify(problem)];
+  });
+  const seen = [];
+  for await (const { id, incomplete } of client.search()) seen.push([id, Boolean(incomplete)]);
+  assert.deepEqual(seen, [
+    ["a", true],
+    ["b", true],
+    ["c", false],
+  ]);
+  assert.deepEqual(fetched, ["/v1/entries/b"]);
+});

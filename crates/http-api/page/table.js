@@ -29,8 +29,9 @@ export function columnsOf(view, entries) {
   return [...fields, ...(isLate ? ["eventTime"] : []), "event"];
 }
 
-export function preview({ data = "", message, contentType, parts, hmacSha256 }) {
+export function preview({ data = "", message, contentType, parts, incomplete, hmacSha256 }) {
   if (hmacSha256) return "Only a digest is stored";
+  if (incomplete) return "Incomplete: a part of the event is pruned or hidden";
   if (parts) return `Stored in ${count(parts, "part")}`;
   const text = message ? withoutColours(message) : plain(fromBase64(data), contentType);
   return escaped(text.slice(0, PREVIEW).replace(/\s+/g, " "));

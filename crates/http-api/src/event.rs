@@ -69,10 +69,23 @@ async fn stored(
     }
 }
 
-async fn part(api: Api, id: Hash, rights: Option<TopicGrant>) -> Result<Vec<u8>, ApiError> {
-    match stored(&api, id, rights.as_ref(), None).await? {
-        Some(Stored::Part(part)) => Ok(part.data),
-        _ => Err(not_found("missing_part", id, "is not a part of the event")),
+async fn part(
+    api: Api,
+    entry: Hash,
+    id: Hash,
+    rights: Option<TopicGrant>,
+) -> Result<Vec<u8>, ApiError> {
+    match stored(&api, id, rights.as_ref(), None).await {
+        Ok(Some(Stored::Part(part))) => Ok(part.data),
+        Err(error) if error.status() != StatusCode::NOT_FOUND && !error.is_before_first() => {
+            Err(error)
+        }
+        _ => {
+            let detail = format!("entry {entry} is incomplete: its part {id} is not here");
+            Err(ApiError::new(StatusCode::NOT_FOUND, "missing_part", detail)
+                .field("id")
+                .fix("ask a server that keeps older records"))
+        }
     }
 }
 
@@ -113,7 +126,7 @@ async fn get_entry(
     if !charge.grow((PART_READS + 1) * MAX_PAYLOAD_DATA) {
         return Err(ApiError::overloaded("this server holds too many unread responses"));
     }
-    let reads = stream::iter(ids).map(move |id| part(api.clone(), id, rights.clone()));
+    let reads = stream::iter(ids).map(move |own| part(api.clone(), id, own, rights.clone()));
     let mut parts = reads.buffered(PART_READS).boxed();
     // Retention deletes the first part first, and that can still be reported with a status.
     let first = parts.next().await.transpose()?.unwrap_or_default();

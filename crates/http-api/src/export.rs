@@ -331,8 +331,14 @@ impl Export {
         Ok(next.is_none())
     }
 
-    /// Begins the line of an event in parts. It waits until the server has room for that.
-    async fn begin_large(&self, described: Described) -> Result<LargeLine, ApiError> {
+    /// Whether the line of an entry needs its parts.
+    fn is_large(&self, entry: &ListedEntry) -> bool {
+        entry.is_in_parts() && self.table.reads_event()
+    }
+
+    /// Begins the line of an event in parts. It waits until the server has room for that. An event
+    /// that has lost a part gets a line without it.
+    async fn begin_large(&self, mut described: Described) -> Result<LargeLine, ApiError> {
         let (entry, size) = (&described.entry, described.entry.size.unwrap_or(0));
         let mut charge = self.api.answering.charge(self.place.caller);
         while !charge.grow(LARGE_EVENT_BYTES.min(size as usize)) {
@@ -341,9 +347,11 @@ impl Export {
             }
             sleep(BACKOFF).await;
         }
-        let event = self.api.assemble(entry).await.ok_or_else(|| {
-            ApiError::not_ready(&format!("a part of entry {} cannot be read", entry.id))
+        let event = self.api.read_parts(entry).await.map_err(|error| {
+            let cause = Problem::from(&error).detail;
+            ApiError::not_ready(&format!("a part of entry {} cannot be read: {cause}", entry.id))
         })?;
+        described.details.incomplete = event.is_none();
         Ok(LargeLine::start(Arc::clone(&self.table), described, event, charge))
     }
 
@@ -368,7 +376,7 @@ impl Export {
         while lines.len() < CHUNK_BYTES
             && let Some((entry, mut details)) = self.pending.pop_front()
         {
-            if entry.is_in_parts() {
+            if self.is_large(&entry) {
                 let described = Described { entry: entry.into(), details };
                 self.large = Some(self.begin_large(described).await?);
                 break;
@@ -397,7 +405,7 @@ impl Export {
         while lines.len() < CHUNK_BYTES
             && let Some((entry, mut details)) = self.pending.pop_front()
         {
-            if entry.is_in_parts() || !self.write_part(&mut lines, &entry, &mut details).await? {
+            if self.is_large(&entry) || !self.write_part(&mut lines, &entry, &mut details).await? {
                 (self.pending, self.next, is_cut_short) = (VecDeque::new(), None, true);
                 break;
             }

@@ -41,17 +41,17 @@ impl LargeLine {
     pub(crate) fn start(
         table: Arc<Table>,
         described: Described,
-        event: Vec<u8>,
+        event: Option<Vec<u8>>,
         charge: Charge,
     ) -> Self {
         let (sender, pieces) = mpsc::channel(1);
         let writer = spawn_blocking(move || {
             let (Described { mut entry, details }, _charge) = (described, charge);
-            entry.data = table.has_entry().then(|| encode_base64(&event));
+            entry.data = event.as_deref().filter(|_| table.has_entry()).map(encode_base64);
             let (mut out, mut next) =
                 (BufWriter::with_capacity(PIECE_BYTES, Pieces(sender)), Some(0));
             while let Some(column) = next {
-                next = table.write_part(&mut out, &entry, &details, Some(&event), column)?;
+                next = table.write_part(&mut out, &entry, &details, event.as_deref(), column)?;
                 // This notices a reader that has left, however little a column writes.
                 out.flush()?;
             }

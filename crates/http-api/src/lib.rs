@@ -43,6 +43,7 @@ mod openapi;
 mod outcomes;
 mod page;
 mod parameters;
+mod parts;
 mod payloads;
 mod proposals;
 mod receipts;

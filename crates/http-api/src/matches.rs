@@ -1,16 +1,14 @@
 //! Runs a search on the backend, and derives the fields of its results.
 
 use crate::{
-    ApiError, Lookup,
+    ApiError,
     request::{Api, unix_ms},
 };
 use axum::http::StatusCode;
-use cretoai_entry::{Content, EntryDetails, EntryView, MAX_EVENT_BYTES, Stored, read, sha256};
+use cretoai_entry::{EntryDetails, EntryView};
 use cretoai_intake::{FieldRule, profile::Profile};
 use cretoai_search::{Cancellation, Fields, Found, ListedEntry, Mapping, Search};
 use cretoai_serve::CancelOnDrop;
-use cretoai_types::{Hash, Outcome};
-use futures::{StreamExt, stream};
 use serde::Serialize;
 use std::sync::{Arc, atomic::Ordering::Relaxed};
 use tokio::task::spawn_blocking;
@@ -18,7 +16,6 @@ use tokio::task::spawn_blocking;
 /// The most bytes of large events that one page reads for their fields. Further events show the
 /// fields that they were stored with.
 const ASSEMBLED_BYTES: u64 = 32 << 20;
-const PART_READS: usize = 8;
 /// The most entries whose fields one turn of a thread derives.
 const BATCH: usize = 64;
 /// A turn also ends with so many bytes of events, with which the budget of profiles grows.
@@ -152,26 +149,37 @@ impl Api {
                 && !is_large
                 && let Some(entry) = views.next()
             {
-                let event = match entry.parts.and(entry.size) {
+                // A part that cannot be read just now does not make an event incomplete.
+                let (event, is_incomplete) = match entry.parts.and(entry.size) {
                     Some(size) if size <= budget => {
                         (budget, is_large) = (budget - size, true);
-                        self.assemble(&entry).await
+                        let event = self.read_parts(&entry).await;
+                        let is_incomplete = matches!(event, Ok(None));
+                        (event.ok().flatten(), is_incomplete)
                     }
-                    _ => entry.event(),
+                    Some(_) => (None, matches!(self.has_first_part(&entry).await, Ok(false))),
+                    None => (entry.event(), false),
                 };
                 bytes += event.as_ref().map_or(0, Vec::len);
-                batch.push((entry, event));
+                batch.push((entry, event, is_incomplete));
             }
             let is_costly = is_large || !profiles.is_empty();
             let (rules, profiles) = (Arc::clone(&rules), Arc::clone(&profiles));
             let cancellation = Cancellation::from(cancel.flag());
             let derive = move || -> Vec<Described> {
                 let mapping = Mapping { rules: &rules, profiles: &profiles };
-                let described = |(mut entry, event): (EntryView, Option<Vec<u8>>)| {
-                    let fields =
-                        Fields::of_entry_until(&entry, event.as_deref(), mapping, &cancellation);
-                    Described { details: fields.assign_to(&mut entry), entry }
-                };
+                let described =
+                    |(mut entry, event, is_incomplete): (EntryView, Option<Vec<u8>>, bool)| {
+                        let fields = Fields::of_entry_until(
+                            &entry,
+                            event.as_deref(),
+                            mapping,
+                            &cancellation,
+                        );
+                        let mut details = fields.assign_to(&mut entry);
+                        details.incomplete = is_incomplete;
+                        Described { details, entry }
+                    };
                 batch.into_iter().map(described).collect()
             };
             entries.extend(if is_costly { self.evaluate(derive).await? } else { derive() });
@@ -187,38 +195,5 @@ impl Api {
         let permit = Arc::clone(&self.evaluators).acquire_owned().await;
         let done = spawn_blocking(move || (work(), permit).0).await;
         done.map_err(|error| ApiError::internal(error.to_string()))
-    }
-
-    /// The event of an entry in parts, if all of them can be read now.
-    pub(crate) async fn assemble(&self, view: &EntryView) -> Option<Vec<u8>> {
-        let Stored::Entry(entry) = self.stored_in(&view.topic, view.id.parse().ok()?).await? else {
-            return None;
-        };
-        let Content::Parts { size, ids } = &entry.content else { return None };
-        let reads = stream::iter(ids.clone()).map(|id| self.stored_in(&view.topic, id));
-        let mut parts = reads.buffered(PART_READS).boxed();
-        let mut event = Vec::with_capacity(MAX_EVENT_BYTES.min(*size));
-        while let Some(part) = parts.next().await {
-            match part? {
-                Stored::Part(part) if event.len() + part.data.len() <= *size => {
-                    event.extend(part.data)
-                }
-                _ => return None,
-            }
-        }
-        (event.len() == *size && sha256(&event) == entry.digest).then_some(event)
-    }
-
-    /// An executed payload of a topic. The caller may have no right to read others.
-    async fn stored_in(&self, topic: &str, id: Hash) -> Option<Stored> {
-        match self.ledger.lookup(id, None).await.ok()?.found()? {
-            Lookup::Final { place, payload }
-                if place.outcome == Outcome::Executed
-                    && payload.topic.as_ref().is_some_and(|own| own.as_str() == topic) =>
-            {
-                read(&payload.data)
-            }
-            _ => None,
-        }
     }
 }

@@ -2,6 +2,9 @@
 
 #![allow(clippy::unwrap_used, missing_docs)]
 
+#[path = "requests/costly_reads.rs"]
+mod costly_reads;
+
 use axum::{
     body::Body,
     http::{HeaderMap, Request},
@@ -61,6 +64,9 @@ struct Backend {
     /// The result of every search. Without one, searches are refused.
     found: Option<Found>,
     has_older_second_page: bool,
+    fails_lookups: bool,
+    /// If set, searches and lookups read it.
+    ledger: Option<costly_reads::Ledger>,
     /// If set, searches never end. Each sends its cancellation.
     searches: Option<mpsc::UnboundedSender<Cancellation>>,
 }
@@ -84,14 +90,20 @@ impl ApiBackend for Backend {
         self.submitted.lock().unwrap().push(payload);
         ok(Submitted { id, progress: Progress::Pending })
     }
-    fn lookup(&self, _: Hash) -> Answer<'_, Option<Lookup>> {
-        ok(None)
+    fn lookup(&self, id: Hash) -> Answer<'_, Option<Lookup>> {
+        if self.fails_lookups {
+            return ready(Err(ApiError::overloaded("it is busy"))).boxed();
+        }
+        ok(self.ledger.as_ref().and_then(|ledger| ledger.lookup(id)))
     }
     fn receipt(&self, id: Hash) -> Answer<'_, Box<Receipt>> {
         let receipt = self.receipt.as_ref().map(|(receipt, _)| Box::new(receipt.clone()));
         ready(receipt.ok_or_else(|| self.unknown_payload(&id))).boxed()
     }
     fn search(&self, mut search: Search) -> Answer<'_, Found> {
+        if let Some(ledger) = &self.ledger {
+            return ledger.search(search).map(Ok).boxed();
+        }
         if let Some(searches) = &self.searches {
             let cancel = cancel_on_drop(&mut search);
             searches.send(search.cancellation).unwrap();
@@ -507,8 +519,12 @@ async fn seventeenth_unread_export_is_refused_with_a_status_and_delays_no_search
 
 #[tokio::test]
 async fn export_whose_first_event_cannot_be_read_is_refused_with_a_status() {
-    let entry = EntryView { parts: Some(2), size: Some(200_000), ..EntryView::default() };
-    finding(vec![entry], 0).get("/v1/export").await.assert_error(503, "cannot be read");
+    let id = Hash::ZERO.to_string();
+    let entry = EntryView { id, parts: Some(2), size: Some(200_000), ..EntryView::default() };
+    let mut api = finding(vec![entry], 0);
+    Arc::get_mut(&mut api.0).unwrap().fails_lookups = true;
+    api.get("/v1/export").await.assert_error(503, "cannot be read");
+    assert_eq!(api.get("/v1/entries").await.json["entries"][0]["incomplete"], Value::Null);
 }
 
 #[tokio::test]

@@ -272,13 +272,15 @@ class EventCalls(Calls):
         """The next entry of the current page. One in parts may have been hidden since."""
         while pages.views:
             view = pages.views.popleft()
-            if not view.get("parts"):
+            if not view.get("parts") or view.get("incomplete"):
                 data = view.get("data")
                 return log_entry(view, None if data is None else base64.b64decode(data))
             path = f"/v1/entries/{quote(view['id'], safe='')}"
             try:
                 return log_entry(view, (yield from self._query(path, octets, {}, pages.is_endless)))
             except Refused as refused:
+                if refused.problem["code"] == "missing_part":
+                    return dataclasses.replace(log_entry(view, None), incomplete=True)
                 if refused.problem["code"] != "erased":
                     raise
             warn(IncompleteResult, f"entry {view['id']} is erased", ["hidden_entries"], 5)

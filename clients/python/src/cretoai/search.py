@@ -89,6 +89,8 @@ class LogEntry:
     """All identifiers of the actor, the most readable first."""
     profile: str | None = None
     """The source profile that recognized the event."""
+    incomplete: bool = False
+    """True if the event is stored in parts, and one of them is pruned or hidden. `data` is None."""
 
     @property
     def event(self) -> Any:
@@ -127,6 +129,7 @@ def log_entry(view: EntryView, data: bytes | None) -> LogEntry:
         address=view.get("address"),
         actor_ids=tuple(view.get("actorIds", ())),
         profile=view.get("profile"),
+        incomplete=view.get("incomplete", False),
     )
 
 

@@ -97,7 +97,8 @@ pub struct Entries {
 }
 
 impl Entries {
-    /// The next entry, with its event even if that is stored in parts.
+    /// The next entry, with its event even if that is stored in parts. If one of those is pruned,
+    /// the entry has no `data`, and its [details](Self::details) say `incomplete`.
     ///
     /// # Errors
     /// The query is refused, or no server responds. Once one has responded, the results of
@@ -119,13 +120,26 @@ impl Entries {
     }
 
     async fn try_next(&mut self) -> Result<Option<EntryView>, Error> {
-        while !self.is_ready() {
-            self.advance().await?;
-        }
-        if let Some((entry, _)) = self.page.front_mut().filter(|(entry, _)| entry.parts.is_some()) {
+        loop {
+            while !self.is_ready() {
+                self.advance().await?;
+            }
+            let Some((entry, details)) = self.page.front_mut() else { break };
+            if entry.parts.is_none() || details.incomplete {
+                break;
+            }
             let path = format!("/v1/entries/{}", encoded(&entry.id));
-            entry.data =
-                Some(encode_base64(&self.client.get_when_known(&path, false).await?.octets()?));
+            let response = self.client.get_when_known(&path, false).await?;
+            match response.problem().map(|problem| problem.code).as_deref() {
+                // An order has hidden the entry since it was listed.
+                Some("erased") => {
+                    self.page.pop_front();
+                    continue;
+                }
+                Some("missing_part") => details.incomplete = true,
+                _ => entry.data = Some(encode_base64(&response.octets()?)),
+            }
+            break;
         }
         let (entry, details) = self.page.pop_front().unzip();
         self.details = details.unwrap_or_default();

@@ -46,6 +46,37 @@ fn client(servers: &[String]) -> Client {
     Client::new(servers, &Credentials::default()).unwrap()
 }
 
+#[tokio::test]
+async fn search_marks_events_that_lack_a_part_and_continues() {
+    let response = |status: u16, body: serde_json::Value| -> &'static str {
+        let kind = if status == 200 { "json" } else { "problem+json" };
+        let head = format!("HTTP/1.1 {status} -\r\nContent-Type: application/{kind}");
+        format!("{head}\r\nConnection: close\r\n\r\n{body}").leak()
+    };
+    let entry = |id: &str, incomplete: bool| {
+        serde_json::json!({
+            "id": id, "sequence": 1, "index": 0, "timeMs": 0, "topic": "t", "parts": 2,
+            "incomplete": incomplete,
+        })
+    };
+    let problem = |status: u16, code: &str| {
+        let problem = serde_json::json!({
+            "type": "", "title": "", "status": status, "code": code, "detail": "",
+        });
+        response(status, problem)
+    };
+    let entries = [entry("marked", true), entry("hidden", false), entry("pruned", false)];
+    let page = serde_json::json!({ "entries": entries, "from": 1, "to": 1, "complete": true });
+    let (address, _requests) =
+        server(vec![response(200, page), problem(410, "erased"), problem(404, "missing_part")]);
+    let mut entries = client(&[address]).search(crate::Query::new());
+    for id in ["marked", "pruned"] {
+        let entry = entries.next().await.unwrap().unwrap();
+        assert_eq!((entry.id.as_str(), entry.data, entries.details().incomplete), (id, None, true));
+    }
+    assert_eq!(entries.next().await.unwrap(), None);
+}
+
 fn submission() -> Submission {
     let naming = Naming { key: [7; 16], valid_until_ms: 1 };
     Submission { data: Bytes::from_static(b"hello"), topic: Some("a b".into()), naming }
