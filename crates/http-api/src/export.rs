@@ -98,7 +98,7 @@ struct Layout {
     )
 )]
 async fn export_entries(
-    api: Api,
+    mut api: Api,
     uri: Uri,
     headers: HeaderMap,
     caller: Option<Extension<Caller>>,
@@ -106,6 +106,8 @@ async fn export_entries(
     rights: Option<Extension<Rights>>,
 ) -> Result<Response, ApiError> {
     end_with_caller();
+    // Smaller steps would only repeat work here, unless a gateway waits for each page of its nodes.
+    api.is_unpaced = !api.ledger.prefers_scans();
     let (mut range, mut layout) = (Period::default(), Layout::default());
     let mut single = [
         ("since", &mut range.since),

@@ -99,7 +99,7 @@ impl Api {
         if let Some(matches) = self.scanned(search).await? {
             return Ok(matches);
         }
-        if self.is_compared {
+        if self.is_unpaced {
             self.search_once(search).await
         } else {
             self.search_in_steps(search).await

@@ -47,21 +47,20 @@ pub(crate) struct Api {
     shared: Arc<Shared>,
     pub(crate) ledger: Arc<dyn ReadBackend>,
     pub(crate) writes: Option<Arc<dyn WriteBackend>>,
-    /// Whether the caller may compare the response with that of another server. A page of a search
-    /// must then not end by time.
-    pub(crate) is_compared: bool,
+    /// Whether a page of a search is exactly the backend's page, and so never ends by time.
+    pub(crate) is_unpaced: bool,
 }
 
 impl Api {
     pub(crate) fn open(shared: &Arc<Shared>, request: &Extensions) -> Self {
         let (ledger, writes) = (shared.open)(request);
-        Self { shared: Arc::clone(shared), ledger, writes, is_compared: false }
+        Self { shared: Arc::clone(shared), ledger, writes, is_unpaced: false }
     }
 
     /// Returns the context for a streamed body, which outlives its request. All streams count as
     /// one caller, and see the archive as it grows.
     pub(crate) fn detached(&self) -> Self {
-        Self::open(&self.shared, &Extensions::new())
+        Self { is_unpaced: self.is_unpaced, ..Self::open(&self.shared, &Extensions::new()) }
     }
 }
 

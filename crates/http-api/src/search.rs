@@ -225,8 +225,8 @@ async fn search_entries(
     let (now_ms, hides_unevaluated) = (filter.now_ms()?, filter.hides_unevaluated(&headers));
     let mut search = filter.search(rights.as_deref(), &api.rules())?;
     search.to = sequence("to", to.as_deref())?.map_or(LARGEST, |to| to.0);
-    // A gateway always tells its nodes where the range ends.
-    api.is_compared = to.is_some() && !api.ledger.prefers_scans();
+    // A gateway compares the pages of its nodes, and always tells them where the range ends.
+    api.is_unpaced = to.is_some() && !api.ledger.prefers_scans();
     search.descending = is_descending(order.as_deref())?;
     search.skip_parts = boolean("skipParts", skip_parts.as_deref())?;
     if let Some(limit) = limit {
