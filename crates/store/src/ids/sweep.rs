@@ -107,13 +107,18 @@ impl Storage {
         Ok(to.is_some())
     }
 
-    /// An upper bound of the bytes that redundant rows, deleted rows and their tombstones take.
+    /// An upper bound of the bytes that a compaction frees: those of redundant rows, of deleted
+    /// rows and their tombstones, and a third of the tables above the last level, which are not
+    /// compressed yet.
     fn id_row_garbage(&self) -> Result<u64, StorageError> {
-        let tables = self.db.live_files().map_err(|e| self.failed(e))?;
-        let tables = tables.iter().filter(|table| table.column_family_name == PAYLOADS);
-        let rows = tables.map(|table| 2 * table.num_deletions).sum::<u64>();
+        let mut tables = self.db.live_files().map_err(|e| self.failed(e))?;
+        tables.retain(|table| table.column_family_name == PAYLOADS);
+        let rows = tables.iter().map(|table| 2 * table.num_deletions).sum::<u64>();
         let rows = rows.saturating_add(lock(&self.id_sweep).redundant_rows);
-        Ok(rows.saturating_mul(ROW_BYTES).min(self.family_bytes(PAYLOADS)?))
+        let last_level = tables.iter().map(|table| table.level).max().unwrap_or(0).max(1);
+        let uncompressed = tables.iter().filter(|table| table.level < last_level);
+        let padding = uncompressed.map(|table| table.size as u64 / 3).sum::<u64>();
+        Ok(rows.saturating_mul(ROW_BYTES).saturating_add(padding).min(self.family_bytes(PAYLOADS)?))
     }
 
     /// Compacts all rows of ids, if an eighth of them may be garbage. Ids are random, so that
