@@ -5,10 +5,12 @@ import random
 import threading
 import time
 from contextlib import closing
+from hashlib import sha256
 from http.client import HTTPConnection
+from pathlib import Path
 
 from conftest import GATEWAY, HOST, get
-from harness import wait_for
+from harness import request, wait_for
 
 
 def test_every_read_that_a_killed_gateway_served_has_its_entry(lab):
@@ -107,3 +109,40 @@ def test_cursor_that_selects_other_content_gets_its_own_entry(lab):
         ("/v1/stream/entries", "1-0", {}),
     ]
     assert_entries(lab, cases)
+
+
+def test_plan_names_what_its_client_could_not_search(lab):
+    lab.init()
+    lab.start()
+    lab.kill("gateway")
+    grants = {"default": None, "limited": ["audit"], "officer": ["audit", "web", "creto.access"]}
+    Path("tokens.toml").write_text(
+        "".join(
+            f'[[token]]\nname = "{name}"\nsha256 = "{sha256(name.encode()).hexdigest()}"\n'
+            + 'roles = ["read", "extract"]\n'
+            + (f"topics = {json.dumps(topics)}\n" if topics else "")
+            for name, topics in grants.items()
+        )
+    )
+    flags = [f"--node=node-0=http://{HOST}:8080", "--genesis=chain/genesis", "--tokens=tokens.toml"]
+    flags += [f"--listen={HOST}:8000", f"--metrics-listen={HOST}:8001", "--access-record=required"]
+    lab.spawn("gateway", "cretoai-api", *flags)
+    wait_for("the gateway", lambda: bool(get(f"http://{HOST}:8001/ready")))
+    url = f"http://{HOST}:8080/v1/intake/web"
+    assert request("POST", url, {"Content-Type": "text/plain"}, "visit").status == 200
+    lab.log("login pat4711")
+    lab.run("cretoai", "search", "--subject=pat4711", f"--server={GATEWAY}", "--token=default")
+
+    def plan(client: str) -> tuple[str, str]:
+        Path("token").write_text(client)
+        flags = f"--server={GATEWAY}", "--token-file=token", "--dry-run"
+        result = lab.attempt("cretoai-node", "erase", "plan", "pat4711", *flags)
+        assert result.returncode == 0, result.stderr
+        return result.stdout, result.stderr
+
+    _, warnings = plan("default")
+    assert "creto.access" in warnings and '"web"' not in warnings
+    _, warnings = plan("limited")
+    assert "creto.access" in warnings and '"web"' in warnings
+    selected, warnings = plan("officer")
+    assert '"creto.access"' in selected and "creto.access" not in warnings

@@ -12,8 +12,8 @@ use clap::{Args, Subcommand};
 use cretoai_client::{Credentials, Server};
 use cretoai_control::{api::decode_base64, keys::SecretKey};
 use cretoai_erasure_cli::{
-    AdminKey, Components, Deployment, Endpoint, OrderArguments, PlanArguments, StatusArguments,
-    hide, plan, show, status,
+    AdminKey, Components, Deployment, Endpoint, OrderArguments, PlanArguments, ServerArguments,
+    StatusArguments, hide, plan, show, status,
 };
 use cretoai_types::{Genesis, PublicKey, SignedGenesis};
 use k8s_openapi::{
@@ -31,17 +31,11 @@ const METRICS_PORT: u16 = 9090;
 #[derive(Subcommand)]
 pub enum Erase {
     /// Shows what a query matches, and writes a plan to hide it.
-    Plan {
-        #[command(flatten)]
-        named: Box<Named<PlanArguments>>,
-        /// A name from spec.api.clients with the roles read and extract, instead of --server.
-        #[arg(long, value_name = "NAME")]
-        client: Option<String>,
-    },
+    Plan(Box<WithClient<PlanArguments>>),
     /// Signs a plan, and withholds its entries from all reads.
-    Hide(Named<OrderArguments>),
-    /// Signs a plan, and serves its entries again.
-    Show(Named<OrderArguments>),
+    Hide(WithClient<OrderArguments>),
+    /// Signs the undo of a plan, and serves those of its entries again that no other order hides.
+    Show(WithClient<OrderArguments>),
     /// Says whether all validators, readers and the bucket have the orders.
     Status(Named<StatusArguments>),
 }
@@ -55,23 +49,51 @@ pub struct Named<A: Args> {
     arguments: A,
 }
 
+/// The arguments of a command that reads entries.
+#[derive(Args)]
+pub struct WithClient<A: Args> {
+    #[command(flatten)]
+    named: Named<A>,
+    /// A name from spec.api.clients, instead of --server. It needs the role read, and for a plan
+    /// also extract.
+    #[arg(long, value_name = "NAME")]
+    client: Option<String>,
+}
+
 /// Runs a command.
 pub async fn run(scope: &Scope, command: &Erase) -> Result<()> {
-    let cluster = |name| Cluster { scope, name, forwarded: RefCell::default() };
+    let cluster = |name, client| Cluster { scope, name, client, forwarded: RefCell::default() };
     match command {
-        Erase::Plan { named, client } => {
-            let Named { name, arguments } = &**named;
-            plan(arguments, cluster(name).server(arguments, client.as_deref()).await?).await
+        Erase::Plan(wanted) => {
+            let WithClient { named: Named { name, arguments }, client } = &**wanted;
+            let server = cluster(name, client.as_deref()).server(&arguments.source).await?;
+            plan(arguments, server).await
         }
-        Erase::Hide(Named { name, arguments }) => hide(&cluster(name), arguments).await,
-        Erase::Show(Named { name, arguments }) => show(&cluster(name), arguments).await,
-        Erase::Status(Named { name, arguments }) => status(&cluster(name), arguments).await,
+        Erase::Hide(WithClient { named, client }) | Erase::Show(WithClient { named, client }) => {
+            let Named { name, arguments } = named;
+            // Pausing stops the operator, and must not keep a leaked secret from being hidden.
+            if scope.cluster(name).await?.spec.paused {
+                eprintln!(
+                    "CretoCluster {name} is paused: the order goes to the validators all the same, \
+                     but no backup starts until spec.paused is false"
+                );
+            }
+            let cluster = cluster(name, client.as_deref());
+            if matches!(command, Erase::Hide(_)) {
+                hide(&cluster, arguments).await
+            } else {
+                show(&cluster, arguments).await
+            }
+        }
+        Erase::Status(Named { name, arguments }) => status(&cluster(name, None), arguments).await,
     }
 }
 
 struct Cluster<'a> {
     scope: &'a Scope,
     name: &'a str,
+    /// The declared client as which entries are read.
+    client: Option<&'a str>,
     /// The local address of each pod and port.
     forwarded: RefCell<BTreeMap<(String, u16), String>>,
 }
@@ -108,41 +130,6 @@ impl Cluster<'_> {
             endpoints.push(self.forward(pod.name_any(), port).await?);
         }
         Ok(endpoints)
-    }
-
-    async fn server(&self, arguments: &PlanArguments, client: Option<&str>) -> Result<Server> {
-        if let (Some(url), None) = (&arguments.server, client) {
-            return arguments.server_at(url);
-        }
-        let Some(api) = self.scope.cluster(self.name).await?.spec.api else {
-            let nodes = self.pods("name=cretoai-node", API_PORT).await?;
-            return arguments
-                .server_at(&format!("http://{}", nodes.first().context("no node runs")?.address));
-        };
-        let mut data = BTreeMap::new();
-        if let Some(client) = client {
-            let wanted = Connect {
-                name: self.name.into(),
-                client: client.into(),
-                port: 0,
-                command: Vec::new(),
-            };
-            data.extend(client_secret(self.scope, &wanted).await?.data.into_iter().flatten());
-        }
-        ensure!(
-            client.is_some() || !api.authenticates(),
-            "the gateway needs credentials; pass --client NAME, or --server and --token-file"
-        );
-        let pod = ready_pod(self.scope, self.name).await?.context("no gateway pod is ready")?;
-        let mut value = |key: &str| data.remove(key).map(|it| it.0).filter(|it| !it.is_empty());
-        let scheme = if value("url").is_some_and(|url| url.starts_with(b"https:")) {
-            "https"
-        } else {
-            "http"
-        };
-        let token = value("token").map(String::from_utf8).transpose()?;
-        let url = format!("{scheme}://{}", self.forward(pod, API_PORT).await?.address);
-        Ok(Server::new(&url, &Credentials { token, authorities: value("ca.crt") })?)
     }
 
     async fn secret(&self, name: &str, key: &str) -> Result<Vec<u8>> {
@@ -210,6 +197,42 @@ impl Deployment for Cluster<'_> {
         let key = decode_base64(&signer.public_key).and_then(|key| PublicKey::from_slice(&key));
         let key = key.context("spec.keys.admin.signer.publicKey is not a key")?;
         Ok(AdminKey::Remote { url: signer.url.clone(), credentials, key })
+    }
+
+    async fn server(&self, arguments: &ServerArguments) -> Result<Server> {
+        let client = self.client;
+        if let (Some(url), None) = (&arguments.server, client) {
+            return arguments.server_at(url);
+        }
+        let Some(api) = self.scope.cluster(self.name).await?.spec.api else {
+            let nodes = self.pods("name=cretoai-node", API_PORT).await?;
+            return arguments
+                .server_at(&format!("http://{}", nodes.first().context("no node runs")?.address));
+        };
+        let mut data = BTreeMap::new();
+        if let Some(client) = client {
+            let wanted = Connect {
+                name: self.name.into(),
+                client: client.into(),
+                port: 0,
+                command: Vec::new(),
+            };
+            data.extend(client_secret(self.scope, &wanted).await?.data.into_iter().flatten());
+        }
+        ensure!(
+            client.is_some() || !api.authenticates(),
+            "the gateway needs credentials; pass --client NAME, or --server and --token-file"
+        );
+        let pod = ready_pod(self.scope, self.name).await?.context("no gateway pod is ready")?;
+        let mut value = |key: &str| data.remove(key).map(|it| it.0).filter(|it| !it.is_empty());
+        let scheme = if value("url").is_some_and(|url| url.starts_with(b"https:")) {
+            "https"
+        } else {
+            "http"
+        };
+        let token = value("token").map(String::from_utf8).transpose()?;
+        let url = format!("{scheme}://{}", self.forward(pod, API_PORT).await?.address);
+        Ok(Server::new(&url, &Credentials { token, authorities: value("ca.crt") })?)
     }
 
     async fn back_up(&self) -> Result<()> {

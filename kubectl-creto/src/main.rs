@@ -105,8 +105,8 @@ enum Verb {
     Connect(connect::Connect),
     /// Hides entries from all reads, or shows them again. It deletes nothing.
     #[command(after_help = "Examples:
-  kubectl creto erase plan prod hunter2 --client auditor --reason secret
-  kubectl creto erase hide prod erasure.json")]
+  kubectl creto erase plan prod contains:hunter2 --client auditor --reason secret
+  kubectl creto erase hide prod erasure.json --client auditor")]
     Erase {
         #[command(subcommand)]
         command: erase::Erase,

@@ -1,6 +1,6 @@
 //! What the commands need from the program that runs them.
 
-use crate::TIMEOUT;
+use crate::{TIMEOUT, source::ServerArguments};
 use anyhow::{Context, Result};
 use cretoai_client::{Credentials, Options, Proxies, Server};
 use cretoai_control::keys::{MlDsa87, SecretKey};
@@ -17,6 +17,9 @@ pub trait Deployment {
 
     /// Returns this admin's key.
     async fn admin_key(&self) -> Result<AdminKey>;
+
+    /// Returns the server of the flags, or the default one.
+    async fn server(&self, arguments: &ServerArguments) -> Result<Server>;
 
     /// Starts a backup if nothing else will bring a new order to the bucket soon.
     async fn back_up(&self) -> Result<()> {

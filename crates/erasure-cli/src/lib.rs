@@ -2,10 +2,17 @@
 //!
 //! Each program says how to reach its chain by implementing [`Deployment`].
 
+mod blind_spots;
+mod change;
 mod deployment;
+mod listing;
+#[cfg(test)]
+mod model;
 mod plan;
 mod plan_file;
 mod related;
+mod selection;
+mod signing;
 mod source;
 mod status;
 mod submit;
@@ -13,6 +20,7 @@ mod survey;
 
 pub use deployment::{AdminKey, Components, Deployment, Endpoint};
 pub use plan::{PlanArguments, plan};
+pub use source::ServerArguments;
 pub use status::{StatusArguments, status};
 pub use submit::{OrderArguments, hide, show};
 

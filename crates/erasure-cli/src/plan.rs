@@ -1,23 +1,21 @@
-//! `erase plan`: turns a query into positions. It changes nothing in the chain.
+//! `erase plan`: turns a query or an order into positions. It changes nothing in the chain.
 
-use crate::{plan_file::PlanFile, print, related::Selection, source::Source};
-use anyhow::{Context, Result, bail, ensure};
-use clap::{ArgGroup, Args, builder::PossibleValuesParser};
-use cretoai_client::{Credentials, Options, Proxies, Server, api::NodeStatus, encoded};
-use cretoai_control::clock::unix_ms;
-use cretoai_entry::EntryView;
-use cretoai_erasure::{Order, OrderList, PATH, PROTECTED_TOPICS, Reason, Span, Target};
-use cretoai_types::{decode_text_lossy, quoted};
-use cretoai_verify::time::parse_at;
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    fs, io,
-    path::PathBuf,
+use crate::{
+    blind_spots::blind_spots,
+    change::{nothing_to_show, remarks, undo_of},
+    listing::print_some,
+    plan_file::PlanFile,
+    print,
+    selection::{Additions, Found, Selection},
+    source::{Filter, ServerArguments, Source},
 };
-
-/// The number of matches that are printed, and the characters of each event.
-const SHOWN: usize = 20;
-const SHOWN_CHARACTERS: usize = 160;
+use anyhow::{Context, Result, anyhow, ensure};
+use clap::{ArgGroup, Args, builder::PossibleValuesParser};
+use cretoai_client::Server;
+use cretoai_erasure::{Masks, OrderList, PATH, Positions, REASONS, Standing, Target, Verb};
+use cretoai_types::quoted;
+use cretoai_verify::time::parse_at;
+use std::{io, path::PathBuf};
 
 /// The arguments of `erase plan`.
 #[derive(Args, Clone, Debug)]
@@ -29,9 +27,9 @@ pub struct PlanArguments {
     /// Instead of a query: every entry of the topics in the period.
     #[arg(long, requires = "topics")]
     pub all: bool,
-    /// Instead of a query: the targets of the order at this sequence, for `erase show`.
+    /// Instead of a query: reverse the order at this sequence. May be repeated.
     #[arg(long, value_name = "SEQUENCE", conflicts_with_all = ["topics", "since", "until"])]
-    pub order: Option<u64>,
+    pub order: Vec<u64>,
     /// Only this topic. May be repeated.
     #[arg(long = "topic", value_name = "TOPIC")]
     pub topics: Vec<String>,
@@ -42,159 +40,173 @@ pub struct PlanArguments {
     #[arg(long, value_name = "TIME")]
     pub until: Option<String>,
     /// The reason that auditors see.
-    #[arg(long, default_value = "other")]
-    #[arg(value_parser = PossibleValuesParser::new(["secret", "personal-data", "wrong-import", "legal", "other"]))]
+    #[arg(long, default_value = "other", value_parser = PossibleValuesParser::new(REASONS))]
     pub reason: String,
+    /// Add the nearby entries that have the body of a match, but another sender or subject.
+    #[arg(long)]
+    pub equal_bodies: bool,
     /// Add the payloads that share a key with a match, because they confirm a guess of it.
     #[arg(long)]
     pub whole_requests: bool,
     /// The file to write. It must not exist.
     #[arg(long, short, value_name = "FILE", default_value = "erasure.json")]
     pub output: PathBuf,
-    /// The URL of a gateway or a node. Only a gateway with a history reader finds pruned entries.
-    #[arg(long, value_name = "URL", env = "CRETO_SERVER", hide_env_values = true)]
-    pub server: Option<String>,
-    /// A file with its bearer token, which needs the roles read and extract [default: the token in
-    /// CRETO_TOKEN].
-    #[arg(long, value_name = "FILE", env = "CRETO_TOKEN_FILE")]
-    pub token_file: Option<PathBuf>,
-    /// A file with its CA certificate.
-    #[arg(long, value_name = "FILE", env = "CRETO_CA")]
-    pub ca: Option<PathBuf>,
+    /// Print the plan, and write no file.
+    #[arg(long)]
+    pub dry_run: bool,
+    /// The server to search.
+    #[command(flatten)]
+    pub source: ServerArguments,
 }
 
 impl PlanArguments {
-    /// Returns the server at `url`, with the credentials of the flags.
-    ///
-    /// # Errors
-    /// A file cannot be read, or the URL is malformed.
-    pub fn server_at(&self, url: &str) -> Result<Server> {
-        let read =
-            |path: &PathBuf| fs::read(path).with_context(|| format!("reading {}", path.display()));
-        let token = self.token_file.as_ref().map(read).transpose()?;
-        let token = token.map(|bytes| decode_text_lossy(&bytes).trim().to_owned());
-        let token = token.or_else(|| std::env::var("CRETO_TOKEN").ok());
-        let credentials =
-            Credentials { token, authorities: self.ca.as_ref().map(read).transpose()? };
-        Ok(Server::with_options(url, &Options::new(credentials).proxies(Proxies::from_env()))?)
-    }
-
-    fn parameters(&self) -> Result<String> {
-        let now_ms = unix_ms();
-        let mut all: Vec<_> =
-            self.topics.iter().map(|topic| format!("topic={}", encoded(topic))).collect();
-        if let Some(query) = &self.query {
-            let query = if query == "-" { io::read_to_string(io::stdin())? } else { query.clone() };
-            ensure!(!query.trim().is_empty(), "the query is empty; --all selects a whole topic");
-            all.push(format!("q={}&now={now_ms}", encoded(query.trim())));
-        }
-        for (name, text) in [("since", &self.since), ("until", &self.until)] {
-            match text.as_deref().map(|text| parse_at(text, now_ms)) {
-                Some(Ok(time_ms)) => all.push(format!("{name}={time_ms}")),
-                Some(Err(why)) => bail!("--{name}: {why}"),
-                None => {}
-            }
-        }
-        Ok(all.join("&"))
+    fn filter(&self, now_ms: u64) -> Result<Filter> {
+        let query = match self.query.as_deref() {
+            Some("-") => Some(io::read_to_string(io::stdin())?.trim().to_owned()),
+            query => query.map(|text| text.trim().to_owned()),
+        };
+        ensure!(query.as_deref() != Some(""), "the query is empty; --all selects a whole topic");
+        let time = |name: &str, text: Option<&str>| {
+            let parsed = text.map(|text| parse_at(text, now_ms)).transpose();
+            parsed.map_err(|why| anyhow!("--{name}: {why}"))
+        };
+        Ok(Filter {
+            topics: self.topics.clone(),
+            query,
+            since_ms: time("since", self.since.as_deref())?,
+            until_ms: time("until", self.until.as_deref())?,
+            ..Filter::default()
+        })
     }
 }
 
-/// Searches `server`, prints the matches, and writes the plan.
+/// Searches `server`, prints what it selects and what it may have missed, and writes the plan.
 ///
 /// # Errors
-/// The search fails, it matches nothing or too much, or the file cannot be written.
+/// The search fails, it matches nothing, or the file cannot be written.
 pub async fn plan(arguments: &PlanArguments, server: Server) -> Result<()> {
     let output = arguments.output.display();
-    ensure!(!arguments.output.exists(), "{output} exists; choose another file with --output");
-    let mut source = Source { server, warnings: BTreeSet::new() };
-    let status: NodeStatus = source.get("/v1/status").await?.json()?;
-    let chain_id = status.chain_id.context("the server runs no chain yet")?;
-    let (reason, targets): (Reason, _) = if let Some(sequence) = arguments.order {
-        let OrderList { mut orders, .. } = source.get(PATH).await?.json()?;
-        orders.retain(|recorded| recorded.sequence == sequence);
-        let first = orders.first().with_context(|| {
-            format!("record {sequence} has no order; `erase status` lists them")
-        })?;
-        (first.order.reason, orders.into_iter().flat_map(|it| it.order.targets).collect())
+    ensure!(
+        arguments.dry_run || !arguments.output.exists(),
+        "{output} exists; choose another file with --output"
+    );
+    let source = Source::connect(server).await?;
+    let plan = if arguments.order.is_empty() {
+        select(arguments, &source).await?
     } else {
-        let targets = select(arguments, &mut source).await;
-        source.warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
-        (serde_json::from_value(arguments.reason.as_str().into())?, targets?)
+        let OrderList { orders, .. } = source.get(PATH).await?.json()?;
+        let masks = Masks::from_iter(orders);
+        let (plan, remarks) = reverse(&arguments.order, &masks, source.chain_id.clone())?;
+        remarks.iter().try_for_each(print)?;
+        print(format_args!("positions: {}", Positions::of(&plan.targets)))?;
+        plan
     };
-    ensure!(!targets.is_empty(), "no entry that can be hidden matches, so no plan was written");
-    Order::check_targets(&targets, u64::MAX).context(
-        "the matches do not fit into one order; plan shorter periods with --since and --until",
-    )?;
-    PlanFile::new(chain_id, reason, targets).write(&arguments.output)?;
-    let verb = if arguments.order.is_some() { "show" } else { "hide" };
+    if arguments.dry_run {
+        return print("dry run: no plan was written");
+    }
+    plan.write(&arguments.output)?;
+    let verb = if plan.undoes.is_empty() { Verb::Hide } else { Verb::Show };
     print(format_args!("wrote {output}; nothing changes until you pass it to `erase {verb}`"))
 }
 
-fn describe(entry: &EntryView) -> String {
-    let event = entry.event().map_or_else(
-        || "(stored in parts or as a digest)".into(),
-        |event| {
-            let start =
-                String::from_utf8_lossy(&event).chars().take(SHOWN_CHARACTERS).collect::<String>();
-            start.replace(char::is_control, " ")
-        },
-    );
-    format!("{}  {}  {event}", entry.cursor(), quoted(&entry.topic))
+/// Returns the plan that reverses the orders in some records, and the remarks about it.
+pub(crate) fn reverse(
+    sequences: &[u64],
+    masks: &Masks,
+    chain_id: String,
+) -> Result<(PlanFile, Vec<String>)> {
+    let named: Vec<_> =
+        masks.orders().iter().filter(|it| sequences.contains(&it.sequence)).collect();
+    let absent = sequences.iter().find(|sequence| named.iter().all(|it| it.sequence != **sequence));
+    let first = named.first().filter(|_| absent.is_none());
+    let first = first.with_context(|| {
+        format!("record {} has no order; `erase status` lists them", absent.unwrap_or(&0))
+    })?;
+    let new =
+        |positions: Positions| PlanFile::new(chain_id, first.order.reason, positions.targets());
+    if named.iter().all(|recorded| recorded.order.verb == Verb::Show) {
+        return Ok((new(Positions::of(named.iter().flat_map(|it| &it.order.targets))), Vec::new()));
+    }
+    let standing = Standing::new(masks);
+    let undo = undo_of(sequences, &standing)?;
+    // An exposed order needs a plan that hides it again, even if undoing it would show nothing.
+    let sets = undo.reversed.iter().flat_map(|(hide, free)| [free.clone(), standing.exposed(hide)]);
+    let positions = Positions::union(&sets.collect::<Vec<_>>());
+    if positions.is_empty() {
+        return Err(nothing_to_show(&undo));
+    }
+    Ok((new(positions).undoing(sequences), remarks(&undo)))
 }
 
-async fn select(arguments: &PlanArguments, source: &mut Source) -> Result<Vec<Target>> {
-    let (mut topics, mut shown, mut count) = (BTreeMap::<String, Selection>::new(), Vec::new(), 0);
-    let add = |entry: EntryView| {
-        count += 1;
-        shown.extend((count <= SHOWN).then(|| describe(&entry)));
-        topics.entry(entry.topic.clone()).or_default().add(entry);
+async fn select(arguments: &PlanArguments, source: &Source) -> Result<PlanFile> {
+    let filter = arguments.filter(source.now_ms)?;
+    let additions = Additions {
+        is_whole: arguments.all,
+        equal_bodies: arguments.equal_bodies,
+        whole_requests: arguments.whole_requests,
     };
-    source.search(&arguments.parameters()?, add).await?;
-    shown.extend((count > SHOWN).then(|| format!("and {} more", count - SHOWN)));
-    shown.iter().try_for_each(print)?;
-    let mut targets = Vec::new();
-    for (topic, mut selection) in topics {
-        let (name, matches) = (quoted(&topic), selection.entries.len());
-        if PROTECTED_TOPICS.contains(&topic.as_str()) {
-            source
-                .warnings
-                .insert(format!("topic {name} cannot be hidden, so its matches are left out"));
-            continue;
-        }
-        let ends = selection.entries.keys().next().zip(selection.entries.keys().next_back());
-        let whole = ends.filter(|_| arguments.all).map(|(&first, &last)| Span { first, last });
-        // The originals of a repeated import lie outside the period, and must stay.
-        let mut files = Vec::new();
-        if !arguments.all {
-            selection.add_copies(source, &topic).await?;
-            files = selection.file_entries(source, &topic).await?;
-        }
-        let mut related = selection.related(source, &topic).await?;
-        if !arguments.whole_requests && !related.neighbours.is_empty() {
-            source.warnings.insert(format!(
-                "in topic {name}, {} other payloads share a key with the matches, so their readers \
-                 can confirm a guess of a hidden entry by its id; --whole-requests hides them too",
-                std::mem::take(&mut related.neighbours).len()
+    let mut selection = Selection::find(source, &filter, additions).await?;
+    selection.warnings.extend(source.take_warnings());
+    for (topic, found) in &selection.topics {
+        print_topic(source, topic, found, additions).await?;
+        if !additions.whole_requests && !found.neighbours.is_empty() {
+            selection.warnings.insert(format!(
+                "in topic {}, {} other payloads share a key with the matches, so their readers can \
+                 confirm a guess of a hidden entry by its id; --whole-requests hides them too",
+                quoted(topic),
+                found.neighbours.len()
             ));
         }
-        print(format_args!(
-            "topic {name}: matches {matches}, copies {}, parts {}, file digests {}, neighbours {}",
-            selection.entries.len() - matches,
-            related.parts.len(),
-            files.len(),
-            related.neighbours.len()
-        ))?;
-        let all = selection
-            .entries
-            .into_keys()
-            .chain(related.parts)
-            .chain(related.neighbours)
-            .chain(files);
-        let outside =
-            all.filter(|at| whole.is_none_or(|span| !(span.first..=span.last).contains(at)));
-        let mut target = Target::new(topic, BTreeSet::from_iter(outside));
-        target.spans.extend(whole);
-        targets.push(target);
     }
-    Ok(targets)
+    let missed = blind_spots(source, &filter, &selection).await;
+    selection.warnings.iter().chain(&missed).for_each(|warning| eprintln!("warning: {warning}"));
+    let targets = selection.positions().targets();
+    ensure!(!targets.is_empty(), "no entry that can be hidden matches, so no plan was written");
+    let reason = serde_json::from_value(arguments.reason.as_str().into())?;
+    Ok(PlanFile::new(source.chain_id.clone(), reason, targets))
+}
+
+async fn print_topic(
+    source: &Source,
+    topic: &str,
+    found: &Found,
+    additions: Additions,
+) -> Result<()> {
+    print_some(source, topic, &found.matches).await?;
+    let equal_bodies = if additions.equal_bodies {
+        "added, because their bodies are equal:"
+    } else {
+        "not selected, because their sender or subject differs (--equal-bodies adds them):"
+    };
+    let neighbours = if additions.whole_requests {
+        "added, because they share a key with a match:"
+    } else {
+        "not selected, although they share a key with a match (--whole-requests adds them):"
+    };
+    let groups = [
+        ("added as copies, with the same body, sender and subject:", &found.copies),
+        ("added as the digests of files that may have held the matches:", &found.files),
+        (equal_bodies, &found.equal_bodies),
+        (neighbours, &found.neighbours),
+    ];
+    for (heading, positions) in groups.into_iter().filter(|(_, positions)| !positions.is_empty()) {
+        print(heading)?;
+        print_some(source, topic, positions).await?;
+    }
+    if !found.parts.is_empty() {
+        let parts = Positions::of([&Target::new(topic, found.parts.iter().copied())]);
+        print(format_args!("added as parts of large events: {parts}"))?;
+    }
+    let added =
+        additions.equal_bodies.then(|| format!(", equal bodies {}", found.equal_bodies.len()));
+    print(format_args!(
+        "topic {}: matches {}, copies {}, parts {}, file digests {}, neighbours {}{}",
+        quoted(topic),
+        found.matches.len(),
+        found.copies.len(),
+        found.parts.len(),
+        found.files.len(),
+        if additions.whole_requests { found.neighbours.len() } else { 0 },
+        added.unwrap_or_default()
+    ))
 }

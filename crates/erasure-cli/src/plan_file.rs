@@ -1,38 +1,48 @@
 //! The file that `plan` writes and the admins sign. It holds positions, and no searched text.
 
 use anyhow::{Context, Result, ensure};
-use cretoai_erasure::{Order, Reason, Target, Verb};
+use cretoai_erasure::{MAX_SPANS, Order, Reason, Target, Verb};
 use cretoai_types::{Hash, decode_text_lossy};
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, fs, io::Read, path::Path};
 
-const VERSION: u32 = 1;
-const MAX_BYTES: u64 = 2 << 20;
+/// Version 2 is for an undo, and for targets that need several orders.
+const VERSION: u32 = 2;
+const MAX_BYTES: u64 = 1 << 30;
 
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct PlanFile {
     version: u32,
-    chain_id: String,
+    pub(crate) chain_id: String,
     pub(crate) reason: Reason,
     pub(crate) targets: Vec<Target>,
+    /// For an undo, the sequences of the orders that it reverses.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) undoes: Vec<u64>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) draft: Option<Draft>,
 }
 
-/// An order that waits for more signatures.
+/// The orders that wait for more signatures.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct Draft {
     pub(crate) verb: Verb,
     pub(crate) time_ms: u64,
-    /// Signatures in Base64, by the fingerprint of their key.
+    /// Signatures in Base64, by the fingerprint of their key. With several orders, the hash of
+    /// the signed message follows that.
     pub(crate) signatures: BTreeMap<String, String>,
 }
 
 impl PlanFile {
-    pub(crate) const fn new(chain_id: String, reason: Reason, targets: Vec<Target>) -> Self {
-        Self { version: VERSION, chain_id, reason, targets, draft: None }
+    pub(crate) fn new(chain_id: String, reason: Reason, targets: Vec<Target>) -> Self {
+        let version = if Order::check_targets(&targets, u64::MAX).is_ok() { 1 } else { VERSION };
+        Self { version, chain_id, reason, targets, undoes: Vec::new(), draft: None }
+    }
+
+    pub(crate) fn undoing(self, sequences: &[u64]) -> Self {
+        Self { version: VERSION, undoes: sequences.to_vec(), ..self }
     }
 
     pub(crate) fn read(path: &Path) -> Result<Self> {
@@ -41,11 +51,17 @@ impl PlanFile {
             fs::File::open(path)?.take(MAX_BYTES).read_to_end(&mut bytes)?;
             let plan: Self = serde_json::from_str(&decode_text_lossy(&bytes))?;
             ensure!(
-                plan.version == VERSION,
+                (1..=VERSION).contains(&plan.version),
                 "it has version {}; use a newer release",
                 plan.version
             );
-            Order::check_targets(&plan.targets, u64::MAX)?;
+            ensure!(plan.targets.iter().any(|it| !it.spans.is_empty()), "it has no position");
+            for Target { topic, spans } in &plan.targets {
+                for spans in spans.chunks(MAX_SPANS) {
+                    let target = Target { topic: topic.clone(), spans: spans.to_vec() };
+                    Order::check_targets(&[target], u64::MAX)?;
+                }
+            }
             Ok(plan)
         };
         read().with_context(|| format!("cannot read the plan {}", path.display()))

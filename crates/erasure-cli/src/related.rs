@@ -1,64 +1,68 @@
 //! The other payloads that hold the content of a match, or that confirm a guess of it.
 
-use crate::source::{Source, within};
+use crate::source::{Filter, Ledger, Row, is_forbidden};
 use anyhow::Result;
-use cretoai_client::encoded;
-use cretoai_entry::{Content, EntryView, Stored, read};
-use cretoai_erasure::Position;
+use cretoai_entry::EntryView;
+use cretoai_erasure::{PROTECTED_TOPICS, Position};
 use cretoai_types::{Hash, REMEMBERED_MS};
 use std::{
-    collections::{BTreeMap, BTreeSet, HashSet},
+    collections::{BTreeMap, BTreeSet, HashMap, HashSet},
     ops::Range,
 };
 
+/// The topic of the access record.
+pub(crate) const ACCESS_TOPIC: &str = "creto.access";
+/// The topic of the markers that close a period.
+const CLOSE_TOPIC: &str = "creto.close";
 /// How far from an event its retried copies, and the parts of failed attempts, are looked for.
 const RETRY_MS: u64 = 3_600_000;
 /// With more distinct events than this, one listing is cheaper than a search for each.
 const MAX_DIGEST_SEARCHES: usize = 100;
 
+/// The sender and the subject of an entry.
+type Names = (Option<String>, Option<String>);
+
 /// The selected entries of one topic.
 #[derive(Default)]
-pub(crate) struct Selection {
+pub(crate) struct Matches {
     /// The time of each entry, and whether it has parts.
     pub(crate) entries: BTreeMap<Position, (u64, bool)>,
-    digests: HashSet<String>,
+    /// For the digest of each event, the names with which it was selected.
+    digests: HashMap<String, HashSet<Names>>,
     senders: HashSet<String>,
     /// Whether a digest is an HMAC, for which there is no filter.
     has_hmac: bool,
 }
 
-/// The payloads that belong to a selection, and are not in it.
+/// The payloads around some matches that are not among them.
 #[derive(Debug, Default, PartialEq)]
 pub(crate) struct Related {
     pub(crate) parts: BTreeSet<Position>,
-    /// Other payloads with the key of a selected one.
-    pub(crate) neighbours: BTreeSet<Position>,
+    /// The parts of other events.
+    pub(crate) foreign_parts: BTreeSet<Position>,
+    /// The payloads of any topic that have the key of a match.
+    pub(crate) neighbours: BTreeSet<(String, Position)>,
+    /// The topics in which the client may not look for those.
+    pub(crate) forbidden: BTreeSet<String>,
+    /// Whether the record of a match has a payload without a topic.
+    pub(crate) is_beside_untitled: bool,
 }
 
-/// A payload without its data.
-struct Row {
-    at: Position,
-    id: Hash,
-    /// The key and the validity, which the payloads of a request may share.
-    key: ([u8; 16], u64),
-    /// The hash of its bytes, if it is a part.
-    part: Option<Hash>,
-    /// The ids of its parts, if it is an entry.
-    parts: Vec<Hash>,
-}
-
-impl Selection {
+impl Matches {
     pub(crate) fn add(&mut self, entry: EntryView) {
         self.entries.insert((entry.sequence, entry.index), (entry.time_ms, entry.parts.is_some()));
-        self.senders.extend(entry.sender);
+        self.senders.extend(entry.sender.clone());
         self.has_hmac |= entry.sha256.is_none();
-        self.digests.extend(entry.sha256.or(entry.hmac_sha256));
+        if let Some(digest) = entry.sha256.or(entry.hmac_sha256) {
+            self.digests.entry(digest).or_default().insert((entry.sender, entry.subject));
+        }
     }
 
-    /// Returns disjoint periods that reach `margin_ms` around each entry, and further around parts.
-    fn periods(&self, margin_ms: u64) -> Vec<Range<u64>> {
+    /// Returns disjoint periods that reach `margin_ms` around each entry, and `parts_ms` around
+    /// those that have parts.
+    fn periods(&self, margin_ms: u64, parts_ms: u64) -> Vec<Range<u64>> {
         let around = self.entries.values().map(|&(time_ms, has_parts)| {
-            let margin_ms = if has_parts { RETRY_MS } else { margin_ms };
+            let margin_ms = if has_parts { parts_ms } else { margin_ms };
             (time_ms.saturating_sub(margin_ms), time_ms + margin_ms)
         });
         let mut periods: Vec<Range<u64>> = Vec::new();
@@ -71,44 +75,67 @@ impl Selection {
         periods
     }
 
-    /// Adds the nearby entries that have an equal event.
-    pub(crate) async fn add_copies(&mut self, source: &mut Source, topic: &str) -> Result<()> {
-        let periods = self.periods(RETRY_MS);
-        let (Some(first), Some(last)) = (periods.first(), periods.last()) else { return Ok(()) };
-        let queries: Vec<String> = if self.has_hmac || self.digests.len() > MAX_DIGEST_SEARCHES {
-            periods.iter().map(|period| within(topic, period)).collect()
-        } else {
-            let all = within(topic, &(first.start..last.end));
-            self.digests.iter().map(|digest| format!("{all}&sha256={digest}")).collect()
+    /// Finds the nearby entries that have an equal body, and returns the copies and the others.
+    ///
+    /// A copy also has the sender and the subject of a match, as a retry does. The others may be
+    /// other people's events, so they are added only if `adds_others` is set.
+    pub(crate) async fn add_copies(
+        &mut self,
+        ledger: &impl Ledger,
+        topic: &str,
+        adds_others: bool,
+    ) -> Result<(BTreeSet<Position>, BTreeSet<Position>)> {
+        let periods = self.periods(RETRY_MS, RETRY_MS);
+        let (mut copies, mut others, mut added) = (BTreeSet::new(), BTreeSet::new(), Vec::new());
+        let (Some(first), Some(last)) = (periods.first(), periods.last()) else {
+            return Ok((copies, others));
         };
-        for query in queries {
-            let add = |entry: EntryView| {
+        let filters: Vec<Filter> = if self.has_hmac || self.digests.len() > MAX_DIGEST_SEARCHES {
+            periods.iter().map(|period| Filter::within(topic, period)).collect()
+        } else {
+            let all = Filter::within(topic, &(first.start..last.end));
+            let digests = self.digests.keys().cloned();
+            digests.map(|digest| Filter { sha256: Some(digest), ..all.clone() }).collect()
+        };
+        for filter in filters {
+            let classify = |entry: EntryView| {
+                let at = (entry.sequence, entry.index);
                 let digest = entry.sha256.as_ref().or(entry.hmac_sha256.as_ref());
-                if digest.is_some_and(|digest| self.digests.contains(digest))
+                if let Some(names) = digest.and_then(|digest| self.digests.get(digest))
+                    && !self.entries.contains_key(&at)
                     && periods.iter().any(|period| period.contains(&entry.time_ms))
                 {
-                    self.add(entry);
+                    let is_copy = names.contains(&(entry.sender.clone(), entry.subject.clone()));
+                    let group = if is_copy { &mut copies } else { &mut others };
+                    group.insert(at);
+                    if is_copy || adds_others {
+                        added.push(EntryView { data: None, ..entry });
+                    }
                 }
             };
-            source.search(&query, add).await?;
+            ledger.search_all(&filter, classify).await?;
         }
-        Ok(())
+        for entry in added {
+            self.add(entry);
+        }
+        Ok((copies, others))
     }
 
     /// Finds the entries of imported files that may have held the events. A file's SHA-256 and its
     /// other lines would confirm a guess.
     pub(crate) async fn file_entries(
         &self,
-        source: &mut Source,
+        ledger: &impl Ledger,
         topic: &str,
     ) -> Result<Vec<Position>> {
-        let Some((first, _)) = self.entries.keys().next() else { return Ok(Vec::new()) };
-        let (query, mut files) =
-            (format!("topic={}&action=creto.import&from={first}", encoded(topic)), Vec::new());
+        let Some(&(first, _)) = self.entries.keys().next() else { return Ok(Vec::new()) };
+        let filter =
+            Filter { action: Some("creto.import"), from: Some(first), ..Filter::of_topic(topic) };
+        let mut files = Vec::new();
         let is_own = |file: &EntryView| {
             file.sender.as_ref().is_some_and(|sender| self.senders.contains(sender))
         };
-        source.search(&query, |file| files.extend(Some(file).filter(is_own))).await?;
+        ledger.search_all(&filter, |file| files.extend(Some(file).filter(is_own))).await?;
         Ok(self.possible_files(&files))
     }
 
@@ -132,28 +159,46 @@ impl Selection {
     }
 
     /// Finds the parts and the neighbours of the entries.
-    pub(crate) async fn related(&self, source: &Source, topic: &str) -> Result<Related> {
-        let mut related = Related::default();
-        for period in self.periods(REMEMBERED_MS) {
+    pub(crate) async fn related(&self, ledger: &impl Ledger, topic: &str) -> Result<Related> {
+        let (mut related, requests) =
+            (Related::default(), self.periods(REMEMBERED_MS, REMEMBERED_MS));
+        for period in self.periods(REMEMBERED_MS, RETRY_MS) {
             let mut rows = Vec::new();
-            let read = source.payloads(topic, &period, |at, id, content| {
-                let (part, parts) = match read(&content.data) {
-                    Some(Stored::Part(part)) => (Some(Hash::of_bytes(&part.data)), Vec::new()),
-                    Some(Stored::Entry(entry)) => match entry.content {
-                        Content::Parts { ids, .. } => (None, ids),
-                        _ => (None, Vec::new()),
-                    },
-                    None => (None, Vec::new()),
-                };
-                rows.push(Row { at, id, key: (content.key, content.valid_until_ms), part, parts });
+            let around = ledger.payloads(topic, &period, |row| rows.push(row)).await?;
+            let keys = self.relate(topic, &rows, &mut related);
+            related.is_beside_untitled |= around.without_topic.iter().any(|&sequence| {
+                self.entries.range((sequence, 0)..=(sequence, u32::MAX)).next().is_some()
             });
-            read.await?;
-            self.relate(&rows, &mut related);
+            // One batch can have payloads of several topics. Servers choose the keys of their own.
+            let others = around.topics.into_iter().filter(|other| {
+                !PROTECTED_TOPICS.contains(&other.as_str())
+                    && ![ACCESS_TOPIC, CLOSE_TOPIC].contains(&other.as_str())
+            });
+            for other in others {
+                for request in requests.iter().filter(|request| period.contains(&request.start)) {
+                    if related.forbidden.contains(&other) {
+                        break;
+                    }
+                    let add = |row: Row| {
+                        if keys.contains(&row.key) {
+                            related.neighbours.insert((other.clone(), row.at));
+                        }
+                    };
+                    match ledger.payloads(&other, request, add).await {
+                        Ok(_) => {}
+                        Err(error) if is_forbidden(&error) => {
+                            related.forbidden.insert(other.clone());
+                        }
+                        Err(error) => return Err(error),
+                    }
+                }
+            }
         }
         Ok(related)
     }
 
-    fn relate(&self, rows: &[Row], related: &mut Related) {
+    /// Classifies the rows of the entries' own topic, and returns the keys of the entries.
+    fn relate(&self, topic: &str, rows: &[Row], related: &mut Related) -> HashSet<([u8; 16], u64)> {
         let (own, others): (Vec<&Row>, Vec<&Row>) =
             rows.iter().partition(|row| self.entries.contains_key(&row.at));
         let parts_of = |rows: &[&Row]| -> HashSet<Hash> {
@@ -169,10 +214,16 @@ impl Selection {
                 && !other_parts.contains(&row.id);
             if own_parts.contains(&row.id) || is_orphan {
                 related.parts.insert(row.at);
-            } else if keys.contains(&row.key) {
-                related.neighbours.insert(row.at);
+                continue;
+            }
+            if other_parts.contains(&row.id) {
+                related.foreign_parts.insert(row.at);
+            }
+            if keys.contains(&row.key) {
+                related.neighbours.insert((topic.to_owned(), row.at));
             }
         }
+        keys
     }
 }
 
@@ -189,8 +240,7 @@ mod tests {
             subject: Some(name.into()),
             ..EntryView::default()
         });
-        let selection =
-            Selection { entries: [((3, 0), (0, false))].into(), ..Selection::default() };
+        let selection = Matches { entries: [((3, 0), (0, false))].into(), ..Matches::default() };
         assert_eq!(selection.possible_files(&files), [(4, 0), (5, 0), (7, 0)]);
     }
 
@@ -213,12 +263,17 @@ mod tests {
             row(6, 6, None, &[5]),
             row(7, 7, Some(51), &[]),
         ];
-        let selection = Selection { entries: [((3, 0), (0, true))].into(), ..Selection::default() };
+        let selection = Matches { entries: [((3, 0), (0, true))].into(), ..Matches::default() };
         let mut related = Related::default();
-        selection.relate(&rows, &mut related);
+        selection.relate("a", &rows, &mut related);
         assert_eq!(
             related,
-            Related { parts: [(1, 0), (2, 0)].into(), neighbours: [(4, 0)].into() }
+            Related {
+                parts: [(1, 0), (2, 0)].into(),
+                foreign_parts: [(5, 0)].into(),
+                neighbours: [("a".into(), (4, 0))].into(),
+                ..Related::default()
+            }
         );
     }
 }

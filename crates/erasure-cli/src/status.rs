@@ -2,6 +2,7 @@
 //! it. One that cannot be asked counts as lacking it.
 
 use crate::{
+    change::{hide_orders, undo_of_plan},
     deployment::Deployment,
     plan_file::PlanFile,
     print,
@@ -9,9 +10,10 @@ use crate::{
 };
 use anyhow::{Result, ensure};
 use clap::Args;
-use cretoai_erasure::{Masks, RecordedOrder, Target, Verb};
+use cretoai_erasure::{HideOrder, Masks, Positions, RecordedOrder, Standing, Verb};
+use cretoai_search::rfc3339;
 use cretoai_types::{believed, quoted};
-use serde_json::json;
+use serde_json::{Value, json};
 use std::{
     collections::BTreeSet,
     path::PathBuf,
@@ -130,103 +132,177 @@ fn holders(survey: &Survey, orders: &BTreeSet<RecordedOrder>) -> Vec<Holder> {
     all
 }
 
-/// Returns the state of an order, and the components that lack it.
-fn state<'h>(
-    order: &RecordedOrder,
-    all: &Masks,
-    holders: &'h [Holder],
-) -> (&'static str, Vec<&'h Holder>) {
-    let mut opposite = order.clone();
-    opposite.order.verb = if order.order.verb == Verb::Hide { Verb::Show } else { Verb::Hide };
-    if all.satisfy(&opposite) {
-        return ("superseded", Vec::new());
+/// What has become of an order.
+struct State<'a> {
+    recorded: &'a RecordedOrder,
+    word: &'static str,
+    /// The components that lack it.
+    lacking: Vec<&'a Holder>,
+    /// Its positions that the undo of another order has published.
+    exposed: Positions,
+}
+
+impl<'a> State<'a> {
+    fn new(
+        recorded: &'a RecordedOrder,
+        (all, standing): (&Masks, &Standing<'_>),
+        holders: &'a [Holder],
+    ) -> Self {
+        let hide = standing.hides().iter().find(|hide| hide.recorded == recorded);
+        let exposed = hide.map(|hide| standing.exposed(hide)).unwrap_or_default();
+        let is_whole = all.satisfy(recorded);
+        let is_reversed = match hide {
+            Some(hide) => !hide.is_standing && !is_whole,
+            None => Positions::of(&recorded.order.targets).is_subset(standing.hidden()),
+        };
+        let holders =
+            holders.iter().filter(|holder| !is_reversed && !holder.has(recorded, is_whole));
+        let lacking: Vec<_> = holders.collect();
+        let word = match recorded.order.verb {
+            _ if !exposed.is_empty() => "exposed",
+            _ if is_reversed => "superseded",
+            _ if !lacking.is_empty() => "pending",
+            _ if !is_whole => "partly superseded",
+            Verb::Hide => "hidden",
+            Verb::Show => "shown",
+        };
+        Self { recorded, word, lacking, exposed }
     }
-    let is_whole = all.satisfy(order);
-    let lacking: Vec<_> = holders.iter().filter(|holder| !holder.has(order, is_whole)).collect();
-    match order.order.verb {
-        _ if !lacking.is_empty() => ("pending", lacking),
-        _ if !is_whole => ("partly superseded", lacking),
-        Verb::Hide => ("hidden", lacking),
-        Verb::Show => ("shown", lacking),
+
+    fn lines(&self) -> Vec<String> {
+        let RecordedOrder { sequence, recorded_ms, order } = self.recorded;
+        let topics: Vec<_> = order.targets.iter().map(|target| quoted(&target.topic)).collect();
+        let (verb, reason, topics) = (order.verb, order.reason, topics.join(", "));
+        let mut lines = vec![
+            format!("order {sequence} ({verb}, {reason}) for {topics}: {}", self.word),
+            format!("  recorded at {}: {}", rfc3339(*recorded_ms), Positions::of(&order.targets)),
+        ];
+        lines.extend(
+            self.lacking.iter().map(|it| format!("  waiting for {}: {}", it.name, it.cause)),
+        );
+        if !self.exposed.is_empty() {
+            lines.push(format!("  served again after the undo of another order: {}", self.exposed));
+        }
+        lines
     }
+
+    fn to_json(&self) -> Value {
+        let RecordedOrder { sequence, recorded_ms, order } = self.recorded;
+        let lacking: Vec<_> = self.lacking.iter().map(|holder| &holder.name).collect();
+        json!({
+            "sequence": sequence, "recordedMs": recorded_ms, "verb": order.verb,
+            "reason": order.reason, "targets": order.targets, "state": self.word,
+            "lacking": lacking, "exposed": self.exposed.targets(),
+        })
+    }
+}
+
+/// Returns the orders that were made of a plan. Without a verb, it follows the plan of a `hide` to
+/// its undo. For an undo, it adds the orders that are exposed at the plan's positions.
+fn orders_of<'a>(
+    plan: &PlanFile,
+    verb: Option<Verb>,
+    standing: &'a Standing<'a>,
+) -> Result<Vec<&'a RecordedOrder>> {
+    let mut orders = BTreeSet::new();
+    if verb == Some(Verb::Hide) || (verb.is_none() && plan.undoes.is_empty()) {
+        let planned = hide_orders(plan, standing)?;
+        let found = planned.iter().map(Positions::of).filter_map(|positions| {
+            standing.hides().iter().rfind(|hide| hide.positions == positions)
+        });
+        let found: Vec<&HideOrder<'_>> = found.collect();
+        let (count, all) = (found.len(), planned.len());
+        ensure!(
+            count == 0 || count == all,
+            "only {count} of the plan's {all} orders are recorded; run `erase hide` again"
+        );
+        for hide in found {
+            match verb {
+                None if !hide.is_standing => orders.extend(&hide.undos),
+                _ => orders.extend([hide.recorded]),
+            }
+        }
+    }
+    if orders.is_empty() && verb != Some(Verb::Hide) {
+        let positions = Positions::of(&plan.targets);
+        let reversed = undo_of_plan(plan, standing)?.reversed;
+        for (hide, _) in &reversed {
+            // The undos of an earlier order with the same positions are history.
+            let latest = reversed.iter().rfind(|(other, _)| other.positions == hide.positions);
+            orders.extend(latest.iter().flat_map(|(latest, _)| &latest.undos));
+        }
+        let exposed = standing.hides().iter().filter(|hide| {
+            let is_own = reversed.iter().any(|(own, _)| own.recorded == hide.recorded);
+            (verb.is_none() || !is_own)
+                && !standing.exposed(hide).intersection(&positions).is_empty()
+        });
+        orders.extend(exposed.map(|hide| hide.recorded));
+    }
+    ensure!(!orders.is_empty(), "the validators confirm no such order for this plan");
+    Ok(orders.into_iter().collect())
 }
 
 /// Prints the state of the orders.
 ///
 /// # Errors
-/// No node responds, the plan has no order, or an order is still pending after the timeout.
+/// No node responds, the plan has no order, an undo has exposed a part of an order, or an order is
+/// still pending after the timeout.
 pub async fn status(deployment: &impl Deployment, arguments: &StatusArguments) -> Result<()> {
     let plan = arguments.file.as_deref().map(PlanFile::read).transpose()?;
     if let Some(plan) = &plan {
         plan.check_chain(deployment.credentials().await?.0.chain_id())?;
     }
-    report(
-        deployment,
-        plan.as_ref().map(|plan| (&*plan.targets, None)),
-        arguments.timeout,
-        arguments.json,
-    )
-    .await
+    let plan = plan.as_ref().map(|plan| (plan, None));
+    report(deployment, plan, arguments.timeout, arguments.json).await
 }
 
-/// As [`status`]. With `targets`, it covers only the latest order that has exactly those, which
-/// must have the verb if one is given.
+/// As [`status`]. With a plan, it covers only the orders that the verb has made of it.
 pub(crate) async fn report(
     deployment: &impl Deployment,
-    targets: Option<(&[Target], Option<Verb>)>,
+    plan: Option<(&PlanFile, Option<Verb>)>,
     timeout: u32,
     as_json: bool,
 ) -> Result<()> {
     let deadline = Instant::now() + Duration::from_secs(timeout.into());
     loop {
         let survey = Survey::poll(deployment).await?;
-        ensure!(
-            survey.validators().filter(|node| node.list.is_ok()).count() >= survey.confirmations(),
-            "too few validators list their orders; they must be running, with release 0.5 or later"
-        );
-        let orders = survey.orders();
-        let (holders, all) = (holders(&survey, &orders), Masks::from_iter(orders));
-        let mut wanted: Vec<_> = all.orders().iter().collect();
-        if let Some((targets, verb)) = targets {
-            let own = wanted.into_iter().filter(|it| it.order.targets == targets);
-            wanted = Vec::from_iter(own.max_by_key(|it| (it.order.time_ms, it.order.verb)));
-            wanted.retain(|latest| verb.is_none_or(|verb| latest.order.verb == verb));
-            ensure!(!wanted.is_empty(), "the validators confirm no such order for this plan");
-        }
-        let states: Vec<_> = wanted.into_iter().map(|it| (it, state(it, &all, &holders))).collect();
-        let is_complete = states.iter().all(|(_, (_, lacking))| lacking.is_empty());
-        if !is_complete && Instant::now() < deadline {
+        let all = survey.confirmed_masks()?;
+        let (holders, standing) = (holders(&survey, &survey.orders()), Standing::new(&all));
+        let wanted = match plan {
+            Some((plan, verb)) => orders_of(plan, verb, &standing)?,
+            None => all.orders().iter().collect(),
+        };
+        let states: Vec<_> =
+            wanted.into_iter().map(|it| State::new(it, (&all, &standing), &holders)).collect();
+        let is_complete = states.iter().all(|state| state.lacking.is_empty());
+        let exposed = states.iter().filter(|state| !state.exposed.is_empty());
+        let exposed: String =
+            exposed.map(|it| format!(" --order {}", it.recorded.sequence)).collect();
+        if !is_complete && exposed.is_empty() && Instant::now() < deadline {
             tokio::time::sleep(POLL_INTERVAL).await;
             continue;
         }
-        let (mut lines, mut objects) = (Vec::new(), Vec::new());
-        for (RecordedOrder { sequence, order, .. }, (state, lacking)) in states {
-            let topics: Vec<_> = order.targets.iter().map(|target| quoted(&target.topic)).collect();
-            let what = format!("{}, {}", json!(order.verb), json!(order.reason)).replace('"', "");
-            lines.push(format!("order {sequence} ({what}) for {}: {state}", topics.join(", ")));
-            lines.extend(
-                lacking.iter().map(|it| format!("  waiting for {}: {}", it.name, it.cause)),
-            );
-            let lacking: Vec<_> = lacking.iter().map(|holder| &holder.name).collect();
-            objects.push(json!({
-                "sequence": sequence, "verb": order.verb, "reason": order.reason,
-                "state": state, "lacking": lacking,
-            }));
-        }
         let checked: Vec<&str> = holders.iter().map(|holder| holder.name.as_str()).collect();
         if as_json {
+            let orders: Vec<_> = states.iter().map(State::to_json).collect();
             print(
-                json!({"orders": objects, "checked": checked, "limits": LIMITS.replace('\n', " ")}),
+                json!({"orders": orders, "checked": checked, "limits": LIMITS.replace('\n', " ")}),
             )?;
-        } else if lines.is_empty() {
+        } else if states.is_empty() {
             print("the chain has no erasure order")?;
         } else {
+            let lines: Vec<_> = states.iter().flat_map(State::lines).collect();
             print(format_args!(
                 "{}\nchecked: {}\n\n{LIMITS}",
                 lines.join("\n"),
                 checked.join(", ")
             ))?;
         }
+        ensure!(
+            exposed.is_empty(),
+            "an undo has exposed entries that a standing order hides; run `erase plan{exposed}`, \
+             and pass its file to `erase hide`, or to `erase show` if they may be served"
+        );
         ensure!(
             is_complete,
             "an order is pending; it stays in the chain, and `erase status` follows it"
@@ -238,7 +314,7 @@ pub(crate) async fn report(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use cretoai_erasure::{Order, Reason};
+    use cretoai_erasure::{Order, Reason, Target};
 
     #[test]
     fn no_order_is_hidden_while_a_component_serves_its_target() {
@@ -257,7 +333,8 @@ mod tests {
         ] {
             let holders =
                 [Holder { first, ..Holder::new(String::new(), String::new(), &orders[..known]) }];
-            assert_eq!(orders.each_ref().map(|order| state(order, &all, &holders).0), expected);
+            let word = |order| State::new(order, (&all, &Standing::new(&all)), &holders).word;
+            assert_eq!(orders.each_ref().map(word), expected);
         }
     }
 }

@@ -2,21 +2,26 @@
 
 use crate::{
     TIMEOUT,
+    change::Change,
     deployment::Deployment,
-    plan_file::{Draft, PlanFile},
+    listing::LISTED,
+    plan_file::PlanFile,
     print,
+    signing::{preview, sign},
+    source::ServerArguments,
     status::report,
     survey::Survey,
 };
-use anyhow::{Context, Result, anyhow, ensure};
+use anyhow::{Context, Result, anyhow, bail, ensure};
 use clap::Args;
-use cretoai_control::{
-    api::{MAX_BODY, decode_base64, encode_base64},
-    keys::MlDsa87,
+use cretoai_control::api::MAX_BODY;
+use cretoai_erasure::{Masks, PATH, RecordedOrder, SignedOrder, Standing, Verb};
+use cretoai_types::PROTOCOL_3;
+use std::{
+    io::{self, IsTerminal},
+    path::PathBuf,
+    time::Duration,
 };
-use cretoai_erasure::{CLOCK_SKEW_MS, Masks, Order, PATH, RecordedOrder, SignedOrder, Verb};
-use cretoai_types::{ORDER_VALID_MS, PROTOCOL_3, Signature};
-use std::{collections::BTreeMap, path::PathBuf, time::Duration};
 
 /// The first release that applies orders.
 const CAPABLE: (u32, u32) = (0, 5);
@@ -32,6 +37,15 @@ pub struct OrderArguments {
     /// How long to wait for all validators, readers and the bucket. The exit code is then 1.
     #[arg(long, value_name = "SECONDS", default_value_t = 120)]
     pub timeout: u32,
+    /// Print all that the plan selects, and sign nothing.
+    #[arg(long)]
+    pub dry_run: bool,
+    /// Do not ask before signing. Only a terminal is asked, and only if several admins must sign.
+    #[arg(long, short)]
+    pub yes: bool,
+    /// The server that lists the selected entries.
+    #[command(flatten)]
+    pub source: ServerArguments,
 }
 
 /// Hides the targets of a plan.
@@ -42,10 +56,10 @@ pub async fn hide(deployment: &impl Deployment, arguments: &OrderArguments) -> R
     order(deployment, arguments, Verb::Hide).await
 }
 
-/// Serves the targets of a plan again.
+/// Undoes the orders of a plan. What other standing orders hide stays hidden.
 ///
 /// # Errors
-/// As [`hide`].
+/// As [`hide`], or it is unknown which other orders stand.
 pub async fn show(deployment: &impl Deployment, arguments: &OrderArguments) -> Result<()> {
     order(deployment, arguments, Verb::Show).await
 }
@@ -61,36 +75,87 @@ async fn order(deployment: &impl Deployment, arguments: &OrderArguments, verb: V
          runs version {protocol}; upgrade every component to 0.5 or later, then run `{}`",
         deployment.raise_command()
     );
-    if verb == Verb::Hide {
+    let change = if verb == Verb::Hide {
         check_releases(&survey).await?;
+        let masks = Masks::from_iter(survey.orders());
+        Change::hide(&plan, &Standing::new(&masks), |order| survey.is_discarded(order))?
+    } else {
+        Change::show(&plan, &Standing::new(&all_masks(&survey, &plan)?))?
+    };
+    if !change.orders.is_empty() {
+        let limit = if arguments.dry_run { usize::MAX } else { LISTED };
+        preview(deployment, &arguments.source, (&plan, verb), &change, limit).await?;
     }
-    if !is_in_force(&survey, &plan, verb) {
-        let signed = sign(deployment, &survey, &mut plan, verb).await?;
-        let (valid, required) = (signed.signatures.len(), survey.epoch.validators.admins.required);
-        if valid < required.into() {
+    if arguments.dry_run {
+        let orders = change.orders.len();
+        return print(format_args!("dry run: nothing was signed; orders to record: {orders}"));
+    }
+    if !change.orders.is_empty() {
+        let required = usize::from(survey.epoch.validators.admins.required);
+        if required > 1 && !arguments.yes {
+            confirm()?;
+        }
+        let orders = sign(deployment, &survey, (&mut plan, verb), &change).await?;
+        let valid = orders.iter().map(|signed| signed.signatures.len()).min().unwrap_or(0);
+        if valid < required {
             plan.write(&arguments.file)?;
-            return Err(anyhow!(
+            bail!(
                 "nothing has changed yet: {} has {valid} of {required} signatures; the next admin \
                  runs the same command with it, within seven days",
                 arguments.file.display()
-            ));
+            );
         }
-        let recorded = submit(&survey, &signed).await?;
-        print(format_args!("the order is in record {}", recorded.sequence))?;
+        for signed in &orders {
+            if verb == Verb::Show {
+                // Another order may have been recorded while this one was being signed.
+                let masks = all_masks(&Survey::poll(deployment).await?, &plan)?;
+                change.check_show(&signed.order.targets, &Standing::new(&masks))?;
+            }
+            let recorded = submit(&survey, signed).await?;
+            print(format_args!("the order is in record {}", recorded.sequence))?;
+        }
         if let Err(error) = deployment.back_up().await {
             eprintln!("warning: no backup has the order yet: {error:#}");
         }
     }
-    report(deployment, Some((&plan.targets, Some(verb))), arguments.timeout, false).await
+    report(deployment, Some((&plan, Some(verb))), arguments.timeout, false).await
 }
 
-/// Whether the chain has this order already, as after a command that was interrupted.
-fn is_in_force(survey: &Survey, plan: &PlanFile, verb: Verb) -> bool {
-    let all = Masks::from_iter(survey.orders());
-    all.orders().iter().any(|recorded| {
-        (recorded.order.verb, &recorded.order.targets) == (verb, &plan.targets)
-            && all.satisfy(recorded)
-    })
+/// Asks an admin at a terminal whether to sign what was printed.
+fn confirm() -> Result<()> {
+    if !io::stdin().is_terminal() || !io::stderr().is_terminal() {
+        return Ok(());
+    }
+    eprint!("Sign this? [y/N] ");
+    let mut answer = String::new();
+    io::stdin().read_line(&mut answer)?;
+    ensure!(["y", "yes"].contains(&answer.trim().to_lowercase().as_str()), "nothing was signed");
+    Ok(())
+}
+
+/// Returns the masks of all orders that an undo could expose. A node that joined later lacks the
+/// orders before its first record, so pruned positions need a reader's list too.
+fn all_masks(survey: &Survey, plan: &PlanFile) -> Result<Masks> {
+    let spans = plan.targets.iter().flat_map(|target| &target.spans);
+    let first = spans.map(|span| span.first.0).min().unwrap_or(0);
+    let holders =
+        survey.validators().filter(|node| node.list.is_ok() && node.status.first <= first);
+    let is_listed = holders.count() >= survey.confirmations()
+        || survey.readers.iter().any(|(_, list)| list.is_ok());
+    if let Some((name, Err(error))) = survey.readers.first().filter(|_| !is_listed) {
+        bail!(
+            "the plan has pruned entries, and only a reader knows all orders that hide them; \
+             reader {name} failed: {error:#}"
+        );
+    }
+    ensure!(
+        is_listed
+            || survey.components.readers.is_some()
+            || survey.components.has_bucket == Some(false),
+        "the plan has pruned entries, and only a reader knows all orders that hide them; name each \
+         with --reader, or pass --no-reader"
+    );
+    survey.confirmed_masks()
 }
 
 /// Refuses a reader or gateway of an older release. One that is down must not delay an order, and
@@ -121,43 +186,6 @@ fn gateway_release(metrics: &str) -> Option<(u32, u32)> {
     let line = metrics.lines().find(|line| line.starts_with("cretoai_api_build_info"))?;
     let mut numbers = line.split_once("version=\"")?.1.split('.').map(|it| it.parse().ok());
     numbers.next()?.zip(numbers.next()?)
-}
-
-/// Adds this admin's signature to the plan's draft, and returns the order with all valid ones.
-async fn sign(
-    deployment: &impl Deployment,
-    survey: &Survey,
-    plan: &mut PlanFile,
-    verb: Verb,
-) -> Result<SignedOrder> {
-    let (chain_id, admins) = (survey.epoch.chain, &survey.epoch.validators.admins);
-    let clocks =
-        survey.validators().map(|node| node.status.time_ms.max(node.status.clock_ms.unwrap_or(0)));
-    let mut clocks: Vec<u64> = clocks.collect();
-    clocks.sort_unstable();
-    let now_ms = *clocks.get(clocks.len() / 2).context("no validator responds")?;
-    // The order must be later than those that it reverses.
-    let reversed = survey.orders().into_iter().map(|it| it.order).filter(|it| {
-        it.verb != verb
-            && it.targets.iter().any(|other| plan.targets.iter().any(|own| own.overlaps(other)))
-    });
-    let after = reversed.map(|it| it.time_ms).filter(|ms| *ms < now_ms + CLOCK_SKEW_MS).max();
-    let earliest_ms = after.map_or(0, |ms| ms + 1).max(now_ms.saturating_sub(ORDER_VALID_MS));
-    plan.draft.take_if(|draft| draft.verb != verb || draft.time_ms < earliest_ms);
-    let time_ms = now_ms.max(earliest_ms);
-    let draft = plan.draft.get_or_insert(Draft { verb, time_ms, signatures: BTreeMap::new() });
-    let order =
-        Order { time_ms: draft.time_ms, verb, reason: plan.reason, targets: plan.targets.clone() };
-    let (message, key) = (order.message(chain_id), deployment.admin_key().await?);
-    let fingerprint = key.public_key().fingerprint().to_string();
-    ensure!(admins.holds(key.public_key()), "key {fingerprint} is not an admin key of this chain");
-    draft.signatures.insert(fingerprint, encode_base64(key.sign(&message).await?.as_bytes()));
-    let given = (0..).zip(&admins.keys).filter_map(|(position, key)| {
-        let text = draft.signatures.get(&key.fingerprint().to_string())?;
-        Some((position, Signature::from_slice(&decode_base64(text)?)?))
-    });
-    let signatures = admins.valid(&message, &Vec::from_iter(given), &MlDsa87);
-    Ok(SignedOrder { chain_id, order, signatures })
 }
 
 /// Sends the order to one validator after another until a weak quorum has it, because a Byzantine

@@ -13,9 +13,9 @@ use cretoai_control::{
     keys::{MlDsa87, SecretKey},
     tls::Expect,
 };
-use cretoai_erasure::{OrderList, PATH, RecordedOrder};
+use cretoai_erasure::{Masks, OrderList, PATH, RecordedOrder};
 use cretoai_roster::epoch::ProvenEpoch;
-use cretoai_types::{Hash, PublicKey};
+use cretoai_types::{Genesis, Hash, PublicKey};
 use futures::future::join_all;
 use std::{collections::BTreeSet, net::SocketAddr};
 
@@ -30,6 +30,7 @@ pub(crate) struct Node {
 }
 
 pub(crate) struct Survey {
+    genesis: Genesis,
     pub(crate) epoch: ProvenEpoch,
     pub(crate) components: Components,
     pub(crate) nodes: Vec<Node>,
@@ -100,7 +101,7 @@ impl Survey {
             status.sequence.filter(|_| status.chain_id == chain_id)
         }));
         let archived = archived.await.into_iter().flatten().max().unwrap_or(0);
-        Ok(Self { epoch, components, nodes, readers, archived })
+        Ok(Self { genesis, epoch, components, nodes, readers, archived })
     }
 
     pub(crate) fn validators(&self) -> impl Iterator<Item = &Node> {
@@ -112,6 +113,22 @@ impl Survey {
     pub(crate) fn confirmations(&self) -> usize {
         let (validators, w) = (&self.epoch.validators, self.epoch.validators.quorum().w);
         if validators.admins.keys.len() > 1 { w.min(self.components.nodes.len()) } else { w }
+    }
+
+    /// Whether the order is from an ancestor's record that a restore left out.
+    pub(crate) fn is_discarded(&self, order: &RecordedOrder) -> bool {
+        self.genesis.origin.as_ref().is_some_and(|origin| {
+            order.sequence > origin.sequence().0 && order.recorded_ms < self.genesis.created_ms
+        })
+    }
+
+    /// Returns the masks of [`Self::orders`], unless too few validators have listed theirs.
+    pub(crate) fn confirmed_masks(&self) -> Result<Masks> {
+        ensure!(
+            self.validators().filter(|node| node.list.is_ok()).count() >= self.confirmations(),
+            "too few validators list their orders; they must be running, with release 0.5 or later"
+        );
+        Ok(Masks::from_iter(self.orders()))
     }
 
     /// Returns the orders that a reader or a weak quorum lists, so that no Byzantine validator can

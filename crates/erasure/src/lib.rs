@@ -11,15 +11,19 @@
 
 mod masks;
 mod order;
+mod positions;
+mod standing;
 mod target;
 #[cfg(test)]
 mod tests;
 
 pub use masks::{Mask, Masks};
 pub use order::{
-    CLOCK_SKEW_MS, InvalidOrder, Order, OrderContext, OrderList, Reason, RecordedOrder,
+    CLOCK_SKEW_MS, InvalidOrder, Order, OrderContext, OrderList, REASONS, Reason, RecordedOrder,
     SignedOrder, Verb,
 };
+pub use positions::Positions;
+pub use standing::{HideOrder, Standing, Undo};
 pub use target::{MAX_SPANS, MAX_TOPICS, Position, Span, Target};
 
 /// The topic of orders.

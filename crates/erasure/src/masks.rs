@@ -2,7 +2,8 @@
 
 use crate::{
     order::{Reason, RecordedOrder, Verb},
-    target::Position,
+    positions::Positions,
+    target::{Position, number},
 };
 use cretoai_types::{Hash, TaggedHasher};
 use std::{
@@ -18,11 +19,6 @@ pub struct Mask {
     pub sequence: u64,
     /// Its reason.
     pub reason: Reason,
-}
-
-/// Numbers the positions in their order.
-const fn number((sequence, index): Position) -> u128 {
-    (sequence as u128) << 32 | index as u128
 }
 
 /// The state of one topic from each key up to the next.
@@ -97,6 +93,15 @@ impl Masks {
     #[must_use]
     pub fn get(&self, topic: &str, at: Position) -> Option<Mask> {
         self.topics.get(topic)?.get(number(at))
+    }
+
+    /// Returns all hidden positions.
+    #[must_use]
+    pub fn hidden(&self) -> Positions {
+        Positions::from_ranges(self.topics.iter().map(|(topic, Intervals(states))| {
+            let intervals = states.iter().zip(states.keys().skip(1));
+            (topic, intervals.filter_map(|((start, mask), end)| mask.map(|_| *start..*end)))
+        }))
     }
 
     /// Whether every position of an order is as the order says.

@@ -7,12 +7,15 @@ use crate::{
 use borsh::{BorshDeserialize, BorshSerialize};
 use cretoai_types::{
     AdminSignatures, Hash, ORDER_VALID_MS, PROTOCOL_3, TaggedHasher, TooFewAdmins, Topic,
-    Validators, Verifier, decode, encode,
+    Validators, Verifier, decode, encode, quoted,
 };
 use serde::{Deserialize, Serialize};
+use std::fmt;
 
 /// The start of an order's payload: a name and the version of the format.
 const MAGIC: &[u8] = b"creto erasure\x01";
+/// The names of the reasons, by their codes.
+pub const REASONS: [&str; 5] = ["other", "secret", "personal-data", "wrong-import", "legal"];
 /// How far an order's time may be ahead of its record's.
 pub const CLOCK_SKEW_MS: u64 = 60_000;
 
@@ -36,6 +39,15 @@ pub enum Verb {
     Show,
     /// Withhold the content.
     Hide,
+}
+
+impl fmt::Display for Verb {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Show => "show",
+            Self::Hide => "hide",
+        })
+    }
 }
 
 /// The reason that the admins claim. It is a code, because free text could repeat the content.
@@ -66,6 +78,12 @@ pub enum Reason {
     Legal,
 }
 
+impl fmt::Display for Reason {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(REASONS[*self as usize])
+    }
+}
+
 /// What the admins sign, together with the chain id.
 #[derive(
     Clone,
@@ -89,6 +107,13 @@ pub struct Order {
     pub reason: Reason,
     /// The payloads that it applies to.
     pub targets: Vec<Target>,
+}
+
+/// Writes the order as in `hide (secret) "audit" 12-3..14-0`.
+impl fmt::Display for Order {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} ({}) {}", self.verb, self.reason, self.describe_targets())
+    }
 }
 
 /// Why an order has no effect.
@@ -128,6 +153,16 @@ impl Order {
         [b"creto signature v1".as_slice(), &digest.0].concat()
     }
 
+    /// Returns the targets as they were signed, as in `"audit" 1-0..1-3 4-0..4-0; "web" 2-1..2-1`.
+    #[must_use]
+    pub fn describe_targets(&self) -> String {
+        let targets = self.targets.iter().map(|Target { topic, spans }| {
+            let spans = spans.iter().map(|span| String::from(*span));
+            [quoted(topic)].into_iter().chain(spans).collect::<Vec<_>>().join(" ")
+        });
+        targets.collect::<Vec<_>>().join("; ")
+    }
+
     /// Checks the targets of an order in the record `sequence`.
     ///
     /// # Errors
@@ -164,6 +199,12 @@ impl SignedOrder {
     pub fn encode(&self) -> Vec<u8> {
         [MAGIC, &encode(self)].concat()
     }
+
+    /// Reads the data of a payload without verifying it.
+    #[must_use]
+    pub fn decode(data: &[u8]) -> Option<Self> {
+        decode(data.strip_prefix(MAGIC)?).ok()
+    }
 }
 
 /// The record in which a payload of [`crate::TOPIC`] executed.
@@ -193,7 +234,7 @@ impl OrderContext<'_> {
         if self.validators.protocol < PROTOCOL_3 {
             return Err(InvalidOrder::Protocol(self.validators.protocol));
         }
-        let signed = data.strip_prefix(MAGIC).and_then(|rest| decode(rest).ok());
+        let signed = SignedOrder::decode(data);
         let SignedOrder { chain_id, order, signatures } = signed.ok_or(InvalidOrder::Malformed)?;
         if chain_id != self.chain_id {
             return Err(InvalidOrder::OtherChain(chain_id));

@@ -11,6 +11,11 @@ pub const MAX_TOPICS: usize = 64;
 /// The sequence of a record, and the index of a payload in it.
 pub type Position = (u64, u32);
 
+/// Numbers the positions in their order.
+pub(crate) const fn number((sequence, index): Position) -> u128 {
+    (sequence as u128) << 32 | index as u128
+}
+
 /// An inclusive range of positions. Its text is `12-3..14-0`.
 #[derive(
     Clone,
@@ -74,15 +79,6 @@ pub struct Target {
 }
 
 impl Target {
-    /// Whether two targets have a position in common.
-    #[must_use]
-    pub fn overlaps(&self, other: &Self) -> bool {
-        let meets = |own: &Span| {
-            other.spans.iter().any(|span| span.first <= own.last && own.first <= span.last)
-        };
-        self.topic == other.topic && self.spans.iter().any(meets)
-    }
-
     /// Returns the target of these ascending positions. Adjacent ones share a span.
     pub fn new(topic: impl Into<String>, positions: impl IntoIterator<Item = Position>) -> Self {
         let mut spans: Vec<Span> = Vec::new();

@@ -134,3 +134,73 @@ fn order_needs_this_chain_its_admins_a_recent_time_and_earlier_targets() {
     largest.order.targets[0].spans = vec![valid.order.targets[0].spans[0]; MAX_SPANS];
     assert!(largest.encode().len() <= MAX_PAYLOAD_DATA);
 }
+
+#[test]
+fn sets_of_positions_agree_with_their_members() {
+    let universe = || (0..6).flat_map(|sequence| [0, 1, 2, 3, u32::MAX].map(|it| (sequence, it)));
+    for seed in 0..500 {
+        let rng = &mut StdRng::seed_from_u64(seed);
+        let mut targets = || -> Vec<Target> {
+            (0..3).flat_map(|sequence| random_order(rng, sequence).order.targets).collect()
+        };
+        let (one, other) = (targets(), targets());
+        let has = |targets: &[Target], at: Position| {
+            let spans = targets.iter().filter(|it| it.topic == "a").flat_map(|it| &it.spans);
+            spans.into_iter().any(|span| (span.first..=span.last).contains(&at))
+        };
+        let (a, b) = (Positions::of(&one), Positions::of(&other));
+        let results = [Positions::union([&a, &b]), a.intersection(&b), a.without(&b)];
+        for at in universe() {
+            let (in_a, in_b) = (has(&one, at), has(&other, at));
+            let found = results.each_ref().map(|set| has(&set.targets(), at));
+            assert_eq!(found, [in_a || in_b, in_a && in_b, in_a && !in_b], "seed {seed}");
+            assert_eq!(a.contains("a", at), in_a, "seed {seed}");
+        }
+        assert_eq!(a.is_subset(&b), results[2].is_empty(), "seed {seed}");
+        assert_eq!(Positions::of(&results[2].split(2).concat()), results[2], "seed {seed}");
+    }
+}
+
+#[test]
+fn large_set_becomes_valid_orders() {
+    let wide = (0..=MAX_TOPICS).map(|nth| Target::new(format!("t{nth}"), [(1, 0)]));
+    let long = Target::new("u", (0..MAX_SPANS as u64).map(|sequence| (sequence, 0)));
+    let all = Positions::of(&wide.chain([long]).collect::<Vec<_>>());
+    let orders = all.split(MAX_SPANS);
+    assert_eq!((orders.len(), Positions::of(&orders.concat())), (3, all));
+    assert!(orders.iter().all(|targets| Order::check_targets(targets, u64::MAX).is_ok()));
+}
+
+#[test]
+fn undo_leaves_what_another_order_hides_and_a_wider_show_exposes_it() {
+    let recorded = |sequence, verb, targets| {
+        let order = Order { time_ms: sequence, verb, reason: Reason::Secret, targets };
+        RecordedOrder { sequence, recorded_ms: sequence, order }
+    };
+    let password = vec![Target::new("audit", [(2, 0)])];
+    let hour =
+        vec![Target { topic: "audit".into(), spans: vec![Span { first: (1, 0), last: (3, 0) }] }];
+    let hides = [recorded(5, Verb::Hide, password.clone()), recorded(7, Verb::Hide, hour.clone())];
+    let after = |shows: Vec<RecordedOrder>| Masks::from_iter(hides.iter().cloned().chain(shows));
+    let undo = |masks: &Masks, sequence| {
+        let standing = Standing::new(masks);
+        standing.undo(|hide| hide.recorded.sequence == sequence).reversed[0].1.targets()
+    };
+    let states = |masks: &Masks| {
+        let standing = Standing::new(masks);
+        let state = |hide: &HideOrder<'_>| (hide.is_standing, standing.exposed(hide).targets());
+        standing.hides().iter().map(state).collect::<Vec<_>>()
+    };
+
+    assert_eq!(undo(&after(vec![]), 5), []);
+    let first = recorded(8, Verb::Show, undo(&after(vec![]), 7));
+    let masks = after(vec![first.clone()]);
+    assert_eq!(masks.hidden().targets(), password);
+    assert_eq!(states(&masks), [(true, vec![]), (false, vec![])]);
+    let masks = after(vec![first, recorded(9, Verb::Show, undo(&masks, 5))]);
+    assert!(masks.hidden().is_empty());
+    assert_eq!(states(&masks), [(false, vec![]), (false, vec![])]);
+
+    let masks = after(vec![recorded(8, Verb::Show, hour)]);
+    assert_eq!(states(&masks), [(true, password), (false, vec![])]);
+}

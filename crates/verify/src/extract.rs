@@ -19,6 +19,6 @@ pub use format::{
     Content, EXTRACT_MAGIC, Header, RecordHead, Scope, frame, parse_time, preamble, write_header,
     write_header_with,
 };
-pub use page::{Cursor, Page};
+pub use page::{Cursor, Page, PageReader};
 pub use verifier::{ExtractRow, Extracted, Summary};
 pub use writer::{Writer, Written};

@@ -3,11 +3,11 @@
 use super::chain::{ChainArguments, address};
 use anyhow::Result;
 use clap::{Args, Subcommand};
-use cretoai_client::API_PORT;
+use cretoai_client::{API_PORT, Server};
 use cretoai_control::keys::SecretKey;
 use cretoai_erasure_cli::{
-    AdminKey, Components, Deployment, Endpoint, OrderArguments, PlanArguments, StatusArguments,
-    hide, plan, show, status,
+    AdminKey, Components, Deployment, Endpoint, OrderArguments, PlanArguments, ServerArguments,
+    StatusArguments, hide, plan, show, status,
 };
 use cretoai_types::Genesis;
 
@@ -18,7 +18,7 @@ pub enum EraseCommand {
     Plan(PlanArguments),
     /// Sign a plan, and withhold its entries from all reads. This deletes nothing.
     Hide(OnChain<OrderArguments>),
-    /// Sign a plan, and serve its entries again.
+    /// Sign the undo of a plan, and serve those of its entries again that no other order hides.
     Show(OnChain<OrderArguments>),
     /// Say whether all validators, readers and the bucket have the orders.
     Status(OnChain<StatusArguments>),
@@ -52,6 +52,11 @@ fn endpoints(addresses: &[String]) -> Vec<Endpoint> {
     addresses.iter().map(|it| Endpoint { name: it.clone(), address: it.clone() }).collect()
 }
 
+fn server(arguments: &ServerArguments) -> Result<Server> {
+    let local = format!("http://127.0.0.1:{API_PORT}");
+    arguments.server_at(arguments.server.as_ref().unwrap_or(&local))
+}
+
 impl<A: Args> Deployment for OnChain<A> {
     async fn components(&self, validators: &[&str]) -> Result<Components> {
         Ok(Components {
@@ -77,6 +82,10 @@ impl<A: Args> Deployment for OnChain<A> {
         self.chain.admin_key().map(AdminKey::Local)
     }
 
+    async fn server(&self, arguments: &ServerArguments) -> Result<Server> {
+        server(arguments)
+    }
+
     fn raise_command(&self) -> String {
         format!("cretoai-node protocol 3 --dir {}", self.chain.directory.display())
     }
@@ -85,11 +94,7 @@ impl<A: Args> Deployment for OnChain<A> {
 pub(super) fn run(command: &EraseCommand) -> Result<()> {
     tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
         match command {
-            EraseCommand::Plan(arguments) => {
-                let local = format!("http://127.0.0.1:{API_PORT}");
-                plan(arguments, arguments.server_at(arguments.server.as_ref().unwrap_or(&local))?)
-                    .await
-            }
+            EraseCommand::Plan(arguments) => plan(arguments, server(&arguments.source)?).await,
             EraseCommand::Hide(chain) => hide(chain, &chain.arguments).await,
             EraseCommand::Show(chain) => show(chain, &chain.arguments).await,
             EraseCommand::Status(chain) => status(chain, &chain.arguments).await,

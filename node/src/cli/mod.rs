@@ -73,7 +73,7 @@ pub enum Command {
     Members(members::MembersArguments),
     /// Hide entries of a running chain that has no operator, or show them again.
     #[command(after_help = "Examples:
-  cretoai-node erase plan hunter2 --reason secret
+  cretoai-node erase plan contains:hunter2 --reason secret
   cretoai-node erase hide erasure.json --dir chain")]
     Erase {
         /// The step.

@@ -3,6 +3,7 @@
 mod number;
 mod outline;
 mod parse;
+mod substrings;
 mod token;
 mod value;
 

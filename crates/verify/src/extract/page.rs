@@ -1,7 +1,8 @@
 //! The pages in which `GET /v1/extracts/{topic}` returns an extract. Their concatenation is the
 //! file.
 
-use cretoai_types::Sequence;
+use super::format::{Body, Content, RecordHead};
+use cretoai_types::{DecodeError, OutcomeLeaf, Sequence, decode, decode_first};
 use std::{fmt, str::FromStr};
 
 /// The position of a page. A record can exceed a response, so a page may start within one.
@@ -47,4 +48,39 @@ pub struct Page {
     pub bytes: Vec<u8>,
     /// The next page, unless the file ends here.
     pub next: Option<Cursor>,
+}
+
+/// Decodes the pages that follow the header of an extract, without verifying them.
+#[derive(Clone, Debug, Default)]
+pub struct PageReader {
+    /// The open record, and the number of its outcomes that are yet to come.
+    open: Option<(RecordHead, u32)>,
+}
+
+impl PageReader {
+    /// Passes each outcome of the next page to `each`, with its record and any content.
+    ///
+    /// # Errors
+    /// A frame is malformed.
+    pub fn read(
+        &mut self,
+        mut page: &[u8],
+        mut each: impl FnMut(&RecordHead, OutcomeLeaf, Option<Content>),
+    ) -> Result<(), DecodeError> {
+        while !page.is_empty() {
+            let frame: Vec<u8> = decode_first(&mut page)?;
+            let Some((head, left @ 1..)) = &mut self.open else {
+                let head: RecordHead = decode(&frame)?;
+                let leaves = head.leaves;
+                self.open = Some((head, leaves));
+                continue;
+            };
+            *left -= 1;
+            match decode::<(OutcomeLeaf, Body)>(&frame)? {
+                (leaf, Body::Content(content)) => each(head, leaf, Some(content)),
+                (leaf, _) => each(head, leaf, None),
+            }
+        }
+        Ok(())
+    }
 }

@@ -1,0 +1,115 @@
+//! Finds out what a plan may have missed.
+
+use crate::{
+    listing::{LISTED, describe},
+    related::ACCESS_TOPIC,
+    selection::Selection,
+    source::{Filter, Ledger, Source, is_forbidden},
+};
+use anyhow::{Result, anyhow};
+use cretoai_entry::EntryView;
+use cretoai_erasure::{PROTECTED_TOPICS, Positions};
+use cretoai_search::Query;
+use cretoai_types::quoted;
+use cretoai_verify::time::parse_at;
+use std::{ops::ControlFlow, time::Duration};
+
+/// No index helps a search for substrings, and it must not hold up an urgent order.
+const SUBSTRING_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Returns a warning for each place in which the plan's content may remain.
+pub(crate) async fn blind_spots(
+    source: &Source,
+    filter: &Filter,
+    selection: &Selection,
+) -> Vec<String> {
+    let mut warnings = Vec::new();
+    if !selection.forbidden.is_empty() {
+        let names: Vec<_> = selection.forbidden.iter().map(|topic| quoted(topic)).collect();
+        warnings.push(format!(
+            "the client may not read these topics, so they were not searched for matches or for a \
+             shared key: {}",
+            names.join(", ")
+        ));
+    }
+    let Some(text) = &filter.query else { return warnings };
+    let query = match Query::parse(text, source.now_ms, parse_at) {
+        Ok(query) => query,
+        Err(error) => {
+            warnings.push(format!("the plan cannot tell what the query misses: {error}"));
+            return warnings;
+        }
+    };
+    let checks = [
+        ("other topics", confinement(source, filter).await),
+        ("the access record", access_record(source, filter, &query).await),
+        ("further matches", substrings(source, filter, &query, &selection.positions()).await),
+    ];
+    warnings.extend(checks.into_iter().filter_map(|(what, result)| {
+        result.unwrap_or_else(|error| Some(format!("checking for {what} failed: {error:#}")))
+    }));
+    warnings
+}
+
+/// No route lists a client's topics, but a gateway lets only a client without such a list scan.
+async fn confinement(source: &Source, filter: &Filter) -> Result<Option<String>> {
+    let is_confined = filter.topics.is_empty()
+        && match source.get("/v1/scan?from=1&to=1&limit=1").await {
+            Err(error) if error.downcast_ref().is_some_and(cretoai_client::Error::is_passing) => {
+                return Err(error);
+            }
+            response => response.is_err_and(|error| is_forbidden(&error)),
+        };
+    let warning = "the client is limited to some topics, and no other topic was searched";
+    Ok(is_confined.then(|| warning.into()))
+}
+
+async fn access_record(source: &Source, filter: &Filter, query: &Query) -> Result<Option<String>> {
+    let is_included = query.may_match_topic(ACCESS_TOPIC)
+        && (filter.topics.is_empty() || filter.topics.iter().any(|topic| topic == ACCESS_TOPIC));
+    let cause = match source.probe(&Filter::of_topic(ACCESS_TOPIC)).await {
+        Err(error) if is_forbidden(&error) => "the client may not read it",
+        Err(error) => return Err(error),
+        Ok(page) if is_included || (page.entries.is_empty() && page.next.is_none()) => {
+            return Ok(None);
+        }
+        Ok(_) => "the plan is limited to other topics",
+    };
+    Ok(Some(format!(
+        "the access record, topic {ACCESS_TOPIC}, was not searched, because {cause}; it keeps the \
+         names that readers have passed to filters such as --subject and --actor"
+    )))
+}
+
+async fn substrings(
+    source: &Source,
+    filter: &Filter,
+    query: &Query,
+    selected: &Positions,
+) -> Result<Option<String>> {
+    let Some(wider) = query.as_substrings() else { return Ok(None) };
+    let (filter, mut lines) = (Filter { query: Some(wider), ..filter.clone() }, Vec::new());
+    let each = |entry: EntryView| {
+        if !selected.contains(&entry.topic, (entry.sequence, entry.index))
+            && !PROTECTED_TOPICS.contains(&entry.topic.as_str())
+        {
+            lines.push(describe(&entry));
+        }
+        if lines.len() > LISTED { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+    };
+    let searched = tokio::time::timeout(SUBSTRING_TIMEOUT, source.search(&filter, each)).await;
+    let searched = searched.unwrap_or_else(|_| {
+        Err(anyhow!("the search for substrings takes too long; try a query with contains:\"TEXT\""))
+    });
+    if lines.is_empty() {
+        return searched.map(|()| None);
+    }
+    let is_all = searched.is_ok() && lines.len() <= LISTED;
+    let count = format!("{}{}", if is_all { "" } else { "at least " }, lines.len());
+    lines.truncate(LISTED);
+    Ok(Some(format!(
+        "{count} further entries contain the searched text, and are not selected; a query with \
+         contains:\"TEXT\" selects them:\n{}",
+        lines.join("\n")
+    )))
+}

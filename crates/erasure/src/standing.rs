@@ -1,0 +1,121 @@
+//! Which `hide` orders still stand, and what undoing one of them may show.
+//!
+//! Servers apply the latest order to each position, so a `show` order publishes whatever it names.
+//! An undo must therefore leave out the positions of all other standing orders. For example, order
+//! 3 hides a password, and order 7 hides the whole hour around it. The undo of order 7 shows that
+//! hour without the password, and the password is served only after order 3 is undone as well.
+//!
+//! A `show` order does not name the order that it reverses. It counts towards the undo of each
+//! standing order that contains all of its positions. That order is undone once only positions of
+//! other standing orders are left. A standing order whose positions are served has been exposed.
+
+use crate::{
+    masks::Masks,
+    order::{RecordedOrder, Verb},
+    positions::Positions,
+};
+
+/// A `hide` order, and what has become of it.
+#[derive(Clone, Debug)]
+pub struct HideOrder<'a> {
+    /// The order.
+    pub recorded: &'a RecordedOrder,
+    /// The positions of its targets.
+    pub positions: Positions,
+    /// The `show` orders that count towards its undo.
+    pub undos: Vec<&'a RecordedOrder>,
+    /// Whether its undo is absent or incomplete.
+    pub is_standing: bool,
+    /// The positions that those orders have not shown.
+    remaining: Positions,
+}
+
+/// What undoing some orders would do.
+#[derive(Clone, Debug)]
+pub struct Undo<'a> {
+    /// Each order to undo, with its positions that no other standing order has. If there are none,
+    /// no `show` order can record its undo.
+    pub reversed: Vec<(&'a HideOrder<'a>, Positions)>,
+    /// The other standing orders that overlap those, with the positions that they keep hidden.
+    pub kept: Vec<(&'a HideOrder<'a>, Positions)>,
+}
+
+/// The `hide` orders of a chain.
+#[derive(Clone, Debug)]
+pub struct Standing<'a> {
+    hides: Vec<HideOrder<'a>>,
+    hidden: Positions,
+}
+
+fn count_show<'a>(hides: &mut [HideOrder<'a>], show: &'a RecordedOrder) {
+    let shown = Positions::of(&show.order.targets);
+    let (own, others): (Vec<_>, Vec<_>) =
+        hides.iter_mut().filter(|hide| hide.is_standing).partition(|hide| {
+            hide.recorded.order.time_ms < show.order.time_ms && shown.is_subset(&hide.positions)
+        });
+    for hide in own {
+        hide.undos.push(show);
+        hide.remaining = hide.remaining.without(&shown);
+        let mut left = hide.remaining.clone();
+        for other in &others {
+            left = left.without(&other.positions);
+        }
+        hide.is_standing = !left.is_empty();
+    }
+}
+
+impl<'a> Standing<'a> {
+    /// Replays the orders of `masks`.
+    #[must_use]
+    pub fn new(masks: &'a Masks) -> Self {
+        // An order that a restore discarded can have a higher sequence than a later one.
+        let mut orders: Vec<_> = masks.orders().iter().collect();
+        orders.sort_by_key(|recorded| (recorded.recorded_ms, recorded.sequence));
+        let mut hides = Vec::new();
+        for recorded in orders {
+            if recorded.order.verb == Verb::Show {
+                count_show(&mut hides, recorded);
+                continue;
+            }
+            let positions = Positions::of(&recorded.order.targets);
+            let (remaining, undos) = (positions.clone(), Vec::new());
+            hides.push(HideOrder { recorded, positions, undos, is_standing: true, remaining });
+        }
+        Self { hides, hidden: masks.hidden() }
+    }
+
+    /// Returns all `hide` orders, oldest first.
+    #[must_use]
+    pub fn hides(&self) -> &[HideOrder<'a>] {
+        &self.hides
+    }
+
+    /// Returns the positions that are hidden now.
+    #[must_use]
+    pub const fn hidden(&self) -> &Positions {
+        &self.hidden
+    }
+
+    /// Returns the positions that are served although this order stands.
+    #[must_use]
+    pub fn exposed(&self, hide: &HideOrder<'_>) -> Positions {
+        if hide.is_standing { hide.positions.without(&self.hidden) } else { Positions::default() }
+    }
+
+    /// Plans the undo of the orders that `is_named` selects. Standing orders with exactly the same
+    /// positions are repeats of those, and are undone with them.
+    pub fn undo(&self, is_named: impl Fn(&HideOrder<'_>) -> bool) -> Undo<'_> {
+        let named: Vec<_> = self.hides.iter().filter(|hide| is_named(hide)).collect();
+        let (reversed, others): (Vec<_>, Vec<_>) = self.hides.iter().partition(|hide| {
+            is_named(hide)
+                || (hide.is_standing && named.iter().any(|it| it.positions == hide.positions))
+        });
+        let all = Positions::union(reversed.iter().map(|hide| &hide.positions));
+        let others = others.into_iter().filter(|other| other.is_standing);
+        let mut kept: Vec<_> = others.map(|it| (it, it.positions.intersection(&all))).collect();
+        kept.retain(|(_, positions)| !positions.is_empty());
+        let held = Positions::union(kept.iter().map(|(_, positions)| positions));
+        let reversed = reversed.into_iter().map(|hide| (hide, hide.positions.without(&held)));
+        Undo { reversed: reversed.collect(), kept }
+    }
+}
