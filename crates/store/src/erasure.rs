@@ -44,14 +44,7 @@ impl Storage {
         newest: Sequence,
     ) -> Result<Arc<Masks>, StorageError> {
         let mut cached = lock(&self.erasure);
-        let known = match &*cached {
-            Some(known) => known.clone(),
-            None => {
-                let orders: Option<Vec<RecordedOrder>> = self.get(CONSENSUS, ORDERS)?;
-                let masks = Arc::new(orders.into_iter().flatten().collect());
-                ScannedOrders { masks, records: self.get(CONSENSUS, SCANNED)?.unwrap_or_default() }
-            }
-        };
+        let known = cached.clone().map_or_else(|| self.saved_orders(), Ok)?;
         let last = newest.0.min(self.last_with_order.load(Ordering::Acquire));
         let is_current = known.records.start <= first.0 && last < known.records.end;
         let current =
@@ -59,17 +52,33 @@ impl Storage {
         Ok(Arc::clone(&cached.insert(current).masks))
     }
 
-    fn scan_orders(
+    /// Returns the masks of all orders that the store holds, without writing to it.
+    ///
+    /// # Errors
+    /// As [`Self::masks`].
+    pub fn read_masks(&self, genesis: &Genesis) -> Result<Masks, StorageError> {
+        let ScannedOrders { masks, records } = self.saved_orders()?;
+        let held = self.first()?.0..self.state(genesis)?.sequence.0 + 1;
+        let (found, _) = self.orders_outside(genesis, &records, held)?;
+        Ok(masks.orders().iter().cloned().chain(found).collect())
+    }
+
+    fn saved_orders(&self) -> Result<ScannedOrders, StorageError> {
+        let orders: Option<Vec<RecordedOrder>> = self.get(CONSENSUS, ORDERS)?;
+        let masks = Arc::new(orders.into_iter().flatten().collect());
+        Ok(ScannedOrders { masks, records: self.get(CONSENSUS, SCANNED)?.unwrap_or_default() })
+    }
+
+    /// Returns the orders in the records that were not `scanned`, and whether any record was read.
+    fn orders_outside(
         &self,
         genesis: &Genesis,
-        ScannedOrders { mut masks, records }: ScannedOrders,
-        first: Sequence,
-        newest: Sequence,
-    ) -> Result<ScannedOrders, StorageError> {
+        scanned: &Range<u64>,
+        Range { start, end }: Range<u64>,
+    ) -> Result<(Vec<RecordedOrder>, bool), StorageError> {
         let topic = Topic::new(TOPIC).map_err(|error| self.damaged(error.to_string()))?;
-        let (start, end) = (first.max(self.first()?).0, newest.0 + 1);
         let (mut found, mut has_read) = (Vec::new(), false);
-        for mut gap in [start..records.start.min(end), records.end.max(start)..end] {
+        for mut gap in [start..scanned.start.min(end), scanned.end.max(start)..end] {
             while let Some(sequence) = self.first_of(&topic, Sequence(gap.start))?
                 && sequence.0 < gap.end
             {
@@ -81,6 +90,18 @@ impl Storage {
                 (gap.start, has_read) = (sequence.0 + 1, true);
             }
         }
+        Ok((found, has_read))
+    }
+
+    fn scan_orders(
+        &self,
+        genesis: &Genesis,
+        ScannedOrders { mut masks, records }: ScannedOrders,
+        first: Sequence,
+        newest: Sequence,
+    ) -> Result<ScannedOrders, StorageError> {
+        let (start, end) = (first.max(self.first()?).0, newest.0 + 1);
+        let (mut found, has_read) = self.orders_outside(genesis, &records, start..end)?;
         // A snapshot may have removed records during the scan, and a backfill may bring them back.
         let records = start.max(self.first()?.0)..end;
         found.retain(|order| !masks.orders().contains(order));

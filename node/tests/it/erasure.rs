@@ -10,7 +10,7 @@ use cretoai_client::api::{OutcomeWord, RecordPage};
 use serde_json::Value;
 use std::fs;
 
-async fn get(chain: &Chain, node: usize, path: &str) -> (u16, String) {
+pub(crate) async fn get(chain: &Chain, node: usize, path: &str) -> (u16, String) {
     let request = format!("GET {path}");
     let send = async || try_http(chain.address(node, 8080), &request, b"").await;
     let (status, body) = until(path, async || send().await.filter(|it| it.0 != 503)).await;
@@ -34,7 +34,7 @@ async fn store(chain: &Chain, key: &str, valid_until_ms: u64, lines: &str) -> Ve
 }
 
 /// Returns whether `erase` succeeded, and all that it printed.
-fn erase(chain: &Chain, arguments: &[&str]) -> (bool, String) {
+pub(crate) fn erase(chain: &Chain, arguments: &[&str]) -> (bool, String) {
     let server = format!("http://{}", chain.address(0, 8080));
     let mut command = command();
     command.arg("erase").args(arguments).current_dir(&chain.directory).env("CRETO_SERVER", server);
@@ -43,7 +43,7 @@ fn erase(chain: &Chain, arguments: &[&str]) -> (bool, String) {
 }
 
 #[track_caller]
-fn assert_says((is_success, text): (bool, String), succeeds: bool, words: &[&str]) {
+pub(crate) fn assert_says((is_success, text): (bool, String), succeeds: bool, words: &[&str]) {
     assert!(is_success == succeeds && words.iter().all(|words| text.contains(words)), "{text}");
 }
 

@@ -16,6 +16,7 @@ mod damage;
 mod discovery;
 mod epochs;
 mod erasure;
+mod erasure_plans;
 mod evidence;
 mod http;
 mod http_limits;

@@ -33,12 +33,18 @@ pub(crate) struct Chain {
 impl Chain {
     /// Makes and starts `count` nodes. One more host is left free.
     pub(crate) fn start(directory: PathBuf, (test, count): (u8, u8), flags: &[&str]) -> Self {
+        let chain = Self::prepare(directory, (test, count), flags);
+        let nodes = (0..count.into()).map(|node| Some(run(&chain.directory, node))).collect();
+        Self { nodes, ..chain }
+    }
+
+    /// As [`Self::start`], without starting a node.
+    pub(crate) fn prepare(directory: PathBuf, (test, count): (u8, u8), flags: &[&str]) -> Self {
         let hosts: Vec<String> = (1..=count + 1).map(|node| host(test, node)).collect();
         let (nodes, used) = (count.to_string(), hosts[..count.into()].join(","));
         let made = init(&directory, &[&["--nodes", &nodes, "--host", &used], flags].concat());
         assert!(made.status.success(), "{}", String::from_utf8_lossy(&made.stderr));
-        let nodes = (0..count.into()).map(|node| Some(run(&directory, node))).collect();
-        Self { directory, hosts, nodes }
+        Self { directory, hosts, nodes: Vec::new() }
     }
 
     pub(crate) fn address(&self, node: usize, port: u16) -> SocketAddr {

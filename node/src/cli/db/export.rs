@@ -1,11 +1,14 @@
-//! The decided payloads as JSON, one decision a line.
+//! The decided payloads as JSON, one decision a line. Hidden payloads have no content.
 
 use super::Node;
 use crate::storage::{Decision, Format1Store};
 use anyhow::{Context, bail};
 use clap::Args;
-use cretoai_client::api::OutcomeWord;
+use cretoai_client::api::{OutcomeWord, Place};
 use cretoai_control::api::encode_base64;
+use cretoai_erasure::{Masks, TOPIC};
+use cretoai_ledger::is_hidden;
+use cretoai_store::Flag;
 use cretoai_types::{Outcome, Sequence};
 use serde::{Deserialize, Serialize};
 use std::{
@@ -23,6 +26,9 @@ pub(super) struct ExportArguments {
     /// The last sequence [default: the newest].
     #[arg(long, value_name = "SEQUENCE")]
     to: Option<u64>,
+    /// Also write the content of hidden payloads. `db import` leaves them out all the same.
+    #[arg(long)]
+    include_hidden: bool,
     /// The file to make [default: standard output].
     file: Option<PathBuf>,
 }
@@ -48,9 +54,18 @@ pub(super) struct Exported {
     pub(super) outcome: OutcomeWord,
     #[serde(skip_serializing_if = "Option::is_none")]
     executed_at: Option<u64>,
-    idempotency_key: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    idempotency_key: Option<String>,
     valid_until: u64,
-    pub(super) data: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) data: Option<String>,
+    /// Whether an order hides it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) erased: bool,
+    /// Marks a payload of `creto.erasure`. An export that has one without this mark is from a
+    /// release that ignored orders.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) order: bool,
 }
 
 /// A store that can be exported.
@@ -58,9 +73,18 @@ pub(super) trait Source {
     /// The oldest and the newest sequence.
     fn sequences(&self) -> anyhow::Result<(u64, u64)>;
     fn decision(&self, sequence: Sequence) -> anyhow::Result<Decision>;
+    /// The masks of all its orders, also of those outside the exported sequences.
+    fn masks(&self) -> anyhow::Result<Masks>;
 }
 
 impl Source for Node {
+    fn masks(&self) -> anyhow::Result<Masks> {
+        if self.stopped.flag(Flag::InitialSync)? {
+            eprintln!("warning: this node has never caught up, so it may lack erasure orders");
+        }
+        self.stopped.read_masks(&self.genesis).context("reading the erasure orders")
+    }
+
     fn sequences(&self) -> anyhow::Result<(u64, u64)> {
         Ok((self.stopped.first()?.0, self.stopped.state(&self.genesis)?.sequence.0))
     }
@@ -80,6 +104,11 @@ impl Source for Node {
 }
 
 impl Source for Format1Store {
+    /// This format is older than orders.
+    fn masks(&self) -> anyhow::Result<Masks> {
+        Ok(Masks::default())
+    }
+
     fn sequences(&self) -> anyhow::Result<(u64, u64)> {
         Ok((1, self.newest()?.0))
     }
@@ -99,9 +128,16 @@ pub(super) fn run(node: &impl Source, arguments: &ExportArguments) -> anyhow::Re
              {newest}"
         );
     }
-    let sequences = (first..=last).map(Sequence);
+    let masks = node.masks()?;
+    if masks.last_hidden(first..=last).is_some() {
+        let fate = if arguments.include_hidden { "includes" } else { "leaves out" };
+        eprintln!("the export {fate} the content of hidden payloads, and marks them as erased");
+    }
+    let lines = (first..=last).map(Sequence).map(|sequence| -> anyhow::Result<Line> {
+        Ok(line(sequence, node.decision(sequence)?, &masks, arguments.include_hidden))
+    });
     let Some(path) = &arguments.file else {
-        let written = write(node, sequences, io::stdout());
+        let written = write(lines, io::stdout());
         // A reader that closed the pipe has read enough.
         let is_closed = |error: &io::Error| error.kind() == ErrorKind::BrokenPipe;
         return match written {
@@ -111,8 +147,7 @@ pub(super) fn run(node: &impl Source, arguments: &ExportArguments) -> anyhow::Re
     };
     let file = OpenOptions::new().write(true).create_new(true).open(path);
     let file = file.with_context(|| format!("making {}", path.display()))?;
-    let written =
-        write(node, sequences, &file).and_then(|()| file.sync_all().context("syncing the file"));
+    let written = write(lines, &file).and_then(|()| file.sync_all().context("syncing the file"));
     // A file that stays would look whole, and the next export would refuse to replace it.
     written.map_err(|error| match fs::remove_file(path) {
         Ok(()) => error,
@@ -120,34 +155,37 @@ pub(super) fn run(node: &impl Source, arguments: &ExportArguments) -> anyhow::Re
     })
 }
 
-fn write(
-    node: &impl Source,
-    sequences: impl Iterator<Item = Sequence>,
-    out: impl Write,
-) -> anyhow::Result<()> {
+fn write(lines: impl Iterator<Item = anyhow::Result<Line>>, out: impl Write) -> anyhow::Result<()> {
     let mut out = BufWriter::new(out);
-    for sequence in sequences {
-        serde_json::to_writer(&mut out, &line(sequence, node.decision(sequence)?))
-            .map_err(io::Error::from)
-            .context("writing")?;
+    for line in lines {
+        serde_json::to_writer(&mut out, &line?).map_err(io::Error::from).context("writing")?;
         out.write_all(b"\n").context("writing")?;
     }
     out.flush().context("writing")
 }
 
-fn line(sequence: Sequence, decision: Decision) -> Line {
-    let payloads = (0..).zip(decision.payloads).map(|(index, (id, payload, outcome))| Exported {
-        index,
-        id: id.to_string(),
-        topic: payload.topic.map(String::from),
-        outcome: outcome.into(),
-        executed_at: match outcome {
-            Outcome::Duplicate { executed_at } => Some(executed_at.0),
-            _ => None,
-        },
-        idempotency_key: hex::encode(payload.key),
-        valid_until: payload.valid_until_ms,
-        data: encode_base64(&payload.data),
+fn line(sequence: Sequence, decision: Decision, masks: &Masks, includes_hidden: bool) -> Line {
+    let (chain_hash, time_ms) = (decision.chain_hash, decision.time_ms);
+    let payloads = (0..).zip(decision.payloads).map(|(index, (id, payload, outcome))| {
+        let place = Place { sequence, index, chain_hash, time_ms, outcome };
+        let erased = is_hidden(masks, &place, &payload);
+        // The key would confirm a guess of the content.
+        let has_content = !erased || includes_hidden;
+        Exported {
+            index,
+            id: id.to_string(),
+            order: payload.topic.as_ref().is_some_and(|topic| topic.as_str() == TOPIC),
+            topic: payload.topic.map(String::from),
+            outcome: outcome.into(),
+            executed_at: match outcome {
+                Outcome::Duplicate { executed_at } => Some(executed_at.0),
+                _ => None,
+            },
+            idempotency_key: has_content.then(|| hex::encode(payload.key)),
+            valid_until: payload.valid_until_ms,
+            data: has_content.then(|| encode_base64(&payload.data)),
+            erased,
+        }
     });
     Line {
         sequence: sequence.0,

@@ -12,6 +12,7 @@ use cretoai_client::{
     api::{NodeStatus, OutcomeWord},
 };
 use cretoai_control::api::decode_base64;
+use cretoai_erasure::TOPIC;
 use cretoai_types::{Hash, Payload, Topic};
 use serde::{Deserialize, Serialize};
 use std::{
@@ -65,10 +66,13 @@ pub(super) fn run(arguments: &ImportArguments) -> anyhow::Result<()> {
     let file = &arguments.file;
     // A first pass finds a bad line before anything is submitted.
     let mut total = 0;
-    for_each_payload(file, |_, _| {
+    let hidden = for_each_payload(file, |_, _| {
         total += 1;
         Ok(())
     })?;
+    if hidden > 0 {
+        eprintln!("leaving out {hidden} hidden payloads, and the erasure orders");
+    }
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let token = arguments.token.clone().filter(|token| !token.is_empty());
     let client = Client::new(&arguments.server, &Credentials { token, ..Credentials::default() })?;
@@ -139,10 +143,13 @@ fn can_never_execute(error: &anyhow::Error, payload: &Payload) -> bool {
 }
 
 /// Visits the payloads of an export that executed. Duplicates and expired copies never took effect.
+///
+/// An order names positions of the old chain, so it cannot be repeated in the new one. The payloads
+/// that it hides are left out instead, and their number is returned.
 fn for_each_payload(
     file: &Path,
     mut visit: impl FnMut(Origin, Payload) -> anyhow::Result<()>,
-) -> anyhow::Result<()> {
+) -> anyhow::Result<u64> {
     let reading = || format!("reading {}", file.display());
     let mut reader = BufReader::new(File::open(file).with_context(reading)?);
     let start = reader.fill_buf().with_context(reading)?;
@@ -151,7 +158,7 @@ fn for_each_payload(
         "{} is UTF-16 or binary; give `db export` a file name instead of redirecting its output",
         file.display()
     );
-    let mut previous = None;
+    let (mut previous, mut hidden) = (None, 0);
     for (number, text) in (1_u64..).zip(reader.lines()) {
         let at = || format!("line {number} of {} is not what `db export` writes", file.display());
         let text = text.with_context(at)?;
@@ -167,7 +174,18 @@ fn for_each_payload(
             bail!("{}: sequence {sequence} follows {previous}", at());
         }
         for exported in payloads.into_iter().filter(|p| p.outcome == OutcomeWord::Executed) {
-            let data = decode_base64(&exported.data).context("data is not Base64");
+            ensure!(
+                exported.order || exported.topic.as_deref() != Some(TOPIC),
+                "{} has an erasure order, but does not mark the payloads that it hides; export the \
+                 store again with this release",
+                file.display()
+            );
+            hidden += u64::from(exported.erased);
+            if exported.erased || exported.order {
+                continue;
+            }
+            let data = exported.data.as_deref().and_then(decode_base64);
+            let data = data.context("data is absent, or is not Base64");
             let topic = exported.topic.map(Topic::new).transpose().with_context(at)?;
             let payload =
                 Payload { key: [0; 16], valid_until_ms: 0, topic, data: data.with_context(at)? };
@@ -175,7 +193,7 @@ fn for_each_payload(
             visit(Origin { id: exported.id, sequence, index: exported.index, time_ms }, payload)?;
         }
     }
-    Ok(())
+    Ok(hidden)
 }
 
 /// The journal: read from its start, then appended to.
