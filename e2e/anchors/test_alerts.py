@@ -110,3 +110,21 @@ def test_invalid_file_of_queries_is_refused_with_its_reason(lab: Lab) -> None:
         Path("queries.toml").write_text(f"[[query]]\n{item}")
         result = lab.attempt("cretoai-api", *gateway_flags(8001))
         assert result.returncode == 1 and reason in result.stdout + result.stderr, item
+
+
+def test_window_forgets_a_hidden_entry_and_the_total_counts_nothing_twice(lab: Lab) -> None:
+    lab.init()
+    lab.start_node(0)
+    Path("queries.toml").write_text('[[query]]\nname = "logins"\nq = "login"\n')
+    for name, port in PORTS.items():
+        lab.spawn(name, "cretoai-api", *gateway_flags(port))
+    wait_for("current counts", lambda: metric("up", "logins") == [1, 1])
+    lab.run("cretoai-node", "protocol", "3", "--dir=chain")
+    log("login ada", "login bob")
+    wait_for("the counts", lambda: metric("recent_matches", "logins") == [2, 2])
+    server = f"--server=http://{HOST}:8080"
+    lab.run("cretoai-node", "erase", "plan", "ada", server)
+    for verb, count in [("hide", 1), ("show", 2)]:
+        lab.run("cretoai-node", "erase", verb, "--dir=chain", "--no-bucket", server)
+        wait_for(verb, lambda count=count: metric("recent_matches", "logins") == [count] * 2)
+        assert metric("matches_total", "logins") == [2, 2]

@@ -156,7 +156,7 @@ impl ReadBackend for TieredBackend {
                 return Ok(live);
             }
             let archived = self.history.masks(boundary).await?;
-            Ok(Arc::new(archived.orders().iter().chain(live.orders()).cloned().collect()))
+            Ok(self.history.union.of(archived, live))
         })
         .boxed()
     }

@@ -1,5 +1,6 @@
 //! Requests to the history reader, and the check that its archive joins the live chain.
 
+use super::masks::MaskUnion;
 use crate::quorum::backend::QuorumBackend;
 use cretoai_client::{Answer, Error, Server};
 use cretoai_control::{keys::SecretKey, tls::Expect};
@@ -31,6 +32,7 @@ pub(crate) struct HistoryClient {
     lost: watch::Sender<LostRanges>,
     /// The number of its erasure orders, and their masks as they were last fetched.
     erasures: watch::Sender<(usize, Arc<Masks>)>,
+    pub(super) union: MaskUnion,
 }
 
 pub(super) fn unavailable(why: impl Display) -> ApiError {
@@ -47,6 +49,7 @@ impl HistoryClient {
             joined: watch::Sender::new(None),
             lost: watch::Sender::default(),
             erasures: watch::Sender::default(),
+            union: MaskUnion::default(),
         })
     }
 

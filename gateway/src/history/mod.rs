@@ -6,6 +6,7 @@
 mod backend;
 mod client;
 mod lookup;
+mod masks;
 mod scan;
 mod search;
 

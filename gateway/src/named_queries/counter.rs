@@ -6,6 +6,7 @@ use super::file::NamedQuery;
 use cretoai_http_api::{ApiError, ReadBackend};
 use cretoai_intake::Rules;
 use cretoai_search::{EventFilter, Goal, Grouping, Scan, Search};
+use cretoai_types::Sequence;
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, num::NonZeroU64};
 
@@ -25,7 +26,7 @@ pub(super) struct Counter {
     pub(super) total: u64,
     /// The first record that is not counted.
     next: u64,
-    /// The newest record at its start. Those up to there only fill the window.
+    /// The newest record at its start or last recount. Those up to there only fill the window.
     start: u64,
     /// The matches by the time at which they leave the window.
     recent: BTreeMap<u64, u64>,
@@ -44,12 +45,7 @@ impl Counter {
         newest: u64,
         now_ms: u64,
     ) -> Result<Self, ApiError> {
-        let since_ms = now_ms.saturating_sub(query.window_ms);
-        let next = match ledger.first_since(ledger.first()?, since_ms).await {
-            // The first scan notes the gap.
-            Err(error) if error.is_before_first() => 1,
-            found => found?.0,
-        };
+        let next = window_start(query, ledger, now_ms).await?;
         let (text, recent) = (query.text.clone(), BTreeMap::new());
         Ok(Self {
             text,
@@ -64,7 +60,40 @@ impl Counter {
     }
 
     /// Counts one page of records. Returns whether it has reached `newest`.
+    ///
+    /// After an erasure order that reaches into the window, the window is counted again, so that it
+    /// agrees with a search. The total stays, because a counter must not decrease.
     pub(super) async fn advance(
+        &mut self,
+        query: &NamedQuery,
+        ledger: &dyn ReadBackend,
+        rules: &Rules,
+        newest: u64,
+        now_ms: u64,
+    ) -> Result<bool, ApiError> {
+        let unseen = self.next.max(self.start + 1).max(ledger.first()?.0);
+        let mut recount = None;
+        if unseen <= newest {
+            let masks = ledger.masks(Sequence(unseen)).await?;
+            let orders =
+                &masks.orders()[masks.orders().partition_point(|it| it.sequence < unseen)..];
+            let targets = orders.iter().flat_map(|recorded| &recorded.order.targets);
+            let last = targets.flat_map(|target| &target.spans).map(|span| span.last.0).max();
+            if let Some((order, last)) = orders.first().zip(last) {
+                let first = window_start(query, ledger, now_ms).await?;
+                recount = (first <= last).then_some((order.sequence, first));
+            }
+        }
+        let is_current = self.count_page(query, ledger, rules, newest, now_ms).await?;
+        let Some((_, first)) = recount.filter(|(order, _)| *order < self.next) else {
+            return Ok(is_current);
+        };
+        (self.start, self.next) = (self.next - 1, first.min(self.next));
+        self.recent.clear();
+        self.count_page(query, ledger, rules, newest, now_ms).await
+    }
+
+    async fn count_page(
         &mut self,
         query: &NamedQuery,
         ledger: &dyn ReadBackend,
@@ -115,6 +144,19 @@ impl Counter {
 
     pub(super) const fn is_up(&self, now_ms: u64) -> bool {
         now_ms <= self.current_ms + MAX_LAG_MS && now_ms >= self.incomplete_until_ms
+    }
+}
+
+/// Returns the first record of the window that ends now.
+async fn window_start(
+    query: &NamedQuery,
+    ledger: &dyn ReadBackend,
+    now_ms: u64,
+) -> Result<u64, ApiError> {
+    match ledger.first_since(ledger.first()?, now_ms.saturating_sub(query.window_ms)).await {
+        // The first scan notes the gap.
+        Err(error) if error.is_before_first() => Ok(1),
+        found => Ok(found?.0),
     }
 }
 
