@@ -141,6 +141,9 @@ enum Command {
         id: String,
         /// The file.
         file: PathBuf,
+        /// Export it although it has hidden entries, whose content the file then holds.
+        #[arg(long)]
+        include_hidden: bool,
     },
     /// Upload a backup from a file to a bucket. With another key than before it gets another id. If
     /// it was encrypted before, it needs a key.
@@ -445,8 +448,13 @@ async fn run(command: Command) -> Result<Value> {
         }
         Command::List { bucket, chain_id } => list(&bucket, chain_id).await?,
         Command::Ledgers(arguments) => commands::ledgers::run(arguments).await?,
-        Command::Export { place, id, file } => {
+        Command::Export { place, id, file, include_hidden } => {
             let (repository, id) = place.find(&id).await?;
+            anyhow::ensure!(
+                include_hidden || !file::has_hidden(&repository, &id).await?,
+                "backup {id} has hidden entries, and whoever has the file could read them; pass \
+                 --include-hidden, or use `extract`, which leaves them out"
+            );
             let bytes = file::export(&repository, &id, &file).await?;
             json!({ "id": id, "file": file, "bytes": bytes })
         }

@@ -140,6 +140,18 @@ fn of_file(path: &Path) -> impl Fn(io::Error) -> BackupError + '_ {
     move |source| BackupError::File { path: path.display().to_string(), source }
 }
 
+/// Whether an order hides an entry of the backup `id`. An export of it has that entry's content.
+///
+/// # Errors
+/// The backup or its orders cannot be read.
+pub async fn has_hidden(repository: &Repository, id: &str) -> Result<bool, BackupError> {
+    let manifest = repository.manifest(id).await?;
+    let lineage = crate::verify::lineage(repository, id, &manifest).await?;
+    let orders = backup_orders(repository, &manifest, &lineage).await?;
+    orders.check(manifest.first())?;
+    Ok(orders.masks().last_hidden(manifest.first()..=manifest.sequence).is_some())
+}
+
 /// Writes the backup `id` into a file that must not exist. The file is not encrypted, so other
 /// users cannot read it.
 ///
