@@ -20,7 +20,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-const POLL_INTERVAL: Duration = Duration::from_secs(1);
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const LIMITS: &str =
     "Nothing is deleted: the bytes remain on the validators' volumes and in the bucket.
 Hiding does not reach earlier extracts, bundles and exports, HTTP caches, logs, spools, import

@@ -9,7 +9,7 @@ use crate::{
     print,
     signing::{preview, sign},
     source::ServerArguments,
-    status::report,
+    status::{POLL_INTERVAL, report},
     survey::Survey,
 };
 use anyhow::{Context, Result, anyhow, bail, ensure};
@@ -20,7 +20,7 @@ use cretoai_types::PROTOCOL_3;
 use std::{
     io::{self, IsTerminal},
     path::PathBuf,
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 /// The first release that applies orders.
@@ -80,7 +80,10 @@ async fn order(deployment: &impl Deployment, arguments: &OrderArguments, verb: V
         let masks = Masks::from_iter(survey.orders());
         Change::hide(&plan, &Standing::new(&masks), |order| survey.is_discarded(order))?
     } else {
-        Change::show(&plan, &Standing::new(&all_masks(&survey, &plan)?))?
+        Change::show(
+            &plan,
+            &Standing::new(&all_masks(deployment, &plan, arguments.timeout).await?),
+        )?
     };
     if !change.orders.is_empty() {
         let limit = if arguments.dry_run { usize::MAX } else { LISTED };
@@ -108,7 +111,7 @@ async fn order(deployment: &impl Deployment, arguments: &OrderArguments, verb: V
         for signed in &orders {
             if verb == Verb::Show {
                 // Another order may have been recorded while this one was being signed.
-                let masks = all_masks(&Survey::poll(deployment).await?, &plan)?;
+                let masks = all_masks(deployment, &plan, arguments.timeout).await?;
                 change.check_show(&signed.order.targets, &Standing::new(&masks))?;
             }
             let recorded = submit(&survey, signed).await?;
@@ -135,27 +138,29 @@ fn confirm() -> Result<()> {
 
 /// Returns the masks of all orders that an undo could expose. A node that joined later lacks the
 /// orders before its first record, so pruned positions need a reader's list too.
-fn all_masks(survey: &Survey, plan: &PlanFile) -> Result<Masks> {
+async fn all_masks(deployment: &impl Deployment, plan: &PlanFile, timeout: u32) -> Result<Masks> {
+    const PRUNED: &str =
+        "the plan has pruned entries, and only a reader knows all orders that hide them";
     let spans = plan.targets.iter().flat_map(|target| &target.spans);
     let first = spans.map(|span| span.first.0).min().unwrap_or(0);
-    let holders =
-        survey.validators().filter(|node| node.list.is_ok() && node.status.first <= first);
-    let is_listed = holders.count() >= survey.confirmations()
-        || survey.readers.iter().any(|(_, list)| list.is_ok());
-    if let Some((name, Err(error))) = survey.readers.first().filter(|_| !is_listed) {
-        bail!(
-            "the plan has pruned entries, and only a reader knows all orders that hide them; \
-             reader {name} failed: {error:#}"
-        );
+    let deadline = Instant::now() + Duration::from_secs(timeout.into());
+    loop {
+        let survey = Survey::poll(deployment).await?;
+        let (masks, components) = (survey.confirmed_masks()?, &survey.components);
+        let holders = survey.validators().filter(|it| it.list.is_ok() && it.status.first <= first);
+        if holders.count() >= survey.confirmations()
+            || survey.readers.iter().any(|(_, list)| list.is_ok())
+        {
+            return Ok(masks);
+        }
+        let Some((name, Err(error))) = survey.readers.first() else {
+            let has_none = components.readers.is_some() || components.has_bucket == Some(false);
+            ensure!(has_none, "{PRUNED}; name each with --reader, or pass --no-reader");
+            return Ok(masks);
+        };
+        ensure!(Instant::now() < deadline, "{PRUNED}; reader {name} failed: {error:#}");
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
-    ensure!(
-        is_listed
-            || survey.components.readers.is_some()
-            || survey.components.has_bucket == Some(false),
-        "the plan has pruned entries, and only a reader knows all orders that hide them; name each \
-         with --reader, or pass --no-reader"
-    );
-    survey.confirmed_masks()
 }
 
 /// Refuses a reader or gateway of an older release. One that is down must not delay an order, and

@@ -145,8 +145,8 @@ fn sets_of_positions_agree_with_their_members() {
         };
         let (one, other) = (targets(), targets());
         let has = |targets: &[Target], at: Position| {
-            let spans = targets.iter().filter(|it| it.topic == "a").flat_map(|it| &it.spans);
-            spans.into_iter().any(|span| (span.first..=span.last).contains(&at))
+            let mut spans = targets.iter().filter(|it| it.topic == "a").flat_map(|it| &it.spans);
+            spans.any(|span| (span.first..=span.last).contains(&at))
         };
         let (a, b) = (Positions::of(&one), Positions::of(&other));
         let results = [Positions::union([&a, &b]), a.intersection(&b), a.without(&b)];
