@@ -33,13 +33,26 @@ async fn start(directory: &Path, test: u8, required: u8) -> Chain {
 
 /// Stores lines in the topic `audit`, and returns their ids.
 async fn log(chain: &Chain, subject: &str, lines: &str) -> Vec<String> {
-    let request = format!("POST /v1/intake/audit?ids=true&subject={subject}");
+    let request = format!("POST /v1/intake/audit?ids=true&subject={subject}&overrideSubject=true");
     post(chain, &request, "Content-Type: text/plain\r\n", lines).await["ids"]
         .as_array()
         .unwrap()
         .iter()
         .map(|id| id.as_str().unwrap().to_owned())
         .collect()
+}
+
+/// Stores raw payloads with their topics in one request, and returns their ids.
+async fn batch(chain: &Chain, headers: &str, payloads: &[(&str, &str)]) -> Vec<String> {
+    let payload = |(topic, data): &(&str, &str)| {
+        let data = encode_base64(data.as_bytes());
+        json!({"topic": topic, "data": data})
+    };
+    let body = json!({"payloads": payloads.iter().map(payload).collect::<Value>()}).to_string();
+    let headers = format!("Content-Type: application/json\r\n{headers}");
+    let response = post(chain, "POST /v1/payloads:batch", &headers, &body).await;
+    let answers = response["answers"].as_array().unwrap().iter();
+    answers.map(|answer| answer["payload"]["id"].as_str().unwrap().to_owned()).collect()
 }
 
 async fn post(chain: &Chain, request: &str, headers: &str, body: &str) -> Value {
@@ -89,7 +102,9 @@ fn hide(chain: &Chain, file: &str, selection: &str) -> u64 {
 async fn undo_reverses_one_order_and_no_export_has_what_stays_hidden() {
     let volume = tempfile::tempdir().unwrap();
     let mut chain = start(volume.path(), 24, 1).await;
-    let ids = log(&chain, "u", "login\npassword hunter2\nlogout").await;
+    // `db import` takes only raw payloads.
+    let ids =
+        batch(&chain, "", &["login", "password hunter2", "logout"].map(|it| ("audit", it))).await;
     let ids = [&ids[0], &ids[1], &ids[2]];
     let secret = hide(&chain, "secret.json", "hunter2 --reason=secret");
     let mistake = hide(&chain, "mistake.json", "--all --topic=audit");
@@ -185,14 +200,8 @@ async fn plan_selects_one_persons_events_and_says_what_it_leaves() {
     assert_says(words(&chain, "plan hunter2 --dry-run"), true, &["matches 1,", "DB_hunter2"]);
     assert_says(words(&chain, "plan contains:hunter2 --dry-run"), true, &["matches 2,"]);
 
-    let payloads = [("cards", "pin 4711"), ("orders", "order 17")]
-        .map(|(topic, data)| json!({"topic": topic, "data": encode_base64(data.as_bytes())}));
-    let headers = format!(
-        "Content-Type: application/json\r\nIdempotency-Key: batch\r\nValid-Until: {}\r\n",
-        now_ms() + 30_000
-    );
-    let batch = json!({"payloads": payloads}).to_string();
-    post(&chain, "POST /v1/payloads:batch", &headers, &batch).await;
+    let key = format!("Idempotency-Key: batch\r\nValid-Until: {}\r\n", now_ms() + 30_000);
+    batch(&chain, &key, &[("cards", "pin 4711"), ("orders", "order 17")]).await;
     assert_says(words(&chain, "plan 4711 --dry-run"), true, &["order 17", "--whole-requests"]);
     hide(&chain, "pin.json", "4711 --whole-requests");
     let topics = |order: &Value| order["targets"].as_array().unwrap().len();
