@@ -94,10 +94,10 @@ def replacing(path: str | os.PathLike[str]) -> Iterator[Path]:
         partial.unlink(missing_ok=True)
 
 
-def verified(
+def verify_and_set_version(
     file: Path, genesis: bytes | str, topic: str, pin: str | None, allow_erased: bool
 ) -> Extract:
-    """The statement of a downloaded extract."""
+    """Verifies a downloaded extract, and gives the file the version that its rows need."""
     extract = verify_extract(file, genesis, pin=pin, allow_erased=allow_erased)
     if extract.topic != topic:
         raise InvalidReceipt("the server sent the extract of another topic")

@@ -18,7 +18,7 @@ from ._arguments import authorization
 from ._calls import PAUSE, PAYLOAD_STATUS, Call, Follower, Outcome, Request
 from ._coalescing import Batch, Coalescer
 from ._connections import Verify, on_async_request, settings
-from ._events import EventCalls, Pages, exporting, replacing, verified, warn_if_pruned
+from ._events import EventCalls, Pages, exporting, replacing, verify_and_set_version, warn_if_pruned
 from ._responses import document, evidence_bytes, is_export, octets
 from .api import (
     BatchAnswer,
@@ -175,7 +175,8 @@ class AsyncClient(EventCalls):
         with replacing(path) as file:
             await self._run(self._download(topic, {"since": since, "until": until}, margin, file))
             trusted = await self.genesis() if genesis is None else genesis
-            return await asyncio.to_thread(verified, file, trusted, topic, pin, allow_erased)
+            checks = trusted, topic, pin, allow_erased
+            return await asyncio.to_thread(verify_and_set_version, file, *checks)
 
     async def payload(self, id: str) -> PayloadStatus:
         """As `Client.payload`."""

@@ -41,7 +41,7 @@ from ._calls import (
 )
 from ._coalescing import Batch, Coalescer
 from ._connections import Verify, authorities, on_request, settings
-from ._events import EventCalls, Pages, exporting, replacing, verified, warn_if_pruned
+from ._events import EventCalls, Pages, exporting, replacing, verify_and_set_version, warn_if_pruned
 from ._reentry import current_scope, muted
 from ._responses import (
     OtherHistory,
@@ -317,7 +317,7 @@ class Client(EventCalls):
         """
         with replacing(path) as file:
             self._run(self._download(topic, {"since": since, "until": until}, margin, file))
-            return verified(
+            return verify_and_set_version(
                 file, self.genesis() if genesis is None else genesis, topic, pin, allow_erased
             )
 
