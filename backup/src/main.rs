@@ -7,6 +7,7 @@ mod commands {
     pub mod inventory;
     pub mod ledgers;
     pub mod network;
+    pub mod orders;
     pub mod restore;
     pub mod serve;
     pub mod source;

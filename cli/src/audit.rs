@@ -6,13 +6,17 @@ mod check;
 mod directory;
 mod exports;
 mod origin;
+mod requirements;
+mod staging;
 mod status;
 mod template;
+mod upgrade;
 mod workpapers;
 
 use crate::{connection, extract::bundle, monitor, signed_points};
 use anyhow::{Result, ensure};
 use directory::Settings;
+pub(crate) use staging::Unwritten;
 use std::path::{Path, PathBuf};
 
 #[derive(clap::Subcommand)]
@@ -29,9 +33,14 @@ pub(crate) enum Command {
     Expect(directory::Expect),
     /// Trusts a new witnessed log from a time on, after the owner lost the old one or its key.
     AddOrigin(origin::Add),
-    /// For the owner: writes the ZIP file with the extracts and witnessed anchors of a period.
+    /// Makes an older directory require proved orders for erased rows, and content in all topics
+    /// but the named ones.
+    Upgrade(upgrade::Upgrade),
+    /// For the owner: writes the ZIP file with the extracts, witnessed anchors and erasure orders
+    /// of a period.
     Bundle(bundle::Options),
-    /// Verifies a bundle offline. Exits with 0 if it is witnessed, and with 3 on a gap.
+    /// Verifies a bundle offline. Exits with 0 if it is witnessed, with 3 on a gap, and with 4 if
+    /// its files cannot be written.
     Check(check::Options),
 }
 
@@ -57,6 +66,7 @@ pub(crate) async fn run(
         Command::Status(options) => options.run(json),
         Command::Expect(options) => options.run(json),
         Command::AddOrigin(options) => options.run(json),
+        Command::Upgrade(options) => options.run(json),
         Command::Check(options) => options.run(json),
         Command::Bundle(options) => {
             let client = connection.client(home)?.expecting(signed_points::of_home(home)?);

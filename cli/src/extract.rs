@@ -4,6 +4,7 @@
 
 mod anchors;
 pub(crate) mod bundle;
+mod orders;
 mod pipe;
 pub(crate) mod population;
 pub(crate) mod rows;

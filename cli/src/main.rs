@@ -234,7 +234,11 @@ async fn main() -> ExitCode {
         Err(error) if is_broken_pipe(&error) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("cretoai: {error:#}{}", error.downcast_ref().map_or("", advice));
-            ExitCode::from(if error.is::<evidence::Incomplete>() { 3 } else { 1 })
+            ExitCode::from(match error {
+                _ if error.is::<evidence::Incomplete>() => 3,
+                _ if error.is::<audit::Unwritten>() => 4,
+                _ => 1,
+            })
         }
     }
 }

@@ -162,9 +162,9 @@ class Lab:
         wait_for("witnesses", lambda: re.search(cosigned, get(f"http://{HOST}:8002/v1/anchors")))
         wait_for("the monitor", lambda: anchor in Path("chain.anchors").read_text())
 
-    def bundles(self, since: str) -> list[str]:
-        """Makes the bundle of a period that ends now: through the gateway, and from the bucket."""
-        scope = "--topic=audit", f"--since={since}", f"--until={now()}"
+    def bundles(self, since: str, until: str | None = None) -> list[str]:
+        """Makes the bundle of a period, by default until now: by gateway, and from the bucket."""
+        scope = "--topic=audit", f"--since={since}", f"--until={until or now()}"
         flags = f"--server={GATEWAY}", "--token=extract", "--file=gateway.zip", "-ojson"
         made = json.loads(self.run("cretoai", "audit", "bundle", *scope, *flags))
         self.await_anchors(made["topics"][0]["lastSequence"])

@@ -6,8 +6,9 @@ import time
 from pathlib import Path
 from zipfile import ZipFile
 
-from conftest import GATEWAY, get, now
+from conftest import GATEWAY, HOST, get, now
 from cretoai import audit_bundle
+from harness import wait_for
 
 
 def test_bundle_is_witnessed_until_a_test_event_is_missing(lab):
@@ -138,3 +139,53 @@ def test_monitor_whose_clock_went_back_says_so_at_that_poll(lab):
     result = lab.attempt(*once)
     assert result.returncode == 0 and "clock went back" in result.stderr
     lab.run(*once)
+
+
+def test_both_kinds_of_bundle_prove_an_order_from_after_the_period(lab):
+    lab.init()
+    lab.start()
+    lab.run("cretoai-node", "protocol", "3", "--dir=chain")
+    lab.start_witnesses()
+    lab.observe()
+    lab.await_anchors(lab.log("before the period"))
+    since = now()
+    init = "cretoai", "audit", "init", "own", "--genesis=chain/genesis", "--policy=policy"
+    lab.run(*init, "--topic=audit", f"--since={since}")
+    lab.log("password hunter2")
+    lab.await_anchors(lab.log("logout"))
+    until, node = now(), f"--server=http://{lab.hosts[0]}:8080"
+    lab.run("cretoai-node", "erase", "plan", "hunter2", "--reason=secret", node)
+    archiver = f"--archiver={HOST}:8002"
+    lab.run("cretoai-node", "erase", "hide", "--dir=chain", archiver, "--no-reader", node)
+
+    def check_bundles() -> None:
+        for bundle in lab.bundles(since, until):
+            result = lab.attempt("cretoai", "audit", "check", "own", bundle)
+            [audit] = (report := audit_bundle("own", bundle, allow_erased=True)).audits
+            assert (result.returncode, result.stdout) == (3, f"{report.report}\n")
+            assert (audit.verdict, [order["rows"] for order in audit.orders]) == ("erased", [1])
+
+    # The order is first in an increment, and then in a verified backup.
+    check_bundles()
+    place, status = [*lab.bucket, f"--chain-id={lab.chain_id}"], f"http://{HOST}:8080/v1/status"
+    source = f"--node={HOST}:9000", f"--node-key={json.loads(get(status))['keyFingerprint']}"
+    create = "cretoai-backup", "create", "--open", "--reader=chain/control/control.key"
+    lab.run("cretoai-backup", "verify", *place, json.loads(lab.run(*create, *place, *source))["id"])
+    check_bundles()
+
+
+def test_backup_with_a_hidden_entry_is_exported_only_on_request(lab):
+    lab.init()
+    lab.start()
+    lab.run("cretoai-node", "protocol", "3", "--dir=chain")
+    lab.log("password hunter2")
+    lab.start_witnesses()
+    lab.start_archiver()
+    export = "cretoai-backup", "export", *lab.bucket, f"--chain-id={lab.chain_id}", "latest"
+    wait_for("a backup", lambda: lab.attempt(*export, "before.tar.zst").returncode == 0)
+    node, archiver = f"--server=http://{lab.hosts[0]}:8080", f"--archiver={HOST}:8002"
+    lab.run("cretoai-node", "erase", "plan", "hunter2", node)
+    lab.run("cretoai-node", "erase", "hide", "--dir=chain", archiver, "--no-reader", node)
+    assert lab.attempt(*export, "after.tar.zst").returncode == 1
+    assert not Path("after.tar.zst").exists()
+    lab.run(*export, "after.tar.zst", "--include-hidden")

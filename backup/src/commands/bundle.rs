@@ -1,6 +1,6 @@
 //! `cretoai-backup bundle`: the ZIP file of `cretoai audit bundle`, from the bucket alone.
 
-use super::witnesses::optional_anchor_key;
+use super::{orders::order_proofs, witnesses::optional_anchor_key};
 use crate::Place;
 use anyhow::{Context, Result, ensure};
 use cretoai_backup::{
@@ -99,6 +99,7 @@ impl Arguments {
             fs::remove_file(&anchors)?;
         }
         let (margin_ms, mut topics) = (bundle_margin_ms(self.max_delay), Vec::new());
+        let mut cited = BTreeSet::new();
         for topic in BTreeSet::from_iter(&self.topics) {
             tracing::info!(topic = topic.as_str(), "extracting");
             let scope = Scope { topic: topic.clone(), since_ms, until_ms: Some(until) };
@@ -121,14 +122,32 @@ impl Arguments {
             );
             archive.add_extract(&member)?;
             fs::remove_file(&member)?;
+            cited.extend(&scan.summary.erased().orders);
             let revealed: Vec<_> = scan.other_topics().map(Topic::as_str).collect();
             topics.push(json!({ "topic": topic.as_str(), "summary": made.summary, "revealedTopics": revealed }));
         }
+        // The first chain's genesis is needed only for its orders, by an auditor of a later chain.
+        let needs_first = !cited.is_empty() && timeline.lineage.0.len() > 1;
+        let mut unproved = Vec::new();
+        if !cited.is_empty() {
+            let orders;
+            (orders, unproved) = order_proofs(&repository, cited).await?;
+            archive.add_orders(&orders)?;
+        }
+        if !unproved.is_empty() {
+            tracing::warn!(
+                orders = ?unproved,
+                "the ledger lacks the records of these orders, so the verdict will be `unproved`"
+            );
+        }
         let geneses = timeline.lineage.0.iter().map(|chain| &chain.genesis);
-        let restored = geneses.filter(|signed| signed.genesis.origin.is_some());
+        let restored = geneses.filter(|signed| needs_first || signed.genesis.origin.is_some());
         let part = archive.finish(restored.map(|signed| signed.encode()))?;
         part.as_file().sync_all()?;
         part.persist_noclobber(file).with_context(|| format!("writing {}", file.display()))?;
-        Ok(json!({ "id": timeline.id, "file": file, "origins": origins, "topics": topics }))
+        Ok(json!({
+            "id": timeline.id, "file": file, "origins": origins, "topics": topics,
+            "unprovedOrders": unproved,
+        }))
     }
 }

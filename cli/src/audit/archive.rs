@@ -3,7 +3,7 @@
 use super::directory::{Directory, named};
 use anyhow::{Context, Result, ensure};
 use cretoai_types::{Genesis, Hash, quoted};
-use cretoai_verify::{anchor::Anchors, extract::Header, verify_genesis};
+use cretoai_verify::{anchor::Anchors, audit::ProvedOrders, extract::Header, verify_genesis};
 use std::{
     collections::BTreeMap,
     fs::File,
@@ -85,9 +85,9 @@ impl Bundle {
         Ok(Self { archive, names, size })
     }
 
-    /// The files that are neither among these extracts, nor anchors or a genesis.
+    /// The files that are neither among these extracts, nor anchors, orders or a genesis.
     pub(super) fn ignored(&self, extracts: &[&String]) -> Vec<String> {
-        let read = [self.members(".anchors"), self.members(".genesis")].concat();
+        let read = [".anchors", ".orders", ".genesis"].map(|it| self.members(it)).concat();
         let is_ignored = |name: &&String| {
             !name.ends_with('/') && !read.contains(name) && !extracts.contains(name)
         };
@@ -142,15 +142,30 @@ impl Bundle {
         Ok(Vec::new())
     }
 
-    /// The trusted chain, and those that the bundle shows to be restored from it.
-    pub(super) fn chains(&mut self, trusted: &Genesis) -> Result<BTreeMap<Hash, Genesis>> {
-        let mut later = Vec::new();
+    fn geneses(&mut self) -> Result<Vec<Genesis>> {
+        let mut geneses = Vec::new();
         for name in self.members(".genesis") {
             let mut bytes = Vec::new();
             let read = self.read(&name)?.take(MAX_GENESIS).read_to_end(&mut bytes);
             read.with_context(|| label(&name))?;
-            later.push(verify_genesis(&bytes).with_context(|| label(&name))?.genesis);
+            geneses.push(verify_genesis(&bytes).with_context(|| label(&name))?.genesis);
         }
+        Ok(geneses)
+    }
+
+    /// The verified erasure orders, if the bundle has a file of them.
+    pub(super) fn orders(&mut self, trusted: &Genesis) -> Result<Option<ProvedOrders>> {
+        let names = self.members(".orders");
+        ensure!(names.len() < 2, "the bundle has more than one file of orders");
+        let Some(name) = names.first() else { return Ok(None) };
+        let geneses = self.geneses()?;
+        let orders = ProvedOrders::read(self.read(name)?, trusted, &geneses);
+        Ok(Some(orders.with_context(|| label(name))?))
+    }
+
+    /// The trusted chain, and those that the bundle shows to be restored from it.
+    pub(super) fn chains(&mut self, trusted: &Genesis) -> Result<BTreeMap<Hash, Genesis>> {
+        let mut later = self.geneses()?;
         let mut chains = BTreeMap::from([(trusted.chain_id(), trusted.clone())]);
         while let Some(nth) = later.iter().position(|genesis| {
             genesis.origin.as_ref().is_some_and(|origin| chains.contains_key(&origin.chain_id))

@@ -4,6 +4,7 @@ use super::{
     archive::{Bundle, label},
     directory::Directory,
     exports::{Exports, Flags},
+    staging::Unwritten,
 };
 use crate::{
     evidence::Incomplete, extract::verify::statement, is_broken_pipe, print,
@@ -14,13 +15,21 @@ use cretoai_control::clock::unix_ms;
 use cretoai_types::quoted;
 use cretoai_verify::{
     Error, FileError,
-    audit::{Audit, Evidence, TestEvent},
+    audit::{Audit, Evidence, OrderCheck, ProvedOrders, TestEvent},
 };
 use serde_json::{Value, json};
-use std::path::{Path, PathBuf};
+use std::{
+    path::{Path, PathBuf},
+    sync::Arc,
+};
 
 /// The verdicts that fail, the gravest first.
-const FAILURES: [&str; 6] = ["missing", "lost", "late", "unwitnessed", "unanchored", "erased"];
+const FAILURES: [&str; 8] =
+    ["missing", "unproved", "lost", "late", "unwitnessed", "unanchored", "withheld", "erased"];
+const UNSHOWN_ORDERS: &str = "the bundle does not show the orders that its erased rows cite, so \
+                              anybody may have removed their content; ask for a new bundle";
+const UNAGREED_DIGESTS: &str = "the directory does not say which topics may hold only digests, so \
+                                the verdict ignores them; `cretoai audit upgrade` changes that";
 
 #[derive(clap::Args)]
 pub(crate) struct Options {
@@ -52,7 +61,7 @@ impl Options {
             evidence.warnings.extend(origin.warning()?);
         }
         let witnessed = bundle.anchors(&own, notes)?;
-        let Directory { settings, genesis, policies, anchors, test_events, .. } = own;
+        let Directory { settings, requirements, genesis, policies, anchors, test_events, .. } = own;
         (evidence.anchors, evidence.are_anchors_kept) = (anchors, true);
         evidence.anchors.extend(witnessed);
         evidence.expects_witnesses = !policies.is_empty();
@@ -64,6 +73,9 @@ impl Options {
             notes.push(open.to_owned());
         }
         let (chains, extracts) = (bundle.chains(&genesis)?, bundle.extracts()?);
+        let shown = bundle.orders(&genesis)?;
+        let has_orders = shown.is_some();
+        let orders = shown.or(requirements.as_ref().map(|_| ProvedOrders::default())).map(Arc::new);
         let used = settings.topics.iter().filter_map(|topic| Some(&extracts.get(topic)?.0));
         let unused = bundle.ignored(&used.collect::<Vec<_>>());
         notes.extend(unused.iter().map(|name| format!("ignored: {}", label(name))));
@@ -83,6 +95,9 @@ impl Options {
             let events = test_events.iter().filter(|event| event.topic == *topic);
             evidence.test_events =
                 events.map(|event| TestEvent::new(event.text.clone(), event.time_ms)).collect();
+            evidence.orders = orders.clone().map(|all| OrderCheck::new(all, topic, *chain_id));
+            evidence.allows_digests =
+                requirements.as_ref().is_none_or(|it| it.digest_topics.contains(topic));
             let reader = bundle.read(name)?;
             let audit = exports.with_topic(nth, topic, |sink| {
                 let scan = evidence.scan_rows(&checks, (path, reader), chain, sink)?;
@@ -101,6 +116,12 @@ impl Options {
             }
             audits.push(audit);
         }
+        if !has_orders && audits.iter().any(|audit| audit.scan.summary.erased().count > 0) {
+            notes.push(UNSHOWN_ORDERS.into());
+        }
+        if requirements.is_none() && audits.iter().any(|audit| audit.withheld_entries() > 0) {
+            notes.push(UNAGREED_DIGESTS.into());
+        }
         Ok(audits)
     }
 
@@ -112,7 +133,7 @@ impl Options {
             Err(error) => {
                 report_conflict(&error, json, None);
                 let (verdict, why) = match error.downcast_ref() {
-                    Some(FileError::Write(_)) => return Err(error),
+                    Some(FileError::Write(_)) => return Err(error.context(Unwritten)),
                     Some(FileError::Invalid { error: Error::Conflict(why), .. }) => {
                         ("conflict", why.clone())
                     }
@@ -138,6 +159,8 @@ impl Options {
         let printed = print(text.as_bytes());
         // A gap counts even if nobody reads the output.
         if printed.as_ref().err().is_none_or(is_broken_pipe) {
+            ensure!(verdict != "unproved", Incomplete("content is missing without a proved order"));
+            ensure!(verdict != "withheld", Incomplete("content is withheld"));
             ensure!(verdict != "erased", Incomplete("content is erased"));
             ensure!(failure.is_none(), Incomplete("the bundle is not witnessed throughout"));
             let is_complete = audits.iter().all(|audit| audit.is_complete);

@@ -1,5 +1,6 @@
 //! The auditor's directory. `docs/reference/audits.md` specifies its files.
 
+use super::requirements::{REQUIREMENTS, Requirements};
 use crate::{
     LARGEST_FILE,
     evidence::{parse_duration, read_policy},
@@ -143,6 +144,7 @@ pub(super) struct TestLine {
 /// All that the auditor trusts.
 pub(super) struct Directory {
     pub(super) settings: Settings,
+    pub(super) requirements: Option<Requirements>,
     pub(super) genesis: Genesis,
     pub(super) policies: Vec<Policy>,
     pub(super) anchors: Vec<(String, Anchors)>,
@@ -195,7 +197,9 @@ impl Directory {
                 hashes
                     .extend(ranges.first().map(|range| (name.clone(), range.sha256().to_string())));
                 anchors.extend(named(&name, ranges));
-            } else if [SETTINGS, GENESIS, POLICY, TEST_EVENTS].contains(&name.as_str()) {
+            } else if [SETTINGS, REQUIREMENTS, GENESIS, POLICY, TEST_EVENTS]
+                .contains(&name.as_str())
+            {
                 hashes.push((name, sha256(&read(&path, LARGEST_FILE)?)));
             } else if name.ends_with(".anchors.conflict") {
                 for proof in ["anchored.record", "served.record"] {
@@ -216,7 +220,18 @@ impl Directory {
         }
         let genesis = read_genesis(&path.join(GENESIS))?;
         let test_events = read_test_events(&path.join(TEST_EVENTS))?;
-        Ok(Self { settings, genesis, policies, anchors, test_events, hashes, ignored, conflict })
+        let requirements = Requirements::read(path)?;
+        Ok(Self {
+            settings,
+            requirements,
+            genesis,
+            policies,
+            anchors,
+            test_events,
+            hashes,
+            ignored,
+            conflict,
+        })
     }
 
     /// Fails if a monitor has seen two histories.
@@ -237,6 +252,9 @@ pub(crate) struct Init {
     /// A topic to audit. Repeat it for each.
     #[arg(long = "topic", value_name = "TOPIC", required = true)]
     topics: Vec<Topic>,
+    /// One of those that may hold digests instead of content. Repeat it for each.
+    #[arg(long = "digest-topic", value_name = "TOPIC")]
+    digest_topics: Vec<Topic>,
     /// The start of the period, inclusive. Without it, the owner's bundle sets the start.
     #[arg(long, value_name = "TIME", value_parser = parse_time, allow_hyphen_values = true)]
     since: Option<u64>,
@@ -277,6 +295,7 @@ impl Init {
             self.topics.iter().map(|topic| topic.as_str().to_owned()).collect();
         topics.sort();
         topics.dedup();
+        let requirements = Requirements::new(&self.digest_topics, &topics)?;
         let max_delay_ms = self.max_delay.as_millis().try_into()?;
         let (since_ms, until_ms, origins) = (*since, *until, Vec::new());
         let settings = Settings { version: 1, topics, since_ms, until_ms, max_delay_ms, origins };
@@ -284,6 +303,7 @@ impl Init {
         fs::create_dir_all(directory).with_context(|| format!("making {name}"))?;
         ensure!(fs::read_dir(directory)?.next().is_none(), "{name} is not empty; name a new one");
         copies.iter().try_for_each(|(file, bytes)| files::write(&directory.join(file), bytes))?;
+        requirements.write(directory)?;
         settings.write(directory)?;
         let overdue_ms = since.map(|since| since.saturating_add(max_delay_ms));
         if overdue_ms.is_some_and(|overdue_ms| overdue_ms < unix_ms()) {

@@ -1,6 +1,6 @@
 //! The files that `audit check` writes: each topic's entries, and the workpapers.
 
-use super::{directory::Directory, workpapers::Workpapers};
+use super::{directory::Directory, staging::Unwritten, workpapers::Workpapers};
 use crate::extract::{
     population::{Population, Sample},
     rows::{Format, Rows, warn_of_fragments},
@@ -137,6 +137,7 @@ impl<'a> Exports<'a> {
     }
 
     pub(super) fn finish(self, verdict: &str, error: Option<&str>, notes: &[String]) -> Result<()> {
-        self.workpapers.map_or(Ok(()), |workpapers| workpapers.finish(verdict, error, notes))
+        let finished = self.workpapers.map(|workpapers| workpapers.finish(verdict, error, notes));
+        finished.unwrap_or(Ok(())).context(Unwritten)
     }
 }

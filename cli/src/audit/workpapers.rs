@@ -1,11 +1,15 @@
-//! The directory of `audit check --report`. It appears complete or not at all.
+//! The directory of `audit check --report`. It is complete once it has `SHA256SUMS`.
 
-use super::{directory::Directory, template::render};
+use super::{
+    directory::Directory,
+    staging::{Staging, Unwritten},
+    template::render,
+};
 use crate::{
     extract::{date, population::Population},
     files,
 };
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 use aws_lc_rs::digest;
 use cretoai_control::clock::unix_ms;
 use cretoai_types::quoted;
@@ -16,7 +20,6 @@ use std::{
     io::{self, Read},
     path::{Path, PathBuf},
 };
-use tempfile::TempDir;
 
 const TEMPLATE: &str = include_str!("../../../clients/typescript/verifier/report/template.html");
 const WORDING: &str = include_str!("../../../clients/typescript/verifier/report/wording.json");
@@ -48,8 +51,7 @@ fn merge(object: &mut Value, more: &Value) {
 }
 
 pub(super) struct Workpapers {
-    target: PathBuf,
-    staging: TempDir,
+    staging: Staging,
     report: Value,
     topics: Vec<Value>,
     warnings: usize,
@@ -65,19 +67,12 @@ impl Workpapers {
         profiles: &[PathBuf],
         method: &Value,
     ) -> Result<Self> {
-        let is_free = !target.exists()
-            || fs::read_dir(target).is_ok_and(|mut entries| entries.next().is_none());
-        ensure!(is_free, "{} is not empty; name a new directory for --report", target.display());
         let mut inputs = vec![hashed(bundle)?];
         inputs.extend(own.hashes.iter().cloned());
         for profile in profiles {
             inputs.push(hashed(profile)?);
         }
-        let target = target.canonicalize().or_else(|_| std::path::absolute(target))?;
-        let parent = target.parent().unwrap_or(&target);
-        let staging =
-            fs::create_dir_all(parent).and_then(|()| TempDir::with_prefix_in(".cretoai-", parent));
-        let staging = staging.with_context(|| format!("making {}", target.display()))?;
+        let staging = Staging::new(target).context(Unwritten)?;
         let settings = &own.settings;
         let mut report = json!({
             "version": 1,
@@ -96,12 +91,12 @@ impl Workpapers {
             "inputs": listed(&inputs),
         });
         merge(&mut report, method);
-        Ok(Self { target, staging, report, topics: Vec::new(), warnings: 0, outputs: Vec::new() })
+        Ok(Self { staging, report, topics: Vec::new(), warnings: 0, outputs: Vec::new() })
     }
 
     /// Where a file is until the directory is complete.
     pub(super) fn path(&self, name: &str) -> PathBuf {
-        self.staging.path().join(name)
+        self.staging.path(name)
     }
 
     fn write(&mut self, name: &str, text: &str) -> Result<()> {
@@ -144,6 +139,13 @@ impl Workpapers {
             "testsDue": count("found") + count("late") + count("missing"),
             "warnings": audit.warnings(),
         });
+        topic["areOrdersChecked"] = fields.get("orders").is_some().into();
+        for (name, absent) in
+            [("orders", json!([])), ("unproved", json!([])), ("unprovedPayloads", json!(0))]
+        {
+            topic[name] = fields.get(name).cloned().unwrap_or(absent);
+        }
+        merge(&mut topic, &audit.silences());
         merge(&mut topic, &population.to_json());
         self.topics.push(topic);
         self.warnings += audit.warnings().len();
@@ -175,19 +177,21 @@ impl Workpapers {
             "notes": notes,
             "outputs": listed(&self.outputs),
         });
-        merge(&mut report, &wording["verdicts"][verdict]);
+        let lacks_content = self
+            .topics
+            .iter()
+            .any(|topic| topic["withheldRows"] != 0 || topic["incompleteRows"] != 0);
+        let is_partial = verdict == "witnessed" && lacks_content;
+        merge(
+            &mut report,
+            if is_partial { &wording["partial"] } else { &wording["verdicts"][verdict] },
+        );
         merge(&mut report, &self.report);
         self.write("report.json", &format!("{report:#}\n"))?;
         self.write("report.html", &render(TEMPLATE, &[&report])?)?;
         let sums = self.outputs.iter().flat_map(|(name, sha256)| [sha256, "  ", name, "\n"]);
         self.write("SHA256SUMS", &sums.collect::<String>())?;
-        let publish = || {
-            if self.target.exists() {
-                fs::remove_dir(&self.target)?;
-            }
-            fs::rename(&self.staging, &self.target)?;
-            files::sync_parent(&self.target)
-        };
-        publish().with_context(|| format!("writing {}", self.target.display()))
+        let names: Vec<_> = self.outputs.iter().map(|(name, _)| name.as_str()).collect();
+        self.staging.publish(&names)
     }
 }

@@ -1,11 +1,13 @@
 //! `cretoai audit bundle`: the ZIP file that an owner hands to an auditor.
 
-use super::{anchors::Source, date, report, save, spool::Spool, verify::statement};
+use super::{
+    anchors::Source, date, orders::fetch_orders, report, save, spool::Spool, verify::statement,
+};
 use crate::{epochs::Form, evidence::parse_duration};
 use anyhow::{Context, Result, ensure};
 use cretoai_client::Client;
 use cretoai_control::clock::unix_ms;
-use cretoai_types::Topic;
+use cretoai_types::{Genesis, Topic};
 use cretoai_verify::{
     anchor::{Thinning, bundle_margin_ms},
     audit::BundleWriter,
@@ -47,8 +49,8 @@ pub(crate) struct Options {
     witnessed: Source,
 }
 
-/// The genesis files of the server's chain and of the restored chains before it.
-async fn restored_geneses(client: &Client) -> Result<Vec<Vec<u8>>> {
+/// The geneses of the server's chain and of the chains before it, with their files.
+async fn geneses(client: &Client) -> Result<Vec<(Genesis, Vec<u8>)>> {
     let (mut geneses, mut path) = (Vec::new(), "/v1/genesis".to_owned());
     let mut seen = BTreeSet::new();
     loop {
@@ -60,9 +62,10 @@ async fn restored_geneses(client: &Client) -> Result<Vec<Vec<u8>>> {
         let bytes = response.success()?.body;
         let genesis = verify_genesis(&bytes).with_context(|| format!("GET {path}"))?.genesis;
         ensure!(seen.insert(genesis.chain_id()), "the server sent another older genesis");
-        let Some(origin) = genesis.origin else { return Ok(geneses) };
-        geneses.push(bytes.to_vec());
-        path = format!("/v1/genesis?chain={}", origin.chain_id);
+        let ancestor = genesis.origin.as_ref().map(|origin| origin.chain_id);
+        geneses.push((genesis, bytes.to_vec()));
+        let Some(ancestor) = ancestor else { return Ok(geneses) };
+        path = format!("/v1/genesis?chain={ancestor}");
     }
 }
 
@@ -78,7 +81,7 @@ impl Options {
         let max_delay_ms = self.max_delay.as_millis().try_into()?;
         let margin_ms = bundle_margin_ms(max_delay_ms);
         let thinning = Thinning::new(since..until, max_delay_ms);
-        let (mut text, mut statements) = (String::new(), Vec::new());
+        let (mut text, mut statements, mut cited) = (String::new(), Vec::new(), BTreeSet::new());
         for (nth, topic) in (1..).zip(BTreeSet::from_iter(&self.topics)) {
             let file = work.path().join("extract");
             let options = super::Options {
@@ -107,8 +110,24 @@ impl Options {
             }
             text += audit.scan.summary.to_string().split_inclusive('\n').next().unwrap_or("");
             statements.push(statement(&audit));
+            cited.extend(&audit.scan.summary.erased().orders);
         }
-        let mut written = archive.finish(restored_geneses(client).await?)?;
+        let (chains, mut files): (Vec<_>, Vec<_>) = geneses(client).await?.into_iter().unzip();
+        if !cited.is_empty()
+            && let Some(orders) = fetch_orders(client, &cited, &chains).await?
+        {
+            archive.add_orders(&orders)?;
+            eprintln!(
+                "cretoai: the bundle has {} erasure orders, which reveal the topics and positions \
+                 of all that they hide",
+                orders.len()
+            );
+        }
+        // The first chain's genesis is needed only for its orders, by an auditor of a later chain.
+        if (cited.is_empty() || chains.len() == 1) && chains.iter().any(|it| it.origin.is_none()) {
+            files.pop();
+        }
+        let mut written = archive.finish(files)?;
         written.rewind()?;
         io::copy(&mut written, &mut spool)?;
         spool.commit()?;

@@ -7,6 +7,7 @@ use cretoai_control::api::encode_base64;
 use cretoai_entry::{
     Assembler, Content, Entry, EntryView, MAX_EVENT_BYTES, Metadata, Part, Stored, read, sha256,
 };
+use cretoai_erasure::SignedOrder;
 use cretoai_intake::{FieldRule, otlp_to_json, profile::Profile};
 use cretoai_search::{Fields, Mapping, spreadsheet};
 use cretoai_verify::extract::{ErasedRow, ExtractRow, Extracted};
@@ -112,6 +113,17 @@ impl Row {
             ..Self::default()
         }
     }
+}
+
+/// Spells out a payload that has the form of an erasure order.
+fn order_attributes(data: &[u8]) -> Option<BTreeMap<String, String>> {
+    let order = SignedOrder::decode(data)?.order;
+    let attributes = [
+        ("verb", order.verb.to_string()),
+        ("reason", order.reason.to_string()),
+        ("targets", order.describe_targets()),
+    ];
+    Some(attributes.map(|(name, value)| (name.to_owned(), value)).into())
 }
 
 /// Parses `FIELD:/PATH`. An extract has one topic, so its name does not matter.
@@ -234,7 +246,9 @@ impl<W: Write> Rows<W> {
             None => {
                 let (fields, event_time_ms) =
                     self.fields(&payload, Some(&data), &Metadata::default());
-                self.write(&Row { fields, event_time_ms, ..Row::new(&payload, "raw", Some(data)) })
+                let attributes = order_attributes(&data).unwrap_or_default();
+                let row = Row::new(&payload, "raw", Some(data));
+                self.write(&Row { attributes, fields, event_time_ms, ..row })
             }
             Some(Stored::Entry(entry)) => self.add_entry(&payload, entry),
             Some(Stored::Part(part)) => {

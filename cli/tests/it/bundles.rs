@@ -104,3 +104,29 @@ fn status_adds_the_monitors_up_and_projects_the_bundle() {
     assert!(audit("status monitors-in-turn").1.contains("at least 192 bytes"));
     assert_eq!(audit("status kept-conflict").0, 1);
 }
+
+#[test]
+fn new_and_upgraded_directories_require_orders_and_content() {
+    let work = tempfile::tempdir().unwrap();
+    let own = work.path().join("march").display().to_string();
+    let verdicts = || {
+        ["erased-by-order", "erased-orders-removed", "digests-agreed"].map(|name| {
+            let anchors = Path::new(VECTORS).join(name).join("a.anchors");
+            fs::copy(anchors, format!("{own}/a.anchors")).unwrap();
+            let report: Value = audit(&format!("check {own} {name}.zip -ojson")).1.parse().unwrap();
+            report["verdict"].as_str().unwrap().to_owned()
+        })
+    };
+    let init = format!("init {own} --genesis=erased-by-order/genesis --topic=audit");
+    assert_eq!(audit(&format!("{init} --digest-topic=other")).0, 1);
+    assert_eq!(audit(&init).0, 0);
+    assert_eq!(verdicts(), ["erased", "unproved", "withheld"]);
+    fs::remove_file(format!("{own}/requirements.json")).unwrap();
+    assert_eq!(verdicts(), ["erased", "erased", "witnessed"]);
+    assert_eq!(audit(&format!("upgrade {own}")).0, 0);
+    assert_eq!(verdicts(), ["erased", "unproved", "withheld"]);
+    for flags in ["--digest-topic=audit", ""] {
+        assert_eq!(audit(&format!("upgrade {own} {flags}")).0, 0);
+        assert_eq!(verdicts(), ["erased", "unproved", "witnessed"]);
+    }
+}

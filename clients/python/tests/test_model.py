@@ -13,6 +13,8 @@ import pytest
 from cretoai import Conflict, audit_bundle
 from cretoai.bundle import UNSPANNED
 from forger import at
+from handlers import MOVES as HANDLINGS
+from handlers import Handling
 from owners import DELAY, History
 from schemes import MOVES, Scheme
 
@@ -22,17 +24,19 @@ SEED = int(os.environ.get("CRETO_SEED", "0"))
 EACH_VERDICT = range(10)
 # Rare histories: only the rule for a head that is dated before the period exposes their owners.
 BACKDATED = (189, 515, 519, 733)
-Outcome = tuple[History | Scheme, Path, str, list]
+Outcome = tuple[History | Scheme | Handling, Path, str, list]
 
 
-def audit_all(root: Path, kind: type[History | Scheme], seeds: set[int]) -> list[Outcome]:
+def audit_all(
+    root: Path, kind: type[History | Scheme | Handling], seeds: set[int]
+) -> list[Outcome]:
     """For each seed: the history, its directory, Python's report or conflict, and the audits."""
     found = []
     for seed in sorted(seeds):
         history, directory = kind(seed), root / str(seed)
         history.write(directory)
         try:
-            result = audit_bundle(directory, directory / "bundle.zip")
+            result = audit_bundle(directory, directory / "bundle.zip", allow_erased=True)
             found.append((history, directory, result.report, result.audits))
         except Conflict as conflict:
             found.append((history, directory, str(conflict), []))
@@ -49,6 +53,17 @@ def outcomes(tmp_path_factory: pytest.TempPathFactory) -> list[Outcome]:
 def schemes(tmp_path_factory: pytest.TempPathFactory) -> list[Outcome]:
     seeds = {*range(SEED, SEED + HISTORIES // 4), *range(4 * len(MOVES))}
     return audit_all(tmp_path_factory.mktemp("schemes"), Scheme, seeds)
+
+
+@pytest.fixture(scope="module")
+def handlings(tmp_path_factory: pytest.TempPathFactory) -> list[Outcome]:
+    seeds = {*range(SEED, SEED + HISTORIES // 5), *range(len(HANDLINGS))}
+    return audit_all(tmp_path_factory.mktemp("handlings"), Handling, seeds)
+
+
+def test_content_that_is_missing_without_consent_is_graver_than_erased(handlings) -> None:
+    for handling, directory, report, audits in handlings:
+        assert audits[0].verdict == handling.expected(), f"{directory}: {report}"
 
 
 @pytest.mark.parametrize("move", [move for move in MOVES if move != "lost log"])
@@ -94,8 +109,8 @@ def test_honest_owner_has_gaps_only_for_restores_and_where_nobody_watched(outcom
 
 
 @pytest.mark.skipif("CRETO_CLI" not in os.environ, reason="CRETO_CLI names the program cretoai")
-def test_rust_agrees(outcomes, schemes) -> None:
-    for _, directory, report, audits in outcomes + schemes:
+def test_rust_agrees(outcomes, schemes, handlings) -> None:
+    for _, directory, report, audits in outcomes + schemes + handlings:
         command = [os.environ["CRETO_CLI"], "audit", "check", directory, directory / "bundle.zip"]
         result = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
         if audits:
@@ -106,8 +121,8 @@ def test_rust_agrees(outcomes, schemes) -> None:
 
 
 @pytest.mark.skipif("CRETO_JS" not in os.environ, reason="CRETO_JS names the JavaScript client")
-def test_javascript_agrees(outcomes, schemes) -> None:
-    outcomes = outcomes + schemes
+def test_javascript_agrees(outcomes, schemes, handlings) -> None:
+    outcomes = outcomes + schemes + handlings
     command = ["node", f"{os.environ['CRETO_JS']}/test/bundles.js"]
     directories = "\n".join(str(directory) for _, directory, *_ in outcomes)
     output = subprocess.check_output(command, input=directories, text=True, timeout=60 + HISTORIES)

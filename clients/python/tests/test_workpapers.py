@@ -105,3 +105,49 @@ def test_entries_can_be_exact_and_their_fragments_are_named(check, tmp_path: Pat
     code, text = check("population", f"--entries={tmp_path}", "--format=csv-exact")
     assert code == 0 and "2 rows are of kind" in text
     assert "=1+1" in [row["data"] for row in rows_of(tmp_path / "1-audit.csv")]
+
+
+@pytest.mark.parametrize("check", [run, run_rust])
+def test_existing_directory_is_filled_and_never_replaced(check, tmp_path: Path) -> None:
+    """A mount point cannot be removed, and a new file system has `lost+found`."""
+    volume = tmp_path / "volume"
+    (volume / "lost+found").mkdir(parents=True)
+    volume.chmod(0o750)
+    before, parent = volume.stat(), tmp_path.stat()
+    assert check("witnesses", f"--report={volume}")[0] == 0
+    assert (volume.stat().st_ino, volume.stat().st_mode) == (before.st_ino, before.st_mode)
+    assert tmp_path.stat().st_mtime_ns == parent.st_mtime_ns
+    names = {"lost+found", "1-audit.csv", "report.json", "report.html", "SHA256SUMS"}
+    assert {file.name for file in volume.iterdir()} == names
+
+
+@pytest.mark.parametrize("check", [run, run_rust])
+@pytest.mark.parametrize("name", ["witnesses", "conflict-in-one"])
+def test_failure_to_write_has_the_exit_code_of_no_verdict(check, name: str, tmp_path: Path) -> None:
+    (tmp_path / "file").write_text("")
+    for target in (tmp_path / "file" / "out", tmp_path / "file", tmp_path):
+        assert check(name, f"--report={target}")[0] == 4
+    assert check("witnesses", f"--entries={tmp_path}/file")[0] == 4
+
+
+def test_reports_have_the_silences_and_call_no_row_without_content_complete() -> None:
+    [topic] = REPORTS["test-event-late"]["json"]["topics"]
+    silence = {"from": "2026-03-01T00:15:00.000Z", "to": "2026-03-01T00:30:00.000Z"}
+    assert topic["standstill"] == silence | {"length": "15 min"}
+    assert topic["silences"] == [topic["standstill"] | {"name": '"billing"'}]
+    wording = json.loads(asset("wording.json"))
+    for name, expected in [
+        ("digests-only", wording["partial"]),
+        ("population", wording["partial"]),
+        ("no-orders", wording["verdicts"]["witnessed"]),
+    ]:
+        report = REPORTS[name]["json"]
+        assert (report["title"], report["warnings"]) == (expected["title"], 0)
+
+
+@pytest.mark.parametrize("check", [run, run_rust])
+def test_order_is_a_readable_row(check, tmp_path: Path) -> None:
+    assert check("erased-in-the-period", f"--entries={tmp_path}")[0] == 3
+    [row] = rows_of(tmp_path / "2-creto.erasure.csv")
+    targets = '"audit" 2-1..2-1 1-0..2-0'
+    assert json.loads(row["attributes"]) == {"verb": "hide", "reason": "secret", "targets": targets}

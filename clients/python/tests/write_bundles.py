@@ -1,7 +1,7 @@
 """Writes `clients/vectors/bundles`: `PYTHONPATH=src python tests/write_bundles.py`.
 
 A case is an auditor's directory, a bundle of the same name, and the result of `audit check`.
-Then run `write_erased.py`, which adds its cases and the reports.
+Then run `write_erased.py` and `write_orders.py`, which add their cases and the reports.
 """
 
 import contextlib
@@ -28,6 +28,7 @@ SETTINGS = {"version": 1, "topics": ["audit"], "sinceMs": at(10), "untilMs": at(
 POLICY = f"log {LOG.text}\nwitness a {ONE.text}\nwitness b {TWO.text}\ngroup g all a b\nquorum g\n"
 REPORTED = ["population", "two-topics", "open-period", "idle-copy", "origin-added", "restore"]
 REPORTED += ["test-event-late", "conflict-in-one", "kept-conflict", "look-alike", "erased"]
+REPORTED += ["erased-beside-its-order", "erased-in-the-period", "digests-only", "no-orders"]
 index: dict[str, object] = {}
 
 

@@ -1,4 +1,4 @@
-"""Adds the cases with erased rows to `clients/vectors`. Run it after the other writers."""
+"""Adds the cases with erased rows to `clients/vectors`. Then run `write_orders.py`."""
 
 import contextlib
 import json
@@ -101,7 +101,6 @@ def bundles() -> None:
     members = {"1.extract": rewritten(BASE.add(30, b"x").add(61).file(), {content(b"x"): stub(2)})}
     own["a.anchors"] = monitored(BASE.add(30, b"x").add(61).seen(*range(2, 63, 5)))
     case("erased-test-event", 3, "it may have been erased", own, members, CHAIN)
-    Path("reports.json").write_text(json.dumps(write_bundles.expected_reports(), indent=1) + "\n")
 
 
 def extend_index(cases: dict[str, object]) -> None:

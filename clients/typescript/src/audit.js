@@ -8,7 +8,7 @@ import { readRanges } from "./anchors.js";
 import { only } from "./arguments.js";
 import { KINDS, findGaps, gapsByOrigin, normalize, share } from "./coverage.js";
 import { asBytes, quoted, refuse, rethrowAs } from "./encoding.js";
-import { checkErased } from "./erased.js";
+import { checkErased, describeRows } from "./erased.js";
 import { compare, scanReceipt, sequencesIn } from "./evidence.js";
 import { openEndWarnings } from "./extract.js";
 import { Policy } from "./policy.js";
@@ -19,8 +19,10 @@ import { CLOCK_SKEW_MS, Comparison } from "./sightings.js";
 /** @import { Anchors } from "./anchors.js" */
 /** @import { Gap } from "./coverage.js" */
 /** @import { Entry } from "./envelope.js" */
+/** @import { ErasedRow } from "./erased.js" */
 /** @import { Evidence } from "./evidence.js" */
 /** @import { Extract, Source } from "./extract.js" */
+/** @import { CitedOrder, OrderCheck } from "./order-proofs.js" */
 /** @import { Restore } from "./record.js" */
 /** @import { Scan, TestEvent } from "./scan.js" */
 
@@ -46,8 +48,9 @@ const EVIDENCE = ["pin", "epochs", "earlier", "restored", "nowMs"];
  *
  * @typedef {object} Audit
  * @property {Extract} extract What the file proves by itself.
- * @property {"witnessed" | "erased" | "unanchored" | "missing" | Gap["kind"]} verdict With gaps,
- *   the gravest kind. Only the audit of a bundle has test events, which can be `missing`.
+ * @property {"witnessed" | "erased" | "withheld" | "unanchored" | "unproved" | "missing" |
+ *   Gap["kind"]} verdict With gaps, the gravest kind. Only the audit of a bundle can find a test
+ *   event `missing`, an erased row `unproved`, or content `withheld` without the auditor's consent.
  * @property {boolean} isComplete Whether `--strict` passes.
  * @property {string} chainName
  * @property {number} createdMs
@@ -69,6 +72,10 @@ const EVIDENCE = ["pin", "epochs", "earlier", "restored", "nowMs"];
  * @property {number} idleToMs
  * @property {TestEvent[]} missingTestEvents
  * @property {TestResult[]} testEvents
+ * @property {CitedOrder[]} [orders] If erased rows were compared with a bundle's orders: those that
+ *   hide rows.
+ * @property {number} [unprovedPayloads] The number of erased rows that none of them covers.
+ * @property {ErasedRow[]} [unproved] The first 1,000 of those.
  * @property {string[]} witnesses
  * @property {{ name: string, sha256: string }[]} files The hashes of the inputs.
  * @property {string[]} notes
@@ -91,8 +98,12 @@ const OUTSIDERS = new Map([
   ["unanchored", "nobody outside vouches for this history"],
   ["witnessed", "outside observers vouch for this history"],
   ["erased", "outside observers vouch for this history"],
+  ["withheld", "outside observers vouch for this history"],
   ["missing", "it lacks a test event of the auditor"],
+  ["unproved", "content is missing without a proved order"],
 ]);
+// The ledger records its own exceptions in these topics, so it is good news if one is empty.
+const EXCEPTION_TOPICS = ["creto.erasure", "creto.expiry", "creto.loss"];
 // The report lists this many gaps of each kind.
 const LISTED_GAPS = 5;
 const UNITS = Object.entries({ d: 86_400_000, h: 3_600_000, min: 60_000, s: 1000 });
@@ -106,7 +117,7 @@ const length = (/** @type {Gap} */ gap) => gap.toMs - gap.fromMs;
  *
  * @param {number} ms
  */
-function span(ms) {
+export function span(ms) {
   const [unit, size] = UNITS.find(([, size]) => ms >= 2 * size) ?? ["ms", 1];
   return `${Math.floor(ms / size)} ${unit}`;
 }
@@ -166,11 +177,12 @@ function* describeCoverage(audit) {
  * @param {{ isAnchored: boolean, hasUnsigned: boolean }} sources
  */
 function describe(audit, { isAnchored, hasUnsigned }) {
-  const { extract, verdict, idleFromMs, idleToMs, withheldEntries } = audit;
+  const { extract, verdict, idleFromMs, idleToMs, withheldEntries, unprovedPayloads = 0 } = audit;
+  const unproved = `unproved: no proved order covers ${unprovedPayloads} of the erased payloads`;
   const restored = audit.restores.length > 0 ? ", but a restore may have discarded more" : "";
   let outside = OUTSIDERS.get(verdict) ?? "outside observers do not vouch for all of this history";
   const erased = extract.erasedPayloads ? ` (${extract.erasedPayloads} erased)` : "";
-  if (["witnessed", "erased"].includes(verdict) && hasUnsigned) {
+  if (["witnessed", "erased", "withheld"].includes(verdict) && hasUnsigned) {
     outside += ", if you kept the unsigned anchors yourself";
   }
   return [
@@ -180,6 +192,8 @@ function describe(audit, { isAnchored, hasUnsigned }) {
     ...audit.testEvents.flatMap(
       ({ status, message }) => (status === "missing" ? [`missing: ${message}`] : []),
     ),
+    ...(unprovedPayloads ? [unproved] : []),
+    ...describeRows("unproved", unprovedPayloads, audit.unproved ?? []),
     ...(isAnchored ? describeCoverage(audit) : []),
     extract.report,
     `the chain was created at ${at(audit.createdMs)}`,
@@ -284,10 +298,11 @@ export async function auditExtract(extract, genesis, options = {}) {
  * @param {Scan} scan
  * @param {(Anchors & { name: string })[]} files
  * @param {{ maxDelayMs: number, nowMs?: number, notes: string[], warnings: string[],
- *   isKept: boolean }} options
+ *   isKept: boolean, orders?: OrderCheck, allowsDigests?: boolean }} options
  * @returns {Audit}
  */
-export function judge(scan, files, { maxDelayMs, nowMs, notes, warnings, isKept }) {
+export function judge(scan, files, options) {
+  const { maxDelayMs, nowMs, notes, warnings, isKept, orders, allowsDigests = true } = options;
   const chain = /** @type {Scan["history"]["chains"][number]} */ (scan.history.chains[0]);
   const [{ restores, erased }, isAnchored] = [scan.extract, files.length > 0];
   const compared = files.map((file) => new Comparison(scan, file.name, file, maxDelayMs));
@@ -332,19 +347,34 @@ export function judge(scan, files, { maxDelayMs, nowMs, notes, warnings, isKept 
     if (isUntimely) warnings.push(`${message}, which exceeds the maximum delay`);
     else if (status !== "missing") notes.push(message);
   }
+  for (const { sequence, time, rows, reason } of orders?.cited() ?? []) {
+    const effect = `hides ${rows} of these payloads; reason ${reason}`;
+    notes.push(`order ${sequence} of ${time} is proved, and ${effect}`);
+  }
   if (scan.start < scan.beganMs) {
     warnings.push(`the period starts before the chain began, at ${at(scan.beganMs)}`);
   }
   warnings.push(...timeWarnings(scan.last.timeMs, isAnchored || scan.areDatesChecked, nowMs));
-  const isComplete = [warnings, gaps, missing, restores, erased].every((list) => !list.length);
-  const best = erased.length > 0 ? "erased" : "witnessed";
-  if (scan.entries === 0) {
+  const hasWithheld = scan.withheld > 0 && !allowsDigests;
+  const best = hasWithheld ? "withheld" : erased.length > 0 ? "erased" : "witnessed";
+  const isComplete =
+    best === "witnessed" && [warnings, gaps, missing, restores].every((list) => !list.length);
+  const anchored = gaps[0]?.kind ?? (isAnchored ? best : "unanchored");
+  const checked = orders && erased.length > 0 && {
+    orders: orders.cited(),
+    unprovedPayloads: orders.unproved.count,
+    unproved: orders.unproved.listed,
+  };
+  if (scan.entries === 0 && EXCEPTION_TOPICS.includes(scan.extract.topic)) {
+    notes.push("the topic is empty: the ledger recorded no such action in this period");
+  } else if (scan.entries === 0) {
     warnings.push("the topic is empty in this period; check its spelling and case");
   }
   /** @type {Omit<Audit, "report">} */
   const audit = {
     extract: scan.extract,
-    verdict: missing[0] ? "missing" : (gaps[0]?.kind ?? (isAnchored ? best : "unanchored")),
+    verdict: missing[0] ? "missing" : orders?.unproved.count ? "unproved" : anchored,
+    ...checked,
     chainName: chain.name,
     createdMs: Number(chain.createdMs),
     startMs: scan.start,

@@ -14,6 +14,7 @@ import { checkErased } from "./erased.js";
 import { headOfExtract } from "./extract.js";
 import { decodeReceipt } from "./files.js";
 import { Conflict } from "./history.js";
+import { OrderCheck, ProvedOrders } from "./order-proofs.js";
 import { Key, Policy, textOf } from "./policy.js";
 import { date, verifiedGenesis } from "./receipt.js";
 import { scanExtract } from "./scan.js";
@@ -33,14 +34,22 @@ import { membersOf, readMember } from "./zip.js";
  */
 
 const MAX_GENESIS = 1 << 20;
-const HASHED =
-  /^(audit\.json|genesis|policy|test-events\.jsonl)$|\.conflict\/(anchored|served)\.record$/;
+const OWN_FILE = /^((audit|requirements)\.json|genesis|policy|test-events\.jsonl)$/;
+const CONFLICT_PROOF = /\.conflict\/(anchored|served)\.record$/;
 const ANCHORS = /^[^./][^/]*\.anchors$/;
 const UNSPANNED =
   "the witnessed anchors are absent or do not span the period, so a conflict that only " +
   "witnesses saw may be hidden";
+const UNSHOWN_ORDERS =
+  "the bundle does not show the orders that its erased rows cite, so anybody may have removed " +
+  "their content; ask for a new bundle";
+const UNAGREED_DIGESTS =
+  "the directory does not say which topics may hold only digests, so the verdict ignores them; " +
+  "`cretoai audit upgrade` changes that";
 /** @type {Audit["verdict"][]} */
-const VERDICTS = ["missing", "lost", "late", "unwitnessed", "unanchored", "erased"];
+const VERDICTS = [
+  "missing", "unproved", "lost", "late", "unwitnessed", "unanchored", "withheld", "erased",
+];
 
 const bytesOf = async (/** @type {Blob} */ blob) => new Uint8Array(await blob.arrayBuffer());
 const label = (/** @type {Member} */ member) => `the bundle's ${quoted(member.name)}`;
@@ -79,6 +88,20 @@ function parseJson(text) {
 const naming = (name, read) => read().catch((error) => rethrowAs(name, error));
 
 /**
+ * The topics that may hold digests, unless the directory requires nothing of rows.
+ *
+ * @param {Blob | undefined} file
+ * @returns {Promise<string[] | undefined>}
+ */
+async function readRequirements(file) {
+  if (!file) return undefined;
+  const { version, digestTopics, ...unknown } = parseJson(textOf(await bytesOf(file)));
+  const hasTopics = Array.isArray(digestTopics) && digestTopics.every(isText);
+  if (version === 1 && hasTopics && Object.keys(unknown).length === 0) return digestTopics;
+  return refuse("requirements.json is damaged, or of a later version");
+}
+
+/**
  * Reads all that the auditor trusts.
  *
  * @param {Record<string, Blob>} files
@@ -113,6 +136,7 @@ export async function readDirectory(files, onRead) {
   const policies = policy ? Policy.withOrigins(await bytesOf(policy), later) : [];
   return {
     topics: /** @type {string[]} */ (topics),
+    digestTopics: await readRequirements(files["requirements.json"]),
     period: { sinceMs: sinceMs ?? undefined, untilMs: untilMs ?? undefined },
     genesis: await naming("genesis", async () => verifiedGenesis(await bytesOf(genesis))),
     ...(await readKeptFiles(files, policies, onRead)),
@@ -140,9 +164,9 @@ async function readKeptFiles(files, policies, onRead) {
       const ranges = await naming(name, () => readRanges(blob, policies, onRead));
       anchors.push(...named(name, ranges));
       inputs.push({ name, sha256: ranges[0]?.sha256 });
-    } else if (!HASHED.test(top) && !/\.anchors\.(lock|record|conflict)$/.test(top)) {
+    } else if (!OWN_FILE.test(top) && !/\.anchors\.(lock|record|conflict)$/.test(top)) {
       ignored.add(top);
-    } else if (HASHED.test(name)) {
+    } else if (OWN_FILE.test(name) || CONFLICT_PROOF.test(name)) {
       inputs.push({ name, sha256: bytesToHex(hashes.sha256(await bytesOf(blob))) });
     }
   }
@@ -178,13 +202,8 @@ class Bundle {
     return this.all.filter(({ name }) => name.endsWith(extension) && !/(^|\/)\.[^/]*$/.test(name));
   }
 
-  /**
-   * The trusted chain, and those that the bundle shows to be restored from it.
-   *
-   * @param {ReturnType<typeof verifiedGenesis>} trusted
-   */
-  async chains(trusted) {
-    const later = [];
+  async geneses() {
+    const found = [];
     for (const member of this.members(".genesis")) {
       const read = async () => {
         let bytes = new Uint8Array(0);
@@ -194,8 +213,33 @@ class Bundle {
         }
         return verifiedGenesis(bytes);
       };
-      later.push(await naming(label(member), read));
+      found.push(await naming(label(member), read));
     }
+    return found;
+  }
+
+  /**
+   * The verified erasure orders, if the bundle has a file of them.
+   *
+   * @param {ReturnType<typeof verifiedGenesis>} trusted
+   * @param {(bytes: number) => unknown} onRead
+   */
+  async orders(trusted, onRead) {
+    const [member, second] = this.members(".orders");
+    if (second) refuse("the bundle has more than one file of orders");
+    if (!member) return undefined;
+    const orders = new ProvedOrders(trusted, await this.geneses());
+    await naming(label(member), () => orders.read(readMember(this.file, member, onRead)));
+    return orders;
+  }
+
+  /**
+   * The trusted chain, and those that the bundle shows to be restored from it.
+   *
+   * @param {ReturnType<typeof verifiedGenesis>} trusted
+   */
+  async chains(trusted) {
+    const later = await this.geneses();
     const chains = new Map([[bytesToHex(trusted.chainId), trusted]]);
     // The iteration also visits the chains that it adds.
     for (const chainId of chains.keys()) {
@@ -273,7 +317,7 @@ export function progressOf(directory, file, onProgress) {
 export async function judgeBundle(own, file, notes, { nowMs, onEntry, onRead }) {
   notes.push(...own.ignored.map((name) => `ignored: the directory's ${quoted(name)}`));
   if (own.conflict) throw Conflict.kept(own.conflict);
-  const { topics, genesis, policies, maxDelayMs, events } = own;
+  const { topics, genesis, policies, maxDelayMs, events, digestTopics } = own;
   const [[policy], files] = [policies, [...own.anchors]];
   let { period } = own;
   const bundle = new Bundle(file, await membersOf(file));
@@ -302,8 +346,10 @@ export async function judgeBundle(own, file, notes, { nowMs, onEntry, onRead }) 
     notes.push("the directory leaves the period open, so check the one that the owner chose");
   }
   const [chains, extracts] = [await bundle.chains(genesis), await bundle.extracts()];
+  const shown = await bundle.orders(genesis, onRead);
+  const proved = shown ?? (digestTopics && new ProvedOrders(genesis, []));
   const used = [log, ...topics.map((topic) => extracts.get(topic)?.member)];
-  used.push(...bundle.members(".genesis"));
+  used.push(...bundle.members(".genesis"), ...bundle.members(".orders"));
   const unused = bundle.all.filter((member) => !used.includes(member) && !/\/$/.test(member.name));
   notes.push(...unused.map((member) => `ignored: ${label(member)}`));
   for (const { text } of events.filter(({ topic }) => !topics.includes(topic))) {
@@ -321,11 +367,15 @@ export async function judgeBundle(own, file, notes, { nowMs, onEntry, onRead }) 
   for (const topic of topics) {
     const { member, chainId } =
       extracts.get(topic) ?? refuse(`the bundle has no extract of topic ${quoted(topic)}${hint}`);
+    const orders = proved && new OrderCheck(proved, topic, chainId);
     const scan = await naming(label(member), async () => {
       const chain = chains.get(chainId) ?? refuse("its chain does not continue the directory's");
       const source = readMember(file, member, onRead);
       const found = await scanExtract(source, chain, wanted.add(chain.opening), {
-        onEntry: (entry) => onEntry?.(topic, entry),
+        onEntry(entry) {
+          if (entry.kind === "erased") orders?.add(entry);
+          return onEntry?.(topic, entry);
+        },
         testEvents: events.filter((event) => event.topic === topic),
       });
       checkScope(found.extract, { topic, ...period });
@@ -336,8 +386,11 @@ export async function judgeBundle(own, file, notes, { nowMs, onEntry, onRead }) 
     const restored = `chain ${chainId} was restored from the directory's, by the bundle's word`;
     if (chains.get(chainId) !== genesis && !notes.includes(restored)) notes.push(restored);
     const warnings = undated.concat(policy && !isSpanned(scan, files) ? [UNSPANNED] : []);
-    audits.push(judge(scan, files, { maxDelayMs, nowMs, notes: [], warnings, isKept: true }));
+    const rules = { isKept: true, orders, allowsDigests: digestTopics?.includes(topic) };
+    audits.push(judge(scan, files, { maxDelayMs, nowMs, notes: [], warnings, ...rules }));
   }
+  if (!shown && audits.some((audit) => audit.extract.erasedPayloads)) notes.push(UNSHOWN_ORDERS);
+  if (!digestTopics && audits.some((audit) => audit.withheldEntries)) notes.push(UNAGREED_DIGESTS);
   const isFound = (/** @type {string} */ kind) => audits.some((audit) => audit.verdict === kind);
   const verdict = VERDICTS.find(isFound) ?? "witnessed";
   const head = [`verdict of the audit: ${verdict}`, ...notes].join("\n");

@@ -24,6 +24,8 @@ const COMMIT = 2;
  * @property {boolean} toleratesLies
  * @property {boolean} isValid Whether there are 1 to 31 members, in ascending order of their ids.
  * @property {Uint8Array} hash
+ * @property {{ required: number, keys: Uint8Array[] }} admins
+ * @property {number} protocol
  */
 
 /** @typedef {{ voter: number, signature: Uint8Array }[]} Signatures */
@@ -78,12 +80,14 @@ export function readValidators(reader) {
       return /** @type {const} */ ([node, key]);
     });
     reader.u32();
-    readAdmins(reader);
+    const admins = readAdmins(reader);
     const toleratesLies = reader.tag(2) === 0;
-    reader.skip(5 * 8 + 4 + 4);
+    reader.skip(5 * 8);
+    const protocol = reader.u32();
+    reader.skip(4);
     const isOrdered = members.every(([id], at) => id > (members[at - 1]?.[0] ?? -1));
     const isValid = isOrdered && members.length > 0 && members.length <= MAX_MEMBERS;
-    return { epoch, keys: new Map(members), toleratesLies, isValid };
+    return { epoch, keys: new Map(members), toleratesLies, isValid, admins, protocol };
   });
   return { ...fields, hash: tagged("creto validators v1", bytes) };
 }

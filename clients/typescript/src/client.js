@@ -27,6 +27,7 @@ import { thinning, zip } from "./bundle-writer.js";
 import { Coalescer } from "./coalescing.js";
 import { Events } from "./events.js";
 import { verifyExtract, withVersion } from "./extract.js";
+import { fetchOrders } from "./order-proofs.js";
 import { InvalidReceipt, verifiedGenesis } from "./receipt.js";
 import { PAUSE, Rotation, ServerClock, bearer, parseServer } from "./servers.js";
 import {
@@ -410,8 +411,10 @@ export class Client {
 
   /**
    * Makes an auditor's bundle of one topic and a past period: a ZIP `file` with the verified
-   * `extract`, the witnessed anchors and the geneses of restored chains. Unlike `cretoai audit
-   * bundle` it waits for no witness, so make it some minutes after the period.
+   * `extract`, the witnessed anchors, the geneses of restored chains and the orders that its erased
+   * rows cite. Unlike `cretoai audit bundle` it waits for no witness, so make it some minutes after
+   * the period. `unprovedOrders` lists the orders that the server did not prove, as it does not
+   * for a client without the role `read` and the topic `creto.erasure`.
    *
    * @param {string} topic
    * @param {Abortable & { since?: Time, until?: Time, maxDelayMs?: number,
@@ -430,17 +433,32 @@ export class Client {
     const thin = thinning(since, until, maxDelayMs);
     const anchors = await this.#events.anchors({ since, until }, thin, waiting);
     if (anchors) members["witnessed.anchors"] = anchors;
+    const geneses = [];
     for (let [bytes, nth] = [genesis, 1]; bytes; nth += 1) {
-      const { origin } = verifiedGenesis(bytes);
+      const chain = verifiedGenesis(bytes);
+      const { origin } = chain;
+      geneses.push(chain);
+      // The first chain's genesis is needed only for its orders, by an auditor of a later chain.
+      if (origin || (nth > 1 && extract.erasedPayloads > 0)) {
+        members[`${nth}.genesis`] = new Blob([concatBytes(bytes)]);
+      }
       if (!origin) break;
-      members[`${nth}.genesis`] = new Blob([concatBytes(bytes)]);
       const older = this.#get("/v1/genesis", octets, { chain: bytesToHex(origin.chainId) });
       // A server lacks the geneses of chains whose records it has pruned.
       bytes = await older.catch((error) => {
         if (!(error instanceof Refused && error.problem.status === 404)) throw error;
       });
     }
-    return { extract, file: await zip(members) };
+    const cited = new Set(extract.erased.map((row) => Number(row.order)));
+    if (extract.erasedPayloads > extract.erased.length) {
+      await verifyExtract(extract.file, genesis, {
+        allowErased: true,
+        onEntry: (row) => row.kind === "erased" && cited.add(Number(row.attributes?.order)),
+      });
+    }
+    const orders = await fetchOrders(this, cited, geneses);
+    if (orders.file) members["erasure.orders"] = orders.file;
+    return { extract, file: await zip(members), unprovedOrders: orders.unproved };
   }
 
   /**

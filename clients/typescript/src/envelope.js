@@ -9,6 +9,7 @@
 
 import { bytesToHex, concatBytes, utf8ToBytes } from "@noble/hashes/utils.js";
 import { copyOf, encodeText, equal, hashes } from "./encoding.js";
+import { describeOrder } from "./order.js";
 
 /** @import { Extracted } from "./extract.js" */
 
@@ -231,7 +232,9 @@ export class Entries {
   *add(payload) {
     const found = decodeEnvelope(payload.data);
     if (!found) {
-      yield { ...payload, kind: "raw", digest: `sha256:${digestOf(payload.data)}` };
+      const [attributes, digest] = [describeOrder(payload.data), digestOf(payload.data)];
+      const order = attributes && { attributes };
+      yield { ...payload, kind: "raw", digest: `sha256:${digest}`, ...order };
     } else if ("part" in found) {
       this.#parts.set(payload.id, { ...payload, data: found.event, envelope: found.part });
       this.#bytes += found.event.length;

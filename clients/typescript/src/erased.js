@@ -5,6 +5,7 @@
  */
 
 import { InvalidReceipt } from "./encoding.js";
+import { REASONS } from "./order.js";
 import { date } from "./receipt.js";
 
 /** @import { Reader } from "./encoding.js" */
@@ -22,7 +23,6 @@ import { date } from "./receipt.js";
  * @property {string} reason The name of the claimed reason, or its code if that is unknown.
  */
 
-const REASONS = ["other", "secret", "personal-data", "wrong-import", "legal"];
 /** These topics account for what the owner did to the ledger. */
 export const PROTECTED_TOPICS = ["creto.erasure", "creto.admin", "creto.expiry", "creto.loss"];
 const MAX_LISTED = 1000;
@@ -73,12 +73,23 @@ export class ErasedRows {
   }
 
   *lines() {
-    const { count, listed } = this;
+    const { count } = this;
     if (count > 0) yield `erased: the owner hides the content of ${count} of these payloads`;
-    for (const { id, sequence, index, time, order, reason } of listed.slice(0, MAX_PRINTED)) {
-      yield `erased: payload ${id} at ${sequence}-${index} of ${time}; claimed order ${order}, ` +
-        `reason ${reason}`;
-    }
-    if (count > MAX_PRINTED) yield `erased: ${count - MAX_PRINTED} more`;
+    yield* describeRows("erased", count, this.listed);
   }
+}
+
+/**
+ * A line for each of the first rows, and one for the others.
+ *
+ * @param {string} label
+ * @param {number} count
+ * @param {ErasedRow[]} listed
+ */
+export function* describeRows(label, count, listed) {
+  for (const { id, sequence, index, time, order, reason } of listed.slice(0, MAX_PRINTED)) {
+    yield `${label}: payload ${id} at ${sequence}-${index} of ${time}; claimed order ${order}, ` +
+      `reason ${reason}`;
+  }
+  if (count > MAX_PRINTED) yield `${label}: ${count - MAX_PRINTED} more`;
 }

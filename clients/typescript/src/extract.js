@@ -82,7 +82,7 @@ export async function* chunks(source) {
 }
 
 /** Splits chunks of any size into frames. */
-class Frames {
+export class Frames {
   digest = hashes.createSha256();
   /** The number of executed payloads so far, of any topic. */
   executed = 0;

@@ -83,7 +83,7 @@ export function readUnsignedGenesis(reader) {
   const parts = [u64(0n), count, ...listed, count, policy, shared, u32(0)];
   const hash = tagged("creto validators v1", ...parts);
   const keys = new Map(members.map(({ key }, id) => [id, key]));
-  const validators = { epoch: 0n, keys, toleratesLies, isValid: true, hash };
+  const validators = { epoch: 0n, keys, toleratesLies, isValid: true, hash, admins, protocol };
   const opening = origin?.checkpoint.sequence ?? 0n;
   return {
     chainId, name, admins, members, parameters, protocol, createdMs, origin, opening, validators,

@@ -7,12 +7,12 @@
 import { sha256 } from "@noble/hashes/sha2.js";
 import { bytesToHex, concatBytes, hexToBytes, utf8ToBytes } from "@noble/hashes/utils.js";
 import { proposalDigest } from "./certificates.js";
-import { Refused } from "./client.js";
 import { VERSION, asBytes, equal, refuse, u64 } from "./encoding.js";
 import { decodeEnvelope } from "./envelope.js";
 import { decodeReceipt } from "./files.js";
 import { PROOF_MAGIC, hashPayload } from "./formats.js";
 import { payloadId, verify } from "./receipt.js";
+import { Refused } from "./transport.js";
 
 /** @import { Client } from "./client.js" */
 /** @import { RawReceipt } from "./formats.js" */

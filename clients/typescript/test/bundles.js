@@ -6,7 +6,7 @@ import { openDirectory } from "./directory.js";
 
 for await (const path of createInterface({ input: process.stdin })) {
   const files = await openDirectory(path);
-  const report = await auditBundle(files, files["bundle.zip"]).then(
+  const report = await auditBundle(files, files["bundle.zip"], { allowErased: true }).then(
     (audit) => audit.report,
     (error) => (error instanceof Conflict ? error.message : error.stack),
   );

@@ -2,12 +2,15 @@
 
 import assert from "node:assert/strict";
 import { once } from "node:events";
-import { readFileSync } from "node:fs";
+import { openAsBlob, readFileSync } from "node:fs";
 import { createServer } from "node:http";
 import { test } from "node:test";
 import { fileURLToPath } from "node:url";
-import { Client, ErasedContent, auditExtract, verifyExtract } from "../src/index.js";
+import { decodeReceipt } from "../src/files.js";
+import { Client, ErasedContent, auditBundle, auditExtract, verifyExtract } from "../src/index.js";
+import { membersOf, readMember } from "../src/zip.js";
 import { Csv, toRow } from "../verifier/csv.js";
+import { openDirectory } from "./directory.js";
 
 const vectors = process.env.CRETO_VECTORS ?? fileURLToPath(import.meta.resolve("../../vectors"));
 const read = (name) => readFileSync(`${vectors}/audits/${name}`);
@@ -73,4 +76,48 @@ test("a search marks events that lack a part, and continues", async (context) =>
     ["c", false],
   ]);
   assert.deepEqual(fetched, ["/v1/entries/b"]);
+});
+
+test("a bundle proves the orders that its rows cite, or names them", async (context) => {
+  const path = `${vectors}/bundles/erased-by-order`;
+  const [directory, original] = [await openDirectory(path), await openAsBlob(`${path}.zip`)];
+  const members = {};
+  for (const member of await membersOf(original)) {
+    const chunks = [];
+    for await (const chunk of readMember(original, member)) chunks.push(chunk);
+    members[member.name] = Buffer.concat(chunks);
+  }
+  const frames = members["erasure.orders"].subarray("creto orders\x01".length);
+  const end = 4 + frames.readUInt32LE();
+  const { key, validUntil, proposal, receipt } = decodeReceipt(frames.subarray(4, end));
+  const id = Buffer.from(receipt.leaf.payload).toString("hex");
+  const payload = {
+    id, topic: "creto.erasure", outcome: "executed", status: "final",
+    idempotencyKey: Buffer.from(key).toString("hex"),
+    validUntil: Number(validUntil),
+    data: frames.subarray(end + 4).toString("base64"),
+  };
+  const octets = (body) => [200, "application/octet-stream", body];
+  const json = (body) => [200, "application/json", JSON.stringify(body)];
+  const problem = (status, code) => {
+    return [status, "application/problem+json", JSON.stringify({ status, code, detail: code })];
+  };
+  const routes = {
+    "/v1/genesis": octets(readFileSync(`${path}/genesis`)),
+    "/v1/extracts/audit": octets(members["1.extract"]),
+    "/v1/records/4": json({ chainHash: "", payloads: [payload] }),
+    "/v1/records/4/proposal": octets(proposal.bytes),
+    [`/v1/payloads/${id}`]: json(payload),
+    [`/v1/receipts/${id}`]: octets(
+      frames.subarray(frames.indexOf(proposal.bytes) + proposal.bytes.length, end),
+    ),
+  };
+  const respond = (url) => routes[url.split("?")[0]] ?? problem(404, "no_anchor_log");
+  const client = await clientOf(context, respond);
+  for (const [verdict, unproved] of [["erased", []], ["unproved", [4]]]) {
+    const { file, unprovedOrders } = await client.bundle("audit", { allowErased: true });
+    const audit = await auditBundle(directory, file, { allowErased: true });
+    assert.deepEqual([audit.verdict, unprovedOrders], [verdict, unproved]);
+    routes["/v1/records/4"] = problem(403, "forbidden_role");
+  }
 });

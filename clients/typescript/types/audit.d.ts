@@ -1,4 +1,10 @@
 /**
+ * A duration, rounded down to its largest unit that leaves at least 2.
+ *
+ * @param {number} ms
+ */
+export function span(ms: number): string;
+/**
  * @param {Extract} extract
  * @param {Expected} expected
  */
@@ -18,17 +24,19 @@ export function auditExtract(extract: Source, genesis: Uint8Array | ArrayBuffer 
  * @param {Scan} scan
  * @param {(Anchors & { name: string })[]} files
  * @param {{ maxDelayMs: number, nowMs?: number, notes: string[], warnings: string[],
- *   isKept: boolean }} options
+ *   isKept: boolean, orders?: OrderCheck, allowsDigests?: boolean }} options
  * @returns {Audit}
  */
 export function judge(scan: Scan, files: (Anchors & {
     name: string;
-})[], { maxDelayMs, nowMs, notes, warnings, isKept }: {
+})[], options: {
     maxDelayMs: number;
     nowMs?: number;
     notes: string[];
     warnings: string[];
     isKept: boolean;
+    orders?: OrderCheck;
+    allowsDigests?: boolean;
 }): Audit;
 /**
  * As `auditExtract`, for a receipt or proof file.
@@ -70,10 +78,10 @@ export type Audit = {
      */
     extract: Extract;
     /**
-     * With gaps,
-     * the gravest kind. Only the audit of a bundle has test events, which can be `missing`.
+     * With gaps, the gravest kind. Only the audit of a bundle can find a test
+     * event `missing`, an erased row `unproved`, or content `withheld` without the auditor's consent.
      */
-    verdict: "witnessed" | "erased" | "unanchored" | "missing" | Gap["kind"];
+    verdict: "witnessed" | "erased" | "withheld" | "unanchored" | "unproved" | "missing" | Gap["kind"];
     /**
      * Whether `--strict` passes.
      */
@@ -118,6 +126,19 @@ export type Audit = {
     idleToMs: number;
     missingTestEvents: TestEvent[];
     testEvents: TestResult[];
+    /**
+     * If erased rows were compared with a bundle's orders: those that
+     * hide rows.
+     */
+    orders?: CitedOrder[] | undefined;
+    /**
+     * The number of erased rows that none of them covers.
+     */
+    unprovedPayloads?: number | undefined;
+    /**
+     * The first 1,000 of those.
+     */
+    unproved?: ErasedRow[] | undefined;
     witnesses: string[];
     /**
      * The hashes of the inputs.
@@ -145,8 +166,11 @@ import type { Extract } from "./extract.js";
 import type { Source } from "./extract.js";
 import type { Scan } from "./scan.js";
 import type { Anchors } from "./anchors.js";
+import type { OrderCheck } from "./order-proofs.js";
 import type { Evidence } from "./evidence.js";
 import type { Entry } from "./envelope.js";
 import type { Gap } from "./coverage.js";
 import type { Restore } from "./record.js";
 import type { TestEvent } from "./scan.js";
+import type { CitedOrder } from "./order-proofs.js";
+import type { ErasedRow } from "./erased.js";

@@ -52,6 +52,7 @@ export function readDirectory(files: Record<string, Blob>, onRead: (bytes: numbe
     conflict: string | undefined;
     ignored: string[];
     topics: string[];
+    digestTopics: string[] | undefined;
     period: {
         sinceMs: any;
         untilMs: any;
@@ -99,6 +100,11 @@ export function readDirectory(files: Record<string, Blob>, onRead: (bytes: numbe
             toleratesLies: boolean;
             isValid: boolean;
             hash: Uint8Array<ArrayBufferLike>;
+            admins: {
+                required: number;
+                keys: Uint8Array<ArrayBufferLike>[];
+            };
+            protocol: number;
         };
     };
 }>;

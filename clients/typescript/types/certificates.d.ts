@@ -7,6 +7,8 @@
  * @property {boolean} toleratesLies
  * @property {boolean} isValid Whether there are 1 to 31 members, in ascending order of their ids.
  * @property {Uint8Array} hash
+ * @property {{ required: number, keys: Uint8Array[] }} admins
+ * @property {number} protocol
  */
 /** @typedef {{ voter: number, signature: Uint8Array }[]} Signatures */
 /** @param {Reader} reader */
@@ -122,6 +124,11 @@ export type Validators = {
      */
     isValid: boolean;
     hash: Uint8Array;
+    admins: {
+        required: number;
+        keys: Uint8Array[];
+    };
+    protocol: number;
 };
 export type Signatures = {
     voter: number;

@@ -122,8 +122,10 @@ export class Client {
     }>;
     /**
      * Makes an auditor's bundle of one topic and a past period: a ZIP `file` with the verified
-     * `extract`, the witnessed anchors and the geneses of restored chains. Unlike `cretoai audit
-     * bundle` it waits for no witness, so make it some minutes after the period.
+     * `extract`, the witnessed anchors, the geneses of restored chains and the orders that its erased
+     * rows cite. Unlike `cretoai audit bundle` it waits for no witness, so make it some minutes after
+     * the period. `unprovedOrders` lists the orders that the server did not prove, as it does not
+     * for a client without the role `read` and the topic `creto.erasure`.
      *
      * @param {string} topic
      * @param {Abortable & { since?: Time, until?: Time, maxDelayMs?: number,
@@ -139,6 +141,7 @@ export class Client {
             file: Blob;
         };
         file: Blob;
+        unprovedOrders: number[];
     }>;
     /**
      * The state of a payload. An executed one has its bytes in `data`, in Base64.

@@ -62,6 +62,38 @@ export function walkExtract(extract: Source, genesis: Chain, options: Parameters
  * @returns {string[]}
  */
 export function openEndWarnings({ untilMs, lastSequence, lastTimeMs }: Pick<Extract, "untilMs" | "lastSequence" | "lastTimeMs">): string[];
+/** Splits chunks of any size into frames. */
+export class Frames {
+    /** @param {Source} source */
+    constructor(source: Source);
+    digest: Promise<{
+        update(bytes: Uint8Array): unknown;
+        digest(): Uint8Array;
+    }>;
+    /** The number of executed payloads so far, of any topic. */
+    executed: number;
+    erased: ErasedRows;
+    chunks: AsyncGenerator<Uint8Array<ArrayBufferLike>, void, unknown>;
+    /** @type {Uint8Array} */
+    rest: Uint8Array;
+    hasMore(): Promise<boolean>;
+    /** @param {number} count */
+    take(count: number): Promise<Uint8Array<ArrayBuffer>>;
+    version(): Promise<void>;
+    /**
+     * The next frame, if it is within the current chunk. Most are.
+     *
+     * @param {number} limit
+     */
+    buffered(limit?: number): Uint8Array<ArrayBufferLike> | undefined;
+    /** @param {number} limit */
+    bytes(limit?: number): Promise<Uint8Array<ArrayBufferLike>>;
+    /**
+     * @template T
+     * @param {(reader: Reader) => T} read
+     */
+    value<T>(read: (reader: Reader) => T, limit?: number): Promise<T>;
+}
 /**
  * An extract: its bytes, a `Blob` or `File`, or a stream of bytes such as `fs.createReadStream`.
  */
@@ -150,6 +182,8 @@ import type { VerifyOptions } from "./receipt.js";
 import type { Entry } from "./envelope.js";
 import type { Chain } from "./genesis.js";
 import type { Anchor } from "./record.js";
+import { ErasedRows } from "./erased.js";
+import { Reader } from "./encoding.js";
 import type { ErasedRow } from "./erased.js";
 import type { Receipt } from "./receipt.js";
 import type { Restore } from "./record.js";

@@ -83,6 +83,11 @@ export function decodeGenesis(data: Uint8Array): {
         toleratesLies: boolean;
         isValid: boolean;
         hash: Uint8Array<ArrayBufferLike>;
+        admins: {
+            required: number;
+            keys: Uint8Array<ArrayBufferLike>[];
+        };
+        protocol: number;
     };
 };
 import { Reader } from "./encoding.js";

@@ -46,6 +46,11 @@ export function readGenesis(reader: Reader): {
         toleratesLies: boolean;
         isValid: boolean;
         hash: Uint8Array<ArrayBufferLike>;
+        admins: {
+            required: number;
+            keys: Uint8Array<ArrayBufferLike>[];
+        };
+        protocol: number;
     };
 };
 /** @param {Reader} reader */
@@ -88,6 +93,11 @@ export function readUnsignedGenesis(reader: Reader): {
         toleratesLies: boolean;
         isValid: boolean;
         hash: Uint8Array<ArrayBufferLike>;
+        admins: {
+            required: number;
+            keys: Uint8Array<ArrayBufferLike>[];
+        };
+        protocol: number;
     };
 };
 /**

@@ -70,6 +70,11 @@ export class History {
             toleratesLies: boolean;
             isValid: boolean;
             hash: Uint8Array<ArrayBufferLike>;
+            admins: {
+                required: number;
+                keys: Uint8Array<ArrayBufferLike>[];
+            };
+            protocol: number;
         };
     }[];
     restores: Restore[];

@@ -65,6 +65,11 @@ export function verifiedGenesis(source: Uint8Array | ArrayBuffer | string): {
         toleratesLies: boolean;
         isValid: boolean;
         hash: Uint8Array<ArrayBufferLike>;
+        admins: {
+            required: number;
+            keys: Uint8Array<ArrayBufferLike>[];
+        };
+        protocol: number;
     };
 };
 /**

@@ -13,6 +13,8 @@ const PRINTED = 5;
 const TITLES = new Map([
   ["witnessed", "Witnessed"],
   ["erased", "The owner hides some content"],
+  ["withheld", "Some entries have only a digest"],
+  ["unproved", "Content is missing without a proved order"],
   ["unanchored", "Signed, but not anchored"],
   ["missing", "A test event is missing"],
   ["lost", "Entries may be lost"],
@@ -92,7 +94,7 @@ function showResult({ report, failure, isVouchedFor, verdict, audits = [], hasEv
   const [sentence = "", ...lines] = report.split("\n").filter(Boolean);
   let senders = 0;
   const items = lines.map((line) => {
-    const [, kind] = /^(missing|lost|late|unwitnessed|erased|sender)\b/.exec(line) ?? [];
+    const [, kind] = /^(missing|unproved|lost|late|unwitnessed|erased|sender)\b/.exec(line) ?? [];
     const tone = line.startsWith("warning") ? "qualified" : kind === "sender" ? undefined : kind;
     const item = element("li", line, tone);
     senders = kind === "sender" ? senders + 1 : 0;

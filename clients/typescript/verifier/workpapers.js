@@ -5,6 +5,7 @@
  */
 
 import { bytesToHex } from "@noble/hashes/utils.js";
+import { span } from "../src/audit.js";
 import { hashes, quoted } from "../src/encoding.js";
 import { chunks } from "../src/extract.js";
 import { date } from "../src/receipt.js";
@@ -56,15 +57,32 @@ async function hashed(name, file) {
   return { name, sha256: bytesToHex(digest.digest()) };
 }
 
+/** @type {(fromMs: number, toMs: number) => object} */
+const interval = (fromMs, toMs) => ({
+  from: at(fromMs),
+  to: at(toMs),
+  length: span(toMs - fromMs),
+});
+
 /** @param {Audit} audit */
 function describeTopic(audit) {
+  const { orders = [], unproved = [], unprovedPayloads = 0 } = audit;
+  const senders = audit.senders.toSorted(
+    (a, b) => b.silentToMs - b.silentFromMs - (a.silentToMs - a.silentFromMs),
+  );
   const { verdict, entries, witnessedEntries, testEvents, warnings, gaps } = audit;
   const { topic, payloads, erasedPayloads, erased } = audit.extract;
   const share = (BigInt(audit.witnessedMs) * 10_000n) / BigInt(Math.max(audit.periodMs, 1));
   const testsFound = testEvents.filter(({ status }) => ["found", "late"].includes(status)).length;
   return {
     topic, verdict, payloads, entries, witnessedEntries, testEvents, testsFound, warnings,
-    erasedPayloads, erased,
+    erasedPayloads, erased, orders, unproved, unprovedPayloads,
+    areOrdersChecked: audit.orders !== undefined,
+    standstill: interval(audit.idleFromMs, audit.idleToMs),
+    silences: senders.map(({ name, silentFromMs, silentToMs }) => ({
+      name: quoted(name),
+      ...interval(silentFromMs, silentToMs),
+    })),
     parts: payloads - entries,
     coverage: `${share / 100n}.${`${share % 100n}`.padStart(2, "0")}%`,
     gaps: gaps.map(({ kind, fromMs, toMs }) => ({ kind, from: at(fromMs), to: at(toMs) })),
@@ -94,11 +112,13 @@ export async function workpapers(checked, rowsOf, { assets, sample }) {
     topics.push({ ...describeTopic(audit), population: `${stem}.csv`, ...counts });
   }
   const { sinceMs, untilMs } = audits[0]?.extract ?? own.period;
+  const lacksContent = topics.some((topic) => topic.withheldRows || topic.incompleteRows);
+  const isPartial = verdict === "witnessed" && lacksContent;
   const report = {
     version: 1,
     program: `Creto verifier ${assets.version}`,
     checkedAt: at(checked.checkedMs),
-    ...assets.wording.verdicts[verdict],
+    ...(isPartial ? assets.wording.partial : assets.wording.verdicts[verdict]),
     limits: assets.wording.limits,
     ledger: quoted(own.genesis.name),
     chainId: bytesToHex(own.genesis.chainId),

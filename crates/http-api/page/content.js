@@ -4,6 +4,7 @@
  * @module
  */
 
+import { describeOrder } from "./order.js";
 import { decodeOtlp } from "./otlp.js";
 import { count, escaped } from "./text.js";
 
@@ -49,6 +50,8 @@ export const withoutColours = (text) => text.replace(COLOUR, "");
 export function plain(bytes, type = "") {
   const otlp = type === "application/x-protobuf" && decodeOtlp(bytes, decodeText);
   if (otlp) return JSON.stringify(otlp);
+  const order = describeOrder(bytes);
+  if (order) return `${order.verb} (${order.reason}) ${order.targets}`;
   const text = withoutColours(decodeText(bytes, type));
   const controls = text.match(/[\0-\x08\x0e-\x1f\x7f-\x9f]/g)?.length ?? 0;
   if (/^text\/|json/i.test(type) || controls <= text.length / 10) return text;

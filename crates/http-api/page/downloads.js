@@ -88,8 +88,12 @@ async function makeExtract(isBundle) {
       "Only the topic and the period by record time apply" +
       `${ignored.length ? `, not ${ignored.join(", ")}` : ""}. The genesis is this server's.`;
     const empty = payloads ? "" : "The topic is empty in this period; check its spelling. ";
+    const unproved = made.unprovedOrders?.length
+      ? `The bundle cannot prove the orders ${made.unprovedOrders.join(", ")}; that needs the ` +
+        "topic creto.erasure. "
+      : "";
     const state = payloads && untilMs && !restores.length && !erasedPayloads ? "good" : "waits";
-    return show(state, `Saved ${name}`, report, empty + scope);
+    return show(state, `Saved ${name}`, report, empty + unproved + scope);
   } catch (error) {
     return show("bad", `No ${isBundle ? "bundle" : "extract"} was made`, error.message);
   }

@@ -81,6 +81,12 @@ const FILES: &[(&str, &str, &str)] = &[
         SCRIPT,
         include_str!("../../../clients/typescript/src/bundle-writer.js"),
     ),
+    ("/page/order.js", SCRIPT, include_str!("../../../clients/typescript/src/order.js")),
+    (
+        "/page/order-proofs.js",
+        SCRIPT,
+        include_str!("../../../clients/typescript/src/order-proofs.js"),
+    ),
     ("/page/proof.js", SCRIPT, include_str!("../../../clients/typescript/src/proof.js")),
     ("/page/files.js", SCRIPT, include_str!("../../../clients/typescript/src/files.js")),
     ("/page/formats.js", SCRIPT, include_str!("../../../clients/typescript/src/formats.js")),

@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Any
 
 from ._exports import check_and_export
+from ._workpapers import Unwritten
 from .anchors import WITNESSED_HEADER
 from .audit import Audit, audit_extract, audit_receipt
 from .bundle import InvalidDirectory
@@ -278,7 +279,7 @@ def main(arguments: list[str] | None = None) -> int:
         is_invalid = isinstance(error, InvalidReceipt) and not isinstance(error, InvalidDirectory)
         subject = f"{flags.file} proves nothing: " if is_invalid else ""
         print(f"cretoai: {subject}{error}", file=sys.stderr)
-        return 1
+        return 4 if isinstance(error, Unwritten) else 1
     print(json.dumps(statement) if is_json else text, file=out)
     return 3 if fails else 0
 

@@ -4,11 +4,13 @@ import shutil
 import sys
 from argparse import Namespace
 from collections import Counter
-from contextlib import ExitStack
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
 from tempfile import TemporaryFile
 
 from ._population import Sample
-from ._workpapers import Workpapers, stems
+from ._workpapers import Unwritten, Workpapers, hashed, stems
 from .bundle import BundleAudit, open_and_check, read_directory
 from .encoding import InvalidReceipt
 from .entries import Entry
@@ -33,40 +35,58 @@ def check_flags(flags: Namespace) -> None:
         raise ValueError("--entries must be outside the directory of --report")
 
 
+@contextmanager
+def writing() -> Iterator[None]:
+    """Marks a failure as the output's, so that it is not taken for a verdict."""
+    try:
+        yield
+    except OSError as error:
+        raise Unwritten(f"the output cannot be written: {error}") from error
+
+
+def write_entries(directory: Path, topics: list[str], entries: dict[str, Rows]) -> None:
+    for topic, rows in entries.items():
+        directory.mkdir(parents=True, exist_ok=True)
+        name = f"{stems(topics)[topic]}.{'jsonl' if rows.form == 'jsonl' else 'csv'}"
+        rows.out.seek(0)
+        with (directory / name).open("wb") as out:
+            shutil.copyfileobj(rows.out, out)
+        if rows.warning:
+            print(f"cretoai: warning: {name}: {rows.warning}", file=sys.stderr)
+
+
 def check_and_export(flags: Namespace) -> BundleAudit:
     check_flags(flags)
     own, notes, kinds = read_directory(flags.directory), list[str](), Counter[str]()
+    bundle = hashed(flags.file) if flags.report else None
     with ExitStack() as stack:
         papers, entries = None, {}
-        if flags.report:
-            sample = Sample(flags.sample, flags.seed) if flags.sample else None
-            papers = Workpapers(stack, flags.report, own, flags.file, flags.format, sample)
-        for topic in own.topics if flags.entries else []:
-            entries[topic] = Rows(stack.enter_context(TemporaryFile()), flags.format)
+        with writing():
+            if bundle:
+                sample = Sample(flags.sample, flags.seed) if flags.sample else None
+                papers = Workpapers(stack, flags.report, own, bundle, flags.format, sample)
+            for topic in own.topics if flags.entries else []:
+                entries[topic] = Rows(stack.enter_context(TemporaryFile()), flags.format)
 
         def add(topic: str, entry: Entry) -> None:
-            if papers:
-                papers.populations[topic].add(entry)
-            if entries:
-                entries[topic].add(entry)
-                kinds[entry.kind] += 1
+            with writing():
+                if papers:
+                    papers.populations[topic].add(entry)
+                if entries:
+                    entries[topic].add(entry)
+                    kinds[entry.kind] += 1
 
         try:
             result = open_and_check(own, flags.file, None, add, notes)
         except InvalidReceipt as error:
             if papers:
-                papers.finish(error, notes)
+                with writing():
+                    papers.finish(error, notes)
             raise
-        if papers:
-            papers.finish(result, notes)
-        for topic, rows in entries.items():
-            flags.entries.mkdir(parents=True, exist_ok=True)
-            name = f"{stems(own.topics)[topic]}.{'jsonl' if rows.form == 'jsonl' else 'csv'}"
-            rows.out.seek(0)
-            with (flags.entries / name).open("wb") as out:
-                shutil.copyfileobj(rows.out, out)
-            if rows.warning:
-                print(f"cretoai: warning: {name}: {rows.warning}", file=sys.stderr)
+        with writing():
+            if papers:
+                papers.finish(result, notes)
+            write_entries(flags.entries, own.topics, entries)
     if fragments := kinds["incomplete"] + kinds["part"]:
         print(
             f"cretoai: warning: {fragments} rows are of kind `incomplete` or `part`",

@@ -1,4 +1,4 @@
-"""The directory of `audit check --report`. It appears complete or not at all."""
+"""The directory of `audit check --report`. It is complete once it has `SHA256SUMS`."""
 
 import hashlib
 import html
@@ -6,20 +6,25 @@ import json
 import re
 import time
 import tomllib
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from importlib import metadata, resources
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import Any
+from typing import Any, BinaryIO
 
 from ._population import Population, Sample
-from .audit import Audit
+from .audit import Audit, span
 from .bundle import BundleAudit, Directory
 from .encoding import InvalidReceipt, quoted
 from .history import Conflict
 from .receipt import date
 
 TAG = re.compile(r"\{\{([#^])(\w+) ?(\d*)\}\}(.*?)\{\{/\2\}\}|\{\{([\w.]+)\}\}", re.DOTALL)
+STAGING = ".cretoai-"
+
+
+class Unwritten(OSError):
+    """A report cannot be written. That is no verdict on the bundle."""
 
 
 def render(template: str, scope: dict[str, Any]) -> str:
@@ -64,7 +69,39 @@ def stems(topics: list[str]) -> dict[str, str]:
     return {topic: f"{nth}-{re.sub('[^A-Za-z0-9.-]', '_', topic)}" for nth, topic in numbered}
 
 
+def describe_interval(start: int, end: int) -> dict[str, str]:
+    return {"from": date(start), "to": date(end), "length": span(max(end - start, 0))}
+
+
+def stage_in(stack: ExitStack, target: Path) -> Path:
+    """Stages inside the target, which may be a mounted volume or lie in a read-only directory."""
+    if not target.exists():
+        target.mkdir(parents=True)
+        stack.callback(remove_if_empty, target)
+    # A new file system has the first, and a run that was killed leaves the second.
+    if any(it.name != "lost+found" and not it.name.startswith(STAGING) for it in target.iterdir()):
+        raise Unwritten(f"{target} is not empty; name a new directory for --report")
+    return Path(stack.enter_context(TemporaryDirectory(prefix=STAGING, dir=target)))
+
+
+def open_staged(stack: ExitStack, path: Path) -> BinaryIO:
+    def close() -> None:
+        # A file that is still open is discarded, and its error must not replace the first one.
+        with suppress(OSError):
+            file.close()
+
+    file = path.open("wb")
+    stack.callback(close)
+    return file
+
+
+def remove_if_empty(directory: Path) -> None:
+    with suppress(OSError):
+        directory.rmdir()
+
+
 def describe_topic(audit: Audit) -> dict[str, object]:
+    senders = sorted(audit.senders, key=lambda it: it.silence[0] - it.silence[1])
     share = audit.witnessed_ms * 10_000 // max(audit.period_ms, 1)
     found = sum(test.status in ("found", "late") for test in audit.test_events)
     return {
@@ -80,6 +117,12 @@ def describe_topic(audit: Audit) -> dict[str, object]:
         ],
         "erasedPayloads": audit.extract.erased_payloads,
         "erased": [row.to_json() for row in audit.extract.erased],
+        "areOrdersChecked": audit.orders is not None,
+        "orders": audit.orders or [],
+        "unprovedPayloads": audit.unproved_payloads,
+        "unproved": [row.to_json() for row in audit.unproved],
+        "standstill": describe_interval(*audit.idle),
+        "silences": [{"name": quoted(it.name), **describe_interval(*it.silence)} for it in senders],
         "testEvents": audit.to_json().get("testEvents", []),
         "testsFound": found,
         "testsDue": found + len(audit.missing_test_events),
@@ -93,12 +136,11 @@ class Workpapers:
         stack: ExitStack,
         target: Path,
         own: Directory,
-        bundle: Path,
+        bundle: dict[str, str],
         form: str,
         sample: Sample | None,
     ) -> None:
-        if target.exists() and (not target.is_dir() or any(target.iterdir())):
-            raise ValueError(f"{target} is not empty; name a new directory for --report")
+        """`bundle` has the name and the hash of the owner's file."""
         kept = [{"name": name, "sha256": digest} for name, digest in own.hashes.items()]
         self._report: dict[str, Any] = {
             "version": 1,
@@ -111,19 +153,18 @@ class Workpapers:
             "maxDelaySeconds": own.max_delay_ms // 1000,
             "monitors": sum(not file.policy for file in own.anchors.values()),
             "witnesses": len(own.policies[0].witnesses) if own.policies else 0,
-            "bundle": bundle.name,
-            "inputs": [hashed(bundle), *kept],
+            "bundle": bundle["name"],
+            "inputs": [bundle, *kept],
             "format": form,
             "sample": sample and sample._asdict(),
             "hasDerivedFields": False,
         }
         self._target, self._stems, self._period = target.resolve(), stems(own.topics), own.period
-        self._target.parent.mkdir(parents=True, exist_ok=True)
-        work = stack.enter_context(TemporaryDirectory(prefix=".cretoai-", dir=self._target.parent))
+        work = stage_in(stack, self._target)
         self._staging = Path(work, "report")
         self._staging.mkdir()
         self.populations = {
-            topic: Population(stack.enter_context(Path(work, stem).open("wb")), form, sample)  # noqa: SIM115
+            topic: Population(open_staged(stack, work / stem), form, sample)
             for topic, stem in self._stems.items()
         }
         self._outputs: list[dict[str, str]] = []
@@ -151,9 +192,11 @@ class Workpapers:
             error, audits = str(result), []
         topics, wording = list(map(self._add, audits)), json.loads(asset("wording.json"))
         since, until = (None if time_ms is None else date(time_ms) for time_ms in self._period)
+        lacks_content = any(topic["withheldRows"] or topic["incompleteRows"] for topic in topics)
+        is_partial = verdict == "witnessed" and lacks_content
         report = {
             "verdict": verdict,
-            **wording["verdicts"][verdict],
+            **(wording["partial"] if is_partial else wording["verdicts"][verdict]),
             "error": error,
             "limits": wording["limits"],
             "since": since,
@@ -168,6 +211,5 @@ class Workpapers:
         self._write("report.html", render(asset("template.html"), report).encode(errors="replace"))
         sums = "".join(f"{file['sha256']}  {file['name']}\n" for file in self._outputs)
         self._write("SHA256SUMS", sums.encode())
-        if self._target.exists():
-            self._target.rmdir()
-        self._staging.rename(self._target)
+        for file in self._outputs:
+            (self._staging / file["name"]).rename(self._target / file["name"])

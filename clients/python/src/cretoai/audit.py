@@ -5,11 +5,12 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import NamedTuple
 
+from ._order_proofs import OrderCheck
 from .anchors import Anchors, AnchorSource, read_ranges
 from .coverage import KINDS, find_gaps, gaps_by_origin, normalize, share
 from .encoding import InvalidReceipt, quoted, refuse
 from .entries import Entry
-from .erased import check_erased
+from .erased import ErasedRow, check_erased, describe_rows
 from .evidence import File, compare, receipt_history, sequences_in, time_warnings
 from .extract import Extract, Source, open_end_warnings
 from .policy import Policy
@@ -27,8 +28,12 @@ OUTSIDERS = {
     "unanchored": "nobody outside vouches for this history",
     "witnessed": "outside observers vouch for this history",
     "erased": "outside observers vouch for this history",
+    "withheld": "outside observers vouch for this history",
     "missing": "it lacks a test event of the auditor",
+    "unproved": "content is missing without a proved order",
 }
+# The ledger records its own exceptions in these topics, so it is good news if one is empty.
+EXCEPTION_TOPICS = ("creto.erasure", "creto.expiry", "creto.loss")
 # The report lists this many gaps of each kind.
 LISTED_GAPS = 5
 
@@ -106,7 +111,8 @@ class Audit:
     extract: Extract
     verdict: str
     """`witnessed`, the kind of the gravest gap, `unanchored` if no anchors were given, or
-    `missing` if a test event is. Erased rows turn `witnessed` into `erased`."""
+    `missing` if a test event is. Erased rows turn `witnessed` into `erased`, and digests that are
+    not allowed into `withheld`. An erased row that no required order covers is `unproved`."""
     is_complete: bool
     """Whether `--strict` passes."""
     chain_name: str
@@ -135,9 +141,17 @@ class Audit:
     has_unsigned: bool = False
     """Whether the verdict rests on unsigned anchors that are not from an auditor's directory."""
     test_events: list[TestResult] = field(default_factory=list)
+    orders: list[dict[str, object]] | None = None
+    """If erased rows were compared with a bundle's orders: those that hide rows."""
+    unproved_payloads: int = 0
+    unproved: list[ErasedRow] = field(default_factory=list)
+    """The first 1,000 erased rows that no proved order covers."""
 
     def _coverage(self) -> list[str]:
         lines = [f"missing: {it.message}" for it in self.test_events if it.status == "missing"]
+        if rows := self.unproved_payloads:
+            lines.append(f"unproved: no proved order covers {rows} of the erased payloads")
+            lines += describe_rows("unproved", rows, self.unproved)
         if not self.is_anchored:
             return lines
         percent = divmod(self.witnessed_ms * 10_000 // max(self.period_ms, 1), 100)
@@ -162,7 +176,7 @@ class Audit:
         restored = ", but a restore may have discarded more" if extract.restores else ""
         partly = "outside observers do not vouch for all of this history"
         outside = OUTSIDERS.get(self.verdict, partly)
-        if self.verdict in ("witnessed", "erased") and self.has_unsigned:
+        if self.verdict in ("witnessed", "erased", "withheld") and self.has_unsigned:
             outside += ", if you kept the unsigned anchors yourself"
         erased = f" ({extract.erased_payloads} erased)" if extract.erased else ""
         opening = (
@@ -201,6 +215,9 @@ class Audit:
         optional: dict[str, object] = {"testEvents": tests} if tests else {}
         if erased:
             optional |= {"erasedPayloads": self.extract.erased_payloads, "erased": erased}
+        if self.orders is not None:
+            optional |= {"orders": self.orders, "unprovedPayloads": self.unproved_payloads}
+            optional["unproved"] = [row.to_json() for row in self.unproved]
         return {
             "verdict": self.verdict,
             "isComplete": self.is_complete,
@@ -287,6 +304,8 @@ def judge(
     now_ms: int | None,
     remarks: tuple[list[str], list[str]],
     is_kept: bool,
+    orders: OrderCheck | None = None,
+    allows_digests: bool = True,
 ) -> Audit:
     """If the auditor kept the unsigned files, all add up. Otherwise each must cover the period."""
     (notes, warnings), chain = remarks, scan.history.chains[0]
@@ -324,14 +343,23 @@ def judge(
             warnings.append(f"{test.message}, which exceeds the maximum delay")
         elif test.status != "missing":
             notes.append(test.message)
+    notes += (
+        "order {sequence} of {time} is proved, and hides {rows} of these payloads; "
+        "reason {reason}".format(**order)
+        for order in (orders.cited() if orders else [])
+    )
     if scan.start < scan.began_ms:
         warnings.append(f"the period starts before the chain began, at {date(scan.began_ms)}")
     warnings += time_warnings(scan.extract.receipt, scan.last.time_ms, now_ms, bool(files))
-    is_complete = not (warnings or gaps or missing or scan.extract.restores or scan.extract.erased)
-    if not scan.entries:
-        warnings.append("the topic is empty in this period; check its spelling and case")
     best = "erased" if scan.extract.erased else "witnessed"
+    best = "withheld" if scan.withheld and not allows_digests else best
+    is_complete = best == "witnessed" and not (warnings or gaps or missing or scan.extract.restores)
+    if not scan.entries and scan.extract.topic in EXCEPTION_TOPICS:
+        notes.append("the topic is empty: the ledger recorded no such action in this period")
+    elif not scan.entries:
+        warnings.append("the topic is empty in this period; check its spelling and case")
     verdict = gaps[0].kind if gaps else best if files else "unanchored"
+    verdict = "unproved" if orders and orders.unproved else verdict
     witnessed_ms, witnessed_entries = share(scan, gaps) if files else (0, 0)
     lost = (anchor for file in compared.values() for anchor in file.lost)
     return Audit(
@@ -359,6 +387,9 @@ def judge(
         files=digests,
         is_anchored=bool(files),
         has_unsigned=not is_kept and not witnesses,
+        orders=orders.cited() if orders and scan.extract.erased else None,
+        unproved_payloads=orders.unproved_payloads if orders else 0,
+        unproved=orders.unproved if orders else [],
     )
 
 

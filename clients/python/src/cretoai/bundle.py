@@ -4,7 +4,7 @@ import json
 import os
 import zlib
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from functools import partial
 from hashlib import sha256
@@ -12,6 +12,7 @@ from pathlib import Path, PurePosixPath
 from typing import BinaryIO, cast
 from zipfile import ZIP_DEFLATED, ZIP_STORED, BadZipFile, ZipFile
 
+from ._order_proofs import OrderCheck, ProvedOrders
 from ._zip import name_of, open_zip
 from .anchors import Anchors, read_ranges
 from .audit import Audit, Expected, judge
@@ -26,9 +27,20 @@ from .policy import FOREVER, Key, Policy, text_of
 from .receipt import date, decode, genesis_of
 from .scan import Scan
 
-OWN_FILES = ("audit.json", "genesis", "policy", "test-events.jsonl")
+OWN_FILES = ("audit.json", "requirements.json", "genesis", "policy", "test-events.jsonl")
 MAX_GENESIS = 1 << 20
-VERDICTS = ("missing", "lost", "late", "unwitnessed", "unanchored", "erased", "witnessed")
+VERDICTS = (
+    *("missing", "unproved", "lost", "late", "unwitnessed", "unanchored"),
+    *("withheld", "erased", "witnessed"),
+)
+UNSHOWN_ORDERS = (
+    "the bundle does not show the orders that its erased rows cite, so anybody may have removed "
+    "their content; ask for a new bundle"
+)
+UNAGREED_DIGESTS = (
+    "the directory does not say which topics may hold only digests, so the verdict ignores them; "
+    "`cretoai audit upgrade` changes that"
+)
 UNSPANNED = (
     "the witnessed anchors are absent or do not span the period, so a conflict that only "
     "witnesses saw may be hidden"
@@ -94,6 +106,8 @@ class Directory:
             and all(time is None or is_time(time) for time in self.period)
         ):
             refuse("audit.json is damaged, or of a later version")
+        self.digest_topics = read_requirements(path / "requirements.json")
+        """The topics that may hold digests, or `None` if the directory requires nothing of rows."""
         with naming("genesis"):
             self.genesis = genesis_of((path / "genesis").read_bytes())
         policy = path / "policy"
@@ -136,6 +150,17 @@ class Directory:
                 self.hashes[f"{name}/{proof.name}"] = sha256(proof.read_bytes()).hexdigest()
         elif not name.endswith((".anchors.lock", ".anchors.record")) and not is_empty(file):
             self.ignored.append(name)
+
+
+def read_requirements(file: Path) -> list[str] | None:
+    if not file.exists():
+        return None
+    with suppress(ValueError):
+        match json.loads(text_of(file.read_bytes())):
+            case {"version": 1, "digestTopics": list(topics), **rest} if not rest:
+                if all(isinstance(topic, str) for topic in topics):
+                    return topics
+    refuse("requirements.json is damaged, or of a later version")
 
 
 def is_empty(path: Path) -> bool:
@@ -196,12 +221,27 @@ class Bundle:
             with self.archive.open(self.files[name]) as file:
                 yield cast(BinaryIO, file)
 
-    def chains(self, trusted: Genesis) -> dict[bytes, Genesis]:
-        """The trusted chain, and those that the bundle shows to be restored from it."""
-        later, chains = [], {trusted.chain_id: trusted}
+    def geneses(self) -> list[Genesis]:
+        found = []
         for name in self.members(".genesis"):
             with self.open(name) as file:
-                later.append(genesis_of(file.read(MAX_GENESIS)))
+                found.append(genesis_of(file.read(MAX_GENESIS)))
+        return found
+
+    def orders(self, trusted: Genesis) -> ProvedOrders | None:
+        """The verified erasure orders, if the bundle has a file of them."""
+        if len(names := self.members(".orders")) > 1:
+            refuse("the bundle has more than one file of orders")
+        if not names:
+            return None
+        orders = ProvedOrders(trusted, self.geneses())
+        with self.open(names[0]) as file:
+            orders.read(file)
+        return orders
+
+    def chains(self, trusted: Genesis) -> dict[bytes, Genesis]:
+        """The trusted chain, and those that the bundle shows to be restored from it."""
+        later, chains = self.geneses(), {trusted.chain_id: trusted}
         for _ in later:
             chains |= {chain.chain_id: chain for chain in later if chain.origin_id in chains}
         return chains
@@ -297,8 +337,11 @@ def check(
         notes.append("the directory leaves the period open, so check the one that the owner chose")
     chains, extracts, audits = bundle.chains(own.genesis), bundle.extracts(), []
     since, until = own.period
+    shown = bundle.orders(own.genesis)
+    orders = shown or (None if own.digest_topics is None else ProvedOrders(own.genesis))
     used = {extracts[topic][0] for topic in own.topics if topic in extracts}
-    unused = bundle.files.keys() - {*used, *logs, *bundle.members(".genesis")}
+    used |= {*logs, *bundle.members(".genesis"), *bundle.members(".orders")}
+    unused = bundle.files.keys() - used
     notes += [f"ignored: {label(name)}" for name in sorted(unused) if not name.endswith("/")]
     strays = (text for topic, text, _ in own.events if topic not in own.topics)
     notes += [f"ignored: test event {quoted(text)} of another topic" for text in strays]
@@ -309,9 +352,10 @@ def check(
         )
         wanted = {leaf.sequence for file in files.values() for leaf in file.leaves}
         events = [event[1:] for event in own.events if event[0] == topic]
+        rows = OrderCheck(orders, topic, chain_id) if orders else None
         with bundle.open(name) as file:
             chain = chains.get(chain_id) or refuse("its chain does not continue the directory's")
-            sink = partial(on_entry, topic) if on_entry else None
+            sink = partial(pass_on, topic, rows, on_entry)
             scan = Scan(file, chain, (None, None), wanted | {chain.opening}, sink, events)
             Expected(topic, since, until).check(scan.extract)
             if scan.extract.until_ms is None:
@@ -323,5 +367,22 @@ def check(
             notes.append(restored)
         warnings = list(own.warnings)
         warnings += [UNSPANNED] if own.policies and not is_spanned(scan, files.values()) else []
-        audits.append(judge(scan, files, own.max_delay_ms, now_ms, ([], warnings), is_kept=True))
+        rules = rows, own.digest_topics is None or topic in own.digest_topics
+        audits.append(judge(scan, files, own.max_delay_ms, now_ms, ([], warnings), True, *rules))
+    if not shown and any(audit.extract.erased for audit in audits):
+        notes.append(UNSHOWN_ORDERS)
+    if own.digest_topics is None and any(audit.withheld_entries for audit in audits):
+        notes.append(UNAGREED_DIGESTS)
     return BundleAudit(audits, notes)
+
+
+def pass_on(
+    topic: str,
+    rows: OrderCheck | None,
+    on_entry: Callable[[str, Entry], object] | None,
+    entry: Entry,
+) -> None:
+    if rows and entry.kind == "erased":
+        rows.add(entry)
+    if on_entry:
+        on_entry(topic, entry)

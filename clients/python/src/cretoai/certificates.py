@@ -25,6 +25,9 @@ class Validators:
     hash: bytes
     is_valid: bool = True
     """Whether there are 1 to 31 members, in ascending order of their ids."""
+    admins: tuple[int, tuple[bytes, ...]] = (0, ())
+    """The number of admins that have to sign, and their keys."""
+    protocol: int = 0
 
     @property
     def quorum(self) -> int:
@@ -40,20 +43,23 @@ def read_validators(reader: Reader) -> Validators:
         reader.number(8)
         return node, key
 
-    def fields() -> tuple[int, list[tuple[int, bytes]], bool]:
+    def fields() -> tuple[int, list[tuple[int, bytes]], bool, tuple[int, list[bytes]], int]:
         epoch = reader.number(8)
         members = reader.list(member)
         reader.number(4)
-        read_admins(reader)
+        admins = read_admins(reader)
         tolerates_lies = reader.tag(2) == 0
-        reader.take(5 * 8 + 4 + 4)
-        return epoch, members, tolerates_lies
+        reader.take(5 * 8)
+        protocol = reader.number(4)
+        reader.take(4)
+        return epoch, members, tolerates_lies, admins, protocol
 
-    (epoch, members, tolerates_lies), data = reader.with_bytes(fields)
+    (epoch, members, tolerates_lies, (required, keys), protocol), data = reader.with_bytes(fields)
     ids = [node for node, _ in members]
     is_valid = 0 < len(ids) <= MAX_MEMBERS and ids == sorted(set(ids))
     digest = tagged("creto validators v1", data)
-    return Validators(epoch, dict(members), tolerates_lies, digest, is_valid)
+    admins = required, tuple(keys)
+    return Validators(epoch, dict(members), tolerates_lies, digest, is_valid, admins, protocol)
 
 
 def read_admins(reader: Reader) -> tuple[int, list[bytes]]:

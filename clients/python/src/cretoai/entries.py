@@ -12,6 +12,8 @@ from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from typing import Any, Literal, NoReturn
 
+from ._order import decode_order
+
 PREFIX = b'{"specversion":"1.0","type":"ai.creto.entry.'
 MAX_EVENT = 32 << 20
 # Parts that wait for their entries. Beyond these limits the oldest become entries of their own.
@@ -149,7 +151,8 @@ class Entries:
         except (ValueError, KeyError, RecursionError):
             envelope = {}
         if not envelope:
-            self.emit(plain(payload, "raw"))
+            entry, order = plain(payload, "raw"), decode_order(payload.data)
+            self.emit(replace(entry, attributes=order.attributes()) if order else entry)
         elif "part" in envelope:
             self.parts[payload.id] = replace(payload, data=envelope["event"]), envelope["part"]
             self.bytes += len(envelope["event"])

@@ -3,11 +3,11 @@
 from collections.abc import Sequence
 from dataclasses import dataclass
 
+from ._order import REASONS
 from .encoding import InvalidReceipt, Reader
 from .entries import Entry
 from .receipt import date
 
-REASONS = ("other", "secret", "personal-data", "wrong-import", "legal")
 # These topics account for what the owner did to the ledger.
 PROTECTED_TOPICS = ("creto.erasure", "creto.admin", "creto.expiry", "creto.loss")
 MAX_LISTED = 1000
@@ -56,9 +56,14 @@ def check_erased(count: int, is_allowed: bool) -> None:
 
 def describe_erased(count: int, listed: Sequence[ErasedRow]) -> list[str]:
     lines = [f"erased: the owner hides the content of {count} of these payloads"] if count else []
-    lines += (
-        f"erased: payload {row.id} at {row.sequence}-{row.index} of {date(row.time_ms)}; "
+    return lines + describe_rows("erased", count, listed)
+
+
+def describe_rows(label: str, count: int, listed: Sequence[ErasedRow]) -> list[str]:
+    """A line for each of the first rows, and one for the others."""
+    lines = [
+        f"{label}: payload {row.id} at {row.sequence}-{row.index} of {date(row.time_ms)}; "
         f"claimed order {row.order}, reason {row.reason}"
         for row in listed[:MAX_PRINTED]
-    )
-    return lines + ([f"erased: {count - MAX_PRINTED} more"] if count > MAX_PRINTED else [])
+    ]
+    return lines + ([f"{label}: {count - MAX_PRINTED} more"] if count > MAX_PRINTED else [])

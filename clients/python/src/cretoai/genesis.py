@@ -142,6 +142,7 @@ def read_unsigned_genesis(reader: Reader) -> Genesis:
     count = u32(len(members))
     listed = (u32(n) + string(one.name) + one.key + u64(0) for n, one in enumerate(members))
     digest = tagged("creto validators v1", u64(0), count, *listed, count, policy, shared, u32(0))
-    validators = Validators(0, {n: one.key for n, one in enumerate(members)}, model == 0, digest)
+    keys = {n: one.key for n, one in enumerate(members)}
+    validators = Validators(0, keys, model == 0, digest, True, (required, tuple(admins)), protocol)
     fields = (name, required, admins, members, parameters, protocol, created_ms, restored)
     return Genesis(chain_id, *fields, [], validators, origin_id)

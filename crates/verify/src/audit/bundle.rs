@@ -1,5 +1,6 @@
 //! Writes the ZIP file that an owner hands to an auditor. `docs/reference/audits.md` specifies it.
 
+use super::orders::OrderProof;
 use std::{
     fs::File,
     io::{self, BufWriter, Read, Seek, Write},
@@ -41,6 +42,16 @@ impl<W: Write + Seek> BundleWriter<W> {
     /// An I/O error, or the bundle has them already.
     pub fn add_anchors(&mut self, anchors: impl Read, size: u64) -> io::Result<()> {
         self.add("witnessed.anchors", anchors, size)
+    }
+
+    /// Adds the proofs of the orders that the erased rows cite.
+    ///
+    /// # Errors
+    /// An I/O error, the orders are too many, or the bundle has them already.
+    pub fn add_orders(&mut self, orders: &[OrderProof]) -> io::Result<()> {
+        let mut bytes = Vec::new();
+        OrderProof::write_all(orders, &mut bytes)?;
+        self.add("erasure.orders", &bytes[..], bytes.len() as u64)
     }
 
     /// Adds the genesis files of restored chains, and returns the complete file.

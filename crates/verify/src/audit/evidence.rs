@@ -2,6 +2,7 @@
 
 use super::{
     history::{History, Point, Relation},
+    orders::OrderCheck,
     tally::{Heads, Tally},
     test_events::{TestEvent, TestSearch},
     wording::spelled,
@@ -46,6 +47,10 @@ pub struct Evidence {
     pub expects_witnesses: bool,
     /// The events that the reader caused in the extract's topic.
     pub test_events: Vec<TestEvent>,
+    /// The orders that must cover the erased rows. Without them, a row's order is only a claim.
+    pub orders: Option<OrderCheck>,
+    /// Whether the extract's topic may hold digests instead of content.
+    pub allows_digests: bool,
     /// Weaknesses of this evidence. Every audit repeats them, and is then not complete.
     pub warnings: Vec<String>,
     /// The longest time that a record may go unanchored.
@@ -61,6 +66,7 @@ pub struct Scan {
     pub summary: Summary,
     pub(super) history: History,
     pub(super) tally: Tally,
+    pub(super) orders: Option<OrderCheck>,
     pub(super) first: Anchor,
     pub(super) last: Anchor,
     /// The last record in the period, or the one before an empty period.
@@ -95,12 +101,16 @@ impl Scan {
         (path, reader): (&Path, impl Read),
         genesis: &Genesis,
         (wanted, test_events): (&BTreeSet<Sequence>, &[TestEvent]),
+        mut orders: Option<OrderCheck>,
         mut sink: impl FnMut(ExtractRow) -> io::Result<()>,
     ) -> Result<Self, FileError> {
         let (mut tally, mut points) = (Tally::default(), BTreeMap::new());
         tally.test_events = TestSearch::new(test_events);
         let (mut reader, mut heads) = (Hashing::new(reader), Heads::default());
-        let count = |row| {
+        let count = |row: ExtractRow| {
+            if let (ExtractRow::Erased(erased), Some(orders)) = (&row, &mut orders) {
+                orders.add(erased);
+            }
             tally.add(&row, wanted);
             sink(row)
         };
@@ -128,6 +138,7 @@ impl Scan {
             summary,
             history,
             tally,
+            orders,
             first,
             last,
             inside,
@@ -242,7 +253,7 @@ fn history_of(path: &Path, options: &Options, own: &History) -> Result<Option<Hi
     let genesis = &geneses[nth];
     if let Some(reader) = open_extract(path)? {
         let wanted = own.points.keys().copied().collect();
-        let scan = Scan::read(&options, (path, reader), genesis, (&wanted, &[]), |_| Ok(()))?;
+        let scan = Scan::read(&options, (path, reader), genesis, (&wanted, &[]), None, |_| Ok(()))?;
         return Ok(Some(scan.history));
     }
     let bytes = read_file(path)?;
@@ -264,6 +275,8 @@ impl Evidence {
             are_anchors_kept: false,
             expects_witnesses: false,
             test_events,
+            orders: None,
+            allows_digests: true,
             warnings: Vec::new(),
             max_delay_ms: 15 * 60_000,
             now_ms,
@@ -306,7 +319,14 @@ impl Evidence {
             let Receipt { sequence: Sequence(first), following, .. } = receipt_of(file)?;
             wanted.extend((first..=u64::MAX).take(following.len() + 1).map(Sequence));
         }
-        Scan::read(options, extract, genesis, (&wanted, &self.test_events), sink)
+        Scan::read(
+            options,
+            extract,
+            genesis,
+            (&wanted, &self.test_events),
+            self.orders.clone(),
+            sink,
+        )
     }
 
     /// Compares the history of the file at `path` with the earlier files and remembered records.

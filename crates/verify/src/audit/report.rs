@@ -8,7 +8,11 @@ use super::{
     test_events::{Status, TestEvent, TestResult},
     wording::{entries, span, spelled},
 };
-use crate::{FileError, Options, Verified, extract::ErasedRow, verified::date};
+use crate::{
+    FileError, Options, Verified,
+    extract::{ErasedRow, ErasedRows},
+    verified::date,
+};
 use cretoai_types::{Genesis, Hash, quoted};
 use serde_json::{Value, json};
 use std::{cmp::Reverse, fmt, path::Path};
@@ -17,6 +21,8 @@ use std::{cmp::Reverse, fmt, path::Path};
 const LISTED_GAPS: usize = 5;
 const UNSPANNED: &str = "the witnessed anchors are absent or do not span the period, so a \
                          conflict that only witnesses saw may be hidden";
+/// The ledger records its own exceptions in these topics, so it is good news if one is empty.
+const EXCEPTION_TOPICS: [&str; 3] = ["creto.erasure", "creto.expiry", "creto.loss"];
 
 /// All that is known about an extract. It displays as the lines that `verify` prints.
 #[derive(Clone, Debug)]
@@ -25,7 +31,8 @@ pub struct Audit {
     /// The extract.
     pub scan: Scan,
     /// `witnessed`, the kind of the gravest gap, `unanchored` if no anchors were given, or
-    /// `missing` if a test event is. Erased rows turn `witnessed` into `erased`.
+    /// `missing` if a test event is. Erased rows turn `witnessed` into `erased`, and digests that
+    /// are not allowed into `withheld`. An erased row that no required order covers is `unproved`.
     pub verdict: &'static str,
     /// The intervals for which the anchors do not vouch.
     pub gaps: Vec<Gap>,
@@ -113,9 +120,13 @@ impl Evidence {
         let test_results = scan.tally.test_events.results(scan.period(), delay);
         let missing = list_test_events(&test_results, notes, warnings);
         let has_erased = scan.summary.erased().count > 0;
+        let has_withheld = scan.tally.withheld > 0 && !self.allows_digests;
+        notes.extend(scan.orders.iter().flat_map(|orders| orders.notes()));
         let verdict = match gaps.first() {
             _ if !missing.is_empty() => "missing",
+            _ if scan.orders.as_ref().is_some_and(|it| it.unproved.count > 0) => "unproved",
             _ if self.anchors.is_empty() => "unanchored",
+            None if has_withheld => "withheld",
             None if has_erased => "erased",
             None => "witnessed",
             Some(gap) => gap.kind.as_str(),
@@ -126,10 +137,16 @@ impl Evidence {
         warnings.extend(self.time_warnings(&scan.summary.report.verified, scan.last.time_ms));
         let is_complete = warnings.is_empty()
             && !has_erased
+            && !has_withheld
             && gaps.is_empty()
             && missing.is_empty()
             && scan.history.restores.is_empty();
-        if scan.tally.entries == 0 {
+        if scan.tally.entries == 0 && EXCEPTION_TOPICS.contains(&scan.summary.scope.topic.as_str())
+        {
+            notes.push(
+                "the topic is empty: the ledger recorded no such action in this period".into(),
+            );
+        } else if scan.tally.entries == 0 {
             warnings.push("the topic is empty in this period; check its spelling and case".into());
         }
         Ok(Audit {
@@ -179,6 +196,40 @@ impl Audit {
     #[must_use]
     pub fn warnings(&self) -> &[String] {
         &self.remarks.warnings
+    }
+
+    /// The number of entries that hold only a digest.
+    #[must_use]
+    pub const fn withheld_entries(&self) -> u64 {
+        self.scan.tally.withheld
+    }
+
+    /// The longest time without a payload of any topic, and each sender's longest silence, as the
+    /// evidence report lists them: the longest first.
+    #[must_use]
+    pub fn silences(&self) -> Value {
+        let period = self.scan.period();
+        let interval = |(from, to): (u64, u64)| {
+            let length = span(to.saturating_sub(from));
+            json!({"from": date(from), "to": date(to), "length": length})
+        };
+        let senders = self.scan.tally.senders.iter();
+        let mut senders: Vec<_> =
+            senders.map(|it| (&it.name, it.longest_silence(period))).collect();
+        senders.sort_by_key(|(_, (from, to))| Reverse(to.saturating_sub(*from)));
+        let silences = senders.into_iter().map(|(name, silence)| {
+            let mut fields = interval(silence);
+            fields["name"] = quoted(name).into();
+            fields
+        });
+        json!({
+            "standstill": interval(self.scan.heads.longest_idle(period)),
+            "silences": silences.collect::<Value>(),
+        })
+    }
+
+    fn unproved(&self) -> Option<&ErasedRows> {
+        Some(&self.scan.orders.as_ref()?.unproved).filter(|rows| rows.count > 0)
     }
 
     fn genesis(&self) -> &Genesis {
@@ -238,12 +289,21 @@ impl Audit {
             fields["erasedPayloads"] = erased.count.into();
             fields["erased"] = erased.listed.iter().map(ErasedRow::to_json).collect();
         }
+        if let Some(orders) = self.scan.orders.as_ref().filter(|_| erased.count > 0) {
+            fields["orders"] = orders.to_json();
+            fields["unprovedPayloads"] = orders.unproved.count.into();
+            fields["unproved"] = orders.unproved.listed.iter().map(ErasedRow::to_json).collect();
+        }
         fields
     }
 
     fn write_coverage(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for result in self.test_results.iter().filter(|result| result.status == Status::Missing) {
             writeln!(f, "missing: {result}")?;
+        }
+        if let Some(rows) = self.unproved() {
+            writeln!(f, "unproved: no proved order covers {} of the erased payloads", rows.count)?;
+            rows.write_rows(f, "unproved")?;
         }
         let Some((witnessed_ms, count)) = self.witnessed else { return Ok(()) };
         let (start, end) = self.scan.period();
@@ -288,11 +348,12 @@ impl fmt::Display for Audit {
         let outside = match self.verdict {
             "unanchored" => "nobody outside vouches for this history",
             "missing" => "it lacks a test event of the auditor",
-            "witnessed" | "erased" if self.has_unsigned => {
+            "unproved" => "content is missing without a proved order",
+            "witnessed" | "erased" | "withheld" if self.has_unsigned => {
                 "outside observers vouch for this history, if you kept the unsigned anchors \
                  yourself"
             }
-            "witnessed" | "erased" => "outside observers vouch for this history",
+            "witnessed" | "erased" | "withheld" => "outside observers vouch for this history",
             _ => "outside observers do not vouch for all of this history",
         };
         let count = match summary.erased().count {

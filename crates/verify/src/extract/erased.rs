@@ -1,19 +1,18 @@
 //! Rows whose content the owner withholds. Their position, time and id are still proved.
 //!
-//! The order and its reason are only claims. Checking them would add nothing, because the owner
-//! can sign any order.
+//! In an extract, the order and its reason are only claims. A bundle also proves the orders.
 
 use crate::verified::date;
 use borsh::{BorshDeserialize, BorshSerialize};
+use cretoai_erasure::{PROTECTED_TOPICS, REASONS};
 use cretoai_types::{Hash, Sequence, Topic};
 use serde_json::{Value, json};
-use std::fmt;
+use std::{collections::BTreeSet, fmt};
 
-const REASONS: [&str; 5] = ["other", "secret", "personal-data", "wrong-import", "legal"];
-/// These topics account for what the owner did to the ledger.
-const PROTECTED_TOPICS: [&str; 4] = ["creto.erasure", "creto.admin", "creto.expiry", "creto.loss"];
 /// Further rows are only counted.
 const MAX_LISTED: usize = 1_000;
+/// More orders than a bundle can prove.
+const MAX_CITED: usize = 100_000;
 const MAX_PRINTED: usize = 5;
 
 /// Whether an extract of this topic may have erased rows.
@@ -80,13 +79,35 @@ pub struct ErasedRows {
     pub count: u64,
     /// The first 1,000.
     pub listed: Vec<ErasedRow>,
+    /// The records of the orders that the rows cite.
+    pub orders: BTreeSet<Sequence>,
 }
 
 impl ErasedRows {
-    pub(super) fn add(&mut self, row: ErasedRow) {
+    pub(crate) fn add(&mut self, row: ErasedRow) {
+        if self.orders.len() < MAX_CITED {
+            self.orders.insert(row.erasure.order);
+        }
         self.count += 1;
         if self.listed.len() < MAX_LISTED {
             self.listed.push(row);
+        }
+    }
+
+    /// Writes a line for each of the first rows, and one for the others.
+    pub(crate) fn write_rows(&self, f: &mut fmt::Formatter<'_>, label: &str) -> fmt::Result {
+        for row in self.listed.iter().take(MAX_PRINTED) {
+            let ErasedRow { sequence, index, id, erasure, .. } = row;
+            let (time, order, reason) = (date(row.time_ms), erasure.order, erasure.reason_name());
+            writeln!(
+                f,
+                "{label}: payload {id} at {sequence}-{index} of {time}; claimed order {order}, \
+                 reason {reason}"
+            )?;
+        }
+        match self.count.saturating_sub(MAX_PRINTED as u64) {
+            0 => Ok(()),
+            more => writeln!(f, "{label}: {more} more"),
         }
     }
 }
@@ -96,18 +117,6 @@ impl fmt::Display for ErasedRows {
         if self.count > 0 {
             writeln!(f, "erased: the owner hides the content of {} of these payloads", self.count)?;
         }
-        for row in self.listed.iter().take(MAX_PRINTED) {
-            let ErasedRow { sequence, index, id, erasure, .. } = row;
-            let (time, order, reason) = (date(row.time_ms), erasure.order, erasure.reason_name());
-            writeln!(
-                f,
-                "erased: payload {id} at {sequence}-{index} of {time}; claimed order {order}, \
-                 reason {reason}"
-            )?;
-        }
-        match self.count.saturating_sub(MAX_PRINTED as u64) {
-            0 => Ok(()),
-            more => writeln!(f, "erased: {more} more"),
-        }
+        self.write_rows(f, "erased")
     }
 }
