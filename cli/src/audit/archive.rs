@@ -154,7 +154,7 @@ impl Bundle {
     }
 
     /// The verified erasure orders, if the bundle has a file of them.
-    pub(super) fn orders(&mut self, trusted: &Genesis) -> Result<Option<ProvedOrders>> {
+    pub(super) fn orders(&mut self, trusted: &[Genesis]) -> Result<Option<ProvedOrders>> {
         let names = self.members(".orders");
         ensure!(names.len() < 2, "the bundle has more than one file of orders");
         let Some(name) = names.first() else { return Ok(None) };

@@ -61,7 +61,16 @@ impl Options {
             evidence.warnings.extend(origin.warning()?);
         }
         let witnessed = bundle.anchors(&own, notes)?;
-        let Directory { settings, requirements, genesis, policies, anchors, test_events, .. } = own;
+        let Directory {
+            settings,
+            requirements,
+            genesis,
+            restored,
+            policies,
+            anchors,
+            test_events,
+            ..
+        } = own;
         (evidence.anchors, evidence.are_anchors_kept) = (anchors, true);
         evidence.anchors.extend(witnessed);
         evidence.expects_witnesses = !policies.is_empty();
@@ -73,7 +82,7 @@ impl Options {
             notes.push(open.to_owned());
         }
         let (chains, extracts) = (bundle.chains(&genesis)?, bundle.extracts()?);
-        let shown = bundle.orders(&genesis)?;
+        let shown = bundle.orders(&[restored, vec![genesis.clone()]].concat())?;
         let has_orders = shown.is_some();
         let orders = shown.or(requirements.as_ref().map(|_| ProvedOrders::default())).map(Arc::new);
         let used = settings.topics.iter().filter_map(|topic| Some(&extracts.get(topic)?.0));

@@ -146,6 +146,8 @@ pub(super) struct Directory {
     pub(super) settings: Settings,
     pub(super) requirements: Option<Requirements>,
     pub(super) genesis: Genesis,
+    /// The geneses of restored chains whose admins may hide entries of the audited one.
+    pub(super) restored: Vec<Genesis>,
     pub(super) policies: Vec<Policy>,
     pub(super) anchors: Vec<(String, Anchors)>,
     pub(super) test_events: Vec<TestLine>,
@@ -187,6 +189,7 @@ impl Directory {
         names.sort();
         let (policies, mut anchors) = (settings.policies(path)?, Vec::new());
         let (mut hashes, mut ignored, mut conflict) = (Vec::new(), Vec::new(), None);
+        let mut restored = Vec::new();
         for name in names {
             let path = path.join(&name);
             if name.ends_with(".anchors") && !name.starts_with('.') {
@@ -200,6 +203,9 @@ impl Directory {
             } else if [SETTINGS, REQUIREMENTS, GENESIS, POLICY, TEST_EVENTS]
                 .contains(&name.as_str())
             {
+                hashes.push((name, sha256(&read(&path, LARGEST_FILE)?)));
+            } else if name.starts_with("restored") && name.ends_with(".genesis") {
+                restored.push(read_genesis(&path)?);
                 hashes.push((name, sha256(&read(&path, LARGEST_FILE)?)));
             } else if name.ends_with(".anchors.conflict") {
                 for proof in ["anchored.record", "served.record"] {
@@ -225,6 +231,7 @@ impl Directory {
             settings,
             requirements,
             genesis,
+            restored,
             policies,
             anchors,
             test_events,

@@ -131,12 +131,16 @@ def restores() -> None:
     for name, phrase, kept, admin in [
         ("after-a-restore", "audit: erased", true, ADMIN),
         ("by-unknown-admins", UNPROVED, true, SUCCESSOR),
+        ("by-trusted-admins", "audit: erased", true, SUCCESSOR),
         ("in-another-history", UNPROVED, Fork(CHAIN).add(1), ADMIN),
     ]:
         new = restored(kept, admin)
         new = new if kept is true else new.add(81).add(82)
         ordered = recording(new, 90, order(new.chain, 90, ALL, signers=[admin]))
         members = {"erasure.orders": orders_file(ordered), "1.genesis": new.chain.genesis}
+        if name == "by-trusted-admins":
+            Path(f"erased-{name}").mkdir(exist_ok=True)
+            Path(f"erased-{name}", "restored.genesis").write_bytes(new.chain.genesis)
         case(f"erased-{name}", 3, phrase, true, blanked(true, stub(order=4)) | members)
 
 

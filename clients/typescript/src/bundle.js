@@ -35,6 +35,7 @@ import { membersOf, readMember } from "./zip.js";
 
 const MAX_GENESIS = 1 << 20;
 const OWN_FILE = /^((audit|requirements)\.json|genesis|policy|test-events\.jsonl)$/;
+const RESTORED = /^restored[^/]*\.genesis$/;
 const CONFLICT_PROOF = /\.conflict\/(anchored|served)\.record$/;
 const ANCHORS = /^[^./][^/]*\.anchors$/;
 const UNSPANNED =
@@ -154,6 +155,7 @@ export async function readDirectory(files, onRead) {
 async function readKeptFiles(files, policies, onRead) {
   const anchors = [];
   const inputs = [];
+  const restored = [];
   /** @type {Set<string>} */
   const ignored = new Set();
   let conflict;
@@ -164,13 +166,17 @@ async function readKeptFiles(files, policies, onRead) {
       const ranges = await naming(name, () => readRanges(blob, policies, onRead));
       anchors.push(...named(name, ranges));
       inputs.push({ name, sha256: ranges[0]?.sha256 });
+    } else if (RESTORED.test(name)) {
+      const bytes = await bytesOf(blob);
+      restored.push(await naming(name, async () => verifiedGenesis(bytes)));
+      inputs.push({ name, sha256: bytesToHex(hashes.sha256(bytes)) });
     } else if (!OWN_FILE.test(top) && !/\.anchors\.(lock|record|conflict)$/.test(top)) {
       ignored.add(top);
     } else if (OWN_FILE.test(name) || CONFLICT_PROOF.test(name)) {
       inputs.push({ name, sha256: bytesToHex(hashes.sha256(await bytesOf(blob))) });
     }
   }
-  return { anchors, inputs, conflict, ignored: [...ignored].sort() };
+  return { anchors, inputs, restored, conflict, ignored: [...ignored].sort() };
 }
 
 /**
@@ -221,7 +227,7 @@ class Bundle {
   /**
    * The verified erasure orders, if the bundle has a file of them.
    *
-   * @param {ReturnType<typeof verifiedGenesis>} trusted
+   * @param {ReturnType<typeof verifiedGenesis>[]} trusted
    * @param {(bytes: number) => unknown} onRead
    */
   async orders(trusted, onRead) {
@@ -346,8 +352,8 @@ export async function judgeBundle(own, file, notes, { nowMs, onEntry, onRead }) 
     notes.push("the directory leaves the period open, so check the one that the owner chose");
   }
   const [chains, extracts] = [await bundle.chains(genesis), await bundle.extracts()];
-  const shown = await bundle.orders(genesis, onRead);
-  const proved = shown ?? (digestTopics && new ProvedOrders(genesis, []));
+  const shown = await bundle.orders([genesis, ...own.restored], onRead);
+  const proved = shown ?? (digestTopics && new ProvedOrders([], []));
   const used = [log, ...topics.map((topic) => extracts.get(topic)?.member)];
   used.push(...bundle.members(".genesis"), ...bundle.members(".orders"));
   const unused = bundle.all.filter((member) => !used.includes(member) && !/\/$/.test(member.name));

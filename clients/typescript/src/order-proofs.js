@@ -29,8 +29,8 @@ import { Refused } from "./transport.js";
 /** @import { SignedOrder } from "./order.js" */
 /** @typedef {{ first: bigint, last: bigint }} Span */
 /**
- * A `hide` order whose proof has verified. `isOfKnownAdmins` is whether it is of the auditor's own
- * chain, or has the admins of that chain's genesis.
+ * A `hide` order whose proof has verified. `isOfKnownAdmins` is whether it is of a chain whose
+ * genesis the auditor trusts, or has the admins of one.
  *
  * @typedef {{ chainId: string, timeMs: bigint, reason: string, spans: Map<string, Span[]>,
  *   isOfKnownAdmins: boolean }} Proved
@@ -137,12 +137,12 @@ export class ProvedOrders {
   #geneses;
 
   /**
-   * @param {Chain} trusted
+   * @param {Chain[]} trusted
    * @param {Chain[]} others Those of the bundle.
    */
   constructor(trusted, others) {
     this.#trusted = trusted;
-    this.#geneses = new Map([...others, trusted].map((it) => [bytesToHex(it.chainId), it]));
+    this.#geneses = new Map([...others, ...trusted].map((it) => [bytesToHex(it.chainId), it]));
   }
 
   /**
@@ -184,11 +184,12 @@ export class ProvedOrders {
     const genesis = this.#geneses.get(chainId);
     const { order, timeMs, admins } = verifyOrder(proof, data, genesis);
     if (order.verb !== "hide") return;
-    const known = this.#trusted.admins;
-    const isOfKnownAdmins =
-      genesis === this.#trusted ||
-      (admins.required === known.required &&
-        equal(concatBytes(...admins.keys), concatBytes(...known.keys)));
+    const isOfKnownAdmins = this.#trusted.some(
+      (known) =>
+        known === genesis ||
+        (admins.required === known.admins.required &&
+          equal(concatBytes(...admins.keys), concatBytes(...known.admins.keys))),
+    );
     const spans = mergedSpans(order);
     const proved = { chainId, timeMs, reason: order.reason, spans, isOfKnownAdmins };
     this.#bySequence.set(sequence, [...(this.#bySequence.get(sequence) ?? []), proved]);

@@ -49,6 +49,56 @@ export function readDirectory(files: Record<string, Blob>, onRead: (bytes: numbe
         name: string;
         sha256: string | undefined;
     }[];
+    restored: {
+        signatures: {
+            position: number;
+            signature: Uint8Array<ArrayBufferLike>;
+        }[];
+        chainId: Uint8Array<ArrayBufferLike>;
+        name: string;
+        admins: {
+            required: number;
+            keys: Uint8Array<ArrayBufferLike>[];
+        };
+        members: {
+            name: string;
+            key: Uint8Array<ArrayBufferLike>;
+            proof: Uint8Array<ArrayBufferLike>;
+        }[];
+        parameters: bigint[];
+        protocol: number;
+        createdMs: bigint;
+        origin: {
+            chainId: Uint8Array<ArrayBufferLike>;
+            checkpoint: {
+                signers: number;
+                verify(validators: Validators, chainId: Uint8Array): void;
+                covers: (last: bigint, chainHash: Uint8Array) => boolean;
+                epoch: bigint;
+                sequence: bigint;
+                chainHash: Uint8Array<ArrayBufferLike>;
+                tips: {
+                    height: bigint;
+                    id: Uint8Array<ArrayBufferLike>;
+                }[];
+                successor: Uint8Array<ArrayBufferLike> | undefined;
+            };
+            timeMs: bigint;
+        } | undefined;
+        opening: bigint;
+        validators: {
+            epoch: bigint;
+            keys: Map<number, Uint8Array<ArrayBufferLike>>;
+            toleratesLies: boolean;
+            isValid: boolean;
+            hash: Uint8Array<ArrayBufferLike>;
+            admins: {
+                required: number;
+                keys: Uint8Array<ArrayBufferLike>[];
+            };
+            protocol: number;
+        };
+    }[];
     conflict: string | undefined;
     ignored: string[];
     topics: string[];

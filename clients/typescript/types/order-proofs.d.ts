@@ -13,10 +13,10 @@ export function fetchOrders(client: Client, cited: Iterable<number>, geneses: Ch
 /** The verified orders of a bundle. */
 export class ProvedOrders {
     /**
-     * @param {Chain} trusted
+     * @param {Chain[]} trusted
      * @param {Chain[]} others Those of the bundle.
      */
-    constructor(trusted: Chain, others: Chain[]);
+    constructor(trusted: Chain[], others: Chain[]);
     /**
      * Verifies a bundle's file of orders.
      *
@@ -61,8 +61,8 @@ export type Span = {
     last: bigint;
 };
 /**
- * A `hide` order whose proof has verified. `isOfKnownAdmins` is whether it is of the auditor's own
- * chain, or has the admins of that chain's genesis.
+ * A `hide` order whose proof has verified. `isOfKnownAdmins` is whether it is of a chain whose
+ * genesis the auditor trusts, or has the admins of one.
  */
 export type Proved = {
     chainId: string;

@@ -6,7 +6,7 @@ signed, and that the chain recorded, names its position. `docs/reference/audits.
 
 from bisect import bisect_right
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from typing import BinaryIO
 
@@ -42,7 +42,7 @@ class Proved:
     spans: dict[str, list[Span]]
     """For each topic, ascending spans that do not overlap."""
     is_of_known_admins: bool
-    """Whether it is of the auditor's own chain, or has the admins of that chain's genesis."""
+    """Whether it is of a chain whose genesis the auditor trusts, or has the admins of one."""
 
     def contains(self, topic: str, sequence: int, index: int) -> bool:
         spans, at = self.spans.get(topic, []), (sequence, index)
@@ -125,9 +125,9 @@ def read_proof_frame(file: BinaryIO, start: bytes) -> RawProof:
 class ProvedOrders:
     """The verified orders of a bundle."""
 
-    def __init__(self, trusted: Genesis, others: Iterable[Genesis] = ()) -> None:
+    def __init__(self, trusted: Sequence[Genesis], others: Iterable[Genesis] = ()) -> None:
         self._trusted = trusted
-        self._geneses = {genesis.chain_id: genesis for genesis in (*others, trusted)}
+        self._geneses = {genesis.chain_id: genesis for genesis in (*others, *trusted)}
         self._by_sequence: dict[int, list[Proved]] = {}
 
     def read(self, file: BinaryIO) -> None:
@@ -147,7 +147,10 @@ class ProvedOrders:
     def _add(self, proof: RawProof, data: bytes) -> None:
         genesis = self._geneses.get(proof.receipt.chain_id) or refuse("its chain is unknown")
         order, time_ms, validators = verify_order(proof, data, genesis)
-        is_known = genesis is self._trusted or validators.admins == self._trusted.validators.admins
+        is_known = any(
+            genesis is known or validators.admins == known.validators.admins
+            for known in self._trusted
+        )
         if order.verb == "hide":
             proved = Proved(order.chain_id, time_ms, order.reason, merged_spans(order), is_known)
             self._by_sequence.setdefault(proof.receipt.sequence, []).append(proved)

@@ -127,6 +127,8 @@ class Directory:
         self.anchors: dict[str, Anchors] = {}
         self.hashes: dict[str, str] = {}
         """The SHA-256 of each file that counts."""
+        self.restored: list[Genesis] = []
+        """The geneses of restored chains whose admins may hide entries of the audited one."""
         self.ignored: list[str] = []
         self.conflicts: list[str] = []
         for file in sorted(path.iterdir(), key=str):
@@ -143,6 +145,10 @@ class Directory:
             self.anchors |= named(name, ranges)
             self.hashes[name] = ranges[0].sha256
         elif name in OWN_FILES:
+            self.hashes[name] = sha256(file.read_bytes()).hexdigest()
+        elif name.startswith("restored") and name.endswith(".genesis"):
+            with naming(name):
+                self.restored.append(genesis_of(file.read_bytes()))
             self.hashes[name] = sha256(file.read_bytes()).hexdigest()
         elif name.endswith(".anchors.conflict"):
             self.conflicts.append(name)
@@ -228,7 +234,7 @@ class Bundle:
                 found.append(genesis_of(file.read(MAX_GENESIS)))
         return found
 
-    def orders(self, trusted: Genesis) -> ProvedOrders | None:
+    def orders(self, trusted: list[Genesis]) -> ProvedOrders | None:
         """The verified erasure orders, if the bundle has a file of them."""
         if len(names := self.members(".orders")) > 1:
             refuse("the bundle has more than one file of orders")
@@ -337,8 +343,8 @@ def check(
         notes.append("the directory leaves the period open, so check the one that the owner chose")
     chains, extracts, audits = bundle.chains(own.genesis), bundle.extracts(), []
     since, until = own.period
-    shown = bundle.orders(own.genesis)
-    orders = shown or (None if own.digest_topics is None else ProvedOrders(own.genesis))
+    shown = bundle.orders([own.genesis, *own.restored])
+    orders = shown or (None if own.digest_topics is None else ProvedOrders([]))
     used = {extracts[topic][0] for topic in own.topics if topic in extracts}
     used |= {*logs, *bundle.members(".genesis"), *bundle.members(".orders")}
     unused = bundle.files.keys() - used

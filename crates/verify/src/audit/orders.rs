@@ -85,7 +85,7 @@ struct Proved {
     time_ms: u64,
     reason: Reason,
     positions: Positions,
-    /// Whether it is of the auditor's own chain, or has the admins of that chain's genesis.
+    /// Whether it is of a chain whose genesis the auditor trusts, or has the admins of one.
     is_of_known_admins: bool,
 }
 
@@ -111,14 +111,14 @@ fn read_frame(reader: &mut impl Read, limit: usize) -> Result<Vec<u8>, Error> {
 }
 
 impl ProvedOrders {
-    /// Verifies a bundle's file of orders. `trusted` is the auditor's genesis, and `others` are
+    /// Verifies a bundle's file of orders. `trusted` are the auditor's geneses, and `others` are
     /// those of the bundle.
     ///
     /// # Errors
     /// The file is damaged, or one of its orders is invalid.
-    pub fn read(reader: impl Read, trusted: &Genesis, others: &[Genesis]) -> Result<Self, Error> {
-        let geneses = others.iter().chain([trusted]).map(|genesis| (genesis.chain_id(), genesis));
-        let (geneses, trusted_id) = (BTreeMap::from_iter(geneses), trusted.chain_id());
+    pub fn read(reader: impl Read, trusted: &[Genesis], others: &[Genesis]) -> Result<Self, Error> {
+        let geneses = others.iter().chain(trusted).map(|genesis| (genesis.chain_id(), genesis));
+        let geneses = BTreeMap::from_iter(geneses);
         let origins = geneses.iter().filter_map(|(id, genesis)| {
             genesis.origin.as_ref().map(|origin| (*id, (origin.chain_id, origin.sequence())))
         });
@@ -143,13 +143,15 @@ impl ProvedOrders {
             let genesis = geneses.get(&chain_id).ok_or_else(|| invalid("its chain is unknown"))?;
             let recorded = order.verify(genesis).map_err(|why| invalid(&why))?;
             if recorded.order.verb == Verb::Hide {
+                let admins = receipt.validators(genesis).admins;
                 all.by_sequence.entry(sequence).or_default().push(Proved {
                     chain_id,
                     time_ms: recorded.recorded_ms,
                     reason: recorded.order.reason,
                     positions: Positions::of(&recorded.order.targets),
-                    is_of_known_admins: chain_id == trusted_id
-                        || receipt.validators(genesis).admins == trusted.admins,
+                    is_of_known_admins: trusted
+                        .iter()
+                        .any(|it| it == *genesis || it.admins == admins),
                 });
             }
         }
