@@ -7,7 +7,7 @@ use crate::{
 use borsh::{BorshDeserialize, BorshSerialize};
 use cretoai_types::{
     AdminSignatures, Hash, ORDER_VALID_MS, PROTOCOL_3, TaggedHasher, TooFewAdmins, Topic,
-    Validators, Verifier, decode, encode, quoted,
+    Validators, Verifier, decode, encode, quoted, signing_message,
 };
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -149,8 +149,7 @@ impl Order {
     /// Returns the bytes that each admin signs.
     #[must_use]
     pub fn message(&self, chain_id: Hash) -> Vec<u8> {
-        let digest = TaggedHasher::new("creto erasure v1").with(&chain_id).with(self).finish();
-        [b"creto signature v1".as_slice(), &digest.0].concat()
+        signing_message(TaggedHasher::new("creto erasure v1").with(&chain_id).with(self).finish())
     }
 
     /// Returns the targets as they were signed, as in `"audit" 1-0..1-3 4-0..4-0; "web" 2-1..2-1`.

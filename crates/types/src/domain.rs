@@ -25,6 +25,12 @@ impl Domain {
 
     /// The bytes that are signed for a value of the kind `tag`.
     pub(crate) fn signing_message(&self, tag: &str, value: &impl BorshSerialize) -> Vec<u8> {
-        [b"creto signature v1".as_slice(), &self.id(tag, value).0].concat()
+        signing_message(self.id(tag, value))
     }
+}
+
+/// The bytes that are signed for a value with this tagged hash.
+#[must_use]
+pub fn signing_message(digest: Hash) -> Vec<u8> {
+    [b"creto signature v1".as_slice(), &digest.0].concat()
 }

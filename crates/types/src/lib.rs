@@ -74,7 +74,7 @@ pub use chain_state::{ChainState, Conduct, FULL_REPUTATION, Judged, Leaders};
 pub use checkpoint::{Checkpoint, CheckpointCertificate, CheckpointState};
 pub use compact_vertex::CompactVertex;
 pub use crypto::{PublicKey, Signature, Signer, Verifier};
-pub use domain::Domain;
+pub use domain::{Domain, signing_message};
 pub use encoded::{EncodedPayload, EncodedVertex};
 pub use epoch_chain::{EpochChain, EpochEnd, EpochError, EpochStep};
 pub use evidence::{Evidence, Offence, OffenceKind, SignedHeader};
