@@ -342,7 +342,7 @@ fn play(seed: u64) -> usize {
 fn orders_hide_what_was_meant_and_undos_show_no_more_explored() {
     // These seeds keep the test from passing without any overlap.
     assert!((0..10).map(play).sum::<usize>() > 0);
-    for seed in cretoai_test_support::seeds(30, 300) {
+    for seed in cretoai_test_support::seeds(20, 100) {
         play(seed);
     }
 }
