@@ -1,6 +1,7 @@
 //! Entries as lines, for people.
 
 use cretoai_entry::{EntryView, is_json};
+use cretoai_erasure::SignedOrder;
 use cretoai_intake::otlp::PROTOBUF;
 pub(crate) use cretoai_search::rfc3339 as time;
 use cretoai_search::{event_text, readable};
@@ -27,12 +28,19 @@ pub(crate) fn printable(text: &str) -> String {
 }
 
 pub(super) fn human_line(entry: &EntryView) -> String {
-    let event = match (text(entry).or_else(|| lenient_text(entry)), &entry.hmac_sha256) {
+    let text = order_text(entry).or_else(|| text(entry)).or_else(|| lenient_text(entry));
+    let event = match (text, &entry.hmac_sha256) {
         (Some(text), _) => printable(text.trim_end()),
         (None, Some(digest)) => format!("(digest only: {})", printable(digest)),
         (None, None) => format!("({} bytes of binary data)", entry.size.unwrap_or_default()),
     };
     line_with(entry, &event)
+}
+
+/// Describes an erasure order, which is stored in a binary form.
+fn order_text(entry: &EntryView) -> Option<String> {
+    let data = (entry.topic == cretoai_erasure::TOPIC).then(|| entry.event())??;
+    Some(SignedOrder::decode(&data)?.order.to_string())
 }
 
 /// The line of an entry whose event cannot be reassembled.

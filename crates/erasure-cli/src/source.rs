@@ -56,6 +56,12 @@ impl ServerArguments {
     }
 }
 
+/// The member of a page for which [`EntryPage`] has no place.
+#[derive(serde::Deserialize)]
+struct Advised {
+    advice: Option<String>,
+}
+
 /// The parameters of a search.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Filter {
@@ -224,8 +230,11 @@ impl Ledger for Source {
     ) -> Result<()> {
         let mut path = filter.path(self.now_ms, PAGE_ENTRIES);
         loop {
-            let page: EntryPage = self.get(&path).await?.json()?;
+            let response = self.get(&path).await?;
+            let page: EntryPage = response.clone().json()?;
             self.note_warnings(&page);
+            // Advice can name entries that the query has missed, and that would stay visible.
+            self.warnings.borrow_mut().extend(response.json::<Advised>()?.advice);
             let flow = page.entries.into_iter().try_for_each(&mut each);
             let Some(cursor) = page.next.filter(|_| flow.is_continue()) else { return Ok(()) };
             let fixed = Filter { to: Some(page.to), ..filter.clone() };
