@@ -189,8 +189,7 @@ impl Archiver {
         let segments = &timeline.manifest.segments;
         let merged = segments.len() - timeline.increments.len();
         // An extract from the cutoff on needs the record before it, so one more object stays.
-
-        let old = if cretoai_bucket::planted!(ExpiryIgnoresAge) { merged } else { old.min(merged) };
+        let old = if cretoai_bucket::guard!(ExpiryNeedsAge, old < merged) { old } else { merged };
         let last = old.checked_sub(2).and_then(|index| segments.get(index));
         Ok(last.map(|segment| (segment.last, segment.chain_hash)))
     }

@@ -129,7 +129,7 @@ impl Archiver {
             format!("the archive starts at record {}; earlier ones were pruned", inventory.first())
         });
         *findings = Findings {
-            problem: problem.filter(|_| !cretoai_bucket::planted!(StatusHidesHoles)),
+            problem: problem.filter(|_| cretoai_bucket::guard!(StatusNamesHoles)),
             notice: inventory.old_key_notice().or(late_start),
             error: None,
             failures: 0,

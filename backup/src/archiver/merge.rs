@@ -83,7 +83,7 @@ impl Archiver {
             };
             // Scheduled backups re-read old objects. A limit of zero leaves their cursor in place.
             let reread = Reread { period: SignedDuration::from_hours(1), limit: Some(0) };
-            if cretoai_bucket::planted!(MergeUnverified) {
+            if !cretoai_bucket::guard!(MergeVerifies) {
                 repository.mark_verified(&id).await?;
             } else if let Err(failure) = verify_with(repository, &id, None, reread, None).await {
                 // The first backup that conflicts stays as evidence; retries add no more.

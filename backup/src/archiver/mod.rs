@@ -278,7 +278,7 @@ impl Archiver {
     pub async fn round(&self) -> Result<bool, BackupError> {
         let _round = self.round.lock().await;
         let mut result = self.try_round().await;
-        if result.is_ok() && !cretoai_bucket::planted!(WatermarkIgnoresDamage) {
+        if cretoai_bucket::guard!(WatermarkChecksDamage, result.is_ok()) {
             result = self.reopen_if_damaged().await.and_then(|is_open| Ok(is_open && result?));
         }
         // Whatever keeps a round from reading the bucket may also have destroyed the backup.

@@ -30,7 +30,7 @@ pub(crate) fn of_backup(backup: &Summary, archive: Option<ArchiveIdentity>) -> W
         first: backup.first,
         sequence: backup.sequence,
         chain_hash: backup.chain_hash.to_string(),
-        archive: archive.filter(|_| !cretoai_bucket::planted!(WatermarkWithoutIdentity)),
+        archive: archive.filter(|_| cretoai_bucket::guard!(WatermarkNamesArchive)),
     }
 }
 

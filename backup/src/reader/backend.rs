@@ -67,7 +67,7 @@ impl BucketBackend {
             let (read, catalog) = (Arc::new(read), self.catalog()?);
             let mut result = self.read_in(Arc::clone(&catalog), Arc::clone(&read)).await?;
             if result.as_ref().is_err_and(is_new_damage)
-                && !cretoai_bucket::planted!(ReaderTriesOneCopy)
+                && cretoai_bucket::guard!(ReaderTriesOtherCopy)
                 && let Some(refreshed) = self.refreshed(&catalog).await
             {
                 result = self.read_in(refreshed, read).await?;

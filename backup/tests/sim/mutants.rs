@@ -6,73 +6,69 @@ use crate::{
     },
     scenario::run_with,
 };
-use cretoai_bucket::mutants::{Mutant, plant};
+use cretoai_bucket::guards::{Guard, remove};
 
 /// The seeds that are tried after the listed one, because changes to the product shift schedules.
 const SPARE_SEEDS: u64 = 40;
 
-/// Each mutant, the faults that a search for it concentrates on, and a seed that catches it.
-const MUTANTS: &[(Mutant, &[Fault], u64)] = &[
-    (Mutant::PruneUncontained, &[], 18),
-    (Mutant::PruneSharedObjects, &[], 0),
-    (Mutant::OrphansUnjudged, &[], 3),
-    (Mutant::ExpiryIgnoresAge, &[], 0),
-    (Mutant::MergeUnverified, &[Damage, Damage, Damage], 9),
-    (Mutant::MergeNeverRepairs, &[Damage, Damage, Damage], 133),
-    (Mutant::CopySkipsRecords, &[Move, Move], 0),
-    (Mutant::ReceiveUnchecked, &[Move, Move], 0),
-    (Mutant::CheckIgnoresFailedReads, &[], 20),
-    (Mutant::CheckSkipsIncrements, &[Damage, Damage, Damage], 79),
-    (Mutant::InventoryIgnoresMissing, &[], 2),
-    (Mutant::InventoryIgnoresStart, &[], 3),
-    (Mutant::InventoryAcceptsAll, &[], 0),
-    (Mutant::StatusHidesHoles, &[], 20),
-    (Mutant::RestoreIgnoresGap, &[Damage, Damage, Damage, Disaster, Disaster, Disaster], 35),
-    (Mutant::RestoreSkipsIncrements, &[], 4),
-    (Mutant::RestoreHidesStart, &[], 0),
-    (Mutant::VerifyTrustsOldObjects, &[], 72),
-    (Mutant::ListingIgnoresSizes, &[], 1),
-    (Mutant::ListingIgnoresMarks, &[], 0),
-    (Mutant::ReadLeavesNoMark, &[], 0),
-    (Mutant::ReplicasUnused, &[], 29),
-    (Mutant::DamageShortensLedger, &[], 6),
-    (Mutant::EndIgnoresLostBackups, &[Damage, Damage, Damage, Disaster, Disaster], 6),
-    (Mutant::PruneWithoutReadBack, &[Damage, Damage], 9),
-    (Mutant::CopyTrustsListing, &[Move, Move], 7),
-    (Mutant::CopyVouchesForAll, &[Move, Move, Disaster], 24),
-    (Mutant::AcceptedForEver, &[Relapse, Relapse], 10),
-    (Mutant::PlaintextUnasked, &[MissingKey, MissingKey], 2),
-    (Mutant::NewArchiveOwesNothing, &[Unmount], 12),
-    (Mutant::DirectoryReplacesArchive, &[Unmount, Unmount], 18),
-    (Mutant::WatermarkWithoutIdentity, &[], 22),
-    (Mutant::WatermarkIgnoresDamage, &[Damage, Damage, Damage], 259),
-    (Mutant::RestoreForgetsMarks, &[Damage, Damage, Disaster, Disaster, Disaster], 87),
-    (Mutant::RestoreNeverStartsLate, &[], 0),
-    (Mutant::RestoreStopsAtGap, &[], 168),
-    (Mutant::PruneSharedPages, &[], 27),
-    (Mutant::CopySkipsPages, &[Move, Move], 16),
-    (Mutant::ListingNeverExpires, &[Damage], 1),
-    (Mutant::PageIgnoresMissing, &[PagedDamage], 6),
-    (Mutant::PageIgnoresSizes, &[PagedDamage], 6),
-    (Mutant::PageIgnoresMarks, &[PagedDamage], 3),
-    (Mutant::VerifyAssumesIntact, &[PagedDamage], 30),
-    (Mutant::PruneSkipsPages, &[PagedDamage], 0),
-    (
-        Mutant::RestoreIgnoresEarlierBackups,
-        &[Damage, PutBack, PutBack, Disaster, Disaster, Disaster],
-        24,
-    ),
-    (Mutant::ReaderTriesOneCopy, &[Disaster], 31),
-    (Mutant::IncrementBeforeOrders, &[Leak, Leak, Leak], 0),
-    (Mutant::ReaderKeepsOldMasks, &[Leak, Leak, Leak], 0),
-    (Mutant::LostOrdersIgnored, &[Leak, Leak, Damage], 3),
-    (Mutant::CopySkipsOrders, &[Leak, Leak, Move, Move, Disaster], 9),
-    (Mutant::AncestorOrdersIgnored, &[Leak, Leak, Disaster], 6),
-    (Mutant::AncestorOrdersUnclipped, &[Leak, Leak, Disaster], 1),
-    (Mutant::RestoreRevealsHidden, &[Leak, Leak, Disaster], 0),
+/// Each guard, the faults that a search concentrates on, and a seed that fails without the guard.
+const MUTANTS: &[(Guard, &[Fault], u64)] = &[
+    (Guard::PruneNeedsContainment, &[], 18),
+    (Guard::PruneKeepsSharedObjects, &[], 0),
+    (Guard::OrphanNeedsCopy, &[], 3),
+    (Guard::ExpiryNeedsAge, &[], 0),
+    (Guard::MergeVerifies, &[Damage, Damage, Damage], 9),
+    (Guard::BackupReplacesBadObjects, &[Damage, Damage, Damage], 133),
+    (Guard::CopyWritesRecords, &[Move, Move], 0),
+    (Guard::ReceiveChecksTarget, &[Move, Move], 0),
+    (Guard::CheckReportsFailedReads, &[], 20),
+    (Guard::CheckReadsIncrements, &[Damage, Damage, Damage], 79),
+    (Guard::InventoryNamesMissing, &[], 2),
+    (Guard::InventoryOwesFromStart, &[], 3),
+    (Guard::HoleNeedsAcceptance, &[], 0),
+    (Guard::StatusNamesHoles, &[], 20),
+    (Guard::RestoreRefusesGap, &[Damage, Damage, Damage, Disaster, Disaster, Disaster], 35),
+    (Guard::RestoreReadsIncrements, &[], 4),
+    (Guard::RestoreStatesStart, &[], 0),
+    (Guard::VerifyChecksOldObjects, &[], 72),
+    (Guard::ListingChecksSizes, &[], 1),
+    (Guard::ListingChecksMarks, &[], 0),
+    (Guard::FailedReadLeavesMark, &[], 0),
+    (Guard::ReadTriesSecondCopy, &[], 29),
+    (Guard::DamagedBackupCounts, &[], 6),
+    (Guard::EndCountsLostBackups, &[Damage, Damage, Damage, Disaster, Disaster], 6),
+    (Guard::PruneReadsBack, &[Damage, Damage], 9),
+    (Guard::CopyReadsTarget, &[Move, Move], 7),
+    (Guard::CopyMarksOnlyWholeBackups, &[Move, Move, Disaster], 24),
+    (Guard::AcceptanceEnds, &[Relapse, Relapse], 10),
+    (Guard::PlaintextNeedsConsent, &[MissingKey, MissingKey], 2),
+    (Guard::NewArchiveOwesAll, &[Unmount], 12),
+    (Guard::DirectoryReplacesNoArchive, &[Unmount, Unmount], 18),
+    (Guard::WatermarkNamesArchive, &[], 22),
+    (Guard::WatermarkChecksDamage, &[Damage, Damage, Damage], 259),
+    (Guard::RestoredChainKeepsMarks, &[Damage, Damage, Disaster, Disaster, Disaster], 87),
+    (Guard::RestoreSkipsHoles, &[], 0),
+    (Guard::RestoreCrossesGaps, &[], 168),
+    (Guard::PruneKeepsSharedPages, &[], 27),
+    (Guard::CopyWritesPages, &[Move, Move], 16),
+    (Guard::ListingExpires, &[Damage], 1),
+    (Guard::PageChecksMissing, &[PagedDamage], 6),
+    (Guard::PageChecksSizes, &[PagedDamage], 6),
+    (Guard::PageChecksMarks, &[PagedDamage], 3),
+    (Guard::VerifyNeedsListing, &[PagedDamage], 30),
+    (Guard::PruneLoadsPages, &[PagedDamage], 0),
+    (Guard::RestoreJoinsBackups, &[Damage, PutBack, PutBack, Disaster, Disaster, Disaster], 24),
+    (Guard::ReaderTriesOtherCopy, &[Disaster], 31),
+    (Guard::OrdersPrecedeIncrement, &[Leak, Leak, Leak], 0),
+    (Guard::ReaderWatchesOrders, &[Leak, Leak, Leak], 0),
+    (Guard::LostOrderWithholds, &[Leak, Leak, Damage], 3),
+    (Guard::CopyWritesOrders, &[Leak, Leak, Move, Move, Disaster], 9),
+    (Guard::AncestorOrdersApply, &[Leak, Leak, Disaster], 6),
+    (Guard::DiscardedOrdersAreClipped, &[Leak, Leak, Disaster], 1),
+    (Guard::RestoreWithholdsHidden, &[Leak, Leak, Disaster], 0),
 ];
 
-pub fn named(name: &str) -> (Mutant, &'static [Fault]) {
+pub fn named(name: &str) -> (Guard, &'static [Fault]) {
     let mut mutants = MUTANTS.iter().map(|(mutant, focus, _)| (*mutant, *focus));
     mutants.find(|(mutant, _)| format!("{mutant:?}") == name).expect("no such mutant")
 }
@@ -84,9 +80,9 @@ fn each_planted_breakage_is_caught() {
         let run = |seed| run_with(seed, focus);
         // A kind that the seed also shows without the mutant proves nothing.
         let caught = (first..=first + SPARE_SEEDS).find_map(|seed| {
-            plant(Some(mutant));
+            remove(Some(mutant));
             let kinds: Vec<_> = run(seed).violations.into_keys().collect();
-            plant(None);
+            remove(None);
             let unplanted = (!kinds.is_empty()).then(|| run(seed))?;
             Some((seed, kinds.into_iter().find(|kind| !unplanted.violations.contains_key(kind))?))
         });

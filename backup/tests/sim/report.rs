@@ -40,7 +40,7 @@ pub fn survey() {
     let (first, count) = (number("CRETO_SEED", 0), number("CRETO_SEEDS", 100));
     let (mutant, focus) = env::var("CRETO_MUTANT").ok().map(|name| mutants::named(&name)).unzip();
     let mutant = mutant.filter(|_| env::var_os("CRETO_UNPLANTED").is_none());
-    cretoai_bucket::mutants::plant(mutant);
+    cretoai_bucket::guards::remove(mutant);
     let mut found = BTreeMap::<Kind, Vec<u64>>::new();
     for seed in first..first + count {
         let run = run_with(seed, focus.unwrap_or_default());

@@ -106,7 +106,7 @@ impl Repository {
         complete_at: Timestamp,
         increment: &Increment,
     ) -> Result<IncrementName, BackupError> {
-        if !crate::planted!(IncrementBeforeOrders) {
+        if crate::guard!(OrdersPrecedeIncrement) {
             self.store_orders().await?;
         }
         let content = Bytes::from(encode(&(complete_at.as_millisecond(), increment)));

@@ -40,13 +40,14 @@ mod error;
 pub mod extract;
 pub mod file;
 mod gc;
+#[cfg(feature = "mutants")]
+pub mod guards;
 pub mod http;
 pub mod increment;
 pub mod inventory;
 pub mod key;
 pub mod manifest;
-#[cfg(feature = "mutants")]
-pub mod mutants;
+
 mod pack;
 pub mod point;
 pub mod prune;
@@ -65,13 +66,14 @@ pub mod verify;
 pub use error::BackupError;
 pub use verify::history;
 
-/// Whether a test has removed this guard.
+/// `guard!(Name, condition)` is the condition, unless a test has removed that guard: then it is
+/// false. `guard!(Name)` guards a step that is always taken.
 #[cfg(feature = "mutants")]
 #[doc(hidden)]
 #[macro_export]
-macro_rules! planted {
-    ($mutant:ident) => {
-        $crate::mutants::is_planted($crate::mutants::Mutant::$mutant)
+macro_rules! guard {
+    ($guard:ident $(, $condition:expr)?) => {
+        $($condition &&)? $crate::guards::applies($crate::guards::Guard::$guard)
     };
 }
 
@@ -79,8 +81,11 @@ macro_rules! planted {
 #[cfg(not(feature = "mutants"))]
 #[doc(hidden)]
 #[macro_export]
-macro_rules! planted {
-    ($mutant:ident) => {
-        false
+macro_rules! guard {
+    ($guard:ident) => {
+        true
+    };
+    ($guard:ident, $condition:expr) => {
+        $condition
     };
 }

@@ -164,9 +164,10 @@ async fn contained<'a>(
     let mut contained = Vec::new();
     for id in &plan.outdated {
         match records.check(witness, id).await {
-            Ok(is_contained) if is_contained || crate::planted!(PruneUncontained) => {
-                contained.push((*id, witness))
+            Ok(false) if crate::guard!(PruneNeedsContainment) => {
+                pruned.warn(&format!("kept backup {id}: backup {witness} does not contain it"));
             }
+            Ok(_) => contained.push((*id, witness)),
             Err(BackupError::Key { .. }) if was_compared(backups, id, witness) => {
                 contained.push((*id, witness))
             }
@@ -176,7 +177,7 @@ async fn contained<'a>(
             Err(error) if !is_trusted || !matches!(error, BackupError::Conflict { .. }) => {
                 return Err(error);
             }
-            _ => pruned.warn(&format!("kept backup {id}: backup {witness} does not contain it")),
+            Err(_) => pruned.warn(&format!("kept backup {id}: it conflicts with backup {witness}")),
         }
     }
     Ok(contained)

@@ -172,7 +172,7 @@ pub(crate) async fn known(
     }
     let intact = verified.as_ref().filter(|_| is_intact).map(|it| it.segments.clone());
     let intact = intact.unwrap_or_default();
-    faults.retain(|_, _| !crate::planted!(MergeNeverRepairs));
+    faults.retain(|_, _| crate::guard!(BackupReplacesBadObjects));
     let is_there = |segment: &Segment| {
         repository.decrypts(segment.object.key) && !faults.contains_key(&segment.object.name())
     };

@@ -113,7 +113,7 @@ impl Timeline {
         id: &str,
         paging: Paging,
     ) -> Result<Self, BackupError> {
-        Self::open_with(repository, id, BUFFERED, !crate::planted!(RestoreStopsAtGap), paging).await
+        Self::open_with(repository, id, BUFFERED, crate::guard!(RestoreCrossesGaps), paging).await
     }
 
     pub(crate) async fn open_with(
@@ -154,7 +154,7 @@ impl Timeline {
         };
         if is_latest
             && repository.trust().confirmed.is_none()
-            && !crate::planted!(RestoreSkipsIncrements)
+            && crate::guard!(RestoreReadsIncrements)
         {
             timeline.roll_forward(repository, &backups, capacity, crosses_gaps).await?;
         }

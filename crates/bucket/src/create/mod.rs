@@ -172,7 +172,7 @@ async fn attempt(
     Box::pin(repository.check_encryption(&subject.cluster, &lineage)).await?;
     let info = tried(|| node.info()).await?;
     let (blocks, first) = info.map_or((false, 1), |info| (info.blocks, info.first));
-    if info.is_some_and(|info| info.requires_archived) && !crate::planted!(NewArchiveOwesNothing) {
+    if crate::guard!(NewArchiveOwesAll, info.is_some_and(|info| info.requires_archived)) {
         repository.require_whole_ledger().await?;
     }
     let cutoff = if blocks { repository.cutoff(&subject.cluster).await? } else { None };

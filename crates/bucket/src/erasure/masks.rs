@@ -63,7 +63,7 @@ impl Orders {
             let end = self.end(chain_id);
             let mut clipped = (recorded.sequence > end && recorded.order.verb == verb)
                 .then(|| recorded.clone())?;
-            if !crate::planted!(AncestorOrdersUnclipped) {
+            if crate::guard!(DiscardedOrdersAreClipped) {
                 for target in &mut clipped.order.targets {
                     subtract(
                         &mut target.spans,
@@ -97,7 +97,7 @@ impl Orders {
     /// Yields the lost orders that may hide a record from `first` on.
     pub(crate) fn lost_from(&self, first: u64) -> impl Iterator<Item = &OrderName> {
         self.lost.iter().filter(move |name| {
-            first <= name.last.min(self.end(&name.chain_id)) && !crate::planted!(LostOrdersIgnored)
+            crate::guard!(LostOrderWithholds, first <= name.last.min(self.end(&name.chain_id)))
         })
     }
 

@@ -69,12 +69,12 @@ impl<'a> Collector<'a> {
     fn is_referenced(&self, name: &str) -> bool {
         Object::parse_name(name.trim_start_matches(COPY)).is_some_and(|object| {
             self.count(&object) > Some(0)
-                || (self.references.has_page(object.hash) && !crate::planted!(PruneSharedPages))
+                || crate::guard!(PruneKeepsSharedPages, self.references.has_page(object.hash))
         })
     }
 
     async fn read_back(&mut self, object: &Object) -> Result<(), BackupError> {
-        if !self.confirmed.contains(&object.name()) && !crate::planted!(PruneWithoutReadBack) {
+        if !self.confirmed.contains(&object.name()) && crate::guard!(PruneReadsBack) {
             self.repository.get(object).await?;
             self.confirmed.insert(object.name());
         }
@@ -312,7 +312,7 @@ impl<'a> Collector<'a> {
                 Ok(content) => match records_in(&content) {
                     Some((first, last)) => {
                         if !self.is_covered(first.max(start)..=last).await?
-                            && !crate::planted!(OrphansUnjudged)
+                            && crate::guard!(OrphanNeedsCopy)
                         {
                             tracing::warn!(object = name, first, last, "this may be the last copy");
                             let warning = last_copy_warning(repository, first, last).await?;

@@ -106,7 +106,7 @@ impl References {
         repository: &Repository,
         is_wanted: impl Fn(&NamedPage) -> bool,
     ) -> Result<bool, BackupError> {
-        let is_wanted = |page: &NamedPage| is_wanted(page) && !crate::planted!(PruneSkipsPages);
+        let is_wanted = |page: &NamedPage| crate::guard!(PruneLoadsPages, is_wanted(page));
         let wanted: Vec<_> = self
             .pages
             .values_mut()
@@ -157,7 +157,7 @@ impl References {
         for object in released {
             self.counts.entry(id_of(&object)).and_modify(|count| {
                 *count =
-                    if crate::planted!(PruneSharedObjects) { 0 } else { count.saturating_sub(1) }
+                    if crate::guard!(PruneKeepsSharedObjects, *count > 1) { *count - 1 } else { 0 }
             });
         }
         for object in unconfirmed {

@@ -63,8 +63,9 @@ async fn fault(listing: &Listing<'_>, span: &Span) -> Result<Option<Cause>, Back
     let is_unreadable = match span.increment {
         Some(_) => listing.unreadable.contains(&span.path()),
         None => match listing.fault(&object).await? {
-            Some(BackupError::Missing(_)) if crate::planted!(InventoryIgnoresMissing) => false,
-            Some(BackupError::Missing(_)) => return Ok(Some(Cause::Missing)),
+            Some(BackupError::Missing(_)) => {
+                return Ok(crate::guard!(InventoryNamesMissing).then_some(Cause::Missing));
+            }
             fault => fault.is_some(),
         },
     };
@@ -113,7 +114,7 @@ impl Candidates {
                 // Every later chain may have marked this one's objects.
                 let mut later = std::mem::take(&mut listing.unreadable);
                 listing = chain.directory.listing().await?;
-                listing.unreadable.retain(|_| !crate::planted!(RestoreForgetsMarks));
+                listing.unreadable.retain(|_| crate::guard!(RestoredChainKeepsMarks));
                 listing.unreadable.append(&mut later);
             }
             let cluster = (depth == 0).then_some(owner(&head.cluster));

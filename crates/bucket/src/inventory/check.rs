@@ -123,7 +123,8 @@ impl Inventory {
             let due: Vec<usize> =
                 (0..self.spans.len()).filter(|at| is_due(&self.spans[*at])).collect();
             let failed = self.replay(&self.spans, due).await?;
-            if failed.is_empty() || crate::planted!(CheckIgnoresFailedReads) {
+            let has_failed = crate::guard!(CheckReportsFailedReads, !failed.is_empty());
+            if !has_failed {
                 break;
             }
             unreadable.extend(failed.into_iter().map(|at| self.spans[at].path()));
@@ -178,7 +179,7 @@ impl Inventory {
     /// cannot be read.
     async fn latest(&self) -> Result<Timeline, BackupError> {
         let timeline = Timeline::open_buffered(self.repository(), LATEST, 0).await?;
-        if !crate::planted!(CheckSkipsIncrements) {
+        if crate::guard!(CheckReadsIncrements) {
             timeline.check_complete()?;
         }
         Ok(timeline)

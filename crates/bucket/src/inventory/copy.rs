@@ -67,7 +67,7 @@ impl Transfer<'_> {
         let (target, mut existing) = (self.target(path), None);
         if self.present.contains(&target) {
             match self.to.read_stored(&target, content).await {
-                _ if crate::planted!(CopyTrustsListing) => return Ok(0),
+                _ if !crate::guard!(CopyReadsTarget) => return Ok(0),
                 Ok(_) if content.is_some() => return Ok(0),
                 Ok(stored) => existing = Some(stored),
                 Err(error) if error.is_lost() => self.note_damage(self.to, &target, &error).await,
@@ -155,7 +155,7 @@ impl Transfer<'_> {
             (self.to.of_chain(manifest.chain_id), |it: &Object| from.object(&it.name()));
         let certificates = manifest.certificates().into_iter().map(|it| (path(&it), Some(it)));
         let (mut written, has_certificates) = self.copy_readable(certificates.collect()).await?;
-        if !crate::planted!(CopySkipsPages) {
+        if crate::guard!(CopyWritesPages) {
             to.store_pages(&manifest, true).await?;
         }
         match to.manifest_bytes(id).await {
@@ -171,7 +171,8 @@ impl Transfer<'_> {
             && manifest.segments.iter().all(|segment| copied.contains(&path(&segment.object)))
             && listing.first_fault(listing.suspects(&manifest)).await?.is_none();
         let is_verified = from.backups().await?.iter().any(|it| it.id == *id && it.verified);
-        if is_verified && (is_whole || crate::planted!(CopyVouchesForAll)) {
+        let is_partial = crate::guard!(CopyMarksOnlyWholeBackups, !is_whole);
+        if is_verified && !is_partial {
             to.mark_verified(id).await?;
         } else {
             to.overwrite(&to.path_in("damaged", id), to.now().to_string().into()).await?;
@@ -195,7 +196,7 @@ impl Transfer<'_> {
 impl Inventory {
     /// Copies the erasure orders. They must arrive before the records that they hide.
     pub(super) async fn copy_orders_to(&self, to: &Repository) -> Result<(), BackupError> {
-        if crate::planted!(CopySkipsOrders) {
+        if !crate::guard!(CopyWritesOrders) {
             return Ok(());
         }
         to.copy_orders(self.repository(), &self.orders().await?.lost).await
@@ -294,7 +295,7 @@ pub(super) async fn copy_with(
     }
     inventory.copy_orders_to(to).await?;
     let mut copied: BTreeSet<Path> = records.iter().map(|(path, _)| path.clone()).collect();
-    records.retain(|_| !crate::planted!(CopySkipsRecords));
+    records.retain(|_| crate::guard!(CopyWritesRecords));
     let mut objects = transfer.copy_all(records, AHEAD).await?;
     let (written, is_whole) = transfer.copy_readable(expired.clone()).await?;
     copied.extend(expired.into_iter().filter(|_| is_whole).map(|(path, _)| path));

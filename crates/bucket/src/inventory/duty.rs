@@ -110,7 +110,7 @@ impl Duty {
         let owes_all = is_doubtful || (is_required && !candidates.has_ancestor);
         let first = recorded.iter().flatten().copied().fold(held, u64::min);
         let first = if owes_all { 1 } else { first };
-        let first = if crate::planted!(InventoryIgnoresStart) { held } else { first };
+        let first = if crate::guard!(InventoryOwesFromStart, first < held) { first } else { held };
         let is_new = !is_doubtful && recorded[0].is_none_or(|recorded| first < recorded);
         let cutoff = directory.cutoff(&head.cluster).await?;
         let all = losses.iter().map(|(loss, _)| loss);
@@ -145,7 +145,7 @@ impl Duty {
             }
             next = loss.last + 1;
         }
-        crate::planted!(InventoryAcceptsAll)
+        !crate::guard!(HoleNeedsAcceptance)
     }
 
     /// Returns the highest sequence up to `last` at which an accepted loss starts or has ended.
@@ -190,7 +190,7 @@ impl Inventory {
     /// loss is reported.
     pub(super) async fn record_returned(&self) -> Result<(), BackupError> {
         let runs = self.spans.chunk_by(|one, next| one.fault == next.fault);
-        let intact = runs.filter(|run| run[0].fault.is_none() && !crate::planted!(AcceptedForEver));
+        let intact = runs.filter(|run| crate::guard!(AcceptanceEnds, run[0].fault.is_none()));
         let intact: Vec<_> =
             intact.map(|run| (run[0].first, run[run.len() - 1].segment.last)).collect();
         for (first, last) in intact {

@@ -19,7 +19,7 @@ fn directories(lineage: &Lineage) -> Vec<Hash> {
     let geneses = lineage.0.iter().map(|chain| &chain.genesis.genesis);
     let own = geneses.clone().next_back().map(|genesis| genesis.chain_id());
     let ancestors = geneses.filter_map(|genesis| Some(genesis.origin.as_ref()?.chain_id));
-    own.into_iter().chain(ancestors.filter(|_| !crate::planted!(AncestorOrdersIgnored))).collect()
+    own.into_iter().chain(ancestors.filter(|_| crate::guard!(AncestorOrdersApply))).collect()
 }
 
 /// Reads the orders, and derives the lost ones that may hide a record from `first` on.

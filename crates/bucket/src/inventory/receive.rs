@@ -35,7 +35,7 @@ pub async fn receive(
     let has_all =
         |target: &Inventory| target.holes.is_empty() && target.first_lacking(&source).is_none();
     let target = Inventory::open(to).await?;
-    if crate::planted!(ReceiveUnchecked) {
+    if !crate::guard!(ReceiveChecksTarget) {
         return Ok(());
     }
     if has_all(&target) {

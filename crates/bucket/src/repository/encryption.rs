@@ -24,7 +24,9 @@ impl Repository {
         cluster: &str,
         lineage: &Lineage,
     ) -> Result<(), BackupError> {
-        if self.key.is_some() || self.allows_plaintext || crate::planted!(PlaintextUnasked) {
+        let needs_consent =
+            crate::guard!(PlaintextNeedsConsent, self.key.is_none() && !self.allows_plaintext);
+        if !needs_consent {
             return Ok(());
         }
         for chain in lineage.0.iter().rev() {

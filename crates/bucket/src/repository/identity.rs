@@ -47,7 +47,7 @@ impl Repository {
         }
         // An empty mount point becomes complete if a node has not pruned yet.
         let is_directory =
-            self.bucket.starts_with("file://") && !crate::planted!(DirectoryReplacesArchive);
+            crate::guard!(DirectoryReplacesNoArchive, self.bucket.starts_with("file://"));
         Ok(ArchiveIdentity {
             ids,
             replaces_others: self.replaces_others || (is_complete && !is_directory),

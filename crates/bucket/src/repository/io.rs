@@ -240,7 +240,7 @@ pub(crate) async fn or_replica<T>(
     replica: impl Future<Output = Result<T, BackupError>>,
 ) -> Result<T, BackupError> {
     match read {
-        Err(error) if error.is_lost() && !crate::planted!(ReplicasUnused) => {
+        Err(error) if crate::guard!(ReadTriesSecondCopy, error.is_lost()) => {
             match Box::pin(replica).await {
                 Err(other) if other.is_lost() => Err(error),
                 read => read.inspect(|_| warn!(%error, "using the second copy")),

@@ -54,7 +54,7 @@ impl Listing<'_> {
     fn apply_marks(&self) {
         let own = self.unreadable.iter().filter(|path| path.prefix_matches(&self.repository.root));
         for object in own.filter_map(|path| Object::parse_name(path.filename()?)) {
-            if !crate::planted!(PageIgnoresMarks) {
+            if crate::guard!(PageChecksMarks) {
                 self.index.objects().set_unreadable(&object);
             }
         }
@@ -109,10 +109,12 @@ impl Listing<'_> {
             return Ok(Some(repository.missing(object)));
         };
         let damaged = |why| BackupError::Damaged { object: repository.shown(&path), why };
-        if self.unreadable.contains(&path) && !crate::planted!(ListingIgnoresMarks) {
+        if self.unreadable.contains(&path) && crate::guard!(ListingChecksMarks) {
             return Ok(Some(damaged("an earlier read failed".to_owned())));
         }
-        if (found.size == object.stored && found.size > 0) || crate::planted!(ListingIgnoresSizes) {
+        let is_resized =
+            crate::guard!(ListingChecksSizes, found.size != object.stored || found.size == 0);
+        if !is_resized {
             return Ok(None);
         }
         // Another version of zstd may have rewritten the object, so a read decides.

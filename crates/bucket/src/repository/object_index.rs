@@ -90,7 +90,7 @@ impl Objects {
     }
 
     fn is_expired(&self) -> bool {
-        Instant::now() >= self.expires_at && !crate::planted!(ListingNeverExpires)
+        crate::guard!(ListingExpires, Instant::now() >= self.expires_at)
     }
 }
 
@@ -159,7 +159,8 @@ impl Repository {
     }
 
     fn may_assume(&self) -> bool {
-        self.assumes_verified || crate::planted!(VerifyAssumesIntact)
+        let needs_listing = crate::guard!(VerifyNeedsListing, !self.assumes_verified);
+        !needs_listing
     }
 
     fn last_index(&self) -> Option<ObjectIndex> {

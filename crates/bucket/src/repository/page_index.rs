@@ -101,7 +101,7 @@ impl PageIndex {
     /// Ends the listing.
     pub(super) fn finish(&mut self) {
         for entry in &self.entries {
-            if entry.modified == UNLISTED && !crate::planted!(PageIgnoresMissing) {
+            if crate::guard!(PageChecksMissing, entry.modified == UNLISTED) {
                 self.intact.remove(&self.pages[entry.page as usize].hash);
             }
         }
@@ -127,7 +127,7 @@ impl PageIndex {
             (saturated(size), saturated(modified.max(0).unsigned_abs()).min(UNLISTED - 1))
         });
         for entry in &mut self.entries[found.clone()] {
-            if entry.size != size && !crate::planted!(PageIgnoresSizes) {
+            if crate::guard!(PageChecksSizes, entry.size != size) {
                 self.intact.remove(&self.pages[entry.page as usize].hash);
             }
             (entry.size, entry.modified) = (size, modified);

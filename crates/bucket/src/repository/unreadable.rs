@@ -37,7 +37,7 @@ impl Repository {
     /// Marks the object at `path`, if `error` says that it is there. If the write fails, only this
     /// process remembers the damage.
     pub(crate) async fn mark_unreadable(&self, path: &Path, error: &BackupError) {
-        if !error.is_lost() || crate::planted!(ReadLeavesNoMark) {
+        if !crate::guard!(FailedReadLeavesMark, error.is_lost()) {
             return;
         }
         self.caches.damage().suspects.insert(object_name(path).to_owned());

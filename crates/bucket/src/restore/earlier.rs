@@ -66,7 +66,7 @@ pub(super) async fn prepend_earlier(
     repository: &Repository,
     timeline: &mut Timeline,
 ) -> Result<(), BackupError> {
-    if crate::planted!(RestoreIgnoresEarlierBackups) {
+    if !crate::guard!(RestoreJoinsBackups) {
         return Ok(());
     }
     let expired = last_expired(repository, timeline).await?;

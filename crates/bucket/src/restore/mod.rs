@@ -198,7 +198,7 @@ pub async fn restore_into(
     let payloads = source.timeline.manifest.payloads();
     source.timeline.manifest.skip(skipped);
     let mut warnings = Vec::new();
-    if source.timeline.is_latest && !crate::planted!(RestoreNeverStartsLate) {
+    if crate::guard!(RestoreSkipsHoles, source.timeline.is_latest) {
         // A volume that is too small is refused before anything is read.
         if resumed.is_none() {
             plan_all(&mut targets, &source.timeline, scope).await?;
@@ -293,8 +293,8 @@ impl<'a> Selection<'a> {
         let last = last_checkpoint(&source.timeline.id, &source.timeline.lineage)?;
         match &mark {
             Some(mark) => source.check_linked(&mark.checkpoint).await?,
-            None if crate::planted!(RestoreIgnoresGap) => {}
-            None => completeness?,
+            None if crate::guard!(RestoreRefusesGap, completeness.is_err()) => completeness?,
+            None => {}
         }
         let checkpoint = mark.as_ref().map_or(last, |mark| mark.checkpoint.clone());
         let expired = source
@@ -313,7 +313,7 @@ impl<'a> Selection<'a> {
 /// Returns the last of these records that the restored nodes would reveal, unless it is `end`.
 fn last_hidden(orders: &Orders, first: u64, end: u64) -> Result<Option<u64>, BackupError> {
     let hidden =
-        orders.last_hidden_by_discarded(first)?.filter(|_| !crate::planted!(RestoreRevealsHidden));
+        orders.last_hidden_by_discarded(first)?.filter(|_| crate::guard!(RestoreWithholdsHidden));
     if hidden >= Some(end) {
         return Err(BackupError::Settings(format!(
             "no record is left to restore, because a later order hides an entry of record {end}; \

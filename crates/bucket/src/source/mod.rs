@@ -84,8 +84,7 @@ impl Archive {
     /// [`BackupError::Bucket`].
     pub async fn markers(&self) -> Result<Vec<String>, BackupError> {
         let directories = MARKER_DIRECTORIES.into_iter().chain([filter::DIRECTORY]);
-        let directories =
-            directories.chain((!crate::planted!(ReaderKeepsOldMasks)).then_some(ERASURES));
+        let directories = directories.chain(crate::guard!(ReaderWatchesOrders).then_some(ERASURES));
         let listings = try_join_all(directories.map(|name| self.repository.list(name)));
         Ok(listings.await?.into_iter().flatten().map(|(name, _)| name).collect())
     }

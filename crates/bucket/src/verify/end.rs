@@ -27,7 +27,7 @@ pub(crate) async fn unreadable_after(
     if let Some(why) = encrypted_after(repository, end, backups, encrypted) {
         return Ok(Some(why));
     }
-    if crate::planted!(EndIgnoresLostBackups) {
+    if !crate::guard!(EndCountsLostBackups) {
         return Ok(None);
     }
     let lost = |last: u64, why: &str| {

@@ -51,7 +51,7 @@ pub(crate) async fn select(
     backups: &[Listed],
 ) -> Result<(String, Summary), BackupError> {
     let mut damaged = BTreeSet::new();
-    if backups.iter().any(|backup| !backup.verified) && !crate::planted!(DamageShortensLedger) {
+    if crate::guard!(DamagedBackupCounts, backups.iter().any(|backup| !backup.verified)) {
         damaged = repository.damaged().await?;
     }
     let counts = |backup: &Listed| backup.verified || damaged.contains(&backup.id);

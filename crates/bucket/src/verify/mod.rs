@@ -187,7 +187,7 @@ impl<'a> Check<'a> {
             first: manifest
                 .start
                 .map(|_| manifest.first())
-                .filter(|_| !crate::planted!(RestoreHidesStart)),
+                .filter(|_| crate::guard!(RestoreStatesStart)),
             sequence: manifest.sequence,
             chain_hash: manifest.chain_hash.to_string(),
             payloads: self.payloads(),
@@ -275,7 +275,7 @@ async fn faulty(
     for segment in &manifest.segments[indexes] {
         if manifest.page_behind(segment).is_none()
             && listing.fault(&segment.object).await?.is_some()
-            && !crate::planted!(VerifyTrustsOldObjects)
+            && crate::guard!(VerifyChecksOldObjects)
         {
             faulty.push(*segment);
         }

@@ -1,0 +1,140 @@
+//! The guards that a test can remove. The archive's simulator must notice the absence of each.
+
+use std::{
+    cell::{Cell, RefCell},
+    collections::BTreeMap,
+};
+
+/// A condition that keeps one of the archive's invariants. The macro `guard!` applies it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Guard {
+    /// Prune removes a backup only if another one contains it.
+    PruneNeedsContainment,
+    /// Removing a backup leaves the objects that it shares with others.
+    PruneKeepsSharedObjects,
+    /// An orphan stays unless a backup has its records.
+    OrphanNeedsCopy,
+    /// Expiry takes only objects that are old enough.
+    ExpiryNeedsAge,
+    /// A merge reads its backup before it marks that as verified.
+    MergeVerifies,
+    /// A backup does not reuse objects that are marked as unreadable.
+    BackupReplacesBadObjects,
+    /// A copy writes the records, and not only manifests and markers.
+    CopyWritesRecords,
+    /// The history counts as received only once the destination has it.
+    ReceiveChecksTarget,
+    /// A check reports the objects that it failed to read.
+    CheckReportsFailedReads,
+    /// A check looks for gaps among the increments.
+    CheckReadsIncrements,
+    /// The inventory reports a missing object.
+    InventoryNamesMissing,
+    /// The inventory owes the records from the recorded start on.
+    InventoryOwesFromStart,
+    /// A hole stays open until an administrator accepts it.
+    HoleNeedsAcceptance,
+    /// The archiver's status names the holes.
+    StatusNamesHoles,
+    /// `latest` does not end before a lost increment without an error.
+    RestoreRefusesGap,
+    /// `latest` continues after the newest backup.
+    RestoreReadsIncrements,
+    /// A restore says that it starts late.
+    RestoreStatesStart,
+    /// An incremental verification compares the shared objects with a listing.
+    VerifyChecksOldObjects,
+    /// An object with another size does not count as intact.
+    ListingChecksSizes,
+    /// A marked object does not count as intact.
+    ListingChecksMarks,
+    /// A failed read marks its object.
+    FailedReadLeavesMark,
+    /// A failed read of a manifest, certificates or a document tries the second copy.
+    ReadTriesSecondCopy,
+    /// A backup that was found damaged still names the end of the ledger.
+    DamagedBackupCounts,
+    /// The entry and the marker of a lost backup show how far the ledger reaches.
+    EndCountsLostBackups,
+    /// A copy is given up only for one that was read back.
+    PruneReadsBack,
+    /// A copy reads the objects that the destination already lists.
+    CopyReadsTarget,
+    /// A copy marks a backup as verified only if it has all its objects.
+    CopyMarksOnlyWholeBackups,
+    /// A loss is no longer accepted once its records have returned.
+    AcceptanceEnds,
+    /// A program without a key does not continue an encrypted archive.
+    PlaintextNeedsConsent,
+    /// A first backup owes what the node has pruned against another archive.
+    NewArchiveOwesAll,
+    /// A directory with the whole ledger does not take the place of another archive.
+    DirectoryReplacesNoArchive,
+    /// A watermark names its archive.
+    WatermarkNamesArchive,
+    /// The archiver withdraws its watermark after an object was found lost.
+    WatermarkChecksDamage,
+    /// A restored chain obeys the marks of its ancestors.
+    RestoredChainKeepsMarks,
+    /// `latest` starts after an old object that is lost.
+    RestoreSkipsHoles,
+    /// `latest` reaches the increments after a lost one.
+    RestoreCrossesGaps,
+    /// `latest` takes the records before its own backup from another one.
+    RestoreJoinsBackups,
+    /// Prune leaves the pages that backups still name.
+    PruneKeepsSharedPages,
+    /// A copy writes the pages of a manifest.
+    CopyWritesPages,
+    /// A process lists a large directory again after a while.
+    ListingExpires,
+    /// A page is not intact if the listing lacks one of its objects.
+    PageChecksMissing,
+    /// A page is not intact if one of its objects has another size.
+    PageChecksSizes,
+    /// A page is not intact if one of its objects is marked.
+    PageChecksMarks,
+    /// A verification takes a listing, and does not rely on the previous verification.
+    VerifyNeedsListing,
+    /// Prune loads the pages that may name an object before it releases that.
+    PruneLoadsPages,
+    /// An increment is written after the objects of its erasure orders.
+    OrdersPrecedeIncrement,
+    /// A running reader looks for new orders.
+    ReaderWatchesOrders,
+    /// A read that meets a damaged object tries another one with its records.
+    ReaderTriesOtherCopy,
+    /// An order that cannot be read withholds all that it may hide.
+    LostOrderWithholds,
+    /// A copy includes the orders.
+    CopyWritesOrders,
+    /// A restored chain looks for orders in its ancestors' directories.
+    AncestorOrdersApply,
+    /// A discarded order does not apply to the new records that have its sequences.
+    DiscardedOrdersAreClipped,
+    /// A restore to before an order leaves out the hidden entries.
+    RestoreWithholdsHidden,
+}
+
+thread_local! {
+    static REMOVED: Cell<Option<Guard>> = const { Cell::new(None) };
+    static DECISIONS: RefCell<BTreeMap<Guard, u64>> = const { RefCell::new(BTreeMap::new()) };
+}
+
+/// Removes a guard in this thread, or with `None` puts it back.
+pub fn remove(guard: Option<Guard>) {
+    REMOVED.set(guard);
+}
+
+/// Counts that the condition of a guard holds, and returns whether this thread has the guard.
+#[must_use]
+pub fn applies(guard: Guard) -> bool {
+    DECISIONS.with_borrow_mut(|counts| *counts.entry(guard).or_default() += 1);
+    REMOVED.get() != Some(guard)
+}
+
+/// Returns how often the condition of each guard has held in this thread since the last call.
+#[must_use]
+pub fn take_decisions() -> BTreeMap<Guard, u64> {
+    DECISIONS.take()
+}
