@@ -1,0 +1,29 @@
+//! The rules of the archive, as functions of what a program has observed in a bucket.
+//!
+//! Once the nodes prune, a bucket has the only copy of old records, so a wrong decision there can
+//! lose them. This crate makes the decisions, and `cretoai-bucket` sends the requests. The crate
+//! does not link the standard library, so it can neither do I/O nor read a clock, and its tests can
+//! enumerate its inputs.
+//!
+//! | module | the question that it answers |
+//! |---|---|
+//! | [`backup`] | Does a backup count? |
+//! | [`copies`] | What follows from a failed read of something that is stored twice? |
+//! | [`descent`] | Which of several restored chains continues the ledger? |
+//! | [`evidence`] | May an object be deleted? |
+//! | [`map`] | Which object supplies a record, and where are the holes? |
+//! | [`ranges`] | Do some ranges of records cover another one? |
+//! | [`repair`] | What can be repaired, and what does a person have to decide? |
+//! | [`retention`] | Which backups are outdated? |
+#![no_std]
+
+extern crate alloc;
+
+pub mod backup;
+pub mod copies;
+pub mod descent;
+pub mod evidence;
+pub mod map;
+pub mod ranges;
+pub mod repair;
+pub mod retention;
