@@ -4,7 +4,7 @@ use super::{Archiver, Frozen, Inventory, needs_merge, too_few};
 use crate::{
     BackupError,
     create::{Created, Subject, create},
-    prune::{LAST_COPY_WARNING, Pruned, Retention, prune},
+    prune::{Pruned, Retention, Tracked, prune_with_outcome},
     repository::LOCK_WARNING,
     verify::{Reread, verify_with},
 };
@@ -15,6 +15,15 @@ use tokio::time::Instant;
 use tracing::warn;
 
 const SWEEP_INTERVAL: Duration = Duration::from_hours(24);
+
+/// The reason why pruning has left objects in the bucket.
+#[derive(Clone)]
+pub(super) enum PruneWarning {
+    /// One may be the last copy of its records, which degrades the archive.
+    LastCopy(String),
+    /// The bucket failed, or refused a delete.
+    Failed(String),
+}
 
 impl Archiver {
     /// The sequence that a merge must reach to be of use.
@@ -121,7 +130,7 @@ impl Archiver {
 
     /// Removes what the merged backup `id` replaces, and returns the reason if that fails. What the
     /// bucket refused to delete earlier is tried again once a day.
-    async fn prune(&self, id: &str) -> Option<String> {
+    async fn prune(&self, id: &str) -> Option<PruneWarning> {
         let sweeps = self.state().swept_at.is_none_or(|at| at.elapsed() >= SWEEP_INTERVAL);
         let mut repository = self.repository.clone();
         if sweeps {
@@ -135,18 +144,18 @@ impl Archiver {
             warn!(%error, "cannot repair the second copies of older manifests and documents");
         }
         let retention = Retention { count: Some(1), max_age: None };
-        let Pruned { failure, warning, .. } = prune(&repository, retention, Some(id), &[]).await;
+        let (tracked, now) = (Tracked::default(), repository.now());
+        let outcome = prune_with_outcome(&repository, retention, Some(id), tracked, now).await;
+        let Pruned { failure, warning, .. } = outcome.pruned;
         failure.iter().for_each(|error| warn!(error, "merged increments were not removed"));
         // Another archiver's increments may overlap the new backup, but not the one before.
         let merged = self.state().base.as_ref().filter(|_| failure.is_some()).map(|it| it.sequence);
         self.repository.skip_increments_before(merged.unwrap_or(0));
         // While the bucket refuses deletes, only the sweep looks at the objects.
         let earlier = self.state().prune_warning.clone().filter(|_| !sweeps && failure.is_some());
-        warning
-            .into_iter()
-            .chain(earlier)
-            .find(|warning| warning.starts_with(LAST_COPY_WARNING))
-            .or(failure)
+        let earlier = earlier.filter(|warning| matches!(warning, PruneWarning::LastCopy(_)));
+        let last_copy = warning.filter(|_| outcome.keeps_last_copy).map(PruneWarning::LastCopy);
+        last_copy.or(earlier).or(failure.map(PruneWarning::Failed))
     }
 }
 

@@ -21,7 +21,6 @@ use crate::{
     cutoff::expired_segments,
     history::{LATEST, claimed_hash},
     manifest::{MERGED, Summary},
-    prune::LAST_COPY_WARNING,
     repository::Repository,
     timeline::Timeline,
 };
@@ -35,6 +34,7 @@ use futures::future::join_all;
 use jiff::{SignedDuration, Timestamp};
 pub use live::{Addresses, LiveSource, Nodes};
 use live::{Frozen, fetch_certified, head};
+use merge::PruneWarning;
 use std::{
     collections::BTreeSet,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
@@ -103,7 +103,7 @@ struct State {
     /// The evidence of a rollback. It stands until a round succeeds.
     rollback: Option<String>,
     lock_warning: Option<String>,
-    prune_warning: Option<String>,
+    prune_warning: Option<PruneWarning>,
     expiry_warning: Option<String>,
     loss_warning: Option<String>,
     /// Whether `base` starts before the cutoff.
@@ -182,6 +182,9 @@ impl Archiver {
     pub fn status(&self) -> ArchiverStatus {
         let state = self.state();
         let seconds = |at: Instant| u32::try_from(at.elapsed().as_secs()).unwrap_or(u32::MAX);
+        let prune_warning = state.prune_warning.clone();
+        let prune_warning =
+            prune_warning.map(|(PruneWarning::LastCopy(text) | PruneWarning::Failed(text))| text);
         let errors = [
             &state.rollback,
             &state.reception.pending,
@@ -191,7 +194,7 @@ impl Archiver {
             &state.merge_error,
             &state.inventory.error,
             &state.lock_warning,
-            &state.prune_warning,
+            &prune_warning,
             &state.expiry_warning,
             &state.loss_warning,
             &state.slow_node,
@@ -203,7 +206,7 @@ impl Archiver {
             || state.reception.pending.is_some()
             || state.refusal.is_some()
             || state.inventory.is_degraded()
-            || state.prune_warning.as_ref().is_some_and(|text| text.starts_with(LAST_COPY_WARNING))
+            || matches!(state.prune_warning, Some(PruneWarning::LastCopy(_)))
             || state.merge_failures >= MERGE_FAILURES;
         let prefix = if is_degraded { DEGRADED } else { "" };
         ArchiverStatus {
@@ -282,7 +285,8 @@ impl Archiver {
             result = self.reopen_if_damaged().await.and_then(|is_open| Ok(is_open && result?));
         }
         // Whatever keeps a round from reading the bucket may also have destroyed the backup.
-        let base = self.state().base.clone().filter(|_| result.is_ok());
+        let has_failed = cretoai_bucket::guard!(WatermarkNeedsRound, result.is_err());
+        let base = self.state().base.clone().filter(|_| !has_failed);
         let identity = self.state().identity.clone();
         let watermark = base.as_ref().map(|base| watermark::of_backup(base, identity));
         let nodes = watermark::send(&*self.nodes, WatermarkSource::Archiver, watermark).await;
@@ -382,7 +386,7 @@ impl Archiver {
             Ok(timeline) => return Ok(Some(timeline)),
             // No verified backup is there, or none that the key ring decrypts.
             Err(BackupError::Settings(_) | BackupError::Key { .. }) => {}
-            Err(error) if error.is_lost() => warn!(%error, "the newest backup is broken"),
+            Err(error) if error.is_unreadable() => warn!(%error, "the newest backup is broken"),
             Err(error) => return Err(error),
         }
         let mut state = self.state();

@@ -5,11 +5,16 @@ use crate::{
     point::Point,
 };
 use cretoai_archive::ArchiveError;
+use cretoai_archive_rules::copies::Failure;
 use cretoai_control::{
     archiver::{CUTOFF_TOPIC, Cutoff},
     client::ControlError,
 };
 use cretoai_types::EpochPin;
+
+/// The action of a [`BackupError::Bucket`] for an object whose reads keep failing while others
+/// succeed. It is no variant of its own, because programs match this enum exhaustively.
+const REPEATED_READ: &str = "repeatedly reading";
 
 /// An error of a backup.
 #[derive(Debug, thiserror::Error)]
@@ -30,7 +35,7 @@ pub enum BackupError {
     /// An object is not there.
     #[error(
         "{0} is not in the bucket: a lifecycle rule or a user deleted it, or the bucket, prefix or \
-         chain ID is wrong; in a versioned bucket, try `cretoai-backup undelete`"
+         chain ID is wrong; run `cretoai-backup repair`, or `undelete` in a versioned S3 bucket"
     )]
     Missing(String),
     /// An object is in a storage class that cannot be read directly.
@@ -62,7 +67,7 @@ pub enum BackupError {
     /// Continuously archived records are lost.
     #[error(
         "the archive is intact up to sequence {sequence}, but increment {next} is damaged or \
-         follows a missing one; `cretoai-backup check` names the lost records. If a restore of \
+         follows a missing one; `cretoai-backup repair` names the lost records. If a restore of \
          `latest` fails too, accept the loss and restore to sequence {sequence}"
     )]
     Gap {
@@ -147,7 +152,7 @@ pub enum BackupError {
     )]
     Plaintext(KeyId),
     /// The content of an object does not match its name.
-    #[error("{object} is damaged or was tampered with: {why}; use another backup")]
+    #[error("{object} is damaged or was tampered with: {why}; run `cretoai-backup repair`")]
     Damaged {
         /// The object.
         object: String,
@@ -155,7 +160,7 @@ pub enum BackupError {
         why: String,
     },
     /// The object's content does not belong to the chain.
-    #[error("{object} does not verify: {why}; use another backup")]
+    #[error("{object} does not verify: {why}; run `cretoai-backup repair`")]
     Refused {
         /// The object.
         object: String,
@@ -213,8 +218,16 @@ pub enum BackupError {
 }
 
 impl BackupError {
+    /// Returns the error for an object whose reads keep failing while others succeed.
+    pub(crate) fn failing(object: String, why: &str) -> Self {
+        let why = format!("{why}; other objects can be read, so run `cretoai-backup repair`");
+        Self::Bucket { action: REPEATED_READ, object, why }
+    }
+
     /// Whether the credentials do not allow the request.
-    pub(crate) fn is_forbidden(&self) -> bool {
+    #[must_use]
+    pub fn is_forbidden(&self) -> bool {
+        // `object_store` reports a refused listing as a generic error.
         matches!(self, Self::Bucket { why, .. } if why.contains("403 Forbidden"))
     }
 
@@ -222,5 +235,35 @@ impl BackupError {
     #[must_use]
     pub const fn is_lost(&self) -> bool {
         matches!(self, Self::Missing(_) | Self::Archived(_) | Self::Damaged { .. })
+    }
+
+    /// Whether the reads of one object keep failing while others succeed. Its content may be
+    /// intact, so this never justifies a delete.
+    #[must_use]
+    pub fn is_failing(&self) -> bool {
+        matches!(self, Self::Bucket { action: REPEATED_READ, .. })
+    }
+
+    /// Whether one object is lost or keeps failing, so that another copy has to be used.
+    #[must_use]
+    pub fn is_unreadable(&self) -> bool {
+        self.is_lost() || self.is_failing()
+    }
+
+    /// Whether the bucket has failed in a way that says nothing about any one object.
+    #[must_use]
+    pub fn is_outage(&self) -> bool {
+        matches!(self, Self::Bucket { .. }) && !self.is_failing()
+    }
+
+    /// Returns what a failed read says about its object.
+    pub(crate) fn failure(&self) -> Failure {
+        if self.is_lost() {
+            Failure::Lost
+        } else if self.is_failing() {
+            Failure::Failing
+        } else {
+            Failure::Unknown
+        }
     }
 }

@@ -114,6 +114,16 @@ pub enum Guard {
     DiscardedOrdersAreClipped,
     /// A restore to before an order leaves out the hidden entries.
     RestoreWithholdsHidden,
+    /// An object whose reads keep failing is not taken for an outage of the bucket.
+    FailingObjectIsNamed,
+    /// The archiver withdraws its watermark after a round that failed.
+    WatermarkNeedsRound,
+    /// An incremental verification reads each object that its base lacks.
+    VerifyReadsNewObjects,
+    /// An incremental verification reads the old objects that are due.
+    VerifyRereadsOldObjects,
+    /// A bad copy of something that is stored twice is rewritten from the other one.
+    BadCopyIsRewritten,
 }
 
 thread_local! {

@@ -308,6 +308,18 @@ impl Manifest {
         self.segments.drain(..count);
     }
 
+    /// Puts segments that begin after `start` before its own, whose running count of payloads then
+    /// continues theirs. The pages of its own segments must be loaded.
+    pub(crate) fn prepend(&mut self, start: Option<Position>, earlier: &[Segment]) {
+        let old = self.start.map_or(0, |start| start.payloads);
+        let new = earlier.last().map(Segment::end).or(start).map_or(0, |joint| joint.payloads);
+        for segment in &mut self.segments {
+            segment.payloads = segment.payloads.saturating_sub(old).saturating_add(new);
+        }
+        self.segments.splice(..0, earlier.iter().copied());
+        self.start = start;
+    }
+
     /// Whether a node stores these records as segments when it restores them.
     pub(crate) fn has_blocks(&self) -> bool {
         self.segments.iter().any(|segment| segment.blocks)

@@ -11,11 +11,12 @@ pub use crate::gc::LAST_COPY_WARNING;
 
 use crate::{
     BackupError,
-    gc::Collector,
+    gc::{Collector, Kept},
     history::{self, Records},
     manifest::is_merged,
     repository::{Listed, Paging, Repository, age},
 };
+use cretoai_archive_rules::retention::{self, Plan};
 use jiff::{SignedDuration, Timestamp};
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
@@ -70,16 +71,6 @@ fn cluster(backup: &Listed) -> Option<&str> {
     backup.manifest.as_ref().ok().map(|manifest| manifest.cluster.as_str())
 }
 
-/// What retention decides for the backups of one cluster.
-struct Plan<'a> {
-    /// The backup that was verified just now, or else the newest verified one.
-    anchor: &'a str,
-    /// The verified backup with the most records. A newer one may be from a lagging node.
-    longest: &'a str,
-    /// The backups that retention does not keep, oldest first.
-    outdated: Vec<&'a str>,
-}
-
 /// One plan for each cluster, or only for that of the backup that was `verified` just now.
 fn plans<'a>(
     backups: &'a [Listed],
@@ -91,26 +82,17 @@ fn plans<'a>(
     let clusters: BTreeSet<&str> = selected.filter_map(cluster).collect();
     let plan = |name: &str| {
         let own = backups.iter().filter(|backup| cluster(backup) == Some(name));
-        let own: Vec<_> = own.filter_map(|it| Some((it, it.manifest.as_ref().ok()?))).collect();
-        let good = || own.iter().filter(|(backup, _)| backup.verified);
-        let newest = good().next_back()?.0.id.as_str();
-        let longest = good().max_by_key(|(_, summary)| summary.sequence)?.0.id.as_str();
-        // The clock of the backup that was verified just now may have been behind.
-        let anchor = good().find(|(backup, _)| Some(backup.id.as_str()) == verified);
-        let anchor = anchor.map_or(newest, |(backup, _)| backup.id.as_str());
-        let (mut counted, mut outdated) = (0, Vec::new());
-        for (backup, summary) in own.iter().rev().skip_while(|(backup, _)| backup.id != newest) {
-            counted += usize::from(backup.verified);
-            let too_many = retention.count.is_some_and(|count| counted > count);
+        let facts = |backup: &'a Listed| {
+            let summary = backup.manifest.as_ref().ok()?;
             let age = now.duration_since(summary.made_at);
-            let too_old = retention.max_age.is_some_and(|max_age| age > max_age);
-            let stays = [newest, anchor, longest].contains(&backup.id.as_str());
-            if !stays && (too_many || too_old || !backup.verified) {
-                outdated.push(backup.id.as_str());
-            }
-        }
-        outdated.reverse();
-        Some(Plan { anchor, longest, outdated })
+            Some(retention::Backup {
+                id: &backup.id,
+                is_verified: backup.verified,
+                sequence: summary.sequence,
+                is_too_old: retention.max_age.is_some_and(|max_age| age > max_age),
+            })
+        };
+        retention::plan(&Vec::from_iter(own.filter_map(facts)), retention.count, verified)
     };
     clusters.into_iter().filter_map(plan).collect()
 }
@@ -157,9 +139,10 @@ async fn contained<'a>(
     }
     repository.check_present(&witness.1).await?;
     let cutoff = repository.cutoff(&witness.1.cluster).await?;
-    repository.expired_in(cutoff.as_ref(), &mut witness.1).await?;
+    let expired = repository.expired_in(cutoff.as_ref(), &mut witness.1).await?;
     let (witness, mut records) = (witness.0, Records::new(repository, &witness.1));
-    records.cutoff = cutoff;
+    (records.expired, records.expired_before_ms) =
+        (expired, cutoff.map_or(0, |cutoff| cutoff.before_ms));
     records.check(witness, plan.anchor).await?;
     let mut contained = Vec::new();
     for id in &plan.outdated {
@@ -232,13 +215,36 @@ pub async fn prune_at(
     tracked: Tracked<'_>,
     now: Timestamp,
 ) -> Pruned {
-    let (mut pruned, mut collector) = (Pruned::default(), Collector::new(repository));
+    prune_with_outcome(repository, retention, verified, tracked, now).await.pruned
+}
+
+/// The result of [`prune_with_outcome`].
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Outcome {
+    /// What was removed.
+    pub pruned: Pruned,
+    /// Whether an object that no manifest names may be the last copy of its records. The warning
+    /// then describes it.
+    pub keeps_last_copy: bool,
+}
+
+/// [`prune_at`], for a caller whose status depends on what was kept.
+pub async fn prune_with_outcome(
+    repository: &Repository,
+    retention: Retention,
+    verified: Option<&str>,
+    tracked: Tracked<'_>,
+    now: Timestamp,
+) -> Outcome {
+    let (mut outcome, mut collector) = (Outcome::default(), Collector::new(repository));
     let removed =
-        remove(repository, retention, verified, tracked, now, &mut collector, &mut pruned);
+        remove(repository, retention, verified, tracked, now, &mut collector, &mut outcome);
     if let Err(error) = Box::pin(removed).await {
-        pruned.fail(&error);
+        outcome.pruned.fail(&error);
     }
-    Pruned { objects: collector.removed, ..pruned }
+    outcome.pruned.objects = collector.removed;
+    outcome
 }
 
 async fn remove(
@@ -248,7 +254,7 @@ async fn remove(
     tracked: Tracked<'_>,
     now: Timestamp,
     collector: &mut Collector<'_>,
-    pruned: &mut Pruned,
+    Outcome { pruned, keeps_last_copy }: &mut Outcome,
 ) -> Result<(), BackupError> {
     let mut all_known = true;
     // A backup is there before its note goes, so that looking in this order misses neither.
@@ -262,7 +268,7 @@ async fn remove(
         match repository.noted(&name).await {
             Ok(unfinished) => collector.retain(&unfinished, false),
             Err(BackupError::Missing(_)) => {}
-            Err(error) if error.is_lost() => all_known = false,
+            Err(error) if error.is_unreadable() => all_known = false,
             Err(error) => return Err(error),
         }
     }
@@ -299,7 +305,7 @@ async fn remove(
             continue;
         }
         let successor = repository.sparse_manifest(successor).await?;
-        let unconfirmed = collector.check_replaced(&manifest, &successor).await?;
+        let replaced = collector.check_replaced(&manifest, &successor).await?;
         if let Err(error) = repository.withdraw(id).await {
             pruned.fail(&error);
             // A retention policy also refuses to overwrite the mark of an earlier attempt.
@@ -309,7 +315,7 @@ async fn remove(
             continue;
         }
         pruned.backups.push(id.to_owned());
-        collector.release(&manifest, &unconfirmed);
+        collector.release(&manifest, replaced);
     }
     if let Err(error) = repository.remove_stale_marks(&backups).await {
         pruned.fail(&error);
@@ -321,8 +327,8 @@ async fn remove(
     }
     if let Some(Listed { id, .. }) = backups.iter().find(|backup| backup.manifest.is_err()) {
         pruned.warn(&format!(
-            "unused objects were kept: the manifest of backup {id} cannot be read; upgrade, or \
-             recover it from an object version or a replica"
+            "unused objects were kept: the manifest of backup {id} cannot be read; run \
+             `cretoai-backup repair`, or upgrade if a later release has written it"
         ));
         return Ok(());
     }
@@ -332,19 +338,23 @@ async fn remove(
     let stays = |backup: &&Listed| backup.verified && !pruned.backups.contains(&backup.id);
     let verified: Vec<&Listed> = backups.iter().filter(stays).collect();
     // The inventory uses the other objects of a backup that was verified, and then found damaged.
-    for entry in repository.catalog().await? {
-        let is_damaged = backups.iter().any(|backup| backup.id == entry.id && !backup.verified);
-        if is_damaged {
-            collector.add_copies(&repository.sparse_manifest(&entry.id).await?);
+    for (backup, state) in repository.counted(&backups).await? {
+        if !backup.verified && state.justifies_deletes() && !pruned.backups.contains(&backup.id) {
+            collector.add_copies(&repository.sparse_manifest(&backup.id).await?);
         }
     }
-    let (garbage, warning) = collector.garbage(&verified, now).await?;
-    let has_last_copy = warning.as_ref().is_some_and(|text| text.starts_with(LAST_COPY_WARNING));
-    if let Some(warning) = warning {
-        pruned.warning.take_if(|_| has_last_copy);
-        pruned.warn(&warning);
+    let (garbage, kept) = collector.garbage(&verified, now).await?;
+    match kept {
+        Some(Kept::LastCopy(warning)) => {
+            (*keeps_last_copy, pruned.warning) = (true, None);
+            pruned.warn(&warning);
+        }
+        Some(Kept::Unreplaced(name)) => {
+            pruned.warn(&format!("kept object {name}: no backup is known to replace it"));
+        }
+        None => {}
     }
-    collector.remove_objects(garbage, &backups, !has_last_copy, now).await
+    collector.remove_objects(garbage, &backups, !*keeps_last_copy, now).await
 }
 
 /// Removes the increments whose records are in a verified backup that stays.
@@ -372,7 +382,7 @@ async fn remove_increments(
         for name in within {
             let agrees = match repository.increment(&name).await {
                 Err(BackupError::Missing(_)) => continue,
-                Err(error) if error.is_lost() => None,
+                Err(error) if error.is_unreadable() => None,
                 read => records.agrees(&read?.1, name.last).await?,
             };
             if agrees == Some(true) {

@@ -8,18 +8,19 @@ use futures::{
 /// Objects that are downloaded ahead.
 pub(crate) const AHEAD: usize = 2;
 
-/// Yields the results of `reads` in order. Before it yields one that `is_lost`, it finishes the
-/// reads in flight, so that they mark the damage which they meet even if the caller stops there.
+/// Yields the results of `reads` in order. Before it yields one that `is_unreadable`, it finishes
+/// the reads in flight, so that they mark the damage which they meet even if the caller stops
+/// there.
 pub(crate) fn read_ahead<F: Future>(
     reads: impl Iterator<Item = F>,
-    is_lost: fn(&F::Output) -> bool,
+    is_unreadable: fn(&F::Output) -> bool,
 ) -> impl Stream<Item = F::Output> {
     let batches = stream::unfold(
         (reads, FuturesOrdered::new()),
         move |(mut reads, mut running)| async move {
             running.extend(reads.by_ref().take(AHEAD - running.len()));
             let mut results = vec![running.next().await?];
-            while is_lost(&results[0])
+            while is_unreadable(&results[0])
                 && let Some(result) = running.next().await
             {
                 results.push(result);

@@ -98,7 +98,7 @@ async fn bases(
         let before = forks.len();
         for manifest in newest.iter().chain(&verified) {
             let theirs = match repository.get(&manifest.lineage).await {
-                Err(error) if error.is_lost() => continue,
+                Err(error) if error.is_unreadable() => continue,
                 encoded => decode::<Lineage>(&encoded?).ok(),
             };
             let chains = lineage.0.last().zip(theirs.as_ref().and_then(|it| it.0.last()));
@@ -244,7 +244,7 @@ async fn unfinished(repository: &Repository) -> Result<Vec<Manifest>, BackupErro
         }
         match repository.noted(&name).await {
             Ok(manifest) => unfinished.push(manifest),
-            Err(error) if error.is_lost() => {
+            Err(error) if error.is_unreadable() => {
                 warn!(%error, "cannot resume an unfinished backup");
             }
             Err(error) => return Err(error),
@@ -272,7 +272,7 @@ async fn sound(
     let mut reads = pin!(segments(repository, &due));
     for index in indexes {
         match reads.try_next().await {
-            Err(error) if error.is_lost() => return Ok((index, Some(error))),
+            Err(error) if error.is_unreadable() => return Ok((index, Some(error))),
             read => drop(read?),
         }
     }

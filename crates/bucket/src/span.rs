@@ -23,7 +23,7 @@ pub enum Cause {
     NoBackup,
     /// The bucket does not list their object.
     Missing,
-    /// Their object failed a read: it is damaged, or in an archive storage class.
+    /// Their object failed a read: it is damaged, keeps failing, or is in an archive storage class.
     Unreadable,
     /// The key ring lacks the key of their object.
     Encrypted(KeyId),

@@ -23,7 +23,7 @@ use cretoai_control::keys::MlDsa87;
 use cretoai_types::Hash;
 use futures::{Stream, StreamExt, stream};
 use jiff::{SignedDuration, Timestamp};
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 use tracing::warn;
 
 /// The bytes of increments that stay in memory, because a merge may delete them during a restore.
@@ -60,6 +60,8 @@ pub struct Timeline {
     pub unreachable: Option<IncrementName>,
     /// Describes later records that cannot be read.
     unreadable: Option<String>,
+    /// The ends of the segments that a restore has cut from another backup's longer object.
+    pub(crate) joints: BTreeSet<u64>,
     /// Whether it was opened as [`LATEST`].
     pub(crate) is_latest: bool,
     /// Whether the credentials allow listing the bucket.
@@ -131,8 +133,8 @@ impl Timeline {
         let manifest = repository.manifest_with(&id, paging).await?;
         let (backups, is_listed) = match repository.backups_with(paging).await {
             // Credentials for a restore may allow reading alone.
-            Err(BackupError::Bucket { why, .. }) if why.contains("403 Forbidden") => {
-                warn!(why, "cannot list the bucket, so conflicting backups go unnoticed");
+            Err(error) if error.is_forbidden() => {
+                warn!(%error, "cannot list the bucket, so conflicting backups go unnoticed");
                 (Vec::new(), false)
             }
             backups => (backups?, true),
@@ -151,6 +153,7 @@ impl Timeline {
             buffered: Vec::new(),
             unreachable: None,
             unreadable: None,
+            joints: BTreeSet::new(),
         };
         if is_latest
             && repository.trust().confirmed.is_none()
@@ -180,7 +183,7 @@ impl Timeline {
         let mut reads = std::pin::pin!(reads.buffered(INCREMENTS_AHEAD));
         while let Some((ref name, read)) = reads.next().await {
             let (time, increment) = match read {
-                Err(error) if error.is_lost() => {
+                Err(error) if error.is_unreadable() => {
                     warn!(%error, "skipping an increment");
                     continue;
                 }
@@ -311,7 +314,7 @@ impl Timeline {
         Ok((last > end).then(|| {
             format!(
                 "records {} to {last} existed, but no verified backup has them; unless a node \
-                 does, try `cretoai-backup rebuild`",
+                 does, run `cretoai-backup repair`",
                 end + 1
             )
         }))
@@ -419,7 +422,7 @@ impl Timeline {
     ) -> Result<Option<(usize, u64)>, BackupError> {
         for index in indexes {
             match self.time_ms(repository, index).await {
-                Err(error) if error.is_lost() => warn!(%error, "passing over an object"),
+                Err(error) if error.is_unreadable() => warn!(%error, "passing over an object"),
                 time_ms => return Ok(Some((index, time_ms?))),
             }
         }
@@ -490,8 +493,9 @@ impl Timeline {
         }
         let Some(name) = self.increments.iter().find(|name| name.object == segment.object) else {
             let content = Content::of(segment, repository.get(&segment.object).await?);
-            // A restore of `latest` may take only the first records of another backup's object.
-            if self.is_latest && content.last().is_some_and(|(last, _)| last.0 > segment.last) {
+            if self.joints.contains(&segment.last)
+                && content.last().is_some_and(|(last, _)| last.0 > segment.last)
+            {
                 let damaged = |why: Fault| BackupError::Damaged {
                     object: segment.object.name(),
                     why: why.to_string(),
@@ -519,6 +523,6 @@ impl Timeline {
         let contents = segments.map(move |(index, segment)| async move {
             Ok((segment, self.content(repository, index, &segment).await?))
         });
-        read_ahead(contents, |read| read.as_ref().is_err_and(BackupError::is_lost))
+        read_ahead(contents, |read| read.as_ref().is_err_and(BackupError::is_unreadable))
     }
 }

@@ -152,7 +152,7 @@ pub async fn create(
     let view = repository.assuming_verified(!is_merged(&subject.cluster));
     match attempt(node, &view, subject.clone()).await {
         // The copy to a new key has marked all unreadable objects, so they are replaced now.
-        Err(error) if error.is_lost() => {
+        Err(error) if error.is_unreadable() => {
             warn!(%error, "starting the backup again without this object");
             attempt(node, repository, subject).await
         }
@@ -300,7 +300,7 @@ async fn reencrypt(
             return Ok(Ok((object, false)));
         }
         match repository.get(&object).await {
-            Err(error) if error.is_lost() => Ok(Err(error)),
+            Err(error) if error.is_unreadable() => Ok(Err(error)),
             content => repository.put(content?, doubt).await.map(Ok),
         }
     });
@@ -326,7 +326,7 @@ async fn completed(
     }
     for object in backups {
         let content = match repository.get(object).await {
-            Err(error) if error.is_lost() => {
+            Err(error) if error.is_unreadable() => {
                 warn!(%error, "cannot read earlier chains' certificates; trying another backup");
                 continue;
             }
@@ -435,7 +435,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_backup_builds_on_the_verified_one_if_the_end_of_the_newest_is_lost() {
+    async fn a_backup_builds_on_the_verified_one_if_the_end_of_the_newest_is_unreadable() {
         let bucket = Repository::new(Arc::new(InMemory::new()), "bucket", "", Hash::ZERO, None);
         let (id, _) = backup(&bucket, 1, b"until monday").await;
         bucket.mark_verified(&id).await.unwrap();

@@ -3,7 +3,8 @@
 //! Invariant: such an object goes only if its records have expired, or are in objects of
 //! backups that this run has read back. That also holds for an orphan, which no manifest names. It
 //! is usually the short last segment of a replaced backup, but after the loss of a manifest it may
-//! be the only copy of its records.
+//! be the only copy of its records. Each such delete takes a [`Permit`], whose rules are in
+//! [`cretoai_archive_rules::evidence`].
 
 mod references;
 
@@ -12,18 +13,24 @@ use crate::{
     content::Content,
     increment::IncrementName,
     manifest::{Manifest, Object, owner},
-    repository::{COPY, Listed, Listing, PAGES, REPLICAS, Repository, Stored, age},
+    repository::{COPY, CheckedListing, Listed, PAGES, REPLICAS, Repository, Stored, age},
 };
 use bytes::Bytes;
 use cretoai_archive::Lineage;
+use cretoai_archive_rules::{
+    evidence::{self, Orphan, Permit, Read, Verdict},
+    ranges::{covers, overlap},
+};
 use cretoai_types::{Snapshot, decode};
 use jiff::Timestamp;
 use object_store::path::Path;
-use references::{References, overlap};
+use references::References;
 use std::{
     collections::{BTreeMap, BTreeSet},
     ops::RangeInclusive,
+    time::Duration,
 };
+use tokio::time::Instant;
 
 /// Starts the warning about an object that may be the last copy of its records.
 pub const LAST_COPY_WARNING: &str = "kept objects that no manifest names";
@@ -31,14 +38,32 @@ pub const LAST_COPY_WARNING: &str = "kept objects that no manifest names";
 /// The time for which an object that nothing names may belong to an unfinished backup.
 const MIN_OBJECT_AGE_SECONDS: i64 = 24 * 3600;
 
+/// The reason why orphans were kept.
+pub(crate) enum Kept {
+    /// One may be the last copy of its records, so all stay. This describes it.
+    LastCopy(String),
+    /// No backup is known to replace the one with this name.
+    Unreplaced(String),
+}
+
+/// The names of objects that can be deleted, each with its permit.
+pub(crate) type Garbage = Vec<(String, Permit)>;
+
+/// The objects that only one backup names. Those that another one is known to replace have a
+/// permit.
+pub(crate) type Replaced = Vec<(Object, Option<Permit>)>;
+
 /// One run of the collector.
 pub(crate) struct Collector<'a> {
     repository: &'a Repository,
     references: References,
     /// The copies that a listing does not show to be intact.
     unusable: BTreeSet<String>,
-    /// The objects that this run has read intact.
-    confirmed: BTreeSet<String>,
+    /// The objects that this run has read intact, each with the time since `started`.
+    confirmed: BTreeMap<String, Duration>,
+    /// The permits for the objects of the backups that this run has removed.
+    released: BTreeMap<String, Permit>,
+    started: Instant,
     /// The number of deleted objects.
     pub(crate) removed: usize,
 }
@@ -46,7 +71,8 @@ pub(crate) struct Collector<'a> {
 impl<'a> Collector<'a> {
     pub(crate) fn new(repository: &'a Repository) -> Self {
         let (references, unusable) = (References::default(), BTreeSet::new());
-        Self { repository, references, unusable, confirmed: BTreeSet::new(), removed: 0 }
+        let (confirmed, released, started) = (BTreeMap::new(), BTreeMap::new(), Instant::now());
+        Self { repository, references, unusable, confirmed, released, started, removed: 0 }
     }
 
     /// Keeps the objects of a backup.
@@ -73,56 +99,73 @@ impl<'a> Collector<'a> {
         })
     }
 
-    async fn read_back(&mut self, object: &Object) -> Result<(), BackupError> {
-        if !self.confirmed.contains(&object.name()) && crate::guard!(PruneReadsBack) {
-            self.repository.get(object).await?;
-            self.confirmed.insert(object.name());
+    /// Reads an object, unless this run has recently done so. Returns the time of the read.
+    async fn read_back(&mut self, object: &Object) -> Result<Duration, BackupError> {
+        let (name, now) = (object.name(), self.started.elapsed());
+        if let Some(at) = self.confirmed.get(&name).filter(|at| evidence::is_recent(**at, now)) {
+            return Ok(*at);
         }
-        Ok(())
+        if crate::guard!(PruneReadsBack) {
+            self.repository.get(object).await?;
+        }
+        self.confirmed.insert(name, now);
+        Ok(now)
     }
 
-    /// Reads back the objects in which `successor` has these records.
+    /// Reads back the objects in which `successor` has these records, and returns the permit to
+    /// delete another copy. The caller has checked that any before `successor` have expired.
     async fn read_back_in(
         &mut self,
         successor: &Manifest,
         records: RangeInclusive<u64>,
-    ) -> Result<(), BackupError> {
-        let mut next = successor.first().max(*records.start());
+    ) -> Result<Option<Permit>, BackupError> {
+        let records = successor.first().max(*records.start())..=*records.end();
+        let (mut next, mut reads) = (*records.start(), Vec::new());
         while next <= *records.end()
             && let Some(segment) = self.repository.segment_at(successor, next).await?
         {
-            self.read_back(&segment.object).await?;
+            let at = self.read_back(&segment.object).await?;
+            reads.push(Read { records: next..=segment.last, at });
             let Some(after) = segment.last.max(next).checked_add(1) else { break };
             next = after;
         }
-        Ok(())
+        Ok(Permit::for_replaced(&records, &reads, self.started.elapsed()))
     }
 
     /// Reads back what `successor` has in the place of the objects that only `manifest` names.
-    /// Returns those for which the key ring cannot do that.
+    /// Those for which the key ring cannot do that get no permit.
     pub(crate) async fn check_replaced(
         &mut self,
         manifest: &Manifest,
         successor: &Manifest,
-    ) -> Result<Vec<Object>, BackupError> {
-        let mut unconfirmed = Vec::new();
+    ) -> Result<Replaced, BackupError> {
+        let mut replaced = Replaced::new();
         for (records, object) in self.references.exclusive(self.repository, manifest).await? {
             match self.read_back_in(successor, records).await {
-                Err(BackupError::Key { .. }) => unconfirmed.push(object),
-                read => read?,
+                Err(BackupError::Key { .. }) => replaced.push((object, None)),
+                permit => replaced.push((object, permit?)),
             }
         }
-        // Those records can be verified only with the backup's certificates.
-        if !unconfirmed.is_empty() && self.count(&manifest.lineage) <= Some(1) {
-            unconfirmed.push(manifest.lineage);
+        // The records that stay can be verified only with the backup's certificates.
+        let keeps_records = replaced.iter().any(|(_, permit)| permit.is_none());
+        for object in manifest.certificates() {
+            if self.count(&object) <= Some(1) {
+                let is_needed = keeps_records && object == manifest.lineage;
+                replaced.push((
+                    object,
+                    (!is_needed).then(|| Permit::for_metadata(self.started.elapsed())),
+                ));
+            }
         }
-        Ok(unconfirmed)
+        Ok(replaced)
     }
 
-    /// Releases the objects of a removed backup, after [`Self::check_replaced`].
-    /// The `unconfirmed` ones become orphans.
-    pub(crate) fn release(&mut self, manifest: &Manifest, unconfirmed: &[Object]) {
-        self.references.release(manifest, unconfirmed);
+    /// Releases the objects of a removed backup. Those without a permit become orphans.
+    pub(crate) fn release(&mut self, manifest: &Manifest, replaced: Replaced) {
+        self.references.release(manifest);
+        for (object, permit) in replaced {
+            self.released.extend(permit.map(|permit| (object.name(), permit)));
+        }
     }
 
     /// Deletes an increment whose records are in `successor`.
@@ -131,16 +174,17 @@ impl<'a> Collector<'a> {
         name: &IncrementName,
         successor: &Manifest,
     ) -> Result<(), BackupError> {
-        self.read_back_in(successor, name.first..=name.last).await?;
-        self.repository.remove(&self.repository.increment_path(&name.to_string())).await?;
-        self.removed += 1;
+        if self.read_back_in(successor, name.first..=name.last).await?.is_some() {
+            self.repository.remove(&self.repository.increment_path(&name.to_string())).await?;
+            self.removed += 1;
+        }
         Ok(())
     }
 
     /// Returns the listed objects that `is_old` accepts and that no manifest names.
     async fn unreferenced(
         &mut self,
-        listing: &Listing<'_>,
+        listing: &CheckedListing<'_>,
         is_old: impl Fn(Stored) -> bool,
     ) -> Result<Vec<Object>, BackupError> {
         let (repository, references, mut objects) =
@@ -151,7 +195,7 @@ impl<'a> Collector<'a> {
             }
             let segments = match repository.page(page).await {
                 // Another run has deleted it. The next listing shows what is left of its objects.
-                Err(error) if error.is_lost() => continue,
+                Err(error) if error.is_unreadable() => continue,
                 segments => segments?,
             };
             let records = segments.first().map_or(0, |first| first.last)..=page.last;
@@ -178,8 +222,8 @@ impl<'a> Collector<'a> {
         &mut self,
         verified: &[&Listed],
         now: Timestamp,
-    ) -> Result<(Vec<String>, Option<String>), BackupError> {
-        let listing = self.repository.listing().await?;
+    ) -> Result<(Garbage, Option<Kept>), BackupError> {
+        let listing = self.repository.checked_listing().await?;
         let is_old = |found: Stored| now.as_second() - found.modified > MIN_OBJECT_AGE_SECONDS;
         let candidates = self.unreferenced(&listing, is_old).await?;
         let copies: Vec<_> = self.references.copies().map(|(_, object)| *object).collect();
@@ -196,13 +240,14 @@ impl<'a> Collector<'a> {
         }
         // Oldest first, because a retention policy releases them in that order.
         unused.sort_by_key(|(_, found)| found.modified);
-        let orphans: Vec<_> =
-            unused.iter().filter(|(object, _)| self.count(object).is_none()).collect();
-        let (redundant, warning) = self.judge(verified, &orphans).await?;
-        unused.retain(|(object, _)| {
-            self.count(object).is_some() || redundant.contains(&object.name())
-        });
-        Ok((unused.iter().map(|(object, _)| object.name()).collect(), warning))
+        let orphans: Vec<_> = unused
+            .iter()
+            .filter(|(object, _)| !self.released.contains_key(&object.name()))
+            .collect();
+        let (mut permits, kept) = self.judge(verified, &orphans).await?;
+        permits.append(&mut self.released);
+        let garbage = unused.iter().filter_map(|(object, _)| permits.remove_entry(&object.name()));
+        Ok((garbage.collect(), kept))
     }
 
     /// Deletes the result of [`Self::garbage`], and with `metadata` also the unused pages and
@@ -210,7 +255,7 @@ impl<'a> Collector<'a> {
     /// taken some of that over, and keeps it.
     pub(crate) async fn remove_objects(
         &mut self,
-        mut names: Vec<String>,
+        mut garbage: Garbage,
         known: &[Listed],
         metadata: bool,
         now: Timestamp,
@@ -224,7 +269,7 @@ impl<'a> Collector<'a> {
             !self.is_referenced(name) && age(found, now) > MIN_OBJECT_AGE_SECONDS
         });
         others.sort_by_key(|(_, found)| found.last_modified);
-        if names.is_empty() && others.is_empty() {
+        if garbage.is_empty() && others.is_empty() {
             return Ok(());
         }
         let judged: BTreeSet<_> = self.references.unloaded().map(|named| named.page.hash).collect();
@@ -235,11 +280,13 @@ impl<'a> Collector<'a> {
             }
         }
         self.references.load(self.repository, |named| !judged.contains(&named.page.hash)).await?;
-        names.retain(|name| !self.is_referenced(name));
+        garbage.retain(|(name, _)| !self.is_referenced(name));
         others.retain(|(name, _)| !self.is_referenced(name));
-        for name in names {
-            self.repository.remove_object(&name).await?;
-            self.removed += 1;
+        for (name, permit) in garbage {
+            if permit.is_valid(self.started.elapsed()) {
+                self.repository.remove_object(&name).await?;
+                self.removed += 1;
+            }
         }
         for (_, found) in others {
             self.repository.remove(&found.location).await?;
@@ -247,8 +294,11 @@ impl<'a> Collector<'a> {
         Ok(())
     }
 
-    /// Whether objects that were read back hold all of `records`.
-    async fn is_covered(&mut self, records: RangeInclusive<u64>) -> Result<bool, BackupError> {
+    /// Reads back other objects with these records, as far as there are any.
+    async fn read_copies(
+        &mut self,
+        records: RangeInclusive<u64>,
+    ) -> Result<Vec<Read>, BackupError> {
         self.references.load(self.repository, |page| overlap(&page.records, &records)).await?;
         let mut copies: Vec<_> = self
             .references
@@ -257,18 +307,22 @@ impl<'a> Collector<'a> {
             .cloned()
             .collect();
         copies.retain(|(_, object)| !self.unusable.contains(&object.name()));
-        let (mut next, last) = records.into_inner();
+        let ((mut next, last), mut reads) = (records.into_inner(), Vec::new());
         copies.sort_by_key(|(range, _)| *range.start());
         for (range, object) in copies {
             if next <= last && range.contains(&next) {
                 match self.read_back(&object).await {
-                    Ok(()) => next = range.end().saturating_add(1),
-                    Err(error) if error.is_lost() || matches!(error, BackupError::Key { .. }) => {}
+                    Ok(at) => {
+                        next = range.end().saturating_add(1);
+                        reads.push(Read { records: range, at });
+                    }
+                    Err(error)
+                        if error.is_unreadable() || matches!(error, BackupError::Key { .. }) => {}
                     Err(error) => return Err(error),
                 }
             }
         }
-        Ok(next > last)
+        Ok(reads)
     }
 
     /// Whether objects that the key ring decrypts hold all records up to `end`, by their manifests.
@@ -276,14 +330,9 @@ impl<'a> Collector<'a> {
         let readable = self.references.copies().filter(|(_, object)| {
             self.repository.decrypts(object.key) && !self.unusable.contains(&object.name())
         });
-        let mut ranges: Vec<_> = readable.map(|(range, _)| range.clone().into_inner()).collect();
         let intact = self.references.unloaded().filter(|page| page.is_copy);
-        ranges.extend(intact.map(|page| page.records.clone().into_inner()));
-        ranges.sort_unstable();
-        let next = ranges.into_iter().fold(1, |next, (first, last)| {
-            if first <= next { next.max(last.saturating_add(1)) } else { next }
-        });
-        next > end
+        let ranges = readable.map(|(range, _)| range).chain(intact.map(|page| &page.records));
+        covers(ranges.cloned(), &(1..=end))
     }
 
     /// Returns the `orphans` that may be deleted, and why others are kept. One last copy keeps them
@@ -292,10 +341,10 @@ impl<'a> Collector<'a> {
         &mut self,
         verified: &[&Listed],
         orphans: &[&(Object, Stored)],
-    ) -> Result<(BTreeSet<String>, Option<String>), BackupError> {
-        let (repository, mut redundant, mut warning) = (self.repository, BTreeSet::new(), None);
+    ) -> Result<(BTreeMap<String, Permit>, Option<Kept>), BackupError> {
+        let (repository, mut permits, mut kept) = (self.repository, BTreeMap::new(), None);
         if orphans.is_empty() {
-            return Ok((redundant, warning));
+            return Ok((permits, kept));
         }
         let start = cutoff(repository, verified).await?.saturating_add(1);
         let ends = verified.iter().flat_map(|backup| {
@@ -308,34 +357,39 @@ impl<'a> Collector<'a> {
         for (object, found) in orphans {
             let name = object.name();
             let has_successor = published_at >= Some(found.modified);
-            let is_redundant = match repository.get_unsized(object).await {
-                Ok(content) => match records_in(&content) {
-                    Some((first, last)) => {
-                        if !self.is_covered(first.max(start)..=last).await?
-                            && crate::guard!(OrphanNeedsCopy)
-                        {
-                            tracing::warn!(object = name, first, last, "this may be the last copy");
-                            let warning = last_copy_warning(repository, first, last).await?;
-                            return Ok((BTreeSet::new(), Some(warning)));
+            let (mut held, reads) = (None, &mut Vec::new());
+            let orphan = match repository.get_unsized(object).await {
+                Ok(content) => {
+                    held = records_in(&content);
+                    match held {
+                        Some((first, last)) if crate::guard!(OrphanNeedsCopy) => {
+                            let records = first.max(start)..=last;
+                            *reads = self.read_copies(records.clone()).await?;
+                            Orphan::Records { records, reads }
                         }
-                        true
+                        None if is_certificate(&content) => Orphan::Certificates,
+                        _ => Orphan::Other,
                     }
-                    None => has_successor || !is_certificate(&content),
-                },
+                }
+                Err(error) if error.is_failing() => Orphan::Failing,
                 // It may hold any earlier record, and belong to an owner whose records never
                 // expire. Reading the whole ledger back for each such object would cost too much.
                 Err(error) if error.is_lost() || matches!(error, BackupError::Key { .. }) => {
-                    has_successor && self.lists_all_up_to(end)
+                    Orphan::Lost { is_ledger_listed: self.lists_all_up_to(end) }
                 }
                 Err(error) => return Err(error),
             };
-            if is_redundant {
-                redundant.insert(name);
-            } else {
-                warning = Some(format!("kept object {name}: no backup is known to replace it"));
+            match (evidence::judge(&orphan, has_successor, self.started.elapsed()), held) {
+                (Verdict::Delete(permit), _) => _ = permits.insert(name, permit),
+                (Verdict::LastCopy, Some((first, last))) => {
+                    tracing::warn!(object = name, first, last, "this may be the last copy");
+                    let warning = last_copy_warning(repository, first, last).await?;
+                    return Ok((BTreeMap::new(), Some(Kept::LastCopy(warning))));
+                }
+                _ => kept = Some(Kept::Unreplaced(name)),
             }
         }
-        Ok((redundant, warning))
+        Ok((permits, kept))
     }
 }
 
@@ -349,7 +403,7 @@ async fn last_copy_warning(
     let then = lost.first().map_or_else(String::new, |id| format!(", then `delete {id}`"));
     Ok(format!(
         "{LAST_COPY_WARNING}: no verified backup has all of records {first} to {last}; run \
-         `cretoai-backup undelete`, or `rebuild`{then}"
+         `cretoai-backup repair`{then}"
     ))
 }
 

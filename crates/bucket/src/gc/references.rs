@@ -9,6 +9,7 @@ use crate::{
     manifest::{Manifest, Object, Page, Segment},
     repository::Repository,
 };
+use cretoai_archive_rules::ranges::overlap;
 use cretoai_types::Hash;
 use std::{collections::BTreeMap, ops::RangeInclusive};
 
@@ -19,10 +20,6 @@ pub(super) type Located = (RangeInclusive<u64>, Object);
 
 const fn id_of(object: &Object) -> ObjectId {
     (object.hash, object.key)
-}
-
-pub(super) fn overlap(one: &RangeInclusive<u64>, other: &RangeInclusive<u64>) -> bool {
-    one.start() <= other.end() && other.start() <= one.end()
 }
 
 fn locate(mut first: u64, segments: &[Segment]) -> impl Iterator<Item = Located> {
@@ -141,12 +138,14 @@ impl References {
         self.load(repository, |page| ranges.iter().any(|range| overlap(range, &page.records)))
             .await?;
         objects.extend(own.iter().flat_map(|id| &self.pages[id].objects).flatten().cloned());
-        objects.retain(|(_, object)| self.count(object) <= Some(1));
+        let is_shared =
+            |object: &Object| crate::guard!(PruneKeepsSharedObjects, self.count(object) > Some(1));
+        objects.retain(|(_, object)| !is_shared(object));
         Ok(objects)
     }
 
-    /// Drops the references of a removed backup. The `unconfirmed` objects become orphans.
-    pub(super) fn release(&mut self, manifest: &Manifest, unconfirmed: &[Object]) {
+    /// Drops the references of a removed backup.
+    pub(super) fn release(&mut self, manifest: &Manifest) {
         let mut released: Vec<_> = named(manifest).collect();
         for (id, _) in pages_of(manifest) {
             self.pages.entry(id).and_modify(|page| page.count = page.count.saturating_sub(1));
@@ -159,9 +158,6 @@ impl References {
                 *count =
                     if crate::guard!(PruneKeepsSharedObjects, *count > 1) { *count - 1 } else { 0 }
             });
-        }
-        for object in unconfirmed {
-            self.counts.remove(&id_of(object));
         }
     }
 

@@ -59,6 +59,7 @@ impl Inventory {
             }
             let directory = self.repository().of_chain(chain);
             let backups = directory.backups().await?;
+            directory.check_none_failing(&backups).await?;
             let readable = backups.iter().filter_map(|backup| {
                 let summary = backup.manifest.as_ref().ok()?;
                 directory.decrypts(summary.key).then_some((&backup.id, summary))
@@ -138,7 +139,7 @@ impl Chain {
             let is_expired = match is_due.get(&name) {
                 Some(is_due) => *is_due,
                 None => match directory.get_unsized(&object).await {
-                    Err(error) if error.is_lost() => false,
+                    Err(error) if error.is_unreadable() => false,
                     bytes => Content::detect(&bytes?)
                         .is_some_and(|(content, ..)| expired.includes_content(&content)),
                 },
@@ -151,7 +152,7 @@ impl Chain {
             let is_expired = name.last <= expired.sequence
                 || (expired.discarded_before_ms.is_some()
                     && match directory.increment(&name).await {
-                        Err(error) if error.is_lost() => false,
+                        Err(error) if error.is_unreadable() => false,
                         read => {
                             expired.includes_content(&Content::of_blocks(read?.1.blocks.into()))
                         }

@@ -61,7 +61,7 @@ async fn fault(listing: &Listing<'_>, span: &Span) -> Result<Option<Cause>, Back
     }
     let object = span.segment.object;
     let is_unreadable = match span.increment {
-        Some(_) => listing.unreadable.contains(&span.path()),
+        Some(_) => listing.unreadable.contains_key(&span.path()),
         None => match listing.fault(&object).await? {
             Some(BackupError::Missing(_)) => {
                 return Ok(crate::guard!(InventoryNamesMissing).then_some(Cause::Missing));
@@ -114,7 +114,7 @@ impl Candidates {
                 // Every later chain may have marked this one's objects.
                 let mut later = std::mem::take(&mut listing.unreadable);
                 listing = chain.directory.listing().await?;
-                listing.unreadable.retain(|_| crate::guard!(RestoredChainKeepsMarks));
+                listing.unreadable.retain(|_, _| crate::guard!(RestoredChainKeepsMarks));
                 listing.unreadable.append(&mut later);
             }
             let cluster = (depth == 0).then_some(owner(&head.cluster));
@@ -156,17 +156,15 @@ impl Candidates {
         paging: Paging,
     ) -> Result<usize, BackupError> {
         let directory = &chain.directory;
-        let (mut backups, damaged) =
-            (directory.backups_with(paging).await?, directory.damaged().await?);
+        let backups = directory.backups_with(paging).await?;
         self.has_lost_manifest |= backups.iter().any(|backup| backup.manifest.is_err())
             || !directory.markers_without_manifest().await?.is_empty();
         let summaries = backups.iter().flat_map(|backup| &backup.manifest);
         let own = summaries.filter(|summary| cluster == Some(owner(&summary.cluster)));
         self.first_named = own.map(|summary| summary.first).chain(self.first_named).min();
-        backups.retain(|backup| backup.verified || damaged.contains(&backup.id));
-        backups.sort_by_key(|backup| backup.verified);
+        let backups = directory.counted(&backups).await?;
         let mut clusters = BTreeSet::new();
-        for Listed { id, manifest, .. } in backups.iter().rev() {
+        for (Listed { id, manifest, .. }, _) in backups.iter().rev() {
             let Ok(summary) = manifest else { continue };
             // Other owners who share the bucket have keys and archives of their own.
             let is_own = cluster.is_none_or(|cluster| cluster == owner(&summary.cluster));

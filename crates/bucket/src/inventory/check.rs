@@ -2,14 +2,19 @@
 
 use super::{Cause, Hole, Inventory, Span, candidates::SourceBackup, duty::MARKERS};
 use crate::{
-    BackupError, history::LATEST, readahead::AHEAD, repository::IDENTITY, timeline::Timeline,
+    BackupError,
+    history::LATEST,
+    key::KeyId,
+    readahead::AHEAD,
+    repository::{BadCopy, IDENTITY, Rewrite},
+    timeline::Timeline,
     verify::Reread,
 };
 use cretoai_archive::Era;
 use futures::{StreamExt, TryStreamExt, stream};
 use jiff::Timestamp;
 use serde::Serialize;
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, sync::Arc};
 use tracing::warn;
 
 /// The directory of the time up to which the re-reads of older objects are done.
@@ -38,7 +43,64 @@ pub struct Checked {
     pub damaged_objects: Vec<String>,
 }
 
+/// A backup key without which some of the ledger's records cannot be read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct NeededKey {
+    /// Its ID.
+    pub key: KeyId,
+    /// The first of those records.
+    pub first: u64,
+    /// The last of them.
+    pub last: u64,
+}
+
 impl Inventory {
+    /// Returns the keys that the ledger needs up to its newest backup, oldest first. That includes
+    /// the keys of holes that may still be repaired.
+    #[must_use]
+    pub fn needed_keys(&self) -> Vec<NeededKey> {
+        let mut keys = Vec::<NeededKey>::new();
+        for span in self.spans.iter().filter(|span| !span.is_accepted) {
+            let (Some(key), last) = (span.segment.object.key, span.segment.last) else { continue };
+            match keys.iter_mut().find(|needed| needed.key == key) {
+                Some(needed) => needed.last = last,
+                None => keys.push(NeededKey { key, first: span.first, last }),
+            }
+        }
+        keys
+    }
+
+    /// Whether it ends early because a later backup could not be read, and `latest` has since
+    /// become another one. Neither of them then accounts for the records in between.
+    #[must_use]
+    pub fn is_outdated_by(&self, latest: &Timeline) -> bool {
+        self.is_fallback && self.id.as_ref() != Some(&latest.id)
+    }
+
+    /// Returns the ID of the newest backup, if all its objects are intact as far as is known.
+    #[must_use]
+    pub fn intact_backup(&self) -> Option<&str> {
+        self.id.as_deref().filter(|_| self.damaged.is_empty())
+    }
+
+    /// Reads both copies of all that is stored twice, in the chain's directory and in those of the
+    /// ancestors that supply records. Returns the bad copies, after it has rewritten some of them.
+    ///
+    /// # Errors
+    /// [`BackupError::Bucket`].
+    pub async fn bad_copies(&self, rewrite: Rewrite) -> Result<Vec<BadCopy>, BackupError> {
+        let mut bad = Vec::new();
+        for (depth, chain) in self.chains.iter().enumerate() {
+            let supplies = |backup: &SourceBackup| Arc::ptr_eq(&backup.directory, &chain.directory);
+            if depth == 0 || self.older.iter().any(supplies) {
+                bad.extend(Box::pin(chain.directory.bad_copies(rewrite)).await?);
+            }
+        }
+        Ok(bad)
+    }
+
     /// Summarizes the inventory.
     #[must_use]
     pub fn report(&self) -> Checked {
@@ -81,7 +143,7 @@ impl Inventory {
             Vec::new(),
             self.paging,
         ));
-        Ok(Self { id: self.id, ..taken.await? })
+        Ok(Self { id: self.id, is_fallback: self.is_fallback, ..taken.await? })
     }
 
     /// Gives the pages, older manifests, certificates, markers and documents that the ledger needs
@@ -167,7 +229,7 @@ impl Inventory {
             ("the end of the ledger", self.latest().await.map(|latest| complete = Some(latest))),
         ] {
             match result {
-                Err(error @ BackupError::Bucket { .. }) => return Err(error),
+                Err(error) if error.is_outage() => return Err(error),
                 Err(error) => problems.push(format!("{part}: {error}")),
                 Ok(()) => {}
             }
@@ -231,7 +293,7 @@ async fn is_readable(span: &Span, eras: &[Era]) -> Result<bool, BackupError> {
         Ok(content) => {
             span.replay(eras, &content, drop).map(|_| true).map_err(|why| span.error(why))
         }
-        Err(error) if error.is_lost() => Ok(false),
+        Err(error) if error.is_unreadable() => Ok(false),
         Err(error) => Err(error),
     }
 }

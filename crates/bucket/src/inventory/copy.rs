@@ -13,11 +13,12 @@ use crate::{
     repository::{COPY, REPLICAS, Repository, or_replica},
 };
 use bytes::Bytes;
+use cretoai_archive_rules::ranges::covers;
 use cretoai_types::Hash;
 use futures::{StreamExt, TryStreamExt, stream};
 use object_store::path::Path;
 use serde::Serialize;
-use std::{collections::BTreeSet, time::Duration};
+use std::{collections::BTreeSet, ops::RangeInclusive, time::Duration};
 use tokio::time::{Instant, sleep};
 use tracing::warn;
 
@@ -70,7 +71,13 @@ impl Transfer<'_> {
                 _ if !crate::guard!(CopyReadsTarget) => return Ok(0),
                 Ok(_) if content.is_some() => return Ok(0),
                 Ok(stored) => existing = Some(stored),
-                Err(error) if error.is_lost() => self.note_damage(self.to, &target, &error).await,
+                // Without a hash, only its content would tell whether it may be overwritten.
+                Err(error) if error.is_failing() && content.is_none() => {
+                    return if is_in(path, "leaves") { Err(error) } else { Ok(0) };
+                }
+                Err(error) if error.is_unreadable() => {
+                    self.note_damage(self.to, &target, &error).await
+                }
                 Err(error) => return Err(error),
             }
         }
@@ -132,7 +139,7 @@ impl Transfer<'_> {
         let (mut written, mut is_whole) = (0, true);
         for (path, content) in objects {
             match self.copy(&path, content.as_ref()).await {
-                Err(error) if error.is_lost() || matches!(error, BackupError::Key { .. }) => {
+                Err(error) if error.is_unreadable() || matches!(error, BackupError::Key { .. }) => {
                     warn!(%error, "this object is not copied");
                     is_whole = false;
                 }
@@ -159,7 +166,7 @@ impl Transfer<'_> {
             to.store_pages(&manifest, true).await?;
         }
         match to.manifest_bytes(id).await {
-            Err(error) if error.is_lost() => {
+            Err(error) if error.is_unreadable() => {
                 to.write_raw(&to.manifest_path(id), from.manifest_bytes(id).await?.into()).await?;
                 written += 1;
             }
@@ -194,6 +201,12 @@ impl Transfer<'_> {
 }
 
 impl Inventory {
+    /// Whether it has a readable copy of each of these records.
+    fn supplies(&self, records: RangeInclusive<u64>) -> bool {
+        let readable = self.spans.iter().filter(|span| span.fault.is_none());
+        covers(readable.map(|span| span.first..=span.segment.last), &records)
+    }
+
     /// Copies the erasure orders. They must arrive before the records that they hide.
     pub(super) async fn copy_orders_to(&self, to: &Repository) -> Result<(), BackupError> {
         if !crate::guard!(CopyWritesOrders) {
@@ -247,11 +260,34 @@ pub async fn copy_settled_anchor_logs(
 /// # Errors
 /// A bucket failed, or an object is damaged. The same call continues the copy.
 pub async fn copy(from: &Repository, to: &Repository) -> Result<Copied, BackupError> {
+    Ok(copy_and_replace(from, to).await?.0)
+}
+
+/// As [`copy`]. Also returns the hole that keeps `to` from replacing `from`, if there is one. A
+/// hole of the source does not count if `to` has those records already.
+///
+/// # Errors
+/// Those of [`copy`].
+pub async fn copy_and_replace(
+    from: &Repository,
+    to: &Repository,
+) -> Result<(Copied, Option<Hole>), BackupError> {
+    to.check_differs_from(from).await?;
     let (copied, source) = copy_with(from, to, Plaintext::Copied).await?;
-    if source.problem().is_none() {
-        Inventory::open(to).await?.take_over(&source).await?;
+    let open = |target: &Inventory| {
+        let mut open = source.holes.iter().filter(|hole| !hole.accepted);
+        open.find(|hole| !target.supplies(hole.first..=hole.last)).cloned()
+    };
+    let mut target = Inventory::open(to).await?;
+    if source.problem().is_some() && open(&target).is_none() {
+        // The copy has not read those records.
+        target = Box::pin(target.replay_all()).await?;
     }
-    Ok(copied)
+    let hole = open(&target);
+    if hole.is_none() {
+        target.take_over(&source).await?;
+    }
+    Ok((copied, hole))
 }
 
 /// Also returns the inventory of the source.
@@ -305,7 +341,15 @@ pub(super) async fn copy_with(
         let content = parse_revision(name).map(|(_, object)| object);
         (path, content.filter(|object| from.decrypts(object.key)))
     }));
-    objects += written + transfer.copy_readable(others).await?.0;
+    let (other_objects, has_all_others) = transfer.copy_readable(others).await?;
+    objects += written + other_objects;
+    // No inventory would miss the client list, and one that keeps failing may be intact.
+    if !has_all_others
+        && let Err(error) = from.client_list().await
+        && error.is_failing()
+    {
+        return Err(error);
+    }
     let anchors = anchor_paths(from, &chains).await?.into_iter().map(|path| (path, None));
     objects += transfer.copy_all(anchors.collect(), CONCURRENCY).await?;
     for backup in inventory.backups() {

@@ -10,6 +10,7 @@ use crate::{
     manifest::{Manifest, owner, owner_tag},
     repository::Repository,
 };
+use cretoai_archive_rules::ranges::covers;
 use cretoai_control::archiver::{Cutoff, Loss};
 use cretoai_types::Hash;
 use std::{collections::BTreeSet, ops::RangeInclusive, sync::Arc};
@@ -134,25 +135,15 @@ impl Duty {
         })
     }
 
-    /// Whether accepted losses cover all these records.
-    pub(super) fn accepts(&self, first: u64, last: u64) -> bool {
-        let mut next = first;
-        while let Some(loss) =
-            self.outstanding.iter().find(|loss| (loss.first..=loss.last).contains(&next))
-        {
-            if loss.last >= last {
-                return true;
-            }
-            next = loss.last + 1;
-        }
-        !crate::guard!(HoleNeedsAcceptance)
+    /// Yields the accepted losses, without the records that have returned since.
+    pub(super) fn accepted(&self) -> impl Iterator<Item = RangeInclusive<u64>> {
+        self.outstanding.iter().map(|loss| loss.first..=loss.last)
     }
 
-    /// Returns the highest sequence up to `last` at which an accepted loss starts or has ended.
-    pub(super) fn boundary_before(&self, last: u64) -> u64 {
-        let ends =
-            self.outstanding.iter().flat_map(|loss| [loss.first, loss.last.saturating_add(1)]);
-        ends.filter(|boundary| *boundary <= last).max().unwrap_or(1)
+    /// Whether accepted losses cover all these records.
+    pub(super) fn accepts(&self, first: u64, last: u64) -> bool {
+        let is_open = crate::guard!(HoleNeedsAcceptance, !covers(self.accepted(), &(first..=last)));
+        !is_open
     }
 
     /// Writes the start if it has moved back. Copies accepted losses and an ancestor's cutoff to the

@@ -39,7 +39,7 @@ async fn gather(
         let is_own = repository.is_of_chain(&chain_id.to_string());
         let directory = if is_own { repository.clone() } else { repository.of_chain(*chain_id) };
         match Box::pin(derive(&directory, &lost)).await {
-            Err(error @ BackupError::Bucket { .. }) => return Err(error),
+            Err(error) if error.is_outage() => return Err(error),
             Err(error) => warn!(%error, "cannot derive an erasure order from its record"),
             Ok(()) => {}
         }
@@ -56,7 +56,9 @@ async fn derive(directory: &Repository, sequences: &BTreeSet<u64>) -> Result<(),
             continue;
         }
         let content = match span.download().await {
-            Err(error) if error.is_lost() || matches!(error, BackupError::Key { .. }) => continue,
+            Err(error) if error.is_unreadable() || matches!(error, BackupError::Key { .. }) => {
+                continue;
+            }
             content => content?,
         };
         let mut finder = OrderFinder::default();
@@ -149,6 +151,14 @@ impl Inventory {
         let named = self.head.erasures.iter().copied().collect();
         let listed = directories(&self.lineage);
         Box::pin(gather(self.repository(), &self.lineage, named, &listed, self.first())).await
+    }
+
+    /// Returns the sequences of the lost orders that may hide a record of the ledger.
+    ///
+    /// # Errors
+    /// [`BackupError::Bucket`].
+    pub async fn lost_orders(&self) -> Result<Vec<u64>, BackupError> {
+        Ok(self.orders().await?.lost_from(self.first()).map(|name| name.sequence).collect())
     }
 
     /// Gives each erasure order two copies in the chain's directory under the current key.

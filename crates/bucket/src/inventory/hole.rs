@@ -43,7 +43,7 @@ impl Hole {
 }
 
 /// States the range, the cause and the next step. Status messages are truncated, so the object's
-/// long path is left to `cretoai-backup check`.
+/// long path is left to `cretoai-backup repair`.
 impl fmt::Display for Hole {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { first, last, .. } = *self;
@@ -52,22 +52,23 @@ impl fmt::Display for Hole {
             Cause::NoBackup if first == 1 => write!(
                 f,
                 "no backup here has records 1 to {last}; keep any earlier destination until \
-                 the archiver or `cretoai-backup copy` has brought them, or recover their manifest"
+                 the archiver or `cretoai-backup copy` has brought them, or run \
+                 `cretoai-backup repair`"
             ),
             Cause::NoBackup => write!(
                 f,
-                "no backup has the records between sequences {} and {next}; recover their \
-                 manifest, or copy them from an earlier destination",
+                "no backup has the records between sequences {} and {next}; run \
+                 `cretoai-backup repair`, or copy them from an earlier destination",
                 first - 1
             ),
             Cause::Missing => write!(
                 f,
-                "an object with records {first} to {last} is missing; `cretoai-backup check` names it"
+                "an object with records {first} to {last} is missing; run `cretoai-backup repair`"
             ),
             Cause::Unreadable => write!(
                 f,
-                "an object with records {first} to {last} is damaged or in an archive storage \
-                 class; `cretoai-backup check` names it"
+                "an object with records {first} to {last} is damaged, keeps failing or is in an \
+                 archive storage class; run `cretoai-backup repair`"
             ),
             Cause::Encrypted(key) => write!(
                 f,

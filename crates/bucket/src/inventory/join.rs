@@ -59,6 +59,15 @@ impl Inventory {
         Ok((repository.put(content.bytes, true).await?.0, replay.payloads()))
     }
 
+    /// Whether [`Self::prepend_to`] would take over any span. It writes nothing.
+    pub(super) async fn can_adopt_newest(&self) -> Result<bool, BackupError> {
+        let Some(span) = self.adjoining().last() else { return Ok(false) };
+        match span.download().await {
+            Err(error) if error.is_unreadable() => Ok(false),
+            content => Ok(span.replay(&self.eras, &content?, drop).is_ok()),
+        }
+    }
+
     /// Puts the adjoining spans before the segments of `manifest`, as far as they can be read.
     pub(super) async fn prepend_to(&self, manifest: &mut Manifest) -> Result<(), BackupError> {
         if self.adjoining().is_empty() {
@@ -68,7 +77,9 @@ impl Inventory {
         for span in self.adjoining().iter().rev() {
             match self.adopt(span, &listing).await {
                 Ok((object, payloads)) => adopted.push((span, object, payloads)),
-                Err(error) if error.is_lost() || matches!(error, BackupError::Refused { .. }) => {
+                Err(error)
+                    if error.is_unreadable() || matches!(error, BackupError::Refused { .. }) =>
+                {
                     warn!(%error, "the backup starts after this object");
                     break;
                 }
@@ -86,12 +97,7 @@ impl Inventory {
             total = payloads.saturating_add(total);
             segments.push(Segment { object, payloads: total, ..span.segment });
         }
-        let before = manifest.start.map_or(0, |start| start.payloads);
-        segments.extend(manifest.segments.iter().map(|segment| Segment {
-            payloads: segment.payloads.saturating_sub(before).saturating_add(total),
-            ..*segment
-        }));
-        (manifest.start, manifest.segments) = (start.filter(|_| sequence > 0), segments);
+        manifest.prepend(start.filter(|_| sequence > 0), &segments);
         Ok(())
     }
 }

@@ -20,14 +20,14 @@ mod walk;
 
 pub use crate::span::Cause;
 pub(crate) use crate::span::{Span, eras_from};
-pub use check::Checked;
-pub use copy::{Copied, copy, copy_settled_anchor_logs};
+pub use check::{Checked, NeededKey};
+pub use copy::{Copied, copy, copy_and_replace, copy_settled_anchor_logs};
 pub use duty::accept_loss;
 pub use erasures::forget_order;
 pub(crate) use erasures::{attach_orders, backup_orders, timeline_orders};
 pub use hole::Hole;
 pub(crate) use join::prepend_older_records;
-pub use rebuild::rebuild;
+pub use rebuild::{Rebuild, rebuild};
 pub use receive::receive;
 
 use crate::{
@@ -80,6 +80,8 @@ pub struct Inventory {
     older: Vec<SourceBackup>,
     /// The paths of the objects of `head` that are not intact.
     damaged: Vec<String>,
+    /// Whether a verified backup that may have more records than `head` could not be read.
+    is_fallback: bool,
     paging: Paging,
 }
 
@@ -104,7 +106,9 @@ impl Inventory {
     async fn open_with(repository: &Repository, paging: Paging) -> Result<Self, BackupError> {
         match Box::pin(Self::open_once(repository, paging)).await {
             // A merge may have replaced the newest backup meanwhile, or one of its pages is lost.
-            Err(error) if error.is_lost() => Box::pin(Self::open_once(repository, paging)).await,
+            Err(error) if error.is_unreadable() => {
+                Box::pin(Self::open_once(repository, paging)).await
+            }
             opened => opened,
         }
     }
@@ -124,13 +128,22 @@ impl Inventory {
     }
 
     async fn open_once(repository: &Repository, paging: Paging) -> Result<Self, BackupError> {
-        let (id, _) = select(repository, &repository.backups_with(paging).await?).await?;
+        let backups = repository.backups_with(paging).await?;
+        let (id, chosen) = select(repository, &backups).await?;
+        let is_fallback = backups.iter().filter(|backup| backup.verified).any(|backup| {
+            backup
+                .manifest
+                .as_ref()
+                .map_or(backup.id > id, |other| other.sequence > chosen.sequence)
+        });
+        drop(backups);
         let Timeline { manifest, lineage, .. } =
             Timeline::open_with(repository, &id, 0, false, paging).await?;
         // The gateway vouches for the end in the manifest, so the certificates must lead there.
         Check::begin(&id, &manifest, &lineage)?;
         Ok(Self {
             id: Some(id),
+            is_fallback,
             ..Self::with_spans(repository, manifest, lineage, Vec::new(), paging).await?
         })
     }
@@ -197,6 +210,7 @@ impl Inventory {
             duty,
             older,
             damaged,
+            is_fallback: false,
             paging,
         };
         inventory.is_expired = (1..=inventory.duty.expired).contains(&(inventory.first() - 1));

@@ -10,8 +10,10 @@ use crate::{
 };
 use bytes::Bytes;
 use cretoai_archive::{Lineage, Replay};
+use cretoai_archive_rules::ranges::{Records, overlap};
 use cretoai_control::keys::MlDsa87;
 use cretoai_types::{Hash, Snapshot, decode, encode};
+use object_store::path::Path;
 use std::{collections::BTreeSet, sync::Arc};
 use tracing::warn;
 
@@ -28,13 +30,16 @@ struct Orphans {
 
 impl Orphans {
     async fn read(repository: &Repository, chain_id: Hash) -> Result<Self, BackupError> {
-        let (mut named, mut cluster) = (BTreeSet::new(), String::new());
+        let mut named = BTreeSet::new();
         let look = |manifest: Manifest, is_verified: bool| {
             let segments = manifest.segments.iter().filter(|_| is_verified);
             named.extend(segments.map(|segment| segment.object.name()));
-            cluster = owner(&manifest.cluster).to_owned();
         };
         repository.look_through(look).await?;
+        // A manifest that has lost a page still names its cluster.
+        let backups = repository.backups_with(Paging::Lazy).await?;
+        let newest = backups.iter().rev().find_map(|backup| backup.manifest.as_ref().ok());
+        let cluster = newest.map(|summary| owner(&summary.cluster).to_owned()).unwrap_or_default();
         let (source, mut orphans) =
             (Arc::new(repository.clone()), Self { cluster, ..Self::default() });
         for (name, found) in repository.objects().await? {
@@ -47,7 +52,7 @@ impl Orphans {
                     let object = Object { bytes: bytes.len() as u64, stored: found.size, ..object };
                     orphans.add(&source, chain_id, object, bytes);
                 }
-                Err(error) if error.is_lost() => warn!(%error, "skipping an object"),
+                Err(error) if error.is_unreadable() => warn!(%error, "skipping an object"),
                 Err(error) => return Err(error),
             }
         }
@@ -92,6 +97,121 @@ impl Orphans {
     }
 }
 
+/// A backup that can be made of objects which no verified backup names.
+pub struct Rebuild {
+    /// The records that only those objects have.
+    records: Records,
+    /// The manifest, still without segments.
+    manifest: Manifest,
+    inventory: Inventory,
+    snapshot: Option<Bytes>,
+}
+
+impl Rebuild {
+    /// Finds the newest backup that would bring back any of the `wanted` records. It reaches back
+    /// as far as objects adjoin, and belongs to `cluster`, or else to that of the newest manifest.
+    ///
+    /// # Errors
+    /// [`BackupError::Bucket`].
+    pub async fn find(
+        repository: &Repository,
+        chain_id: Hash,
+        cluster: Option<&str>,
+        wanted: &[Records],
+    ) -> Result<Option<Self>, BackupError> {
+        let Orphans { spans, mut lineages, snapshots, cluster: newest } =
+            Orphans::read(repository, chain_id).await?;
+        // Such a backup is replaced by the first merge that contains it.
+        let cluster = format!("{}{MERGED}", cluster.unwrap_or(&newest));
+        let orphans: BTreeSet<_> = spans.iter().map(Span::path).collect();
+        lineages.sort_by_key(|(end, ..)| end.sequence);
+        for (end, lineage) in lineages.into_iter().rev() {
+            let manifest = Manifest {
+                version: Manifest::least_version(&lineage),
+                chain_id,
+                cluster: cluster.clone(),
+                node: String::new(),
+                made_at: repository.now(),
+                sequence: end.sequence,
+                chain_hash: end.chain_hash,
+                lineage: repository.describe(&encode(&lineage)),
+                snapshot: None,
+                erasures: Vec::new(),
+                pages: Vec::new(),
+                start: Some(end),
+                segments: Vec::new(),
+            };
+            let inventory = Inventory::with_spans(
+                repository,
+                manifest.clone(),
+                lineage,
+                spans.clone(),
+                Paging::Eager,
+            )
+            .await?;
+            let Some(records) = regained(&inventory, &orphans, wanted) else { continue };
+            if !inventory.can_adopt_newest().await? {
+                continue;
+            }
+            let fitting = snapshots.iter().filter(|(sequence, bytes)| {
+                *sequence <= end.sequence
+                    && check_snapshot(&inventory.lineage, chain_id, bytes).is_ok()
+            });
+            let snapshot =
+                fitting.max_by_key(|(sequence, _)| *sequence).map(|(_, bytes)| bytes.clone());
+            return Ok(Some(Self { records, manifest, inventory, snapshot }));
+        }
+        Ok(None)
+    }
+
+    /// Returns the range of the wanted records that it brings back.
+    #[must_use]
+    pub fn records(&self) -> Records {
+        self.records.clone()
+    }
+
+    /// Publishes and verifies the backup. If it turns out to be of a fork, it is removed again,
+    /// because it would conflict with all other backups.
+    ///
+    /// # Errors
+    /// Those of [`verify`].
+    pub async fn run(self) -> Result<Verified, BackupError> {
+        let Self { mut manifest, inventory, snapshot, .. } = self;
+        let repository = inventory.repository();
+        inventory.prepend_to(&mut manifest).await?;
+        if manifest.segments.is_empty() {
+            let why = "an object was lost during the rebuild; run the command again";
+            return Err(BackupError::Settings(why.to_owned()));
+        }
+        manifest.lineage = repository.put(encode(&inventory.lineage).into(), true).await?.0;
+        if let Some(snapshot) = snapshot {
+            manifest.snapshot = Some(repository.put(snapshot, false).await?.0);
+        }
+        attach_orders(repository, &mut manifest, &inventory.lineage).await?;
+        manifest.set_version();
+        let id = repository.publish(&manifest).await?;
+        let verified = verify(repository, &id, None).await;
+        if matches!(verified, Err(BackupError::Conflict { .. } | BackupError::Diverged(_))) {
+            repository.withdraw(&id).await?;
+        }
+        verified
+    }
+}
+
+/// Returns the range of the `wanted` records that a backup would take from `orphans`.
+fn regained(
+    inventory: &Inventory,
+    orphans: &BTreeSet<Path>,
+    wanted: &[Records],
+) -> Option<Records> {
+    let mut spans = inventory.adjoining().iter().filter(|span| {
+        let records = span.first..=span.segment.last;
+        orphans.contains(&span.path()) && wanted.iter().any(|wanted| overlap(wanted, &records))
+    });
+    let oldest = spans.next()?;
+    Some(oldest.first..=spans.next_back().unwrap_or(oldest).segment.last)
+}
+
 /// Publishes and verifies a backup with the newest records that only orphans hold. It reaches back
 /// as far as objects adjoin, and belongs to `cluster`, or else to that of the newest manifest.
 ///
@@ -103,58 +223,14 @@ pub async fn rebuild(
     chain_id: Hash,
     cluster: Option<&str>,
 ) -> Result<Verified, BackupError> {
-    let Orphans { spans, mut lineages, snapshots, cluster: newest } =
-        Orphans::read(repository, chain_id).await?;
-    // Such a backup is replaced by the first merge that contains it.
-    let cluster = format!("{}{MERGED}", cluster.unwrap_or(&newest));
-    let orphans: BTreeSet<_> = spans.iter().map(Span::path).collect();
-    lineages.sort_by_key(|(end, ..)| end.sequence);
-    for (end, lineage) in lineages.into_iter().rev() {
-        let mut manifest = Manifest {
-            version: Manifest::least_version(&lineage),
-            chain_id,
-            cluster: cluster.clone(),
-            node: String::new(),
-            made_at: repository.now(),
-            sequence: end.sequence,
-            chain_hash: end.chain_hash,
-            lineage: repository.describe(&encode(&lineage)),
-            snapshot: None,
-            erasures: Vec::new(),
-            pages: Vec::new(),
-            start: Some(end),
-            segments: Vec::new(),
-        };
-        let inventory = Inventory::with_spans(
-            repository,
-            manifest.clone(),
-            lineage,
-            spans.clone(),
-            Paging::Eager,
-        )
-        .await?;
-        if !inventory.adjoining().iter().any(|span| orphans.contains(&span.path())) {
-            continue;
-        }
-        inventory.prepend_to(&mut manifest).await?;
-        if manifest.segments.is_empty() {
-            continue;
-        }
-        manifest.lineage = repository.put(encode(&inventory.lineage).into(), true).await?.0;
-        let fitting = snapshots.iter().filter(|(sequence, bytes)| {
-            *sequence <= end.sequence && check_snapshot(&inventory.lineage, chain_id, bytes).is_ok()
-        });
-        if let Some((_, bytes)) = fitting.max_by_key(|(sequence, _)| *sequence) {
-            manifest.snapshot = Some(repository.put(bytes.clone(), false).await?.0);
-        }
-        attach_orders(repository, &mut manifest, &inventory.lineage).await?;
-        manifest.set_version();
-        return verify(repository, &repository.publish(&manifest).await?, None).await;
+    let all = 0..=u64::MAX;
+    match Box::pin(Rebuild::find(repository, chain_id, cluster, std::slice::from_ref(&all))).await?
+    {
+        Some(rebuild) => Box::pin(rebuild.run()).await,
+        None => Err(BackupError::Settings(format!(
+            "nothing to rebuild in {}: of the readable objects that no verified backup names, none \
+             has missing records to which certificates lead; check the prefix and the key ring",
+            repository.location()
+        ))),
     }
-    Err(BackupError::Settings(format!(
-        "nothing to rebuild in {}: of {} readable objects that no verified backup names, none has \
-         missing records to which certificates lead; check the prefix and the key ring",
-        repository.location(),
-        spans.len()
-    )))
 }

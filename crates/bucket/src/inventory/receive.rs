@@ -23,6 +23,7 @@ pub async fn receive(
     current: &Timeline,
 ) -> Result<(), BackupError> {
     let source = Inventory::open(from).await?;
+    to.check_differs_from(from).await?;
     let Manifest { sequence, chain_hash, .. } =
         Timeline::open_buffered(from, LATEST, 0).await?.manifest;
     if sequence > current.manifest.sequence

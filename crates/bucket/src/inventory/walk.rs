@@ -1,10 +1,9 @@
-//! Chooses one object for each record, from the end of the ledger back to its start.
+//! Asks the map which object supplies each record, and reads what the map needs for that.
 
 use super::{
     Cause, Span,
     candidates::{Candidate, Candidates, SourceBackup},
     duty::Duty,
-    eras_from,
 };
 use crate::{
     BackupError,
@@ -13,22 +12,12 @@ use crate::{
     manifest::{Manifest, Object},
 };
 use cretoai_archive::Era;
+use cretoai_archive_rules::map::{Extent, Health, Kind, Ledger, Step, Walk};
 use cretoai_types::Hash;
 use std::collections::BTreeSet;
 
-/// The state of the walk at the sequence `last`.
-struct Walk {
-    chain_id: String,
-    /// The candidates that end before `last`, ordered by their end.
-    earlier: Vec<Candidate>,
-    /// The candidates that hold `last`.
-    current: Vec<Candidate>,
-    last: u64,
-    /// The chain hash after `last`. It is unknown before a range that no backup names.
-    chain_hash: Option<Hash>,
-    /// The sequences at which the walk may end.
-    cutoffs: [u64; 2],
-}
+/// The object of a span that no backup names.
+const NO_OBJECT: Object = Object { hash: Hash::ZERO, bytes: 0, stored: 0, key: None };
 
 /// Returns consecutive spans, oldest first, and the older backups that name them.
 pub(super) async fn select(
@@ -37,51 +26,55 @@ pub(super) async fn select(
     eras: &[Era],
     duty: &Duty,
 ) -> Result<(Vec<Span>, Vec<SourceBackup>), BackupError> {
-    let Candidates { all: mut earlier, backups, cutoff, lacking, .. } = candidates;
-    earlier.retain(|candidate| candidate.span.segment.last > cutoff);
-    earlier.sort_by_key(|candidate| candidate.span.segment.last);
-    let (last, chain_hash) = (head.sequence, Some(head.chain_hash));
-    let mut walk = Walk {
-        chain_id: head.chain_id.to_string(),
-        earlier,
-        current: Vec::new(),
-        last,
-        chain_hash,
-        cutoffs: [cutoff, duty.cutoff.map_or(0, |(sequence, _)| sequence)],
+    let Candidates { all, backups, cutoff, lacking, .. } = candidates;
+    let ledger = Ledger {
+        first: duty.first,
+        end: (head.sequence, head.chain_hash),
+        epoch_ends: eras.iter().map(|era| (era.end.0, era.chain_hash)).collect(),
+        cutoff: duty.cutoff,
+        matched_cutoff: cutoff,
+        expired: duty.expired,
+        accepted: duty.accepted().collect(),
     };
-    let mut spans = Vec::with_capacity(walk.earlier.len().max(head.segments.len()));
-    let (mut ranks, mut intact) =
-        (BTreeSet::new(), Span::of_manifest(&duty.directory, head).rev().peekable());
-    while walk.last > cutoff {
-        let is_reached =
-            |span: &Span| span.segment.last >= walk.last && span.segment.last > lacking;
-        while let Some(span) = intact.next_if(is_reached) {
-            walk.current.push(Candidate { span, rank: 0 });
-        }
-        // The first record of a restored chain names the chain ID instead of this hash.
-        let ended = eras_from(eras, walk.last).first().filter(|era| era.end.0 == walk.last);
-        walk.chain_hash = ended.map(|era| era.chain_hash).or(walk.chain_hash);
-        // A cutoff among an ancestor's records matches none of the chain's own manifests.
-        if duty.cutoff.is_some_and(|at| (walk.last, walk.chain_hash) == (at.0, Some(at.1))) {
-            break;
-        }
-        let span = match walk.choose().await? {
-            // After a hole, the walk may have passed that cutoff without its chain hash.
-            Some(Candidate { span, rank: 1.. })
-                if span.fault == Some(Cause::Missing) && walk.last <= duty.expired =>
-            {
-                break;
+    let chain_id = head.chain_id.to_string();
+    let chain_id = chain_id.as_str();
+    let (mut spans, mut ranks) =
+        (Vec::with_capacity(all.len().max(head.segments.len())), BTreeSet::new());
+    let others = all.into_iter().map(|Candidate { span, rank }| extent(span, rank, chain_id));
+    let unrivalled = Span::of_manifest(&duty.directory, head)
+        .rev()
+        .map_while(|span| (span.segment.last > lacking).then(|| extent(span, 0, chain_id)));
+    let mut walk = Walk::new(ledger, unrivalled, others.collect());
+    while let Some(step) = walk.step() {
+        let span = match step {
+            Step::Supply(extent) => {
+                ranks.insert(extent.rank);
+                supplied(extent)
             }
-            Some(Candidate { span, rank }) => {
-                ranks.insert(rank);
-                span
+            Step::Gap(records) => {
+                let span = Span::new(&duty.directory, NO_OBJECT, *records.start(), *records.end());
+                Span { fault: Some(Cause::NoBackup), ..span }
             }
-            None => match walk.gap(duty) {
-                Some(gap) => gap,
-                None => break,
-            },
+            Step::LoadPage(page) => {
+                let parts = page.place.load().await?;
+                walk.add(parts.into_iter().map(|span| extent(span, page.rank, chain_id)));
+                continue;
+            }
+            Step::ReadIncrement(mut extent, sequence) => {
+                match (increment_hashes(&extent.place, sequence).await?, &mut extent.kind) {
+                    (Some((before, after)), Kind::Increment(hashes)) => {
+                        hashes.push((sequence, after));
+                        extent.before = Some(before);
+                    }
+                    _ => {
+                        extent.health = Health::Unreadable;
+                        extent.place.fault = Some(Cause::Unreadable);
+                    }
+                }
+                walk.add([extent]);
+                continue;
+            }
         };
-        (walk.last, walk.chain_hash) = (span.first - 1, span.previous);
         let is_accepted = span.fault.is_some() && duty.accepts(span.first, span.segment.last);
         spans.push(Span { is_accepted, ..span });
     }
@@ -90,107 +83,38 @@ pub(super) async fn select(
     Ok((spans, used.cloned().collect()))
 }
 
-impl Walk {
-    /// Returns the best candidate for `last`, cut to the records that it is to supply.
-    async fn choose(&mut self) -> Result<Option<Candidate>, BackupError> {
-        let last = self.last;
-        let reached = self.earlier.partition_point(|candidate| candidate.span.segment.last < last);
-        self.current.extend(self.earlier.drain(reached..));
-        self.current.retain(|candidate| candidate.span.first <= last);
-        loop {
-            let order = |index: &usize| {
-                let Candidate { span, rank } = &self.current[*index];
-                // A rebuild must prefer an orphan, which stays until a manifest here has its
-                // records.
-                let is_elsewhere =
-                    span.increment.is_some() || !span.source.is_of_chain(&self.chain_id);
-                (span.fault.is_some(), is_elsewhere, *rank, span.first)
-            };
-            let Some(best) = (0..self.current.len()).min_by_key(order) else { return Ok(None) };
-            let Candidate { mut span, rank } = self.current.swap_remove(best);
-            if span.page.is_some() && !self.takes_whole(&span, rank) {
-                self.add_parts(&span, rank).await?;
-                continue;
-            }
-            let is_whole = span.segment.last == last && span.payloads.is_some();
-            let mut claimed = is_whole.then_some(span.segment.chain_hash);
-            if span.increment.is_some() && span.fault.is_none() {
-                match increment_hashes(&span, last).await? {
-                    Some((previous, end)) => (span.previous, claimed) = (Some(previous), Some(end)),
-                    None => {
-                        span.fault = Some(Cause::Unreadable);
-                        self.current.push(Candidate { span, rank });
-                        continue;
-                    }
-                }
-            }
-            let is_fork = claimed.zip(self.chain_hash).is_some_and(|(own, needed)| own != needed);
-            if is_fork && rank > 0 {
-                continue;
-            }
-            if let Some(chain_hash) = self.chain_hash.or(claimed) {
-                span.segment.chain_hash = chain_hash;
-            }
-            (span.segment.last, span.payloads) = (last, span.payloads.filter(|_| is_whole));
-            if span.fault.is_some() || span.increment.is_some() {
-                self.yield_start(&mut span).await?;
-            }
-            return Ok(Some(Candidate { span, rank }));
-        }
-    }
-
-    /// Whether the walk would choose every object of a page, one after another.
-    fn takes_whole(&self, page: &Span, rank: usize) -> bool {
-        let earlier = self.earlier.iter().rev();
-        let mut inside = earlier.take_while(|other| other.span.segment.last >= page.first);
-        page.segment.last == self.last
-            && self.chain_hash.is_none_or(|needed| needed == page.segment.chain_hash)
-            && !self.cutoffs.iter().any(|cutoff| (page.first..self.last).contains(cutoff))
-            && inside.all(|other| other.rank > rank)
-    }
-
-    /// Makes each object of a page a candidate.
-    async fn add_parts(&mut self, page: &Span, rank: usize) -> Result<(), BackupError> {
-        for span in page.load().await?.into_iter().filter(|span| span.first <= self.last) {
-            let list =
-                if span.segment.last < self.last { &mut self.earlier } else { &mut self.current };
-            list.push(Candidate { span, rank });
-        }
-        self.earlier.sort_by_key(|candidate| candidate.span.segment.last);
-        Ok(())
-    }
-
-    /// Leaves the oldest records of a faulty span or an increment to a readable object.
-    async fn yield_start(&self, span: &mut Span) -> Result<(), BackupError> {
-        let earlier = self.earlier.iter().rev().map(|candidate| &candidate.span);
-        let mut inside = earlier.take_while(|other| other.segment.last >= span.first);
-        let is_better = |other: &&Span| {
-            other.fault.is_none() && (other.increment.is_none() || span.fault.is_some())
-        };
-        let Some(other) = inside.find(is_better) else { return Ok(()) };
-        let last = other.segment.last;
+/// Describes a span to the map of the chain `chain_id`.
+fn extent(span: Span, rank: usize, chain_id: &str) -> Extent<Span, Hash> {
+    Extent {
+        kind: match (&span.page, &span.increment) {
+            (Some(_), _) => Kind::Page,
+            (_, Some(_)) => Kind::Increment(Vec::new()),
+            _ => Kind::Object,
+        },
+        first: span.first,
+        last: span.segment.last,
+        before: span.previous,
         // Only a manifest states the chain hash at the end of an object.
-        let mut previous = other.payloads.map(|_| other.segment.chain_hash);
-        if previous.is_none() && span.fault.is_none() {
-            previous = increment_hashes(span, last).await?.map(|(_, end)| end);
-        }
-        (span.first, span.previous, span.payloads) = (last + 1, previous, None);
-        Ok(())
+        after: span.payloads.map(|_| span.segment.chain_hash),
+        health: match span.fault {
+            None => Health::Readable,
+            Some(Cause::Missing) => Health::Missing,
+            Some(_) => Health::Unreadable,
+        },
+        is_inherited: rank > 0 && !span.source.is_of_chain(chain_id),
+        rank,
+        place: span,
     }
+}
 
-    /// Returns the span of the records up to `last` that no candidate has, or `None` if the
-    /// bucket owes none of them.
-    fn gap(&self, duty: &Duty) -> Option<Span> {
-        let held = self.earlier.last().map(|candidate| candidate.span.segment.last + 1);
-        let first = held.unwrap_or(duty.first).max(duty.expired.saturating_add(1));
-        if first > self.last {
-            return None;
-        }
-        let first = first.max(duty.boundary_before(self.last));
-        let nothing = Object { hash: Hash::ZERO, bytes: 0, stored: 0, key: None };
-        let span = Span::new(&duty.directory, nothing, first, self.last);
-        Some(Span { fault: Some(Cause::NoBackup), ..span })
-    }
+/// Returns the part of a span that the map has chosen.
+fn supplied(extent: Extent<Span, Hash>) -> Span {
+    let Extent { place: mut span, first, last, before, after, .. } = extent;
+    let is_whole = (first, last) == (span.first, span.segment.last);
+    (span.first, span.previous, span.payloads) =
+        (first, before, span.payloads.filter(|_| is_whole));
+    (span.segment.last, span.segment.chain_hash) = (last, after.unwrap_or(span.segment.chain_hash));
+    span
 }
 
 /// Returns the chain hashes that an increment claims before its first record and after `last`, or
@@ -203,7 +127,7 @@ async fn increment_hashes(span: &Span, last: u64) -> Result<Option<(Hash, Hash)>
         return Ok(Some(hashes));
     }
     let increment = match span.source.increment(name).await {
-        Err(error) if error.is_lost() => return Ok(None),
+        Err(error) if error.is_unreadable() => return Ok(None),
         read => read?.1,
     };
     let end = claimed_hash(&increment, last);

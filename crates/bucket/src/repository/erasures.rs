@@ -125,7 +125,7 @@ impl Repository {
     async fn has_order_marker(&self) -> Result<bool, BackupError> {
         match self.read_optional(&self.path_in(ERASURES, PRESENT), 64).await {
             // A damaged or archived marker still exists.
-            Err(error) if error.is_lost() => Ok(true),
+            Err(error) if error.is_unreadable() => Ok(true),
             marker => Ok(marker?.is_some()),
         }
     }
@@ -149,7 +149,7 @@ impl Repository {
     async fn write_unless_intact(&self, path: Path, content: Bytes) -> Result<(), BackupError> {
         let object = self.describe(&content);
         match self.get_at(path.clone(), &object).await {
-            Err(error) if error.is_lost() => {}
+            Err(error) if error.is_unreadable() => {}
             read => return read.map(drop),
         }
         match self.write_at(path, object, content).await {
@@ -255,7 +255,7 @@ impl Repository {
                 Object { hash: name.hash, bytes: name.bytes, stored: 0, key }
             };
             match self.get_at(path.clone(), &object).await {
-                Err(error) if error.is_lost() => {
+                Err(error) if error.is_unreadable() => {
                     warn!(%error, "a copy of an erasure order is lost")
                 }
                 Err(error) => return Err(error),

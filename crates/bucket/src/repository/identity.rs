@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 
 pub(crate) const IDENTITY: &str = "identity";
 
+const PROBES: &str = "probes";
 /// The variable with which an administrator gives up all earlier destinations.
 pub(crate) const ABANDON_EARLIER: &str = "CRETO_BACKUP_ABANDON_EARLIER";
 
@@ -64,6 +65,27 @@ impl Repository {
             self.mark_twice(IDENTITY, id).await?;
         }
         Ok(&own | &ids)
+    }
+
+    /// Fails if `source` is this archive under another name, such as a symbolic link or an alias of
+    /// the endpoint. The IDs cannot tell, because a copy by another tool has the same ones.
+    pub(crate) async fn check_differs_from(&self, source: &Self) -> Result<(), BackupError> {
+        let name = self.new_archive_id(&self.now().to_string());
+        let probe = self.path_in(PROBES, &name);
+        self.mark(&probe).await?;
+        let listed = source.names(PROBES).await;
+        if let Err(error) = self.remove(&probe).await {
+            tracing::debug!(%error, "a probe stays in the bucket");
+        }
+        if listed?.contains(&name) {
+            return Err(BackupError::Settings(format!(
+                "the source {} is this destination itself under another name, so do not retire it; \
+                 name another source or none, in Kubernetes by listing it in \
+                 spec.backup.abandonedDestinations",
+                source.location()
+            )));
+        }
+        Ok(())
     }
 
     /// Takes the place of `source`, whose history has arrived. One more ID keeps the two apart.

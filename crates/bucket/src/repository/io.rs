@@ -7,6 +7,7 @@ use crate::{
     http::Most,
 };
 use bytes::Bytes;
+use cretoai_archive_rules::copies::{Side, decisive};
 use futures::TryStreamExt;
 use object_store::{
     Error, Extensions, GetOptions, GetResult, ObjectMeta, ObjectStore, ObjectStoreExt, path::Path,
@@ -54,7 +55,7 @@ impl Repository {
         }
     }
 
-    async fn is_listed(&self, path: &Path) -> Result<bool, Error> {
+    pub(super) async fn is_listed(&self, path: &Path) -> Result<bool, Error> {
         let mut parts = path.parts();
         let mut before = parts.next_back().map(|name| name.as_ref().to_owned()).unwrap_or_default();
         // This name sorts just before the object's, so the first page decides.
@@ -107,6 +108,15 @@ impl Repository {
         most: u64,
         known: Option<String>,
     ) -> Result<Option<(Bytes, Option<String>)>, BackupError> {
+        self.diagnosed(path, || self.read_once(path, most, known.clone())).await
+    }
+
+    async fn read_once(
+        &self,
+        path: &Path,
+        most: u64,
+        known: Option<String>,
+    ) -> Result<Option<(Bytes, Option<String>)>, BackupError> {
         let mut extensions = Extensions::new();
         extensions.insert(Most(most));
         let options = GetOptions::new().with_extensions(extensions).with_if_none_match(known);
@@ -127,6 +137,14 @@ impl Repository {
 
     /// Reads stored bytes as they are. The range may reach past their end.
     pub(crate) async fn read_range(
+        &self,
+        path: &Path,
+        range: std::ops::Range<u64>,
+    ) -> Result<Bytes, BackupError> {
+        self.diagnosed(path, || self.read_range_once(path, range.clone())).await
+    }
+
+    pub(super) async fn read_range_once(
         &self,
         path: &Path,
         range: std::ops::Range<u64>,
@@ -234,16 +252,24 @@ where
     read().await
 }
 
-/// Falls back to the second copy of a lost object. If that is lost too, the first error stands.
+/// Falls back to the second copy after any failure of the object or the bucket.
 pub(crate) async fn or_replica<T>(
     read: Result<T, BackupError>,
     replica: impl Future<Output = Result<T, BackupError>>,
 ) -> Result<T, BackupError> {
     match read {
-        Err(error) if crate::guard!(ReadTriesSecondCopy, error.is_lost()) => {
+        Err(first)
+            if crate::guard!(ReadTriesSecondCopy, first.is_unreadable() || first.is_outage()) =>
+        {
             match Box::pin(replica).await {
-                Err(other) if other.is_lost() => Err(error),
-                read => read.inspect(|_| warn!(%error, "using the second copy")),
+                Ok(content) => {
+                    warn!(error = %first, "using the second copy");
+                    Ok(content)
+                }
+                Err(second) => Err(match decisive(first.failure(), second.failure()) {
+                    Side::First => first,
+                    Side::Second => second,
+                }),
             }
         }
         read => read,

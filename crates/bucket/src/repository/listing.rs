@@ -1,14 +1,14 @@
 //! The one test of whether a copy is intact: it is listed, has no mark, and has its recorded size.
 
-use super::{Repository, Stored, object_index::ObjectIndex};
+use super::{Repository, Stored, object_index::ObjectIndex, unreadable::Marks};
 use crate::{
     BackupError,
     key::KeyId,
     manifest::{Manifest, Object, Page},
 };
-use object_store::path::Path;
+use cretoai_archive_rules::copies::Failure;
 use std::{
-    collections::BTreeSet,
+    ops::Deref,
     sync::atomic::{AtomicUsize, Ordering},
 };
 
@@ -21,7 +21,36 @@ pub(crate) struct Listing<'a> {
     index: ObjectIndex,
     /// The lookups that may still correct the index. It is 0 if that is current.
     lookups_left: AtomicUsize,
-    pub(crate) unreadable: BTreeSet<Path>,
+    pub(crate) unreadable: Marks,
+}
+
+/// A listing that the bucket has given and that has not expired. Unlike a plain one, it is never
+/// assumed from an earlier verification, so a marker, a watermark or a delete may rest on it.
+pub(crate) struct CheckedListing<'a>(Listing<'a>);
+
+impl<'a> Deref for CheckedListing<'a> {
+    type Target = Listing<'a>;
+
+    fn deref(&self) -> &Listing<'a> {
+        &self.0
+    }
+}
+
+impl CheckedListing<'_> {
+    /// Fails unless every object of a backup is intact.
+    async fn check(&self, manifest: &Manifest) -> Result<(), BackupError> {
+        let mut manifest = manifest.clone();
+        self.load_suspects(&mut manifest).await?;
+        loop {
+            if let Some((_, fault)) = self.first_fault(self.suspects(&manifest)).await? {
+                return Err(fault);
+            }
+            // The lookups may have caused a new listing.
+            if !self.load_suspects(&mut manifest).await? {
+                return Ok(());
+            }
+        }
+    }
 }
 
 impl Listing<'_> {
@@ -52,7 +81,7 @@ impl Listing<'_> {
     }
 
     fn apply_marks(&self) {
-        let own = self.unreadable.iter().filter(|path| path.prefix_matches(&self.repository.root));
+        let own = self.unreadable.keys().filter(|path| path.prefix_matches(&self.repository.root));
         for object in own.filter_map(|path| Object::parse_name(path.filename()?)) {
             if crate::guard!(PageChecksMarks) {
                 self.index.objects().set_unreadable(&object);
@@ -103,14 +132,24 @@ impl Listing<'_> {
         }
         let (repository, name) = (self.repository, object.name());
         let path = repository.object(&name);
+        let mark = self.unreadable.get(&path).filter(|_| crate::guard!(ListingChecksMarks));
+        // A request for its size may fail as its reads do.
+        if mark == Some(&Failure::Failing) && self.listed(object).is_some() {
+            let why = "earlier reads have failed";
+            return Ok(Some(BackupError::failing(repository.shown(&path), why)));
+        }
         let Some(found) = self.current(object).await? else {
             repository.forget(object);
             repository.caches.damage().suspects.insert(name);
             return Ok(Some(repository.missing(object)));
         };
         let damaged = |why| BackupError::Damaged { object: repository.shown(&path), why };
-        if self.unreadable.contains(&path) && crate::guard!(ListingChecksMarks) {
-            return Ok(Some(damaged("an earlier read failed".to_owned())));
+        if let Some(failure) = mark {
+            let why = "an earlier read failed";
+            return Ok(Some(match failure {
+                Failure::Lost => damaged(why.to_owned()),
+                _ => BackupError::failing(repository.shown(&path), why),
+            }));
         }
         let is_resized =
             crate::guard!(ListingChecksSizes, found.size != object.stored || found.size == 0);
@@ -128,8 +167,8 @@ impl Listing<'_> {
                 repository.caches.resized.insert(resized, (), path.as_ref().len());
                 Ok(None)
             }
-            Err(error @ BackupError::Bucket { .. }) => Err(error),
-            Err(error) if error.is_lost() => Ok(Some(error)),
+            Err(error) if error.is_outage() => Err(error),
+            Err(error) if error.is_unreadable() => Ok(Some(error)),
             Err(_) => {
                 Ok(Some(damaged(format!("it has {} of {} bytes", found.size, object.stored))))
             }
@@ -156,35 +195,26 @@ impl Listing<'_> {
         manifest.objects().filter(is_suspect).copied().collect()
     }
 
-    /// Fails unless every object of a backup is intact.
-    pub(crate) async fn check(&self, manifest: &Manifest) -> Result<(), BackupError> {
-        let mut manifest = manifest.clone();
-        self.load_suspects(&mut manifest).await?;
-        loop {
-            if let Some((_, fault)) = self.first_fault(self.suspects(&manifest)).await? {
-                return Err(fault);
-            }
-            // The lookups may have caused a new listing.
-            if !self.load_suspects(&mut manifest).await? {
-                return Ok(());
-            }
-        }
-    }
-
     /// Returns `object` with its listed size, unless it is known to be bad. This is for objects
     /// whose size no manifest records yet, which the verification of the new backup reads.
     pub(crate) fn unrecorded(&self, object: &Object) -> Option<Object> {
         let found = self.listed(object)?;
         let is_marked = !self.unreadable.is_empty()
-            && self.unreadable.contains(&self.repository.object(&object.name()));
+            && self.unreadable.contains_key(&self.repository.object(&object.name()));
         (found.size > 0 && !is_marked).then_some(Object { stored: found.size, ..*object })
     }
 }
 
 impl Repository {
+    /// Returns the objects and the marks. In a view that gives up no copy, a recent verification
+    /// may stand in for the bucket's response.
     pub(crate) async fn listing(&self) -> Result<Listing<'_>, BackupError> {
+        self.listing_with(self.assumes_verified).await
+    }
+
+    async fn listing_with(&self, may_assume: bool) -> Result<Listing<'_>, BackupError> {
         let unreadable = self.unreadable().await?;
-        let (index, lookups_left) = match self.reusable_index() {
+        let (index, lookups_left) = match self.reusable_index(may_assume) {
             Some(index) => (index, MAX_LOOKUPS),
             None => (Box::pin(self.new_index()).await?, 0),
         };
@@ -196,11 +226,7 @@ impl Repository {
 
     /// Returns the pages behind a manifest's placeholders that are no longer known to be intact,
     /// given these marks. It uses even an expired listing, and sends no request.
-    pub(super) fn suspect_pages(
-        &self,
-        manifest: &Manifest,
-        unreadable: BTreeSet<Path>,
-    ) -> Vec<Page> {
+    pub(super) fn suspect_pages(&self, manifest: &Manifest, unreadable: Marks) -> Vec<Page> {
         let mut pages: Vec<_> =
             manifest.segments.iter().filter_map(|segment| manifest.page_behind(segment)).collect();
         if let Some(index) = self.cached_index() {
@@ -211,15 +237,20 @@ impl Repository {
         pages
     }
 
-    /// As [`Self::listing`], and never reuses one.
-    pub(crate) async fn current_listing(&self) -> Result<Listing<'_>, BackupError> {
+    /// As [`Self::listing`], even in a view that may assume one.
+    pub(crate) async fn checked_listing(&self) -> Result<CheckedListing<'_>, BackupError> {
+        self.listing_with(false).await.map(CheckedListing)
+    }
+
+    /// As [`Self::checked_listing`], and never reuses one.
+    pub(crate) async fn current_listing(&self) -> Result<CheckedListing<'_>, BackupError> {
         self.caches.indexes().remove(&self.root);
-        self.listing().await
+        self.checked_listing().await
     }
 
     /// Fails unless every object of a backup is intact, as far as a listing shows.
     pub async fn check_present(&self, manifest: &Manifest) -> Result<(), BackupError> {
-        self.listing().await?.check(manifest).await
+        self.checked_listing().await?.check(manifest).await
     }
 
     /// Like [`Self::check_present`], for the one page of the listing after the name `after`.

@@ -7,6 +7,7 @@ use super::{
 };
 use crate::{BackupError, advice::reason, manifest::Manifest};
 use bytes::Bytes;
+use cretoai_archive_rules::backup::{BackupState, Markers};
 use jiff::Timestamp;
 use object_store::{
     Error, GetOptions, ObjectStore, ObjectStoreExt, PutMode, PutOptions, path::Path,
@@ -172,6 +173,20 @@ impl Repository {
         self.visit_manifests(paging, |_, _| {}).await
     }
 
+    /// Fails if the manifest of one of `backups` keeps failing. It may be intact, so a decision
+    /// that depends on all backups cannot pass over it as over a lost one.
+    pub(crate) async fn check_none_failing(&self, backups: &[Listed]) -> Result<(), BackupError> {
+        for backup in backups {
+            if backup.manifest.is_err()
+                && let Err(error) = self.manifest_with(&backup.id, Paging::Lazy).await
+                && !error.is_lost()
+            {
+                return Err(error);
+            }
+        }
+        Ok(())
+    }
+
     /// All backups, oldest first, each with the name of its first object that is not intact.
     ///
     /// # Errors
@@ -208,9 +223,14 @@ impl Repository {
             self.list("verified").await?.into_iter().map(|(id, _)| id).collect();
         let (catalog, listed) = (self.catalog().await?, self.list("backups").await?);
         if catalog.iter().any(|entry| !marks.contains(&entry.id)) {
-            // An entry stands in for a lost marker, but not for one that a verification removed.
-            let (damaged, ids) = (self.damaged().await?, catalog.iter().map(|entry| &entry.id));
-            marks.extend(ids.filter(|id| !damaged.contains(*id)).cloned());
+            let damaged = self.damaged().await?;
+            for entry in &catalog {
+                let (verified, damaged) = (marks.contains(&entry.id), damaged.contains(&entry.id));
+                let state = BackupState::of(Markers { verified, cataloged: true, damaged });
+                if state == BackupState::Verified {
+                    marks.insert(entry.id.clone());
+                }
+            }
         }
         // An id begins with the time.
         let e_tags = listed.iter().filter_map(|(name, found)| {
@@ -230,7 +250,7 @@ impl Repository {
                     look(manifest, verified);
                     Ok(summary)
                 }
-                Err(error) if error.is_lost() => Err(error.to_string()),
+                Err(error) if error.is_unreadable() => Err(error.to_string()),
                 Err(error) => return Err(error),
             };
             backups.push(Listed { id: id.to_owned(), manifest, verified });

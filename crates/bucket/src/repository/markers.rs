@@ -2,6 +2,7 @@
 
 use super::{Listed, Repository, io::is_immutable};
 use crate::{BackupError, manifest::Manifest};
+use cretoai_archive_rules::backup::{BackupState, Markers};
 use jiff::Timestamp;
 use object_store::{ObjectStoreExt, path::Path};
 use std::collections::BTreeSet;
@@ -47,7 +48,7 @@ impl Repository {
     /// The cursor of a verified backup, unless its marker is missing or unreadable.
     pub async fn reread_cursor(&self, id: &str) -> Result<Option<Timestamp>, BackupError> {
         match self.read(&self.verified_path(id), 64).await {
-            Err(error) if error.is_lost() => Ok(None),
+            Err(error) if error.is_unreadable() => Ok(None),
             text => Ok(String::from_utf8_lossy(&text?).parse().ok()),
         }
     }
@@ -65,12 +66,17 @@ impl Repository {
 
     /// Whether an inventory has found a bad object in this backup, or in a later one.
     pub(super) async fn is_incomplete(&self, manifest: &Manifest) -> Result<bool, BackupError> {
-        match self.read(&self.incomplete_path(), 64).await {
-            Err(error) if error.is_lost() => Ok(false),
-            text => Ok(String::from_utf8_lossy(&text?)
-                .parse()
-                .is_ok_and(|at: Timestamp| at >= manifest.made_at)),
+        let time: Option<Timestamp> = match self.read(&self.incomplete_path(), 64).await {
+            Err(BackupError::Missing(_)) => return Ok(false),
+            Err(error) if error.is_unreadable() => None,
+            text => String::from_utf8_lossy(&text?).parse().ok(),
+        };
+        if let Some(time) = time {
+            return Ok(time >= manifest.made_at);
         }
+        // The marker is damaged, but was written after the time that it had.
+        let (listed, made_at) = (self.list("incomplete").await?, manifest.made_at.as_second());
+        Ok(listed.iter().any(|(_, found)| found.last_modified.timestamp() >= made_at))
     }
 
     /// Keeps other programs from assuming that a large backup is intact. A missing object has no
@@ -84,14 +90,37 @@ impl Repository {
         Ok(())
     }
 
+    /// Returns those of `backups` that count, each with its state. The damaged ones come first, and
+    /// then the verified ones, both oldest first. If all are verified, it sends no request.
+    pub(crate) async fn counted(
+        &self,
+        backups: &[Listed],
+    ) -> Result<Vec<(Listed, BackupState)>, BackupError> {
+        let (mut damaged, mut catalog) = (BTreeSet::new(), Vec::new());
+        if crate::guard!(DamagedBackupCounts, backups.iter().any(|backup| !backup.verified)) {
+            damaged = self.damaged().await?;
+        }
+        if backups.iter().any(|backup| !backup.verified && damaged.contains(&backup.id)) {
+            catalog = self.catalog().await?;
+        }
+        let with_state = |backup: &Listed| {
+            let cataloged = catalog.iter().any(|entry| entry.id == backup.id);
+            let damaged = damaged.contains(&backup.id);
+            let state = BackupState::of(Markers { verified: backup.verified, cataloged, damaged });
+            state.counts().then(|| (backup.clone(), state))
+        };
+        let mut counted: Vec<_> = backups.iter().filter_map(with_state).collect();
+        counted.sort_by_key(|(_, state)| *state == BackupState::Verified);
+        Ok(counted)
+    }
+
     /// Whether one of `backups` was found damaged, and has not been verified since.
     pub(crate) async fn has_damaged(&self, backups: &[Listed]) -> Result<bool, BackupError> {
-        let marks = self.damaged().await?;
-        Ok(backups.iter().any(|backup| !backup.verified && marks.contains(&backup.id)))
+        Ok(self.counted(backups).await?.iter().any(|(_, state)| *state != BackupState::Verified))
     }
 
     /// The IDs of the backups that a verification has ever found damaged.
-    pub(crate) async fn damaged(&self) -> Result<BTreeSet<String>, BackupError> {
+    pub(super) async fn damaged(&self) -> Result<BTreeSet<String>, BackupError> {
         Ok(self.list("damaged").await?.into_iter().map(|(id, _)| id).collect())
     }
 

@@ -22,7 +22,9 @@
 //! PREFIX/CHAIN/losses/NAME        a hole that an administrator has accepted; encrypted
 //! PREFIX/CHAIN/erasures/NAME      an erasure order of the chain or an ancestor; encrypted
 //! PREFIX/CHAIN/erasures/present   there once the directory has an order
-//! PREFIX/CHAIN/unreadable/NAME    there while an object is known to fail a read
+//! PREFIX/CHAIN/unreadable/NAME    there while an object is known to be damaged
+//! PREFIX/CHAIN/unreadable/failing-NAME  there while the reads of an object keep failing
+//! PREFIX/CHAIN/probes/NAME        there while a copy checks that its source is another place
 //! PREFIX/CHAIN/incomplete/newest  the time of the newest large backup that has lacked an object
 //! PREFIX/CHAIN/rereads/NAME       the re-read cursor of objects before the newest backup
 //! PREFIX/CHAIN/expiry/NAME        the running time that the next expiry has waited; encrypted
@@ -35,6 +37,7 @@
 
 mod anchors;
 mod catalog;
+mod diagnosis;
 mod documents;
 mod encryption;
 mod erasures;
@@ -58,9 +61,10 @@ pub use anchors::PACK_LEAVES;
 pub(crate) use erasures::ERASURES;
 pub(crate) use identity::{ABANDON_EARLIER, IDENTITY};
 pub(crate) use io::or_replica;
-pub(crate) use listing::Listing;
+pub(crate) use listing::{CheckedListing, Listing};
 pub(crate) use objects::Stored;
 pub(crate) use pages::{PAGES, Paging};
+pub use replicas::{BadCopy, CopyFault, Rewrite};
 pub(crate) use replicas::{COPY, DOCUMENTS};
 pub(crate) use unfinished::note_of;
 pub(crate) use unreadable::UNREADABLE;

@@ -35,6 +35,10 @@ fn ttl(objects: usize) -> Duration {
     TTL_PER_OBJECT.saturating_mul(u32::try_from(objects).unwrap_or(u32::MAX)).min(MAX_TTL)
 }
 
+fn needs_listing(may_assume: bool) -> bool {
+    crate::guard!(VerifyNeedsListing, !may_assume)
+}
+
 #[derive(Debug)]
 pub(super) struct Objects {
     /// The objects that are not in `paged`.
@@ -147,8 +151,8 @@ impl Repository {
         Ok((objects, last))
     }
 
-    /// Returns a view in which a recent verification may stand in for a listing. Nothing may be
-    /// verified, deleted or sent as a watermark through such a view.
+    /// Returns a view in which a recent verification may stand in for a listing, other than a
+    /// [`super::CheckedListing`].
     pub(crate) fn assuming_verified(&self, assumes_verified: bool) -> Self {
         Self { assumes_verified, ..self.clone() }
     }
@@ -158,18 +162,14 @@ impl Repository {
         self.caches.indexes().get(&self.root).cloned()
     }
 
-    fn may_assume(&self) -> bool {
-        let needs_listing = crate::guard!(VerifyNeedsListing, !self.assumes_verified);
-        !needs_listing
-    }
-
-    fn last_index(&self) -> Option<ObjectIndex> {
-        self.cached_index().filter(|index| self.may_assume() || !index.objects().is_assumed)
+    fn last_index(&self, may_assume: bool) -> Option<ObjectIndex> {
+        self.cached_index()
+            .filter(|index| !needs_listing(may_assume) || !index.objects().is_assumed)
     }
 
     /// Returns the index of an earlier listing, unless it has expired.
-    pub(super) fn reusable_index(&self) -> Option<ObjectIndex> {
-        self.last_index().filter(|index| !index.objects().is_expired())
+    pub(super) fn reusable_index(&self, may_assume: bool) -> Option<ObjectIndex> {
+        self.last_index(may_assume).filter(|index| !index.objects().is_expired())
     }
 
     pub(super) async fn new_index(&self) -> Result<ObjectIndex, BackupError> {
@@ -186,10 +186,10 @@ impl Repository {
     /// because whoever judges the objects takes a [`super::Listing`].
     pub(super) fn index_for_pages(&self) -> BoxFuture<'_, Result<ObjectIndex, BackupError>> {
         async {
-            if let Some(index) = self.last_index() {
+            if let Some(index) = self.last_index(self.assumes_verified) {
                 return Ok(index);
             }
-            if self.may_assume()
+            if !needs_listing(self.assumes_verified)
                 && let Some(objects) = self.verified_objects().await?
             {
                 let index = ObjectIndex::from(objects);

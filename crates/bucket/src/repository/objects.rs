@@ -59,6 +59,8 @@ impl Repository {
             Ok(found) => Some(Object { stored: found.size, ..object }),
             // Ceph responds with 403 for a missing object if listing is limited to a prefix.
             Err(Error::NotFound { .. } | Error::PermissionDenied { .. }) => None,
+            // The object may fail every request until it is replaced.
+            Err(_) if doubt => None,
             Err(error) => return Err(self.failed("looking for", &path, &error)),
         };
         match (self.write_at(path, object, content).await, existing) {

@@ -74,7 +74,7 @@ impl PageIndex {
         let mut reads = reads.buffered(CONCURRENCY);
         while let Some((page, segments)) = reads.next().await {
             match segments {
-                Err(error) if error.is_lost() => {}
+                Err(error) if error.is_unreadable() => {}
                 segments => index.add(page, &segments?),
             }
         }

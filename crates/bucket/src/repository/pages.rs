@@ -25,7 +25,7 @@ const MAX_PAGE_BYTES: u64 = 4 << 20;
 pub(super) const CONCURRENCY: usize = 8;
 
 impl Page {
-    const fn object(&self) -> Object {
+    pub(super) const fn object(&self) -> Object {
         Object { hash: self.hash, bytes: self.bytes, stored: self.stored, key: None }
     }
 
@@ -181,7 +181,9 @@ impl Repository {
             for path in paths {
                 if sizes.contains_key(&path) {
                     match self.get_at(path.clone(), &page.object()).await {
-                        Err(error) if error.is_lost() => warn!(%error, "writing this page again"),
+                        Err(error) if error.is_unreadable() => {
+                            warn!(%error, "writing this page again")
+                        }
                         Err(error) => return Err(error),
                         Ok(_) => continue,
                     }
@@ -222,6 +224,13 @@ impl Repository {
     ) -> Result<bool, BackupError> {
         let end = manifest.segments.partition_point(|segment| segment.last < *records.end());
         let ends = *records.start()..=manifest.segments.get(end).map_or(u64::MAX, |end| end.last);
+        // A search asks for one record after another, so it must not scan all segments each time.
+        let pages =
+            &manifest.pages[manifest.pages.partition_point(|page| page.last < *ends.start())..];
+        let mut pages = pages.iter().take_while(|page| page.last <= *ends.end());
+        if !pages.any(|page| manifest.has_placeholder(page)) {
+            return Ok(false);
+        }
         self.load_if(manifest, |page| ends.contains(&page.last)).await
     }
 
@@ -307,7 +316,7 @@ impl Repository {
     pub(crate) async fn read_page(&self, page: Page) -> Result<Vec<Segment>, BackupError> {
         let [first, second] = self.page_paths(&page);
         let read = self.read_copy(first, page).await;
-        if read.as_ref().is_err_and(BackupError::is_lost)
+        if read.as_ref().is_err_and(BackupError::is_unreadable)
             && let Some(index) = self.cached_index()
         {
             index.objects().paged.invalidate_page(&page);

@@ -2,14 +2,17 @@
 //!
 //! A copy is only ever overwritten after it has failed a read, and with bytes that have passed one.
 
-use super::{REPLICAS, Repository, io::whole};
+use super::{ERASURES, IDENTITY, Paging, REPLICAS, Repository, io::whole};
 use crate::{
     BackupError,
+    erasure::OrderName,
     manifest::{Manifest, Object},
 };
 use bytes::Bytes;
+use cretoai_archive_rules::copies::{Action, Side, action};
 use object_store::path::Path;
-use std::collections::BTreeSet;
+use serde::Serialize;
+use std::collections::{BTreeMap, BTreeSet};
 use tracing::warn;
 
 /// Starts the name of the second copy of a marker or a document.
@@ -19,6 +22,65 @@ pub(crate) const DOCUMENTS: [&str; 3] = ["cutoffs", "losses", "clients"];
 /// The newest documents of a directory that are repaired. Outdated ones pile up in a bucket that
 /// refuses deletes.
 const MAX_DOCUMENTS: usize = 16;
+
+/// What is wrong with one copy.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub enum CopyFault {
+    /// It is not there. Releases before 0.5 wrote no second copies.
+    Missing,
+    /// It has other content, or is in an archive storage class.
+    Damaged,
+    /// Its reads keep failing.
+    Failing,
+}
+
+/// A bad copy of something that is stored twice, whose other copy is intact.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct BadCopy {
+    /// Its path.
+    pub object: String,
+    /// What was wrong with it.
+    pub fault: CopyFault,
+    /// Whether it was rewritten from the other copy, and has passed a read since.
+    pub repaired: bool,
+}
+
+/// The bad copies that are rewritten.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Rewrite {
+    /// None of them.
+    Nothing,
+    /// Those that are there. This adds no object to a bucket that an earlier release writes to.
+    Existing,
+    /// All of them.
+    All,
+}
+
+/// How a copy is checked.
+#[derive(Clone)]
+enum Expected {
+    /// It is the manifest of the backup with this ID.
+    Manifest(String),
+    /// It unpacks to this content.
+    Content(Object),
+    /// It is a marker, whose name says everything.
+    Marker,
+}
+
+/// The two paths of each thing that is stored twice.
+type Pairs = BTreeMap<[Path; 2], Expected>;
+
+/// A copy that has failed a read, and the bytes of the other one.
+struct Repair {
+    path: Path,
+    error: BackupError,
+    bytes: Bytes,
+}
 
 impl Repository {
     /// Returns the paths of both copies of a marker or a document.
@@ -40,32 +102,140 @@ impl Repository {
         Ok(())
     }
 
-    /// Rewrites the copy that `read` finds lost from the other one. Fails if both are lost.
-    async fn replicate<F>(
+    async fn read_as(&self, path: &Path, expected: &Expected) -> Result<Bytes, BackupError> {
+        whole(|| async move {
+            match expected {
+                Expected::Manifest(id) => self.manifest_bytes_at(path, id).await,
+                Expected::Content(object) => self.read_stored(path, Some(object)).await,
+                Expected::Marker => self.read_stored(path, None).await,
+            }
+        })
+        .await
+    }
+
+    /// Reads both copies, and returns the one to rewrite. Fails if neither can be read.
+    async fn compare(
         &self,
         [first, second]: [Path; 2],
-        read: impl Fn(Path) -> F,
-    ) -> Result<(), BackupError>
-    where
-        F: Future<Output = Result<Bytes, BackupError>>,
-    {
-        let reads = (whole(|| read(first.clone())).await, whole(|| read(second.clone())).await);
-        let (path, bytes, error) = match reads {
-            (Ok(_), Ok(_)) => return Ok(()),
-            (Err(error), _) | (_, Err(error)) if !error.is_lost() => return Err(error),
-            (Err(error), Err(_)) => return Err(error),
-            (Ok(bytes), Err(error)) => (&second, bytes, error),
-            (Err(error), Ok(bytes)) => (&first, bytes, error),
+        expected: &Expected,
+    ) -> Result<Option<Repair>, BackupError> {
+        let reads = (self.read_as(&first, expected).await, self.read_as(&second, expected).await);
+        let failure =
+            |read: &Result<Bytes, BackupError>| read.as_ref().err().map(BackupError::failure);
+        match (action(failure(&reads.0), failure(&reads.1)), reads) {
+            (Action::Fail(Side::First), (Err(error), _))
+            | (Action::Fail(Side::Second), (_, Err(error))) => Err(error),
+            (Action::Rewrite(Side::First), (Err(error), Ok(bytes))) => {
+                Ok(Some(Repair { path: first, error, bytes }))
+            }
+            (Action::Rewrite(Side::Second), (Ok(bytes), Err(error))) => {
+                Ok(Some(Repair { path: second, error, bytes }))
+            }
+            _ => Ok(None),
+        }
+    }
+
+    /// Rewrites a bad copy from the other one. Fails if neither can be read.
+    async fn replicate(&self, paths: [Path; 2], expected: Expected) -> Result<(), BackupError> {
+        let second = paths[1].clone();
+        let Some(Repair { path, error, bytes }) = self.compare(paths, &expected).await? else {
+            return Ok(());
         };
-        if *path == first || !matches!(error, BackupError::Missing(_)) {
+        if path != second || !matches!(error, BackupError::Missing(_)) {
             warn!(%error, "repairing this object from its other copy");
         }
-        self.overwrite(path, bytes.into()).await.map(drop)
+        self.overwrite(&path, bytes.into()).await.map(drop)
     }
 
     async fn replicate_object(&self, paths: [Path; 2], object: Object) -> Result<(), BackupError> {
-        self.replicate(paths, |path| async move { self.read_stored(&path, Some(&object)).await })
-            .await
+        self.replicate(paths, Expected::Content(object)).await
+    }
+
+    /// Returns what the backups that count store twice: manifests, pages and certificates.
+    async fn backup_pairs(&self) -> Result<Pairs, BackupError> {
+        let mut pairs = Pairs::new();
+        for (backup, state) in self.counted(&self.backups_with(Paging::Lazy).await?).await? {
+            let manifest = match self.manifest_with(&backup.id, Paging::Lazy).await {
+                Err(error) if error.is_unreadable() => continue,
+                manifest => manifest?,
+            };
+            for page in &manifest.pages {
+                pairs.insert(self.page_paths(page), Expected::Content(page.object()));
+            }
+            // The other copies are written by the first verification that succeeds.
+            if state.justifies_deletes() {
+                for object in manifest.certificates() {
+                    let paths =
+                        [self.object(&object.name()), self.path_in(REPLICAS, &object.name())];
+                    pairs.insert(paths, Expected::Content(object));
+                }
+                let paths =
+                    [self.manifest_path(&backup.id), self.entry_path(&backup.id, &manifest)];
+                pairs.insert(paths, Expected::Manifest(backup.id));
+            }
+        }
+        Ok(pairs)
+    }
+
+    /// Returns the documents, the erasure orders and the markers that are stored twice.
+    async fn metadata_pairs(&self) -> Result<Pairs, BackupError> {
+        let mut pairs = Pairs::new();
+        for directory in DOCUMENTS {
+            for (name, object) in
+                self.document_names(directory).await?.into_iter().take(MAX_DOCUMENTS)
+            {
+                pairs.insert(self.both_paths(directory, &name), Expected::Content(object));
+            }
+        }
+        let key = self.key_id();
+        let suffix = key.map(|key| format!(".{key}")).unwrap_or_default();
+        for name in self.names(ERASURES).await? {
+            if let Some(Ok(OrderName { hash, bytes, .. })) =
+                name.strip_suffix(&suffix).map(str::parse::<OrderName>)
+            {
+                let object = Object { hash, bytes, stored: 0, key };
+                pairs.insert(self.both_paths(ERASURES, &name), Expected::Content(object));
+            }
+        }
+        for directory in ["inventory", IDENTITY] {
+            // The note that a loss was logged is stored once, because logging it again is harmless.
+            for name in self.names(directory).await? {
+                if !name.starts_with("logged-") {
+                    pairs.insert(self.both_paths(directory, &name), Expected::Marker);
+                }
+            }
+        }
+        Ok(pairs)
+    }
+
+    /// Reads both copies of all that this chain's directory stores twice, and returns the bad ones.
+    /// What has no intact copy is left out: the inventory reports it if the ledger needs it.
+    pub(crate) async fn bad_copies(&self, rewrite: Rewrite) -> Result<Vec<BadCopy>, BackupError> {
+        let (mut pairs, mut bad) = (self.backup_pairs().await?, Vec::new());
+        pairs.append(&mut self.metadata_pairs().await?);
+        for (paths, expected) in pairs {
+            let Repair { path, error, bytes } = match self.compare(paths, &expected).await {
+                Ok(Some(repair)) => repair,
+                Err(error) if error.is_outage() => return Err(error),
+                _ => continue,
+            };
+            let fault = match error {
+                BackupError::Missing(_) => CopyFault::Missing,
+                error if error.is_failing() => CopyFault::Failing,
+                _ => CopyFault::Damaged,
+            };
+            let is_due = rewrite == Rewrite::All
+                || (rewrite == Rewrite::Existing && fault != CopyFault::Missing);
+            let mut repaired = false;
+            if crate::guard!(BadCopyIsRewritten, is_due) {
+                match self.write_raw(&path, bytes.into()).await {
+                    Ok(()) => repaired = self.read_as(&path, &expected).await.is_ok(),
+                    Err(error) => warn!(%error, "cannot rewrite a copy"),
+                }
+            }
+            bad.push(BadCopy { object: path.to_string(), fault, repaired });
+        }
+        Ok(bad)
     }
 
     /// Makes sure that a backup's certificates, snapshot and manifest each have two intact copies.
@@ -80,14 +250,14 @@ impl Repository {
             let paths = [self.object(&name), self.path_in(REPLICAS, &name)];
             match self.replicate_object(paths, object).await {
                 // The manifest still names the records, which newer certificates can prove.
-                Err(error) if error.is_lost() || matches!(error, BackupError::Key { .. }) => {
+                Err(error) if error.is_unreadable() || matches!(error, BackupError::Key { .. }) => {
                     warn!(%error, id, "the certificates of this backup cannot be read");
                 }
                 replicated => replicated?,
             }
         }
         let paths = [self.manifest_path(id), self.entry_path(id, manifest)];
-        self.replicate(paths, |path| async move { self.manifest_bytes_at(&path, id).await }).await
+        self.replicate(paths, Expected::Manifest(id.to_owned())).await
     }
 
     /// Does the same for the documents, and for the markers in these directories.
@@ -106,7 +276,7 @@ impl Repository {
             let names = self.document_names(directory).await?;
             for (name, object) in names.into_iter().take(MAX_DOCUMENTS) {
                 match self.replicate_object(self.both_paths(directory, &name), object).await {
-                    Err(error) if error.is_lost() => warn!(%error, "both copies are lost"),
+                    Err(error) if error.is_unreadable() => warn!(%error, "both copies are lost"),
                     replicated => replicated?,
                 }
             }

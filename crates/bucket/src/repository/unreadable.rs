@@ -3,6 +3,9 @@
 //! A mark is `unreadable/CHAIN.DIRECTORY.NAME` in the running chain's directory, also for an
 //! ancestor's object. It spares the inventory a download, and goes once the object can be read. Where
 //! the bucket refuses that delete, a newer `MARK.repaired` cancels the mark.
+//!
+//! The mark of an object whose reads keep failing starts with `failing-`. Such an object may be
+//! intact, and release 0.5, which would take it for damaged, ignores a mark with that name.
 
 use super::{Repository, io::whole};
 use crate::{
@@ -10,18 +13,23 @@ use crate::{
     manifest::{Manifest, Object},
 };
 use bytes::Bytes;
+use cretoai_archive_rules::copies::Failure;
 use object_store::{ObjectMeta, path::Path};
 use std::collections::{BTreeMap, BTreeSet};
 use tracing::{info, warn};
 
 pub(crate) const UNREADABLE: &str = "unreadable";
 const REPAIRED: &str = ".repaired";
+const FAILING: &str = "failing-";
+
+/// The marked objects, each with the way in which it has failed.
+pub(crate) type Marks = BTreeMap<Path, Failure>;
 
 /// What this process knows beyond the marks in the bucket.
 #[derive(Debug, Default)]
 pub(super) struct Damage {
     /// The objects whose mark could not be written, as with read-only credentials.
-    unmarked: BTreeSet<Path>,
+    unmarked: Marks,
     /// The objects that were read intact, but whose mark could not be removed.
     repaired: BTreeSet<Path>,
     /// The names of the objects that looked lost since [`Repository::has_new_damage`] last ran.
@@ -37,7 +45,7 @@ impl Repository {
     /// Marks the object at `path`, if `error` says that it is there. If the write fails, only this
     /// process remembers the damage.
     pub(crate) async fn mark_unreadable(&self, path: &Path, error: &BackupError) {
-        if !crate::guard!(FailedReadLeavesMark, error.is_lost()) {
+        if !crate::guard!(FailedReadLeavesMark, error.is_unreadable()) {
             return;
         }
         self.caches.damage().suspects.insert(object_name(path).to_owned());
@@ -46,10 +54,11 @@ impl Repository {
         }
         let parts = path.parts().skip(self.shared().1.parts().count());
         let name = parts.map(|part| part.as_ref().to_owned()).collect::<Vec<_>>().join(".");
+        let name = if error.is_failing() { format!("{FAILING}{name}") } else { name };
         self.caches.damage().repaired.remove(path);
-        self.caches.damage().unmarked.insert(path.clone());
+        self.caches.damage().unmarked.insert(path.clone(), error.failure());
         match self.mark(&self.running_chain.clone().join(UNREADABLE).join(name)).await {
-            Ok(()) => drop(self.caches.damage().unmarked.remove(path)),
+            Ok(()) => _ = self.caches.damage().unmarked.remove(path),
             Err(error) => warn!(%error, "cannot mark an object as unreadable"),
         }
     }
@@ -67,14 +76,14 @@ impl Repository {
             self.forget(object);
         }
         match &read {
-            Ok(_) => drop(self.caches.damage().unmarked.remove(&path)),
+            Ok(_) => _ = self.caches.damage().unmarked.remove(&path),
             Err(error) => Box::pin(self.mark_unreadable(&path, error)).await,
         }
         read
     }
 
-    /// Returns each mark's name, and the path of its object.
-    async fn marks(&self) -> Result<Vec<(String, Path)>, BackupError> {
+    /// Returns each mark's name, the path of its object, and how that has failed.
+    async fn marks(&self) -> Result<Vec<(String, Path, Failure)>, BackupError> {
         let listed: BTreeMap<_, _> = self.list(UNREADABLE).await?.into_iter().collect();
         let parse = |(mark, found): (&String, &ObjectMeta)| {
             let repaired = listed.get(&format!("{mark}{REPAIRED}"));
@@ -83,20 +92,35 @@ impl Repository {
             {
                 return None;
             }
-            let mut parts = mark.splitn(3, '.');
+            let failure = if mark.starts_with(FAILING) { Failure::Failing } else { Failure::Lost };
+            let mut parts = mark.trim_start_matches(FAILING).splitn(3, '.');
             let source = self.of_chain(parts.next()?.parse().ok()?);
             let path = source.path_in(parts.next()?, parts.next()?);
-            Some((mark.clone(), path))
+            Some((mark.clone(), path, failure))
         };
         Ok(listed.iter().filter_map(parse).collect())
     }
 
-    /// Returns the paths of the marked objects.
-    pub(crate) async fn unreadable(&self) -> Result<BTreeSet<Path>, BackupError> {
-        let marked = self.marks().await?.into_iter().map(|(_, path)| path);
+    /// Returns the marked objects. One that is known to be damaged does not count as failing.
+    pub(crate) async fn unreadable(&self) -> Result<Marks, BackupError> {
+        let (marked, mut marks) = (self.marks().await?, Marks::new());
         let damage = self.caches.damage();
-        let marked = marked.filter(|path| !damage.repaired.contains(path));
-        Ok(marked.chain(damage.unmarked.iter().cloned()).collect())
+        let marked = marked.into_iter().map(|(_, path, failure)| (path, failure));
+        let marked = marked.filter(|(path, _)| !damage.repaired.contains(path));
+        for (path, failure) in marked.chain(damage.unmarked.clone()) {
+            marks.entry(path).and_modify(|known| *known = failure.min(*known)).or_insert(failure);
+        }
+        Ok(marks)
+    }
+
+    /// Returns the paths of the objects whose reads keep failing while others succeed.
+    ///
+    /// # Errors
+    /// [`BackupError::Bucket`].
+    pub async fn failing_objects(&self) -> Result<Vec<String>, BackupError> {
+        let marks = self.unreadable().await?.into_iter();
+        let failing = marks.filter(|(_, failure)| *failure == Failure::Failing);
+        Ok(failing.map(|(path, _)| path.to_string()).collect())
     }
 
     /// Whether an object of `manifest` is marked, or has looked lost to this process since the last
@@ -114,7 +138,7 @@ impl Repository {
     /// Whether an object of `manifest` is marked, or may be because its page is no longer intact.
     pub(crate) async fn has_marked_object(&self, manifest: &Manifest) -> Result<bool, BackupError> {
         let marked = self.unreadable().await?;
-        let own = marked.iter().filter(|path| path.prefix_matches(&self.root));
+        let own = marked.keys().filter(|path| path.prefix_matches(&self.root));
         let names: BTreeSet<&str> = own.map(object_name).collect();
         let is_marked =
             !names.is_empty() && manifest.objects().any(|object| names.contains(&*object.name()));
@@ -126,7 +150,7 @@ impl Repository {
         let Some(object) = Object::parse_name(object_name(path)) else { return Ok(None) };
         match self.get_once(path.clone(), &object, None).await {
             Ok(_) | Err(BackupError::Missing(_)) => Ok(None),
-            Err(error @ BackupError::Bucket { .. }) => Err(error),
+            Err(error) if error.is_outage() => Err(error),
             Err(error) => Ok(Some(error)),
         }
     }
@@ -138,10 +162,10 @@ impl Repository {
     /// [`BackupError::Bucket`].
     pub async fn recheck_unmarked(&self) -> Result<bool, BackupError> {
         let (unmarked, mut has_changed) = (self.caches.damage().unmarked.clone(), false);
-        for path in unmarked {
+        for path in unmarked.into_keys() {
             match self.recheck(&path).await? {
                 Some(error) => self.mark_unreadable(&path, &error).await,
-                None => has_changed |= self.caches.damage().unmarked.remove(&path),
+                None => has_changed |= self.caches.damage().unmarked.remove(&path).is_some(),
             }
         }
         Ok(has_changed)
@@ -151,19 +175,24 @@ impl Repository {
     /// whether there were any such.
     pub(crate) async fn recheck_unreadable(&self) -> Result<bool, BackupError> {
         let mut has_changed = self.recheck_unmarked().await?;
-        for (mark, path) in self.marks().await? {
+        for (mark, path, failure) in self.marks().await? {
             let error = self.recheck(&path).await?;
             self.caches.damage().repaired.remove(&path);
-            if error.is_some() {
-                continue;
+            match &error {
+                // It can be read now, and turns out to be damaged.
+                Some(error) if failure == Failure::Failing && error.is_lost() => {
+                    self.mark_unreadable(&path, error).await;
+                }
+                Some(_) => continue,
+                None => {}
             }
             info!(object = %path, "removing the mark of an unreadable object");
             has_changed = true;
             if self.remove(&self.path_in(UNREADABLE, &mark)).await.is_err()
-                && let Err(error) = self.mark(&self.path_in(UNREADABLE, &(mark + REPAIRED))).await
+                && let Err(refusal) = self.mark(&self.path_in(UNREADABLE, &(mark + REPAIRED))).await
             {
-                warn!(%error, "other programs still take the object for unreadable");
-                self.caches.damage().repaired.insert(path);
+                warn!(error = %refusal, "other programs still take the object for unreadable");
+                self.caches.damage().repaired.extend(error.is_none().then_some(path));
             }
         }
         Ok(has_changed)

@@ -81,7 +81,7 @@ impl Repository {
                     let origins = geneses.filter_map(|genesis| genesis.origin.as_ref());
                     return Ok(origins.map(|origin| origin.chain_id).collect());
                 }
-                Err(error @ BackupError::Bucket { .. }) => return Err(error),
+                Err(error) if error.is_outage() => return Err(error),
                 Err(error) => warn!(%error, "cannot tell which chains this one continues"),
             }
         }

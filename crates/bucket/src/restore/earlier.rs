@@ -11,19 +11,15 @@ use crate::{
 };
 use tracing::info;
 
-/// Returns the backups of the timeline's cluster that were ever verified, the preferred one last.
+/// Returns the backups of the timeline's cluster that count, the preferred one last.
 async fn usable_backups(
     repository: &Repository,
     timeline: &Timeline,
 ) -> Result<Vec<(String, Summary)>, BackupError> {
-    let (mut backups, catalog) =
-        (repository.backups_with(Paging::Lazy).await?, repository.catalog().await?);
-    // One that was found damaged after its verification still has its entry.
-    backups.retain(|backup| backup.verified || catalog.iter().any(|entry| entry.id == backup.id));
-    backups.sort_by_key(|backup| backup.verified);
+    let backups = repository.counted(&repository.backups_with(Paging::Lazy).await?).await?;
     let cluster = owner(&timeline.manifest.cluster);
     let readable =
-        backups.into_iter().filter_map(|backup| Some((backup.id, backup.manifest.ok()?)));
+        backups.into_iter().filter_map(|(backup, _)| Some((backup.id, backup.manifest.ok()?)));
     Ok(readable
         .filter(|(_, summary)| {
             owner(&summary.cluster) == cluster && repository.decrypts(summary.key)
@@ -78,7 +74,7 @@ pub(super) async fn prepend_earlier(
     {
         let (id, _) = usable.remove(index);
         let mut earlier = match up_to(repository, timeline, &id, start).await {
-            Err(error) if error.is_lost() => {
+            Err(error) if error.is_unreadable() => {
                 info!(%error, id, "cannot take earlier records from this backup");
                 continue;
             }
@@ -86,15 +82,9 @@ pub(super) async fn prepend_earlier(
         };
         earlier.skip(expired_segments(&earlier, expired));
         info!(id, first = earlier.first(), "taking earlier records from another backup");
-        let (manifest, payloads) =
-            (&mut timeline.manifest, earlier.segments.last().map_or(0, |joint| joint.payloads));
-        repository.load_range(manifest, 0..=u64::MAX).await?;
-        for segment in &mut manifest.segments {
-            segment.payloads =
-                segment.payloads.saturating_sub(start.payloads).saturating_add(payloads);
-        }
-        manifest.segments.splice(..0, earlier.segments);
-        manifest.start = earlier.start;
+        repository.load_range(&mut timeline.manifest, 0..=u64::MAX).await?;
+        timeline.manifest.prepend(earlier.start, &earlier.segments);
+        timeline.joints.insert(start.sequence);
     }
     Ok(())
 }

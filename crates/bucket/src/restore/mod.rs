@@ -159,7 +159,7 @@ pub async fn restore_into(
         // A lost page makes `latest` another backup, and a refusal must name a point that works.
         Err(error)
             if has_fallback
-                && (error.is_lost()
+                && (error.is_unreadable()
                     || matches!(
                         error,
                         BackupError::Unreadable { .. } | BackupError::Gap { .. }
@@ -349,8 +349,8 @@ async fn skip_holes(
     let first = source.timeline.manifest.first();
     let Some(error) = cause.filter(|_| first > *records.start()) else { return Ok(None) };
     let warning = format!(
-        "the restore starts at record {first}, because an object before it is lost or damaged; \
-         older records stay in the bucket, and `cretoai-backup check` names the hole"
+        "the restore starts at record {first}, because an object before it cannot be read; \
+         older records stay in the bucket, and `cretoai-backup repair` names the hole"
     );
     warn!(%error, "{warning}");
     Ok(Some(warning))

@@ -86,7 +86,7 @@ impl<'a> Source<'a> {
         }
         let segment = &self.timeline.manifest.segments[index];
         match self.timeline.content(self.repository, index, segment).await {
-            Err(error) if error.is_lost() && self.timeline.is_latest => {
+            Err(error) if error.is_unreadable() && self.timeline.is_latest => {
                 Box::pin(self.other_copy(index)).await?.ok_or(error)
             }
             read => read,
@@ -99,7 +99,7 @@ impl<'a> Source<'a> {
         indexes: impl Iterator<Item = usize>,
     ) -> impl Stream<Item = (usize, Result<Content, BackupError>)> {
         let reads = indexes.map(move |at| async move { (at, self.read(at).await) });
-        read_ahead(reads, |(_, read)| read.as_ref().is_err_and(BackupError::is_lost))
+        read_ahead(reads, |(_, read)| read.as_ref().is_err_and(BackupError::is_unreadable))
     }
 
     async fn other_copy(&self, index: usize) -> Result<Option<Content>, BackupError> {
@@ -113,7 +113,7 @@ impl<'a> Source<'a> {
             };
             match inventory.read(first, &manifest.segments[index]).await {
                 // The object is marked now, so the next inventory avoids it.
-                Err(error) if error.is_lost() => {}
+                Err(error) if error.is_unreadable() => {}
                 read => {
                     *cached = Some(inventory);
                     return read;
@@ -131,7 +131,7 @@ impl<'a> Source<'a> {
         let mut reads = pin!(self.read_all(indexes.rev()));
         while let Some((index, read)) = reads.next().await {
             match read {
-                Err(error) if error.is_lost() => return Ok(Some((index, error))),
+                Err(error) if error.is_unreadable() => return Ok(Some((index, error))),
                 read => drop(read?),
             }
         }
@@ -183,7 +183,7 @@ impl<'a> Source<'a> {
         let Point::Sequence(wanted) = point else { return found };
         let (reached, why) = match &found {
             Err(BackupError::Unreadable { sequence, why }) => (*sequence, why.clone()),
-            Err(error) if error.is_lost() => (0, error.to_string()),
+            Err(error) if error.is_unreadable() => (0, error.to_string()),
             Ok(mark) if mark.checkpoint.state.sequence.0 == wanted => return found,
             // Nothing is lost, so only a backup that ends at the point can do better.
             Ok(_) | Err(BackupError::Outside { .. }) => (wanted.saturating_sub(1), String::new()),
@@ -193,7 +193,8 @@ impl<'a> Source<'a> {
             return found;
         }
         let backups = self.repository.backups_with(Paging::Lazy).await?;
-        let ends = backups.iter().filter(|backup| backup.verified).flat_map(|backup| {
+        let backups = self.repository.counted(&backups).await?;
+        let ends = backups.iter().flat_map(|(backup, _)| {
             backup.manifest.iter().map(|summary| (summary.sequence, &backup.id))
         });
         let mut ends: Vec<_> = ends.filter(|(end, _)| reached < *end && *end <= wanted).collect();
@@ -206,7 +207,7 @@ impl<'a> Source<'a> {
                 }
                 Ok(_) => return Err(BackupError::Unreadable { sequence, why }),
                 Err(BackupError::Unreadable { .. } | BackupError::Key { .. }) => {}
-                Err(error) if error.is_lost() => {}
+                Err(error) if error.is_unreadable() => {}
                 Err(error) => return Err(error),
             }
         }
@@ -226,16 +227,12 @@ impl<'a> Source<'a> {
         joined.timeline.manifest.skip(skipped);
         joined.start_after(joint.sequence).await?;
         let manifest = &mut joined.timeline.manifest;
-        let Some(start) = manifest.start.filter(|start| start.chain_hash == joint.chain_hash)
-        else {
+        if manifest.start.is_none_or(|start| start.chain_hash != joint.chain_hash) {
             return Ok(None);
-        };
-        for segment in &mut manifest.segments {
-            segment.payloads =
-                segment.payloads.saturating_sub(start.payloads).saturating_add(joint.payloads);
         }
-        manifest.segments.splice(..0, own.segments[..count].iter().copied());
-        (manifest.start, manifest.pages) = (own.start, own.pages.clone());
+        manifest.prepend(own.start, &own.segments[..count]);
+        manifest.pages.clone_from(&own.pages);
+        joined.timeline.joints.clone_from(&self.timeline.joints);
         Ok(Some(joined))
     }
 
@@ -244,7 +241,9 @@ impl<'a> Source<'a> {
         let mut older = Self::new(self.repository, Timeline::open(self.repository, id).await?);
         older.timeline.is_latest = true;
         match self.joined_with(&older.timeline).await {
-            Err(error) if error.is_lost() => warn!(%error, "the restore starts with this backup"),
+            Err(error) if error.is_unreadable() => {
+                warn!(%error, "the restore starts with this backup")
+            }
             joined => older = joined?.unwrap_or(older),
         }
         let mark = older.find(Point::Sequence(older.timeline.manifest.sequence)).await?;
@@ -283,7 +282,7 @@ impl<'a> Source<'a> {
         while sequence > before_own && !search.has_found() {
             let index = self.load_segment(sequence).await?;
             match self.read(index).await {
-                Err(error) if error.is_lost() => lost = lost.or(Some(error)),
+                Err(error) if error.is_unreadable() => lost = lost.or(Some(error)),
                 content => self.search_in(index, &content?, last, &mut search)?,
             }
             searched = searched.max(self.sequence_before(index + 1));
@@ -358,7 +357,7 @@ impl<'a> Source<'a> {
         let mut reads = pin!(self.read_all(first..(last + 1).min(manifest.segments.len())));
         while let Some((index, read)) = reads.next().await {
             match read {
-                Err(error) if error.is_lost() && !is_required => {
+                Err(error) if error.is_unreadable() && !is_required => {
                     warn!(%error, "only the signatures of its own epoch prove the restore point");
                     return Ok(());
                 }

@@ -43,10 +43,10 @@ pub enum ReadError {
 
 impl ReadError {
     pub(super) fn of(span: &Span, source: BackupError) -> Self {
-        if span.is_accepted && !matches!(source, BackupError::Bucket { .. }) {
+        if span.is_accepted && !source.is_outage() {
             return Self::Lost { first: span.first, last: span.segment.last };
         }
-        let is_new_damage = span.fault.is_none() && source.is_lost();
+        let is_new_damage = span.fault.is_none() && source.is_unreadable();
         Self::Object { object: span.to_string(), is_new_damage, source: Box::new(source) }
     }
 
@@ -54,7 +54,7 @@ impl ReadError {
     pub(super) fn of_page(source: BackupError) -> Self {
         Self::Object {
             object: "a page of the manifest".to_owned(),
-            is_new_damage: source.is_lost(),
+            is_new_damage: source.is_unreadable(),
             source: Box::new(source),
         }
     }
@@ -63,7 +63,7 @@ impl ReadError {
     #[must_use]
     pub fn is_local(&self) -> bool {
         match self {
-            Self::Object { source, .. } => !matches!(**source, BackupError::Bucket { .. }),
+            Self::Object { source, .. } => !source.is_outage(),
             Self::Lost { .. } => true,
             _ => false,
         }

@@ -149,7 +149,7 @@ pub(super) async fn read(
 ) -> Result<Option<Vec<u8>>, BackupError> {
     let range = (pages.start * SEALED_PAGE) as u64..(pages.end * SEALED_PAGE) as u64;
     let sealed = match repository.read_range(&repository.path_in(DIRECTORY, name), range).await {
-        Err(error) if error.is_lost() => return Ok(None),
+        Err(error) if error.is_unreadable() => return Ok(None),
         sealed => sealed?,
     };
     let hash = Hash::of_bytes(name.as_bytes());

@@ -52,7 +52,7 @@ impl ListedFilter {
         };
         match self.matches.get_or_try_init(compare).await {
             // A lost page of the manifest must not fail the spans beside it.
-            Err(error) if BackupError::is_lost(&error) => Ok(false),
+            Err(error) if BackupError::is_unreadable(&error) => Ok(false),
             matches => matches.copied(),
         }
     }

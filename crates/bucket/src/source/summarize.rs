@@ -204,7 +204,7 @@ impl Job<'_> {
         }
         let sealed = match self.build(span).await {
             Ok(sealed) => sealed,
-            Err(error @ BackupError::Bucket { .. }) => return Err(error),
+            Err(error) if error.is_outage() => return Err(error),
             Err(error) => {
                 warn!(%error, "cannot summarize an object");
                 return Ok(false);

@@ -122,7 +122,7 @@ pub(super) async fn read(
     let max_bytes = span.segment.object.bytes.saturating_mul(16).saturating_add(1 << 20);
     let path = repository.path_in(DIRECTORY, name);
     let sealed = match repository.read_optional(&path, max_bytes).await {
-        Err(error) if error.is_lost() => None,
+        Err(error) if error.is_unreadable() => None,
         sealed => sealed?,
     };
     let plain = sealed.and_then(|sealed| open(span.id(), key, 0, &sealed)).map(Bytes::from);
@@ -202,7 +202,7 @@ async fn pages(
         .await
     {
         Err(BackupError::Missing(_)) => return Err(io::ErrorKind::NotFound.into()),
-        Err(error) if error.is_lost() => {
+        Err(error) if error.is_unreadable() => {
             return Err(io::Error::new(io::ErrorKind::InvalidData, error));
         }
         sealed => sealed.map_err(io::Error::other)?,

@@ -14,7 +14,7 @@ use std::collections::BTreeSet;
 
 /// The newest unnamed objects that are read to find the end of a lost backup.
 const MAX_UNNAMED: usize = 32;
-const RECOVER: &str = "recover it with `cretoai-backup undelete` or `rebuild`";
+const RECOVER: &str = "run `cretoai-backup repair`";
 
 /// Describes what a cluster stored after `end`, which continues the backup `id`, and what cannot be
 /// read. `encrypted` are the increments whose keys the ring lacks.
@@ -49,7 +49,7 @@ pub(crate) async fn unreadable_after(
                 match repository.get(&summary.lineage).await {
                     // A pin has ruled it out.
                     Ok(_) => {}
-                    Err(error @ BackupError::Bucket { .. }) => return Err(error),
+                    Err(error) if error.is_outage() => return Err(error),
                     Err(error) => return Ok(Some(lost(summary.sequence, &error.to_string()))),
                 }
             }
@@ -108,7 +108,7 @@ pub(crate) async fn unverified_end(repository: &Repository) -> Result<u64, Backu
     for object in repository.listing().await?.select(is_unnamed).into_iter().rev().take(MAX_UNNAMED)
     {
         let bytes = match repository.get_unsized(&object).await {
-            Err(error) if error.is_lost() => continue,
+            Err(error) if error.is_unreadable() => continue,
             bytes => bytes?,
         };
         let certified =

@@ -8,16 +8,15 @@ pub use crate::trust::Trust;
 use crate::{
     BackupError,
     content::Content,
-    cutoff::expired,
     increment::extend_lineage,
     manifest::{Manifest, Summary},
     repository::{Listed, Paging, Repository},
     verify::{end::unreadable_after, lineage},
 };
 use cretoai_archive::{Increment, Lineage, Replay};
-use cretoai_control::{archiver::Cutoff, keys::MlDsa87};
+use cretoai_control::keys::MlDsa87;
 use cretoai_types::{Hash, Sequence, decode};
-use std::{collections::BTreeSet, sync::Arc};
+use std::sync::Arc;
 use tracing::{info, warn};
 
 /// The backup ID that stands for the verified backup with the most records.
@@ -50,12 +49,9 @@ pub(crate) async fn select(
     repository: &Repository,
     backups: &[Listed],
 ) -> Result<(String, Summary), BackupError> {
-    let mut damaged = BTreeSet::new();
-    if crate::guard!(DamagedBackupCounts, backups.iter().any(|backup| !backup.verified)) {
-        damaged = repository.damaged().await?;
-    }
-    let counts = |backup: &Listed| backup.verified || damaged.contains(&backup.id);
-    let mut verified: Vec<_> = readable(backups).filter(|(backup, _)| counts(backup)).collect();
+    let counted: Vec<_> =
+        repository.counted(backups).await?.into_iter().map(|(backup, _)| backup).collect();
+    let mut verified: Vec<_> = readable(&counted).collect();
     // In a shared bucket each owner may have its own key. If none matches, the read reports it.
     let decrypts = |summary: &Summary| repository.decrypts(summary.key);
     let trust = repository.trust();
@@ -71,7 +67,7 @@ pub(crate) async fn select(
             }
         } else if decrypts(summary) && !verified.is_empty() {
             match repository.get(&summary.lineage).await {
-                Err(error) if error.is_lost() => continue,
+                Err(error) if error.is_unreadable() => continue,
                 read => drop(read?),
             }
         }
@@ -84,10 +80,18 @@ pub(crate) async fn select(
         }
         return Ok((backup.id.clone(), summary.clone()));
     }
+    let unreadable = counted.iter().rev().find_map(|backup| backup.manifest.as_ref().err());
+    let fix = unreadable.map_or_else(
+        || {
+            "check the bucket, prefix and chain ID, or name an ID from `cretoai-backup list`; \
+             `cretoai-backup verify ID` verifies a new backup, and `cretoai-backup repair` \
+             recovers one that has lost its manifest"
+                .to_owned()
+        },
+        |why| format!("the newest one cannot be read: {why}"),
+    );
     Err(BackupError::Settings(format!(
-        "{LATEST}: {} has no verified backup{} among {}; check the bucket, prefix and chain ID, or \
-         name an ID from `cretoai-backup list`; `cretoai-backup verify ID` verifies a new backup, \
-         and `cretoai-backup undelete` recovers deleted ones in a versioned bucket",
+        "{LATEST}: {} has no verified backup{} among {}; {fix}",
         repository.location(),
         if trust.pin.is_some() { " that satisfies the pin" } else { "" },
         backups.len()
@@ -115,7 +119,9 @@ pub(crate) async fn check(
     for (backup, summary) in readable(backups).filter(|(backup, _)| backup.id != id) {
         // Manifests grow with the chain, so this does not read them again.
         let other = match repository.get_unmarked(&summary.lineage).await {
-            Err(error) if error.is_lost() || matches!(error, BackupError::Key { .. }) => continue,
+            Err(error) if error.is_unreadable() || matches!(error, BackupError::Key { .. }) => {
+                continue;
+            }
             encoded => decode::<Lineage>(&encoded?),
         };
         let Ok(other) = other else { continue };
@@ -141,7 +147,9 @@ pub(crate) async fn check(
     for (_, other) in compared.into_iter().flatten() {
         match records.check(id, other).await {
             // The object shows as a hole, and must not hide the other records.
-            Err(error) if error.is_lost() => warn!(%error, other, "cannot compare two backups"),
+            Err(error) if error.is_unreadable() => {
+                warn!(%error, other, "cannot compare two backups")
+            }
             compared => drop(compared?),
         }
     }
@@ -165,7 +173,7 @@ pub(crate) async fn check_increments(
     let names = repository.readable_increments().await?;
     for name in names.iter().filter(|it| it.last > compared && it.first <= manifest.sequence) {
         let increment = match repository.increment(name).await {
-            Err(error) if error.is_lost() => continue,
+            Err(error) if error.is_unreadable() => continue,
             read => read?.1,
         };
         let sequence = name.last.min(manifest.sequence);
@@ -212,7 +220,7 @@ async fn unchecked(
         Ok::<_, BackupError>((manifest, lineage))
     };
     match read.await {
-        Err(error) if error.is_lost() || matches!(error, BackupError::Key { .. }) => Ok(None),
+        Err(error) if error.is_unreadable() || matches!(error, BackupError::Key { .. }) => Ok(None),
         read => read.map(Some),
     }
 }
@@ -231,13 +239,15 @@ pub(crate) struct Records<'a> {
     manifest: &'a Manifest,
     /// The chain hash after each sequence, from the segment that was read last.
     cached: Vec<(u64, Hash)>,
-    /// The records up to it need not be contained.
-    pub(crate) cutoff: Option<Cutoff>,
+    /// The last sequence that has expired, or 0. The records up to it need not be contained.
+    pub(crate) expired: u64,
+    /// The time before which those records lie, in Unix milliseconds.
+    pub(crate) expired_before_ms: u64,
 }
 
 impl<'a> Records<'a> {
     pub(crate) const fn new(repository: &'a Repository, manifest: &'a Manifest) -> Self {
-        Self { repository, manifest, cached: Vec::new(), cutoff: None }
+        Self { repository, manifest, cached: Vec::new(), expired: 0, expired_before_ms: 0 }
     }
 
     async fn chain_hash(&mut self, sequence: u64) -> Result<Option<Hash>, BackupError> {
@@ -281,15 +291,14 @@ impl<'a> Records<'a> {
     /// [`BackupError::Conflict`] if a quorum signed a different history for `other`.
     pub(crate) async fn check(&mut self, id: &str, other: &str) -> Result<bool, BackupError> {
         let theirs = match self.repository.manifest_with(other, Paging::Lazy).await {
-            Err(error) if error.is_lost() => return Ok(false),
+            Err(error) if error.is_unreadable() => return Ok(false),
             theirs => theirs?,
         };
-        let expired = expired(self.cutoff.as_ref(), self.manifest.start, &self.manifest.segments);
+        let expired = self.expired;
         let Some(ours) = self.chain_hash(theirs.sequence).await? else {
             // It may be a fork, so its own age has to count.
             let made_ms = theirs.made_at.as_millisecond().unsigned_abs();
-            let is_old = self.cutoff.iter().any(|cutoff| made_ms < cutoff.before_ms);
-            return Ok(is_old && theirs.sequence < expired);
+            return Ok(made_ms < self.expired_before_ms && theirs.sequence < expired);
         };
         if ours != theirs.chain_hash && certified(self.repository, other).await?.is_some() {
             let why = format!("their chain hashes differ at sequence {}", theirs.sequence);

@@ -19,7 +19,7 @@ use crate::{
     manifest::{Manifest, Object, Position, Segment, VERSION_3, is_merged},
     point::Mark,
     readahead::read_ahead,
-    repository::{Listed, Listing, Repository},
+    repository::{CheckedListing, Listed, Repository},
     span::Span,
 };
 use bytes::Bytes;
@@ -219,7 +219,7 @@ pub(crate) fn segments<'a>(
         .iter()
         .copied()
         .map(move |segment| async move { Ok((segment, repository.get(&segment.object).await?)) });
-    read_ahead(contents, |read| read.as_ref().is_err_and(BackupError::is_lost))
+    read_ahead(contents, |read| read.as_ref().is_err_and(BackupError::is_unreadable))
 }
 
 /// Verifies an encoded snapshot against the certificates of its chain.
@@ -253,7 +253,8 @@ async fn resume(
         let until = resumed.map_or(index, |resumed| resumed.until);
         if until > index {
             info!(skipped = until - index, "resuming a verification");
-            let suspect = faulty(&repository.listing().await?, manifest, index..until).await?;
+            let suspect =
+                faulty(&repository.checked_listing().await?, manifest, index..until).await?;
             segments(repository, &suspect).try_for_each(|_| async { Ok(()) }).await?;
         }
         replay(repository, id, manifest, until, Some(&mut progress)).await
@@ -267,7 +268,7 @@ async fn resume(
 
 /// Returns the loaded segments at these indexes that are not intact, as far as a listing shows.
 async fn faulty(
-    listing: &Listing<'_>,
+    listing: &CheckedListing<'_>,
     manifest: &Manifest,
     indexes: Range<usize>,
 ) -> Result<Vec<Segment>, BackupError> {
@@ -397,6 +398,7 @@ pub async fn verify_with(
                 repository.recheck_unreadable().await?;
             }
         }
+        // An object that keeps failing may be intact, so only its own mark withholds the watermark.
         Err(error) if error.is_lost() => {
             if let Err(error) = repository.mark_damaged(id).await {
                 warn!(%error, "cannot mark the backup as damaged; it may still count as verified");
@@ -439,7 +441,7 @@ async fn incremental(
 ) -> Result<(Verified, Timestamp), BackupError> {
     let cursor = repository.reread_cursor(base).await?;
     let mut base = repository.sparse_manifest(base).await?;
-    let listing = repository.listing().await?;
+    let listing = repository.checked_listing().await?;
     listing.load_suspects(manifest).await?;
     repository.align(manifest, &mut base).await?;
     let same = |(one, other): &(&Segment, &Segment)| one == other;
@@ -457,7 +459,8 @@ async fn incremental(
         }
     }
     // The last segment is always replayed: it ties the records to the certificate.
-    let old = shared.min(manifest.segments.len().saturating_sub(1));
+    let last = manifest.segments.len().saturating_sub(1);
+    let old = if crate::guard!(VerifyReadsNewObjects, shared < last) { shared } else { last };
     let first_new = manifest.before(old).map_or(0, |position| position.sequence.saturating_add(1));
     repository.load_range(manifest, first_new..=u64::MAX).await?;
     let since = cursor.map_or(base.made_at, |cursor| cursor.min(base.made_at));
@@ -468,7 +471,9 @@ async fn incremental(
     let share = reread.share_of(spans, since, repository.now()).await?;
     info!(first_new, reread = share.due.len(), "verifying incrementally");
     // Reading checks the content against its hash, and that content was replayed before.
-    due.extend(share.due.iter().map(|span| span.segment));
+    if crate::guard!(VerifyRereadsOldObjects, !share.due.is_empty()) {
+        due.extend(share.due.iter().map(|span| span.segment));
+    }
     segments(repository, &due).try_for_each(|_| async { Ok(()) }).await?;
     let (verified, _) = resume(repository, id, manifest, old).await?;
     let reread_overdue = Some(share.overdue).filter(|bytes| *bytes > 0);
