@@ -8,7 +8,7 @@ use crate::{
     inventory::{Checked, Copied, Inventory},
     manifest::Manifest,
     prune::{Retention, Tracked, prune_tracked},
-    repository::Repository,
+    repository::{BadCopy, Repository, Rewrite},
     verify::{Reread, verify_with},
 };
 use anyhow::{Result, bail};
@@ -107,9 +107,11 @@ async fn add_to_verification(
             tracing::warn!(%error, "cannot repair the second copies of older manifests and documents");
         }
         let problem = inventory.maintain_orders().await?.or(inventory.problem());
-        Ok::<_, BackupError>((problem, overdue, Some(inventory.identity().await?)))
+        let identity = inventory.identity().await?;
+        inventory.old_key_notice().iter().for_each(|notice| tracing::warn!("{notice}"));
+        Ok::<_, BackupError>((problem, overdue, Some((identity, inventory.needed_keys()))))
     };
-    let (problem, overdue, identity) = checked
+    let (problem, overdue, found) = checked
         .await
         .unwrap_or_else(|error| (Some(format!("the inventory failed: {error}")), 0, None));
     if let Some(problem) = problem {
@@ -119,7 +121,12 @@ async fn add_to_verification(
     if overdue > 0 {
         result["rereadOverdue"] = json!(overdue + result["rereadOverdue"].as_u64().unwrap_or(0));
     }
-    identity
+    let (identity, keys) = found?;
+    if !keys.is_empty() {
+        // Only the IDs are sure to fit into the result of a Job.
+        result["neededKeys"] = json!(Vec::from_iter(keys.iter().map(|needed| needed.key)));
+    }
+    Some(identity)
 }
 
 /// The result of [`check`]. It has passed if there is no problem.
@@ -139,13 +146,46 @@ pub struct Report {
 /// # Errors
 /// The bucket failed, or has no backup whose certificates can be read.
 pub async fn check(repository: &Repository, is_quick: bool) -> Result<Report> {
-    let mut inventory = Inventory::open(repository).await?;
+    Ok(audit(repository, is_quick, None).await?.report)
+}
+
+/// The result of [`audit`].
+#[non_exhaustive]
+pub struct Audit {
+    /// The state of the ledger.
+    pub report: Report,
+    /// The bad copies of what is stored twice.
+    pub bad_copies: Vec<BadCopy>,
+    /// The paths of the objects whose reads keep failing.
+    pub failing_objects: Vec<String>,
+    /// The inventory that the report describes.
+    pub inventory: Inventory,
+}
+
+/// As [`check`]. With `copies`, it first reads both copies of all that is stored twice, and
+/// rewrites those bad ones.
+///
+/// # Errors
+/// Those of [`check`].
+pub async fn audit(
+    repository: &Repository,
+    is_quick: bool,
+    copies: Option<Rewrite>,
+) -> Result<Audit> {
+    let (mut inventory, mut bad_copies) = (Inventory::open(repository).await?, Vec::new());
+    if let Some(rewrite) = copies {
+        bad_copies = inventory.bad_copies(rewrite).await?;
+    }
     if !is_quick {
         inventory = inventory.replay_all().await?;
     }
     let anchor_logs = anchors::check(repository, &inventory.chain_ids()).await?;
     let ((mut problems, timeline), mut warning) = (inventory.problems_and_timeline().await?, None);
     if let Some(timeline) = timeline {
+        if inventory.is_outdated_by(&timeline) {
+            let problem = "a backup that could not be read was replaced meanwhile; check again";
+            problems.push(problem.to_owned());
+        }
         // The archiver anchors only what it has stored.
         let Manifest { chain_id, sequence: end, .. } = timeline.manifest;
         let anchors = anchor_logs.iter().filter_map(|log| log.newest);
@@ -154,7 +194,7 @@ pub async fn check(repository: &Repository, is_quick: bool) -> Result<Report> {
         if let Some(last) = anchored.max().filter(|last| *last > end) {
             problems.push(format!(
                 "records {} to {last} were anchored, but their increments are missing; let the \
-                 archiver upload them again, or try `cretoai-backup undelete`",
+                 archiver upload them again, or try `undelete` in a versioned S3 bucket",
                 end + 1
             ));
         }
@@ -162,16 +202,19 @@ pub async fn check(repository: &Repository, is_quick: bool) -> Result<Report> {
     }
     let current = anchor_logs.iter().filter(|log| !log.is_replaced);
     problems.extend(current.filter_map(|log| log.problem.clone()));
-    Ok(Report { checked: inventory.report(), anchor_logs, problems, warning })
+    let report = Report { checked: inventory.report(), anchor_logs, problems, warning };
+    let failing_objects = repository.failing_objects().await?;
+    Ok(Audit { report, bad_copies, failing_objects, inventory })
 }
 
 /// Copies the ledger to a new destination.
 ///
 /// # Errors
-/// Those of [`crate::inventory::copy`], and a hole in the source that nobody has accepted.
+/// Those of [`crate::inventory::copy`], and a hole in the source that nobody has accepted and that
+/// the destination cannot fill.
 pub async fn copy(from: &Repository, to: &Repository) -> Result<Copied> {
-    let copied = crate::inventory::copy(from, to).await?;
-    if let Some(hole) = copied.holes.iter().find(|hole| !hole.accepted) {
+    let (copied, hole) = crate::inventory::copy_and_replace(from, to).await?;
+    if let Some(hole) = hole {
         bail!("all else was copied, but in the source, {hole}\n{:#}", json!(copied));
     }
     Ok(copied)

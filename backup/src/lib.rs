@@ -8,6 +8,7 @@
 //! | [`bootstrap`] | starts a restored chain on nodes that have no operator |
 //! | [`jobs`] | the steps of `create`, `verify`, `check` and `copy` |
 //! | [`reader`] | serves archived records to a gateway |
+//! | [`repair`] | does all that mends an archive and loses nothing |
 //! | [`request`] | asks the operator for a backup |
 
 pub mod anchors;
@@ -15,6 +16,7 @@ pub mod archiver;
 pub mod bootstrap;
 pub mod jobs;
 pub mod reader;
+pub mod repair;
 pub mod request;
 
 #[doc(inline)]

@@ -1,5 +1,5 @@
-//! The commands for the whole ledger in a bucket: `check`, `rebuild`, `accept-loss`, `copy`,
-//! `forget-order`, `adopt` and `anchors`.
+//! The commands for the whole ledger in a bucket: `check`, `repair`, `rebuild`, `accept-loss`,
+//! `copy`, `forget-order`, `adopt` and `anchors`.
 
 use super::{source::Source, witnesses::optional_anchor_key};
 use crate::Place;
@@ -8,8 +8,9 @@ use clap::Subcommand;
 use cretoai_backup::{
     anchors,
     inventory::{Inventory, accept_loss, forget_order, rebuild},
-    jobs::{self, Report},
-    repository::Repository,
+    jobs::{self, Audit, Report},
+    repair::{Options, repair},
+    repository::{CopyFault, Repository, Rewrite},
 };
 use cretoai_control::archiver::ArchiveIdentity;
 use cretoai_verify::extract::parse_time;
@@ -30,9 +31,24 @@ pub enum Command {
     Check {
         #[command(flatten)]
         place: Place,
-        /// Only list the objects. The default downloads and replays all of them.
+        /// Only list the objects. The default downloads and replays all of them, reads both copies
+        /// of what is stored twice, and rewrites a damaged one.
         #[arg(long)]
         quick: bool,
+    },
+    /// Check the archive, do everything that repairs it and loses nothing, and name the decisions
+    /// that are left. Exits with 1 if anything is left.
+    #[command(after_help = "Examples:
+  cretoai-backup repair --bucket chains --chain-id $ID")]
+    Repair {
+        #[command(flatten)]
+        place: Place,
+        /// The name of the cluster, as for `rebuild`. It is needed if no manifest can be read.
+        #[arg(long)]
+        cluster: Option<String>,
+        /// Show the plan, and do not follow it. Like `check`, this still marks unreadable objects.
+        #[arg(long)]
+        dry_run: bool,
     },
     /// Write a new manifest for the objects of a backup that has lost its own, and verify it.
     Rebuild {
@@ -115,6 +131,9 @@ fn archive_id(text: &str) -> Result<String, &'static str> {
 pub async fn run(command: Command) -> Result<Value> {
     Ok(match command {
         Command::Check { place, quick } => check(&place.open()?, quick).await?,
+        Command::Repair { place, cluster, dry_run } => {
+            run_repair(&place, Options::new(cluster.as_deref(), dry_run)).await?
+        }
         Command::Rebuild { place, cluster } => {
             json!(rebuild(&place.open()?, place.chain_id, cluster.as_deref()).await?)
         }
@@ -140,15 +159,50 @@ pub async fn run(command: Command) -> Result<Value> {
 }
 
 async fn check(repository: &Repository, is_quick: bool) -> Result<Value> {
-    let Report { checked, anchor_logs, problems, warning } =
-        jobs::check(repository, is_quick).await?;
+    let copies = (!is_quick).then_some(Rewrite::Existing);
+    let Audit { report, bad_copies, failing_objects, inventory, .. } =
+        jobs::audit(repository, is_quick, copies).await?;
+    let Report { checked, anchor_logs, problems, warning } = report;
     let mut report = json!(checked);
     report["anchorLogs"] = json!(anchor_logs);
+    report["neededKeys"] = json!(inventory.needed_keys());
+    report["badCopies"] = json!(bad_copies);
+    report["failingObjects"] = json!(failing_objects);
     if let Some(warning) = warning {
         report["warning"] = json!(warning);
     }
+    inventory.old_key_notice().iter().for_each(|notice| tracing::warn!("{notice}"));
     ensure!(problems.is_empty(), "the ledger is incomplete: {}\n{report:#}", problems.join("; "));
+    for copy in bad_copies.iter().filter(|copy| !copy.repaired) {
+        let advice = format!("the copy {} is not intact; run `cretoai-backup repair`", copy.object);
+        ensure!(copy.fault == CopyFault::Missing, "{advice}\n{report:#}");
+        tracing::warn!("{advice}");
+    }
     Ok(report)
+}
+
+async fn run_repair(place: &Place, options: Options<'_>) -> Result<Value> {
+    let repaired = Box::pin(repair(&place.open()?, place.chain_id, options)).await?;
+    let mut left = Vec::from_iter(
+        repaired
+            .steps
+            .iter()
+            .filter_map(|step| Some(format!("cannot {}: {}", step.message, step.error.as_ref()?))),
+    );
+    left.extend(repaired.problems.iter().cloned());
+    left.extend(
+        repaired
+            .decisions
+            .iter()
+            .map(|decision| format!("{}:\n    {}", decision.message, decision.command)),
+    );
+    let result = json!(repaired);
+    ensure!(
+        left.is_empty(),
+        "the archive is not repaired yet\n{result:#}\n- {}",
+        left.join("\n- ")
+    );
+    Ok(result)
 }
 
 async fn export_anchors(

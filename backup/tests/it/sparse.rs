@@ -4,6 +4,7 @@
 use crate::{
     KEEP_ONE,
     chain::Chain,
+    faulty_store::FaultyStore,
     reader::{Served, chain_of, encrypted, summaries},
 };
 use cretoai_backup::{
@@ -246,4 +247,45 @@ async fn page_with_segments_out_of_order_is_damaged() {
         let id = archive.process().publish(&forged).await.unwrap();
         assert!(archive.process().manifest(&id).await.unwrap_err().is_lost());
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn verification_relies_on_a_listing_only_until_that_expires() {
+    let mut archive = Archive::new().await;
+    let (repository, lost) = (archive.process(), archive.path_of(10));
+    let mut ids = Vec::new();
+    for _ in 0..2 {
+        ids.push(
+            archive.chain.grow(1, 0).backup(&repository, "prod (continuous)").await.unwrap().id,
+        );
+    }
+    archive.store.delete(&lost).await.unwrap();
+    verify_with(&repository, &ids[0], None, LISTING_ONLY, None).await.unwrap();
+    // A listing lasts for 86.4 ms per object.
+    tokio::time::advance(Duration::from_secs(5)).await;
+    let verified = verify_with(&repository, &ids[1], None, LISTING_ONLY, None).await;
+    assert!(verified.unwrap_err().is_lost());
+}
+
+#[tokio::test(start_paused = true)]
+async fn renewed_listing_shows_a_loss_from_the_time_in_which_it_read_the_pages() {
+    let (store, mut chain) = (Arc::<FaultyStore>::default(), chain_of(38));
+    let repository = store.process(chain.raise()).scaled_down();
+    let id = chain.verified_backup(&repository, "prod").await;
+    let sparse = repository.sparse_manifest(&id).await.unwrap();
+    repository.check_present(&sparse).await.unwrap();
+    let lost = store.path_of(&chain, &id, 10).await;
+    store.faults().vanishes_with_page = Some(lost);
+    tokio::time::advance(Duration::from_secs(5)).await;
+    assert!(repository.check_present(&sparse).await.unwrap_err().is_lost());
+}
+
+#[tokio::test]
+async fn damaged_marker_of_an_incomplete_backup_still_makes_the_next_one_list() {
+    let mut archive = Archive::new().await;
+    archive.store.delete(&archive.path_of(10)).await.unwrap();
+    archive.assert_same_inventory(&[10]).await;
+    let marker = Path::from(format!("{}/incomplete/newest", archive.chain.id));
+    archive.store.put(&marker, "no time".into()).await.unwrap();
+    archive.back_up(LISTING_ONLY).await.unwrap();
 }

@@ -1,0 +1,152 @@
+//! Objects whose reads keep failing while the rest of the bucket works.
+
+use crate::{
+    KEEP_ONE,
+    chain::Chain,
+    continuous::{Cluster, restored},
+    faulty_store::FaultyStore,
+    reader::chain_of,
+};
+use async_trait::async_trait;
+use bytes::Bytes;
+use cretoai_backup::{
+    archiver::LiveSource,
+    inventory::{Inventory, accept_loss},
+    jobs::check,
+    prune::prune_at,
+    restore::restore,
+    verify::verify,
+};
+use cretoai_control::{
+    archiver::{PruningStatus, SetWatermark},
+    client::ControlError,
+};
+use jiff::{SignedDuration, Timestamp};
+use object_store::{ObjectStoreExt, path::Path};
+use std::sync::{Arc, Mutex};
+
+/// A verified backup of four objects with one record each, and the path of the second.
+async fn backed_up() -> (Arc<FaultyStore>, Chain, String, Path) {
+    let (store, chain) = (Arc::<FaultyStore>::default(), chain_of(4));
+    let id = chain.verified_backup(&store.process(&chain), "prod").await;
+    let path = store.path_of(&chain, &id, 2).await;
+    (store, chain, id, path)
+}
+
+/// A node that remembers up to which record it may prune.
+struct Watched(Chain, Arc<Mutex<Option<u64>>>);
+
+#[async_trait]
+impl LiveSource for Watched {
+    async fn live_lineage(&self) -> Result<Bytes, ControlError> {
+        self.0.live_lineage().await
+    }
+
+    async fn increment(&self, after: u64, epoch: u64) -> Result<Bytes, ControlError> {
+        self.0.increment(after, epoch).await
+    }
+
+    async fn set_watermark(
+        &self,
+        request: &SetWatermark,
+    ) -> Result<Option<PruningStatus>, ControlError> {
+        *self.1.lock().unwrap() = request.watermark.as_ref().map(|watermark| watermark.sequence);
+        Ok(Some(PruningStatus::default()))
+    }
+}
+
+#[tokio::test]
+async fn failing_object_withholds_the_watermark_until_a_merge_has_replaced_it() {
+    let (store, chain, id, path) = backed_up().await;
+    let (nodes, watermark) = (Cluster::of(&chain), Arc::default());
+    nodes.set(0, Watched(chain.clone(), Arc::clone(&watermark)));
+    let archiver = nodes.archiver(&store.process(&chain));
+    archiver.round().await.unwrap();
+    assert_eq!(*watermark.lock().unwrap(), Some(4));
+
+    store.faults().failing.insert(path);
+    verify(&store.process(&chain), &id, None).await.unwrap_err();
+    archiver.round().await.unwrap();
+    assert_eq!(*watermark.lock().unwrap(), None);
+
+    archiver.merge().await.unwrap();
+    archiver.round().await.unwrap();
+    assert_eq!(*watermark.lock().unwrap(), Some(4));
+    assert_eq!(restored(&store.process(&chain)).await, (4, 4));
+    assert_eq!(store.paths(&chain, "unreadable").await, []);
+}
+
+#[tokio::test]
+async fn failing_object_is_named_and_kept_until_it_reads_again() {
+    let (store, mut chain, id, path) = backed_up().await;
+    store.faults().failing.insert(path.clone());
+    let holes = check(&store.process(&chain), false).await.unwrap().checked.holes;
+    assert_eq!(Vec::from_iter(holes.iter().map(|hole| hole.first..=hole.last)), [2..=2]);
+    assert_eq!(store.process(&chain).failing_objects().await.unwrap(), [path.to_string()]);
+    let late = restore(&store.process(&chain), "latest", None, None, Vec::new()).await.unwrap();
+    assert_eq!((late.first, late.sequence, late.warning.is_some()), (Some(3), 4, true));
+
+    // Release 0.5 reads a mark that starts with a chain ID, and any in `damaged`, as a loss.
+    assert!(verify(&store.process(&chain), &id, None).await.unwrap_err().is_failing());
+    let marks = store.paths(&chain, "unreadable").await;
+    assert!(matches!(&marks[..], [mark] if mark.filename().unwrap().starts_with("failing-")));
+    assert_eq!(store.paths(&chain, "damaged").await, []);
+
+    chain.grow(1, 0).first = 4;
+    chain.verified_backup(&store.process(&chain), "prod").await;
+    accept_loss(&store.process(&chain), 2..=2).await.unwrap();
+    let later = Timestamp::now() + SignedDuration::from_hours(72);
+    prune_at(&store.process(&chain), KEEP_ONE, None, <_>::default(), later).await;
+    store.faults().failing.clear();
+    assert_eq!(check(&store.process(&chain), false).await.unwrap().checked.holes, []);
+    assert_eq!(restored(&store.process(&chain)).await, (5, 5));
+}
+
+#[tokio::test]
+async fn failing_copy_of_a_manifest_or_of_certificates_stops_nothing() {
+    for directory in ["backups", "catalog", "objects", "replicas", "verified"] {
+        let (store, mut chain, id, _) = backed_up().await;
+        let lineage = store.process(&chain).manifest(&id).await.unwrap().lineage.name();
+        let mut paths = store.paths(&chain, directory).await;
+        paths.retain(|path| directory != "objects" || path.filename() == Some(&lineage));
+        store.faults().failing.extend(paths);
+
+        let report = check(&store.process(&chain), false).await.unwrap();
+        assert!(report.problems.is_empty(), "{directory}: {:?}", report.problems);
+        assert_eq!(restored(&store.process(&chain)).await, (4, 4), "{directory}");
+        chain.grow(1, 0);
+        chain.verified_backup(&store.process(&chain), "prod").await;
+        verify(&store.process(&chain), &id, None).await.unwrap();
+        assert_eq!(store.faults().failing.len(), 0, "{directory} is written again");
+    }
+}
+
+#[tokio::test]
+async fn outage_and_single_failure_leave_no_mark() {
+    let (store, chain, id, _) = backed_up().await;
+    let repository = store.process(&chain);
+    let object = repository.manifest(&id).await.unwrap().segments[1].object;
+    store.faults().outage = usize::MAX;
+    assert!(repository.get(&object).await.unwrap_err().is_outage());
+    store.faults().outage = 1;
+    repository.get(&object).await.unwrap();
+    assert_eq!(Inventory::open(&repository).await.unwrap().holes(), []);
+}
+
+#[tokio::test]
+async fn failing_orphan_is_kept_and_a_damaged_one_is_deleted() {
+    let (store, chain) = (Arc::<FaultyStore>::default(), chain_of(2));
+    let repository = store.process(&chain);
+    let mut orphans = Vec::new();
+    for content in ["failing", "damaged"] {
+        let (object, _) = repository.put(content.into(), false).await.unwrap();
+        orphans.push(Path::from(format!("{}/objects/{}", chain.id, object.name())));
+    }
+    store.intact.put(&orphans[1], "other bytes".into()).await.unwrap();
+    store.faults().failing.insert(orphans[0].clone());
+    chain.verified_backup(&repository, "prod").await;
+    let later = Timestamp::now() + SignedDuration::from_hours(72);
+    let pruned = prune_at(&repository, KEEP_ONE, None, <_>::default(), later).await;
+    assert_eq!((pruned.objects, pruned.failure, pruned.warning.is_some()), (1, None, true));
+    store.intact.head(&orphans[0]).await.unwrap();
+}

@@ -1,0 +1,118 @@
+//! A bucket in memory whose reads can fail, or let something else happen.
+
+use crate::chain::Chain;
+use async_trait::async_trait;
+use cretoai_backup::repository::Repository;
+use futures::{TryStreamExt, stream::BoxStream};
+use object_store::{
+    CopyOptions, Error, GetOptions, GetResult, ListResult, MultipartUpload, ObjectMeta,
+    ObjectStore, ObjectStoreExt, PutMultipartOptions, PutOptions, PutPayload, PutResult, Result,
+    memory::InMemory, path::Path,
+};
+use std::{
+    collections::BTreeSet,
+    fmt,
+    sync::{Arc, Mutex, MutexGuard},
+};
+
+#[derive(Debug, Default)]
+pub struct Faults {
+    /// The objects that fail each read until they are written again, as on a bad sector.
+    pub failing: BTreeSet<Path>,
+    /// The number of the next reads that fail, whatever their object.
+    pub outage: usize,
+    /// An object that vanishes during the next read of a page.
+    pub vanishes_with_page: Option<Path>,
+}
+
+#[derive(Debug, Default)]
+pub struct FaultyStore {
+    pub intact: InMemory,
+    faults: Mutex<Faults>,
+}
+
+impl FaultyStore {
+    pub fn faults(&self) -> MutexGuard<'_, Faults> {
+        self.faults.lock().unwrap()
+    }
+
+    /// The repository of a program that has just started.
+    pub fn process(self: &Arc<Self>, chain: &Chain) -> Repository {
+        Repository::new(self.clone(), "bucket", "", chain.id, None)
+    }
+
+    /// The paths in one of the chain's directories.
+    pub async fn paths(&self, chain: &Chain, directory: &str) -> Vec<Path> {
+        let listed = self.intact.list(Some(&format!("{}/{directory}", chain.id).into()));
+        listed.map_ok(|found| found.location).try_collect().await.unwrap()
+    }
+
+    /// The path of the object in which the backup `id` has a record.
+    pub async fn path_of(self: &Arc<Self>, chain: &Chain, id: &str, record: u64) -> Path {
+        let segments = self.process(chain).manifest(id).await.unwrap().segments;
+        let segment = segments.iter().find(|segment| segment.last >= record).unwrap();
+        format!("{}/objects/{}", chain.id, segment.object.name()).into()
+    }
+}
+
+impl fmt::Display for FaultyStore {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.intact.fmt(f)
+    }
+}
+
+#[async_trait]
+impl ObjectStore for FaultyStore {
+    async fn put_opts(
+        &self,
+        path: &Path,
+        body: PutPayload,
+        options: PutOptions,
+    ) -> Result<PutResult> {
+        self.faults().failing.remove(path);
+        self.intact.put_opts(path, body, options).await
+    }
+
+    async fn put_multipart_opts(
+        &self,
+        path: &Path,
+        options: PutMultipartOptions,
+    ) -> Result<Box<dyn MultipartUpload>> {
+        self.intact.put_multipart_opts(path, options).await
+    }
+
+    async fn get_opts(&self, path: &Path, options: GetOptions) -> Result<GetResult> {
+        let (fails, vanishing) = {
+            let mut faults = self.faults();
+            let fails = faults.outage > 0 || faults.failing.contains(path);
+            faults.outage = faults.outage.saturating_sub(1);
+            (fails, faults.vanishes_with_page.take_if(|_| path.as_ref().contains("/pages/")))
+        };
+        if let Some(vanishing) = vanishing {
+            self.intact.delete(&vanishing).await?;
+        }
+        if fails {
+            return Err(Error::Generic { store: "test", source: "input/output error".into() });
+        }
+        self.intact.get_opts(path, options).await
+    }
+
+    fn delete_stream(
+        &self,
+        paths: BoxStream<'static, Result<Path>>,
+    ) -> BoxStream<'static, Result<Path>> {
+        self.intact.delete_stream(paths)
+    }
+
+    fn list(&self, prefix: Option<&Path>) -> BoxStream<'static, Result<ObjectMeta>> {
+        self.intact.list(prefix)
+    }
+
+    async fn list_with_delimiter(&self, prefix: Option<&Path>) -> Result<ListResult> {
+        self.intact.list_with_delimiter(prefix).await
+    }
+
+    async fn copy_opts(&self, from: &Path, to: &Path, options: CopyOptions) -> Result<()> {
+        self.intact.copy_opts(from, to, options).await
+    }
+}

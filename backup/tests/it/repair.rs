@@ -1,0 +1,167 @@
+//! `repair`, and what `check` and `copy` tell before somebody gives up a key or a destination.
+
+use crate::{
+    bucket, chain::Chain, continuous::restored, faulty_store::FaultyStore, in_memory, mock::Mock,
+    reader::chain_of, retention::command,
+};
+use cretoai_backup::{
+    BackupError,
+    inventory::{Inventory, accept_loss, copy},
+    jobs::{self, Verification, check},
+    key::BackupKey,
+    repair::{DecisionCode, Options, Repaired, StepCode, repair},
+    repository::Repository,
+    verify::verify,
+};
+use object_store::{ObjectStoreExt, memory::InMemory};
+use serde_json::{Value, json};
+use std::sync::Arc;
+
+async fn repaired(repository: &Repository, chain: &Chain, is_dry_run: bool) -> Repaired {
+    repair(repository, chain.id, Options::new(None, is_dry_run)).await.unwrap()
+}
+
+fn codes(repaired: &Repaired) -> (Vec<StepCode>, Vec<DecisionCode>) {
+    assert!(repaired.steps.iter().all(|step| step.error.is_none()), "{repaired:?}");
+    let steps = repaired.steps.iter().map(|step| step.code);
+    (steps.collect(), repaired.decisions.iter().map(|decision| decision.code).collect())
+}
+
+#[tokio::test]
+async fn check_rewrites_damaged_copies_and_repair_also_missing_ones() {
+    let (mock, chain) = (Mock::start("access-key").await, chain_of(2));
+    let repository = bucket("chains", &mock.url).repository(chain.id).unwrap();
+    chain.verified_backup(&repository, "prod").await;
+    let intact = mock.state().objects.clone();
+    let is_second = |path: &str| path.contains("/catalog/") || path.contains("/replicas/");
+    for (_, bytes) in mock.state().objects.iter_mut().filter(|(path, _)| is_second(path)) {
+        *bytes = vec![0; bytes.len()].into();
+    }
+    let bad_copies = async || {
+        let report: Value =
+            serde_json::from_str(&command(&mock, &chain, &["check"]).await?).unwrap();
+        let copies = report["badCopies"].as_array().into_iter().flatten();
+        Ok::<_, String>(Vec::from_iter(copies.map(|copy| json!([copy["fault"], copy["repaired"]]))))
+    };
+    mock.state().is_read_only = true;
+    bad_copies().await.unwrap_err();
+    mock.state().is_read_only = false;
+    assert_eq!(bad_copies().await.unwrap(), vec![json!(["damaged", true]); 2]);
+    assert_eq!(mock.state().objects, intact);
+
+    mock.state().objects.retain(|path, _| !is_second(path));
+    command(&mock, &chain, &["repair", "--dry-run"]).await.unwrap();
+    assert_eq!(bad_copies().await.unwrap(), vec![json!(["missing", false]); 2]);
+    command(&mock, &chain, &["repair"]).await.unwrap();
+    assert!(intact.iter().all(|(path, bytes)| mock.state().objects.get(path) == Some(bytes)));
+}
+
+#[tokio::test]
+async fn page_that_has_lost_both_copies_is_named_and_rebuilt() {
+    let (store, mut chain) = (Arc::<FaultyStore>::default(), chain_of(22));
+    chain.raise();
+    let process = || store.process(&chain).scaled_down();
+    let id = chain.verified_backup(&process(), "prod").await;
+    let page = process().manifest(&id).await.unwrap().pages[0].hash.to_string();
+    for path in store.paths(&chain, "pages").await {
+        if path.as_ref().ends_with(&page) {
+            store.delete(&path).await.unwrap();
+        }
+    }
+    let error = Inventory::open(&process()).await.err().unwrap().to_string();
+    assert!(error.contains(&page), "{error}");
+
+    assert_eq!(codes(&repaired(&process(), &chain, true).await).0, [StepCode::Rebuild]);
+    assert!(Inventory::open(&process()).await.is_err());
+    let result = repaired(&process(), &chain, false).await;
+    assert_eq!((codes(&result).0, result.problems), (vec![StepCode::Rebuild], vec![]));
+    assert_eq!(restored(&process()).await, (24, 24));
+    let backups = process().backups().await.unwrap();
+    assert!(
+        backups
+            .iter()
+            .flat_map(|backup| &backup.manifest)
+            .all(|own| own.cluster.starts_with("prod"))
+    );
+}
+
+#[tokio::test]
+async fn lost_object_is_left_to_a_person_and_its_backup_is_verified_once_it_returns() {
+    let (store, chain) = (Arc::<FaultyStore>::default(), chain_of(4));
+    let id = chain.verified_backup(&store.process(&chain), "prod").await;
+    assert_eq!(repaired(&store.process(&chain), &chain, false).await, Repaired::default());
+    let (path, aside) = (store.path_of(&chain, &id, 2).await, "aside".into());
+    store.rename(&path, &aside).await.unwrap();
+    verify(&store.process(&chain), &id, None).await.unwrap_err();
+
+    let result = repaired(&store.process(&chain), &chain, false).await;
+    assert_eq!(codes(&result), (vec![], vec![DecisionCode::AcceptLoss]));
+    assert_eq!(result.decisions[0].command, "cretoai-backup accept-loss 2-2");
+    store.rename(&aside, &path).await.unwrap();
+    let result = repaired(&store.process(&chain), &chain, false).await;
+    assert_eq!(codes(&result), (vec![StepCode::Verify], vec![]));
+    assert!(store.process(&chain).backups().await.unwrap()[0].verified);
+}
+
+#[tokio::test]
+async fn repair_does_not_bring_back_a_fork_that_was_deleted() {
+    let (mut real, mut fork) = (chain_of(2), chain_of(2));
+    let repository = in_memory(&real);
+    let id = fork.grow(3, 9).backup(&repository, "prod").await.unwrap().id;
+    repository.withdraw(&id).await.unwrap();
+    let id = real.grow(1, 1).verified_backup(&repository, "prod").await;
+    repaired(&repository, &real, false).await;
+    assert_eq!(crate::ids(&repository).await, [id]);
+}
+
+#[tokio::test]
+async fn check_and_verify_list_the_old_key_that_records_before_a_hole_need() {
+    let (store, mut chain) = (Arc::new(InMemory::new()), chain_of(4));
+    let key = |byte: &str| BackupKey::read(&byte.repeat(32)).unwrap();
+    let open =
+        |byte| Repository::new(store.clone(), "bucket", "", Chain::new().id, Some(key(byte)));
+    let (old, new) = (open("11"), open("22").with_old_keys(vec![key("11")]));
+    let first = old.manifest(&chain.verified_backup(&old, "prod").await).await.unwrap();
+    old.remove_object(&first.segments[1].object.name()).await.unwrap();
+    accept_loss(&old, 2..=2).await.unwrap();
+    chain.grow(1, 0).first = 4;
+    let id = chain.backup(&new, "prod").await.unwrap().id;
+
+    let no_nodes = || Ok(None::<crate::continuous::Cluster>);
+    let verified = jobs::verify(&new, &id, Verification::default(), no_nodes).await.unwrap();
+    assert_eq!(verified["neededKeys"], json!([old.key_id(), new.key_id()]));
+    let needed = repaired(&new, &chain, true).await.needed_keys;
+    assert_eq!(Vec::from_iter(needed.iter().map(|key| key.first..=key.last)), [1..=1, 3..=5]);
+    let without = repaired(&open("22"), &chain, false).await;
+    assert!(codes(&without).1.contains(&DecisionCode::AddKey), "{without:?}");
+}
+
+#[tokio::test]
+async fn copy_refuses_its_own_destination_under_another_name() {
+    let (store, chain) = (Arc::<FaultyStore>::default(), chain_of(2));
+    let (to, alias) =
+        (store.process(&chain), Repository::new(store.clone(), "alias", "", chain.id, None));
+    chain.verified_backup(&to, "prod").await;
+    assert!(matches!(copy(&alias, &to).await, Err(BackupError::Settings(_))));
+    assert_eq!(store.paths(&chain, "probes").await, []);
+
+    let twin = Repository::new(Arc::new(store.intact.fork()), "bucket", "", chain.id, None);
+    copy(&twin, &to).await.expect("a copy that another tool has made is another place");
+}
+
+#[tokio::test]
+async fn copy_succeeds_if_the_destination_has_the_records_that_the_source_lacks() {
+    let mut chain = chain_of(4);
+    let (disk, mount_point) = (in_memory(&chain), in_memory(&chain));
+    chain.verified_backup(&disk, "prod").await;
+    chain.grow(2, 0).first = 4;
+    mount_point.require_whole_ledger().await.unwrap();
+    let id = chain.verified_backup(&mount_point, "prod").await;
+    let manifest = mount_point.manifest(&id).await.unwrap();
+    let awaited = mount_point.identity(&manifest, false).await.unwrap().ids;
+    jobs::copy(&mount_point, &in_memory(&chain)).await.unwrap_err();
+
+    jobs::copy(&mount_point, &disk).await.unwrap();
+    assert!(disk.identity(&manifest, false).await.unwrap().ids.is_superset(&awaited));
+    assert!(check(&disk, false).await.unwrap().problems.is_empty());
+}
