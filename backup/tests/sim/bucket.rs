@@ -15,6 +15,16 @@ pub enum Harm {
     Truncated,
     /// One bit has flipped, so the size is unchanged.
     Altered,
+    /// Each read fails with an I/O error, as on a bad sector. Its bytes and its metadata are
+    /// intact.
+    Failing,
+}
+
+impl Harm {
+    /// Whether only a read shows it.
+    pub const fn is_hidden(self) -> bool {
+        matches!(self, Self::Altered | Self::Failing)
+    }
 }
 
 #[derive(Clone, Copy)]
@@ -36,11 +46,18 @@ pub struct Object {
     pub damage: Option<Damage>,
     /// Whether a program has ever read it intact from this bucket.
     pub was_read: bool,
+    /// The true time at which a program last read it intact, here or where a tool has copied it
+    /// from.
+    pub read_ms: Option<u64>,
 }
 
 impl Object {
     pub const fn is_intact(&self) -> bool {
         self.damage.is_none()
+    }
+
+    pub fn is_failing(&self) -> bool {
+        self.damage.is_some_and(|damage| damage.harm == Harm::Failing)
     }
 
     pub fn is_listed(&self) -> bool {
@@ -63,6 +80,7 @@ impl Object {
             Harm::Emptied => 0,
             Harm::Truncated => self.meta.size / 2,
             Harm::Altered => self.meta.size,
+            Harm::Failing => return Some(self.meta.clone()),
         };
         Some(ObjectMeta { size, e_tag: Some(tick.to_string()), ..self.meta.clone() })
     }

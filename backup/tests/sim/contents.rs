@@ -39,6 +39,12 @@ pub fn split(path: &str) -> (&str, &str, &str) {
     (next(), next(), next())
 }
 
+/// Returns the path of the object that the mark at `path` is about.
+pub fn marked_object(path: &str) -> Option<String> {
+    let (_, "unreadable", name) = split(path) else { return None };
+    Some(name.trim_start_matches("failing-").replacen('.', "/", 2))
+}
+
 impl Contents {
     /// Decodes any object but a marker, whose meaning depends on its manifest.
     pub fn decode(

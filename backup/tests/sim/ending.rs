@@ -4,6 +4,7 @@
 use crate::{
     bucket::Object,
     contents::{Contents, split},
+    faults::Fault,
     node::Health,
     scenario::{ROUND, Simulation},
     violation::{Actor, Cause, Invariant},
@@ -25,10 +26,12 @@ struct Baseline {
 
 impl Simulation {
     pub async fn end(&mut self) {
+        let aims_at_increment = self.faults.contains(&Fault::EarlyIncrement);
         self.stop_faults().await;
         let is_healthy = self.heal().await;
         // Leaves some of the newest records in increments.
-        for _ in 0..if self.config.has_archiver { self.rng.range(0, 3) } else { 0 } {
+        let least = if aims_at_increment { 3 } else { 0 };
+        for _ in 0..if self.config.has_archiver { self.rng.range(least, 3) } else { 0 } {
             self.write();
             self.scheduler.run_for(ROUND).await;
         }
@@ -47,7 +50,14 @@ impl Simulation {
         let (index, healthy) =
             self.shared.with(|it| (it.destination, it.buckets[it.destination].clone()));
         for _ in 0..TRIALS {
-            self.damage_one_object(index, &baseline).await;
+            let mut paths = healthy.objects.keys();
+            let aim = paths.find(|path| aims_at_increment && split(path).1 == "continuous");
+            self.damage_one_object(index, aim.cloned(), &baseline).await;
+            if self.config.uses_repair {
+                let repair = self.run_repair();
+                let result = self.finish(repair).await;
+                self.shared.lock().judge_repair(result);
+            }
             self.shared.lock().buckets[index] = healthy.clone();
         }
     }
@@ -197,8 +207,8 @@ impl Simulation {
         Some(Baseline { served, restored: restored? })
     }
 
-    async fn damage_one_object(&mut self, bucket: usize, baseline: &Baseline) {
-        let (path, harm) = (self.draw_object(bucket).unwrap(), self.draw_harm());
+    async fn damage_one_object(&mut self, bucket: usize, aim: Option<String>, baseline: &Baseline) {
+        let (path, harm) = (aim.or_else(|| self.draw_object(bucket)).unwrap(), self.draw_harm());
         let contents = self.shared.with(|world| {
             world.log("one object of the healthy bucket is damaged");
             world.damage(bucket, &path, harm);

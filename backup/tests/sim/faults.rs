@@ -2,7 +2,7 @@
 
 use crate::{
     bucket::{Bucket, Harm, Object},
-    contents::{Contents, split},
+    contents::{Contents, marked_object, split},
     node::{Health, Node},
     programs::Launch,
     scenario::Simulation,
@@ -41,6 +41,17 @@ pub enum Fault {
     Leak,
     /// The ledger starts long enough for several pages, and a page or an object in one is damaged.
     PagedDamage,
+    /// Half of the damaged objects keep their bytes, and fail each read instead.
+    BadSector,
+    /// No fault: the administrator uses `repair` instead of `rebuild`.
+    RepairCommand,
+    /// Each damaged object is truncated. A search for a mutant can ask for that.
+    Truncation,
+    /// The ledger ends with three increments, and the oldest is damaged. A search can ask for that.
+    EarlyIncrement,
+    /// A backup starts after a lost object, which then returns before a restore. A search can ask
+    /// for that.
+    LateStart,
 }
 
 impl Fault {
@@ -62,7 +73,11 @@ impl Fault {
     /// How often it is a step of its own.
     pub const fn weight(self) -> usize {
         match self {
-            Self::Overlap => 0,
+            Self::Overlap
+            | Self::BadSector
+            | Self::RepairCommand
+            | Self::Truncation
+            | Self::EarlyIncrement => 0,
             Self::Damage => 4,
             Self::PutBack | Self::Unmount | Self::Node | Self::PagedDamage => 2,
             _ => 1,
@@ -77,9 +92,8 @@ impl World {
         objects.get_mut(path).unwrap().harm(harm, tick);
         let contents = objects[path].contents.clone();
         // The product has reported the damage, and cannot help the loss of its report.
-        if let (_, "unreadable", name) = split(path)
-            && let Some(Object { damage: Some(damage), .. }) =
-                objects.get_mut(&name.replacen('.', "/", 2))
+        if let Some(marked) = marked_object(path)
+            && let Some(Object { damage: Some(damage), .. }) = objects.get_mut(&marked)
         {
             (damage.met_by, damage.shown) = (None, None);
             self.programs.iter_mut().for_each(|program| program.met.clear());
@@ -153,14 +167,22 @@ impl Simulation {
     }
 
     pub fn draw_harm(&mut self) -> Harm {
-        self.rng.pick(&[
+        if self.faults.contains(&Fault::Truncation) {
+            return Harm::Truncated;
+        }
+        let harm = self.rng.pick(&[
             Harm::Lost,
             Harm::Lost,
             Harm::Emptied,
             Harm::Truncated,
             Harm::Altered,
             Harm::Altered,
-        ])
+        ]);
+        if self.sector_rng.as_mut().is_some_and(|rng| rng.percent(50)) {
+            Harm::Failing
+        } else {
+            harm
+        }
     }
 
     /// Draws an intact object: first its type, so that rare types get their share.
@@ -194,7 +216,11 @@ impl Simulation {
                     self.shared.lock().programs[archiver.process.id].trigger = Some(trigger);
                 }
             }
-            Fault::Overlap => {}
+            Fault::Overlap
+            | Fault::BadSector
+            | Fault::RepairCommand
+            | Fault::Truncation
+            | Fault::EarlyIncrement => {}
             Fault::SecondArchiver => match self.archivers.len() {
                 0 => {}
                 1 => self.start_archiver(&self.normal()),
@@ -204,6 +230,7 @@ impl Simulation {
                 let days = self.rng.pick(&[-400, -2, 0, 0, 2, 30, 400]);
                 let mut world = self.shared.lock();
                 world.clock_offset_ms = days * DAY.as_millis() as i64;
+                world.has_clock_jumped |= days != 0;
                 world.log(format_args!("  the programs' clock is off by {days} days"));
             }
             Fault::MissingKey => {
@@ -218,6 +245,7 @@ impl Simulation {
             Fault::Node => self.change_a_node(),
             Fault::Disaster => self.lose_all_nodes(30).await,
             Fault::Leak => self.order().await,
+            Fault::LateStart => self.restore_after_a_late_start().await,
             Fault::Relapse => {
                 for change in [Self::damage_an_object, Self::put_back, Self::damage_an_object] {
                     change(self);
@@ -244,6 +272,25 @@ impl Simulation {
             }
             self.victim = Some(path);
         }
+    }
+
+    async fn restore_after_a_late_start(&mut self) {
+        let lost = self.shared.with(|world| {
+            let bucket = world.destination;
+            let mut objects = world.buckets[bucket].objects.iter();
+            let (path, _) = objects.find(|(_, object)| object.is_intact() && object.holds(1))?;
+            let path = path.clone();
+            world.damage(bucket, &path, Harm::Lost);
+            Some((bucket, path))
+        });
+        let Some((bucket, path)) = lost else { return };
+        self.write();
+        let backup = self.back_up(0, &self.normal());
+        drop(self.finish(backup).await);
+        self.shared.with(|world| {
+            world.buckets[bucket].objects.entry(path).and_modify(|object| object.damage = None);
+        });
+        drop(self.restore(None, None).await);
     }
 
     fn damage_a_page_or_its_object(&mut self) {

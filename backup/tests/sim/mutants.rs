@@ -2,18 +2,19 @@
 
 use crate::{
     faults::Fault::{
-        self, Damage, Disaster, Leak, MissingKey, Move, PagedDamage, PutBack, Relapse, Unmount,
+        self, BadSector, Damage, Disaster, Disrupt, EarlyIncrement, LateStart, Leak, MissingKey,
+        Move, PagedDamage, PutBack, Relapse, RepairCommand, Truncation, Unmount,
     },
     scenario::run_with,
 };
-use cretoai_bucket::guards::{Guard, remove};
+use cretoai_bucket::guards::{Guard, remove, take_decisions};
 
 /// The seeds that are tried after the listed one, because changes to the product shift schedules.
 const SPARE_SEEDS: u64 = 40;
 
 /// Each guard, the faults that a search concentrates on, and a seed that fails without the guard.
 const MUTANTS: &[(Guard, &[Fault], u64)] = &[
-    (Guard::PruneNeedsContainment, &[], 18),
+    (Guard::PruneNeedsContainment, &[], 25),
     (Guard::PruneKeepsSharedObjects, &[], 0),
     (Guard::OrphanNeedsCopy, &[], 3),
     (Guard::ExpiryNeedsAge, &[], 0),
@@ -23,19 +24,19 @@ const MUTANTS: &[(Guard, &[Fault], u64)] = &[
     (Guard::ReceiveChecksTarget, &[Move, Move], 0),
     (Guard::CheckReportsFailedReads, &[], 20),
     (Guard::CheckReadsIncrements, &[Damage, Damage, Damage], 79),
-    (Guard::InventoryNamesMissing, &[], 2),
+    (Guard::InventoryNamesMissing, &[], 5),
     (Guard::InventoryOwesFromStart, &[], 3),
     (Guard::HoleNeedsAcceptance, &[], 0),
     (Guard::StatusNamesHoles, &[], 20),
-    (Guard::RestoreRefusesGap, &[Damage, Damage, Damage, Disaster, Disaster, Disaster], 35),
+    (Guard::RestoreRefusesGap, &[Damage, Damage, Damage, Disaster, Disaster, Disaster], 58),
     (Guard::RestoreReadsIncrements, &[], 4),
     (Guard::RestoreStatesStart, &[], 0),
-    (Guard::VerifyChecksOldObjects, &[], 72),
-    (Guard::ListingChecksSizes, &[], 1),
+    (Guard::VerifyChecksOldObjects, &[PagedDamage, PagedDamage, Truncation], 17),
+    (Guard::ListingChecksSizes, &[], 9),
     (Guard::ListingChecksMarks, &[], 0),
     (Guard::FailedReadLeavesMark, &[], 0),
-    (Guard::ReadTriesSecondCopy, &[], 29),
-    (Guard::DamagedBackupCounts, &[], 6),
+    (Guard::ReadTriesSecondCopy, &[], 55),
+    (Guard::DamagedBackupCounts, &[], 8),
     (Guard::EndCountsLostBackups, &[Damage, Damage, Damage, Disaster, Disaster], 6),
     (Guard::PruneReadsBack, &[Damage, Damage], 9),
     (Guard::CopyReadsTarget, &[Move, Move], 7),
@@ -46,18 +47,18 @@ const MUTANTS: &[(Guard, &[Fault], u64)] = &[
     (Guard::DirectoryReplacesNoArchive, &[Unmount, Unmount], 18),
     (Guard::WatermarkNamesArchive, &[], 22),
     (Guard::WatermarkChecksDamage, &[Damage, Damage, Damage], 259),
-    (Guard::RestoredChainKeepsMarks, &[Damage, Damage, Disaster, Disaster, Disaster], 87),
+    (Guard::RestoredChainKeepsMarks, &[Damage, Damage, Disaster, Disaster, Disaster], 24),
     (Guard::RestoreSkipsHoles, &[], 0),
-    (Guard::RestoreCrossesGaps, &[], 168),
+    (Guard::RestoreCrossesGaps, &[EarlyIncrement], 1),
     (Guard::PruneKeepsSharedPages, &[], 27),
     (Guard::CopyWritesPages, &[Move, Move], 16),
     (Guard::ListingExpires, &[Damage], 1),
     (Guard::PageChecksMissing, &[PagedDamage], 6),
-    (Guard::PageChecksSizes, &[PagedDamage], 6),
+    (Guard::PageChecksSizes, &[PagedDamage, PagedDamage, Truncation], 17),
     (Guard::PageChecksMarks, &[PagedDamage], 3),
-    (Guard::VerifyNeedsListing, &[PagedDamage], 30),
+    (Guard::VerifyNeedsListing, &[PagedDamage], 52),
     (Guard::PruneLoadsPages, &[PagedDamage], 0),
-    (Guard::RestoreJoinsBackups, &[Damage, PutBack, PutBack, Disaster, Disaster, Disaster], 24),
+    (Guard::RestoreJoinsBackups, &[LateStart, LateStart], 0),
     (Guard::ReaderTriesOtherCopy, &[Disaster], 31),
     (Guard::OrdersPrecedeIncrement, &[Leak, Leak, Leak], 0),
     (Guard::ReaderWatchesOrders, &[Leak, Leak, Leak], 0),
@@ -66,7 +67,22 @@ const MUTANTS: &[(Guard, &[Fault], u64)] = &[
     (Guard::AncestorOrdersApply, &[Leak, Leak, Disaster], 6),
     (Guard::DiscardedOrdersAreClipped, &[Leak, Leak, Disaster], 1),
     (Guard::RestoreWithholdsHidden, &[Leak, Leak, Disaster], 0),
+    (Guard::FailingObjectIsNamed, &[Damage, BadSector], 1),
+    (Guard::WatermarkNeedsRound, &[Disrupt, Disrupt, Disrupt, Disrupt], 4),
+    (Guard::VerifyReadsNewObjects, &[PutBack], 0),
+    (Guard::VerifyRereadsOldObjects, &[PutBack], 5),
+    (Guard::BadCopyIsRewritten, &[RepairCommand], 1),
 ];
+
+/// Returns the guards whose condition has not held in this thread.
+pub fn undecided() -> Vec<Guard> {
+    let decisions = take_decisions();
+    MUTANTS
+        .iter()
+        .map(|(guard, ..)| *guard)
+        .filter(|guard| !decisions.contains_key(guard))
+        .collect()
+}
 
 pub fn named(name: &str) -> (Guard, &'static [Fault]) {
     let mut mutants = MUTANTS.iter().map(|(mutant, focus, _)| (*mutant, *focus));

@@ -288,7 +288,12 @@ impl LiveSource for Client {
         request: &SetWatermark,
     ) -> Result<Option<PruningStatus>, ControlError> {
         let program = self.process.id;
-        let checked = self.process.shared.with(|world| world.checked_for_watermark(program));
+        let checked = self.process.shared.with(|world| {
+            if request.watermark.is_some() {
+                world.judge_evidence_of_watermark(program);
+            }
+            world.checked_for_watermark(program)
+        });
         self.request("watermark", |world| {
             Ok(Some(world.set_watermark((program, &checked), self.node, request)))
         })

@@ -22,6 +22,7 @@ use cretoai_backup::{
     point::Point,
     prune::{Retention, Tracked, prune_tracked},
     reader::Reader,
+    repair::{Options, repair},
     repository::Repository,
     restore::{open_lazily, restore_into},
     timeline::Retained,
@@ -214,6 +215,16 @@ impl Simulation {
         self.job((Actor::Repair, "rebuild"), &self.normal(), async |process, repository| {
             let chain_id = process.shared.lock().ledger.chain_id;
             rebuild(&repository, chain_id, Some(CLUSTER)).await?;
+            Ok(())
+        })
+    }
+
+    pub fn run_repair(&mut self) -> Outcome<()> {
+        self.job((Actor::Repair, "repair"), &self.normal(), async |process, repository| {
+            let chain_id = process.shared.lock().ledger.chain_id;
+            let repaired =
+                repair(&repository, chain_id, Options::new(Some(CLUSTER), false)).await?;
+            process.log(format_args!("{:?}, {:?}", repaired.steps, repaired.problems));
             Ok(())
         })
     }

@@ -33,7 +33,8 @@ fn abbreviate(text: &str) -> String {
 }
 
 /// Runs `CRETO_SEEDS` seeds from `CRETO_SEED` on, or until one catches the mutant `CRETO_MUTANT`.
-/// With `CRETO_UNPLANTED`, it takes only that mutant's faults.
+/// With `CRETO_UNPLANTED`, it takes only that mutant's faults, and `CRETO_FAULTS_OF` takes those
+/// of another one.
 pub fn survey() {
     let number =
         |name, default| env::var(name).map_or(default, |text| text.parse::<u64>().unwrap());
@@ -41,6 +42,7 @@ pub fn survey() {
     let (mutant, focus) = env::var("CRETO_MUTANT").ok().map(|name| mutants::named(&name)).unzip();
     let mutant = mutant.filter(|_| env::var_os("CRETO_UNPLANTED").is_none());
     cretoai_bucket::guards::remove(mutant);
+    let focus = env::var("CRETO_FAULTS_OF").ok().map(|name| mutants::named(&name).1).or(focus);
     let mut found = BTreeMap::<Kind, Vec<u64>>::new();
     for seed in first..first + count {
         let run = run_with(seed, focus.unwrap_or_default());
@@ -55,6 +57,7 @@ pub fn survey() {
         }
         run.violations.into_keys().for_each(|kind| found.entry(kind).or_default().push(seed));
     }
+    println!("guards that never decided anything: {:?}", mutants::undecided());
     for (kind, seeds) in found {
         println!(
             "{kind:?} in {} of {count} seeds: {:?}",

@@ -36,6 +36,8 @@ pub struct Config {
     pub keep: usize,
     pub reread: Reread,
     pub reader_cache: usize,
+    /// Whether the administrator uses `repair` instead of `rebuild`.
+    pub uses_repair: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -61,6 +63,8 @@ pub struct Simulation {
     pub rng: Rng,
     /// Draws the erasure orders, if this seed has any.
     pub order_rng: Option<Rng>,
+    /// Draws the objects whose reads fail, if this seed has any.
+    pub sector_rng: Option<Rng>,
     pub config: Config,
     /// The faults of this seed. Empty once they have ended.
     pub faults: Vec<Fault>,
@@ -107,7 +111,13 @@ impl Simulation {
         let mut rng = Rng::new(seed, "scenario");
         let (has_archiver, has_operator) = (rng.percent(45), rng.percent(40));
         let period = SignedDuration::from_hours(rng.pick(&[0, 7 * 24, 7 * 24]));
+        let has = |fault, purpose, chance| {
+            focus.contains(&fault) || (focus.is_empty() && Rng::new(seed, purpose).percent(chance))
+        };
+        let sector_rng =
+            has(Fault::BadSector, "bad sectors", 30).then(|| Rng::new(seed, "sectors"));
         let config = Config {
+            uses_repair: has(Fault::RepairCommand, "repair", 30),
             has_archiver,
             has_schedule: !has_archiver || rng.percent(40),
             has_operator,
@@ -150,6 +160,7 @@ impl Simulation {
             scheduler,
             rng,
             order_rng,
+            sector_rng,
             config,
             faults,
             keys,
@@ -300,15 +311,15 @@ impl Simulation {
         }
     }
 
-    /// Follows the manual: `check`, then `rebuild` for a hole, and `accept-loss` for one that stays
-    /// and that no node can fill.
+    /// Follows the manual: `check`, then `repair` or `rebuild` for a hole, and `accept-loss` for
+    /// one that stays and that no node can fill.
     pub async fn repair(&mut self) {
         let check = self.check(false, &self.normal());
         if self.finish(check).await.is_ok_and(|report| report.problems.is_empty()) {
             return;
         }
-        let rebuild = self.rebuild();
-        drop(self.finish(rebuild).await);
+        let repair = if self.config.uses_repair { self.run_repair() } else { self.rebuild() };
+        drop(self.finish(repair).await);
         let check = self.check(false, &self.normal());
         let Ok(report) = self.finish(check).await else { return };
         let lost = report.problems.iter().flat_map(|problem| problem.split('`'));

@@ -9,7 +9,7 @@ use crate::{
     violation::Actor,
     world::{Shared, World},
 };
-use std::{fmt, time::Duration};
+use std::{collections::BTreeMap, fmt, time::Duration};
 use tokio::{
     sync::oneshot,
     task::{AbortHandle, JoinHandle, spawn_local},
@@ -54,6 +54,9 @@ pub struct Program {
     pub job_checked: u64,
     /// The tick at which it last listed the marks of unreadable objects.
     pub marks_listed: u64,
+    pub marks_listed_at: Instant,
+    /// The tick at which it last read each intact object, by bucket and path.
+    pub reads: BTreeMap<(usize, String), u64>,
     /// The last mount point that it took for the destination.
     pub mount_point: Option<usize>,
     /// The damaged objects that it has read since it was last disrupted: bucket, path and the tick
@@ -161,6 +164,8 @@ impl Scheduler {
             listing_expires_at: Instant::now(),
             job_checked: tick,
             marks_listed: tick,
+            marks_listed_at: Instant::now(),
+            reads: BTreeMap::new(),
             mount_point: None,
             met: Vec::new(),
             task: None,

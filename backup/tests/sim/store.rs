@@ -2,7 +2,7 @@
 
 use crate::{
     bucket::Object,
-    contents::{Contents, split},
+    contents::{Contents, marked_object, split},
     scheduler::Process,
     world::World,
 };
@@ -73,7 +73,9 @@ impl Store {
                     program.listed = world.tick;
                     program.listing_expires_at = Instant::now() + TTL_PER_OBJECT * count;
                 }
-                (_, "unreadable", _) => program.marks_listed = world.tick,
+                (_, "unreadable", _) => {
+                    (program.marks_listed, program.marks_listed_at) = (world.tick, Instant::now());
+                }
                 _ => {}
             }
             let start =
@@ -115,14 +117,14 @@ impl World {
             version: None,
         };
         let objects = &mut self.buckets[bucket].objects;
-        if let (_, "unreadable", name) = split(path)
-            && let Some(Object { damage: Some(damage), .. }) =
-                objects.get_mut(&name.replacen('.', "/", 2))
+        if let Some(marked) = marked_object(path)
+            && let Some(Object { damage: Some(damage), .. }) = objects.get_mut(&marked)
         {
             damage.shown.get_or_insert(self.tick);
         }
         let was_read = objects.get(path).is_some_and(|old| old.was_read);
-        let object = Object { meta, bytes, contents, damage: None, was_read };
+        let read_ms = objects.get(path).and_then(|old| old.read_ms);
+        let object = Object { meta, bytes, contents, damage: None, was_read, read_ms };
         if let Some(old) = objects.insert(path.to_owned(), object) {
             self.judge_removal(program, bucket, path, &old);
         }
@@ -136,6 +138,7 @@ impl World {
         path: &str,
         options: &GetOptions,
     ) -> Result<GetResult> {
+        let now_ms = self.now_ms();
         let object = self.buckets[bucket].objects.get_mut(path).filter(|object| object.is_listed());
         let absent = || Error::NotFound { path: path.to_owned(), source: "no such object".into() };
         let object = object.ok_or_else(absent)?;
@@ -145,10 +148,16 @@ impl World {
         let range = range.map_err(failure)?;
         match &mut object.damage {
             _ if options.head => {}
-            None => object.was_read = true,
+            None => {
+                (object.was_read, object.read_ms) = (true, Some(now_ms));
+                self.programs[program].reads.insert((bucket, path.to_owned()), self.tick);
+            }
             Some(damage) => {
                 self.programs[program].met.push((bucket, path.to_owned(), damage.tick));
             }
+        }
+        if object.is_failing() && !options.head {
+            return Err(failure("input/output error"));
         }
         let body = stream::iter([Ok(bytes.slice(range.start as usize..range.end as usize))]);
         let payload = GetResultPayload::Stream(body.boxed());
@@ -168,6 +177,7 @@ impl World {
         let object = self.buckets[bucket].objects.remove(path).unwrap();
         self.log_as(program, format_args!("DELETE {bucket}:{path} {}", object.contents));
         self.judge_removal(program, bucket, path, &object);
+        self.judge_evidence_of_delete(program, bucket, path, &object);
         self.deleted_at.insert((bucket, path.to_owned()), self.tick);
         self.buckets[bucket].deleted.insert(path.to_owned(), object);
     }

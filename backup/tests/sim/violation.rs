@@ -104,6 +104,15 @@ pub enum Cause {
     Revealed,
     /// It withheld an event that no order hides.
     HiddenUnasked,
+    /// It acted without the read or the listing that the action needs, whether or not that did
+    /// harm.
+    NoEvidence,
+    /// The read or the listing that it relied on is older than its limit.
+    StaleEvidence,
+    /// It marked an object as damaged whose reads only fail.
+    FailureTakenForLoss,
+    /// After a repair, something that is stored twice has only one intact copy.
+    SingleCopy,
 }
 
 pub type Kind = (Invariant, Actor, Cause);

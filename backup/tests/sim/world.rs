@@ -50,6 +50,7 @@ pub struct World {
     pub operator: Option<Backup>,
     /// The error of the programs' clock. The bucket and the chain have the true time.
     pub clock_offset_ms: i64,
+    pub has_clock_jumped: bool,
     pub programs: Vec<Program>,
     /// The requests that wait for the scheduler.
     pub pending: Vec<Request>,
@@ -84,6 +85,7 @@ impl World {
             has_directories: false,
             operator: None,
             clock_offset_ms: 0,
+            has_clock_jumped: false,
             programs: Vec::new(),
             pending: Vec::new(),
             deleted_at: BTreeMap::new(),

@@ -26,7 +26,7 @@ impl Checked {
     /// neither a size nor a mark at this check.
     fn exempts(&self, path: &str, object: &Object) -> bool {
         object.damage.is_some_and(|damage| {
-            let is_hidden = damage.harm == Harm::Altered
+            let is_hidden = damage.harm.is_hidden()
                 && object.was_read
                 && damage.shown.is_none_or(|shown| shown > self.marks)
                 && self.met.iter().all(|met| met != path);
@@ -89,7 +89,8 @@ impl World {
     /// Judges that `object` was deleted or overwritten.
     pub fn judge_removal(&mut self, program: usize, bucket: usize, path: &str, object: &Object) {
         let archive = self.archive();
-        let is_copy = object.is_intact() && archive.contains(&bucket);
+        // An object whose reads fail may return, so it counts as a copy.
+        let is_copy = (object.is_intact() || object.is_failing()) && archive.contains(&bucket);
         let Some(records) = object.contents.records().filter(|_| is_copy) else { return };
         let records = records.clone().filter(|sequence| !self.is_kept_by_a_node(*sequence));
         let Program { job_started, has_all_keys, .. } = self.programs[program];
@@ -146,6 +147,7 @@ impl World {
     /// Judges a write that has taken effect.
     pub fn judge_write(&mut self, program: usize, bucket: usize, path: &str) {
         self.note_archived_orders(bucket, path);
+        self.judge_evidence_of_write(program, bucket, path);
         match self.buckets[bucket].objects[path].contents {
             Contents::Verified { .. } => self.judge_marker(program, bucket, path),
             Contents::Records(_) | Contents::Increment(_)
@@ -211,8 +213,8 @@ impl World {
                 // A copy looks at no object that is listed, whatever its damage.
                 _ if source.is_some() => Cause::DamagedCopy,
                 Harm::Emptied | Harm::Truncated => Cause::WrongSize,
-                Harm::Altered if object.was_read => Cause::DamagedCopy,
-                Harm::Altered => Cause::NeverRead,
+                Harm::Altered | Harm::Failing if object.was_read => Cause::DamagedCopy,
+                Harm::Altered | Harm::Failing => Cause::NeverRead,
             };
             Some((path, cause))
         });

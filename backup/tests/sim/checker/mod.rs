@@ -1,5 +1,6 @@
 //! Judges the product's actions and statuses against the truth. It calls none of the product's code.
 
+mod evidence;
 mod hidden;
 mod last_copy;
 mod status;

@@ -1,7 +1,7 @@
 //! Invariant 2, for the results of `check` and the archiver's status.
 
 use crate::{
-    bucket::{Bucket, Harm},
+    bucket::Bucket,
     contents::{Contents, split},
     violation::{Actor, Cause, Invariant},
     world::World,
@@ -147,13 +147,13 @@ fn unnamed_damage(
     for (path, copy) in bucket.objects.iter().filter(|(_, it)| it.holds(sequence) && it.is_listed())
     {
         let (damage, marks) = (copy.damage?, bucket.marked_by(path));
-        verdict = verdict.min(match (damage.harm, damage.met_by) {
+        verdict = verdict.min(match (damage.harm.is_hidden(), damage.met_by) {
             _ if status.has_read_all => (0, Actor::Check, Cause::DamagedCopy),
             _ if marks.contains(&chain) => (3, Actor::Check, Cause::MarkedCopy),
-            (Harm::Altered, _) if !marks.is_empty() => (1, Actor::Restore, Cause::MarkNotInherited),
-            (Harm::Altered, Some(Actor::Check)) => (1, Actor::Check, Cause::NotReported),
-            (Harm::Altered, Some(_)) => (1, Actor::Reader, Cause::NotReported),
-            (Harm::Altered, None) => return None,
+            (true, _) if !marks.is_empty() => (1, Actor::Restore, Cause::MarkNotInherited),
+            (true, Some(Actor::Check)) => (1, Actor::Check, Cause::NotReported),
+            (true, Some(_)) => (1, Actor::Reader, Cause::NotReported),
+            (true, None) => return None,
             _ => (2, Actor::Check, Cause::WrongSize),
         });
     }
