@@ -10,8 +10,8 @@ use cretoai_backup::{
     point::{Point, parse_timestamp},
     repository::Repository,
     restore::{open_lazily, restore_timeline},
-    rollback::{later_chains, newer_backup, successors},
-    timeline::Retained,
+    rollback::{descend, later_chains, newer_backup},
+    timeline::{Retained, Timeline},
     verify::Verified,
 };
 use cretoai_control::archive::ArchiveClient;
@@ -137,10 +137,17 @@ async fn check_not_continued(place: &Place) -> Result<()> {
     let chains = Repository::chains(&*store, &bucket.bucket, &bucket.prefix).await?;
     let chains = chains.into_iter().map(|chain| Ok((chain, repository(bucket, chain)?)));
     let chains = chains.collect::<Result<Vec<_>>>()?;
-    if let Some(next) = successors(&chains, place.chain_id).await?.pop() {
+    let later = later_chains(&chains, place.chain_id).await?;
+    if let Some(fork) = later.fork {
         bail!(
-            "chain {} continues this chain and has newer backups; if your records confirm that ID, \
-             pass it as --chain-id, or leave its records out with --roll-back",
+            "{fork}; pass the chain to restore as --chain-id, with --roll-back if another one \
+             continues it"
+        );
+    }
+    if let Some(next) = later.successors.last() {
+        bail!(
+            "chain {} continues this chain; if your records confirm that ID, pass it as \
+             --chain-id, or leave its records out with --roll-back",
             next.chain_id
         );
     }
@@ -159,14 +166,29 @@ async fn copy(
     if let Some(cluster) = cluster {
         let made_at = timeline.manifest.made_at;
         // A restore by ID alone is all that 0.1 had, and may be repeated: it only warns.
-        let requested_at = arguments.requested_at.or((id == "latest").then_some(made_at));
-        let requested_at = requested_at.map(|time| time.max(made_at));
+        let requested_at = arguments.requested_at.or((id == "latest").then_some(Timestamp::MIN));
         newer = check_rollback(place, cluster, made_at, requested_at).await?;
     }
     let point = sequence.map(Point::Sequence).or(time.map(Point::Time));
     let max_size = arguments.max_size.map(|mib| mib.saturating_mul(1 << 20));
     let retained = Retained { max_age: arguments.max_age, max_size };
+    for abandoned in abandoned_records(place, &timeline).await? {
+        tracing::warn!("{abandoned}");
+    }
     Ok((restore_timeline(&repository, timeline, point, retained, nodes().await?).await?, newer))
+}
+
+/// Describes the records that the chain's parent has in the bucket after the restore point.
+async fn abandoned_records(place: &Place, timeline: &Timeline) -> Result<Vec<String>> {
+    let origin = timeline.lineage.0.last().and_then(|chain| chain.genesis.genesis.origin.as_ref());
+    let Some(parent) = origin.map(|origin| origin.chain_id) else { return Ok(Vec::new()) };
+    let chains = [(parent, repository(&place.bucket, parent)?), (place.chain_id, place.open()?)];
+    // The restore itself does not need the parent's directory.
+    let descent = descend(&chains).await.unwrap_or_else(|error| {
+        tracing::warn!(%error, "cannot tell whether the parent chain has later records");
+        None
+    });
+    Ok(descent.iter().flat_map(|descent| &descent.abandoned).map(ToString::to_string).collect())
 }
 
 /// Refuses to discard a chain that `cluster` had after the restore was requested. Returns a backup
@@ -181,8 +203,8 @@ async fn check_rollback(
     let store = bucket.open_with(&Environment::of_process())?;
     let chains = match Repository::chains(&*store, &bucket.bucket, &bucket.prefix).await {
         // Credentials for a restore may allow reading alone.
-        Err(BackupError::Bucket { why, .. }) if why.contains("403 Forbidden") => {
-            tracing::warn!(why, "cannot list the bucket, so a rollback goes unnoticed");
+        Err(error) if error.is_forbidden() => {
+            tracing::warn!(%error, "cannot list the bucket, so a rollback goes unnoticed");
             return Ok(None);
         }
         chains => chains?,
@@ -190,20 +212,31 @@ async fn check_rollback(
     let others = chains.into_iter().filter(|chain| *chain != place.chain_id);
     let others = others.map(|chain| Ok((chain, repository(bucket, chain)?)));
     let mut chains = others.collect::<Result<Vec<_>>>()?;
-    let except = |chains: &[(Hash, Repository)], skipped: &[Hash]| -> Vec<Repository> {
-        let kept = chains.iter().filter(|(chain, _)| !skipped.contains(chain));
+    chains.push((place.chain_id, place.open()?));
+    let later = later_chains(&chains, place.chain_id).await?;
+    let select = |is_wanted: &dyn Fn(&Hash) -> bool| -> Vec<Repository> {
+        let kept = chains.iter().filter(|(chain, _)| is_wanted(chain));
         kept.map(|(_, repository)| repository.clone()).collect()
     };
-    if let Some(requested_at) = requested_at
-        && let Some(later) = newer_backup(&except(&chains, &[]), cluster, requested_at).await?
-    {
-        return Err(BackupError::Rollback(later).into());
+    // A successor is later whenever it was backed up, and an ancestor never is.
+    let successors = select(&|chain| later.successors.iter().any(|next| next.chain_id == *chain));
+    let others = select(&|chain| *chain != place.chain_id && !later.ancestors.contains(chain));
+    if let Some(requested_at) = requested_at {
+        for (chains, since) in [(&successors, requested_at), (&others, requested_at.max(made_at))] {
+            if let Some(backup) = newer_backup(chains, cluster, since).await? {
+                let fork = later.fork.as_ref().map(|fork| format!(" ({fork})")).unwrap_or_default();
+                return Err(BackupError::Rollback(backup + &fork).into());
+            }
+        }
     }
-    chains.push((place.chain_id, place.open()?));
     // Leaving out a chain that started empty beside this one is no rollback, if that was requested.
-    let unrelated = match requested_at {
-        Some(_) => later_chains(&chains, place.chain_id).await?.unrelated,
-        None => Vec::new(),
+    let is_waived = |chain: &Hash| {
+        later.ancestors.contains(chain)
+            || (requested_at.is_some() && later.unrelated.contains(chain))
     };
-    Ok(newer_backup(&except(&chains, &unrelated), cluster, made_at).await?)
+    let newer = newer_backup(&select(&|chain| !is_waived(chain)), cluster, made_at).await?;
+    match newer {
+        None => Ok(newer_backup(&successors, cluster, Timestamp::MIN).await?),
+        newer => Ok(newer),
+    }
 }

@@ -1,12 +1,12 @@
 //! A restore manifest that is applied again after the restored cluster has lived on.
 
-use crate::{bucket, chain::Chain, mock::Mock, retention::command};
+use crate::{bucket, chain::Chain, continuous::Cluster, mock::Mock, retention::command};
 use cretoai_backup::{
     bucket::Bucket,
     key::BackupKey,
     manifest::Manifest,
     repository::Repository,
-    rollback::{later_chains, successors},
+    rollback::{descend, later_chains, successors},
 };
 use cretoai_types::Hash;
 use jiff::{SignedDuration, Timestamp};
@@ -84,4 +84,82 @@ async fn ledgers_lists_the_chains_of_one_cluster_without_their_key() {
         let result: serde_json::Value = serde_json::from_str(&result).unwrap();
         assert_eq!(result["ledgers"][0]["chainId"].as_str(), expected.as_deref(), "{arguments:?}");
     }
+}
+
+/// A chain with 2 records, and one that has continued it. Both are backed up.
+async fn failed_over(mock: &Mock) -> (Chain, Chain, [(Hash, Repository); 2]) {
+    let open =
+        |chain: &Chain| (chain.id, bucket("chains", &mock.url).repository(chain.id).unwrap());
+    let mut old = Chain::raised();
+    let mut new = old.grow(2, 0).restored();
+    let chains = [open(&old), open(&new)];
+    old.verified_backup(&chains[0].1, "apps/prod").await;
+    new.grow(1, 1).verified_backup(&chains[1].1, "apps/prod").await;
+    (old, new, chains)
+}
+
+#[tokio::test]
+async fn successor_wins_although_the_old_chain_has_returned_and_made_a_backup() {
+    let mock = Mock::start("access-key").await;
+    let (mut old, new, chains) = failed_over(&mock).await;
+    // These records are older than the restore, which did not find them in the bucket.
+    old.start_ms = 0;
+    old.grow(2, 0).verified_backup(&chains[0].1, "apps/prod").await;
+    let later = later_chains(&chains, old.id).await.unwrap();
+    assert_eq!(Vec::from_iter(later.successors.iter().map(|next| next.chain_id)), [new.id]);
+    let descent = descend(&chains).await.unwrap().unwrap();
+    assert_eq!((descent.newest, descent.fork, later.fork), (new.id, None, None));
+    let abandoned = descent.abandoned.into_iter().map(|left| (left.chain_id, left.records));
+    assert_eq!(Vec::from_iter(abandoned), [(old.id, 3..=4)]);
+
+    let writer = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&writer, [8; 32]).unwrap();
+    // This listener closes each connection, so a restore that passes the check fails there.
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let node = format!("--node={}={}", listener.local_addr().unwrap(), Hash::ZERO);
+    let _closes = tokio::spawn(async move { while listener.accept().await.is_ok() {} });
+    let writer = format!("--writer={}", writer.path().display());
+    let now = format!("--requested-at={}", Timestamp::now());
+    let successors_backup = crate::ids(&chains[1].1).await.remove(0);
+    for (chain, flags, is_refused) in
+        [(&old, &[][..], true), (&old, &[&*now], false), (&new, &[], false)]
+    {
+        let arguments =
+            [&["restore", "latest", "--cluster=apps/prod", &node, &writer], flags].concat();
+        let error = command(&mock, chain, &arguments).await.unwrap_err();
+        let expected = if is_refused { successors_backup.as_str() } else { "the node:" };
+        assert!(error.contains(expected), "{arguments:?}: {error}");
+    }
+}
+
+#[tokio::test]
+async fn old_chain_with_records_after_the_start_of_its_successor_is_a_fork() {
+    let mock = Mock::start("access-key").await;
+    let (mut old, new, chains) = failed_over(&mock).await;
+    // Its archiver uploads them, and no backup follows.
+    Cluster::of(old.grow(3, 0)).archiver(&chains[0].1).round().await.unwrap();
+    let fork = descend(&chains).await.unwrap().unwrap().fork.unwrap();
+    let ends = Vec::from_iter(fork.ends.iter().map(|end| (end.chain_id, end.sequence)));
+    assert_eq!(ends, [(old.id, 5), (new.id, 3)]);
+    assert_eq!(later_chains(&chains, old.id).await.unwrap().fork, Some(fork));
+    assert_eq!(later_chains(&chains, new.id).await.unwrap().fork, None);
+}
+
+#[tokio::test]
+async fn two_successors_compete_and_an_old_copy_under_another_name_does_not() {
+    let mock = Mock::start("access-key").await;
+    let (mut old, new, chains) = failed_over(&mock).await;
+    let mut chains = chains.to_vec();
+    old.start_ms = 0;
+    for cluster in ["apps/prod", "drill/prod"] {
+        let mut other = old.grow(1, 0).restored();
+        let repository = bucket("chains", &mock.url).repository(other.id).unwrap();
+        other.grow(1, 2).verified_backup(&repository, cluster).await;
+        chains.push((other.id, repository));
+    }
+    old.verified_backup(&chains[0].1, "apps/prod").await;
+    let later = later_chains(&chains, old.id).await.unwrap();
+    let competing = [new.id, chains[2].0];
+    assert_eq!(Vec::from_iter(later.successors.iter().map(|next| next.chain_id)), competing);
+    assert_eq!(Vec::from_iter(later.fork.unwrap().ends.iter().map(|end| end.chain_id)), competing);
 }

@@ -9,7 +9,7 @@ use cretoai_bucket::{
     increment::continued_to,
     key::{OLD_KEYS, VARIABLE as KEY},
     repository::Repository,
-    rollback::{LaterChains, later_chains},
+    rollback::{Descent, LaterChains, descend, later_chains},
 };
 use cretoai_crds::Destination;
 use cretoai_types::Hash;
@@ -147,14 +147,22 @@ impl Reader {
         self
     }
 
-    /// The chains with newer backups than `chain`.
-    pub async fn later(&self, chain: Hash) -> Result<LaterChains, BackupError> {
+    /// The chains that a restore of `chain` would leave out, apart from the `abandoned` ones.
+    pub async fn later(&self, chain: Hash, abandoned: &[Hash]) -> Result<LaterChains, BackupError> {
         let store = self.bucket.open_with(&self.environment())?;
-        let mut repositories = Vec::new();
-        for id in Repository::chains(&*store, &self.bucket.bucket, &self.bucket.prefix).await? {
-            repositories.push((id, self.repository(id)?));
-        }
-        later_chains(&repositories, chain).await
+        let mut chains =
+            Repository::chains(&*store, &self.bucket.bucket, &self.bucket.prefix).await?;
+        chains.retain(|other| *other == chain || !abandoned.contains(other));
+        later_chains(&self.repositories(&chains)?, chain).await
+    }
+
+    /// Decides which of these chains continues the ledger.
+    pub async fn descend(&self, chains: &[Hash]) -> Result<Option<Descent>, BackupError> {
+        descend(&self.repositories(chains)?).await
+    }
+
+    fn repositories(&self, chains: &[Hash]) -> Result<Vec<(Hash, Repository)>, BackupError> {
+        chains.iter().map(|chain| Ok((*chain, self.repository(*chain)?))).collect()
     }
 
     /// The verified backups of each chain, one in a line.
@@ -165,7 +173,7 @@ impl Reader {
         for chain in Repository::chains(&*store, bucket, prefix).await? {
             let repository = self.repository(chain)?;
             writeln!(text, "chain {chain}").unwrap_or_default();
-            if let Some(next) = self.later(chain).await?.successors.last() {
+            if let Some(next) = self.later(chain, &[]).await?.successors.last() {
                 writeln!(text, "  continued by {}", next.chain_id).unwrap_or_default();
             }
             let (mut key, mut increments) = (None, repository.increments(None).await?);

@@ -49,12 +49,33 @@ async fn lineage(
     let first = file.chain_id.parse().map_err(failed)?;
     let own = [&file.namespace, &scope.namespace].map(|it| format!("{it}/{}", file.name));
     let (mut authentic, mut claimed) = (vec![first], Vec::new());
-    for later in reader.later(first).await.map_err(failed)?.successors {
+    for later in reader.later(first, &[]).await.map_err(failed)?.successors {
         if own.contains(&later.cluster) {
             if later.is_authentic { &mut authentic } else { &mut claimed }.push(later.chain_id);
         }
     }
     Ok([authentic, claimed])
+}
+
+/// Returns the chain that continues the ledger among `chains`. A fork is an error, unless the user
+/// has `named` a chain.
+async fn newest_chain(
+    reader: &Reader,
+    chains: &[Hash],
+    named: Option<Hash>,
+) -> Result<Option<Hash>, Error> {
+    let Some(descent) = reader.descend(chains).await.map_err(failed)? else { return Ok(None) };
+    match (&descent.fork, named) {
+        (Some(fork), None) => {
+            return Err(failed(format!(
+                "{fork}; pass the chain to restore as --chain-id, or list the others in \
+                 spec.backup.abandonedChains of the waiting CretoCluster"
+            )));
+        }
+        (Some(fork), Some(_)) => eprintln!("warning: {fork}"),
+        (None, _) => {}
+    }
+    Ok(Some(descent.newest))
 }
 
 /// The newest client list among `newest` and those in the backups of `chains`.
@@ -151,7 +172,7 @@ fn questions(wanted: &Restore, later: &LaterChains, is_copy: bool) -> Vec<String
     let accepts_all = wanted.rolls_back() && wanted.clients_from_file;
     let unreadable = later.unreadable.iter().filter(|_| !accepts_all).map(|chain| {
         format!(
-            "Chain {chain} has the same name and newer backups, which this file cannot read. If it \
+            "Chain {chain} has the same name and backups which this file cannot read. If it \
              continues this ledger under a newer key, use a newer file: its records and \
              revocations are left out."
         )
@@ -308,8 +329,21 @@ async fn recover_with(
     let reader = reader.through(proxy).patient();
     let [mut chains, claimed] = lineage(&reader, &file, scope).await?;
     let named = wanted.chain_id.as_ref().and_then(|id| id.parse::<Hash>().ok());
-    chains.extend(named.filter(|id| !chains.contains(id)));
-    let newest = chains.last().copied().unwrap_or(Hash::ZERO);
+    let backup = existing.as_ref().map_or(&file.spec, |cluster| &cluster.spec).backup.as_ref();
+    let abandoned = backup.iter().flat_map(|backup| &backup.abandoned_chains);
+    let abandoned: Vec<Hash> = abandoned.filter_map(|id| id.parse().ok()).collect();
+    let mut candidates = chains.clone();
+    candidates.retain(|chain| !abandoned.contains(chain));
+    let newest = match named.filter(|id| !chains.contains(id)) {
+        Some(unknown) => {
+            chains.push(unknown);
+            unknown
+        }
+        None => {
+            let newest = newest_chain(&reader, &candidates, named).await?;
+            newest.or(candidates.last().or(chains.last()).copied()).unwrap_or(Hash::ZERO)
+        }
+    };
     let chain = named.unwrap_or(newest);
     // A copy must take neither the anchor log nor the address of the original.
     let is_copy = wanted.drill || scope.namespace != file.namespace;
@@ -322,13 +356,19 @@ async fn recover_with(
     let place = destination.place();
     let accident =
         running.map(|cluster| accidental::check(cluster, &own, (&place, is_copy))).transpose()?;
-    let mut later =
-        reader.later(if wanted.rolls_back() { newest } else { chain }).await.map_err(failed)?;
-    if !wanted.rolls_back() {
+    let later = reader.later(if wanted.rolls_back() { newest } else { chain }, &abandoned).await;
+    let mut later = later.map_err(failed)?;
+    let settles_fork = named.zip(later.fork.as_ref()).is_some_and(|(id, fork)| fork.involves(id));
+    if !wanted.rolls_back() && !settles_fork {
         check_not_continued(&later).map_err(failed)?;
     }
-    let overrules =
-        running.is_some() || !later.unreadable.is_empty() || !later.unrelated.is_empty();
+    let overrules = running.is_some()
+        || settles_fork
+        || !abandoned.is_empty()
+        || !later.unreadable.is_empty()
+        || !later.unrelated.is_empty();
+    // An ancestor that has returned needs no confirmation: its successor wins.
+    later.unrelated.retain(|chain| !later.ancestors.contains(chain));
     if let Some((running, _)) = &accident {
         later.unreadable.retain(|chain| chain.to_string() != *running);
         later.unrelated.retain(|chain| chain.to_string() != *running);
@@ -337,6 +377,12 @@ async fn recover_with(
     recovery.chain_id = Some(chain.to_string());
     recovery.requested_at.take_if(|_| !wanted.rolls_back());
     eprintln!("restoring chain {chain}");
+    let family = [&later.ancestors[..], &[chain]].concat();
+    if let Some(descent) = reader.descend(&family).await.map_err(failed)?
+        && descent.newest == chain
+    {
+        descent.abandoned.iter().for_each(|abandoned| eprintln!("warning: {abandoned}"));
+    }
     let spec = existing.as_ref().map_or(&file.spec, |cluster| &cluster.spec);
     let needed = inspect(&reader, &recovery, spec).await.map_err(failed)?;
     let list = clients(scope, wanted, &mut file, (&reader, &kept), (chain, &chains)).await?;

@@ -133,20 +133,21 @@ impl Restore {
 /// Refuses a chain that a newer one continues.
 pub(super) fn check_not_continued(later: &LaterChains) -> Result<(), BackupError> {
     let Some(next) = later.successors.last() else { return Ok(()) };
+    let fork = later.fork.as_ref().map(|fork| format!("{fork}; ")).unwrap_or_default();
     Err(BackupError::Settings(format!(
-        "chain {} of {} continues this chain and has newer backups; if your records confirm that \
-         ID, pass it as --chain-id, or leave its records out with --roll-back",
+        "{fork}chain {} of {} continues this chain; if your records confirm that ID, pass it as \
+         --chain-id, or leave its records out with --roll-back",
         next.chain_id, next.cluster
     )))
 }
 
 /// Refuses a chain that a newer one continues, or may continue.
 async fn check_newest(reader: &Reader, chain: cretoai_types::Hash) -> Result<(), BackupError> {
-    let later = reader.later(chain).await?;
+    let later = reader.later(chain, &[]).await?;
     check_not_continued(&later)?;
     let Some(other) = later.unreadable.last() else { return Ok(()) };
     Err(BackupError::Settings(format!(
-        "chain {other} has the same cluster name and newer backups, but cannot be read, so it may \
+        "chain {other} has the same cluster name, but cannot be read, so it may \
          continue this chain; provide its key, or leave its records out with --roll-back"
     )))
 }
@@ -316,7 +317,7 @@ pub(super) async fn inspect(
         Ok(end) => eprintln!("the backup has records {first} to {sequence}, as of {end}"),
         // An earlier point or another copy may do. If not, the Job names the sequence to pass.
         Err(error)
-            if error.is_lost()
+            if error.is_unreadable()
                 && (id == "latest" || recovery.sequence.is_some() || recovery.time.is_some()) =>
         {
             eprintln!("warning: the backup has records {first} to {sequence}, but {error}");
