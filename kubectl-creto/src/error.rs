@@ -206,7 +206,7 @@ pub enum Error {
     /// A question needs a person.
     #[error("there is no terminal to ask on; pass --yes to confirm this: {0}")]
     NobodyToAsk(String),
-    /// `status --check` found something to do.
+    /// `status --check`, `check` or `repair` found something to do.
     #[error("{0}")]
     Check(String),
     /// A person said no.

@@ -88,6 +88,15 @@ enum Verb {
     #[command(after_help = "Examples:
   kubectl creto backup prod --wait")]
     Backup(Backup),
+    /// Checks that the bucket holds the whole ledger, in a pod of the cluster.
+    #[command(after_help = "Examples:
+  kubectl creto check prod")]
+    Check(orders::Check),
+    /// Repairs the bucket as far as that loses nothing, and names the decisions that are left.
+    #[command(after_help = "Examples:
+  kubectl creto repair prod
+  kubectl creto repair prod --accept-loss 351-512")]
+    Repair(orders::Repair),
     /// Makes a new cluster that continues the chain of a backup.
     #[command(after_help = "Examples:
   kubectl creto restore --recovery-file prod.recovery.age
@@ -186,6 +195,8 @@ async fn run(arguments: &Arguments) -> Result<(), Error> {
         Verb::Replace(wanted) => orders::replace(&scope, wanted).await,
         Verb::MigrateStorage(wanted) => orders::migrate_storage(&scope, wanted).await,
         Verb::Backup(wanted) => orders::backup(&scope, wanted).await,
+        Verb::Check(wanted) => orders::check(&scope, wanted).await,
+        Verb::Repair(wanted) => orders::repair(&scope, wanted).await,
         Verb::Restore(wanted) => match &wanted.recovery_file {
             Some(file) => orders::recover(&scope, wanted, file).await,
             None => orders::restore(&scope, wanted).await,

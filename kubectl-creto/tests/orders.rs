@@ -93,6 +93,19 @@ impl Server {
                 let claim = json!({ "spec": { "storageClassName": "fast" } });
                 json!({ "spec": { "volumeClaimTemplates": [claim] } })
             }
+            "/apis/batch/v1/namespaces/team/jobs" if self.parts["jobs"].is_array() => {
+                list(self.parts["jobs"].as_array()?.clone())
+            }
+            "/apis/apps/v1/namespaces/team/deployments/prod-archiver" => {
+                self.parts.get("archiver")?.clone()
+            }
+            "/api/v1/namespaces/team/pods/prod-archive-1" => {
+                let state = json!({ "terminated": { "exitCode": self.parts["exitCode"] } });
+                json!({ "status": { "containerStatuses": [{ "name": "main", "state": state }] } })
+            }
+            "/api/v1/namespaces/team/pods/prod-archive-1/log" => {
+                return Some("the report\n".into_response());
+            }
             "/api/v1/namespaces/team/configmaps/prod-ceremony" => {
                 json!({ "metadata": { "name": "prod-ceremony" }, "data": self.parts["files"] })
             }
@@ -237,6 +250,9 @@ async fn answer(
             Json(json!({ "metadata": {} })).into_response()
         }
         Method::PATCH => Json(server.parts["cluster"].clone()).into_response(),
+        Method::POST if body["metadata"]["generateName"] == "prod-archive-" => {
+            Json(json!({ "metadata": { "name": "prod-archive-1" } })).into_response()
+        }
         Method::POST if !path.ends_with("/eviction") => Json(body).into_response(),
         _ => Json(json!({ "kind": "Status", "status": "Success" })).into_response(),
     }
@@ -907,4 +923,64 @@ async fn storage_migration_deletes_no_volume_unless_that_is_safe() {
         assert!(error.contains(expected), "{error}");
         assert!(world.writes().iter().all(|(_, path, _)| !path.contains("prod-1")), "{expected}");
     }
+}
+
+/// A workload of the operator whose pods access `bucket`.
+fn workload(parts: &Value, bucket: &str) -> Value {
+    let env = json!([
+        { "name": "CRETO_CHAIN_ID", "value": parts["cluster"]["status"]["chainId"] },
+        { "name": "CRETO_BACKUP_BUCKET", "value": bucket },
+        { "name": "CRETO_BACKUP_CONFIRMED", "value": "stale" },
+    ]);
+    let mounts = json!([{ "name": "key", "mountPath": "/etc/key" }]);
+    let container =
+        json!({ "name": "backup", "env": env, "volumeMounts": mounts, "livenessProbe": {} });
+    let labels = json!({ "app.kubernetes.io/component": "archiver", "team": "audit" });
+    let volumes = json!([{ "name": "key" }]);
+    let pod =
+        json!({ "containers": [container], "volumes": volumes, "serviceAccountName": "writer" });
+    let template = json!({ "metadata": { "labels": labels }, "spec": pod });
+    json!({ "spec": { "selector": {}, "template": template } })
+}
+
+#[tokio::test]
+async fn check_and_repair_run_in_a_copy_of_the_pod_that_writes_to_the_bucket() {
+    let world = async |archived: &str, backed_up: &str, exit_code: i32| {
+        World::new(None, |parts| {
+            with_backups(parts);
+            parts["archiver"] = workload(parts, archived);
+            parts["jobs"] = json!([workload(parts, backed_up)]);
+            parts["exitCode"] = json!(exit_code);
+        })
+        .await
+    };
+    let healthy = world("chains", "earlier", 0).await;
+    for (arguments, expected) in [
+        (&["check", "prod", "--quick"][..], json!(["check", "--quick"])),
+        (&["repair", "prod", "--dry-run"], json!(["repair", "--cluster=team/prod", "--dry-run"])),
+        (&["repair", "prod", "--accept-loss=3-5", "--yes"], json!(["accept-loss", "--", "3-5"])),
+    ] {
+        assert_eq!(healthy.done(arguments).await, "the report\n");
+        let writes = healthy.writes();
+        let [(Method::POST, _, pod), (Method::DELETE, ..)] = writes.as_slice() else {
+            panic!("{writes:?}")
+        };
+        let (spec, container) = (&pod["spec"], &pod["spec"]["containers"][0]);
+        assert_eq!(container["args"], expected);
+        assert_eq!(pod["metadata"]["labels"], json!({ "team": "audit" }));
+        assert_eq!((&spec["serviceAccountName"], &spec["volumes"]), (&json!("writer"), &json!([])));
+        assert_eq!(
+            (container["env"].as_array().unwrap().len(), container.get("livenessProbe")),
+            (2, None)
+        );
+    }
+    healthy.refused(&["repair", "prod", "--delete=an-id"]).await;
+    assert_eq!(healthy.writes(), []);
+
+    let damaged = world("earlier", "chains", 1).await;
+    let output = damaged.run(&["repair", "prod"]).await;
+    assert_eq!((output.status.code(), &output.stdout[..]), (Some(1), &b"the report\n"[..]));
+    let moved = world("earlier", "earlier", 0).await;
+    moved.refused(&["check", "prod"]).await;
+    assert_eq!(moved.writes(), []);
 }

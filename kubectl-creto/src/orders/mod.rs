@@ -5,6 +5,7 @@
 //! and changes nothing.
 
 mod accidental;
+mod archive;
 mod backup;
 mod bucket;
 mod ceremony;
@@ -26,6 +27,7 @@ mod restore;
 mod rotate;
 mod temporary_pod;
 
+pub use archive::{Check, Repair, check, repair};
 pub use backup::{Backup, backup};
 pub use ceremony::{Ceremony, ceremony};
 pub use cost::Cost;

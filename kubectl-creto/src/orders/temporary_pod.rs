@@ -8,13 +8,13 @@ use cretoai_crds::CretoClusterSpec;
 use k8s_openapi::api::core::v1::Pod;
 use kube::{
     ResourceExt,
-    api::{DeleteParams, PostParams},
+    api::{DeleteParams, LogParams, PostParams},
 };
 use serde_json::{Value, json};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
-const CONTAINER: &str = "main";
+pub(super) const CONTAINER: &str = "main";
 const START_TIMEOUT: Duration = Duration::from_secs(300);
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -63,6 +63,48 @@ pub(super) fn manifest(
 
 /// Creates the pod, and returns its name once its container has started. Otherwise deletes it.
 pub(super) async fn start(scope: &Scope, manifest: Value) -> Result<String, Error> {
+    let name = create(scope, manifest).await?;
+    let why = match wait_for_start(scope, &name).await {
+        Ok(None | Some(0)) => return Ok(name),
+        Ok(Some(code)) => Error::Connect(format!(
+            "pod/{name} does not start: exit code {code}; its image may be older than this plugin"
+        )),
+        Err(error) => error,
+    };
+    delete(scope, &name).await;
+    Err(why)
+}
+
+/// Runs the pod to its end, and deletes it. Returns its exit code and its output.
+pub(super) async fn run(scope: &Scope, manifest: Value) -> Result<(i32, String), Error> {
+    let name = create(scope, manifest).await?;
+    let mut code = match wait_for_start(scope, &name).await {
+        Ok(code) => code,
+        Err(error) => {
+            delete(scope, &name).await;
+            return Err(error);
+        }
+    };
+    // From here on, an error leaves the pod to its work.
+    eprintln!("follow it with: kubectl logs --namespace {} --follow {name}", scope.namespace);
+    let code = loop {
+        if let Some(code) = code {
+            break code;
+        }
+        sleep(POLL_INTERVAL).await;
+        code = match wait_for_start(scope, &name).await {
+            Err(error) if error.is_passing() => None,
+            code => code?,
+        };
+    };
+    let parameters = LogParams { container: Some(CONTAINER.into()), ..LogParams::default() };
+    let what = format!("reading the log of {name}");
+    let output = limited(&what, scope.api::<Pod>().logs(&name, &parameters)).await?;
+    delete(scope, &name).await;
+    Ok((code, output))
+}
+
+async fn create(scope: &Scope, manifest: Value) -> Result<String, Error> {
     let (pod, deadline) = (serde_json::from_value(manifest)?, Instant::now() + START_TIMEOUT);
     let name = loop {
         match limited("creating a pod", scope.api::<Pod>().create(&PostParams::default(), &pod))
@@ -79,14 +121,12 @@ pub(super) async fn start(scope: &Scope, manifest: Value) -> Result<String, Erro
         }
     };
     eprintln!("waiting for pod/{name}");
-    let started = wait_for_start(scope, &name, deadline).await;
-    if started.is_err() {
-        delete(scope, &name).await;
-    }
-    started.map(|()| name)
+    Ok(name)
 }
 
-async fn wait_for_start(scope: &Scope, name: &str, deadline: Instant) -> Result<(), Error> {
+/// Waits until the container has started. Returns its exit code if it has ended too.
+async fn wait_for_start(scope: &Scope, name: &str) -> Result<Option<i32>, Error> {
+    let deadline = Instant::now() + START_TIMEOUT;
     loop {
         let status = limited("reading a pod", scope.api::<Pod>().get(name))
             .await?
@@ -98,11 +138,8 @@ async fn wait_for_start(scope: &Scope, name: &str, deadline: Instant) -> Result<
             .and_then(|own| own.state)
             .unwrap_or_default();
         let why = match state.terminated.map(|exit| exit.exit_code) {
-            Some(0) => return Ok(()),
-            Some(code) => {
-                Some(format!("exit code {code}; its image may be older than this plugin"))
-            }
-            None if state.running.is_some() => return Ok(()),
+            Some(code) => return Ok(Some(code)),
+            None if state.running.is_some() => return Ok(None),
             None if Instant::now() < deadline => {
                 sleep(POLL_INTERVAL).await;
                 continue;
