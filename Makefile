@@ -100,6 +100,9 @@ last-copy: ## pruning under outages, restarts and key changes in seeded orders; 
 archive-sim: ## the archive's simulator; SEEDS=500 SEED_BASE=0 (5 min)
 	@CRETO_SEED=$(or $(SEED_BASE),0) CRETO_SEEDS=$(or $(SEEDS),500) scripts/cargo test -p cretoai-backup --test sim explored
 
+mutants-archive: ## cargo-mutants on the archive's pure rules; needs cargo-mutants
+	@scripts/long/mutants-archive
+
 histories: ## the operator's disruption rules in random histories; COUNT=100000 MINUTES=20
 	@scripts/long/histories $(or $(COUNT),100000) $(or $(MINUTES),20)
 

@@ -67,7 +67,7 @@ impl Feed<'_> {
         });
         let mut contents = pin!(read_ahead(reads, |read: &Result<_, _>| read
             .as_ref()
-            .is_err_and(BackupError::is_lost)));
+            .is_err_and(BackupError::is_unreadable)));
         while self.needs_records()
             && let Some((span, content)) = contents.try_next().await?
         {
@@ -123,7 +123,7 @@ async fn segment_before(
         match timeline.start_ms(repository, index).await {
             Ok(Some(start_ms)) if start_ms < since_ms => return Ok(Some(index)),
             Ok(_) => break,
-            Err(error) if error.is_lost() => {}
+            Err(error) if error.is_unreadable() => {}
             Err(error) => return Err(error),
         }
     }

@@ -9,6 +9,7 @@
 //! 1. A read of it fails.
 //! 2. The bucket lists it, and another object can be read.
 //! 3. A second read of it fails.
+//! 4. Step 2 succeeds again. Otherwise an outage has merely paused during step 2.
 
 use super::{IDENTITY, Repository};
 use crate::BackupError;
@@ -34,16 +35,24 @@ impl Repository {
     {
         match read().await {
             Err(error) if crate::guard!(FailingObjectIsNamed, error.is_outage()) => {
-                if timeout(PROBE_TIMEOUT, Box::pin(self.serves_others(path))).await != Ok(true) {
+                if !self.probe(path).await {
                     return Err(error);
                 }
             }
             result => return result,
         }
-        read().await.map_err(|error| match error {
-            BackupError::Bucket { object, why, .. } => BackupError::failing(object, &why),
-            other => other,
+        let error = match read().await {
+            Err(error @ BackupError::Bucket { .. }) => error,
+            result => return result,
+        };
+        Err(match (self.probe(path).await, error) {
+            (true, BackupError::Bucket { object, why, .. }) => BackupError::failing(object, &why),
+            (_, error) => error,
         })
+    }
+
+    async fn probe(&self, path: &Path) -> bool {
+        timeout(PROBE_TIMEOUT, Box::pin(self.serves_others(path))).await == Ok(true)
     }
 
     /// Whether the bucket lists the object at `path`, and serves another one.

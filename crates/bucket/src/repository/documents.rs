@@ -41,7 +41,7 @@ impl Repository {
         object: &Object,
     ) -> Result<Option<T>, BackupError> {
         match self.read_document(directory, name, object).await {
-            Err(error) if error.is_unreadable() => {
+            Err(error) if error.is_lost() => {
                 warn!(%error, "ignoring a document");
                 Ok(None)
             }

@@ -85,7 +85,8 @@ pub(crate) async fn select(
         || {
             "check the bucket, prefix and chain ID, or name an ID from `cretoai-backup list`; \
              `cretoai-backup verify ID` verifies a new backup, and `cretoai-backup repair` \
-             recovers one that has lost its manifest"
+             recovers one that has lost its manifest, and `cretoai-backup undelete` deleted ones \
+             in a versioned S3 bucket"
                 .to_owned()
         },
         |why| format!("the newest one cannot be read: {why}"),
