@@ -67,7 +67,8 @@ pub(crate) fn undo_of_plan<'s>(plan: &PlanFile, standing: &'s Standing<'s>) -> R
         return undo_of(&plan.undoes, standing);
     }
     let own: Vec<_> = divide(&plan.targets).iter().map(Positions::of).collect();
-    let undo = standing.undo(|hide| own.contains(&hide.positions));
+    let undo = standing
+        .undo(|hide| own.contains(&hide.positions) && hide.recorded.order.reason == plan.reason);
     if !undo.reversed.is_empty() {
         return Ok(undo);
     }
@@ -119,7 +120,11 @@ impl Change {
         for targets in hide_orders(plan, standing)? {
             let positions = Positions::of(&targets);
             let is_recorded = standing.hides().iter().any(|hide| {
-                hide.is_standing && hide.positions == positions && !is_discarded(hide.recorded)
+                // An order with another reason may be undone, and must not take this one with it.
+                let has_reason =
+                    hide.recorded.order.reason == plan.reason || !plan.undoes.is_empty();
+                let is_equal = hide.positions == positions && has_reason;
+                hide.is_standing && is_equal && !is_discarded(hide.recorded)
             });
             if !is_recorded || !positions.is_subset(standing.hidden()) {
                 change.add(targets);

@@ -103,12 +103,15 @@ impl<'a> Standing<'a> {
     }
 
     /// Plans the undo of the orders that `is_named` selects. Standing orders with exactly the same
-    /// positions are repeats of those, and are undone with them.
+    /// positions and reason are repeats of those, and are undone with them.
     pub fn undo(&self, is_named: impl Fn(&HideOrder<'_>) -> bool) -> Undo<'_> {
         let named: Vec<_> = self.hides.iter().filter(|hide| is_named(hide)).collect();
         let (reversed, others): (Vec<_>, Vec<_>) = self.hides.iter().partition(|hide| {
-            is_named(hide)
-                || (hide.is_standing && named.iter().any(|it| it.positions == hide.positions))
+            let is_repeated = |it: &&HideOrder<'_>| {
+                it.positions == hide.positions
+                    && it.recorded.order.reason == hide.recorded.order.reason
+            };
+            is_named(hide) || (hide.is_standing && named.iter().any(is_repeated))
         });
         let all = Positions::union(reversed.iter().map(|hide| &hide.positions));
         let others = others.into_iter().filter(|other| other.is_standing);

@@ -78,6 +78,7 @@ impl Counter {
             let orders =
                 &masks.orders()[masks.orders().partition_point(|it| it.sequence < unseen)..];
             let targets = orders.iter().flat_map(|recorded| &recorded.order.targets);
+            let targets = targets.filter(|target| query.query.may_match_topic(&target.topic));
             let last = targets.flat_map(|target| &target.spans).map(|span| span.last.0).max();
             if let Some((order, last)) = orders.first().zip(last) {
                 let first = window_start(query, ledger, now_ms).await?;
