@@ -351,7 +351,7 @@ def prune(run: Run) -> Iterator[str]:
     """Lets time pass, and moves one node's limit, so that the nodes' first records differ."""
     name, limit = run.node(), run.random.choice([1, 1_000])
     run.cluster.configure(name, "storage", retention_mb=limit)
-    run.traffic.write(64)
+    run.traffic.write(64, 20_000)
     run.cluster.advance_clocks(300)
     yield f"{name} keeps {limit} MB"
 

@@ -10,6 +10,7 @@ use crate::{
     openapi::{Binary, Refusal},
     outcomes::erased,
     parameters::{bad_path, payload_id},
+    parts::is_gone,
     request::{Api, Shared, of},
 };
 use aws_lc_rs::digest::{Context, SHA256};
@@ -77,10 +78,9 @@ async fn part(
 ) -> Result<Vec<u8>, ApiError> {
     match stored(&api, id, rights.as_ref(), None).await {
         Ok(Some(Stored::Part(part))) => Ok(part.data),
-        Err(error) if error.status() != StatusCode::NOT_FOUND && !error.is_before_first() => {
-            Err(error)
-        }
+        Err(error) if error.status() != StatusCode::NOT_FOUND && !is_gone(&error) => Err(error),
         _ => {
+            api.check_backfill()?;
             let detail = format!("entry {entry} is incomplete: its part {id} is not here");
             Err(ApiError::new(StatusCode::NOT_FOUND, "missing_part", detail)
                 .field("id")

@@ -16,6 +16,9 @@ use tokio::task::spawn_blocking;
 /// The most bytes of large events that one page reads for their fields. Further events show the
 /// fields that they were stored with.
 const ASSEMBLED_BYTES: u64 = 32 << 20;
+/// The most further large events of a page that are checked for a lost part. Each costs two
+/// lookups. A client learns of the others when it fetches them.
+const PART_PROBES: usize = 16;
 /// The most entries whose fields one turn of a thread derives.
 const BATCH: usize = 64;
 /// A turn also ends with so many bytes of events, with which the budget of profiles grows.
@@ -141,6 +144,7 @@ impl Api {
     ) -> Result<Vec<Described>, ApiError> {
         let (rules, profiles) = self.mapping(search);
         let (mut entries, mut budget) = (Vec::with_capacity(views.len()), ASSEMBLED_BYTES);
+        let mut probes = PART_PROBES;
         let (cancel, mut views) = (CancelOnDrop::default(), views.into_iter().map(EntryView::from));
         while views.len() > 0 {
             let (mut batch, mut bytes, mut is_large) = (Vec::new(), 0, false);
@@ -157,7 +161,11 @@ impl Api {
                         let is_incomplete = matches!(event, Ok(None));
                         (event.ok().flatten(), is_incomplete)
                     }
-                    Some(_) => (None, matches!(self.has_first_part(&entry).await, Ok(false))),
+                    Some(_) if probes > 0 => {
+                        probes -= 1;
+                        (None, matches!(self.has_first_part(&entry).await, Ok(false)))
+                    }
+                    Some(_) => (None, false),
                     None => (entry.event(), false),
                 };
                 bytes += event.as_ref().map_or(0, Vec::len);

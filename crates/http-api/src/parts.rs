@@ -11,6 +11,11 @@ use futures::{StreamExt, stream};
 
 const PART_READS: usize = 8;
 
+/// Whether a lookup failed because its record is pruned, expired, or given up as lost.
+pub(crate) fn is_gone(error: &ApiError) -> bool {
+    error.is_before_first() || error.code() == "records_lost"
+}
+
 impl Api {
     /// The event of an entry in parts, if all of them can be read now.
     pub(crate) async fn assemble(&self, view: &EntryView) -> Option<Vec<u8>> {
@@ -56,13 +61,23 @@ impl Api {
         })
     }
 
+    /// Fails while a node copies older records, because a part that it lacks may yet arrive.
+    pub(crate) fn check_backfill(&self) -> Result<(), ApiError> {
+        match self.ledger.report().backfill {
+            Some(_) => Err(ApiError::not_ready("this node is still copying older records")),
+            None => Ok(()),
+        }
+    }
+
     /// An executed payload of a topic. The caller may have no right to read others.
     async fn stored_in(&self, topic: &str, id: Hash) -> Result<Option<Stored>, ApiError> {
         let found = match self.ledger.lookup(id, None).await {
-            // Its record is pruned, expired, or given up as lost.
-            Err(error) if error.is_before_first() || error.code() == "records_lost" => None,
+            Err(error) if is_gone(&error) => None,
             located => located?.found(),
         };
+        if found.is_none() {
+            self.check_backfill()?;
+        }
         Ok(match found {
             Some(Lookup::Final { place, payload })
                 if place.outcome == Outcome::Executed
