@@ -182,3 +182,13 @@ impl StorageError {
 pub(super) fn is_locked(error: &rocksdb::Error) -> bool {
     error.as_ref().contains("LOCK")
 }
+
+/// Nothing for what is damaged. The store noted the damage when it read that.
+pub(crate) fn undamaged<T>(
+    read: Result<Option<T>, StorageError>,
+) -> Result<Option<T>, StorageError> {
+    match read {
+        Err(error) if error.is_damage() => Ok(None),
+        read => read,
+    }
+}

@@ -9,7 +9,7 @@ use super::{
     CONSENSUS, Location, PAYLOADS, PruningWait, Storage, StorageError, StoredRecord,
     consensus::snapshot::Base, consensus::votes::STATE, tail::lanes::place,
 };
-use crate::{size_limit::Reclaim, sync::lock};
+use crate::{error::undamaged, size_limit::Reclaim, sync::lock};
 use cretoai_types::{ChainState, Genesis, Hash, Outcome, Sequence, encode};
 use rocksdb::WriteBatch;
 use std::collections::BTreeSet;
@@ -48,16 +48,6 @@ impl Retention {
     #[must_use]
     pub const fn is_on(self) -> bool {
         self.age_ms.is_some() || self.bytes.is_some()
-    }
-}
-
-/// Nothing for what is damaged. The store noted the damage when it read that.
-pub(super) fn undamaged<T>(
-    read: Result<Option<T>, StorageError>,
-) -> Result<Option<T>, StorageError> {
-    match read {
-        Err(error) if error.is_damage() => Ok(None),
-        read => read,
     }
 }
 

@@ -13,7 +13,7 @@ use crate::{
     CONSENSUS, FINALIZED, INDEX_HEIGHT, METADATA, RECENT, Storage, StorageError,
     consensus::votes::STATE,
     db::reclaim::{FREE_WITHIN, UNFREED},
-    retention::undamaged,
+    error::undamaged,
     sync::lock,
 };
 use cretoai_archive::BlockVersion;

@@ -2,8 +2,10 @@
 
 use super::{
     BlockEncoder, BlockInfo, CERTIFICATE_MAGIC, Decoded, HEADER_MAGIC, PREFIX, SegmentError,
-    body::{self, BlockVersion, Check, compress, compress_predicted, decompress, split_off_end},
-    checked, damaged, narrow, parse_prefix,
+    body::{self, BlockVersion, compress, compress_predicted, decompress, split_off_end},
+    checked, damaged,
+    envelopes::Check,
+    narrow, parse_prefix,
     payloads::{SplitFrame, StoredPayload},
     predictor::{Direction, transform},
     skippable, with_checksum,

@@ -1,7 +1,9 @@
 //! Compresses the frames of a block.
 
 use super::{
-    SegmentError, damaged, envelopes, packed,
+    SegmentError, damaged,
+    envelopes::{self, Check},
+    packed,
     payloads::{self, SplitFrame, StoredPayload},
 };
 use borsh::{BorshDeserialize, BorshSerialize};
@@ -27,16 +29,6 @@ impl BlockVersion {
     pub const fn of_protocol(protocol: u32) -> Self {
         if protocol >= PROTOCOL_3 { Self::V2 } else { Self::V1 }
     }
-}
-
-/// How a new body of version 2 is shown to decode to its frames.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum Check {
-    /// The encoder hashes each event, and then decodes the body and compares it.
-    #[default]
-    ByEncoder,
-    /// The encoder believes the digests of envelopes. Its caller replays the block.
-    ByReplay,
 }
 
 /// A body of this size comes from a busy chain, where sealing competes with clients.

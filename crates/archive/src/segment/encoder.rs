@@ -1,6 +1,6 @@
 //! Groups frames into blocks.
 
-use super::{Block, BlockInfo, BlockVersion, SegmentError, body::Check};
+use super::{Block, BlockInfo, BlockVersion, SegmentError, envelopes::Check};
 use crate::{Frame, MAX_FRAME};
 use cretoai_types::{CheckpointCertificate, Domain};
 

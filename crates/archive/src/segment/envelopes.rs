@@ -6,11 +6,21 @@
 //! These rules are frozen with the block version. They deliberately share no code with the intake,
 //! whose envelope may change. `docs/reference/segments.md` specifies them.
 
-use super::{body::Check, payloads};
+use super::payloads;
 use aws_lc_rs::digest::SHA256;
 use bytes::Bytes;
 use memchr::{memchr, memmem};
 use std::sync::LazyLock;
+
+/// How a new body of version 2 is shown to decode to its frames.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Check {
+    /// The encoder hashes each event, and then decodes the body and compares it.
+    #[default]
+    ByEncoder,
+    /// The encoder believes the digests of envelopes. Its caller replays the block.
+    ByReplay,
+}
 
 const START: &[u8] =
     br#"{"specversion":"1.0","type":"ai.creto.entry.v1","source":"urn:creto:intake","id":""#;

@@ -1,7 +1,8 @@
 //! Writes a segment.
 
 use super::{
-    Block, BlockEncoder, BlockVersion, SegmentError, SegmentInfo, body::Check, index::IndexBuilder,
+    Block, BlockEncoder, BlockVersion, SegmentError, SegmentInfo, envelopes::Check,
+    index::IndexBuilder,
 };
 use crate::Frame;
 use cretoai_types::Domain;

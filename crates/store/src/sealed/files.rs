@@ -6,8 +6,8 @@ use crate::sync::lock;
 use crate::{
     FORMAT, History, METADATA, Storage, StorageError, WITH_SEGMENTS,
     db::background,
+    error::undamaged,
     recovery::files::{self, remove},
-    retention::undamaged,
 };
 use cretoai_archive::{Block, BlockVersion, Segment, SegmentError, SegmentInfo, Writer};
 use cretoai_types::{Sequence, decode, encode};

@@ -16,8 +16,8 @@
 use crate::sync::lock;
 use crate::{
     ConsensusLog, History, METADATA, Storage, StorageError, VERTICES, WITH_VERTEX_FILES,
+    error::undamaged,
     recovery::files::{VERTEX_FILE, is_lost, length_of, link, numbered},
-    retention::undamaged,
     tail::lanes::{Place, place, slot_of},
 };
 use borsh::{BorshDeserialize, BorshSerialize};
