@@ -115,10 +115,12 @@ export type Filters = {
     signal?: AbortSignal | undefined;
 };
 /**
- * Takes a message for people, and its codes for programs, such as `["pruned"]`. A warning from a
+ * Takes a message for people, and its codes for programs, such as `pruned`. A warning from a
  * server before 0.6 has the code `unknown`.
  */
-export type Listener = (message: string, codes: string[]) => void;
+export type Listener = (message: string, details: {
+    codes: string[];
+}) => void;
 /**
  * An entry as a server reports it. `event` is a JSON value, the text of a line, or else `data`.
  */
