@@ -85,7 +85,7 @@ suite-robustness() { stage "robustness" pytest_tests scripts/check/robustness; }
 
 suite-packages() {
     stage "install" scenarios scripts/check/install
-    stage "tutorials" scenarios scripts/check/tutorials docs/start/quickstart.md docs/how-to/analytics.md
+    stage "tutorials" scenarios scripts/check/tutorials docs/start/{quickstart,repair}.md docs/how-to/analytics.md
 }
 
 suite-kubernetes() { stage "kubernetes" suites scripts/check/e2e all; }
