@@ -50,7 +50,7 @@ fn passes(event: EventFilter, payload: &Payload) -> bool {
         (scanner.plan(&builder, &(1..=1), true).unwrap(), ScanPager::new(&scanner));
     for task in &plan.tasks {
         let results = scanner.run::<()>(&plan, task, &(1..=1), &|_, _, each| {
-            each(executed(payload));
+            each(executed(payload).into());
             Ok(())
         });
         results.into_iter().for_each(|record| pager.add(record, |_| Ok::<_, ()>(None)));
