@@ -25,24 +25,29 @@ pub async fn order_proofs(
     let (archive, runtime) = (Archive::new(repository.clone(), CACHE_BYTES), Handle::current());
     let catalog = Catalog::open(archive.repository()).await?;
     // The catalog has all verified backups, but not the increments after the newest one.
-    let recent = cited.split_off(&Sequence(catalog.range.last).next());
+    let mut replayed = cited.split_off(&Sequence(catalog.range.last).next());
     let describe = |sequence| format!("reading the order in record {sequence}");
     let read = move || -> Result<_> {
         let mut records = Vec::new();
         for sequence in cited {
             let orders = match in_backups(&archive, &catalog, &runtime, sequence) {
                 Err(ReadError::OutOfRange(_) | ReadError::Lost { .. }) => Vec::new(),
+                // The lookup of a receipt by id can miss. A replay of the record needs no lookup.
+                Err(ReadError::Uncertified(_)) => {
+                    replayed.insert(sequence);
+                    continue;
+                }
                 orders => orders.with_context(|| describe(sequence))?,
             };
             records.push((sequence, orders));
         }
-        Ok(records)
+        Ok((records, replayed))
     };
-    let mut records = spawn_blocking(read).await??;
-    if !recent.is_empty() {
+    let (mut records, replayed) = spawn_blocking(read).await??;
+    if !replayed.is_empty() {
         let timeline = Timeline::open_across_gaps(repository, LATEST).await?;
-        for sequence in recent {
-            let orders = in_increments(repository, &timeline, sequence).await;
+        for sequence in replayed {
+            let orders = by_replay(repository, &timeline, sequence).await;
             records.push((sequence, orders.with_context(|| describe(sequence))?));
         }
     }
@@ -160,7 +165,7 @@ impl Collector {
     }
 }
 
-async fn in_increments(
+async fn by_replay(
     repository: &Repository,
     timeline: &Timeline,
     sequence: Sequence,
