@@ -341,7 +341,9 @@ fn every_field_of_the_spec_has_a_description_and_no_other_kind_of_field_exists()
             true
         );
     }
-    assert_eq!(serde_json::to_string(&schema).unwrap().matches(open).count(), 4);
+    // The status records the last valid ones.
+    assert_eq!(schema["properties"]["status"]["properties"]["acceptedAffinities"][open], true);
+    assert_eq!(serde_json::to_string(&schema).unwrap().matches(open).count(), 5);
 }
 
 #[test]

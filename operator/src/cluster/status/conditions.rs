@@ -324,8 +324,10 @@ fn progressing(cluster: &Cluster, plan: &Plan, errors: &[Arc<StepError>]) -> Fin
             }
             let (status, reason, message) = changes(plan).unwrap_or_else(|| rollout(plan));
             let is_idle = matches!(reason, Reason::Settled | Reason::WaitingForWindow);
-            let fault = cluster.placement_fault.clone().or_else(|| spec::schedule_fault(cluster));
-            if let Some(fault) = fault.filter(|_| is_idle) {
+            // A rollout goes on beside a bad affinity, but must not hide it.
+            let fault = cluster.placement_fault.clone().filter(|_| is_idle || status == "True");
+            let fault = fault.or_else(|| spec::schedule_fault(cluster).filter(|_| is_idle));
+            if let Some(fault) = fault {
                 return finding("False", Reason::Refused(RefusalReason::InvalidSpec), fault);
             }
             match (&plan.membership.asked, &plan.membership.protocol) {

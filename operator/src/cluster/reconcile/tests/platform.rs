@@ -205,19 +205,24 @@ async fn components_have_their_own_placement_and_clients_their_own_annotations()
     let cron_job = run.setup.get(CRON_JOB).unwrap()["spec"].take();
     // The same edit revokes a client, which the typo must not hold back.
     spec["api"]["clients"].as_array_mut().unwrap().pop();
-    assert!(run.setup.get(&format!("{SECRETS}/prod-client-leaver")).is_some());
+    let admits_leaver = |setup: &Setup| {
+        let file = setup.secret("prod-api-clients").unwrap()["clients.toml"].clone();
+        let file = cretoai_control::api::decode_base64(file.as_str().unwrap()).unwrap();
+        String::from_utf8(file).unwrap().contains("leaver")
+    };
+    assert!(admits_leaver(&run.setup));
     run.setup.edit_spec(&spec);
     run.reconcile(3).await;
     let [status, _, message] = run.setup.condition(condition::STALLED);
     assert!(status == "True" && message.contains("nodeAfinity"), "{message}");
-    assert_eq!(run.setup.get(&format!("{SECRETS}/prod-client-leaver")), None);
+    assert!(!admits_leaver(&run.setup));
     assert_eq!(run.setup.get(CRON_JOB).unwrap()["spec"], cron_job);
 
     // A spec that stops the whole reconcile leaves no condition that claims to describe it.
-    assert_eq!(run.setup.condition(condition::CREDENTIALS)[0], "True");
+    assert_ne!(run.setup.condition(condition::CREDENTIALS)[1], "InvalidSpec");
     spec["replicas"] = json!(2);
     run.setup.change(&spec).await;
-    assert_eq!(run.setup.condition(condition::CREDENTIALS)[0], "Unknown");
+    assert_eq!(run.setup.condition(condition::CREDENTIALS)[..2], ["Unknown", "InvalidSpec"]);
 }
 
 #[tokio::test]
