@@ -134,6 +134,10 @@ def test_no_route_returns_a_hidden_canary_or_confirms_a_guess(history):
         cluster.start(*NODES, *SERVICES)
         run.traffic.write(80)
         cluster.await_nodes("pruning", lambda status: status.get("first", 1) > 1)
+        # A node at its size limit seals early, and one canary has to stay in the unsealed tail.
+        cluster.configure("node-0", "storage", retention_mb=1_000, seal_records=4_096)
+        cluster.restart("node-0")
+        run.traffic.write(8)
         run.oracle.check_recovery(TOPICS)
         small = [event for event in model.placed(TOPIC) if event.size < PAYLOAD_BYTES]
         sealed = sealed_sequence()

@@ -444,11 +444,13 @@ mod tests {
         let hangs = restore.hang();
         let (tell, told) = mpsc::channel();
         let asked = Arc::clone(&restore);
-        thread::spawn(move || {
+        let caller = thread::spawn(move || {
             asked.open(writer, chain_id);
             tell.send(asked.admits(writer))
         });
         assert_eq!(told.recv_timeout(Duration::from_secs(10)), Ok(true));
         drop(hangs);
+        // Otherwise that thread could close the database while the process exits, which aborts it.
+        assert!(caller.join().is_ok());
     }
 }
