@@ -52,8 +52,9 @@ suite-slow() {
     stage "servers" no_tests scripts/build/tools azurite-blob cargo-nextest minio turnserver weed
     build_byzantine_node
     stage "slow rust" nextest_tests nextest 2 "$(second_tier_filter) | test(/_explored$/)"
-    stage "doctests" doc_tests "$CARGO" test --doc --no-fail-fast "${test_build[@]}"
 }
+
+suite-doctests() { source_stage "doctests" doc_tests "$CARGO" test --doc --no-fail-fast "${test_build[@]}"; }
 
 suite-lint() {
     source_stage "quick lints" no_tests scripts/check/lint quick
