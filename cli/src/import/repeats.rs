@@ -14,17 +14,17 @@
 
 use super::{
     plan::{File, MIN_SHARED_EVENTS},
-    stored::{CONCURRENCY, FILE_ACTION, Ledger, occurrences},
+    stored::{CONCURRENCY, FILE_ACTION, Ledger, occurrences, reread},
 };
-use crate::{
-    search::output::printable,
-    source::{Reader, Settings},
-};
+use crate::{search::output::printable, source::Settings};
 use anyhow::Result;
 use cretoai_client::{EntryView, Query};
-use cretoai_entry::{Cursor, json, sha256};
+use cretoai_entry::{Cursor, json};
 use futures::{StreamExt, TryStreamExt, stream};
-use std::collections::{HashMap, HashSet};
+use std::{
+    cmp::Ordering,
+    collections::{HashMap, HashSet},
+};
 
 /// Under rule 4, a line that a file or the newest entries have this often recurs, and is not counted.
 const RECURRING: usize = 3;
@@ -76,29 +76,56 @@ impl Surroundings {
     }
 }
 
-/// Reads the new events of a file around one of them, and lists those that name their time.
-fn read_around(
-    file: &File,
-    settings: &Settings,
-    center: u64,
-) -> Result<(Surroundings, HashSet<String>)> {
-    let (mut around, mut timed, mut number) = (Surroundings::default(), HashSet::new(), 0_u64);
-    Reader::open(&file.input, settings)?.read(&mut |event| {
-        if number >= file.next && number.abs_diff(center) <= WINDOW as u64 {
-            let digest = sha256(event);
-            if number >= file.shared_start && settings.fields(event).time_ms.is_some() {
-                timed.insert(digest.clone());
+/// What a file has of a [`Hit`].
+#[derive(Default)]
+struct Excerpt {
+    /// How often the file has the event.
+    count: usize,
+    /// The new events around it.
+    around: Surroundings,
+    /// The digests of those that name their time, and of the event itself if it does.
+    timed: HashSet<String>,
+}
+
+/// Reads a file once, and returns an excerpt for each hit.
+fn excerpts(file: &File, settings: &Settings, hits: &[Hit]) -> Result<Vec<Excerpt>> {
+    let mut excerpts: Vec<Excerpt> = hits.iter().map(|_| Excerpt::default()).collect();
+    reread(file, settings, |number, event, digest| {
+        for (hit, excerpt) in hits.iter().zip(&mut excerpts) {
+            excerpt.count += usize::from(digest == hit.digest);
+            if number < file.next || number.abs_diff(hit.number) > WINDOW as u64 {
+                continue;
             }
-            if number < center {
-                around.before.insert(0, digest);
-            } else if number > center {
-                around.after.push(digest);
+            if number >= file.shared_start && settings.fields(event).time_ms.is_some() {
+                excerpt.timed.insert(digest.clone());
+            }
+            match number.cmp(&hit.number) {
+                Ordering::Less => excerpt.around.before.insert(0, digest.clone()),
+                Ordering::Greater => excerpt.around.after.push(digest.clone()),
+                Ordering::Equal => {}
             }
         }
-        number += 1;
-        Ok(())
     })?;
-    Ok((around, timed))
+    Ok(excerpts)
+}
+
+/// What the topic has of a file.
+enum Evidence {
+    Nothing,
+    /// It has an equal line, which is taken for a recurring one.
+    EqualLine,
+    /// It has what this text names.
+    Repeat(String),
+}
+
+/// The result of comparing the sampled files with the topic.
+#[derive(Default)]
+pub(super) struct Repeats {
+    /// A refusal for each file that repeats stored events.
+    pub(super) refusals: Vec<String>,
+    /// Whether a file has an equal line that was taken for a recurring one. A hidden event next to
+    /// it would make a real overlap look like that.
+    pub(super) has_equal_line: bool,
 }
 
 impl Ledger<'_> {
@@ -113,7 +140,7 @@ impl Ledger<'_> {
         let mut hits = Vec::new();
         for (number, digest) in file.probes.iter().filter(|(number, _)| *number >= file.next) {
             let (query, mut at) = (Query::new().with("sha256", digest).newest_first(), None);
-            let count = self.search(query, 2, |entry| at = Some(entry.cursor())).await?;
+            let count = self.search(query, 2, |entry| at = Some(entry.cursor())).await?.count;
             if count > 0 {
                 let only_at = at.filter(|_| count == 1);
                 hits.push(Hit { number: *number, digest: digest.clone(), only_at });
@@ -141,12 +168,11 @@ impl Ledger<'_> {
         settings: &Settings,
     ) -> Result<Option<u64>> {
         // A line that recurs in the file or in the topic could be aligned in several ways.
-        let own = occurrences(file, settings, |own| hits.iter().any(|hit| hit.digest == *own))?;
-        let is_unique = |hit: &&Hit| own.get(&hit.digest).is_some_and(|all| all.len() == 1);
-        let unique = hits.iter().filter(is_unique).filter_map(|hit| Some((hit, hit.only_at?)));
+        let excerpts = hits.iter().zip(excerpts(file, settings, hits)?);
+        let unique = excerpts.filter(|(_, excerpt)| excerpt.count == 1);
+        let unique = unique.filter_map(|(hit, excerpt)| Some((hit, hit.only_at?, excerpt)));
         let mut shared = HashSet::new();
-        for (hit, at) in unique.take(COMPARED_HITS) {
-            let (around, timed) = read_around(file, settings, hit.number)?;
+        for (hit, at, Excerpt { around, timed, .. }) in unique.take(COMPARED_HITS) {
             let stored = Surroundings {
                 before: self.neighbors(at, Query::new().newest_first()).await?,
                 after: self.neighbors(at, Query::new()).await?,
@@ -160,49 +186,48 @@ impl Ledger<'_> {
         Ok(None)
     }
 
-    /// Applies rules 1 to 3, and says what the topic has of a file.
+    /// Applies rules 1 to 3.
     async fn evidence(
         &self,
         (file, mut hits): (&File, Vec<Hit>),
         imports: &[Import],
         settings: &Settings,
-    ) -> Result<Option<String>> {
+    ) -> Result<Evidence> {
         // The import that stored a fragment counted it as an event, and that import is our own.
         let known = (file.next + u64::from(file.completes.is_some())).max(file.shared_start);
         let further = || imports.iter().filter(|import| import.events > known);
         if further().any(|import| import.sha256 == file.sha256) {
-            return Ok(Some("an import of it".into()));
+            return Ok(Evidence::Repeat("an import of it".into()));
         }
         if hits.is_empty() {
-            return Ok(None);
+            return Ok(Evidence::Nothing);
         }
         let prefixes = file.input.prefix_digests(&further().map(|one| one.bytes).collect())?;
         if further().any(|import| prefixes.contains(&import.sha256)) {
-            return Ok(Some(format!("its event {}", known + 1)));
+            return Ok(Evidence::Repeat(format!("its event {}", known + 1)));
         }
         hits.retain(|hit| hit.number >= known);
-        let Some(first) = hits.first() else { return Ok(None) };
-        let repeated = self.repeated(file, &hits, settings).await?;
-        if repeated.is_none() {
-            self.has_unexplained_hit.set(true);
-            eprintln!(
-                "cretoai: warning: the topic has a line that equals event {} of {}; it is taken \
-                 for a recurring line, and stored again",
-                first.number + 1,
-                printable(&file.input.name)
-            );
+        let Some(first) = hits.first() else { return Ok(Evidence::Nothing) };
+        if let Some(number) = self.repeated(file, &hits, settings).await? {
+            return Ok(Evidence::Repeat(format!("its event {}", number + 1)));
         }
-        Ok(repeated.map(|number| format!("its event {}", number + 1)))
+        eprintln!(
+            "cretoai: warning: the topic has a line that equals event {} of {}; it is taken for a \
+             recurring line, and stored again",
+            first.number + 1,
+            printable(&file.input.name)
+        );
+        Ok(Evidence::EqualLine)
     }
 
-    /// Returns a refusal for each sampled file that repeats stored events. `unfinished` has the digests
-    /// of the topic's newest entries that no entry of a file follows.
+    /// Compares the sampled files with the topic. `unfinished` has the digests of the topic's newest
+    /// entries that no entry of a file follows.
     pub(super) async fn repeats(
         &self,
         (all, sampled): (&[File], &[&File]),
         unfinished: &[String],
         settings: &Settings,
-    ) -> Result<Vec<String>> {
+    ) -> Result<Repeats> {
         let refusal = |file: &File, what: String| {
             format!(
                 "{}: the topic already has {what}; pass --skip-stored to import only what it \
@@ -216,22 +241,26 @@ impl Ledger<'_> {
         let is_suspect =
             samples.iter().any(|(file, hits)| file.source.is_none() || !hits.is_empty());
         let imports = if is_suspect { self.imports().await? } else { Vec::new() };
-        let mut refusals = Vec::new();
+        let mut repeats = Repeats::default();
         for (file, hits) in samples {
-            let evidence = self.evidence((file, hits), &imports, settings).await?;
-            refusals.extend(evidence.map(|what| refusal(file, what)));
+            match self.evidence((file, hits), &imports, settings).await? {
+                Evidence::Nothing => {}
+                Evidence::EqualLine => repeats.has_equal_line = true,
+                Evidence::Repeat(what) => repeats.refusals.push(refusal(file, what)),
+            }
         }
-        if refusals.is_empty() {
+        if repeats.refusals.is_empty() {
             for (digest, file, at) in left_by_another_import((all, sampled), unfinished, settings)?
             {
                 // A line that the topic also had before those entries recurs.
                 let newest = unfinished.iter().filter(|own| **own == digest).count();
                 if self.count(&digest, newest + 1).await? == newest {
-                    return Ok(vec![refusal(file, format!("its event {}", at + 1))]);
+                    repeats.refusals.push(refusal(file, format!("its event {}", at + 1)));
+                    break;
                 }
             }
         }
-        Ok(refusals)
+        Ok(repeats)
     }
 }
 

@@ -8,6 +8,7 @@ use super::{
     journal::State,
     plan::{File, refuse},
     progress::Progress,
+    repeats::Repeats,
 };
 use crate::{
     search::output::printable,
@@ -18,7 +19,7 @@ use cretoai_client::{Client, EntryView, Error, Query};
 use cretoai_entry::sha256;
 use futures::{StreamExt, TryStreamExt, stream};
 use std::{
-    cell::{Cell, RefCell},
+    cell::RefCell,
     collections::{BTreeSet, HashMap},
     time::{Duration, Instant},
 };
@@ -62,24 +63,23 @@ pub(super) struct Ledger<'a> {
     topic: &'a str,
     /// Why its responses may lack entries.
     warnings: RefCell<BTreeSet<String>>,
-    /// The codes of the warnings of its latest search.
-    codes: RefCell<Vec<String>>,
-    /// Whether a file has an equal line that was taken for a recurring one. A hidden event next to
-    /// it would make a real overlap look like that.
-    pub(super) has_unexplained_hit: Cell<bool>,
 }
 
-/// The numbers of a file's events by their SHA-256, for the digests that are wanted.
-pub(super) fn occurrences(
+/// What a search has found.
+pub(super) struct Found {
+    pub(super) count: usize,
+    warning_codes: Vec<String>,
+}
+
+/// Reads a file again, and passes the number, the bytes and the SHA-256 of each event to `visit`.
+pub(super) fn reread(
     file: &File,
     settings: &Settings,
-    is_wanted: impl Fn(&String) -> bool,
-) -> Result<HashMap<String, Vec<u64>>> {
-    let (mut found, mut number) = (HashMap::<_, Vec<_>>::new(), 0);
+    mut visit: impl FnMut(u64, &[u8], String),
+) -> Result<()> {
+    let mut number = 0;
     Reader::open(&file.input, settings)?.read(&mut |event| {
-        if let Some(digest) = Some(sha256(event)).filter(&is_wanted) {
-            found.entry(digest).or_default().push(number);
-        }
+        visit(number, event, sha256(event));
         number += 1;
         Ok(())
     })?;
@@ -88,6 +88,21 @@ pub(super) fn occurrences(
         "{} changed during the import",
         file.input.name
     );
+    Ok(())
+}
+
+/// The numbers of a file's events by their SHA-256, for the digests that are wanted.
+pub(super) fn occurrences(
+    file: &File,
+    settings: &Settings,
+    is_wanted: impl Fn(&String) -> bool,
+) -> Result<HashMap<String, Vec<u64>>> {
+    let mut found = HashMap::<_, Vec<_>>::new();
+    reread(file, settings, |number, _, digest| {
+        if is_wanted(&digest) {
+            found.entry(digest).or_default().push(number);
+        }
+    })?;
     Ok(found)
 }
 
@@ -98,13 +113,13 @@ impl Ledger<'_> {
             && Destination::find(self.client, self.topic).await.is_ok()
     }
 
-    /// Visits up to `most` matches, and returns their number. It waits for a server that is down.
+    /// Visits up to `most` matches. It waits for a server that is down.
     pub(super) async fn search(
         &self,
         query: Query,
         most: usize,
         mut visit: impl FnMut(EntryView),
-    ) -> Result<usize> {
+    ) -> Result<Found> {
         let mut entries = self.client.search(query.topic(self.topic).with("limit", most.min(PAGE)));
         let (mut count, mut deadline) = (0, None);
         while count < most {
@@ -131,18 +146,18 @@ impl Ledger<'_> {
             }
         }
         self.warnings.borrow_mut().extend(entries.warning().map(printable));
-        self.codes.replace(entries.warning_codes().to_vec());
-        Ok(count)
+        Ok(Found { count, warning_codes: entries.warning_codes().to_vec() })
     }
 
     pub(super) async fn count(&self, digest: &str, most: usize) -> Result<usize> {
-        self.search(Query::new().with("sha256", digest).newest_first(), most, drop).await
+        let query = Query::new().with("sha256", digest).newest_first();
+        Ok(self.search(query, most, drop).await?.count)
     }
 
     /// Whether the topic may have hidden entries among the records that a query covers.
     async fn may_hide(&self, query: Query, destination: &Destination) -> Result<bool> {
-        self.search(query.newest_first(), 1, drop).await?;
-        Ok(self.codes.borrow().iter().any(|code| match code.as_str() {
+        let found = self.search(query.newest_first(), 1, drop).await?;
+        Ok(found.warning_codes.iter().any(|code| match code.as_str() {
             "hidden_entries" | "orders_unreadable" => true,
             // A server of 0.5 can hide entries, but gives its warnings no codes.
             "unknown" => destination.derives_keys,
@@ -155,15 +170,16 @@ impl Ledger<'_> {
     /// No search confirms a hidden event, so only the journal can tell that a file is not the one
     /// that was hidden. It can do so for the time since its first import. For example, a daily
     /// import goes on after a password was hidden, but a run that has lost its journal stops.
+    /// With `relies_on_search`, the journal does not vouch for the files at all.
     async fn refuse_hidden(
         &self,
         destination: &Destination,
         state: &State,
-        is_skipping: bool,
+        relies_on_search: bool,
         has_unknown_file: bool,
     ) -> Result<()> {
         let unknown_period = match state.sources.first().map(|source| source.began_ms) {
-            _ if is_skipping || self.has_unexplained_hit.get() => Query::new(),
+            _ if relies_on_search => Query::new(),
             _ if !has_unknown_file => return Ok(()),
             None => Query::new(),
             // Releases before 0.6 noted no time. Their journals count as complete, as they did.
@@ -221,9 +237,7 @@ pub(super) async fn check(
     settings: &Settings,
     skips_stored: bool,
 ) -> Result<()> {
-    let (warnings, codes, has_unexplained_hit) = Default::default();
-    let topic = &destination.topic;
-    let ledger = Ledger { client, topic, warnings, codes, has_unexplained_hit };
+    let ledger = Ledger { client, topic: &destination.topic, warnings: RefCell::default() };
     // An interrupted import goes on skipping, because a sample may miss what is left.
     let was_skipping = |file: &File| {
         let source = file.source.map(|id| &state.sources[id]);
@@ -252,16 +266,19 @@ pub(super) async fn check(
         Err(error) if is_forbidden(&error) => Some("this token may not read the topic"),
         Err(error) => return Err(error).context("asking the ledger; nothing was written"),
         Ok(_) if has_only_hmacs == Some(true) => Some("the topic stores only salted digests"),
-        Ok(found) => {
-            if found > 0 {
-                refuse(ledger.repeats((files, &sampled), &recent, settings).await?)?;
-            }
+        Ok(Found { count, .. }) => {
+            let repeats = match count {
+                0 => Repeats::default(),
+                _ => ledger.repeats((files, &sampled), &recent, settings).await?,
+            };
+            refuse(repeats.refusals)?;
             if !settings.accepts(Doubt::Repeats) && !settings.accepts(Doubt::Hidden) {
                 let has_unknown = sampled.iter().any(|file| file.source.is_none());
-                ledger.refuse_hidden(destination, state, has_skipping, has_unknown).await?;
+                let relies_on_search = has_skipping || repeats.has_equal_line;
+                ledger.refuse_hidden(destination, state, relies_on_search, has_unknown).await?;
             }
             for file in files.iter_mut().filter(|file| skips(file)) {
-                ledger.mark_stored(file, settings, &mut planned, found == 0).await?;
+                ledger.mark_stored(file, settings, &mut planned, count == 0).await?;
             }
             None
         }
