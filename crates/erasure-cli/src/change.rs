@@ -1,6 +1,6 @@
 //! Works out which orders carry out a plan, given the orders that the chain has now.
 //!
-//! Every signer does this anew, so no signature rests on the state in which the plan was made.
+//! Every signer repeats this, so no signature rests on the state in which the plan was made.
 
 use crate::plan_file::PlanFile;
 use anyhow::{Result, bail, ensure};
