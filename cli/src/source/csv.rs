@@ -1,9 +1,11 @@
 //! CSV as spreadsheets save it: finds the separator and the header, and turns rows into JSON.
 
+mod download;
 mod rows;
 
 use super::{Doubt, Reading, Settings, Sink, Tail};
 use anyhow::{Result, bail, ensure};
+use download::Download;
 use rows::{Row, Rows};
 use std::{collections::HashSet, io::BufRead};
 
@@ -45,9 +47,14 @@ impl Sample {
             return Ok(Self::new(head, separator, first_line));
         }
         let mut samples = SEPARATORS.map(|separator| Self::new(head, separator, first_line));
-        samples.sort_by_key(|sample| (sample.regular, sample.width));
+        // A known header decides. Event Viewer's messages have more lines with tabs than it has rows.
+        let rank = |sample: &Self| {
+            let is_known = sample.rows.iter().any(|row| Download::detect(&row.cells).is_some());
+            (is_known, sample.regular, sample.width)
+        };
+        samples.sort_by_key(rank);
         let [.., second, best] = samples;
-        let is_clear = (second.regular, second.width) < (best.regular, best.width);
+        let is_clear = rank(&second) < rank(&best);
         ensure!(
             is_clear || head.trim_ascii().is_empty(),
             "its separator is unclear; name it with --separator, or pass --format lines"
@@ -156,14 +163,14 @@ fn object(names: &[String], cells: &[String]) -> serde_json::Result<Vec<u8>> {
     Ok(object)
 }
 
-/// Why a row may not be an event.
-fn irregularity(names: &[String], row: &Row) -> Option<&'static str> {
+/// Why a row may not be an event. A cell in the column `unnamed` is expected.
+fn irregularity(names: &[String], unnamed: Option<usize>, row: &Row) -> Option<&'static str> {
     let is_named = |column: usize| names.get(column).is_some_and(|name| !name.is_empty());
     let mut filled = row.cells.iter().enumerate().filter(|(_, cell)| !cell.is_empty());
     let is_total = filled.clone().next().is_some_and(|(_, cell)| {
         ["total", "sum"].iter().any(|word| cell.trim_end_matches(':').eq_ignore_ascii_case(word))
     });
-    if filled.any(|(column, _)| !is_named(column)) {
+    if filled.any(|(column, _)| !is_named(column) && Some(column) != unnamed) {
         Some("has a cell in a column without a name")
     } else if (row.cells.len()..names.len()).any(is_named) {
         Some("has fewer cells than the header")
@@ -187,7 +194,12 @@ pub(super) fn read(
         _ => Sample::detect(head, settings)?,
     };
     let (names, line, has_header) = header(&sample, settings)?;
-    let names: Vec<String> = names.iter().map(|name| name.trim().to_owned()).collect();
+    let header: Vec<String> = names.iter().map(|name| name.trim().to_owned()).collect();
+    let download = Download::detect(&header);
+    let names = download.map_or_else(|| header.clone(), |download| download.member_names(&header));
+    let unnamed = download.and_then(|download| download.unnamed_column(&names));
+    // A console writes times in its user's language. The preview names one that cannot be read.
+    let checks_times = download.is_none() && !settings.accepts(Doubt::UnreadTimes);
     let mut seen = HashSet::new();
     if let Some(name) = names.iter().find(|name| !name.is_empty() && !seen.insert(*name)) {
         bail!("two columns are named {name:?}; pass --skip-lines {line} and name the --columns");
@@ -201,12 +213,12 @@ pub(super) fn read(
     while let Some(row) = rows.next()? {
         // Concatenated files repeat their header.
         let cells = row.cells.iter().map(|cell| cell.trim_start_matches('\u{feff}').trim());
-        if has_header && cells.eq(names.iter().map(String::as_str)) {
+        if has_header && cells.eq(header.iter().map(String::as_str)) {
             continue;
         }
         ensure!(!names.is_empty(), "it has no header; name the --columns");
         if let Some(why) =
-            irregularity(&names, &row).filter(|_| !settings.accepts(Doubt::RaggedRows))
+            irregularity(&names, unnamed, &row).filter(|_| !settings.accepts(Doubt::RaggedRows))
         {
             bail!(
                 "line {} {why}; correct it, say with --skip-lines where the header is, or pass \
@@ -217,7 +229,7 @@ pub(super) fn read(
         let event = object(&names, &row.cells)?;
         count += 1;
         if count <= TIMED_ROWS
-            && !settings.accepts(Doubt::UnreadTimes)
+            && checks_times
             && let Some(time) = settings.fields(&event).unread_time
         {
             bail!(

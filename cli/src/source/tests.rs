@@ -112,6 +112,34 @@ fn csvlog_gets_the_columns_of_its_profile() {
 }
 
 #[test]
+fn download_of_a_console_needs_no_flag() {
+    let settings = Settings::new(&Flags::default(), None, &[]).unwrap();
+    let viewer = "\u{feff}Keywords,Date and Time,Source,Event ID,Task Category\r\n\
+        Audit Success,3/1/2024 1:00:00 PM,Security-Auditing,4647,Logoff,\"User initiated logoff:\r\n\
+        \r\nSubject:\r\n\tSecurity ID:\t\tPAY\\ada\r\n\tAccount Name:\t\tada\"\r\n";
+    let entra = "Date (UTC),Request ID,Username,Incoming token type,Status,Incoming token type\n\
+        2024-03-01T12:00:00Z,r1,ada,None,Success,SAML\n";
+    let sentinel = "\"TimeGenerated [UTC]\",UserName\n\"01/03/2024, 12:00:00.000\",ada\n";
+    let cloudtrail = "Event time,User name,Event name,Source IP address\n\
+        \"2024-03-01, 01:00:00 PM\",ada,GetObject,192.0.2.1\n";
+    for (content, has_time) in
+        [(viewer, false), (entra, true), (sentinel, false), (cloudtrail, false)]
+    {
+        // Concatenated downloads repeat their header.
+        let found = events("a.csv", content.repeat(2)).unwrap();
+        assert_eq!(found.len(), 2, "{content}");
+        let fields = settings.fields(found[0].as_bytes());
+        assert_eq!(fields.actor.as_deref(), Some("ada"), "{content}");
+        assert_eq!((fields.time_ms.is_some(), fields.unread_time.is_some()), (has_time, !has_time));
+    }
+    let repeated =
+        r#""Incoming token type":"None","Status":"Success","Incoming token type (2)":"SAML""#;
+    assert!(events("a.csv", entra).unwrap()[0].contains(repeated));
+    let ragged = viewer.replace("ada\"", "ada\",x");
+    assert!(events("a.csv", ragged).is_err(), "only the message may lack a name");
+}
+
+#[test]
 fn text_has_an_event_in_each_line() {
     for content in
         ["[info] a, b\n\n[info] a, b\n", "[info] a, b\r\n[info] a, b", "[info] a, b\r[info] a, b"]

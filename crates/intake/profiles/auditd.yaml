@@ -34,3 +34,4 @@ target:
   - {path: rest, pattern: '\bexe="([^"]+)"'}
 address: addr
 time: time
+message: $text

@@ -104,3 +104,23 @@ name: cloudtrail
 events: Records
 when: {insightDetails: true, eventTime: true}
 time: eventTime
+---
+# The CSV that the console's event history downloads.
+name: cloudtrail
+when:
+  - {Event name: true, Event source: true}
+  - {Event name: true, Event time: true, Source IP address: true}
+empty: ['-', HIDDEN_DUE_TO_SECURITY_REASONS]
+actor: [User name, AWS access key]
+action: Event name
+result:
+  - {path: Error code, pattern: 'AccessDenied|Unauthorized', value: denied}
+  - {path: Error code, value: failure}
+  # A failed sign-in has no error code, and the CSV omits the member that has its verdict.
+  - {when: [{Event source: signin.amazonaws.com}, {Event name: ConsoleLogin}], value: ''}
+  # Only a download with all columns shows that there was no error.
+  - {when: {Event source: true, Event type: AwsApiCall}, value: success}
+target: [Resource name, {path: Resources, pattern: '"resourceName": ?"([^"]+)"'}]
+address: Source IP address
+time: Event time
+message: Event source

@@ -10,3 +10,4 @@ actor: user
 action: {value: doas}
 result: result
 target: target
+message: $text

@@ -8,6 +8,7 @@ when:
       ManagedIdentitySignInLogs, MicrosoftServicePrincipalSignInLogs, ADFSSignInLogs]
     operationName: true
   - {OperationName: Sign-in activity}
+  - {UserPrincipalName: true, AppDisplayName: true, ResultType: true, OperationName: false}
 empty: [00000000-0000-0000-0000-000000000000, <null>]
 zone: UTC
 actor:
@@ -30,6 +31,7 @@ roots: [properties]
 when:
   - {activityDateTime: true}
   - {ActivityDateTime: true, ActivityDisplayName: true}
+  - {InitiatedBy: true, ActivityDisplayName: true}
   - {category: [AuditLogs, ProvisioningLogs], operationName: true, tenantId: true}
 empty: [00000000-0000-0000-0000-000000000000, <null>]
 zone: UTC
@@ -47,7 +49,50 @@ outcome: [result, Result]
 result:
   - {path: [result, Result], map: {'0': success, '1': failure, timeout: failure}}
   - [result, Result, provisioningStatusInfo.status, resultType]
-target: [targetResources.0.userPrincipalName, targetResources.0.displayName, targetResources.0.id,
-  TargetResources.0.userPrincipalName, TargetResources.0.displayName, TargetResources.0.id]
-address: [initiatedBy.user.ipAddress, InitiatedBy.user.ipAddress, callerIpAddress]
+target:
+  - [targetResources.0.userPrincipalName, targetResources.0.displayName, targetResources.0.id]
+  - [TargetResources.0.userPrincipalName, TargetResources.0.displayName, TargetResources.0.id]
+  - {path: TargetResources, pattern: '"userPrincipalName": ?"([^"]+)"'}
+  - {path: TargetResources, pattern: '^\[\{[^\[{]*"displayName": ?"([^"]+)"'}
+address:
+  - [initiatedBy.user.ipAddress, InitiatedBy.user.ipAddress, callerIpAddress]
+  - {path: InitiatedBy, pattern: '"ipAddress": ?"([^"]+)"'}
 time: [time, activityDateTime, ActivityDateTime]
+---
+# The CSV of sign-ins that an English admin center downloads.
+name: entra
+when:
+  - {Date (UTC): true, Request ID: true, Status: true}
+  - {Date (UTC): true, Username: true, IP address: true}
+empty: [00000000-0000-0000-0000-000000000000]
+zone: UTC
+actor:
+  - [Username, User, User ID]
+  - [Service principal name, Service principal ID]
+  - [Managed Identity name, Managed Identity ID]
+action: {value: Sign-in activity}
+outcome: Status
+result:
+  - path: Sign-in error code
+    map: {'50105': denied, '53000': denied, '53001': denied, '53002': denied, '53003': denied}
+  # An interrupted sign-in waits for a second factor or a consent, and has no result yet.
+  - Status
+target: [Application, Resource]
+address: IP address
+time: Date (UTC)
+message: {when: {Status: [Failure, Interrupted]}, path: Failure reason}
+---
+# The CSV of its audit logs.
+name: entra
+when: {Date (UTC): true, Activity: true, Service: true}
+empty: [00000000-0000-0000-0000-000000000000]
+zone: UTC
+actor:
+  - {when: {ActorUserPrincipalName: true}, path: [ActorUserPrincipalName, ActorObjectId]}
+  - [ActorDisplayName, ActorServicePrincipalName, ActorServicePrincipalId, ActorObjectId]
+action: Activity
+outcome: Result
+target: [Target1UserPrincipalName, Target1DisplayName, Target1ObjectId]
+address: IPAddress
+time: Date (UTC)
+message: ResultReason

@@ -41,5 +41,8 @@ address: [client_ip, clientIp, source_ip, sourceIp, remote_addr, remote_ip, ip_a
 time: [requestReceivedTimestamp, eventTime, '@timestamp', timestamp, time, ts, timeUnixNano,
   observedTimeUnixNano, Timestamp, TIMESTAMP, Time, TIME, event_time,
   # Fluent Bit adds this number.
-  {path: date, pattern: '^[\d.]+$|^\d{4}-.*T.*'}]
+  {path: date, pattern: '^[\d.]+$|^\d{4}-.*T.*'},
+  # Log Analytics names the zone in the column of a CSV, whichever source the row is of.
+  {path: 'TimeGenerated [UTC]', pattern: '^\d{4}-.*', zone: UTC},
+  {path: 'TimeGenerated [UTC]', value: '{} UTC'}]
 message: [message, msg, $body]

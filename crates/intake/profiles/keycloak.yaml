@@ -39,3 +39,4 @@ result:
 target: [resourcePath, {when: {type: IMPERSONATE}, path: userId}, clientId]
 address: ipAddress
 time: logged
+message: $text

@@ -40,6 +40,7 @@ action: command
 target: object
 address: from
 time: time
+message: $text
 ---
 # A line of stderr or syslog. The user is known if log_line_prefix has %u@%d or user=%u.
 name: pgaudit
@@ -63,3 +64,4 @@ time:
   - {path: prefix, pattern: '\d{4}-\d\d-\d\d \d\d:\d\d:\d\d(?:\.\d+)? (?:[A-Z]+|[+-]\d+)'}
   # The header of syslog or of a container runtime.
   - {path: prefix, pattern: '^(?:<\d+>(?:1 )?)?(\d{4}-\S+T\S+|[A-Z][a-z]{2} +\d+ [\d:]{8})'}
+message: $text

@@ -63,3 +63,4 @@ action: action
 result: result
 target: target
 address: from
+message: $text

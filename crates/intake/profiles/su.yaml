@@ -18,3 +18,4 @@ actor: user
 action: action
 result: result
 target: target
+message: $text

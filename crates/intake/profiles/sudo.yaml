@@ -25,3 +25,4 @@ actor: [user, asked]
 action: action
 result: result
 target: target
+message: $text

@@ -13,3 +13,4 @@ empty: ['-']
 unwrap: [repeated, message]
 program: program
 time: time
+message: [repeated, message]

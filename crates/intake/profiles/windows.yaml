@@ -89,3 +89,35 @@ target:
   - [TargetUserName, ObjectName, ServiceName, TaskName, ShareName]
 address: [IpAddress, ClientAddress]
 time: time
+message: $text
+---
+# The CSV that an English Event Viewer saves. Its last column has the message, but no name. Its time
+# is local, and with slashes the order of day and month depends on the host's region.
+name: windows
+when: {Event ID: true, Date and Time: true, Source: true}
+empty: ['-', NULL SID]
+timeFormat: ['%d.%m.%Y %H:%M:%S']
+actor:
+  # In these events the subject is the system, and a later section names who signs in.
+  - path: &message [column6, Message, Description]
+    pattern: ['\n(?:(?:New Logon|Account For Which Logon Failed|Account Information):\s+',
+      '(?:Security ID:[^\n]*\s+)?Account Name|Logon Account):\t+([^\s-][^\r\n]*)']
+  - {when: &signs_in {Event ID: [4624, 4625, 4768, 4769, 4770, 4771, 4776]}, value: ''}
+  - path: *message
+    pattern: ['^[^\n]*\s+(?:Creator )?Subject ?:\s+(?:Security ID:[^\n]*\s+)?Account Name:\t+',
+      '([^\s-][^\r\n]*)']
+action: Event ID
+result:
+  - {path: [Keywords, Level], map: {Audit Success: success, Audit Failure: failure}}
+  - {when: {Event ID: 4625}, value: failure}
+target:
+  - {when: *signs_in, path: Computer}
+  - {when: *signs_in, value: ''}
+  - path: *message
+    pattern: ['(?:New Process Name|Object Name|Task Name|Share Name|Group Name|',
+      '\n(?:New|Target) Account:\s+Security ID:[^\n]*\s+Account Name): ?\t+([^\s-][^\r\n]*)']
+address:
+  path: *message
+  pattern: '\n\s*(?:Source Network|Source|Client) Address:\t+([^\s-]\S*)'
+time: Date and Time
+message: {path: *message}

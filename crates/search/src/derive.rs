@@ -75,7 +75,7 @@ impl Derived {
             let fields = Fields {
                 time_ms: content.time_ms.or(outer.time_ms),
                 unread_time: content.unread_time.or(outer.unread_time),
-                message: outer.message,
+                message: outer.message.or(content.message),
                 object: None,
                 ..content
             };
@@ -99,6 +99,7 @@ impl Derived {
             address: outer.address.or(content.address),
             time_ms: outer.time_ms.or(content.time_ms),
             unread_time: outer.unread_time.or(content.unread_time),
+            message: outer.message.or(content.message),
             ..outer
         };
         Self { fields, ..self }
@@ -218,13 +219,15 @@ impl Derivation<'_> {
         }
     }
 
-    /// The first content of a wrapper that names an actor or an action, or else one with a time.
+    /// The first content of a wrapper that names an actor or an action, or else one with a time,
+    /// or else one of a known source.
     fn unwrapped(self, scope: &Scope<'_>) -> Option<Derived> {
         if scope.profile.unwrap.is_empty() || self.depth >= MAX_WRAPPERS {
             return None;
         }
         let program = scope.value(&scope.profile.program);
         let (inside, mut found) = (Self { depth: self.depth + 1, ..self }, None);
+        let rank = |content: &Derived| (content.fields.time_ms.is_some(), !content.is_generic);
         scope.unwrap(&mut |content| {
             let (budget, steps) =
                 (self.shipped_budget, LAYER_STEPS + LAYER_BYTE_STEPS * content.len());
@@ -234,7 +237,12 @@ impl Derivation<'_> {
             }
             let inner = inside.derive(&Layer::new("", content, program.as_deref()));
             let ends = inner.names_deed();
-            if ends || (found.is_none() && inner.fields.time_ms.is_some()) {
+            let (has_time, is_known) = rank(&inner);
+            let is_better = match found.as_ref().map(rank) {
+                Some((had_time, _)) => has_time && !had_time,
+                None => has_time || is_known,
+            };
+            if ends || is_better {
                 found = Some(inner);
             }
             ends

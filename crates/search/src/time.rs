@@ -69,6 +69,19 @@ fn offset(name: &str) -> Option<Offset> {
     Offset::from_hours(hours).ok()
 }
 
+/// Reads a time in UTC as a browser displays it, if that shows the order of day and month.
+///
+/// With dots the day comes first. With slashes the month does only in American English, which
+/// alone has neither a leading zero nor a small `pm`: `1/3/2024, 1:00:00 pm` is in March.
+fn browser_utc(text: &str) -> Option<Timestamp> {
+    let text = text.strip_suffix(" UTC")?.replace('\u{202f}', " ");
+    let (date, clock) = text.split_once(", ")?;
+    let is_american = (clock.ends_with(" AM") || clock.ends_with(" PM"))
+        && date.split('/').all(|number| !number.starts_with('0'));
+    let format = if is_american { "%m/%d/%Y, %I:%M:%S%.f %p" } else { "%d.%m.%Y, %H:%M:%S%.f" };
+    Offset::UTC.to_timestamp(DateTime::strptime(format, &text).ok()?).ok()
+}
+
 fn milliseconds(time: Timestamp) -> Option<u64> {
     time.as_millisecond().try_into().ok()
 }
@@ -92,6 +105,7 @@ impl Reader<'_> {
                 .ok()
                 .or_else(|| self.named(text))
                 .or_else(|| self.local(text.parse().ok()?))
+                .or_else(|| browser_utc(text))
         };
         milliseconds(time?)
     }
@@ -159,6 +173,9 @@ mod tests {
             "2024-03-01 14:00:00 +0200",
             "2024-03-01 14:00:00 +02",
             "2024-03-01 04:00:00 -0800 PST",
+            "3/1/2024, 12:00:00.000 PM UTC",
+            "3/1/2024, 12:00:00\u{202f}PM UTC",
+            "1.3.2024, 12:00:00.000 UTC",
             "1709294400",
             "/Date(1709294400000)/",
         ] {
@@ -173,6 +190,14 @@ mod tests {
             assert_eq!(utc_ms(text), None, "{text}");
         }
         assert_eq!(utc_ms("Mar  1 12:00:00"), None);
+        for text in [
+            "3/1/2024, 12:00:00 PM",
+            "1/3/2024, 12:00:00 pm UTC",
+            "1/03/2024, 12:00:00 PM UTC",
+            "01/03/2024, 12:00:00 UTC",
+        ] {
+            assert_eq!(utc_ms(text), None, "{text}");
+        }
     }
 
     #[test]

@@ -31,7 +31,8 @@ macro_rules! files {
 pub const SHIPPED_PROFILES: &[(&str, &str)] = files!(
     "kubernetes" "cloudtrail" "gcp" "entra" "azure-activity" "microsoft-365" "azure-devops"
     "google-workspace" "okta" "gitlab" "github" "vault" "keycloak" "minio" "ocsf" "windows"
-    "pgaudit" "journald" "ecs" "syslog" "auditd" "sshd" "sudo" "su" "doas" "logfmt" "generic"
+    "pgaudit" "journald" "ecs" "sentinel" "syslog" "auditd" "sshd" "sudo" "su" "doas" "access-log"
+    "logfmt" "generic"
 );
 
 /// The text of the alternatives that end the actor, action and outcome of shipped profiles.

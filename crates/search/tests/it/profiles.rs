@@ -81,6 +81,28 @@ fn each_sample_has_its_fields_and_each_profile_a_sample() {
     }
 }
 
+fn message_of(event: &str) -> Option<String> {
+    let mut entry = cretoai_entry::EntryView::default();
+    derive(event, "").assign_to(&mut entry);
+    entry.message
+}
+
+#[test]
+fn each_text_source_has_a_message() {
+    for (event, expected) in samples() {
+        if !event.starts_with('{') && !expected.starts_with("generic") {
+            assert!(message_of(event).is_some(), "{event}");
+        }
+    }
+    for text in ["Failed password for eve from 192.0.2.1 port 22 ssh2", "Server listening"] {
+        let line = format!("Mar  1 13:00:00 web sshd[7]: {text}");
+        let repeated = format!("Mar  1 13:00:00 web sshd[7]: message repeated 2 times: [ {text}]");
+        for event in [json!({ "log": line }).to_string(), line, repeated] {
+            assert_eq!(message_of(&event).as_deref(), Some(text), "{event}");
+        }
+    }
+}
+
 #[test]
 fn sample_keeps_its_fields_inside_each_shipper() {
     let deed = |fields: Fields| (fields.actor_ids, fields.action, fields.result, fields.time_ms);
@@ -146,6 +168,7 @@ fn own_profile_supplies_the_zone_and_year_of_a_shipped_one() {
         r#"{"EventTime":"2024-03-01 13:00:00","EventID":4608,"Channel":"Security"}"#,
         r#"{"CreationTime":"2024-03-01T12:00:00","Operation":"FileAccessed"}"#,
         r#"{"time":"2024-03-01 13:00:00"}"#,
+        r#"{"Date and Time":"01.03.2024 13:00:00","Source":"Disk","Event ID":"7"}"#,
     ] {
         assert_eq!(derive(event, own).time_ms, Some(NOON_MS), "{event}");
     }
@@ -158,7 +181,7 @@ fn change_of_the_shipped_profiles_needs_a_new_version() {
     let text: String = profiles.filter(|line| !line.trim_start().starts_with('#')).collect();
     assert_eq!(
         (SUMMARY_FORMAT, &cretoai_entry::sha256(text.as_bytes())[..16]),
-        (&b"CRETOSI4"[..], "2b46fafb5f523f78"),
+        (&b"CRETOSI5"[..], "8b1ed62794a0b765"),
         "if this version is released, raise it, and add its format to EARLIER_SUMMARY_FORMATS"
     );
 }
