@@ -4,6 +4,7 @@ use crate::{
     ApiError, Lookup, TopicGrant,
     caching::{WHILE_IT_HOLDS, wants_json},
     grant::{ResolvedTopic, allowed_by_id},
+    history::HistoryRange,
     openapi::{Binary, Refusal},
     outcomes::{OUTCOME, early_before, erased, expired, place_headers},
     parameters::{bad_path, payload_id},
@@ -77,7 +78,10 @@ async fn look_up(
 ) -> Result<Response, ApiError> {
     let Path(id) = id.map_err(bad_path)?;
     let hash = payload_id(&id)?;
-    let (place, payload) = match api.ledger.lookup(hash, None).await?.required()? {
+    // A gateway names the validity of a retry, which tells the records that can hold the payload.
+    let valid_until = headers.get(HistoryRange::VALID_UNTIL);
+    let valid_until_ms = valid_until.and_then(|time| time.to_str().ok()?.parse().ok());
+    let (place, payload) = match api.ledger.lookup(hash, valid_until_ms).await?.required()? {
         Lookup::Pending => {
             return Ok((StatusCode::ACCEPTED, Json(PayloadStatus::pending(&hash))).into_response());
         }

@@ -50,7 +50,7 @@ impl TieredBackend {
             }
             Some(Ok(found))
         };
-        let live = self.live.find_payload(id).map_ok(|it| it.found.ok_or(it.since));
+        let live = self.live.find_payload(id, valid_until_ms).map_ok(|it| it.found.ok_or(it.since));
         // Writers look their retries up by the thousand, just when the nodes are slow.
         let delay = if valid_until_ms.is_some() { Duration::MAX } else { NEXT };
         let searched = match hedged(live, delay, archived).await? {

@@ -229,9 +229,9 @@ impl ReadBackend for QuorumBackend {
         self.count_sources(search, interval_ms).boxed()
     }
 
-    fn lookup(&self, id: Hash, _: Option<u64>) -> Answer<'_, Located> {
+    fn lookup(&self, id: Hash, valid_until_ms: Option<u64>) -> Answer<'_, Located> {
         async move {
-            let Searched { found, since, .. } = self.find_payload(id).await?;
+            let Searched { found, since, .. } = self.find_payload(id, valid_until_ms).await?;
             Ok(found.map_or_else(|| Located::Absent(self.absent(&id, since)), Located::Found))
         }
         .boxed()
@@ -240,7 +240,7 @@ impl ReadBackend for QuorumBackend {
     /// The refusal depends on what the nodes hold now, so this looks up an id that no payload has.
     fn hidden_payload(&self, id: Hash) -> BoxFuture<'_, ApiError> {
         async move {
-            match self.find_payload(Hash::of_bytes(&id.0)).await {
+            match self.find_payload(Hash::of_bytes(&id.0), None).await {
                 Ok(searched) => self.absent(&id, searched.since),
                 Err(error) => error,
             }

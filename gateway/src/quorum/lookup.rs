@@ -7,10 +7,11 @@ use super::{
     submit::repeat,
     verdict::{Known, Report, Tally, Verdict},
 };
-use axum::http::StatusCode;
-use cretoai_client::{agree, api::PayloadStatus};
+use axum::http::{Request, StatusCode, header::ACCEPT};
+use bytes::Bytes;
+use cretoai_client::{Answer, agree, api::PayloadStatus};
 use cretoai_control::report::NodeReport;
-use cretoai_http_api::{ApiError, Lookup, ReadBackend};
+use cretoai_http_api::{ApiError, Lookup, ReadBackend, history::HistoryRange};
 use cretoai_types::{Hash, Payload, Sequence};
 use futures::{StreamExt, stream::FuturesUnordered};
 use std::{
@@ -29,16 +30,32 @@ const GRACE: Duration = Duration::from_millis(500);
 /// The bytes that nodes gave for a payload, by the id that they have in this chain.
 type Given = Mutex<BTreeMap<Hash, Payload>>;
 
+/// The payload that a lookup asks for.
+#[derive(Clone, Copy)]
+struct Wanted {
+    id: Hash,
+    /// The end of its validity window. A node then needs only the records of that window, so a
+    /// damaged file elsewhere does not fail the lookup.
+    valid_until_ms: Option<u64>,
+}
+
+impl Wanted {
+    async fn request(self, node: &Node) -> Option<Answer> {
+        let mut request =
+            Request::get(format!("/v1/payloads/{}", self.id)).header(ACCEPT, "application/json");
+        if let Some(time) = self.valid_until_ms {
+            request = request.header(HistoryRange::VALID_UNTIL, time);
+        }
+        node.server.call(request.body(Bytes::new()).ok()?, READ).await.ok()
+    }
+}
+
 impl QuorumBackend {
     /// One node's knowledge of a payload. Its bytes are kept if they may be the payload's.
-    async fn ask(&self, node: &Node, id: Hash, given: &Given) -> Option<Known> {
-        let answer = node.server.get_json(&format!("/v1/payloads/{id}"), READ).await;
-        let answer = match answer {
-            Ok(answer) => answer,
-            Err(_) => {
-                self.chain.failed(node.id);
-                return None;
-            }
+    async fn ask(&self, node: &Node, wanted: Wanted, given: &Given) -> Option<Known> {
+        let Some(answer) = wanted.request(node).await else {
+            self.chain.failed(node.id);
+            return None;
         };
         let code = answer.problem().map(|problem| problem.code);
         match answer.status {
@@ -52,7 +69,7 @@ impl QuorumBackend {
                 }
                 let payload = told.payload()?;
                 // Bytes from before a restore are accepted if `w` nodes return the same ones.
-                let own = self.chain.check_id(&payload, id, place.sequence)?;
+                let own = self.chain.check_id(&payload, wanted.id, place.sequence)?;
                 given.lock().unwrap_or_else(PoisonError::into_inner).insert(own, payload);
                 Some(Known::Executed(place, Some(own)))
             }
@@ -69,21 +86,21 @@ impl QuorumBackend {
 
     /// One node's knowledge, with the records that it holds. The status is read first, so the
     /// lookup covers at least the records up to its sequence.
-    async fn report(&self, node: &Node, id: Hash, given: &Given) -> Option<Report> {
+    async fn report(&self, node: &Node, wanted: Wanted, given: &Given) -> Option<Report> {
         let NodeReport { status, backfill, .. } =
             node.server.get("/v1/status", READ).await.ok()?.json().ok()?;
-        let known = self.ask(node, id, given).await?;
+        let known = self.ask(node, wanted, given).await?;
         // A node that still backfills may not have copied or indexed the payload yet.
         let counts = backfill.is_none() || known != Known::Nothing;
         counts.then(|| Report { known, holds: status.first.max(1)..=status.sequence })
     }
 
     /// Asks all nodes, and waits for slow ones only while they can change the verdict.
-    async fn ask_all(&self, id: Hash, newest: u64, given: &Given) -> Tally {
+    async fn ask_all(&self, wanted: Wanted, newest: u64, given: &Given) -> Tally {
         let (nodes, followed) = (self.nodes(), self.chain.followed());
         let ask = nodes.iter().map(|node| {
             let limit = if followed.contains(&node.id) { READ } else { GRACE };
-            timeout(limit, self.report(node, id, given))
+            timeout(limit, self.report(node, wanted, given))
         });
         let mut asked: FuturesUnordered<_> = ask.collect();
         let quorum = self.chain.members().validators.quorum();
@@ -103,8 +120,13 @@ impl QuorumBackend {
     }
 
     /// Asks `w` nodes, which is enough for most lookups, and otherwise all of them.
-    pub(crate) async fn find_payload(&self, id: Hash) -> Result<Searched, ApiError> {
+    pub(crate) async fn find_payload(
+        &self,
+        id: Hash,
+        valid_until_ms: Option<u64>,
+    ) -> Result<Searched, ApiError> {
         self.ready()?;
+        let wanted = Wanted { id, valid_until_ms };
         let (given, newest) = (Given::default(), self.chain.sequence());
         let found = |known: Known| {
             let mut given = given.lock().unwrap_or_else(PoisonError::into_inner);
@@ -121,14 +143,14 @@ impl QuorumBackend {
         let (nodes, w) = (self.nodes(), self.chain.members().w());
         let ask = |nth: usize| {
             let (node, given) = (nodes.get(nth), &given);
-            async move { self.ask(node?, id, given).await }
+            async move { self.ask(node?, wanted, given).await }
         };
         let first = agree(w, nodes.len(), NEXT, ask).await;
         if let Ok(known @ (Known::Executed(..) | Known::Pending)) = first {
             return Ok(found(known));
         }
         for round in 1..=ROUNDS {
-            let tally = self.ask_all(id, newest, &given).await;
+            let tally = self.ask_all(wanted, newest, &given).await;
             match tally.verdict(round == ROUNDS) {
                 Some(Verdict::Found(known)) => return Ok(found(known)),
                 Some(Verdict::Absent { since }) => {

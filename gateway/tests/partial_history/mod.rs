@@ -2,7 +2,7 @@
 
 use crate::world::{
     Gateway,
-    Manner::{self, Backfilling, Denies, Honest, Joined, Loaded, Pruned},
+    Manner::{self, Backfilling, Denies, Honest, Joined, LacksIds, Loaded, Pruned},
     PARTIAL, World, gateway, server,
 };
 use cretoai_client::{
@@ -43,6 +43,14 @@ async fn two_slow_archive_nodes_outvote_two_fast_nodes_without_the_record() {
         let retry = late_retry(&gateway).await.json::<PayloadStatus>().unwrap();
         assert_eq!((retry.id, retry.sequence), (id, Some(1)), "{other:?}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn late_retry_needs_only_the_ids_of_its_validity_window() {
+    let (_world, gateway, id) = setup([LacksIds; 4]).await;
+    let retry = late_retry(&gateway).await.json::<PayloadStatus>().unwrap();
+    assert_eq!((&retry.id, retry.sequence), (&id, Some(1)));
+    assert_eq!(get(&gateway, &format!("payloads/{id}")).await.status, 503);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -95,6 +95,8 @@ pub enum Manner {
     Joined,
     /// The node has backfilled down to [`PARTIAL`] so far.
     Backfilling,
+    /// It has lost a file of ids, so only a lookup that names its validity succeeds.
+    LacksIds,
     /// The node claims the whole history, and denies every payload.
     Denies,
     /// The node takes 700 ms to look a payload up.
@@ -355,6 +357,13 @@ impl Ledger for Node {
     }
 
     fn lookup(&self, id: Hash) -> Answer<'_, Option<Lookup>> {
+        if self.manner == Manner::LacksIds {
+            return async { Err(ApiError::not_ready("a file of ids is missing")) }.boxed();
+        }
+        self.lookup_retry(id, u64::MAX)
+    }
+
+    fn lookup_retry(&self, id: Hash, _: u64) -> Answer<'_, Option<Lookup>> {
         let found = self.decided(id).map(|decided| {
             let mut place = decided.view.place(&decided.view.payloads[0]).unwrap();
             if self.lies() {
