@@ -10,6 +10,8 @@ pub enum Mutant {
     LimitCountsGarbage,
     /// The size limit deletes records although sealing the tail would meet it.
     LimitSkipsSealing,
+    /// The size limit deletes records although compressing the rows of ids would meet it.
+    LimitSkipsCompression,
     /// No status says why pruning waits.
     WaitUnreported,
     /// A lost id file fails the lookups of payloads that cannot be in its records.

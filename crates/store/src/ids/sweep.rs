@@ -116,7 +116,9 @@ impl Storage {
         let rows = tables.iter().map(|table| 2 * table.num_deletions).sum::<u64>();
         let rows = rows.saturating_add(lock(&self.id_sweep).redundant_rows);
         let last_level = tables.iter().map(|table| table.level).max().unwrap_or(0).max(1);
-        let uncompressed = tables.iter().filter(|table| table.level < last_level);
+        let uncompressed = tables
+            .iter()
+            .filter(|table| table.level < last_level && !planted!(LimitSkipsCompression));
         let padding = uncompressed.map(|table| table.size as u64 / 3).sum::<u64>();
         Ok(rows.saturating_mul(ROW_BYTES).saturating_add(padding).min(self.family_bytes(PAYLOADS)?))
     }

@@ -104,8 +104,7 @@ fn every_read_equals_the_model_throughout_a_life_explored() {
 type Lives = &'static [(&'static [Step], &'static [Mutant])];
 
 /// Each life passes as it is, and fails with any of its mutants.
-fn assert_caught(beginning: &[Step], lives: Lives) {
-    let mut template = Life::new(1, 3);
+fn assert_caught(mut template: Life, beginning: &[Step], lives: Lives) {
     run(&mut template, beginning);
     for (steps, mutants) in lives {
         run(&mut template.fork(), steps);
@@ -125,6 +124,7 @@ fn mutants_of_retention_are_caught() {
     let beginning = [WriteLines(4), Write(245, 1), WriteLarge(15), Write(260, 1), Wait];
     in_own_process(|| {
         assert_caught(
+            Life::new(1, 3),
             &beginning,
             &[
                 (&[LimitSize(0)], &[LimitCountsGarbage, LimitSkipsSealing]),
@@ -134,11 +134,24 @@ fn mutants_of_retention_are_caught() {
     });
 }
 
+/// Before protocol 3, every id is a row, so compressing those rows can meet a limit.
+#[test]
+fn limit_compresses_the_ids_before_it_deletes_records() {
+    in_own_process(|| {
+        assert_caught(
+            Life::new(6, 2),
+            &[Write(245, 3), WriteLarge(15), LimitSize(0), Wait, Restart, WriteLines(1)],
+            &[(&[LimitSize(0)], &[Mutant::LimitSkipsCompression])],
+        );
+    });
+}
+
 #[test]
 fn mutants_of_sealing_lookups_and_repairs_are_caught() {
     use Mutant::*;
     in_own_process(|| {
         assert_caught(
+            Life::new(1, 3),
             &[Write(20, 20), Seal, Wait],
             &[
                 (&[LimitAge], &[WaitUnreported]),
