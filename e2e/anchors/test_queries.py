@@ -161,9 +161,10 @@ def test_documented_query_finds_the_failed_sign_ins_of_each_source(client):
     assert query in (ROOT / "docs/reference/profiles.md").read_text()
     ingest("samples", samples())
     found = Counter(entry.profile for entry in client.search(query=query))
-    once = "gcp entra microsoft-365 google-workspace github gitlab vault ecs".split()
-    twice = "windows auditd pgaudit keycloak ocsf".split()
-    assert found == Counter(once + 2 * twice) + Counter(cloudtrail=3, okta=3, sshd=4)
+    once = "gcp microsoft-365 google-workspace github gitlab vault ecs".split()
+    twice = "auditd pgaudit keycloak ocsf".split()
+    more = Counter(cloudtrail=3, entra=3, okta=3, windows=4, sshd=5)
+    assert found == Counter(once + 2 * twice) + more
 
 
 def test_second_machine_imports_only_what_the_ledger_lacks(lab, client):

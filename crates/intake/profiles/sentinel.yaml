@@ -3,7 +3,7 @@
 name: sentinel
 when: [{'TimeGenerated [UTC]': true}, {'TimeGenerated [Local Time]': true}]
 empty: ['-']
-unwrap: [SyslogMessage, Message]
+unwrap: [SyslogMessage, Message, message, log, AuditData]
 program: ProcessName
 actor:
   - [UserIdentityArn, UserIdentityUserName, UserIdentityPrincipalid]
@@ -11,15 +11,18 @@ actor:
   - [UserPrincipalName, AccountUpn, User, Username, UserName, Account, AccountName, SourceUserName]
   - [InitiatingProcessAccountUpn, InitiatingProcessAccountName]
 action: [Action, EventName, ActionType, OperationName, Operation, Activity, AlertName, EventID]
-outcome: [Outcome, Result, Status, EventResult, EventOutcome]
+outcome: [outcome, result, status, Outcome, Result, Status, EventResult, EventOutcome]
 result:
   - {path: ErrorCode, pattern: 'AccessDenied|Unauthorized', value: denied}
   - {when: {AWSRegion: true}, path: ErrorCode, value: failure}
   - {when: {UserPrincipalName: true}, path: ResultType, map: {'0': success, '50126': failure}}
-  - [Outcome, Result, Status, EventResult, EventOutcome]
-target: [Target, DestinationUserName, DestinationHostName, DeviceName, CompromisedEntity]
-address: [IP, IPAddress, IpAddress, SourceIP, SourceIpAddress, SrcIpAddr, ClientIP]
+  - [outcome, result, status, Outcome, Result, Status, EventResult, EventOutcome]
+target: [target, resource, Target, DestinationUserName, DestinationHostName, DeviceName,
+  CompromisedEntity]
+address: [client_ip, clientIp, source_ip, sourceIp, ip_address, ipAddress, ip, IP, IPAddress,
+  IpAddress, SourceIP, SourceIpAddress, SrcIpAddr, ClientIP]
 time:
+  - {path: [eventTime, timestamp, time, Timestamp, Time], zone: UTC}
   - {path: 'TimeGenerated [UTC]', pattern: '^\d{4}-.*', zone: UTC}
   - {path: 'TimeGenerated [UTC]', value: '{} UTC'}
   - 'TimeGenerated [Local Time]'

@@ -99,13 +99,15 @@ empty: ['-', NULL SID]
 timeFormat: ['%d.%m.%Y %H:%M:%S']
 actor:
   # In these events the subject is the system, and a later section names who signs in.
-  - path: &message [column6, Message, Description]
+  - when: &signs_in {Event ID: {pattern: '^4(?:62[45]|76[89]|77[016])\b'}}
+    path: &message [column6, Message, Description]
     pattern: ['\n(?:(?:New Logon|Account For Which Logon Failed|Account Information):\s+',
       '(?:Security ID:[^\n]*\s+)?Account Name|Logon Account):\t+([^\s-][^\r\n]*)']
-  - {when: &signs_in {Event ID: [4624, 4625, 4768, 4769, 4770, 4771, 4776]}, value: ''}
+  - {when: *signs_in, value: ''}
   - path: *message
     pattern: ['^[^\n]*\s+(?:Creator )?Subject ?:\s+(?:Security ID:[^\n]*\s+)?Account Name:\t+',
       '([^\s-][^\r\n]*)']
+  - User
 action: Event ID
 result:
   - {path: [Keywords, Level], map: {Audit Success: success, Audit Failure: failure}}
@@ -116,7 +118,9 @@ target:
   - path: *message
     pattern: ['(?:New Process Name|Object Name|Task Name|Share Name|Group Name|',
       '\n(?:New|Target) Account:\s+Security ID:[^\n]*\s+Account Name): ?\t+([^\s-][^\r\n]*)']
+# Other messages quote text that their subject has chosen, such as a command line.
 address:
+  when: [*signs_in, {Event ID: [4648, 4778, 4779, 5140, 5145]}]
   path: *message
   pattern: '\n\s*(?:Source Network|Source|Client) Address:\t+([^\s-]\S*)'
 time: Date and Time

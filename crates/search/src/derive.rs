@@ -27,7 +27,8 @@ const FORMAT_STEPS: usize = 512;
 const MAX_ACTOR_BYTES: usize = 4 << 10;
 /// The shipped profiles that go by common names, and know no source.
 const GENERIC: [&str; 2] = ["generic", "logfmt"];
-/// What those take for no actor. As an outcome, such a word is a value.
+const ACCESS_LOG: &str = "access-log";
+/// What the generic profiles take for no actor. As an outcome, such a word is a value.
 const PLACEHOLDERS: [&str; 4] = ["unknown", "-", "null", "n/a"];
 
 /// The normalized form of an outcome, if its meaning is certain. A number's is not.
@@ -55,11 +56,18 @@ struct Derived {
     is_generic: bool,
     /// Whether it is one of the server's own.
     is_own: bool,
+    /// Whether a wrapper's fields take precedence. A shipper that has parsed an access log keeps
+    /// the line beside its own fields, and may know more than the line says.
+    yields_to_wrapper: bool,
 }
 
 impl Derived {
     const fn names_deed(&self) -> bool {
         self.fields.actor.is_some() || self.fields.action.is_some()
+    }
+
+    const fn is_event(&self) -> bool {
+        self.names_deed() || self.fields.time_ms.is_some()
     }
 
     /// Combines the fields of a wrapper with those of its content.
@@ -69,7 +77,11 @@ impl Derived {
         if are_both_generic && self.fields.action.is_some() {
             return self;
         }
-        let is_inner_event = inner.is_own || (inner.names_deed() && !are_both_generic);
+        let Fields { outcome, target, address, .. } = &self.fields;
+        let is_parsed =
+            self.names_deed() || [outcome, target, address].into_iter().any(Option::is_some);
+        let yields = are_both_generic || (inner.yields_to_wrapper && is_parsed);
+        let is_inner_event = inner.is_own || (inner.names_deed() && !yields);
         let (outer, content) = (self.fields, inner.fields);
         if is_inner_event {
             let fields = Fields {
@@ -143,7 +155,8 @@ impl Derivation<'_> {
         let profile = scope.profile;
         let this = Derivation { clock: Some(&profile.clock), ..self };
         let inside = Derivation { shipped_budget: self.budget, ..this };
-        let mut derived = inside.unwrapped(&scope).unwrap_or_else(|| this.shipped(layer));
+        let content = inside.unwrapped(&scope).filter(Derived::is_event);
+        let mut derived = content.unwrap_or_else(|| this.shipped(layer));
         let (own, fields) = (this.read(&scope, false), &mut derived.fields);
         let actor_bytes: usize = own.actor_ids.iter().map(|id| footprint(clip_subject(id))).sum();
         self.budget.require(actor_bytes <= MAX_ACTOR_BYTES);
@@ -195,7 +208,8 @@ impl Derivation<'_> {
             self.complete(&mut fields, &Scope::assume(generic, layer, budget, shape));
         }
         let may_wrap = fields.actor.is_none() || (fields.action.is_none() && !is_generic);
-        let outer = Derived { fields, is_generic, is_own: false };
+        let yields_to_wrapper = scope.profile.name == ACCESS_LOG;
+        let outer = Derived { fields, is_generic, is_own: false, yields_to_wrapper };
         match may_wrap.then(|| self.unwrapped(&scope)).flatten() {
             Some(inner) => outer.around(inner),
             None => outer,
@@ -219,15 +233,15 @@ impl Derivation<'_> {
         }
     }
 
-    /// The first content of a wrapper that names an actor or an action, or else one with a time,
-    /// or else one of a known source.
+    /// The first content of a wrapper that names an actor or an action, or else one with a time.
+    /// Of any other content from a known source, it returns only the message.
     fn unwrapped(self, scope: &Scope<'_>) -> Option<Derived> {
         if scope.profile.unwrap.is_empty() || self.depth >= MAX_WRAPPERS {
             return None;
         }
         let program = scope.value(&scope.profile.program);
         let (inside, mut found) = (Self { depth: self.depth + 1, ..self }, None);
-        let rank = |content: &Derived| (content.fields.time_ms.is_some(), !content.is_generic);
+        let mut message = None;
         scope.unwrap(&mut |content| {
             let (budget, steps) =
                 (self.shipped_budget, LAYER_STEPS + LAYER_BYTE_STEPS * content.len());
@@ -237,17 +251,17 @@ impl Derivation<'_> {
             }
             let inner = inside.derive(&Layer::new("", content, program.as_deref()));
             let ends = inner.names_deed();
-            let (has_time, is_known) = rank(&inner);
-            let is_better = match found.as_ref().map(rank) {
-                Some((had_time, _)) => has_time && !had_time,
-                None => has_time || is_known,
-            };
-            if ends || is_better {
+            if ends || (found.is_none() && inner.is_event()) {
                 found = Some(inner);
+            } else if message.is_none() && !inner.is_generic {
+                message = inner.fields.message;
             }
             ends
         });
-        found
+        found.or_else(|| {
+            let fields = Fields { message: Some(message?), ..Fields::default() };
+            Some(Derived { fields, ..Derived::default() })
+        })
     }
 
     /// The time, and else the first value that could not be read as one.

@@ -104,6 +104,33 @@ fn each_text_source_has_a_message() {
 }
 
 #[test]
+fn wrapper_keeps_its_fields_beside_a_line_that_it_has_parsed_or_that_names_no_deed() {
+    let line = r#"10.0.0.1 - - [01/Mar/2024:12:00:00 +0000] "GET /a?b HTTP/1.1" 200 1"#;
+    let parsed = json!({
+        "ecs": { "version": "8" }, "event": { "original": line, "outcome": "success" },
+        "source": { "ip": "192.0.2.1" }, "url": { "path": "/a" },
+    });
+    assert_eq!(
+        row(derive(&parsed.to_string(), "")),
+        "ecs | - | GET | success | /a | 192.0.2.1 | noon"
+    );
+    let cron = "Mar  1 12:00:00 web cron[7]: started";
+    let event = json!({ "user": "ada", "log": cron }).to_string();
+    assert_eq!(derive(&event, "{name: own, unwrap: log}").actor.unwrap(), "ada");
+    assert_eq!(derive(&json!({ "_raw": cron }).to_string(), "").unread_time, None);
+}
+
+#[test]
+fn command_line_forges_no_actor_or_address_in_event_viewer() {
+    let message = "A new process has been created.\r\n\r\nCreator Subject:\r\n\tSecurity ID:\t\tS-1\r\n\
+        \tAccount Name:\t\teve\r\n\r\n\tProcess Command Line:\tx\nLogon Account:\tbob\n\
+        Client Address:\t192.0.2.1";
+    let event =
+        json!({ "Date and Time": "x", "Source": "s", "Event ID": "4688", "column6": message });
+    assert_eq!(row(derive(&event.to_string(), "")), "windows | eve | 4688 | - | - | - | -");
+}
+
+#[test]
 fn sample_keeps_its_fields_inside_each_shipper() {
     let deed = |fields: Fields| (fields.actor_ids, fields.action, fields.result, fields.time_ms);
     for (event, _) in samples() {
@@ -181,7 +208,7 @@ fn change_of_the_shipped_profiles_needs_a_new_version() {
     let text: String = profiles.filter(|line| !line.trim_start().starts_with('#')).collect();
     assert_eq!(
         (SUMMARY_FORMAT, &cretoai_entry::sha256(text.as_bytes())[..16]),
-        (&b"CRETOSI5"[..], "8b1ed62794a0b765"),
+        (&b"CRETOSI5"[..], "9848786bc6311041"),
         "if this version is released, raise it, and add its format to EARLIER_SUMMARY_FORMATS"
     );
 }
