@@ -534,6 +534,13 @@ mod tests {
         for text in ["=1+1", " @x", "-a", "\tx", "'x", "007", "1e5", "2026-03-01", "TRUE"] {
             assert_eq!(cell(text), format!("\"'{text}\""));
         }
+        for text in ["192.168.100.200", "1.2.3", "-1.2.3.4", "1.2.3.4 ", "1:2:3", "-::1"] {
+            assert_eq!(cell(text), format!("\"'{text}\""));
+        }
+        for address in ["192.0.2.7", "192.168.100.20", "::1", "2001:4860::8888", "1:2:3:4:5:6:7:8"]
+        {
+            assert_eq!(cell(address), format!("\"{address}\""));
+        }
         assert_eq!(cell("x;=1\n@y;z"), "\"x;'=1\n'@y;z\"");
         assert_eq!(cell("order \"17\",\n"), "\"order \"\"17\"\",\n\"");
     }

@@ -73,7 +73,7 @@ fn all_forms_of_csv_equal_the_shared_files() {
         let flags = format!("cells.extract --genesis=chain.genesis --entries=- --format={form}");
         let (_, text, error) = verify(home.path(), &flags);
         assert!(text == read(&format!("cells.{form}")), "{form}");
-        assert_eq!(error.contains("5 cells were escaped and 1 were cut"), form == "csv-excel");
+        assert_eq!(error.contains("4 cells were escaped and 1 were cut"), form == "csv-excel");
         assert_eq!(error.contains("1 are too long for Excel"), form == "csv");
         assert_eq!(text.contains("[cut]"), form == "csv-excel");
     }

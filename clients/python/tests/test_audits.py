@@ -35,7 +35,7 @@ def test_shared_case_has_the_expected_result(name: str) -> None:
 def test_csv_counts_its_changes_and_the_exact_form_has_none(tmp_path: Path) -> None:
     given, file = INDEX["cells"]["given"], tmp_path / "out.csv"
     warning = run(given, f"--entries={file}", "--format=csv-excel")[1]
-    assert "5 cells were escaped and 1 were cut" in warning
+    assert "4 cells were escaped and 1 were cut" in warning
     assert file.read_bytes() == Path("cells.csv-excel").read_bytes()
     assert "1 are too long for Excel" in run(given, f"--entries={file}")[1]
     assert file.read_bytes() == Path("cells.csv").read_bytes()

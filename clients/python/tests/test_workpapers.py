@@ -82,8 +82,7 @@ def test_rust_differs_only_by_its_derived_columns(name: str, tmp_path: Path) -> 
     if name == "population":
         row = rows_of(tmp_path / "1-audit.csv")[1]
         derived = [value for column, value in row.items() if column.startswith("derived")]
-        assert derived == ["u0", "login", "ok", "", "success", "crm", "'192.0.2.1"]
-        report["topics"][0]["escapedCells"] -= 30
+        assert derived == ["u0", "login", "ok", "", "success", "crm", "192.0.2.1"]
     own = {key: report[key] for key in ("program", "checkedAt", "outputs")}
     assert report == expected | own | {"hasDerivedFields": True}
 

@@ -16,6 +16,10 @@ const HEADER =
 const MAX_CELL = 32_000;
 const FORMULA = /^(?:[\t\r\n']|\p{White_Space}*[=+\-@＝＋－＠])/u;
 const VALUE = /^(?:(?=.*[0-9])[0-9 .,:/+\-e%$()]*|true|false)$/i;
+// No spreadsheet converts these addresses. Where full stops group thousands, 192.168.100.200 is a
+// number, but 192.0.2.7 is not.
+const INERT_ADDRESS =
+  /^(?:(?!\d+(?:\.\d{3}){3}$)\d{1,3}(?:\.\d{1,3}){3}|(?=.*::|(?:[^:]*:){7}[^:]*$)[\da-f:.]+)$/i;
 // Where the locale's separator is not a comma, a spreadsheet starts a cell after each of these.
 const INNER_CELL = /[;\t\r\n](?='|(?:["\x85]|[^\S\t\r\n])*[=+\-@＝＋－＠])/g;
 const utf8 = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
@@ -69,7 +73,8 @@ export class Csv {
 
   /** @param {string} value */
   #escape(value) {
-    const guard = FORMULA.test(value) || VALUE.test(value.trimStart()) ? "'" : "";
+    const isValue = VALUE.test(value.trimStart()) && !INERT_ADDRESS.test(value);
+    const guard = FORMULA.test(value) || isValue ? "'" : "";
     const text = guard + value.replace(INNER_CELL, "$&'");
     this.escaped += Number(text !== value);
     if (text.length <= MAX_CELL) return text;

@@ -17,6 +17,21 @@ pub fn excess(text: &str) -> Option<usize> {
     })
 }
 
+/// Whether a text has the form of an IP address that no spreadsheet converts. Where full stops
+/// group thousands, `192.168.100.200` is a number, but `192.0.2.7` is not.
+fn is_inert_address(text: &str) -> bool {
+    if text.contains(':') {
+        return text.bytes().all(|byte| byte.is_ascii_hexdigit() || b":.".contains(&byte))
+            && (text.contains("::") || text.matches(':').count() == 7);
+    }
+    let is_octet =
+        |part: &str| (1..=3).contains(&part.len()) && part.bytes().all(|b| b.is_ascii_digit());
+    let parts = text.split('.');
+    parts.clone().all(is_octet)
+        && parts.clone().count() == 4
+        && parts.skip(1).any(|it| it.len() < 3)
+}
+
 /// Escapes a CSV cell. An apostrophe precedes text that a spreadsheet would evaluate or convert,
 /// and text that starts with one, so that removing it restores every value.
 #[must_use]
@@ -26,7 +41,7 @@ pub fn escape(text: &str) -> String {
     let is_value = (start.contains(|c: char| c.is_ascii_digit())
         && start.chars().all(|c| c.is_ascii_digit() || " .,:/+-eE%$()".contains(c)))
         || ["true", "false"].iter().any(|word| start.eq_ignore_ascii_case(word));
-    let guard = if is_formula || is_value { "'" } else { "" };
+    let guard = if is_formula || (is_value && !is_inert_address(text)) { "'" } else { "" };
     // Where the locale's separator is not a comma, a spreadsheet ignores the quotes, and starts a
     // cell after each of these.
     let mut body = String::with_capacity(guard.len() + text.len());

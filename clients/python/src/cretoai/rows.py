@@ -19,6 +19,12 @@ FORMULA = "[=+\\-@\uff1d\uff0b\uff0d\uff20]"
 INTERPRETED = re.compile(
     rf"[\t\r\n']|\s*+(?:{FORMULA}|(?=.*[0-9])[0-9 .,:/+\-e%$()]*\Z|(?:true|false)\Z)", re.IGNORECASE
 )
+# No spreadsheet converts these addresses. Where full stops group thousands, 192.168.100.200 is a
+# number, but 192.0.2.7 is not.
+INERT_ADDRESS = re.compile(
+    r"(?![0-9]+(?:\.[0-9]{3}){3}\Z)[0-9]{1,3}(?:\.[0-9]{1,3}){3}"
+    r"|(?=.*::|(?:[^:]*:){7}[^:]*\Z)[0-9a-fA-F:.]+"
+)
 # Where the locale's separator is not a comma, a spreadsheet starts a cell after each of these.
 INNER_CELL = re.compile(rf"""(?<=[;\t\r\n])(?='|(?:"|[^\S\t\r\n])*{FORMULA})""")
 
@@ -80,7 +86,8 @@ class Rows:
             return "" if value is None else str(value)
         text = exact = value if isinstance(value, str) else compact(value)
         if self.form != "csv-exact":
-            text = ("'" if INTERPRETED.match(exact) else "") + INNER_CELL.sub("'", exact)
+            is_interpreted = INTERPRETED.match(exact) and not INERT_ADDRESS.fullmatch(exact)
+            text = ("'" if is_interpreted else "") + INNER_CELL.sub("'", exact)
             self.escaped += text != exact
             if len(units := text.encode("utf-16-le")) > 2 * MAX_CELL:
                 self.long += 1
