@@ -113,6 +113,25 @@ fn descend(
     }
 }
 
+/// Takes the dotted path of a value and the value, and returns whether that ends the walk.
+pub(crate) type VisitNamed<'v> = &'v mut dyn FnMut(&str, Leaf<'_>) -> bool;
+
+/// Visits the strings, numbers, booleans and nulls in a value whose dotted path is `path`.
+fn walk(value: &[u8], path: &mut String, depth: usize, visit: VisitNamed<'_>) -> bool {
+    match value.first() {
+        _ if depth > MAX_DEPTH => false,
+        Some(b'[') => json::elements(value).any(|element| walk(element, path, depth + 1, visit)),
+        Some(b'{') => json::members(value).any(|(name, value)| {
+            let length = path.len();
+            path.extend([if length == 0 { "" } else { "." }, &name]);
+            let is_over = path.len() <= MAX_KEY_BYTES && walk(value, path, depth + 1, visit);
+            path.truncate(length);
+            is_over
+        }),
+        _ => visit(path, Leaf::Json(value)),
+    }
+}
+
 /// The rest of a path after a name, which spans several steps if it contains dots.
 pub(crate) fn after<'p>(mut path: &'p [String], mut name: &str) -> Option<&'p [String]> {
     loop {
@@ -151,6 +170,19 @@ impl<'a> Document<'a> {
             .members
             .splice(..0, inner.into_iter().flatten().flat_map(json::members).take(MAX_VALUES));
         document.with_names()
+    }
+
+    /// An object inside an event. Unlike an event, it is never a wrapper.
+    pub(crate) fn of_object(object: &'a [u8]) -> Self {
+        let members = json::members(object).take(MAX_VALUES).collect();
+        Self { members, ..Self::default() }.with_names()
+    }
+
+    /// Passes every value to `visit`, until that returns true.
+    pub(crate) fn walk(&self, visit: VisitNamed<'_>) -> bool {
+        self.attributes.iter().any(|(key, value)| visit(key, Leaf::Text(value)))
+            || self.json_body().is_some_and(|it| walk(it.as_bytes(), &mut String::new(), 0, visit))
+            || self.members.iter().any(|(name, value)| walk(value, &mut name.to_string(), 0, visit))
     }
 
     fn with_names(mut self) -> Self {

@@ -3,8 +3,8 @@
 use crate::{
     Field, Fields, Mapping, Pager, Search,
     budget::{Budget, Cancellation},
-    document::{ATTRIBUTES, Document, Leaf},
-    language::{Number, Predicate, Test, address},
+    document::{ATTRIBUTES, Document, Leaf, readable},
+    language::{Expr, Number, Predicate, Test, Wildcard, address, lowercase, tokens},
     time::{rfc3339, utc_ms},
     words,
 };
@@ -29,7 +29,7 @@ pub(crate) struct Event<'a> {
 impl Predicate {
     pub(crate) fn fits(&self, value: &str) -> bool {
         match self {
-            Self::Exists => true,
+            Self::Exists | Self::Scalar => true,
             Self::Equals(wanted) => value == wanted,
             Self::Prefix(start) => value.starts_with(start),
             Self::Phrase(phrase) => phrase.is_in(&words::plain(value)),
@@ -40,6 +40,29 @@ impl Predicate {
             Self::Numbers(low, high) => Number::parse(value)
                 .is_some_and(|number| (low.as_ref(), high.as_ref()).contains(&number)),
             Self::Times(_) => self.fits_time(utc_ms(value)),
+            Self::Texts(low, high) => {
+                let [low, high] = [low, high].map(|bound| bound.as_ref().map(String::as_str));
+                RangeBounds::<str>::contains(&(low, high), value)
+            }
+            Self::Tokens(wanted) => {
+                let text = words::plain(value);
+                let own: Vec<&str> = tokens(&text).collect();
+                own.windows(wanted.len().max(1)).any(|window| window == wanted.as_slice())
+            }
+            Self::TokenWildcard(pattern) => {
+                tokens(&words::plain(value)).any(|token| pattern.matches(token))
+            }
+            Self::Lowercase(inner) => inner.fits(&lowercase(value)),
+        }
+    }
+
+    fn fits_leaf(&self, value: Leaf<'_>) -> bool {
+        if let (Self::Number(wanted), Leaf::Json(json)) = (self, value) {
+            return Number::from_json(json).as_ref() == Some(wanted);
+        }
+        match value.text() {
+            Some(text) => self.fits(&text),
+            None => *self == Self::Exists && value.object().is_some(),
         }
     }
 
@@ -70,6 +93,30 @@ impl Event<'_> {
         self.entry.content_type.as_deref().unwrap_or_default()
     }
 
+    pub(crate) fn document(&self) -> &Document<'_> {
+        self.document.get_or_init(|| Document::parse(self.content_type(), self.text))
+    }
+
+    fn has_member(&self, names: Option<&Wildcard>, predicate: &Predicate) -> bool {
+        if names.is_none() && self.document().is_empty() {
+            return self.bytes.is_some() && predicate.fits(&readable("", self.text));
+        }
+        self.document().walk(&mut |path, value| {
+            names.is_none_or(|names| names.matches(path)) && predicate.fits_leaf(value)
+        })
+    }
+
+    /// Whether an object inside the event passes an expression.
+    fn object_passes(&self, object: &[u8], expr: &Expr<Test>) -> bool {
+        let (document, (fields, phrase_text)) =
+            (Document::of_object(object).into(), Default::default());
+        let Self { entry, mapping, cancellation, .. } = *self;
+        let (bytes, text) = (Some(object), object);
+        let inner =
+            Event { entry, bytes, text, mapping, cancellation, document, fields, phrase_text };
+        expr.eval(&|test| inner.passes(test)) == Some(true)
+    }
+
     pub(crate) fn fields(&self) -> &Fields {
         self.fields.get_or_init(|| {
             Fields::of_entry_until(self.entry, self.bytes, self.mapping, self.cancellation)
@@ -92,12 +139,10 @@ impl Event<'_> {
                 phrase.is_in(self.phrase_text[usize::from(has_names)].get_or_init(text))
             }
             Test::Positions(positions) => positions.binary_search(&self.entry.cursor()).is_ok(),
-            Test::Field(field, Predicate::Number(wanted)) => {
-                self.any(field, &mut |value| match value {
-                    Leaf::Json(value) => Number::from_json(value).as_ref() == Some(wanted),
-                    Leaf::Text(_) => false,
-                })
-            }
+            Test::Members(names, predicate) => self.has_member(names.as_ref(), predicate),
+            Test::Nested(field, inner) => self.any(field, &mut |value| {
+                value.object().is_some_and(|object| self.object_passes(object, inner))
+            }),
             Test::Contains(wanted) => self.bytes.is_some() && words::contains(self.text, wanted),
             Test::Object { subject, is_prefix, related } => {
                 let mut search = Search::default();
@@ -115,10 +160,9 @@ impl Event<'_> {
             Test::Field(Field::Actor, predicate) => {
                 self.fields().actor_ids.iter().any(|id| predicate.fits(id))
             }
-            Test::Field(field, predicate) => self.any(field, &mut |value| match value.text() {
-                Some(text) => predicate.fits(&text),
-                None => *predicate == Predicate::Exists && value.object().is_some(),
-            }),
+            Test::Field(field, predicate) => {
+                self.any(field, &mut |value| predicate.fits_leaf(value))
+            }
         })
     }
 
@@ -149,6 +193,14 @@ impl Event<'_> {
             Field::Target => self.fields().target.as_deref(),
             Field::Address => self.fields().address.as_deref(),
             Field::Message => self.fields().message.as_deref(),
+            Field::OwnMessage => {
+                let has_member = self.search(&["message".into()], &mut |own| own.text().is_some());
+                if has_member { None } else { self.fields().message.as_deref() }
+            }
+            Field::MultiField(_, steps) => {
+                let parent = &steps[..steps.len().saturating_sub(1)];
+                return self.search(steps, visit) || self.search(parent, visit);
+            }
             Field::Profile => self.fields().profile.as_deref(),
             Field::Path(path, _) => {
                 let attribute = || entry.attributes.as_ref()?.get(path.strip_prefix(ATTRIBUTES)?);
@@ -160,16 +212,15 @@ impl Event<'_> {
         };
         match value {
             Some(value) => visit(Leaf::Text(value)),
-            None if field.reads_members() => {
-                let parse = || Document::parse(self.content_type(), self.text);
-                let document = self.document.get_or_init(parse);
-                let budget = &Budget::unlimited(self.cancellation);
-                match field {
-                    Field::Path(_, steps) => document.search(steps, budget, visit),
-                    _ => document.search(&[field.name().into()], budget, visit),
-                }
-            }
+            None if field.reads_members() => match field {
+                Field::Path(_, steps) => self.search(steps, visit),
+                _ => self.search(&[field.name().into()], visit),
+            },
             None => false,
         }
+    }
+
+    fn search(&self, steps: &[String], visit: &mut dyn FnMut(Leaf<'_>) -> bool) -> bool {
+        self.document().search(steps, &Budget::unlimited(self.cancellation), visit)
     }
 }

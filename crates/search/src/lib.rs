@@ -39,7 +39,7 @@ pub use builder::{Builder, IndexedRecord};
 pub use document::readable;
 pub use fields::{FIELDS_VERSION, Fields, Mapping, REVISION};
 pub use keys::records_with_key;
-pub use language::{Field, Query, SyntaxError};
+pub use language::{Field, Query, Syntax, SyntaxError, WantedTopic};
 pub use large::Reassembly;
 pub use listed::{ListedEntry, Listing, ViewBuffer};
 pub use notice::Notice;

@@ -267,7 +267,11 @@ impl Search {
     #[must_use]
     pub fn parameters(&self) -> Vec<(&'static str, String)> {
         let event = self.event.clone();
+        // Older servers refuse the parameter, which tells a gateway that they need an upgrade.
+        let compares = event.selection == Some(Selection::KqlDifferences);
+        let extended = event.query.as_ref().filter(|query| query.is_extended() || compares);
         let single = [
+            ("syntax", extended.map(|query| query.syntax().name().to_owned())),
             ("from", Some(self.from.to_string())),
             ("to", Some(self.to.to_string())),
             ("subject", self.subject.clone()),

@@ -6,7 +6,7 @@
 
 use crate::{
     document::{Document, readable, strip_colours},
-    language::{Number, Phrase, Wildcard},
+    language::{Number, Phrase, Wildcard, is_word, lowercase},
 };
 use cretoai_entry::json;
 use cretoai_intake::otlp::PROTOBUF;
@@ -26,21 +26,6 @@ const MAX_KEPT_BYTES: usize = 16 << 10;
 
 thread_local! {
     static FOLD_BUFFER: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
-}
-
-/// Chinese, Japanese and Thai put no spaces between words, so each character is a boundary.
-fn is_word(character: char) -> bool {
-    let is_unspaced = matches!(character, '\u{e00}'..='\u{eff}' | '\u{2e80}'..='\u{9fff}');
-    character == '_' || (character.is_alphanumeric() && !is_unspaced)
-}
-
-/// Lower case that does not depend on a letter's place in its word.
-pub(crate) fn lowercase(text: &str) -> String {
-    if text.is_ascii() {
-        return text.to_ascii_lowercase();
-    }
-    let letters = text.chars().flat_map(char::to_lowercase);
-    letters.map(|letter| if letter == 'ς' { 'σ' } else { letter }).collect()
 }
 
 impl Phrase {

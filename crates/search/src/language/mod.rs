@@ -1,33 +1,108 @@
-//! The query language: the subset of Lucene and KQL that `docs/reference/queries.md` describes.
+//! The query language of `docs/reference/queries.md`. Two grammars build the same kind of tree.
 
+mod analyzer;
+mod date_math;
+mod kql;
+mod limits;
 mod number;
 mod outline;
 mod parse;
 mod substrings;
+mod term;
 mod token;
 mod value;
 
 use crate::Notice;
+pub(crate) use analyzer::{is_word, lowercase, tokens};
 use cretoai_entry::Cursor;
+use kql::Reading;
 pub(crate) use number::Number;
-pub use parse::SyntaxError;
+pub use outline::WantedTopic;
 use std::{
     fmt,
     ops::{Bound, Range, RangeInclusive},
+    str::FromStr,
 };
+use token::Literal;
+pub use token::SyntaxError;
 pub(crate) use value::{Wildcard, address};
 
-/// A parsed query. Its text and its clock reproduce it on another server.
+/// In KQL, the names of our own fields start with this, as in `creto.actor`.
+const PREFIX: &str = "creto.";
+
+/// The end of the advice for a query that KQL reads differently.
+pub(crate) const CHOOSE_SYNTAX: &str =
+    "set the syntax to kql for Kibana's meaning, or to lucene to keep this one";
+
+/// The grammar in which a query is written.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Syntax {
+    /// A subset of Lucene's, with our fields before the event's members.
+    #[default]
+    Lucene,
+    /// Kibana's query language.
+    Kql,
+}
+
+impl Syntax {
+    /// Its name in requests and files.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Lucene => "lucene",
+            Self::Kql => "kql",
+        }
+    }
+}
+
+impl FromStr for Syntax {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let mut all = [Self::Lucene, Self::Kql].into_iter();
+        all.find(|syntax| syntax.name() == text).ok_or("use kql or lucene")
+    }
+}
+
+/// What the spelling of a query tells beside its meaning.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+struct Notes {
+    advice: Vec<Notice>,
+    needs_revision: bool,
+    /// Whether servers of 0.5 cannot read it.
+    is_extended: bool,
+    terms: usize,
+    /// The terms without a field that could be the name of a member.
+    words: Vec<String>,
+}
+
+impl Notes {
+    fn add_word(&mut self, literal: &Literal) {
+        let text = &literal.text;
+        let is_name = text.starts_with(|first: char| first.is_alphabetic() || "_@".contains(first))
+            && text.chars().all(|next| next.is_alphanumeric() || "_@.-".contains(next));
+        if is_name && !literal.has_star() && !self.words.contains(text) {
+            self.words.push(text.clone());
+        }
+    }
+}
+
+/// A parsed query. Its text, its syntax and its clock reproduce it on another server.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Query {
     pub(crate) text: String,
+    /// `None` unless its author chose one.
+    syntax: Option<Syntax>,
     pub(crate) now_ms: u64,
     pub(crate) expr: Expr<Test>,
-    notes: parse::Notes,
+    /// Matches the entries that KQL judges otherwise, although it builds the same tree.
+    pub(crate) kql_differences: Option<Expr<Test>>,
+    notes: Notes,
 }
 
 impl Query {
-    /// Parses a query. `parse_time` reads a time, which may be relative to its second argument.
+    /// Parses a query in the default syntax. `parse_time` reads a time, which may be relative to
+    /// its second argument.
     ///
     /// # Errors
     /// The text is not in the language, or exceeds one of its limits.
@@ -36,20 +111,86 @@ impl Query {
         now_ms: u64,
         parse_time: fn(&str, u64) -> Result<u64, String>,
     ) -> Result<Self, SyntaxError> {
-        let (expr, notes) = parse::query(text, &|time| parse_time(time, now_ms))?;
-        Ok(Self { text: text.into(), now_ms, expr, notes })
+        Self::parse_as(text, None, now_ms, parse_time)
     }
 
-    /// The forms that Kibana reads differently, each with the one that was probably meant.
+    /// As [`Self::parse`], in a given syntax. Without one the text is read as Lucene's, and gets
+    /// advice where KQL would read it differently.
+    ///
+    /// # Errors
+    /// As [`Self::parse`].
+    pub fn parse_as(
+        text: &str,
+        syntax: Option<Syntax>,
+        now_ms: u64,
+        parse_time: fn(&str, u64) -> Result<u64, String>,
+    ) -> Result<Self, SyntaxError> {
+        let parse_time = &|time: &str| parse_time(time, now_ms);
+        let is_kql = syntax == Some(Syntax::Kql);
+        let parsed =
+            if is_kql { kql::query(text, parse_time) } else { parse::query(text, parse_time) };
+        let (expr, mut notes) = parsed.map_err(|error| {
+            let mut error = SyntaxError::new(text, error);
+            if syntax.is_none() && kql::query(text, parse_time).is_ok() {
+                error.message += "; if this is KQL, set the syntax to kql";
+            }
+            error
+        })?;
+        let mut kql_differences = None;
+        match (!is_kql).then(|| kql::compare(text, &expr, parse_time)) {
+            Some(Reading::SameTree(differences)) => kql_differences = differences,
+            Some(Reading::OtherTree(source)) if syntax.is_none() => {
+                let message = format!("KQL reads `{source:.80}` differently; {CHOOSE_SYNTAX}");
+                notes.advice.push(Notice::new("kql_differs", message));
+            }
+            Some(Reading::Refused) if syntax.is_none() => notes.advice.extend(escape_advice(text)),
+            _ => {}
+        }
+        Ok(Self { text: text.into(), syntax, now_ms, expr, kql_differences, notes })
+    }
+
+    /// The syntax in which it was read.
+    #[must_use]
+    pub fn syntax(&self) -> Syntax {
+        self.syntax.unwrap_or_default()
+    }
+
+    /// The advice that follows from its text alone.
     #[must_use]
     pub fn advice(&self) -> &[Notice] {
         &self.notes.advice
     }
 
+    /// Whether its author chose no syntax, and a scan for [`crate::Selection::KqlDifferences`] can
+    /// find any.
+    #[must_use]
+    pub const fn may_differ_in_kql(&self) -> bool {
+        self.syntax.is_none() && self.kql_differences.is_some()
+    }
+
     /// Whether it has a form that 0.4 accepts with an unrelated meaning, such as a CIDR.
     #[must_use]
     pub const fn needs_revision(&self) -> bool {
-        self.notes.needs_revision
+        self.notes.needs_revision || self.notes.is_extended
+    }
+
+    /// Whether it needs a server of 0.6, because of its syntax, its size or its date math.
+    pub(crate) const fn is_extended(&self) -> bool {
+        self.notes.is_extended
+    }
+
+    /// The factor by which it may cost more for each entry than the budgets of scans assume.
+    #[must_use]
+    pub fn cost(&self) -> u64 {
+        self.notes.terms.div_ceil(limits::BASE_TERMS).max(1) as u64
+    }
+
+    /// Its terms without a field that could be the names of members. If it `has_matches`, those
+    /// that every match has as a word are left out.
+    pub fn possible_names(&self, has_matches: bool) -> impl Iterator<Item = &str> {
+        let found = if has_matches { self.expr.required() } else { Vec::new() };
+        let is_found = move |word: &str| found.contains(&&Test::Phrase(Phrase::new(word, false)));
+        self.notes.words.iter().map(String::as_str).filter(move |word| !is_found(word))
     }
 
     /// Whether it tests the subject.
@@ -61,9 +202,18 @@ impl Query {
     /// The clock against which its times were resolved, if it compares any.
     #[must_use]
     pub fn clock_ms(&self) -> Option<u64> {
-        let is_time = |test: &&Test| matches!(test, Test::Field(_, Predicate::Times(_)));
-        self.expr.leaves().iter().any(is_time).then_some(self.now_ms)
+        self.expr.leaves().into_iter().any(Test::compares_time).then_some(self.now_ms)
     }
+}
+
+/// Lucene decodes some escapes too, so they get advice also in a text that is no KQL.
+fn escape_advice(text: &str) -> Option<Notice> {
+    let message = format!(
+        "{} is not decoded as in Kibana; write the character itself in double quotes, or \\\\ for \
+         a backslash",
+        token::kql_escape(text)?
+    );
+    Some(Notice::new("escape_not_decoded", message))
 }
 
 /// A Boolean combination of tests.
@@ -76,6 +226,16 @@ pub(crate) enum Expr<L> {
 }
 
 impl<L> Expr<L> {
+    /// The conjunction of some operands, or the only one.
+    pub(crate) fn all(mut operands: Vec<Self>) -> Self {
+        if operands.len() == 1 { operands.swap_remove(0) } else { Self::All(operands) }
+    }
+
+    /// The disjunction of some operands, or the only one.
+    pub(crate) fn any(mut operands: Vec<Self>) -> Self {
+        if operands.len() == 1 { operands.swap_remove(0) } else { Self::Any(operands) }
+    }
+
     /// Evaluates in three-valued logic, where `None` is unknown. An index or the bytes of a payload
     /// decide only some tests, and a known result holds whatever the others turn out to be.
     pub(crate) fn eval(&self, test: &impl Fn(&L) -> Option<bool>) -> Option<bool> {
@@ -103,6 +263,22 @@ impl<L> Expr<L> {
             Self::All(operands) => Expr::All(each(operands)),
             Self::Any(operands) => Expr::Any(each(operands)),
             Self::Not(operand) => Expr::Not(Box::new(operand.map(convert))),
+            Self::Leaf(leaf) => convert(leaf),
+        }
+    }
+
+    /// As [`Self::map`], up to the first failure.
+    fn try_map<M, E>(
+        &self,
+        convert: &mut dyn FnMut(&L) -> Result<Expr<M>, E>,
+    ) -> Result<Expr<M>, E> {
+        let mut each = |all: &[Self]| -> Result<Vec<_>, E> {
+            all.iter().map(|operand| operand.try_map(convert)).collect()
+        };
+        match self {
+            Self::All(operands) => each(operands).map(Expr::All),
+            Self::Any(operands) => each(operands).map(Expr::Any),
+            Self::Not(operand) => Ok(Expr::Not(Box::new(operand.try_map(convert)?))),
             Self::Leaf(leaf) => convert(leaf),
         }
     }
@@ -142,6 +318,21 @@ pub(crate) enum Test {
     Field(Field, Predicate),
     /// Holds at these positions, which are sorted.
     Positions(Vec<Cursor>),
+    /// Holds if a value fits whose dotted path matches the pattern. Without a pattern, any value of
+    /// the event counts, and so does the text of an event that has no members.
+    Members(Option<Wildcard>, Predicate),
+    /// Holds if one object at the field passes the expression, whose paths start at that object.
+    Nested(Field, Box<Expr<Test>>),
+}
+
+impl Test {
+    fn compares_time(&self) -> bool {
+        match self {
+            Self::Field(_, Predicate::Times(_)) | Self::Members(_, Predicate::Times(_)) => true,
+            Self::Nested(_, inner) => inner.leaves().into_iter().any(Self::compares_time),
+            _ => false,
+        }
+    }
 }
 
 /// Text that starts and ends at word boundaries.
@@ -158,6 +349,8 @@ pub(crate) struct Phrase {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Predicate {
     Exists,
+    /// Any string, number or boolean. Unlike `Exists`, it does not hold for an object.
+    Scalar,
     Equals(String),
     Prefix(String),
     Phrase(Phrase),
@@ -170,6 +363,14 @@ pub(crate) enum Predicate {
     Numbers(Bound<Number>, Bound<Number>),
     /// Unix milliseconds.
     Times(Range<u64>),
+    /// Texts in the order of their bytes.
+    Texts(Bound<String>, Bound<String>),
+    /// These tokens in a row, in lower case. There is at least one.
+    Tokens(Vec<String>),
+    /// A pattern in lower case, for one token.
+    TokenWildcard(Wildcard),
+    /// Holds if the value in lower case fits.
+    Lowercase(Box<Predicate>),
 }
 
 /// What a query, a count or an export can name.
@@ -192,6 +393,10 @@ pub enum Field {
     Profile,
     /// A dotted path or a JSON Pointer in the event, and its steps.
     Path(String, Vec<String>),
+    /// In KQL, a path such as `user.name.text`. It also has the values of `user.name`.
+    MultiField(String, Vec<String>),
+    /// In KQL, the event's member `message`, or else the derived one.
+    OwnMessage,
 }
 
 static BUILT_IN: [(&str, Field); 14] = [
@@ -223,11 +428,33 @@ impl Field {
         Self::Path(text.into(), cretoai_entry::json::steps(text))
     }
 
+    /// The member at a dotted path. If one of our fields has that name, it is named as a JSON
+    /// Pointer, so that a name always means one field.
+    fn member(path: &str) -> Self {
+        let is_taken = BUILT_IN.iter().any(|(own, _)| *own == path);
+        Self::Path(if is_taken { format!("/{path}") } else { path.into() }, Self::steps(path))
+    }
+
+    fn steps(dotted_path: &str) -> Vec<String> {
+        dotted_path.split('.').map(String::from).collect()
+    }
+
+    /// The built-in field that KQL calls `creto.NAME`, if the text is such a name.
+    #[must_use]
+    pub fn prefixed(text: &str) -> Option<Self> {
+        Some(Self::named(text.strip_prefix(PREFIX)?)).filter(|it| !matches!(it, Self::Path(..)))
+    }
+
+    const fn is_time(&self) -> bool {
+        matches!(self, Self::RecordTime | Self::EventTime)
+    }
+
     /// Its name, or its path.
     #[must_use]
     pub fn name(&self) -> &str {
         match self {
-            Self::Path(path, _) => path,
+            Self::Path(path, _) | Self::MultiField(path, _) => path,
+            Self::OwnMessage => "message",
             _ => BUILT_IN.iter().find(|(_, own)| own == self).map_or("", |(name, _)| name),
         }
     }
@@ -239,14 +466,20 @@ impl Field {
 
     /// Whether profiles decide its value.
     pub(crate) const fn is_derived(&self) -> bool {
-        !self.is_of_entry() && !matches!(self, Self::Path(..))
+        !self.is_of_entry() && !matches!(self, Self::Path(..) | Self::MultiField(..))
     }
 
     /// Whether its value may come from a member that no profile knows.
     pub(crate) const fn reads_members(&self) -> bool {
         matches!(
             self,
-            Self::Target | Self::Address | Self::Message | Self::Profile | Self::Path(..)
+            Self::Target
+                | Self::Address
+                | Self::Message
+                | Self::Profile
+                | Self::Path(..)
+                | Self::MultiField(..)
+                | Self::OwnMessage
         )
     }
 }

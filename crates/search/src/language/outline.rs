@@ -1,7 +1,7 @@
-//! What the access record needs of a query: its topics, and its text without the searched values.
+//! What grants and the access record need of a query: its topics, and its text without values.
 
 use super::{Expr, Field, Predicate, Query, Test};
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, fmt};
 
 /// Tests of the topic, of which every match passes at least one.
 fn topic_tests(expr: &Expr<Test>) -> Option<Vec<&Predicate>> {
@@ -23,11 +23,59 @@ fn topic_tests(expr: &Expr<Test>) -> Option<Vec<&Predicate>> {
     }
 }
 
+/// Collects the tests that ask for a topic, as opposed to those that exclude one.
+fn wanted_topics<'e>(expr: &'e Expr<Test>, is_negated: bool, wanted: &mut Vec<&'e Predicate>) {
+    match expr {
+        Expr::All(operands) | Expr::Any(operands) => {
+            operands.iter().for_each(|operand| wanted_topics(operand, is_negated, wanted));
+        }
+        Expr::Not(operand) => wanted_topics(operand, !is_negated, wanted),
+        Expr::Leaf(Test::Field(Field::Topic, predicate)) if !is_negated => wanted.push(predicate),
+        Expr::Leaf(_) => {}
+    }
+}
+
+/// A topic that a query asks for, by its name or by a pattern.
+pub struct WantedTopic<'q> {
+    predicate: &'q Predicate,
+    /// The name, or the text before the pattern's first star.
+    pub start: &'q str,
+    /// Whether `start` is the whole name.
+    pub is_exact: bool,
+}
+
+impl<'q> WantedTopic<'q> {
+    fn of(predicate: &'q Predicate) -> Option<Self> {
+        let (start, is_exact) = match predicate {
+            Predicate::Equals(name) => (name, true),
+            Predicate::Prefix(start) => (start, false),
+            Predicate::Wildcard(pattern) => (pattern.0.first()?, false),
+            _ => return None,
+        };
+        Some(Self { predicate, start, is_exact })
+    }
+
+    /// Whether a topic has this name, or matches this pattern.
+    #[must_use]
+    pub fn matches(&self, topic: &str) -> bool {
+        self.predicate.fits(topic)
+    }
+}
+
+impl fmt::Display for WantedTopic<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.predicate {
+            Predicate::Wildcard(pattern) => f.write_str(&pattern.0.join("*")),
+            _ => write!(f, "{}{}", self.start, if self.is_exact { "" } else { "*" }),
+        }
+    }
+}
+
 impl Field {
     /// Its name, or `mask` for a path that may be searched text, as in `10.1.2.3:443`.
     #[must_use]
     pub fn redacted<'a>(&'a self, mask: &'a str, hides_paths: bool) -> &'a str {
-        let Self::Path(path, _) = self else { return self.name() };
+        let (Self::Path(path, _) | Self::MultiField(path, _)) = self else { return self.name() };
         let is_plain = |step: &str| {
             step.trim_start_matches('@').chars().all(|c| c.is_alphanumeric() || "_-".contains(c))
         };
@@ -76,6 +124,26 @@ impl Query {
             };
         }
         Some((names, prefixes))
+    }
+
+    /// The topics that it asks for.
+    #[must_use]
+    pub fn wanted_topics(&self) -> Vec<WantedTopic<'_>> {
+        let mut wanted = Vec::new();
+        wanted_topics(&self.expr, false, &mut wanted);
+        wanted.into_iter().filter_map(WantedTopic::of).collect()
+    }
+
+    /// Whether an entry outside some of its [wanted topics](Self::wanted_topics) could match.
+    #[must_use]
+    pub fn may_match_outside(&self, topics: &[WantedTopic<'_>]) -> bool {
+        let decide = |test: &Test| match test {
+            Test::Field(Field::Topic, own) => {
+                topics.iter().any(|topic| topic.predicate == own).then_some(false)
+            }
+            _ => None,
+        };
+        self.expr.eval(&decide) != Some(false)
     }
 
     /// Whether an entry of this topic could match.

@@ -1,17 +1,20 @@
-//! The grammar. `NOT` binds tighter than `AND`, and `AND` tighter than `OR`.
+//! The default grammar. `NOT` binds tighter than `AND`, and `AND` tighter than `OR`.
 //!
-//! Invariant: syntax that Lucene or Kibana would read differently is an error or gets advice.
+//! Invariant: syntax that Lucene would read differently is an error or gets advice. The differences
+//! from KQL are found by comparing the two trees.
 
 use super::{
-    Expr, Field, Number, Phrase, Predicate, Test, Wildcard,
+    Expr, Field, Notes, Number, Predicate, Test,
+    date_math::{self, ParseTime},
+    limits::{Usage, check_value},
+    term::{FUNCTIONS, Limit, is_timestamp, range, term},
     token::{
-        Literal, Mistake, NESTED_FIELD, Parsed, compared_name, field_name, keyword, kql_escape,
-        literal, mistake, operator, space, unescape,
+        Literal, Mistake, NESTED_FIELD, Parsed, compared_name, field_name, keyword, literal,
+        mistake, operator, space, unescape,
     },
-    value::{network, period, precision_ms, typed},
+    value::{network, precision_ms},
 };
 use crate::{Notice, time::rfc3339};
-use cretoai_entry::clip_subject;
 use nom::{
     Err, Parser,
     branch::alt,
@@ -21,74 +24,23 @@ use nom::{
     multi::{many0, separated_list1},
     sequence::preceded,
 };
-use std::{
-    cell::{Cell, RefCell},
-    fmt,
-    ops::Bound,
-};
+use std::{cell::RefCell, ops::Bound};
 
-const MAX_BYTES: usize = 2_048;
-const MAX_DEPTH: usize = 16;
-/// Each may be evaluated for every entry of a scan.
-const MAX_TERMS: usize = 64;
 const MAX_ADVICE: usize = 4;
-
-/// Why a text is no query.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct SyntaxError {
-    /// The number of characters before the mistake.
-    pub position: usize,
-    /// What is wrong, and what to write instead.
-    pub message: String,
-}
-
-impl fmt::Display for SyntaxError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "at character {}: {}", self.position + 1, self.message)
-    }
-}
-
-impl std::error::Error for SyntaxError {}
-
-type ParseTime<'c> = &'c dyn Fn(&str) -> Result<u64, String>;
-
-/// What the spelling of a query tells beside its meaning.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Notes {
-    pub(super) advice: Vec<Notice>,
-    pub(super) needs_revision: bool,
-}
 
 pub(super) fn query(
     text: &str,
     parse_time: ParseTime<'_>,
-) -> Result<(Expr<Test>, Notes), SyntaxError> {
-    let position = |bytes: usize| text[..text.floor_char_boundary(bytes)].chars().count();
-    if text.len() > MAX_BYTES {
-        let message = format!("a query has at most {MAX_BYTES} bytes");
-        return Err(SyntaxError { position: position(MAX_BYTES), message });
+) -> Result<(Expr<Test>, Notes), Err<Mistake>> {
+    let (usage, notes) = (&Usage::of(text)?, &RefCell::<Notes>::default());
+    let (rest, expr) = Grammar { depth: 0, field: None, usage, notes, parse_time }.any(text)?;
+    if !rest.trim_start().is_empty() {
+        return Err(mistake(rest.trim_start(), "this parenthesis closes nothing"));
     }
-    let notes = &RefCell::default();
-    let grammar = Grammar { depth: 0, field: None, terms: &Cell::new(0), notes, parse_time };
-    if let Some(escape) = kql_escape(text) {
-        grammar.advise("escape_not_decoded", format!(
-            "{escape} is not decoded as in Kibana; write the character itself in double quotes, \
-             or \\\\ for a backslash"
-        ));
-    }
-    let parsed = grammar.any(text).and_then(|(rest, expr)| match rest.trim_start() {
-        "" => Ok((expr, notes.take())),
-        rest => Err(mistake(rest, "this parenthesis closes nothing")),
-    });
-    parsed.map_err(|error| match error {
-        Err::Error(Mistake { remaining, message })
-        | Err::Failure(Mistake { remaining, message }) => {
-            SyntaxError { position: position(text.len() - remaining), message }
-        }
-        Err::Incomplete(_) => {
-            SyntaxError { position: position(text.len()), message: "the query ends early".into() }
-        }
-    })
+    let mut notes = notes.take();
+    notes.terms = usage.terms();
+    notes.is_extended |= usage.exceeds_base(text);
+    Ok((expr, notes))
 }
 
 /// Whether a text is a number with a unit, such as `5s`, which would pass for an age.
@@ -98,30 +50,14 @@ fn is_quantity(text: &str) -> bool {
     unit.len() < text.len() && !unit.starts_with('-')
 }
 
-/// Whether a field's name suggests a date. That of a duration, such as `response_time`, does not.
-fn is_timestamp(field: &Field) -> bool {
-    let name = field.name().trim_start_matches('/').to_ascii_lowercase();
-    name.ends_with("timestamp") || name == "time" || name == "date"
-}
-
-enum Limit {
-    Number(Number),
-    /// Unix milliseconds, and the length of the last unit that its text names.
-    Time(u64, u64),
-}
-
 #[derive(Clone, Copy)]
 struct Grammar<'c> {
     depth: usize,
     /// The name before the colon, inside its value.
     field: Option<&'c str>,
-    terms: &'c Cell<usize>,
+    usage: &'c Usage,
     notes: &'c RefCell<Notes>,
     parse_time: ParseTime<'c>,
-}
-
-fn combined(mut operands: Vec<Expr<Test>>, with: fn(Vec<Expr<Test>>) -> Expr<Test>) -> Expr<Test> {
-    if operands.len() == 1 { operands.swap_remove(0) } else { with(operands) }
 }
 
 /// The field of which an expression demands a value.
@@ -160,7 +96,7 @@ impl Grammar<'_> {
     fn any(self, input: &str) -> Parsed<'_, Expr<Test>> {
         refuse_ambiguous_not(input)?;
         let operands = separated_list1(operator("OR", "||"), cut(|input| self.all(input)));
-        operands.map(|operands| combined(operands, Expr::Any)).parse(input)
+        operands.map(Expr::any).parse(input)
     }
 
     fn all(self, input: &str) -> Parsed<'_, Expr<Test>> {
@@ -182,14 +118,11 @@ impl Grammar<'_> {
             }
             operands.push(operand);
         }
-        Ok((rest, combined(operands, Expr::All)))
+        Ok((rest, Expr::all(operands)))
     }
 
     fn nested(self, at: &str) -> Result<Self, Err<Mistake>> {
-        if self.depth == MAX_DEPTH {
-            return Err(mistake(at, format!("a query is nested at most {MAX_DEPTH} deep")));
-        }
-        Ok(Self { depth: self.depth + 1, ..self })
+        Ok(Self { depth: self.usage.descend(at, self.depth)?, ..self })
     }
 
     fn unary(self, input: &str) -> Parsed<'_, Expr<Test>> {
@@ -214,6 +147,7 @@ impl Grammar<'_> {
             }
             Some((rest, raw)) => {
                 self.notes.borrow_mut().needs_revision |= !input[raw.len()..].starts_with(':');
+                check_value(input, &input[raw.len()..])?;
                 let name = unescape(input, raw)?;
                 if name.has_star() && !(raw == "*" && rest.starts_with('*')) {
                     return Err(mistake(input, "the name of a field cannot have a wildcard"));
@@ -234,93 +168,33 @@ impl Grammar<'_> {
                 group,
             ));
         }
-        self.terms.update(|terms| terms + 1);
-        if self.terms.get() > MAX_TERMS {
-            return Err(mistake(input, format!("a query has at most {MAX_TERMS} terms")));
-        }
+        self.usage.add_terms(input, 1)?;
         if input.starts_with(['<', '>', '[', '{']) {
-            let name = self.field.filter(|name| !["contains", "_exists_"].contains(name));
+            let name = self.field.filter(|name| !FUNCTIONS.contains(name));
             let problem = "a comparison needs a field, as in status:>=400; or use double quotes";
             let field = Field::named(name.ok_or_else(|| mistake(input, problem))?);
             let (rest, predicate) = self.comparison(&field, input)?;
             return Ok((rest, Expr::Leaf(Test::Field(field, predicate))));
         }
         let (rest, literal) = literal(input)?;
-        Ok((rest, self.term(literal).map_err(|problem| mistake(input, problem))?))
+        check_value(input, rest)?;
+        self.note(&literal);
+        Ok((rest, term(self.field, literal).map_err(|problem| mistake(input, problem))?))
     }
 
-    fn wildcard(self, literal: Literal) -> Result<Test, &'static str> {
-        let Literal { mut pieces, text, is_prefix } = literal;
-        pieces.push(text);
-        pieces.extend(is_prefix.then(String::new));
-        let name = self.field.filter(|name| !["contains", "_exists_"].contains(name));
-        let name =
-            name.ok_or("this * needs a field; use contains:\"text\" for a part of a word")?;
-        let (field, pattern) = (Field::named(name), Wildcard(pieces));
-        let predicate = match field {
-            Field::RecordTime | Field::EventTime => return Err("a time cannot have a wildcard"),
-            Field::Message | Field::Sha256 => Predicate::WordWildcard(pattern.lowercase()),
-            _ => Predicate::Wildcard(pattern),
-        };
-        Ok(Test::Field(field, predicate))
-    }
-
-    fn term(self, literal: Literal) -> Result<Expr<Test>, &'static str> {
-        if !literal.pieces.is_empty() {
-            return self.wildcard(literal).map(Expr::Leaf);
+    /// Notes what the spelling of a term's value tells.
+    fn note(self, literal: &Literal) {
+        let is_network = literal.pieces.is_empty() && network(&literal.text).is_some();
+        match self.field {
+            None if is_network => {
+                let message =
+                    format!("a network needs a field; write address:\"{}\"", literal.text);
+                self.advise("network_without_field", message);
+            }
+            None => self.notes.borrow_mut().add_word(literal),
+            Some("contains" | "_exists_" | "message") => {}
+            Some(_) => self.notes.borrow_mut().needs_revision |= is_network,
         }
-        let (is_wildcard, Literal { text, is_prefix, .. }) = (literal.is_wildcard(), literal);
-        let phrase = Phrase::new(&text, is_prefix);
-        let field = match self.field {
-            None if is_wildcard => return Ok(Expr::All(Vec::new())),
-            None | Some("contains" | "_exists_") if text.is_empty() => {
-                return Err("this term is empty");
-            }
-            None => {
-                if network(&text).is_some() {
-                    let message = format!("a network needs a field; write address:\"{text}\"");
-                    self.advise("network_without_field", message);
-                }
-                return Ok(Expr::Leaf(Test::Phrase(phrase)));
-            }
-            Some("contains") => return Ok(Expr::Leaf(Test::Contains(text.to_lowercase()))),
-            Some("_exists_") if is_prefix => return Err("a field's name cannot have a wildcard"),
-            Some("_exists_") => {
-                return Ok(Expr::Leaf(Test::Field(Field::named(&text), Predicate::Exists)));
-            }
-            Some("since" | "until") => {
-                return Err("write recordTime:>=now-1h for a period, or /since for a member");
-            }
-            Some(name) => Field::named(name),
-        };
-        let text = match field {
-            _ if is_wildcard => return Ok(Expr::Leaf(Test::Field(field, Predicate::Exists))),
-            Field::RecordTime | Field::EventTime => {
-                let period = period(&text).filter(|_| !is_prefix);
-                let period =
-                    period.ok_or("name a day, as in 2026-03-01, or compare, as in >now-1h")?;
-                return Ok(Expr::Leaf(Test::Field(field, Predicate::Times(period))));
-            }
-            Field::Result if !is_prefix && !["success", "failure", "denied"].contains(&&*text) => {
-                return Err(
-                    "result is success, failure or denied; /result is the event's own member",
-                );
-            }
-            Field::Message if !text.is_empty() => {
-                // The first test is the one that an index can rule out.
-                let tests =
-                    [Test::Phrase(phrase.clone()), Test::Field(field, Predicate::Phrase(phrase))];
-                return Ok(Expr::All(tests.map(Expr::Leaf).into()));
-            }
-            Field::Sha256 => text.to_ascii_lowercase(),
-            Field::Path(..) => text,
-            _ => clip_subject(&text).to_owned(),
-        };
-        self.notes.borrow_mut().needs_revision |= network(&text).is_some();
-        let typed = typed(&field, &text).filter(|_| !is_prefix);
-        let predicate = if is_prefix { Predicate::Prefix(text) } else { Predicate::Equals(text) };
-        let test = |predicate| Expr::Leaf(Test::Field(field.clone(), predicate));
-        Ok(combined([predicate].into_iter().chain(typed).map(test).collect(), Expr::Any))
     }
 
     /// Returns `None` for the open end of a range.
@@ -330,7 +204,7 @@ impl Grammar<'_> {
         if literal.is_wildcard() {
             return Ok((rest, None));
         }
-        let is_time = matches!(field, Field::RecordTime | Field::EventTime);
+        let is_time = field.is_time();
         let limit = match Number::parse(&literal.text).filter(|_| !is_time) {
             _ if literal.has_star() => {
                 return Err(mistake(input, "a limit cannot have a wildcard"));
@@ -347,11 +221,17 @@ impl Grammar<'_> {
                 let age = literal.text.strip_prefix("now-");
                 let months = age.and_then(|age| Some(format!("{}mo", age.strip_suffix('M')?)));
                 let time = (self.parse_time)(months.as_deref().or(age).unwrap_or(&literal.text));
-                let time = time.map_err(|why| {
+                let limit =
+                    time.map(|ms| Limit::Time(ms, precision_ms(&literal.text).unwrap_or(1)));
+                let limit = limit.or_else(|why| {
+                    self.notes.borrow_mut().is_extended = true;
+                    let period = date_math::period(&literal.text, self.parse_time);
+                    period.unwrap_or(Err(why)).map(Limit::Period)
+                });
+                limit.map_err(|why| {
                     let kind = if is_time { "a time" } else { "a number or a time" };
                     mistake(input, format!("this is not {kind}: {why}"))
-                })?;
-                Limit::Time(time, precision_ms(&literal.text).unwrap_or(1))
+                })?
             }
         };
         Ok((rest, Some(limit)))
@@ -404,34 +284,4 @@ fn rounding_advice(field: &Field, operator: &str, start_ms: u64, length_ms: u64)
         "a limit is the instant {start}, which Kibana rounds up; for that, write \
          {field}:{operator}{end}"
     )
-}
-
-fn range(low: Bound<&Limit>, high: Bound<&Limit>) -> Result<Predicate, &'static str> {
-    use Bound::{Excluded, Included, Unbounded};
-    const EMPTY: &str = "this range is empty; write the lower limit first";
-    let number = |bound: Bound<&Limit>| match bound {
-        Included(Limit::Number(number)) => Some(Included(number.clone())),
-        Excluded(Limit::Number(number)) => Some(Excluded(number.clone())),
-        Unbounded => Some(Unbounded),
-        _ => None,
-    };
-    // A range of times includes its start, and excludes its end.
-    let time = |bound: Bound<&Limit>, is_end: bool| match bound {
-        Included(Limit::Time(ms, _)) => Some(ms.saturating_add(is_end.into())),
-        Excluded(Limit::Time(ms, _)) => Some(ms.saturating_add((!is_end).into())),
-        Unbounded => Some(if is_end { u64::MAX } else { 0 }),
-        _ => None,
-    };
-    match (number(low).zip(number(high)), time(low, false).zip(time(high, true))) {
-        (Some((Unbounded, Unbounded)), _) => Ok(Predicate::Exists),
-        (Some((Included(low) | Excluded(low), Included(high) | Excluded(high))), _)
-            if low > high =>
-        {
-            Err(EMPTY)
-        }
-        (Some((low, high)), _) => Ok(Predicate::Numbers(low, high)),
-        (_, Some((start, end))) if end <= start => Err(EMPTY),
-        (_, Some((start, end))) => Ok(Predicate::Times(start..end)),
-        _ => Err("both limits must be numbers, or both times"),
-    }
 }

@@ -1,5 +1,6 @@
 //! The tokens of a query: operators, names, and quoted or unquoted text.
 
+use super::{Wildcard, lowercase};
 use nom::{
     Err, IResult, Parser,
     branch::alt,
@@ -10,6 +11,35 @@ use nom::{
     multi::{many0_count, many1_count},
     sequence::{delimited, preceded, terminated},
 };
+use std::fmt;
+
+/// Why a text is no query.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SyntaxError {
+    /// The number of characters before the mistake.
+    pub position: usize,
+    /// What is wrong, and what to write instead.
+    pub message: String,
+}
+
+impl SyntaxError {
+    pub(super) fn new(text: &str, error: Err<Mistake>) -> Self {
+        let Mistake { remaining, message } = match error {
+            Err::Error(mistake) | Err::Failure(mistake) => mistake,
+            Err::Incomplete(_) => Mistake { remaining: 0, message: "the query ends early".into() },
+        };
+        let before = &text[..text.floor_char_boundary(text.len() - remaining)];
+        Self { position: before.chars().count(), message }
+    }
+}
+
+impl fmt::Display for SyntaxError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "at character {}: {}", self.position + 1, self.message)
+    }
+}
+
+impl std::error::Error for SyntaxError {}
 
 pub(super) struct Mistake {
     /// The number of bytes from the mistake to the end.
@@ -79,6 +109,7 @@ pub(super) fn compared_name(input: &str) -> Option<(&str, &str)> {
 }
 
 /// A word, a value or a quoted text, without its escapes.
+#[derive(Clone)]
 pub(super) struct Literal {
     /// The texts before each star but a final one.
     pub(super) pieces: Vec<String>,
@@ -88,6 +119,29 @@ pub(super) struct Literal {
 }
 
 impl Literal {
+    pub(super) const fn plain(text: String) -> Self {
+        Self { pieces: Vec::new(), text, is_prefix: false }
+    }
+
+    /// The literal with a star after each of `pieces`, and then `last`.
+    pub(super) fn joined(mut pieces: Vec<String>, last: String) -> Self {
+        match pieces.pop_if(|_| last.is_empty()) {
+            Some(text) => Self { pieces, text, is_prefix: true },
+            None => Self { pieces, text: last, is_prefix: false },
+        }
+    }
+
+    /// The texts before, between and after its stars.
+    pub(super) fn pattern(&self) -> Wildcard {
+        let pieces = self.pieces.iter().chain([&self.text]).cloned();
+        Wildcard(pieces.chain(self.is_prefix.then(String::new)).collect())
+    }
+
+    pub(super) fn lowercase(&self) -> Self {
+        let pieces = self.pieces.iter().map(|piece| lowercase(piece)).collect();
+        Self { pieces, text: lowercase(&self.text), is_prefix: self.is_prefix }
+    }
+
     pub(super) const fn is_wildcard(&self) -> bool {
         self.is_prefix && self.text.is_empty()
     }

@@ -27,6 +27,19 @@ impl Wildcard {
         rest.is_some()
     }
 
+    /// Splits it at white space. A part without a star has a single piece.
+    pub(super) fn split_whitespace(&self) -> Vec<Self> {
+        let mut parts = vec![Vec::new()];
+        for piece in &self.0 {
+            let mut words = piece.split(char::is_whitespace).map(String::from);
+            if let Some(open) = parts.last_mut() {
+                open.extend(words.next());
+            }
+            parts.extend(words.map(|word| vec![word]));
+        }
+        parts.into_iter().map(Self).collect()
+    }
+
     pub(crate) fn longest_piece(&self) -> &str {
         self.0.iter().max_by_key(|piece| piece.len()).map_or("", String::as_str)
     }

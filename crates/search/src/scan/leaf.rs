@@ -20,6 +20,16 @@ pub(super) struct Leaf {
     pub(super) needle: Option<Finder<'static>>,
 }
 
+/// The hashes and the needle of the last name in a path.
+fn by_name<'s>(
+    mut steps: impl DoubleEndedIterator<Item = &'s str>,
+) -> (Vec<u64>, Option<Finder<'static>>) {
+    // A number may be the index of an element.
+    let name = steps.rfind(|step| step.parse::<usize>().is_err());
+    let name = name.filter(|name| *name != "attributes").unwrap_or_default();
+    (required_hashes(name, false, false), needle(name))
+}
+
 impl Leaf {
     pub(super) fn new(test: Test, number: usize, has_own_profiles: bool) -> Self {
         let (hashes, needle) = match &test {
@@ -45,13 +55,14 @@ impl Leaf {
                 let word = number.integer_part();
                 (required_hashes(&word, false, false), needle(&word))
             }
-            Test::Field(Field::Path(_, steps), _) => {
-                // A number may be the index of an element.
-                let name = steps.iter().rfind(|step| step.parse::<usize>().is_err());
-                let name = name.filter(|name| *name != "attributes").map_or("", String::as_str);
-                (required_hashes(name, false, false), needle(name))
+            Test::Field(Field::Path(_, steps), _) | Test::Nested(Field::Path(_, steps), _) => {
+                by_name(steps.iter().map(String::as_str))
             }
-            Test::Field(..) | Test::Object { .. } | Test::Positions(_) => (Vec::new(), None),
+            Test::Members(Some(names), _) => {
+                let parent = names.0.first().and_then(|start| start.rsplit_once('.'));
+                by_name(parent.map_or("", |(parent, _)| parent).split('.'))
+            }
+            _ => (Vec::new(), None),
         };
         Self { test, number, hashes, needle }
     }

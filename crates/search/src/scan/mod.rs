@@ -161,7 +161,7 @@ impl Test {
 
     fn reads_content(&self) -> bool {
         match self {
-            Self::Phrase(_) | Self::Contains(_) => true,
+            Self::Phrase(_) | Self::Contains(_) | Self::Members(..) | Self::Nested(..) => true,
             Self::Object { .. } | Self::Positions(_) => false,
             Self::Field(field, _) => field.reads_members(),
         }
@@ -195,7 +195,12 @@ impl Search {
             }))
             .chain(event.period().map(|all| Test::Field(Field::EventTime, Predicate::Times(all))))
             .chain(event.contains.as_ref().map(|text| Test::Contains(text.to_lowercase())));
-        let query = event.query.as_ref().map(|query| query.expr.clone());
+        let query = event.query.as_ref().map(|query| match event.selection {
+            Some(Selection::KqlDifferences) => {
+                query.kql_differences.clone().unwrap_or(Expr::Any(Vec::new()))
+            }
+            _ => query.expr.clone(),
+        });
         let expr = Expr::All(tests.map(Expr::Leaf).chain(query).collect());
         let expr = if event.related { expr.map(&mut Test::with_related) } else { expr };
         match &event.selection {
@@ -211,7 +216,9 @@ impl Search {
         for test in self.expr().leaves() {
             match test {
                 Test::Field(field, _) if field.is_of_entry() => {}
-                Test::Field(field, _) if !fields.contains(field) => fields.push(field.clone()),
+                Test::Field(field, _) | Test::Nested(field, _) if !fields.contains(field) => {
+                    fields.push(field.clone());
+                }
                 _ => {}
             }
         }

@@ -4,9 +4,9 @@
 //! a profile may not know where an event names its actor, target or address.
 
 use crate::{
-    Field, Mapping, Notice, Search,
+    Field, Mapping, Notice, Search, Syntax,
     event::Event,
-    language::{Expr, Phrase, Predicate, Test},
+    language::{CHOOSE_SYNTAX, Expr, Phrase, Predicate, Test},
 };
 use cretoai_entry::EntryView;
 
@@ -85,10 +85,59 @@ impl Search {
         self.expr().near_misses().is_some()
     }
 
+    /// Says why KQL judges an entry otherwise, given one of [`super::Selection::KqlDifferences`].
+    #[must_use]
+    pub fn explain_kql_difference(&self, entry: &EntryView, bytes: Option<&[u8]>) -> Notice {
+        let (at, expr) = (entry.cursor(), self.expr());
+        let shadowed = Event::with(entry, bytes, Mapping::default(), &self.cancellation, |event| {
+            expr.leaves().into_iter().find_map(|test| match test {
+                Test::Field(Field::Path(..) | Field::Message, _) => None,
+                Test::Field(field, _) => {
+                    let has_member = Test::Field(Field::path(field.name()), Predicate::Scalar);
+                    event.passes(&has_member)?.then_some(field)
+                }
+                _ => None,
+            })
+        });
+        let reason = match shadowed {
+            Some(name) => {
+                format!("entry {at} has its own member {name}, here /{name}, which KQL means")
+            }
+            None => format!("KQL judges entry {at} otherwise, by its rules for words and objects"),
+        };
+        Notice::new("kql_differs", format!("{reason}; {CHOOSE_SYNTAX}"))
+    }
+
+    /// Says how to find the member of an entry whose name is a word of the query.
+    #[must_use]
+    pub fn explain_member_name(
+        &self,
+        word: &str,
+        entry: &EntryView,
+        bytes: Option<&[u8]>,
+    ) -> Notice {
+        let mut found = None;
+        Event::with(entry, bytes, Mapping::default(), &self.cancellation, |event| {
+            event.document().walk(&mut |path, _| {
+                let steps: Vec<&str> = path.split('.').collect();
+                let last = steps.iter().position(|step| step.eq_ignore_ascii_case(word));
+                found = last.map(|last| steps[..=last].join("."));
+                found.is_some()
+            })
+        });
+        let (at, path) = (entry.cursor(), found.as_deref().unwrap_or(word));
+        let message = format!(
+            "a word matches only values, and {word:?} is the name of a member in entry {at}; write \
+             {path}:* for the events that have it"
+        );
+        Notice::new("word_is_member_name", message)
+    }
+
     /// Says which term has nearly matched an entry, and what would match it.
     #[must_use]
     pub fn explain_near_miss(&self, entry: &EntryView, bytes: Option<&[u8]>) -> Option<Notice> {
         let mapping = Mapping { rules: &self.event.rules, profiles: &self.event.profiles };
+        let is_kql = self.event.query.as_ref().is_some_and(|query| query.syntax() == Syntax::Kql);
         let explain = |event: &Event<'_>, test: &Test| {
             let (Loose { anywhere, inside }, at) = (loosen(test)?, entry.cursor());
             let Test::Field(field, predicate) = test else { return None };
@@ -101,14 +150,19 @@ impl Search {
                 _ => return None,
             };
             Some(match inside {
-                Some(_) => Notice::new(
-                    "value_inside_field",
-                    format!(
-                        "{field} is compared as a whole, but entry {at} has {text:?} inside it or in \
-                     another case; write {field}:*{}*, or contains:{text:?} for any case",
-                        escaped(text)
-                    ),
-                ),
+                Some(_) => {
+                    let fix = if is_kql {
+                        let path = field.name().trim_start_matches('/');
+                        format!("{path}.text:{text:?} for its words in any case")
+                    } else {
+                        format!("{field}:*{}*, or contains:{text:?} for any case", escaped(text))
+                    };
+                    let message = format!(
+                        "{field} is compared as a whole, but entry {at} has {text:?} inside it or \
+                         in another case; write {fix}"
+                    );
+                    Notice::new("value_inside_field", message)
+                }
                 None => Notice::new(
                     "value_outside_field",
                     format!(

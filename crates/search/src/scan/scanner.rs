@@ -27,6 +27,9 @@ use std::{
 const READ_ENTRIES: usize = 2_048;
 /// A task pauses after the record that brings its counted values to this footprint.
 const TASK_BYTES: usize = 2 << 20;
+/// Only so many tests of a long query use the filters of words. Each costs reads of every summary,
+/// which for a history reader are requests to a bucket.
+const MAX_FILTERED_LEAVES: usize = 128;
 
 /// Passes the executed payloads of a record to a function, in order: those at some sorted indexes,
 /// or all that have a topic.
@@ -125,10 +128,14 @@ impl<'a> Scanner<'a> {
     #[must_use]
     pub fn new(scan: &'a Scan) -> Self {
         let (search, event) = (&scan.search, &scan.search.event);
-        let mut leaves = 0;
+        let (mut leaves, is_long) = (0, event.query.as_ref().is_some_and(|query| query.cost() > 1));
         let mut compile = |test| {
+            let mut leaf = Leaf::new(test, leaves, !event.profiles.is_empty());
+            if is_long && leaves >= MAX_FILTERED_LEAVES {
+                leaf.hashes.clear();
+            }
             leaves += 1;
-            Leaf::new(test, leaves - 1, !event.profiles.is_empty())
+            leaf
         };
         let expr = search.expr().map(&mut |test| Expr::Leaf(compile(test)));
         let fields = if scan.goal == Goal::Fields { search.filtered_fields() } else { Vec::new() };

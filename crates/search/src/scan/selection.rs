@@ -12,6 +12,8 @@ use std::{fmt, ops::Range, str::FromStr};
 pub enum Selection {
     /// Instead of the matches, the entries that a looser reading of a term would judge otherwise.
     NearMisses,
+    /// Instead of the matches, the entries that the query would judge otherwise as KQL.
+    KqlDifferences,
     /// The matches with these event times, in Unix milliseconds.
     Period(Range<u64>),
     /// The matches without an event time.
@@ -25,6 +27,8 @@ impl Selection {
         let time = |predicate| Expr::Leaf(Test::Field(Field::EventTime, predicate));
         let test = match self {
             Self::NearMisses => return expr.near_misses().unwrap_or(Expr::Any(Vec::new())),
+            // These are already in the place of the query.
+            Self::KqlDifferences => return expr,
             Self::Period(period) => time(Predicate::Times(period.clone())),
             Self::Untimed => Expr::Not(time(Predicate::Exists).into()),
             Self::Positions(positions) => Expr::Leaf(Test::Positions(positions.clone())),
@@ -37,6 +41,7 @@ impl fmt::Display for Selection {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::NearMisses => f.write_str("near"),
+            Self::KqlDifferences => f.write_str("kql"),
             Self::Period(Range { start, end }) => write!(f, "{start}..{end}"),
             Self::Untimed => f.write_str("untimed"),
             Self::Positions(positions) => positions.iter().try_for_each(|at| write!(f, "{at}_")),
@@ -51,6 +56,7 @@ impl FromStr for Selection {
         let number = |text: &str| text.parse().map_err(|_| "is not a period");
         Ok(match (text, text.split_once("..")) {
             ("near", _) => Self::NearMisses,
+            ("kql", _) => Self::KqlDifferences,
             ("untimed", _) => Self::Untimed,
             (_, Some((start, end))) => Self::Period(number(start)?..number(end)?),
             (_, None) => {

@@ -2,16 +2,16 @@
 
 use cretoai_entry::{Cursor, EntryDetails, ExecutedPayload, Metadata};
 use cretoai_search::{
-    Builder, EventFilter, Fields, Goal, Mapping, Query, Scan, ScanPager, Scanner, Search, Table,
-    TableFormat,
+    Builder, EventFilter, Fields, Goal, Mapping, Query, Scan, ScanPager, Scanner, Search, Syntax,
+    Table, TableFormat,
 };
 use cretoai_types::{Hash, Payload};
 use cretoai_verify::time::parse_at;
 use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use std::sync::Arc;
 
-const NOON_MS: u64 = 1_709_294_400_000;
-const JSON: &str = "application/json";
+pub const NOON_MS: u64 = 1_709_294_400_000;
+pub const JSON: &str = "application/json";
 
 fn parse(text: &str) -> Result<Query, usize> {
     Query::parse(text, NOON_MS, parse_at).map_err(|error| {
@@ -20,7 +20,7 @@ fn parse(text: &str) -> Result<Query, usize> {
     })
 }
 
-fn payload(content_type: &str, event: &[u8]) -> Payload {
+pub fn payload(content_type: &str, event: &[u8]) -> Payload {
     let subject = Some("prod/secrets".into());
     let metadata = Metadata { content_type: content_type.into(), subject, ..Metadata::default() };
     let data = metadata.inline(event).unwrap();
@@ -32,13 +32,13 @@ fn executed(payload: &Payload) -> ExecutedPayload<'_> {
     ExecutedPayload { chain_id: Hash::ZERO, at, time_ms: NOON_MS, payload }
 }
 
-fn matches(query: Query, related: bool, payload: &Payload) -> bool {
+pub fn matches(query: Query, related: bool, payload: &Payload) -> bool {
     let query = Some(Arc::new(query));
     passes(EventFilter { query, related, ..EventFilter::default() }, payload)
 }
 
 /// Scans one indexed event.
-fn passes(event: EventFilter, payload: &Payload) -> bool {
+pub fn passes(event: EventFilter, payload: &Payload) -> bool {
     let mut builder = Builder::new(1, [1; 32]);
     let mut record = builder.record();
     record.add(executed(payload).view().unwrap());
@@ -174,8 +174,9 @@ fn numeric_limit_of_a_timestamp_gets_advice() {
 #[test]
 fn escapes_of_kql_keep_their_meaning_and_get_advice() {
     for text in [r"v:a\tb", r#"v:"a\tb""#, r"name:caf\u00e9", r"a\\\nb"] {
-        assert_eq!(parse(text).unwrap().advice()[0].code, "escape_not_decoded", "{text}");
+        assert_eq!(parse(text).unwrap().advice()[0].code, "kql_differs", "{text}");
     }
+    assert_eq!(parse(r"v:caf\u00e9 w:1").unwrap().advice()[0].code, "escape_not_decoded");
     for text in [r#"v:"C:\\temp""#, r#"v:"C:\users\é""#, r"a\u123é"] {
         assert_eq!(parse(text).unwrap().advice(), [], "{text}");
     }
@@ -183,14 +184,23 @@ fn escapes_of_kql_keep_their_meaning_and_get_advice() {
 }
 
 #[test]
-fn only_forms_that_kibana_reads_differently_get_advice() {
+fn only_forms_that_lucene_reads_differently_get_their_advice() {
+    let parse = |text| Query::parse_as(text, Some(Syntax::Lucene), NOON_MS, parse_at).unwrap();
     for text in ["t:[2024-03-01 TO 2024-03-31]", "t > 2024-03-31", "a:(1 2)", "a:b c a:d", "::/0"] {
-        assert_eq!(parse(text).unwrap().advice().len(), 1, "{text}");
+        assert_eq!(parse(text).advice().len(), 1, "{text}");
     }
-    assert!(parse("t<=2024-03-31").unwrap().advice()[0].message.ends_with(" t:<2024-04-01"));
+    assert!(parse("t<=2024-03-31").advice()[0].message.ends_with(" t:<2024-04-01"));
     for text in ["a b", "a:1 and a:2", "a>1 a<5", "a:1 -a:2", "message:(a b)", "t<2024-03-31"] {
-        assert_eq!(parse(text).unwrap().advice(), [], "{text}");
+        assert_eq!(parse(text).advice(), [], "{text}");
     }
+}
+
+#[test]
+fn date_math_rounds_down_or_up_by_the_operator() {
+    let matching = ["t:>=now-1d/d", "t:<=now-1d/d", "t:[now-1d/d TO now-1d/d]", "t:<now/M"];
+    let others =
+        ["t:>now-1d/d", "t:<now-1d/d", "t:<now/w", "t:>now+1h", r#"t>"2024-01-30||+1M/d""#];
+    assert_matches(JSON, br#"{"t":"2024-02-29T23:59:59.999Z"}"#, &matching, &others);
 }
 
 #[test]
@@ -294,11 +304,15 @@ fn what_is_not_understood_is_refused_at_its_position() {
 #[test]
 fn length_depth_and_terms_are_limited() {
     let nested = |depth| format!("{}a{}", "(".repeat(depth), ")".repeat(depth));
-    let refused = ["a".repeat(2_049), nested(17), "NOT ".repeat(17) + "a", "a ".repeat(65)];
-    assert_eq!(refused.map(|text| parse(&text).err()), [2_048, 16, 64, 128].map(Some));
-    assert!(
-        ["a".repeat(2_048), nested(16), "a ".repeat(64)].iter().all(|text| parse(text).is_ok())
-    );
+    let terms = |count| vec!["a"; count].join(" or ");
+    let symbols = |count| vec![format!("\"{}\"", ".".repeat(1_000)); count].join(" or ");
+    for syntax in [None, Some(Syntax::Kql)] {
+        let refusal = |text: String| Query::parse_as(&text, syntax, 0, parse_at).err();
+        let refused = ["a".repeat(2_049), nested(33), terms(1_025), symbols(10)].map(refusal);
+        assert_eq!(refused.map(|error| error.unwrap().position), [0, 32, 5_120, 9_345]);
+        let accepted = ["a".repeat(2_048), nested(32), terms(1_024), symbols(9)].map(refusal);
+        assert_eq!(accepted, [const { None }; 4]);
+    }
 }
 
 #[test]

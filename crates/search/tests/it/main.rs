@@ -3,5 +3,6 @@
 #![allow(clippy::unwrap_used)]
 
 mod index;
+mod kql;
 mod language;
 mod profiles;

@@ -1,0 +1,145 @@
+//! Kibana's query language, KQL, and how its reading of a text differs from the default one.
+//!
+//! Two readings can differ in their trees: `args:(-c or -l)` has two negations, or none. The text
+//! alone shows that. They can also have the same tree and differ in what a term means: `sender` is
+//! our field or the event's member. Saying so for every query would drown the cases that matter,
+//! so a server looks for an entry on which the results differ.
+
+mod grammar;
+mod translate;
+
+use super::{
+    Expr, Field, Notes, Predicate, Test,
+    date_math::ParseTime,
+    limits::Usage,
+    term::{FUNCTIONS, term},
+    token::Mistake,
+};
+use grammar::{Condition, Term};
+use nom::Err;
+use translate::Translator;
+
+pub(super) fn query(
+    text: &str,
+    parse_time: ParseTime<'_>,
+) -> Result<(Expr<Test>, Notes), Err<Mistake>> {
+    let usage = &Usage::of(text)?;
+    let (terms, translator) = (grammar::parse(text, usage)?, Translator { parse_time, usage });
+    let expr = terms.try_map(&mut |term| translator.term(term, false))?;
+    let mut notes = Notes { needs_revision: true, is_extended: true, ..Notes::default() };
+    notes.terms = usage.terms();
+    for term in terms.leaves() {
+        if let (None, Condition::Is(value)) = (&term.name, &term.condition) {
+            notes.add_word(&value.literal);
+        }
+    }
+    Ok((expr, notes))
+}
+
+/// How KQL reads a text that the default syntax accepts.
+pub(super) enum Reading<'a> {
+    Refused,
+    /// It builds another tree. The text is that of the first term which the default one lacks.
+    OtherTree(&'a str),
+    /// It builds the same tree. The expression matches the entries that it still judges otherwise.
+    SameTree(Option<Expr<Test>>),
+}
+
+/// Returns a term as KQL splits it, with the names and the rules for words of the default syntax.
+fn with_default_meaning(translator: &Translator<'_>, own: &Term<'_>) -> Option<Expr<Test>> {
+    let name = own.name.as_ref().map(|name| &name.literal).filter(|name| !name.is_wildcard());
+    match &own.condition {
+        _ if name.is_some_and(|name| name.has_star()) => None,
+        Condition::Is(value) => term(name.map(|name| &*name.text), value.literal.clone()).ok(),
+        Condition::Compares(comparison, limit) => {
+            translator.comparison(&Field::named(&name?.text), *comparison, limit).ok()
+        }
+        Condition::Nested(_) => None,
+    }
+}
+
+/// When two readings with the same tree differ on an entry.
+#[derive(Default)]
+struct Conditions {
+    /// The entry matches one of these. They let an index skip the others.
+    necessary: Vec<Expr<Test>>,
+    /// An entry that matches one of these counts as a difference, whatever the results for it are.
+    sufficient: Vec<Expr<Test>>,
+}
+
+/// Returns KQL's meaning of a term that the default syntax reads as `ours`, and notes when the two
+/// differ.
+///
+/// One of our names keeps our meaning for an event that has no such member, because nobody who
+/// writes `actor:ada` for CloudTrail means a member `actor`.
+fn with_kql_meaning(
+    translator: &Translator<'_>,
+    term: &Term<'_>,
+    ours: Expr<Test>,
+    conditions: &mut Conditions,
+) -> Expr<Test> {
+    let name = term.name.as_ref().map(|name| name.literal.text.as_str());
+    let theirs = translator.term(term, false).ok();
+    let is_ours_alone = name.is_some_and(|name| FUNCTIONS.contains(&name));
+    let Some(theirs) = theirs.filter(|theirs| *theirs != ours && !is_ours_alone) else {
+        return ours;
+    };
+    match name.map(Field::named) {
+        Some(field) if !matches!(field, Field::Path(..) | Field::Message) => {
+            let has_member =
+                Expr::Leaf(Test::Field(Field::member(field.name()), Predicate::Scalar));
+            conditions.necessary.push(has_member.clone());
+            // Whether an entry has a sender says nothing about its event, so `sender:*` is
+            // ambiguous as soon as one event has that member.
+            if field.is_of_entry() && ours == Expr::Leaf(Test::Field(field, Predicate::Exists)) {
+                conditions.sufficient.push(has_member.clone());
+            }
+            let otherwise = Expr::All(vec![Expr::Not(has_member.into()), ours]);
+            Expr::Any(vec![theirs, otherwise])
+        }
+        _ => {
+            conditions.necessary.extend([ours, theirs.clone()]);
+            theirs
+        }
+    }
+}
+
+/// Compares KQL's reading of a text with `default`, the tree of the default syntax.
+pub(super) fn compare<'a>(
+    text: &'a str,
+    default: &Expr<Test>,
+    parse_time: ParseTime<'_>,
+) -> Reading<'a> {
+    let usage = &Usage::default();
+    let Ok(terms) = grammar::parse(text, usage) else { return Reading::Refused };
+    // Lucene's range `{1 TO 5}` looks like a nested query, which Kibana then fails to run.
+    if terms.leaves().iter().any(|term| matches!(term.condition, Condition::Nested(_))) {
+        return Reading::Refused;
+    }
+    let (translator, known) = (&Translator { parse_time, usage }, default.leaves());
+    let (mut conditions, mut first_other) = (Conditions::default(), None);
+    let spelled = terms.try_map(&mut |term| {
+        let expr = with_default_meaning(translator, term).ok_or(term.source)?;
+        if !expr.leaves().iter().all(|test| known.contains(test)) {
+            first_other.get_or_insert(term.source);
+        }
+        Ok(expr)
+    });
+    match spelled {
+        Ok(expr) if expr == *default => {}
+        Ok(_) => return Reading::OtherTree(first_other.unwrap_or(text)),
+        Err(source) => return Reading::OtherTree(source),
+    }
+    let theirs = terms.try_map(&mut |term| {
+        let ours = with_default_meaning(translator, term).ok_or(())?;
+        Ok::<_, ()>(with_kql_meaning(translator, term, ours, &mut conditions))
+    });
+    let Conditions { necessary, sufficient: mut differences } = conditions;
+    Reading::SameTree(theirs.ok().filter(|_| !necessary.is_empty()).map(|theirs| {
+        let only = |one: &Expr<Test>, other: &Expr<Test>| {
+            Expr::All(vec![one.clone(), Expr::Not(other.clone().into())])
+        };
+        differences.extend([only(default, &theirs), only(&theirs, default)]);
+        Expr::All(vec![Expr::Any(necessary), Expr::Any(differences)])
+    }))
+}

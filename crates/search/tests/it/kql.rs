@@ -1,0 +1,193 @@
+//! What KQL means, and when the default syntax says that it differs.
+
+use crate::language::{JSON, NOON_MS, matches, passes, payload};
+use cretoai_search::{EventFilter, Query, Search, Selection, Syntax};
+use cretoai_verify::time::parse_at;
+use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
+
+const EVENT: &str = r#"{"args":["bash","-c"],"app":"Azure Portal","Event name":"a=b&c?","code":403,
+    "topic":"orders","sender":"ada@example.com","user":"ada","ok":false,"tab":"a\tb😀","empty":{},
+    "path":"C:\\Users\\*.exe","text":"do not touch and go","source.ip":"10.0.3.4","version":"1.2.3",
+    "os":{"name":"Red Hat"},"items":[{"kind":"pen","n":1},{"kind":"ink","n":9}],
+    "message":"Failed password for root@db.example.com","@timestamp":"2024-02-29T18:00:00Z"}"#;
+
+fn parse(text: &str) -> Result<Query, usize> {
+    Query::parse_as(text, Some(Syntax::Kql), NOON_MS, parse_at).map_err(|error| {
+        assert!(!error.message.is_empty() && error.position <= text.chars().count(), "{text}");
+        error.position
+    })
+}
+
+/// Each of the two lists has one query on a line.
+fn assert_matches(content_type: &str, event: &str, matching: &str, others: &str) {
+    let payload = payload(content_type, event.as_bytes());
+    for (list, expected) in [(matching, true), (others, false)] {
+        for text in list.lines().map(str::trim) {
+            assert_eq!(parse(text).map(|it| matches(it, false, &payload)), Ok(expected), "{text}");
+        }
+    }
+}
+
+#[test]
+fn unquoted_values_keep_their_spaces_symbols_and_dashes() {
+    let matching = r#"args:(-c or -l)
+        args:(bash AND not -l)
+        args:not -l
+        app: Azure Portal  and code : 403
+        "Event name":a=b&c?
+        Event name : a=*
+        tab:a\tb\ud83d\ude00
+        path:C\:\\Users\\\*.exe
+        path:"C:\Users\\*.exe"
+        path:*\\*.e*
+        text:do not touch \and go
+        ok:false and code:403.0 and source.ip:10.0.0.0/8
+        app:x or code:403 and not (app:x or app:y)"#;
+    let others = r#"not args:(-c or -l)
+        args:(bash -c)
+        app:Azure
+        app:azure portal
+        app:"Azure*"
+        (app:x or code:403) and app:x"#;
+    assert_matches(JSON, EVENT, matching, others);
+}
+
+#[test]
+fn members_come_before_our_names_which_have_a_prefix() {
+    let matching = r#"topic:orders and sender:"ada@example.com"
+        creto.topic:audit and creto.actor:ada and creto.contains:zure
+        creto.recordTime >= now/d"#;
+    assert_matches(JSON, EVENT, matching, "topic:audit\ncreto.topic:orders\nactor:ada\nsubject:*");
+}
+
+#[test]
+fn text_is_matched_by_its_tokens() {
+    let matching = r#"message:"failed, PASSWORD"
+        message:nothing root
+        message:db.example.com
+        message:*example*
+        message:nothing pass*
+        nothing portal
+        "azure-portal"
+        *zur*
+        app.text:portal and app.caseless:azure p* and app.keyword:Azure Portal"#;
+    let others = r#"message:"password failed"
+        message:example
+        message:portal
+        message:*root@db*
+        "portal a"
+        args
+        app.caseless:azure"#;
+    assert_matches(JSON, EVENT, matching, others);
+    assert_matches(JSON, r#"{"msg":"disk full"}"#, "message:disk", "message:msg");
+    assert_matches("text/plain", "disk is full", "\"is full\"\nnothing disk", "\"disk full\"");
+}
+
+#[test]
+fn existence_patterns_of_names_and_nested_queries() {
+    let matching = "*\n*:*\nos:* and source:* and args:*\nos.*:Red Hat\n*:403\nitems.*>8\n\
+                    items:{ kind:ink and n > 5 }\nitems.kind:pen and items.n > 5";
+    let others = "empty:*\nabsent:*\nos.*:403\nitems:{ kind:pen and n > 5 }\nos:{ code:403 }";
+    assert_matches(JSON, EVENT, matching, others);
+}
+
+#[test]
+fn ranges_go_by_the_spelling_of_their_limit() {
+    let matching = r#"code>=403 and code < "404"
+        source.ip > 10.0.3.3 and source.ip <= 10.0.20.0
+        version > 1.2.10 and app < B
+        @timestamp <= 2024-02-29 and @timestamp >= now-1d/d and @timestamp:now-1d/d
+        @timestamp >= 2024 and @timestamp > 1709229599999 and @timestamp < 2024-03"#;
+    let others = "code > 403\nsource.ip < 10.0.3.4\n@timestamp > 2024-02-29\n@timestamp >= 2025";
+    assert_matches(JSON, EVENT, matching, others);
+}
+
+#[test]
+fn what_kibana_cannot_run_is_refused_at_its_position() {
+    // The mistake is at the caret.
+    let all = r#"a:1 b^:2
+        a:^>5
+        a:^
+        a:^(b or c
+        a:b^)
+        "a" ^b
+        a:b^"c"
+        a:^"b\"
+        a:C^\Windows
+        not^(a)
+        not ^not a
+        a:(b^:c)
+        a:^null
+        a:{ ^b }
+        a > ^b*
+        took > ^5s
+        message > ^a
+        a:"^\ud83d"
+        creto.result:^ok
+        @timestamp > ^now-1x"#;
+    for marked in all.lines().map(str::trim) {
+        let position = marked.chars().position(|one| one == '^');
+        assert_eq!(parse(&marked.replace('^', "")).err(), position, "{marked}");
+    }
+}
+
+/// Whether a server would advise the switch for a ledger with this one event.
+fn is_advised(query: &Query, event: &str) -> bool {
+    let selection = Some(Selection::KqlDifferences);
+    let probe = EventFilter { query: Some(query.clone().into()), selection, ..Default::default() };
+    query.advice().iter().any(|notice| notice.code == "kql_differs")
+        || (query.may_differ_in_kql() && passes(probe, &payload(JSON, event.as_bytes())))
+}
+
+#[test]
+fn default_advises_the_switch_only_where_it_matters() {
+    let advised = "args:(-c or -l)|app: Azure Portal|a b|topic:orders|topic:audit|sender:ada*|\
+                   message:example|message:\"failed-password\"|empty:*|topic:*|\
+                   topic:(orders and *)|t > 2024-03-01";
+    let silent = "actor:ada|NOT action:get|a:1 b:2|a:(b OR c*) and not d >= 5|message:failed|\
+                  /topic:orders|contains:zure|os:*|portal|code:{1 TO 5}|recordTime > now-1h";
+    for (list, expected) in [(advised, true), (silent, false)] {
+        for text in list.split('|') {
+            let [default, chosen] = [None, Some(Syntax::Lucene)]
+                .map(|syntax| Query::parse_as(text, syntax, NOON_MS, parse_at).unwrap());
+            assert_eq!(is_advised(&default, EVENT), expected, "{text}");
+            assert!(!is_advised(&chosen, EVENT), "{text}");
+        }
+    }
+}
+
+#[test]
+fn any_text_that_both_grammars_accept_has_the_same_result_or_advice() {
+    const PIECES: &str = "args:|app:|topic:|message:|code|os:|empty:|bash|Azure|Portal|orders|\
+        audit|example|root|403|c|-|-|.|*|*| | | and | or |not |(|)|\"|\\|t|>|=|:|{|}|!|東";
+    let (pieces, payload) = (Vec::from_iter(PIECES.split('|')), payload(JSON, EVENT.as_bytes()));
+    let (mut rng, mut different) = (StdRng::seed_from_u64(1), 0);
+    for _ in 0..6_000 {
+        let text: String =
+            (0..rng.random_range(1..6)).map(|_| *pieces.choose(&mut rng).unwrap()).collect();
+        if let (Ok(kql), Ok(default)) = (parse(&text), Query::parse(&text, NOON_MS, parse_at))
+            && matches(kql, false, &payload) != matches(default.clone(), false, &payload)
+        {
+            assert!(is_advised(&default, EVENT), "{text}");
+            different += 1;
+        }
+    }
+    assert!(different > 100, "{different}");
+}
+
+#[test]
+fn nodes_are_told_the_syntax_only_if_earlier_releases_would_misread_or_refuse_the_query() {
+    let long = "a ".repeat(65);
+    for (text, syntax, expected) in [
+        ("a:b", Some(Syntax::Kql), Some("kql")),
+        ("a:b", Some(Syntax::Lucene), None),
+        ("t>now-1d", None, None),
+        ("t>now-1d/d", None, Some("lucene")),
+        (&long, None, Some("lucene")),
+    ] {
+        let mut search = Search::default();
+        search.event.query = Some(Query::parse_as(text, syntax, NOON_MS, parse_at).unwrap().into());
+        let sent = search.parameters().into_iter().find(|(name, _)| *name == "syntax");
+        assert_eq!(sent.unzip().1.as_deref(), expected, "{text}");
+    }
+}
