@@ -15,6 +15,7 @@ use cretoai_entry::Cursor;
 use cretoai_search::{Table, TableFormat};
 use cretoai_verify::{extract::parse_time, time::parse_at};
 use export::Exporter;
+use jiff::{Span, SpanRelativeTo};
 use output::{columns, human_line, incomplete_line, printable, table_row, time};
 use progress::Progress;
 use std::{io::Write, time::Duration};
@@ -31,6 +32,10 @@ pub(crate) struct Filter {
     /// Only entries that match this query, such as 'actor:alice AND NOT result:success'.
     #[arg(long, short, value_name = "QUERY", allow_hyphen_values = true)]
     query: Option<String>,
+    /// kql reads the query as Kibana does; our fields are then creto.actor and so on. lucene is the
+    /// default, but without notes where KQL differs.
+    #[arg(long, value_parser = ["kql", "lucene"])]
+    syntax: Option<String>,
     /// Only entries with this subject. For a Kubernetes object, NAMESPACE/RESOURCE/NAME, that
     /// includes each deletecollection of its collection.
     #[arg(long)]
@@ -89,8 +94,8 @@ pub(crate) struct Filter {
 /// The entries that `search` prints and `count` counts.
 #[derive(Args)]
 struct Selection {
-    /// A query in Lucene or KQL: words, "phrases", field:value, prefix*, field:>=5, AND, OR, NOT
-    /// and parentheses.
+    /// A query: words, "phrases", field:value, prefix*, field:>=5, AND, OR, NOT and parentheses.
+    /// For one from Kibana, add --syntax kql.
     #[arg(value_name = "QUERY", conflicts_with = "query")]
     text: Option<String>,
     /// Only this topic. Repeat it for several.
@@ -102,9 +107,26 @@ struct Selection {
     #[arg(long, value_name = "TIME", value_parser = parse_time, allow_hyphen_values = true)]
     #[arg(help_heading = "Filters")]
     until: Option<u64>,
+    /// Gives up if no further page arrives within this time, such as 30s or 10m. The default is 2m
+    /// for a server that is working on it, and 15s for one that fails.
+    #[arg(long, value_name = "DURATION", value_parser = duration)]
+    timeout: Option<Duration>,
+}
+
+fn duration(text: &str) -> Result<Duration, &'static str> {
+    let span = text.parse::<Span>().ok();
+    let signed = span.and_then(|span| span.to_duration(SpanRelativeTo::days_are_24_hours()).ok());
+    let duration = signed.and_then(|signed| Duration::try_from(signed).ok());
+    duration
+        .filter(|it| it.as_secs() > 0)
+        .ok_or("use a second or more, such as 30s, 15m, 1h, 1d or 1w")
 }
 
 impl Selection {
+    fn client(&self, client: &Client) -> Client {
+        self.timeout.map_or_else(|| client.clone(), |time| client.clone().with_read_timeout(time))
+    }
+
     fn query(&self) -> Query {
         let own = [("q", self.text.clone()), ("until", self.until.map(time))];
         with(self.filter.narrow(of_topics(&self.topic)), own)
@@ -156,6 +178,7 @@ impl Filter {
         let is_related = !self.exact && subjects.any(|it| it.contains('/'));
         let pairs = [
             ("q", self.query.clone()),
+            ("syntax", self.syntax.clone()),
             ("subject", self.subject.clone()),
             ("related", is_related.then(|| "true".into())),
             ("subjectPrefix", self.subject_prefix.clone()),
@@ -178,22 +201,34 @@ impl Filter {
 
 /// Shows where the mistake in a query is, or that the server is too old for it.
 fn explain(error: Error, query: &Query) -> anyhow::Error {
-    let text = query.parameters().find(|(name, _)| *name == "q").map(|(_, text)| text);
-    let Error::Refused { code, .. } = &error else { return error.into() };
+    let parameter = |wanted| query.parameters().find(|(name, _)| *name == wanted).map(|it| it.1);
+    let (text, syntax) = (parameter("q"), parameter("syntax").and_then(|name| name.parse().ok()));
+    let code = match &error {
+        Error::Refused { code, .. } => code,
+        Error::Silent { .. } => return anyhow!("{error}; --timeout sets how long to wait"),
+        _ => return error.into(),
+    };
+    if code == "bad_query" && syntax.is_some() {
+        return anyhow!("--syntax needs servers of release 0.6 or later");
+    }
     if code == "bad_query" && query.parameters().any(|(name, _)| name == "sort") {
         return anyhow!("--by-event-time needs servers of release 0.5 or later");
     }
     if code == "no_such_path" || (code == "bad_query" && text.is_some()) {
         return anyhow!("queries and counts need servers of release 0.4 or later ({code})");
     }
-    let parse = |text| cretoai_search::Query::parse(text, unix_ms(), parse_at).err();
-    match text.zip(text.and_then(parse)).filter(|_| code == "bad_parameter") {
-        Some((text, mistake)) => {
+    let parse = |text| cretoai_search::Query::parse_as(text, syntax, unix_ms(), parse_at).err();
+    match text.zip(text.and_then(parse)) {
+        // The query is too long to reach a route.
+        Some((_, mistake)) if matches!(code.as_str(), "head_too_large" | "uri_too_long") => {
+            anyhow!("the query {mistake}")
+        }
+        Some((text, mistake)) if code == "bad_parameter" => {
             let before: String = text.chars().take(mistake.position).collect();
             let indent = printable(&before).chars().count();
             anyhow!("{error}\n  {}\n  {:indent$}^", printable(text), "")
         }
-        None => error.into(),
+        _ => error.into(),
     }
 }
 
@@ -416,6 +451,7 @@ pub(crate) async fn run(client: &Client, options: &Options, json: bool) -> Resul
     printer.progress = Some(Progress::new());
     let exported = format.filter(|_| options.limit.is_none());
     printer.exporter = exported.map(|format| Exporter::new(format, options.column.clone()));
+    let client = options.selection.client(client);
     let mut entries = client.search(query.clone().with("limit", printer.left.min(PAGE)));
     printer.print(&mut entries).await.map_err(|error| match error.downcast() {
         Ok(error) => explain(error, &query),

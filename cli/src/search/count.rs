@@ -1,7 +1,7 @@
 //! `cretoai count`.
 
 use super::{
-    Selection, advise, explain,
+    Selection, advise, duration, explain,
     output::{printable, time},
     progress::Progress,
     warn_of_lacking, warn_of_unevaluated,
@@ -10,8 +10,7 @@ use crate::print;
 use anyhow::Result;
 use clap::Args;
 use cretoai_client::{Client, Counts};
-use jiff::{Span, SpanRelativeTo};
-use std::fmt::Write;
+use std::{fmt::Write, time::Duration};
 
 #[derive(Args)]
 #[command(mut_arg("table", |flag| flag.hide(true)))]
@@ -26,18 +25,11 @@ pub(crate) struct Options {
     #[arg(value_parser = clap::value_parser!(u16).range(1..=10_000))]
     top: u16,
     /// Adds a histogram with intervals of this length, such as 15m or 1d.
-    #[arg(long, value_name = "DURATION", value_parser = interval_ms, help_heading = "Output")]
-    interval: Option<u128>,
+    #[arg(long, value_name = "DURATION", value_parser = duration, help_heading = "Output")]
+    interval: Option<Duration>,
     /// The histogram goes by the times that the events name.
     #[arg(long, requires = "interval", help_heading = "Output")]
     event_time: bool,
-}
-
-fn interval_ms(text: &str) -> Result<u128, &'static str> {
-    let span = text.parse::<Span>().ok();
-    let duration = span.and_then(|span| span.to_duration(SpanRelativeTo::days_are_24_hours()).ok());
-    let ms = duration.and_then(|duration| u128::try_from(duration.as_millis()).ok());
-    ms.filter(|ms| *ms >= 1_000).ok_or("use a second or more, such as 30s, 15m, 1h, 1d or 1w")
 }
 
 fn table(counts: &Counts) -> Result<String> {
@@ -63,11 +55,11 @@ fn table(counts: &Counts) -> Result<String> {
 pub(crate) async fn run(client: &Client, options: &Options, json: bool) -> Result<()> {
     let mut query = options.selection.query().with("top", options.top);
     query = options.by.iter().fold(query, |query, field| query.with("by", field));
-    if let Some(ms) = options.interval {
-        query = query.with("interval", ms);
+    if let Some(interval) = options.interval {
+        query = query.with("interval", interval.as_millis());
         query = query.with("time", if options.event_time { "event" } else { "record" });
     }
-    let mut progress = Progress::new();
+    let (client, mut progress) = (options.selection.client(client), Progress::new());
     let counted = client.count_with_progress(&query, |share, total| progress.show(share, total));
     let counts = counted.await.map_err(|error| explain(error, &query))?;
     progress.clear();

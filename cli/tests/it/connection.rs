@@ -178,3 +178,20 @@ fn payload_unknown_to_one_server_is_read_from_the_next() {
     let servers = format!("{},{}", serve(move |_| ("404 Not Found", unknown.into())), serve(echo));
     stdout(cretoai(&TempDir::new().unwrap(), &[], &["-s", &servers, "get", "aa"]));
 }
+
+#[test]
+fn kql_fails_unless_the_server_confirms_it() {
+    let body = r#"{"entries":[],"total":7,"fields":[],"histogram":[],"untimed":0,"from":1,"to":1,
+        "complete":true}"#;
+    let confirming = serve(move |request| {
+        assert!(request.contains("syntax=kql"), "{request}");
+        ("200 OK\r\ncontent-type: application/json\r\nx-creto-syntax: kql", body.into())
+    });
+    let ignoring = serve(move |_| ("200 OK\r\ncontent-type: application/json", body.into()));
+    let home = TempDir::new().unwrap();
+    for verb in ["search", "count"] {
+        let run = |server| cretoai(&home, &[], &["-s", server, verb, "--syntax=kql", "a: b c"]);
+        stdout(run(&confirming));
+        stderr(run(&ignoring));
+    }
+}

@@ -146,3 +146,28 @@ def test_export_retries_only_until_it_has_begun_and_then_fails_loudly() -> None:
         next(file)
     with pytest.raises(UnexpectedResponse):
         next(client(lambda _: httpx.Response(200, html="Sign in")).export())
+
+
+def test_count_keeps_the_lacking_fields_of_its_first_part() -> None:
+    last = {"total": 0, "from": 1, "to": 99, "complete": True}
+    responses = [part({}, 0, ["s"], next="57-1"), httpx.Response(200, json=last)]
+    assert client(lambda _: responses.pop(0)).count().lacking == {"b": ["s"]}
+
+
+@pytest.mark.parametrize("method", ["search", "count", "export"])
+def test_kql_fails_unless_the_server_confirms_it(method: str) -> None:
+    def run(echo: dict[str, str]) -> object:
+        def respond(request: httpx.Request) -> httpx.Response:
+            assert request.url.params["syntax"] == "kql"
+            if method == "export":
+                return httpx.Response(200, content=b"", headers=CSV | echo)
+            page = {"entries": [], "total": 0, "from": 1, "to": 1, "complete": True}
+            return httpx.Response(200, json=page, headers=echo)
+
+        result = getattr(client(respond), method)(query="a: b c", syntax="kql")
+        return result.total if method == "count" else len(b"".join(result))
+
+    assert run({"x-creto-syntax": "kql"}) == 0
+    for echo in ({}, {"x-creto-syntax": "lucene"}):
+        with pytest.raises(UnexpectedResponse):
+            run(echo)

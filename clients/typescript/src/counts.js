@@ -86,9 +86,11 @@ export function addUp(parts, top) {
   );
   const intervals = parts.flatMap((part) => part.histogram ?? []);
   const starts = sumByKey(intervals.map(({ startMs, count }) => [startMs, count]));
+  // A server examines the fields only for the first part.
+  const examined = parts.flatMap((part) => (part.lacking ? [part.lacking] : []));
   /** @type {(field: string, topic: string) => boolean} */
   const alwaysLacks = (field, topic) =>
-    parts.every((part) => part.lacking?.find((one) => one.field === field)?.topics.includes(topic));
+    examined.every((all) => all.find((one) => one.field === field)?.topics.includes(topic));
   const lacking = (parts[0]?.lacking ?? []).map(({ field, topics }) => {
     return { field, topics: topics.filter((topic) => alwaysLacks(field, topic)) };
   });

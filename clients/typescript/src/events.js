@@ -17,6 +17,8 @@ import { Refused, UnexpectedResponse, Unreachable, pause } from "./transport.js"
 /**
  * @typedef {object} Filters An entry must match all of them.
  * @property {string} [query] Such as `actor:alice AND NOT result:success`. It needs 0.4.
+ * @property {"kql" | "lucene"} [syntax] `kql` reads `query` as Kibana does. `lucene` is the
+ *   default, but without advice where KQL differs. It needs 0.6.
  * @property {string | string[]} [topic]
  * @property {string} [subject]
  * @property {boolean} [related] False leaves out the `deletecollection` of a Kubernetes object.
@@ -96,7 +98,7 @@ const LISTENERS = ["onWarning", "onAdvice"];
 const FILTERS = [
   ...["topic", "subject", "related", "subjectPrefix", "sender", "actor", "action", "outcome"],
   ...["fields", "contains", "sha256", "since", "eventSince", "eventUntil", "cursor"],
-  ...["result", "target", "address", "query"],
+  ...["result", "target", "address", "query", "syntax"],
 ];
 /** The codes of a server that lags behind the others. */
 const EARLY = ["receipt_not_ready", "unknown_record", "unknown_payload"];
@@ -167,6 +169,20 @@ const toConsole = (message) => console.warn(message);
  */
 const resolvedTimes = (_body, _type, head) =>
   Object.fromEntries(new URLSearchParams(head?.get("x-creto-times") ?? ""));
+
+/**
+ * Fails if a response does not confirm that its query was read as KQL. Its results would be wrong,
+ * and nothing else would show that.
+ *
+ * @param {Record<string, any>} query
+ * @param {Parser} parse
+ * @returns {Parser}
+ */
+const confirmingSyntax = (query, parse) => (body, type, head) => {
+  const result = parse(body, type, head);
+  if (!result || query.syntax !== "kql" || head?.get("x-creto-syntax") === "kql") return result;
+  throw new UnexpectedResponse("the server does not confirm that it read the query as KQL");
+};
 
 /**
  * @param {string} route
@@ -287,7 +303,7 @@ export class Events {
       Object.assign(query, resolvedTimes(body, type, head));
       return json("entries")(body, type);
     };
-    const get = () => this.#get("/v1/entries", query, parse, waiting);
+    const get = () => this.#get("/v1/entries", query, confirmingSyntax(query, parse), waiting);
     for (let [warned, isFirst] = [new Set(), true]; ; isFirst = false) {
       const page = await get().catch(async (error) => {
         const isOld = ["bad_query", "older_nodes"].includes(error.problem?.code);
@@ -341,7 +357,7 @@ export class Events {
     };
     const [parts, waiting] = [/** @type {any[]} */ ([]), { signal, silenceMs: COUNT_SILENCE }];
     do {
-      const part = await this.#get("/v1/counts", query, parse, waiting);
+      const part = await this.#get("/v1/counts", query, confirmingSyntax(query, parse), waiting);
       parts.push(part);
       [query.cursor, query.to] = [part.next, part.to];
     } while (query.cursor);
@@ -369,7 +385,7 @@ export class Events {
     const waiting = { signal, silenceMs: EXPORT_SILENCE, onExport: (opened) => (body = opened) };
     /** @type {Parser} */
     const parse = (_, type, head) => (isExport(type) ? head : undefined);
-    const head = await this.#get("/v1/export", query, parse, waiting);
+    const head = await this.#get("/v1/export", query, confirmingSyntax(query, parse), waiting);
     if (head.get("x-creto-complete") === "false") {
       onWarning("records of the period are pruned", { codes: ["pruned"] });
     }

@@ -134,3 +134,29 @@ test("leaving an export ends its request", async () => {
   }
   assert.equal(signal.aborted, true);
 });
+
+test("a count keeps the lacking fields of its first part", async () => {
+  const last = Response.json({ total: 0, from: 1, to: 99, complete: true });
+  const responses = [part({}, 0, ["s"], { next: "5" }), last];
+  const { lacking } = await mock(() => responses.shift()).count();
+  assert.deepEqual(lacking, [{ field: "b", topics: ["s"] }]);
+});
+
+for (const method of ["search", "count", "export"]) {
+  test(`${method} with KQL fails unless the server confirms it`, async () => {
+    const run = async (echo) => {
+      const ledger = mock(({ searchParams }) => {
+        assert.equal(searchParams.get("syntax"), "kql");
+        const headers = { "content-type": "text/csv", ...echo };
+        if (method === "export") return new Response("", { headers });
+        const page = { entries: [], total: 0, from: 1, to: 1, complete: true };
+        return Response.json(page, { headers: echo });
+      });
+      const result = ledger[method]({ query: "a: b c", syntax: "kql" });
+      return method === "count" ? result : all(result);
+    };
+    await run({ "x-creto-syntax": "kql" });
+    await assert.rejects(run({}), UnexpectedResponse);
+    await assert.rejects(run({ "x-creto-syntax": "lucene" }), UnexpectedResponse);
+  });
+}

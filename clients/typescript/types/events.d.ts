@@ -61,6 +61,11 @@ export type Filters = {
      * Such as `actor:alice AND NOT result:success`. It needs 0.4.
      */
     query?: string | undefined;
+    /**
+     * `kql` reads `query` as Kibana does. `lucene` is the
+     * default, but without advice where KQL differs. It needs 0.6.
+     */
+    syntax?: "kql" | "lucene" | undefined;
     topic?: string | string[] | undefined;
     subject?: string | undefined;
     /**

@@ -43,6 +43,11 @@ const ANSWER: Duration = Duration::from_secs(4);
 const SLOW: u64 = 32;
 /// How long any request but a submission is tried, and the first stream of a reader.
 const PATIENCE: Duration = Duration::from_secs(15);
+/// How long a server may work on one page of a search or a count.
+const PAGE_TIMEOUT: Duration = Duration::from_secs(120);
+/// The most requests for one page that wait at one address. Each costs the whole work again, but a
+/// second one may reach another server behind a load balancer.
+const MAX_PAGE_ATTEMPTS: usize = 2;
 /// How long a server may take before the next one gets the same request.
 const AGAIN: Duration = Duration::from_millis(500);
 /// How long a client waits for a server before it tells so.
@@ -93,6 +98,9 @@ pub struct Client {
     first: Arc<AtomicUsize>,
     again: Duration,
     patience: Duration,
+    page_timeout: Duration,
+    /// Whether its requests are for the pages of a search or a count.
+    reads_pages: bool,
     /// Signed points that each server has to have before the client uses it.
     known: Arc<[SignedPoint]>,
     /// Filled for each server that was checked and has them.
@@ -133,6 +141,8 @@ impl Client {
             first: Arc::default(),
             again: AGAIN,
             patience: PATIENCE,
+            page_timeout: PAGE_TIMEOUT,
+            reads_pages: false,
             known: Arc::default(),
             met,
             tell: |_| {},
@@ -155,6 +165,15 @@ impl Client {
     #[must_use]
     pub fn telling(self, tell: fn(&Error)) -> Self {
         Self { tell, ..self }
+    }
+
+    /// Sets how long a read is retried, and how long a server may work on one page of a search or
+    /// a count. The defaults are 15 s and 2 minutes. A search has no limit as long as pages arrive.
+    #[must_use]
+    pub fn with_read_timeout(self, timeout: Duration) -> Self {
+        // A longer time would overflow an instant.
+        let timeout = timeout.min(Duration::from_secs(u32::MAX.into()));
+        Self { patience: timeout, page_timeout: timeout, ..self }
     }
 
     /// Makes the next request start at another server, which may hold older or newer records.
@@ -226,7 +245,8 @@ impl Client {
         request: &Request<Bytes>,
         batchable: Batchable<'_>,
     ) -> Result<Response<Received>, Error> {
-        let limit = ANSWER.max(self.again) + sending(request);
+        let silence = if self.reads_pages { self.page_timeout } else { ANSWER.max(self.again) };
+        let limit = silence + sending(request);
         let (server, authorization) = server.with_current_token(limit).await?;
         let _in_flight = match self.coalescer.as_ref().zip(batchable) {
             Some((coalescer, (submission, wait))) => {
@@ -258,6 +278,9 @@ impl Client {
         let waits = batchable.is_some_and(|(_, wait)| !wait.is_zero());
         let pending = |answer: &Answer| waits && answer.status == StatusCode::ACCEPTED;
         let until = Instant::now() + limit;
+        // A server that works on a page gets more time than one that fails.
+        let limit = if self.reads_pages { limit.max(self.page_timeout) } else { limit };
+        let deadline = Instant::now() + limit;
         let rule = Rule {
             again: self.again + sending(request),
             longer: Duration::ZERO,
@@ -267,8 +290,19 @@ impl Client {
         let backoff = &Backoff::new(self.servers.len());
         loop {
             let (first, since) = (self.first.load(Ordering::Relaxed), Instant::now());
+            let server_of = move |nth: usize| (first + nth) % rule.servers.max(1);
+            // For each server, the attempts that wait for a page.
+            let counted = if self.reads_pages { rule.servers } else { 0 };
+            let working = &Vec::from_iter((0..counted).map(|_| AtomicUsize::new(0)));
             let ask = |nth| async move {
+                let own = working.get(server_of(nth));
+                if let Some(count) = own {
+                    count.fetch_add(1, Ordering::Relaxed);
+                }
                 let told = self.attempt(first, nth, request, batchable, backoff).await;
+                if let Some(count) = own {
+                    count.fetch_sub(1, Ordering::Relaxed);
+                }
                 told.inspect_err(|error| self.failed(since, error))
             };
             let stays = |told: &Result<(usize, Response<Received>), Error>| match told {
@@ -281,10 +315,16 @@ impl Client {
                 Err(Error::Silent { server: server.to_owned(), limit })
             };
             let ends = |told: &Result<(usize, Response<Received>), Error>| {
-                stays(told) || backoff.outlasts(until)
+                let is_late = self.reads_pages && Instant::now() >= until;
+                let is_idle = working.iter().all(|count| count.load(Ordering::Relaxed) == 0);
+                stays(told) || (is_idle && (is_late || backoff.outlasts(until)))
             };
-            let wait = |nth: usize| backoff.remaining((first + nth) % rule.servers.max(1));
-            let told = race_with_backoff(rule, until, ask, ends, wait).await.unwrap_or_else(silent);
+            let wait = |nth: usize| match working.get(server_of(nth)) {
+                Some(count) if count.load(Ordering::Relaxed) >= MAX_PAGE_ATTEMPTS => PAUSE,
+                _ => backoff.remaining(server_of(nth)),
+            };
+            let told =
+                race_with_backoff(rule, deadline, ask, ends, wait).await.unwrap_or_else(silent);
             // A server that took the payload in says more than one that cannot answer now.
             if !stays(&told)
                 && let Some(taken) = taken

@@ -51,6 +51,12 @@ impl Query {
         self.with("q", text)
     }
 
+    /// Only entries that match a query in KQL, as Kibana reads it. The derived fields have a
+    /// prefix, as in `creto.actor:alice`. It needs a server of 0.6.
+    pub fn matching_kql(self, text: &str) -> Self {
+        self.matching(text).with("syntax", "kql")
+    }
+
     /// Only this subject. For a Kubernetes object that includes the deletion of its collection.
     pub fn subject(self, value: &str) -> Self {
         self.with("subject", value).with("related", true)

@@ -46,6 +46,7 @@ from .search import (
 
 # The codes of a server that lags behind the others.
 EARLY = ("receipt_not_ready", "unknown_record", "unknown_payload")
+UNCONFIRMED = "the server does not confirm that it read the query as KQL; that needs 0.6"
 # A server counts for about ten seconds before it responds with a part.
 COUNT_TIMEOUT = httpx.Timeout(30.0, connect=CONNECT)
 # An export is silent while the server reads entries that do not match.
@@ -215,10 +216,23 @@ class EventCalls(Calls):
         """Also waits for a server that lags behind the others."""
         request = Request("GET", path, {"params": query, "headers": {}, **options})
         end = math.inf if is_endless else time.monotonic() + PATIENCE
-        lag_end = end
+        lag_end, is_unconfirmed = end, False
+
+        def parse_confirmed(response: httpx.Response) -> Any:
+            nonlocal is_unconfirmed
+            result = parse(response)
+            if query.get("syntax") == "kql" and response.headers.get("x-creto-syntax") != "kql":
+                is_unconfirmed = True
+                raise ValueError(UNCONFIRMED)
+            return result
+
         while True:
             try:
-                return (yield from self._ask(request, parse, end))
+                return (yield from self._ask(request, parse_confirmed, end))
+            except UnexpectedResponse as error:
+                if is_unconfirmed:
+                    raise UnexpectedResponse(UNCONFIRMED) from error
+                raise
             except Refused as refused:
                 lag_end = min(lag_end, time.monotonic() + PATIENCE)
                 if refused.problem["code"] not in EARLY or time.monotonic() >= lag_end:

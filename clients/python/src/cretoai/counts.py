@@ -77,7 +77,8 @@ def add_up(parts: Sequence[Part], top: int) -> Counts:
         for name, field in {field["field"]: field for field in part.get("fields") or ()}.items():
             fields.setdefault(name, []).append(field)
         starts.update({one["startMs"]: one["count"] for one in part.get("histogram") or ()})
-        own = lacking_in(part)
+        # A server examines the fields only for the first part.
+        own = lacking_in(part) if "lacking" in part else lacking
         lacking = {
             name: [topic for topic in topics if topic in own.get(name, ())]
             for name, topics in lacking.items()

@@ -18,6 +18,9 @@ class Filters(TypedDict, total=False):
 
     query: str | None
     """A query such as `actor:alice AND NOT result:success`. It needs a server of 0.4."""
+    syntax: Literal["kql", "lucene"] | None
+    """`kql` reads `query` as Kibana does. `lucene` is the default, but without advice where KQL
+    differs. It needs a server of 0.6."""
     topic: str | list[str] | None
     subject: str | None
     related: bool | None

@@ -34,13 +34,13 @@ impl Client {
         let top = top.ok_or_else(|| Error::Request("top must be from 1 to 10000".into()))?;
         // Sums of several responses are exact only if each has all values.
         let query = query.clone().with("top", Counts::MAX_TOP);
-        let response = self.get_slow(&format!("/v1/counts?{query}")).await?;
+        let response = self.get_page("/v1/counts", &query, true).await?;
         let query = with_resolved_times(query, &response);
         let mut sum: Counts = response.json()?;
         while let Some(cursor) = sum.next.take() {
             progress(share_before(&cursor, sum.from, sum.to), sum.total);
             let query = query.clone().with("cursor", cursor).with("to", sum.to);
-            let mut page: Counts = self.get_slow(&format!("/v1/counts?{query}")).await?.json()?;
+            let mut page: Counts = self.get_page("/v1/counts", &query, true).await?.json()?;
             (sum.next, sum.complete) = (page.next.take(), sum.complete && page.complete);
             sum.warning = sum.warning.or(page.warning.take());
             add_codes(&mut sum.warning_codes, page.warning_codes.drain(..));

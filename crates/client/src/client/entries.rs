@@ -6,6 +6,7 @@ use crate::{
 };
 use cretoai_control::api::encode_base64;
 use cretoai_entry::{Cursor, EntryDetails, EntryPage, EntryView, Lacking, SourceList};
+use hyper::{HeaderMap, StatusCode};
 use serde::Deserialize;
 use std::{collections::VecDeque, time::Duration};
 use tokio::{
@@ -22,6 +23,13 @@ pub(super) fn with_resolved_times(query: Query, response: &Answer) -> Query {
     let pairs = response.header("x-creto-times").unwrap_or_default().split('&');
     let times = pairs.filter_map(|pair| pair.split_once('='));
     times.fold(query, |query, (name, time)| query.with(name, time))
+}
+
+/// Whether a response confirms the syntax of a query. One that was read in another syntax would
+/// have wrong results, and nothing else would show that.
+pub(super) fn has_syntax_of(query: &Query, headers: &HeaderMap) -> bool {
+    query.get("syntax") != Some("kql")
+        || headers.get("x-creto-syntax").is_some_and(|it| it == "kql")
 }
 
 /// The share of the records from `from` to `to` that lie before a cursor.
@@ -311,15 +319,29 @@ impl Entries {
 }
 
 impl Client {
-    /// As [`Self::get`], for a request that takes a server seconds. A hedge would double its work.
-    pub(super) async fn get_slow(&self, path: &str) -> Result<Answer, Error> {
-        Self { again: SCAN_HEDGE, ..self.clone() }.get(path).await
+    /// Requests one page of a search or a count. A scan takes seconds, so it is hedged late.
+    pub(super) async fn get_page(
+        &self,
+        route: &str,
+        query: &Query,
+        is_scan: bool,
+    ) -> Result<Answer, Error> {
+        let again = if is_scan { SCAN_HEDGE } else { self.again };
+        let client = Self { again, reads_pages: true, ..self.clone() };
+        let response = client.get(&format!("{route}?{query}")).await?;
+        if response.status.is_success() && !has_syntax_of(query, &response.headers) {
+            // Unlike a malformed response, this is not worth a retry.
+            let (status, code) = (StatusCode::BAD_REQUEST, "syntax_unconfirmed".into());
+            let sentence =
+                "the server does not confirm that it read the query as KQL; that needs 0.6";
+            return Err(Error::Refused { status, code, sentence: sentence.into() });
+        }
+        Ok(response)
     }
 
     async fn page(&self, query: &Query) -> Result<Answer, Error> {
-        let path = format!("/v1/entries?{query}");
         let scans = ["q", "contains", "field", "sort"].iter().any(|name| query.get(name).is_some());
-        if scans { self.get_slow(&path).await } else { self.get(&path).await }
+        self.get_page("/v1/entries", query, scans).await
     }
 
     /// The entries that match a query.

@@ -3,7 +3,10 @@
 //! Invariant: the search advances only by whole frames. Whatever ends an export early, the search's
 //! pages continue at the same entry, and they retry and report errors.
 
-use super::{Client, Received, entries::Entries};
+use super::{
+    Client, Received,
+    entries::{Entries, has_syntax_of},
+};
 use crate::{
     LARGEST_ANSWER,
     backoff::Backoff,
@@ -51,6 +54,7 @@ impl Entries {
         let is_usable = head.status == StatusCode::OK
             && media_type(&head.headers).as_deref() == Some(ExportFrame::MEDIA_TYPE)
             && is_complete
+            && has_syntax_of(&query, &head.headers)
             && !head.headers.contains_key("x-creto-warning");
         is_usable.then(|| Export { entries: self, body, buffer: BytesMut::new() })
     }

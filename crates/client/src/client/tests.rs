@@ -214,6 +214,26 @@ async fn a_stream_is_not_taken_up_in_another_history() {
 }
 
 #[tokio::test]
+async fn search_waits_for_a_slow_server_beside_a_dead_one_until_its_timeout() {
+    let bind = || TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = |listener: &TcpListener| format!("http://{}", listener.local_addr().unwrap());
+    let (slow, silent) = (bind(), bind());
+    let mut patient = client(&[url(&slow), url(&bind())]);
+    patient.patience = Duration::from_millis(100);
+    std::thread::spawn(move || {
+        let (mut socket, _) = slow.accept().unwrap();
+        assert!(socket.read(&mut [0; 4_096]).unwrap() > 0);
+        std::thread::sleep(ANSWER + AGAIN);
+        let page = told(r#"{"entries":[],"from":1,"to":1,"complete":true}"#);
+        socket.write_all(page.as_bytes()).unwrap();
+    });
+    let query = crate::Query::new().matching("rare");
+    assert!(patient.search(query.clone()).next().await.unwrap().is_none());
+    let hasty = client(&[url(&silent)]).with_read_timeout(Duration::from_millis(100));
+    assert!(matches!(hasty.count(&query).await, Err(Error::Silent { .. })));
+}
+
+#[tokio::test]
 async fn a_reader_of_a_wrong_address_is_told_so() {
     let nobody = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
     let mut hasty = client(&[format!("http://{nobody}")]);
