@@ -7,6 +7,7 @@ import tomllib
 from collections import Counter
 from pathlib import Path
 
+import httpx
 import pytest
 from conftest import GATEWAY, HOST, get
 from cretoai import Client, QueryAdvice
@@ -138,6 +139,35 @@ def test_value_outside_its_field_is_reported(lab, client):
     ingest("app", ['{"user":"bob","action":"drop","onBehalfOf":"ada"}'])
     with pytest.warns(QueryAdvice, match="but not as its actor"):
         assert len(list(client.search(actor="ada"))) == 1
+
+
+def test_default_syntax_advises_the_switch_with_which_kibanas_queries_match(lab, client):
+    own = {"sender": "ada@example.com", "topic": "orders", "Application": "Azure Portal"}
+    events = [{"process": {"args": ["sh", flag]}} for flag in ("-c", "-l", "-x")] + [own]
+    ingest("app", [json.dumps(event) for event in events])
+
+    def advice(query: str, route: str = "counts") -> list[str]:
+        response = httpx.get(f"{NODE}/v1/{route}", params={"q": query}, trust_env=False, timeout=30)
+        assert response.headers["x-creto-syntax"] == "lucene"
+        if route == "export":
+            return response.headers["x-creto-advice-codes"].split(",")
+        return response.json().get("adviceCodes", [])
+
+    for query, expected in [
+        ("process.args:(-c or -l)", 2),
+        ('sender:"ada@example.com"', 1),
+        ("topic:orders", 1),
+        ("Application: Azure Portal", 1),
+    ]:
+        assert "kql_differs" in advice(query), query
+        assert lab.run("cretoai", "-s", NODE, "count", "--syntax=kql", query) == f"{expected}\n"
+        assert len(list(client.search(query=query, syntax="kql"))) == expected
+    assert advice("application") == advice("NOT args", "entries") == ["word_is_member_name"]
+    assert advice("sh absent", "entries") == ["kql_differs"]
+    assert advice("sh AND absent") == []
+    assert advice("proces.args:sh", "export") == ["lacking_field"]
+    with pytest.warns(QueryAdvice, match="creto.actor"):
+        assert client.count(query="actor:ada", syntax="kql").total == 0
 
 
 def test_documented_query_finds_each_refused_key_once(client):

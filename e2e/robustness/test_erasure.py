@@ -48,7 +48,7 @@ METADATA = {
     "/v1/sources": RANGE,
     **dict.fromkeys(["/v1/anchors", "/v1/anchors/{sequence}", "/v1/epochs", "/v1/erasures"], ""),
     **dict.fromkeys(["/v1/evidence", "/v1/evidence/{number}", "/v1/genesis", "/v1/status"], ""),
-    **dict.fromkeys(["/v1/validators", "/v1/vertices/{author}/{height}"], ""),
+    **dict.fromkeys(["/v1/queries", "/v1/validators", "/v1/vertices/{author}/{height}"], ""),
 }
 # This cluster has no evidence, and its gateway does not pass on the anchor log.
 UNSERVED = {"/v1/evidence/{number}", "/v1/anchors"}

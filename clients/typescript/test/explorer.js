@@ -195,6 +195,53 @@ async function chooseColumnsAndExport() {
   await listed(page, ["900000000000000123"]);
 }
 
+async function searchInKqlOldestFirst() {
+  await page.goto(`${server}/#search?q=topic:shop`);
+  await total(3);
+  await page.locator("[name=syntax]").selectOption("kql");
+  await shows("#entries-warning", "creto.topic");
+  await search(page, { text: "creto.topic:shop" });
+  await page.getByLabel("Oldest first").check();
+  await listed(page, ["c-1", "plain", "order"]);
+  for (const [name, value] of [["note", ODD], ["cart id", "c-1"], ["trace", "long"]]) {
+    await search(page, { text: "creto.topic:shop" });
+    await total(3);
+    const button = field(name).getByRole("button", { name, exact: true });
+    if ((await button.getAttribute("aria-expanded")) !== "true") await button.click();
+    await rowOf(name, value).locator(".value").click();
+    await total(1);
+  }
+  await search(page, { text: "userIdentity.type: AssumedRole and creto.result:denied" });
+  await total(10);
+  await page.locator("#entries [data-column=address] a").first().click();
+  await total(2);
+}
+
+/** A node has no named queries, so the list is that of a gateway. */
+async function reviewNamedQueries() {
+  const q = "creto.topic:aws\nand creto.result:denied";
+  const queries = [
+    { name: "denied", q, syntax: "kql", windowSeconds: 300, by: "address", threshold: 2 },
+    { name: "typo", q: "topic:aws AND eventNam:x", windowSeconds: 900 },
+  ];
+  await page.goto(`${server}/#review`);
+  await shows("#review-note", "no named query");
+  await page.route("**/v1/queries", (route) => route.fulfill({ json: { queries } }));
+  await page.reload();
+  await shows("#review-rows tr:first-child", /^10$/);
+  await shows("#review-rows tr:last-child", "no field eventNam");
+  await assertAccessible(page);
+  await page.getByRole("link", { name: "denied" }).click();
+  await total(10);
+  assert.equal(await bar.inputValue(), q.replace("\n", " "));
+  // Only one address was denied twice.
+  await page.goto(`${server}/#review?name=denied&at=${Date.now() / 1_000}`);
+  await total(2);
+  await page.goto(`${server}/#review?name=denied&value=192.0.2.1`);
+  await total(1);
+  await page.goto(`${server}/#search?`);
+}
+
 async function showFaultOfQuery() {
   await search(page, { text: '"😀" actor:alice ) get' });
   await page.locator("#query-fault").waitFor();
@@ -260,6 +307,8 @@ try {
   await zoomByEventTime();
   await followTimeline();
   await chooseColumnsAndExport();
+  await searchInKqlOldestFirst();
+  await reviewNamedQueries();
   await showFaultOfQuery();
   await openReleasedLinks();
   await addUpPartialCounts();

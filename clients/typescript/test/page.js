@@ -66,7 +66,7 @@ async function investigate(page) {
   await page.getByRole("row", { name: /billing.*never.*Silent/ }).waitFor();
   await assertAccessible(page);
   await page.locator("#source-rows").getByText("page-audit").click();
-  await listed(page, reads.map(() => "alicegetprod/secrets/dbsuccess"));
+  await listed(page, reads.map(() => `alicegetprod/secrets/db${read.sourceIPs[0]}success`));
   await page.locator("#total").getByText("52 events").waitFor();
   await page.screenshot({ path: process.env.CRETO_PICTURE });
   await page.locator("#entries").getByText("prod/secrets/db", { exact: true }).first().click();

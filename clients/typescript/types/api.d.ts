@@ -398,6 +398,26 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/v1/queries": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Lists the named queries that can match a topic which the caller may read.
+         * @description Only a gateway has any. Pass `q` and `syntax` to `/v1/entries` or `/v1/counts` to run one.
+         */
+        get: operations["list_queries"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/v1/receipts/{id}": {
         parameters: {
             query?: never;
@@ -1034,6 +1054,32 @@ export interface components {
              * @description The reputation: 10 less the number of offences, and not below 0.
              */
             reputation: number;
+        };
+        /** @description The named queries that a caller can run. */
+        NamedQueryList: {
+            /** @description In the order of their file. */
+            queries: components["schemas"]["NamedQueryView"][];
+        };
+        /** @description A query that a gateway counts for its metrics. */
+        NamedQueryView: {
+            /** @description The field by whose values it is also counted. */
+            by?: string | null;
+            /** @description The value of the label `query` in the metrics. */
+            name: string;
+            /** @description The text of the query. */
+            q: string;
+            /** @description `kql` or `lucene`, if the query names its syntax. */
+            syntax?: string | null;
+            /**
+             * Format: int32
+             * @description The number of matches within the window from which on a value of `by` is reported.
+             */
+            threshold?: number | null;
+            /**
+             * Format: int64
+             * @description The length of its window.
+             */
+            windowSeconds: number;
         };
         /** @description How a node behind a NAT is reached. */
         NatStatus: {
@@ -1675,11 +1721,16 @@ export interface operations {
                 /** @description Leaves this topic out. May be repeated. */
                 excludeTopic?: string;
                 /**
-                 * @description A query in Lucene or KQL, such as `actor:alice AND NOT result:success`. A refusal has the
-                 *     `position` of the mistake.
+                 * @description A query, such as `actor:alice AND NOT result:success`. A refusal has the `position` of the
+                 *     mistake.
                  * @example actor:alice AND NOT result:success
                  */
                 q?: string;
+                /**
+                 * @description `kql` reads `q` as Kibana does. `lucene` is the default, but without advice where KQL
+                 *     differs. The response has the syntax in the header `X-Creto-Syntax`.
+                 */
+                syntax?: string;
                 /** @description The clock for relative times, Unix milliseconds. The default is the server's. */
                 now?: number;
                 /** @description Only this subject. */
@@ -1827,11 +1878,16 @@ export interface operations {
                 /** @description Leaves this topic out. May be repeated. */
                 excludeTopic?: string;
                 /**
-                 * @description A query in Lucene or KQL, such as `actor:alice AND NOT result:success`. A refusal has the
-                 *     `position` of the mistake.
+                 * @description A query, such as `actor:alice AND NOT result:success`. A refusal has the `position` of the
+                 *     mistake.
                  * @example actor:alice AND NOT result:success
                  */
                 q?: string;
+                /**
+                 * @description `kql` reads `q` as Kibana does. `lucene` is the default, but without advice where KQL
+                 *     differs. The response has the syntax in the header `X-Creto-Syntax`.
+                 */
+                syntax?: string;
                 /** @description The clock for relative times, Unix milliseconds. The default is the server's. */
                 now?: number;
                 /** @description Only this subject. */
@@ -2312,11 +2368,16 @@ export interface operations {
                 /** @description Leaves this topic out. May be repeated. */
                 excludeTopic?: string;
                 /**
-                 * @description A query in Lucene or KQL, such as `actor:alice AND NOT result:success`. A refusal has the
-                 *     `position` of the mistake.
+                 * @description A query, such as `actor:alice AND NOT result:success`. A refusal has the `position` of the
+                 *     mistake.
                  * @example actor:alice AND NOT result:success
                  */
                 q?: string;
+                /**
+                 * @description `kql` reads `q` as Kibana does. `lucene` is the default, but without advice where KQL
+                 *     differs. The response has the syntax in the header `X-Creto-Syntax`.
+                 */
+                syntax?: string;
                 /** @description The clock for relative times, Unix milliseconds. The default is the server's. */
                 now?: number;
                 /** @description Only this subject. */
@@ -3339,6 +3400,45 @@ export interface operations {
             };
         };
     };
+    list_queries: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The queries */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["NamedQueryList"];
+                };
+            };
+            /** @description The server failed */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The server is not ready, overloaded, or about to stop */
+            503: {
+                headers: {
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
     receipt: {
         parameters: {
             query?: {
@@ -3673,11 +3773,16 @@ export interface operations {
                 /** @description Leaves this topic out. May be repeated. */
                 excludeTopic?: string;
                 /**
-                 * @description A query in Lucene or KQL, such as `actor:alice AND NOT result:success`. A refusal has the
-                 *     `position` of the mistake.
+                 * @description A query, such as `actor:alice AND NOT result:success`. A refusal has the `position` of the
+                 *     mistake.
                  * @example actor:alice AND NOT result:success
                  */
                 q?: string;
+                /**
+                 * @description `kql` reads `q` as Kibana does. `lucene` is the default, but without advice where KQL
+                 *     differs. The response has the syntax in the header `X-Creto-Syntax`.
+                 */
+                syntax?: string;
                 /** @description The clock for relative times, Unix milliseconds. The default is the server's. */
                 now?: number;
                 /** @description Only this subject. */
@@ -3741,8 +3846,9 @@ export interface operations {
                 /** @description With `goal=keys`, the key after which they start. */
                 after?: string;
                 /**
-                 * @description `near` for near misses instead of matches; or only the matches that are `untimed`, have the
-                 *     event times `START..END`, or are at positions that each end with `_`.
+                 * @description `near` for near misses instead of matches, `kql` for the entries that KQL judges otherwise;
+                 *     or only the matches that are `untimed`, have the event times `START..END`, or are at
+                 *     positions that each end with `_`.
                  */
                 select?: string;
                 /**
@@ -4015,11 +4121,16 @@ export interface operations {
                 /** @description Leaves this topic out. May be repeated. */
                 excludeTopic?: string;
                 /**
-                 * @description A query in Lucene or KQL, such as `actor:alice AND NOT result:success`. A refusal has the
-                 *     `position` of the mistake.
+                 * @description A query, such as `actor:alice AND NOT result:success`. A refusal has the `position` of the
+                 *     mistake.
                  * @example actor:alice AND NOT result:success
                  */
                 q?: string;
+                /**
+                 * @description `kql` reads `q` as Kibana does. `lucene` is the default, but without advice where KQL
+                 *     differs. The response has the syntax in the header `X-Creto-Syntax`.
+                 */
+                syntax?: string;
                 /** @description The clock for relative times, Unix milliseconds. The default is the server's. */
                 now?: number;
                 /** @description Only this subject. */

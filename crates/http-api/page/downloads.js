@@ -6,10 +6,16 @@
 
 import { typedView } from "./form.js";
 import { fetchCounts, fetchExport, ledger } from "./ledger.js";
-import { clockOf, filtersOf, timeFieldOf } from "./query.js";
+import { clockOf, filtersOf, isKql, orderOf, timeFieldOf } from "./query.js";
 import { at, count, escaped, save, showResult } from "./text.js";
 
-const ONLY_A_TOPIC = /^topic:(?:"([^"\\]+)"|([\w.-]+))$/;
+const ONLY_A_TOPIC = /^(creto\.)?topic:(?:"([^"\\]+)"|([\w.-]+))$/;
+
+/** The topic, if the query names one and nothing else. */
+function onlyTopic(filters) {
+  const [, prefix, quoted, bare] = ONLY_A_TOPIC.exec(filters.get("q") ?? "") ?? [];
+  return Boolean(prefix) === isKql(filters) ? (quoted ?? bare) : undefined;
+}
 
 /** Aborts the export that is running. */
 let exporting;
@@ -23,7 +29,8 @@ async function exportMatches(format) {
   exporting?.abort();
   exporting = new AbortController();
   const [{ signal }, view, name] = [exporting, typedView(), `entries.${format}`];
-  const query = new URLSearchParams([...filtersOf(view), ["format", format], ["order", "desc"]]);
+  const query = new URLSearchParams([...filtersOf(view), ["format", format]]);
+  query.set("order", orderOf(view));
   if (clockOf(view) === "event") query.set("sort", "eventTime");
   if (format === "csv" && view.has("column")) {
     const columns = new Set([timeFieldOf(view), ...view.getAll("column"), "id"]);
@@ -62,8 +69,7 @@ async function exportMatches(format) {
 /** The topics that the filters name, which may be empty, or else two of those that match. */
 async function topicsOf(filters) {
   if (filters.has("topic")) return filters.getAll("topic");
-  const [, quoted, bare] = ONLY_A_TOPIC.exec(filters.get("q") ?? "") ?? [];
-  if (quoted ?? bare) return [quoted ?? bare];
+  if (onlyTopic(filters)) return [onlyTopic(filters)];
   const { fields } = await fetchCounts(new URLSearchParams([...filters, ["by", "topic"]]));
   return fields[0].values.map(({ value }) => value);
 }
@@ -72,7 +78,7 @@ async function makeExtract(isBundle) {
   const filters = filtersOf(typedView());
   try {
     const [topic, another] = new Set(await topicsOf(filters));
-    const advice = "Click it, or type topic:NAME.";
+    const advice = `Click it, or type ${isKql(filters) ? "creto." : ""}topic:NAME.`;
     if (!topic || another) return show("waits", "Choose one topic", advice);
     const name = `${topic.replace(/[^\p{L}\p{N}-]/gu, "_")}.${isBundle ? "zip" : "extract"}`;
     show("waits", `Downloading and verifying ${name}`);
@@ -81,8 +87,9 @@ async function makeExtract(isBundle) {
     const { report, payloads, untilMs, restores, erasedPayloads } = isBundle ? made.extract : made;
     save(name, made.file);
     const ignored = [...filters].flatMap(([parameter, value]) => {
-      if (parameter === "q") return ONLY_A_TOPIC.test(value) ? [] : [value];
-      return ["topic", "since", "until"].includes(parameter) ? [] : [`${parameter}: ${value}`];
+      if (parameter === "q") return onlyTopic(filters) ? [] : [value];
+      const isApplied = ["topic", "since", "until", "syntax"].includes(parameter);
+      return isApplied ? [] : [`${parameter}: ${value}`];
     });
     const scope =
       "Only the topic and the period by record time apply" +

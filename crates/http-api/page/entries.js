@@ -1,5 +1,5 @@
 /**
- * The search for entries, newest first. Its first page can follow the chain.
+ * The search for entries, newest or oldest first. Its first page can follow the chain.
  *
  * @module
  */
@@ -7,7 +7,7 @@
 import { clearCounts, keepCounts, showCounts, showLacking } from "./totals.js";
 import { showFailure, showForm, typedView } from "./form.js";
 import { searchEntries } from "./ledger.js";
-import { clockOf, filtersOf, fragment } from "./query.js";
+import { clockOf, filtersOf, fragment, orderOf } from "./query.js";
 import { showFields } from "./sidebar.js";
 import { showTable } from "./table.js";
 import { at, showMessage } from "./text.js";
@@ -44,9 +44,9 @@ async function load(path, from) {
   loading?.abort();
   loading = new AbortController();
   const [{ signal }, sequence, filters] = [loading, head, filtersOf(view)];
-  const query = new URLSearchParams([...filters, ["order", "desc"]]);
+  const query = new URLSearchParams([...filters, ["order", orderOf(view)]]);
   if (from) query.set("from", from);
-  const isTimeline = clockOf(view) === "event";
+  const [isTimeline, isAscending] = [clockOf(view) === "event", orderOf(view) === "asc"];
   if (isTimeline && !from) query.set("sort", "eventTime");
   let page = { entries: [], next: path.at(-1) };
   let failure;
@@ -60,8 +60,9 @@ async function load(path, from) {
       page.complete &&= more.complete;
       if (page.entries.length >= PAGE_SIZE || !page.next) break;
     }
-    // A new entry may belong anywhere in a timeline.
-    if (from && isTimeline && (page.entries.length || page.next) && !signal.aborted) {
+    // Only in the order of the newest record does a new entry belong before the others.
+    const hasNews = from && (page.entries.length || page.next);
+    if (hasNews && (isTimeline || isAscending) && !signal.aborted) {
       return await load([]);
     }
     if (from && !page.next) page = prepended(page);
@@ -77,9 +78,14 @@ async function load(path, from) {
   const isChanged = ids !== rendered;
   if (isChanged) showRows();
   rendered = ids;
+  const [back, onward] = isAscending ? ["Older", "Newer"] : ["Newer", "Older"];
+  [at("entries-newer").textContent, at("entries-older").textContent] = [back, onward];
+  const further = path.length ? `${onward.toLowerCase()} ` : "";
   const notes = [
-    !failure && !ids && !page.next && `No ${path.length ? "older " : ""}entries match.`,
-    page.next && page.entries.length < PAGE_SIZE && "The search paused here; Older continues it.",
+    !failure && !ids && !page.next && `No ${further}entries match.`,
+    page.next &&
+      page.entries.length < PAGE_SIZE &&
+      `The search paused here; ${onward} continues it.`,
     page.unevaluated && `Events left out as too costly for a profile: ${page.unevaluated}.`,
     page.entries.some((entry) => entry.unevaluated) &&
       "Some rows have no fields, because a source profile exceeded its budget on them.",
@@ -106,7 +112,7 @@ export const currentSearch = () => fragment(view);
 
 /** Shows a view. If only its columns have changed, the rows stay unless `force` is set. */
 export function search(next, { force = false } = {}) {
-  const selection = (one) => `${clockOf(one)} ${filtersOf(one)}`;
+  const selection = (one) => `${clockOf(one)} ${orderOf(one)} ${filtersOf(one)}`;
   const isSame = !force && selection(next) === selection(view);
   view = next;
   showForm(view);

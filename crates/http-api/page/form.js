@@ -4,29 +4,35 @@
  * @module
  */
 
-import { clockOf, escapedName, fragment, isLocal, otherFilters, periodOf } from "./query.js";
+import {
+  clockOf, fragment, isKql, isLocal, orderOf, otherFilters, periodOf, spelledName,
+} from "./query.js";
 import { at, element, escaped, showMessage } from "./text.js";
 
 const MAX_COMPLETIONS = 12;
 
 const form = at("filters");
-const { query: bar, since, until, period, time } = form.elements;
+const { query: bar, since, until, period, time, syntax } = form.elements;
+const EXAMPLE = bar.placeholder;
+const KQL_EXAMPLE = "creto.actor:admin and not process.args:(-c or -l)";
 let current = new URLSearchParams();
-/** The names that complete, as a query spells them. */
+/** The fields whose names complete. */
 let names = [];
 
 export function completeFields(fields) {
   // A search without matches has no fields, and is when completion helps most.
-  names = [...new Set([...fields.map(escapedName), ...names.slice(0, 1_000)])];
+  names = [...new Set([...fields, ...names.slice(0, 1_000)])];
 }
 
 /** Offers the query with each name that its last word may become, unless that is in quotes. */
 function complete() {
   const [, before, word] = /^(.*[\s(]-?|-?)([^\s():"]+)$/.exec(bar.value) ?? [];
   const isName = word && before.split('"').length % 2 === 1 && !/:\s*$/.test(before);
-  const fits = (name) => isName && name.toLowerCase().startsWith(word.toLowerCase());
+  const starts = (name) => name.toLowerCase().startsWith(word.toLowerCase());
+  const fits = (name) => isName && (starts(name) || starts(name.replace(/^creto\./, "")));
+  const spelled = names.map((name) => spelledName(current, name));
   const option = (name) => element("option", "", { value: `${before}${name}:` });
-  at("completions").replaceChildren(...names.filter(fits).slice(0, MAX_COMPLETIONS).map(option));
+  at("completions").replaceChildren(...spelled.filter(fits).slice(0, MAX_COMPLETIONS).map(option));
 }
 
 function chip([name, value]) {
@@ -39,8 +45,11 @@ function chip([name, value]) {
 
 export function showForm(view) {
   current = view;
-  [bar.value, bar.ariaInvalid] = [view.get("q") ?? "", null];
-  time.value = clockOf(view);
+  // An input drops line breaks, which would join the last word of a line to the next operator.
+  [bar.value, bar.ariaInvalid] = [(view.get("q") ?? "").replace(/[\r\n]/g, " "), null];
+  [time.value, syntax.value] = [clockOf(view), view.get("syntax") ?? ""];
+  bar.placeholder = isKql(view) ? KQL_EXAMPLE : EXAMPLE;
+  at("oldest-first").checked = orderOf(view) === "asc";
   at("local").checked = isLocal(view);
   [since.value, until.value] = periodOf(time.value).map((name) => view.get(name) ?? "");
   period.value = since.value;
@@ -52,9 +61,10 @@ export function showForm(view) {
 /** The view that the form describes. The period moves to the clock that is chosen. */
 export function typedView() {
   const view = new URLSearchParams(current);
-  for (const name of ["q", "time", ...periodOf(clockOf(current))]) view.delete(name);
+  for (const name of ["q", "syntax", "time", ...periodOf(clockOf(current))]) view.delete(name);
   const [start, end] = periodOf(time.value);
-  for (const [name, { value }] of Object.entries({ q: bar, [start]: since, [end]: until })) {
+  const inputs = { q: bar, syntax, [start]: since, [end]: until };
+  for (const [name, { value }] of Object.entries(inputs)) {
     if (value.trim()) view.set(name, value.trim());
   }
   if (time.value === "event" || clockOf(view) !== time.value) view.set("time", time.value);
@@ -85,6 +95,10 @@ bar.addEventListener("input", complete);
 at("local").addEventListener("change", ({ target }) => {
   location.hash = fragment(current, { zone: target.checked && "local" });
 });
+at("oldest-first").addEventListener("change", ({ target }) => {
+  location.hash = fragment(current, { order: target.checked && "asc" });
+});
+syntax.addEventListener("change", () => form.requestSubmit());
 period.addEventListener("change", () => {
   if (period.value === "custom") return since.focus();
   [since.value, until.value] = [period.value, ""];
@@ -92,6 +106,7 @@ period.addEventListener("change", () => {
 });
 time.addEventListener("change", () => form.requestSubmit());
 form.addEventListener("reset", () => {
-  current = new URLSearchParams([...current].filter(([name]) => ["column", "zone"].includes(name)));
+  const kept = ["column", "zone", "order"];
+  current = new URLSearchParams([...current].filter(([name]) => kept.includes(name)));
   setTimeout(() => form.requestSubmit());
 });

@@ -32,7 +32,8 @@ function textsOf(query, column) {
 }
 
 function patternOf(view, column) {
-  const texts = [...textsOf(view.get("q") ?? "", column), view.get("contains")].filter(Boolean);
+  const query = (view.get("q") ?? "").replace(/\bcreto\.(?=\w+\s*:)/g, "");
+  const texts = [...textsOf(query, column), view.get("contains")].filter(Boolean);
   const literals = texts.map((text) => text.replace(/[^\w\s]/g, "\\$&"));
   return new RegExp(literals.join("|") || "(?!)", "gi");
 }

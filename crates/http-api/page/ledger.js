@@ -30,7 +30,11 @@ async function getRelated(path, query, signal) {
   const subject = query.get("subject") ?? query.get("subjectPrefix");
   const isRelated = subject?.includes("/") || query.get("q")?.includes("subject:");
   const related = isRelated && !query.has("related") ? "&related=true" : "";
-  return get(`${path}?${query}${related}`, signal);
+  const response = await get(`${path}?${query}${related}`, signal);
+  if (query.get("syntax") === "kql" && response.headers.get("X-Creto-Syntax") !== "kql") {
+    throw new Error("The server does not confirm that it read the query as KQL.");
+  }
+  return response;
 }
 
 /** One page of the entries that match the query. */
@@ -64,6 +68,8 @@ export async function fetchExport(query, signal) {
 
 export const fetchSources = async (query, signal) =>
   (await get(`v1/sources?${query}`, limited(signal))).json();
+
+export const fetchQueries = async (signal) => (await get("v1/queries", limited(signal))).json();
 
 /** The event of an entry as it was sent. */
 export async function fetchEvent(id) {

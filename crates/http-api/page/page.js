@@ -16,6 +16,7 @@ import { acceptFiles } from "./offline.js";
 import { openPayload, openRecord } from "./payload.js";
 import { fragment } from "./query.js";
 import { addRecord, clearRecords, setRange, showRecords } from "./records.js";
+import { openAlert, refreshReview } from "./review.js";
 import { Score } from "./score.js";
 import { startSession, usePasted } from "./session.js";
 import { refreshSources } from "./sources.js";
@@ -201,10 +202,18 @@ function closeDetails() {
   opener?.focus();
 }
 
-/** Opens what the fragment names: a view, `#ID`, `#record/SEQUENCE` or `#search?FILTERS`. */
+/**
+ * Opens what the fragment names: a view, `#ID`, `#record/SEQUENCE`, `#search?FILTERS`, or the link
+ * of an alert, `#review?name=QUERY`.
+ */
 function open() {
   const route = location.hash.slice(1) || "search?";
+  if (route === "review") refreshReview();
   if (at(`view-${route}`)) return showView(route);
+  if (route.startsWith("review?")) {
+    showView("review");
+    return openAlert(new URLSearchParams(route.slice("review?".length)));
+  }
   if (!route.startsWith("search?")) return showDetails(route);
   const query = new URLSearchParams(route.slice("search?".length));
   const entry = query.get("entry");

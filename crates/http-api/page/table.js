@@ -12,9 +12,10 @@ import { at, count, element, escaped, fromBase64, showItems, tableRow } from "./
 
 const PREVIEW = 240;
 /** Widths of columns, in characters. */
-const [WIDEST, TIME_WIDTH, EVENT_WIDTH] = [22, 23, 14];
+const [WIDEST, TIME_WIDTH, EVENT_WIDTH, MESSAGE_WIDTH] = [22, 23, 14, 30];
 /** An event time that differs more from the record's gets a column. */
 const LATE_MS = 60_000;
+const DEFAULT_COLUMNS = ["actor", "action", "subject", "target", "address", "outcome", "topic"];
 const TITLES = { recordTime: "Time", eventTime: "Event time", event: "Event" };
 
 /** The columns after the time by which the rows are sorted. */
@@ -24,10 +25,14 @@ export function columnsOf(view, entries) {
   const isLate = entries.some((entry) => Math.abs(entry.timeMs - entry.eventTimeMs) > LATE_MS);
   const isUseful = (field) =>
     entries.some((entry) => entry[field] && (field !== "target" || entry.target !== entry.subject));
-  const fields = ["actor", "action", "subject", "target", "outcome", "topic"].filter(isUseful);
+  const fields = DEFAULT_COLUMNS.filter(isUseful);
   if (first === "eventTime") return [...fields, "event"];
   return [...fields, ...(isLate ? ["eventTime"] : []), "event"];
 }
+
+/** Such an event says what happened only in its message, which therefore gets room and wraps. */
+const isTextLine = ({ contentType, data = "" }) =>
+  /^text\//.test(contentType) && !atob(data.slice(0, 4)).startsWith("{");
 
 export function preview({ data = "", message, contentType, parts, incomplete, hmacSha256 }) {
   if (hmacSha256) return "Only a digest is stored";
@@ -60,6 +65,7 @@ function row(view, entry, columns) {
     const { classList, dataset } = line.cells[nth + 1];
     dataset.column = field;
     classList.toggle("bad", isBad && ["outcome", "result"].includes(field));
+    classList.toggle("message", field === "event" && isTextLine(entry));
     classList.toggle("hint", field === "event" || isTime(field));
   });
   line.addEventListener("click", ({ target }) => {
@@ -74,7 +80,7 @@ function titleOf(field) {
 }
 
 function widthOf(field, entries) {
-  if (field === "event") return EVENT_WIDTH;
+  if (field === "event") return entries.some(isTextLine) ? MESSAGE_WIDTH : EVENT_WIDTH;
   if (isTime(field)) return TIME_WIDTH;
   const lengths = entries.map((entry) => valuesOf(entry, field).join(", ").length + 1);
   return Math.min(WIDEST, Math.max(titleOf(field).length + 2, ...lengths));

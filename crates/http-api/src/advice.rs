@@ -1,23 +1,25 @@
 //! Decides which warnings and which advice a search gets. See [`crate::notices`] for the difference.
 
 use crate::{
-    cancel_on_drop,
+    TopicGrant,
     filter::hidden_topic,
     matches::{OLDER_WARNING, UNEVALUATED_WARNING},
     notices::Notices,
     request::{Api, unix_ms},
-    scan_loop::{FIRST_BUDGET, scaled},
 };
-use cretoai_entry::EntryView;
-use cretoai_search::{Goal, Listing, Notice, Scan, Search, Selection};
+use cretoai_entry::Lacking;
+use cretoai_search::{Field, Notice, Search, Syntax};
 use std::time::Duration;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::Instant;
 
-/// A request of this age stops looking for near misses. Released clients wait 4 s.
+/// A request of this age stops its probes. Released clients wait 4 s.
 const DEADLINE: Duration = Duration::from_secs(3);
 
 /// What is known about the first response to a search.
-pub(crate) struct FirstPage {
+pub(crate) struct FirstPage<'a> {
+    pub(crate) grant: Option<&'a TopicGrant>,
+    /// `None` if the topics could not be examined for the filtered fields.
+    pub(crate) lacking: Option<&'a [Lacking]>,
     pub(crate) started: Instant,
     pub(crate) since_ms: Option<u64>,
     /// Whether the request names its first record, as gateways and followers do.
@@ -50,39 +52,56 @@ pub(crate) fn query_advice(search: &Search) -> &[Notice] {
     search.event.query.as_ref().map_or(&[], |query| query.advice())
 }
 
-impl Api {
-    /// Describes a recent near miss. It is advice, so a failure only leaves it out.
-    async fn near_miss(&self, search: &Search, is_thorough: bool) -> Option<Notice> {
-        let mut probe = Search { descending: true, skip_parts: false, limit: 1, ..search.clone() };
-        probe.listing = Listing::Plain;
-        probe.event.selection = Some(Selection::NearMisses);
-        let mut entries = if is_thorough {
-            self.scan_entries(&probe).await.ok()?.found.entries
-        } else {
-            let budget = scaled(FIRST_BUDGET, search);
-            self.scan(&Scan { search: probe, goal: Goal::Entries, budget }).await.ok()?.entries
-        };
-        let (entry, mut search) = (EntryView::from(entries.pop()?), search.clone());
-        let event = if entry.parts.is_some() { self.assemble(&entry).await } else { entry.event() };
-        let _cancel = cancel_on_drop(&mut search);
-        self.evaluate(move || search.explain_near_miss(&entry, event.as_deref())).await.ok()?
-    }
+/// The warning for a query that asks for topics which its caller may not read, among others.
+pub(crate) fn forbidden_topics(search: &Search, grant: Option<&TopicGrant>) -> Option<Notice> {
+    let names = grant?.check(search.event.query.as_ref()?).ok()??;
+    Some(Notice::new("forbidden_topic", format!("this token may not read {names}")))
+}
 
+/// The advice for a response that has no place for the member `lacking`.
+pub(crate) fn lacking_advice(Lacking { field, topics, .. }: &Lacking) -> Notice {
+    let message = format!("the newest entries of {} lack the field {field}", topics.join(", "));
+    Notice::new("lacking_field", message)
+}
+
+/// In KQL, `actor` is a member of the event. Whoever finds none probably means our field.
+fn prefix_advice(search: &Search, lacking: &[Lacking]) -> Option<Notice> {
+    search.event.query.as_ref().filter(|query| query.syntax() == Syntax::Kql)?;
+    let mut names = lacking.iter().filter_map(|one| one.field.strip_prefix('/'));
+    let name = names.find(|name| !matches!(Field::named(name), Field::Path(..)))?;
+    let message = format!("in KQL, {name} is a member of the event; Creto's field is creto.{name}");
+    Some(Notice::new("field_needs_prefix", message))
+}
+
+impl Api {
     /// Adds why the first response to a search may have other matches than its caller expects.
-    pub(crate) async fn explain(&self, search: &Search, page: FirstPage, notices: &mut Notices) {
+    pub(crate) async fn explain(
+        &self,
+        search: &Search,
+        page: FirstPage<'_>,
+        notices: &mut Notices,
+    ) {
         if search.cursor.is_some() {
             return;
         }
         let Notices { warnings, advice } = notices;
+        warnings.extend(forbidden_topics(search, page.grant));
         if page.is_empty && page.since_ms.max(search.event.since_ms) > Some(unix_ms()) {
             let list = if page.is_listing { warnings } else { advice };
             list.push(future_period());
             return;
         }
         advice.extend_from_slice(query_advice(search));
-        if !page.has_from && self.has_scans() && search.may_have_near_misses() {
-            let probe = self.near_miss(search, page.is_empty);
-            advice.extend(timeout_at(page.started + DEADLINE, probe).await.ok().flatten());
+        advice.extend(match page.lacking {
+            Some(lacking) => prefix_advice(search, lacking),
+            None => Some(Notice::new(
+                "fields_unchecked",
+                "the server could not check in time whether the topics have the filtered fields, \
+                 so a misspelt one goes unnoticed",
+            )),
+        });
+        if !page.has_from && self.has_scans() {
+            advice.extend(self.probe(search, page.is_empty, page.started + DEADLINE).await);
         }
         warnings.extend(self.hidden_warning(search).await);
         warnings.extend(hidden_topic(search, &self.rules()).map(|topic| {

@@ -10,7 +10,11 @@ use crate::{
     request::{Api, Shared},
     search::{Period, retry_from_first, with_resolved_times},
 };
-use axum::{Extension, http::Uri, response::Response};
+use axum::{
+    Extension,
+    http::Uri,
+    response::{IntoResponse, Response},
+};
 use cretoai_entry::Counts;
 use cretoai_search::{Field, Grouping, Search};
 use cretoai_serve::Caller;
@@ -77,11 +81,12 @@ async fn count(
     mut search: Search,
     period: [Option<u64>; 2],
     grouping: &Grouping,
+    grant: Option<&TopicGrant>,
 ) -> Result<Counts, ApiError> {
     let started = Instant::now();
     let (may_skip, is_first) = (search.from == 0, search.from == 0 && search.cursor.is_none());
     let is_held = api.resolve(&mut search, period).await?;
-    let lacking = async { if is_first { api.lacking(&search).await } else { Vec::new() } };
+    let lacking = api.lacking(&search, is_first);
     let (scanned, lacking) = join(api.scan_counts(&search, grouping), lacking).await;
     let scanned = scanned?;
     let mut counts = scanned.counts;
@@ -90,10 +95,20 @@ async fn count(
     }
     let mut notices = omissions(scanned.unreadable, counts.unevaluated, scanned.is_other_revision);
     let (since_ms, has_from, is_empty) = (period[0], !may_skip, counts.total == 0);
-    let first = FirstPage { started, since_ms, has_from, is_held, is_empty, is_listing: false };
+    let first = FirstPage {
+        grant,
+        lacking: lacking.as_deref(),
+        started,
+        since_ms,
+        has_from,
+        is_held,
+        is_empty,
+        is_listing: false,
+    };
     api.explain(&search, first, &mut notices).await;
     notices.assign_to(&mut counts);
-    (counts.from, counts.to, counts.lacking) = (search.from, search.to, lacking);
+    (counts.from, counts.to, counts.lacking) =
+        (search.from, search.to, lacking.unwrap_or_default());
     counts.complete = is_held && scanned.unreadable.is_none();
     counts.next = scanned.next.map(|cursor| cursor.to_string());
     Ok(counts)
@@ -136,12 +151,14 @@ async fn count_entries(
     ];
     let filter = Filter::parse_with(&uri, &mut single, Some(("by", &mut counted.by)))?;
     let now_ms = filter.now_ms()?;
-    let mut search = filter.for_scan().search(rights.as_deref(), &api.rules())?;
+    let (echo, grant) = (filter.echo()?, rights.as_deref());
+    let mut search = filter.for_scan().search(grant, &api.rules())?;
     search.to = sequence("to", range.to.as_deref())?.map_or(LARGEST, |to| to.0);
     let top = top.map(|text| number("top", &text, 1..=Counts::MAX_TOP as u64)).transpose()?;
     let ends = [("since", range.since.as_deref()), ("until", range.until.as_deref())];
     let (period, grouping) = (period(ends, now_ms)?, grouping(counted)?);
-    let mut counts = retry_from_first(|| count(&api, search.clone(), period, &grouping)).await?;
+    let mut counts =
+        retry_from_first(|| count(&api, search.clone(), period, &grouping, grant)).await?;
     counts.keep_top(top.unwrap_or(DEFAULT_TOP) as usize);
-    Ok(with_resolved_times(api.json(caller, &counts)?, &search, period))
+    Ok((echo, with_resolved_times(api.json(caller, &counts)?, &search, period)).into_response())
 }

@@ -2,7 +2,7 @@
 
 use crate::{
     ApiError, Rights, Search, TopicGrant,
-    advice::query_advice,
+    advice::{forbidden_topics, query_advice},
     filter::{Filter, cursor},
     history::ends_stream,
     matches::{Matches, OLDER_WARNING},
@@ -67,7 +67,9 @@ async fn follow_entries(
     rights: Option<Extension<Rights>>,
     headers: HeaderMap,
 ) -> Result<Response, ApiError> {
-    let mut search = Filter::parse(&uri, &mut [])?.search(topics.as_deref(), &api.rules())?;
+    let filter = Filter::parse(&uri, &mut [])?;
+    let echo = filter.echo()?;
+    let mut search = filter.search(topics.as_deref(), &api.rules())?;
     if let Some(last) = headers.get("last-event-id") {
         search.cursor = Some(cursor("Last-Event-ID", &String::from_utf8_lossy(last.as_bytes()))?);
     }
@@ -89,8 +91,9 @@ async fn follow_entries(
     let rights = rights.map(|Extension(rights)| rights);
     let deadline = Instant::now() + MAX_AGE;
     let mut start = format!("id: {position}\n\n");
-    if let Some(advice) = joined(query_advice(&search)) {
-        start += &format!(": {}\n\n", advice.replace(['\r', '\n'], " "));
+    let warning = forbidden_topics(&search, topics.as_deref());
+    for text in [warning.as_slice(), query_advice(&search)].into_iter().filter_map(joined) {
+        start += &format!(": {}\n\n", text.replace(['\r', '\n'], " "));
     }
     let follower = Follower {
         api: api.detached(),
@@ -118,7 +121,7 @@ async fn follow_entries(
         (header::CONTENT_TYPE, "text/event-stream"),
         (HeaderName::from_static("x-accel-buffering"), "no"),
     ];
-    Ok((head, Body::from_stream(events.map(Ok::<_, Infallible>))).into_response())
+    Ok((head, echo, Body::from_stream(events.map(Ok::<_, Infallible>))).into_response())
 }
 
 /// The position after every payload of a record.

@@ -5,7 +5,7 @@
 
 use crate::{
     ApiError, Rights, TopicGrant,
-    advice::{FirstPage, omissions},
+    advice::{FirstPage, lacking_advice, omissions},
     cancel::end_with_caller,
     counts::check_names,
     filter::{Filter, bad},
@@ -29,7 +29,7 @@ use cretoai_entry::{EntryDetails, ExportFrame};
 use cretoai_intake::FieldRule;
 use cretoai_search::{Fields, ListedEntry, Mapping, Search, Table, TableFormat, ViewBuffer};
 use cretoai_serve::{Caller, Charge};
-use futures::{StreamExt, TryStreamExt, stream};
+use futures::{StreamExt, TryStreamExt, future::join, stream};
 use std::{collections::VecDeque, io, sync::Arc, time::Duration};
 use tokio::{
     task::JoinHandle,
@@ -119,7 +119,7 @@ async fn export_entries(
     ];
     let mut filter = Filter::parse_with(&uri, &mut single, Some(("column", &mut layout.column)))?;
     let (started, position) = (Instant::now(), filter.position(layout.sort.as_deref())?);
-    let now_ms = filter.now_ms()?;
+    let (now_ms, echo) = (filter.now_ms()?, filter.echo()?);
     let mut search = filter.search(topics.as_deref(), &api.rules())?;
     search.to = sequence("to", range.to.as_deref())?.map_or(LARGEST, |to| to.0);
     (search.descending, search.limit) =
@@ -139,15 +139,19 @@ async fn export_entries(
     if !reserved.grow(RESERVED_BYTES) {
         return Err(ApiError::overloaded("this server has reached its limit of exports"));
     }
-    let (first, search, complete) = retry_from_first(|| async {
+    let (first, lacking, search, complete) = retry_from_first(|| async {
         let mut search = search.clone();
         let complete = api.resolve(&mut search, period).await?;
-        Ok((api.locate_sorted(&search, position.clone()).await?, search, complete))
+        let lacking = api.lacking(&search, position.is_start() && search.cursor.is_none());
+        let (first, lacking) = join(api.locate_sorted(&search, position.clone()), lacking).await;
+        Ok((first?, lacking, search, complete))
     })
     .await?;
     // Pruned records have their own header.
     let (since_ms, is_empty) = (period[0], first.0.found.entries.is_empty());
     let page = FirstPage {
+        grant: topics.as_deref(),
+        lacking: lacking.as_deref(),
         started,
         since_ms,
         has_from: false,
@@ -158,6 +162,7 @@ async fn export_entries(
     let mut notices = omissions(None, 0, first.0.is_other_version);
     if position.is_start() {
         api.explain(&search, page, &mut notices).await;
+        notices.advice.extend(lacking.iter().flatten().map(lacking_advice));
     }
     let (header, rights) = (Bytes::from(table.header()), rights.map(|Extension(rights)| rights));
     let (api, pending, large, next) = (api.detached(), VecDeque::new(), None, None);
@@ -206,7 +211,7 @@ async fn export_entries(
         (HeaderName::from_static("x-accel-buffering"), "no"),
         (HeaderName::from_static("x-creto-complete"), if complete { "true" } else { "false" }),
     ];
-    Ok((head, notices.headers(), Body::from_stream(start.chain(chunks))).into_response())
+    Ok((head, echo, notices.headers(), Body::from_stream(start.chain(chunks))).into_response())
 }
 
 /// The request for the next page, which ends when the client leaves.

@@ -12,7 +12,7 @@ use axum::{
 };
 use cretoai_entry::{Cursor, clip_subject};
 use cretoai_intake::{Field, FieldRule, Rules, profile::Profile};
-use cretoai_search::{Cancellation, EventFilter, FIELDS_VERSION, Listing, REVISION};
+use cretoai_search::{Cancellation, EventFilter, FIELDS_VERSION, Listing, REVISION, Syntax};
 use cretoai_types::Topic;
 use cretoai_verify::time::parse_at;
 use std::{collections::BTreeSet, sync::Arc};
@@ -37,10 +37,14 @@ pub(crate) struct Filter {
     /// Leaves this topic out. May be repeated.
     #[param(value_type = Option<String>, min_length = 1, max_length = 64)]
     exclude_topic: Vec<String>,
-    /// A query in Lucene or KQL, such as `actor:alice AND NOT result:success`. A refusal has the
-    /// `position` of the mistake.
-    #[param(example = "actor:alice AND NOT result:success", max_length = 2048)]
+    /// A query, such as `actor:alice AND NOT result:success`. A refusal has the `position` of the
+    /// mistake.
+    #[param(example = "actor:alice AND NOT result:success", max_length = 28_000)]
     q: Option<String>,
+    /// `kql` reads `q` as Kibana does. `lucene` is the default, but without advice where KQL
+    /// differs. The response has the syntax in the header `X-Creto-Syntax`.
+    #[param(pattern = "^(kql|lucene)$")]
+    syntax: Option<String>,
     /// The clock for relative times, Unix milliseconds. The default is the server's.
     #[param(value_type = Option<u64>)]
     now: Option<String>,
@@ -147,6 +151,7 @@ impl Filter {
             }
             let slot = match name.as_str() {
                 "q" => Some(&mut filter.q),
+                "syntax" => Some(&mut filter.syntax),
                 "now" => Some(&mut filter.now),
                 "fieldsVersion" => Some(&mut filter.fields_version),
                 "revision" => Some(&mut filter.revision),
@@ -175,7 +180,7 @@ impl Filter {
                 return Err(ApiError::new(StatusCode::BAD_REQUEST, "bad_query", detail)
                     .field("query")
                     .fix(format!(
-                        "use q, now, topic, topicPrefix, excludeTopic, \
+                        "use q, syntax, now, topic, topicPrefix, excludeTopic, \
                          subject, related, subjectPrefix, sender, sha256, actor, \
                          action, outcome, result, target, address, eventSince, eventUntil, \
                          field, contains, rule, profile, fieldsVersion, from, cursor{others}"
@@ -223,11 +228,24 @@ impl Filter {
         self.now.as_deref().map_or_else(|| Ok(unix_ms()), |text| number("now", text, 0..=LATEST))
     }
 
+    fn syntax(&self) -> Result<Option<Syntax>, ApiError> {
+        let parse = |text: &str| text.parse().map_err(|fix| bad("syntax", text, "is unknown", fix));
+        self.syntax.as_deref().map(parse).transpose()
+    }
+
+    /// The header that names the syntax in which the query is read. A client that asked for KQL
+    /// fails without it, because something on the way may have dropped the parameter.
+    pub(crate) fn echo(&self) -> Result<[(&'static str, &'static str); 1], ApiError> {
+        Ok([("x-creto-syntax", self.syntax()?.unwrap_or_default().name())])
+    }
+
     fn query(&self) -> Result<Option<Arc<cretoai_search::Query>>, ApiError> {
+        let syntax = self.syntax()?;
         let Some(text) = self.q.as_deref().filter(|text| !text.trim().is_empty()) else {
             return Ok(None);
         };
-        let query = cretoai_search::Query::parse(text, self.now_ms()?, parse_at).map_err(|error| {
+        let query = cretoai_search::Query::parse_as(text, syntax, self.now_ms()?, parse_at);
+        let query = query.map_err(|error| {
             ApiError::new(StatusCode::BAD_REQUEST, "bad_parameter", format!("the query {error}"))
                 .field("q")
                 .at_position(error.position)
@@ -325,6 +343,14 @@ impl Filter {
         rules: &Rules,
     ) -> Result<Search, ApiError> {
         let event = self.event(rules)?;
+        if let Some((grant, query)) = rights.zip(event.query.as_ref()) {
+            grant.check(query).map_err(|names| {
+                let detail = format!("this token may not read {names}");
+                ApiError::new(StatusCode::FORBIDDEN, "forbidden_topic", detail)
+                    .field("q")
+                    .fix("name one of the topics that the token was given")
+            })?;
+        }
         for topic in &self.topic {
             readable_topic(Some(topic), rights)?;
         }

@@ -1,6 +1,7 @@
 //! The topics that a caller may use.
 
-use crate::{Search, Topics};
+use crate::{Search, Topics, json::abridged};
+use cretoai_search::{Query, WantedTopic};
 use std::{
     collections::BTreeSet,
     sync::{Arc, OnceLock},
@@ -41,6 +42,32 @@ impl TopicGrant {
             }
             _ => None,
         }
+    }
+
+    /// Whether no granted topic has a name, or matches a pattern.
+    fn forbids(&self, wanted: &WantedTopic<'_>) -> bool {
+        match self {
+            _ if wanted.is_exact => !self.permits(Some(wanted.start)),
+            Self::Only { names, prefixes } => {
+                let overlaps =
+                    |own: &String| own.starts_with(wanted.start) || wanted.start.starts_with(own);
+                !names.iter().any(|name| wanted.matches(name)) && !prefixes.iter().any(overlaps)
+            }
+            Self::AllExcept(_) => false,
+        }
+    }
+
+    /// Describes the topics that a query asks for in vain, if there are any. That is an error if
+    /// the query can match no other.
+    pub(crate) fn check(&self, query: &Query) -> Result<Option<String>, String> {
+        let mut forbidden = query.wanted_topics();
+        forbidden.retain(|wanted| self.forbids(wanted));
+        if forbidden.is_empty() {
+            return Ok(None);
+        }
+        let names: Vec<String> = forbidden.iter().map(ToString::to_string).collect();
+        let names = format!("topic {}", abridged(&names.join(", ")));
+        if query.may_match_outside(&forbidden) { Ok(Some(names)) } else { Err(names) }
     }
 
     /// Narrows the topics of a search to those that are granted.

@@ -37,6 +37,7 @@ mod ledger;
 mod lookup;
 mod matches;
 mod metrics;
+mod named_queries;
 mod naming;
 mod notices;
 mod openapi;
@@ -45,6 +46,7 @@ mod page;
 mod parameters;
 mod parts;
 mod payloads;
+mod probes;
 mod proposals;
 mod receipts;
 mod records;
@@ -82,6 +84,7 @@ pub use ledger::{
     Tally, Topics, WriteBackend, epoch_page, unknown_payload,
 };
 pub use metrics::IntakeMetrics;
+pub use named_queries::{Diagnosis, NamedQueries, NamedQueryView, diagnose};
 pub use openapi::Description;
 pub use relay::{ACCEPT_POST, PAYLOAD_LIST};
 pub use request::unix_ms;

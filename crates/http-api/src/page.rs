@@ -41,6 +41,7 @@ const FILES: &[(&str, &str, &str)] = &[
     ("/page/events.js", SCRIPT, include_str!("../../../clients/typescript/src/events.js")),
     ("/page/envelope.js", SCRIPT, include_str!("../../../clients/typescript/src/envelope.js")),
     ("/page/trust.js", SCRIPT, include_str!("../../../clients/typescript/src/trust.js")),
+    ("/page/review.js", SCRIPT, include_str!("../page/review.js")),
     ("/page/ledger.js", SCRIPT, include_str!("../page/ledger.js")),
     ("/page/records.js", SCRIPT, include_str!("../page/records.js")),
     ("/page/text.js", SCRIPT, include_str!("../page/text.js")),

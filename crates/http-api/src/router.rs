@@ -4,7 +4,7 @@ use crate::{
     ApiError, Backends, Description, Layered, ReadBackend, anchor_log, anchors, batch,
     caching::marked,
     counts, entry_stream, epochs, erasures, event, evidence, export, extracts, intake,
-    is_intake_path, lookup, openapi, page, proposals, receipts, records,
+    is_intake_path, lookup, named_queries, openapi, page, proposals, receipts, records,
     request::{Api, OpenBackends, Shared, WriteApi},
     scan, search, sources, submit,
 };
@@ -25,6 +25,7 @@ const PATHS: &str = "POST /v1/payloads, POST /v1/payloads:batch, GET /v1/payload
     /v1/vertices/{author}/{height}, GET /v1/evidence, GET /v1/evidence/{number}, GET /v1/genesis, \
     POST /v1/intake/{topic}, GET /v1/entries, GET /v1/entries/{id}, GET /v1/stream/entries, \
     GET /v1/sources, GET /v1/counts, GET /v1/export, GET /v1/scan, GET /v1/erasures, \
+    GET /v1/queries, \
     GET /v1/extracts/{topic}, GET /v1/records/{sequence}/proposal, POST /services/collector, \
     GET /v1/anchors, GET /v1/anchors/{sequence}, POST /v1/periods:close, \
     GET /v1/epochs, GET /v1/validators, GET /v1/status, GET /openapi.json, GET /docs and GET /";
@@ -74,6 +75,7 @@ fn documented() -> OpenApiRouter<Arc<Shared>> {
         .merge(search::documented())
         .merge(sources::documented())
         .merge(counts::documented())
+        .merge(named_queries::documented())
         .merge(export::documented())
         .merge(scan::documented())
         .merge(event::documented())

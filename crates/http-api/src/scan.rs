@@ -110,9 +110,10 @@ struct Paging {
     /// With `goal=keys`, the key after which they start.
     #[param(pattern = "^[0-9]{1,18}-[0-9]{1,18}-[0-9]{1,9}$")]
     after: Option<String>,
-    /// `near` for near misses instead of matches; or only the matches that are `untimed`, have the
-    /// event times `START..END`, or are at positions that each end with `_`.
-    #[param(pattern = "^(near|untimed|[0-9]+[.][.][0-9]+|([0-9]+-[0-9]+_)*)$")]
+    /// `near` for near misses instead of matches, `kql` for the entries that KQL judges otherwise;
+    /// or only the matches that are `untimed`, have the event times `START..END`, or are at
+    /// positions that each end with `_`.
+    #[param(pattern = "^(near|kql|untimed|[0-9]+[.][.][0-9]+|([0-9]+-[0-9]+_)*)$")]
     select: Option<String>,
     /// A node's page ends with the record that brings it to so many entries, matching or not. An
     /// entry counts once more for each KiB of its event.

@@ -4,10 +4,10 @@
 //! the previous page took.
 
 use crate::{ApiError, matches::Matches, request::Api};
-use cretoai_entry::{Counts, Lacking};
+use cretoai_entry::Counts;
 use cretoai_search::{Found, Goal, Grouping, ListedEntry, Scan, Scanned, Search, footprint};
 use std::time::Duration;
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, timeout_at};
 
 pub(crate) const FIRST_BUDGET: u64 = 1 << 15;
 const MIN_BUDGET: u64 = 1 << 12;
@@ -31,14 +31,10 @@ const MAX_INTERVALS: usize = 10_000;
 const MAX_VALUE_BYTES: usize = 12 << 20;
 /// The values of a field that a count keeps between its pages.
 const KEPT_VALUES: usize = 2 * Counts::MAX_TOP;
-/// The newest entries by which a topic is said to lack a field, and the time to examine them.
-const SAMPLE_BUDGET: u64 = 1 << 16;
-const SAMPLE_TIME: Duration = Duration::from_secs(2);
-/// The most topics that are named for one field.
-const MAX_LACKING: usize = 1_000;
 
 /// A budget for ordinary entries, as one for those of a search.
-pub(crate) const fn scaled(budget: u64, search: &Search) -> u64 {
+pub(crate) fn scaled(budget: u64, search: &Search) -> u64 {
+    let budget = budget / search.event.query.as_ref().map_or(1, |query| query.cost());
     if search.event.profiles.is_empty() { budget } else { budget / PROFILE_COST }
 }
 
@@ -156,33 +152,6 @@ impl Api {
             scan.search.cursor = sum.next;
             scan.budget = next_budget(&scan, page_started.elapsed());
         }
-    }
-
-    /// The topics that lack a filtered field. It is advice, so a failure only leaves it out.
-    pub(crate) async fn lacking(&self, search: &Search) -> Vec<Lacking> {
-        let fields = search.filtered_fields();
-        if fields.is_empty() || !self.has_scans() {
-            return Vec::new();
-        }
-        let search = Search { descending: true, skip_parts: false, ..search.clone() };
-        let scan = Scan { search, goal: Goal::Fields, budget: SAMPLE_BUDGET };
-        let page = match timeout(SAMPLE_TIME, self.scan(&scan)).await {
-            Ok(Ok(page)) => page,
-            Ok(Err(error)) => {
-                self.note_scan_failure(&error);
-                return Vec::new();
-            }
-            Err(_) => return Vec::new(),
-        };
-        let of_field = |field: &cretoai_search::Field| {
-            let without = page.fields.iter().filter(|(_, names)| !names.contains(field.name()));
-            let mut lacking = Lacking::default();
-            lacking.field = field.to_string();
-            lacking.topics.extend(without.take(MAX_LACKING).map(|(topic, _)| topic.clone()));
-            lacking.sampled = page.next.is_some() || page.unreadable.is_some();
-            Some(lacking).filter(|lacking| !lacking.topics.is_empty())
-        };
-        fields.iter().filter_map(of_field).collect()
     }
 }
 

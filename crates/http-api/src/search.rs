@@ -18,7 +18,7 @@ use crate::{
 use axum::{
     Extension,
     http::{HeaderMap, Uri},
-    response::Response,
+    response::{IntoResponse, Response},
 };
 use cretoai_entry::{EntryPage, Lacking};
 use cretoai_intake::Rules;
@@ -155,13 +155,14 @@ impl Api {
         mut search: Search,
         period: [Option<u64>; 2],
         position: &Position,
+        grant: Option<&TopicGrant>,
     ) -> Result<Page, ApiError> {
         let started = Instant::now();
         // Readers that name their first record rely on getting every later one.
         let may_skip = search.from == 0;
         let is_held = self.resolve(&mut search, period).await?;
         let is_first = may_skip && position.is_start();
-        let lacking = async { if is_first { self.lacking(&search).await } else { Vec::new() } };
+        let lacking = self.lacking(&search, is_first);
         let (matches, lacking) = join(self.locate_sorted(&search, position.clone()), lacking).await;
         let (Matches { found, is_other_version }, next) = matches?;
         if let Some(sequence) = found.unreadable.filter(|_| !may_skip) {
@@ -170,8 +171,16 @@ impl Api {
         let mut notices = omissions(found.unreadable, found.unevaluated, is_other_version);
         if position.is_start() {
             let (since_ms, has_from, is_empty) = (period[0], !may_skip, found.entries.is_empty());
-            let first =
-                FirstPage { started, since_ms, has_from, is_held, is_empty, is_listing: true };
+            let first = FirstPage {
+                grant,
+                lacking: lacking.as_deref(),
+                started,
+                since_ms,
+                has_from,
+                is_held,
+                is_empty,
+                is_listing: true,
+            };
             self.explain(&search, first, &mut notices).await;
         }
         Ok(Page {
@@ -181,7 +190,7 @@ impl Api {
             to: search.to,
             complete: is_held && found.unreadable.is_none(),
             notices: notices.members(),
-            lacking,
+            lacking: lacking.unwrap_or_default(),
             unevaluated: NonZeroU64::new(found.unevaluated),
         })
     }
@@ -223,7 +232,8 @@ async fn search_entries(
     let mut filter = Filter::parse(&uri, &mut paging)?;
     let position = filter.position(sort.as_deref())?;
     let (now_ms, hides_unevaluated) = (filter.now_ms()?, filter.hides_unevaluated(&headers));
-    let mut search = filter.search(rights.as_deref(), &api.rules())?;
+    let (echo, grant) = (filter.echo()?, rights.as_deref());
+    let mut search = filter.search(grant, &api.rules())?;
     search.to = sequence("to", to.as_deref())?.map_or(LARGEST, |to| to.0);
     // A gateway compares the pages of its nodes, and always tells them where the range ends.
     api.is_unpaced = to.is_some() && !api.ledger.prefers_scans();
@@ -233,11 +243,11 @@ async fn search_entries(
         search.limit = number("limit", &limit, 1..=MAX_LIMIT)? as usize;
     }
     let period = period([("since", since.as_deref()), ("until", until.as_deref())], now_ms)?;
-    let page = retry_from_first(|| api.page(search.clone(), period, &position)).await?;
+    let page = retry_from_first(|| api.page(search.clone(), period, &position, grant)).await?;
     if let Some(count) = page.unevaluated.filter(|_| hides_unevaluated) {
         return Err(unevaluated_error(count.get()));
     }
-    Ok(with_resolved_times(api.json(caller, &page)?, &search, period))
+    Ok((echo, with_resolved_times(api.json(caller, &page)?, &search, period)).into_response())
 }
 
 /// Repeats a read once if it reached before the first record. That record may have advanced, by

@@ -8,7 +8,7 @@ use super::{
     redaction::{parameters, parse_query},
 };
 use axum::http::{StatusCode, Uri};
-use cretoai_http_api::{Search, TopicGrant, is_intake_path};
+use cretoai_http_api::{NamedQueries, Search, TopicGrant, is_intake_path};
 use cretoai_types::Topic;
 use percent_encoding::percent_decode_str;
 use serde_json::{Value, json};
@@ -43,6 +43,7 @@ fn requested(uri: &Uri, is_read: bool) -> Search {
         let is_lookup = LOOKUPS.iter().any(|start| path.starts_with(start));
         return match path {
             "/v1/records" | "/v1/stream" if !names.is_empty() => named(names),
+            NamedQueries::PATH => named(None),
             _ if is_write => named(names),
             _ if !is_read || is_lookup || path.ends_with("/proposal") => named(None),
             _ => Search::default(),
@@ -51,7 +52,7 @@ fn requested(uri: &Uri, is_read: bool) -> Search {
     let (topic_prefixes, excluded_topics) = (values("topicPrefix"), values("excludeTopic"));
     let topics = (!names.is_empty() || !topic_prefixes.is_empty()).then_some(names);
     let mut search = Search { topics, topic_prefixes, excluded_topics, ..Search::default() };
-    if let Some(query) = values("q").first().and_then(|text| parse_query(text)) {
+    if let Some(query) = values("q").first().and_then(|text| parse_query(text, &parameters)) {
         if let Some((names, prefixes)) = query.topic_bounds() {
             TopicGrant::Only { names: names.into(), prefixes: prefixes.into() }
                 .restrict(&mut search);

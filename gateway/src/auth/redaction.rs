@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 /// Parameters that select by position, time or topic, or that shape the response.
 const PLAIN: &str = "topic since until from to cursor time vertex order limit skipParts form \
                      margin chain interval sort after select sender eventSince eventUntil rule \
-                     wait ids revision \
+                     wait ids revision syntax \
                      overrideSubject topicPrefix excludeTopic now by top format column goal budget";
 /// Parameters that name a person or a thing. A topic that stores digests only must not reveal them.
 const NAMES: &str = "subject subjectPrefix related actor action outcome result target address";
@@ -29,9 +29,14 @@ pub(crate) fn parameters(uri: &Uri) -> Vec<(String, String)> {
     Query::try_from_uri(uri).map_or_else(|_| Vec::new(), |Query(pairs)| pairs)
 }
 
-/// The parameter `q`, unless the routes refuse it.
-pub(crate) fn parse_query(text: &str) -> Option<cretoai_search::Query> {
-    cretoai_search::Query::parse(text, unix_ms(), parse_at).ok()
+/// The parameter `q` in the syntax that the other parameters name, unless the routes refuse it.
+pub(crate) fn parse_query(
+    text: &str,
+    parameters: &[(String, String)],
+) -> Option<cretoai_search::Query> {
+    let syntax = parameters.iter().find(|(name, _)| name == "syntax");
+    let syntax = syntax.map(|(_, value)| value.parse()).transpose().ok()?;
+    cretoai_search::Query::parse_as(text, syntax, unix_ms(), parse_at).ok()
 }
 
 /// Text of bounded size, with a mark if it was cut.
@@ -69,9 +74,8 @@ impl Redaction {
         for (name, value) in parameters {
             if [PLAIN, NAMES, SEARCHED].iter().any(|names| is_among(names, name)) {
                 let value = match name.as_str() {
-                    "q" => {
-                        parse_query(value).map(|query| query.redacted(REDACTED, self.hides_names))
-                    }
+                    "q" => parse_query(value, parameters)
+                        .map(|query| query.redacted(REDACTED, self.hides_names)),
                     "field" => value.split_once('=').map(|(path, _)| {
                         let field = Field::named(path);
                         format!("{}={REDACTED}", field.redacted(REDACTED, self.hides_names))
@@ -107,6 +111,14 @@ mod tests {
                 assert_eq!(filters[name], expected.replace('?', REDACTED), "{text}");
             }
         }
+    }
+
+    #[test]
+    fn query_is_described_in_its_own_syntax() {
+        let uri = Uri::from_static("/v1/counts?q=topic:pin+and+creto.topic:hr&syntax=kql");
+        let parameters = parameters(&uri);
+        let filters = Redaction { hides_names: false }.filters(&parameters);
+        assert_eq!([&filters["q"], &filters["syntax"]], ["/topic:REDACTED AND topic:hr", "kql"]);
     }
 
     #[test]

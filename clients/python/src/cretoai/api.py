@@ -390,6 +390,37 @@ class MemberStatus(TypedDict):
     """
 
 
+class NamedQueryView(TypedDict):
+    """
+    A query that a gateway counts for its metrics.
+    """
+
+    by: NotRequired[str | None]
+    """
+    The field by whose values it is also counted.
+    """
+    name: str
+    """
+    The value of the label `query` in the metrics.
+    """
+    q: str
+    """
+    The text of the query.
+    """
+    syntax: NotRequired[str | None]
+    """
+    `kql` or `lucene`, if the query names its syntax.
+    """
+    threshold: NotRequired[int | None]
+    """
+    The number of matches within the window from which on a value of `by` is reported.
+    """
+    windowSeconds: int
+    """
+    The length of its window.
+    """
+
+
 class NatStatus(TypedDict):
     """
     How a node behind a NAT is reached.
@@ -778,6 +809,17 @@ class FieldCounts(TypedDict):
     values: list[ValueCount]
     """
     The values, the most frequent first. An entry counts once for each value in an array.
+    """
+
+
+class NamedQueryList(TypedDict):
+    """
+    The named queries that a caller can run.
+    """
+
+    queries: list[NamedQueryView]
+    """
+    In the order of their file.
     """
 
 

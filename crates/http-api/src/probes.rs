@@ -1,0 +1,154 @@
+//! Looks among recent entries for signs that a query does not ask what its author meant.
+//!
+//! A probe is advice, so its failure only leaves that out. The exception is the sample of fields:
+//! without it a misspelt field looks like "nothing happened", so its callers report a failure.
+
+use crate::{
+    ApiError, cancel_on_drop,
+    request::Api,
+    scan_loop::{FIRST_BUDGET, scaled},
+};
+use cretoai_entry::{EntryView, Lacking};
+use cretoai_search::{Goal, Listing, Notice, Query, Scan, Scanned, Search, Selection, Syntax};
+use cretoai_verify::time::parse_at;
+use futures::future::{OptionFuture, join3};
+use std::time::Duration;
+use tokio::time::{Instant, timeout, timeout_at};
+
+/// The newest entries by which a topic is said to lack a field, and the time to examine them.
+const SAMPLE_BUDGET: u64 = 1 << 16;
+const SAMPLE_TIME: Duration = Duration::from_secs(2);
+/// The most topics that are named for one field.
+const MAX_LACKING: usize = 1_000;
+/// The most words of a query that are tried as the names of members.
+const MAX_WORDS: usize = 3;
+
+/// Returns a search with another query, in the same topics and records.
+fn with_query(search: &Search, text: &str) -> Option<Search> {
+    let mut search = search.clone();
+    search.event.query =
+        Some(Query::parse_as(text, Some(Syntax::Lucene), 0, parse_at).ok()?.into());
+    Some(search)
+}
+
+impl Api {
+    /// Returns the newest match within one page of a scan, or within a second if `is_thorough`.
+    pub(crate) async fn recent_match(
+        &self,
+        search: &Search,
+        selection: Option<Selection>,
+        is_thorough: bool,
+    ) -> Result<Option<EntryView>, ApiError> {
+        let mut probe = Search { descending: true, skip_parts: false, limit: 1, ..search.clone() };
+        (probe.listing, probe.event.selection) = (Listing::Plain, selection);
+        let mut entries = if is_thorough {
+            self.scan_entries(&probe).await?.found.entries
+        } else {
+            let budget = scaled(FIRST_BUDGET, search);
+            self.scan(&Scan { search: probe, goal: Goal::Entries, budget }).await?.entries
+        };
+        Ok(entries.pop().map(EntryView::from))
+    }
+
+    /// Lets `describe` look at an entry and its whole event.
+    async fn describe_entry<F>(
+        &self,
+        search: &Search,
+        entry: EntryView,
+        describe: F,
+    ) -> Option<Notice>
+    where
+        F: FnOnce(&Search, &EntryView, Option<&[u8]>) -> Option<Notice> + Send + 'static,
+    {
+        let event = if entry.parts.is_some() { self.assemble(&entry).await } else { entry.event() };
+        let mut search = search.clone();
+        let _cancel = cancel_on_drop(&mut search);
+        self.evaluate(move || describe(&search, &entry, event.as_deref())).await.ok()?
+    }
+
+    async fn near_miss(&self, search: &Search, is_empty: bool) -> Option<Notice> {
+        let entry =
+            self.recent_match(search, Some(Selection::NearMisses), is_empty).await.ok()??;
+        self.describe_entry(search, entry, Search::explain_near_miss).await
+    }
+
+    async fn kql_difference(&self, search: &Search, is_empty: bool) -> Option<Notice> {
+        let query = search.event.query.as_ref().filter(|query| query.may_differ_in_kql())?;
+        // The search for a rare word has just read the whole period, and must not do so twice.
+        let is_thorough = is_empty && query.possible_names(false).next().is_none();
+        let probe = self.recent_match(search, Some(Selection::KqlDifferences), is_thorough);
+        let describe = |search: &Search, entry: &EntryView, event: Option<&[u8]>| {
+            Some(search.explain_kql_difference(entry, event))
+        };
+        self.describe_entry(search, probe.await.ok()??, describe).await
+    }
+
+    /// Finds a word of the query that recent events have as a member's name, but in no value.
+    async fn member_name(&self, search: &Search, is_empty: bool) -> Option<Notice> {
+        let names = search.event.query.as_ref()?.possible_names(!is_empty);
+        let words: Vec<String> = names.take(MAX_WORDS).map(String::from).collect();
+        for word in words {
+            // Only a phrase with a quote and a colon matches names.
+            let as_name = with_query(search, &format!(r#""\"{word}\":""#))?;
+            let Some(entry) = self.recent_match(&as_name, None, false).await.ok()? else {
+                continue;
+            };
+            let as_value = with_query(search, &format!("\"{word}\""))?;
+            if self.recent_match(&as_value, None, false).await.ok()?.is_none() {
+                let describe = move |search: &Search, entry: &EntryView, event: Option<&[u8]>| {
+                    Some(search.explain_member_name(&word, entry, event))
+                };
+                return self.describe_entry(search, entry, describe).await;
+            }
+        }
+        None
+    }
+
+    /// Returns the advice that recent entries give rise to. `is_empty` says that the search has
+    /// found nothing.
+    pub(crate) async fn probe(
+        &self,
+        search: &Search,
+        is_empty: bool,
+        deadline: Instant,
+    ) -> Vec<Notice> {
+        let near_miss = search.may_have_near_misses().then(|| self.near_miss(search, is_empty));
+        let (near_miss, difference, name) = join3(
+            timeout_at(deadline, OptionFuture::from(near_miss)),
+            timeout_at(deadline, self.kql_difference(search, is_empty)),
+            timeout_at(deadline, self.member_name(search, is_empty)),
+        )
+        .await;
+        let found = [near_miss.map(Option::flatten), difference, name];
+        found.into_iter().flatten().flatten().collect()
+    }
+
+    /// Returns which of the filtered fields each topic has in its newest entries.
+    pub(crate) async fn sample_fields(&self, search: &Search) -> Result<Scanned, ApiError> {
+        let search = Search { descending: true, skip_parts: false, ..search.clone() };
+        let page = self.scan(&Scan { search, goal: Goal::Fields, budget: SAMPLE_BUDGET }).await;
+        if let Err(error) = &page {
+            self.note_scan_failure(error);
+        }
+        page
+    }
+
+    /// Returns the topics that lack a filtered field, or `None` if they could not be examined.
+    pub(crate) async fn lacking(&self, search: &Search, is_wanted: bool) -> Option<Vec<Lacking>> {
+        let fields = if is_wanted { search.filtered_fields() } else { Vec::new() };
+        if fields.is_empty() {
+            return Some(Vec::new());
+        }
+        let sample = self.has_scans().then(|| timeout(SAMPLE_TIME, self.sample_fields(search)))?;
+        let page = sample.await.ok()?.ok()?;
+        let of_field = |field: &cretoai_search::Field| {
+            let without = page.fields.iter().filter(|(_, names)| !names.contains(field.name()));
+            let mut lacking = Lacking::default();
+            lacking.field = field.to_string();
+            lacking.topics.extend(without.take(MAX_LACKING).map(|(topic, _)| topic.clone()));
+            lacking.sampled = page.next.is_some() || page.unreadable.is_some();
+            Some(lacking).filter(|lacking| !lacking.topics.is_empty())
+        };
+        Some(fields.iter().filter_map(of_field).collect())
+    }
+}
