@@ -1,8 +1,10 @@
 """The sample's named queries and alerts, with two gateways and a real Prometheus."""
 
 import json
+import os
 import re
 import shutil
+import time
 from pathlib import Path
 from urllib.parse import quote
 
@@ -15,6 +17,8 @@ SAMPLES = ROOT / "config/samples/queries"
 ROOT_EVENT = json.dumps({"eventName": "ListUsers", "userIdentity": {"type": "Root"}})
 STOP_EVENT = json.dumps({"eventName": "StopLogging", "eventSource": "cloudtrail"})
 FAILED_LOGIN = "Failed password for ada from 192.0.2.1 port 5100 ssh2"
+KQL = "kql_differs"
+ADDRESSES = int(os.environ.get("CRETO_ADDRESSES", "0"))
 PORTS = {"stateful": 8001, "stateless": 8011}
 
 
@@ -24,15 +28,41 @@ def gateway_flags(port: int) -> list[str]:
     return [*flags, "--queries=queries.toml", "--reload-interval-ms=100"]
 
 
-def start_gateways(lab: Lab) -> None:
+def start_prometheus(lab: Lab) -> None:
+    targets = [{"targets": [f"{HOST}:{port}" for port in PORTS.values()]}]
+    config = {
+        "global": {"scrape_interval": "1s", "evaluation_interval": "1s"},
+        "rule_files": [str(SAMPLES / "rules.yaml")],
+        "scrape_configs": [{"job_name": "gateways", "static_configs": targets}],
+    }
+    Path("prometheus.yml").write_text(json.dumps(config))
+    flags = "--config.file=prometheus.yml", "--storage.tsdb.path=series"
+    lab.spawn("prometheus", str(PROMETHEUS), *flags, f"--web.listen-address={HOST}:8020")
+
+
+def spawn_gateways(lab: Lab) -> None:
     lab.spawn("stateful", "cretoai-api", *gateway_flags(PORTS["stateful"]), "--state-dir=state")
     lab.spawn("stateless", "cretoai-api", *gateway_flags(PORTS["stateless"]))
-    wait_for("current counts", lambda: metric("up") == [1, 1])
+
+
+def start_gateways(lab: Lab, query: str = "root-account") -> None:
+    spawn_gateways(lab)
+    wait_for("current counts", lambda: metric("up", query) == [1, 1])
 
 
 def metric(name: str, query: str = "root-account") -> list[int]:
     texts = b"".join(get(f"http://{HOST}:{port}/metrics") for port in PORTS.values()).decode()
     return list(map(int, re.findall(rf'api_query_{name}{{query="{query}"}} (\d+)', texts)))
+
+
+def series(name: str) -> list[set[str]]:
+    """For each gateway, the labels and the values of a metric."""
+    texts = (get(f"http://{HOST}:{port}/metrics").decode() for port in PORTS.values())
+    return [set(re.findall(rf"(?m)^cretoai_api_query_{name}({{.*)", text)) for text in texts]
+
+
+def failures(*addresses: str) -> None:
+    log(*(FAILED_LOGIN.replace("192.0.2.1", address) for address in addresses))
 
 
 def firing() -> set[str]:
@@ -51,19 +81,11 @@ def test_event_while_all_gateways_are_down_is_counted_once_and_fires_its_alert(l
     lab.init()
     lab.start_node(0)
     shutil.copy(SAMPLES / "queries.toml", ".")
-    targets = [{"targets": [f"{HOST}:{port}" for port in PORTS.values()]}]
-    config = {
-        "global": {"scrape_interval": "1s", "evaluation_interval": "1s"},
-        "rule_files": [str(SAMPLES / "rules.yaml")],
-        "scrape_configs": [{"job_name": "gateways", "static_configs": targets}],
-    }
-    Path("prometheus.yml").write_text(json.dumps(config))
-    flags = "--config.file=prometheus.yml", "--storage.tsdb.path=series"
-    lab.spawn("prometheus", str(PROMETHEUS), *flags, f"--web.listen-address={HOST}:8020")
+    start_prometheus(lab)
     start_gateways(lab)
     log(STOP_EVENT, *[FAILED_LOGIN] * 15)
     wait_for("the counts", lambda: metric("matches_total", "failed-sign-ins") == [15, 15])
-    wait_for("one alert", lambda: firing() == {"AuditLogStopped"})
+    wait_for("two alerts", lambda: firing() == {"AuditLogStopped", "RepeatedFailedSignIns"})
 
     lab.kill(*PORTS)
     log(ROOT_EVENT, *[FAILED_LOGIN] * 6)
@@ -71,7 +93,7 @@ def test_event_while_all_gateways_are_down_is_counted_once_and_fires_its_alert(l
     wait_for("the windows", lambda: metric("recent_matches", "failed-sign-ins") == [21, 21])
     assert metric("matches_total", "failed-sign-ins")[0] == 21
     assert metric("recent_matches") == [1, 1]
-    expected = {"AuditLogStopped", "RootAccountUsed", "ManyFailedSignIns"}
+    expected = {"AuditLogStopped", "RootAccountUsed", "ManyFailedSignIns", "RepeatedFailedSignIns"}
     wait_for("all alerts", lambda: firing() == expected)
 
     Path("queries.toml").write_text('[[query]]\nname = "ada"\nq = "actor:ada"\n')
@@ -104,6 +126,11 @@ def test_invalid_file_of_queries_is_refused_with_its_reason(lab: Lab) -> None:
         ('name = "a"\nq = "eventTime > now-1h"', "relative"),
         ('name = "a b"\nq = "x"', "a name has"),
         ('name = "a"\nq = "x"\nwindow_seconds = 1', "use 60 to"),
+        ('name = "a"\nq = "x"\nsyntax = "sql"', "kql or lucene"),
+        ('name = "a"\nq = "a:1 b:2"\nsyntax = "kql"', "at character 6"),
+        ('name = "a"\nq = "@timestamp > now/d"\nsyntax = "kql"', "relative"),
+        ('name = "a"\nq = "x"\nby = "actor"', "needs a threshold"),
+        ('name = "a"\nq = "x"\nthreshold = 5', "need by"),
         ('name = "a"\nquery = "x"', "unknown field"),
         ('name = "a"\nq = "x"\n[[query]]\nname = "a"\nq = "y"', "two queries"),
     ]:
@@ -115,7 +142,8 @@ def test_invalid_file_of_queries_is_refused_with_its_reason(lab: Lab) -> None:
 def test_window_forgets_a_hidden_entry_and_the_total_counts_nothing_twice(lab: Lab) -> None:
     lab.init()
     lab.start_node(0)
-    Path("queries.toml").write_text('[[query]]\nname = "logins"\nq = "login"\n')
+    query = 'name = "logins"\nq = "login"\nby = "topic"\nthreshold = 2'
+    Path("queries.toml").write_text(f"[[query]]\n{query}")
     for name, port in PORTS.items():
         lab.spawn(name, "cretoai-api", *gateway_flags(port))
     wait_for("current counts", lambda: metric("up", "logins") == [1, 1])
@@ -128,3 +156,96 @@ def test_window_forgets_a_hidden_entry_and_the_total_counts_nothing_twice(lab: L
         lab.run("cretoai-node", "erase", verb, "--dir=chain", "--no-bucket", server)
         wait_for(verb, lambda count=count: metric("recent_matches", "logins") == [count] * 2)
         assert metric("matches_total", "logins") == [2, 2]
+        wait_for(verb, lambda n=count - 1: metric("groups_at_threshold", "logins") == [n, n])
+
+
+def test_values_are_counted_across_a_restart_and_are_labels_only_on_request(lab: Lab) -> None:
+    lab.init()
+    lab.start_node(0)
+    query = 'q = "creto.result: failure"\nsyntax = "kql"\nby = "creto.address"\nthreshold = 5\n'
+    names = 'name = "plain"', 'name = "labelled"\nlabel_values = true'
+    Path("queries.toml").write_text("".join(f"[[query]]\n{name}\n{query}" for name in names))
+    start_gateways(lab, "plain")
+    failures(*["192.0.2.4", "192.0.2.5"] * 4)
+    wait_for("the counts", lambda: metric("recent_matches", "plain") == [8, 8])
+    assert metric("groups_at_threshold", "plain") == metric("groups_overflow", "plain") == [0, 0]
+    lab.kill(*PORTS)
+    failures("192.0.2.5")
+    start_gateways(lab, "plain")
+    expected = {'{query="labelled",value="192.0.2.5"} 5'}
+    wait_for("the value", lambda: series("group_matches") == [expected, expected])
+    assert metric("groups_at_threshold", "plain") == [1, 1]
+    assert all(b"192.0.2" not in file.read_bytes() for file in Path("state").glob("*.queries"))
+
+    Path("queries.toml").write_text('query = [{name = "wide", q = "*", by = "n", threshold = 2}]')
+    wait_for("the end of the labels", lambda: series("group_matches") == [set(), set()])
+    log(json.dumps({"n": list(range(1_001))}))
+    wait_for("the overflow", lambda: series("groups_overflow") == [{'{query="wide"} 1'}] * 2)
+
+
+def test_named_query_gets_the_advice_of_a_search(lab: Lab) -> None:
+    lab.init()
+    lab.start_node(0)
+    queries = {
+        "right": ('q = "userIdentity.type:Root"', None),
+        "case": ('q = "userIdentity.type:root"', "value_inside_field"),
+        "spaces": ('q = "Application: Azure Portal"\nignore_advice = ["value_inside_field"]', KQL),
+        "typo": ('q = "userIdentity.typ:Root"', "lacking_field"),
+        "optional": ('q = "rare:1"\noptional_fields = ["rare"]', None),
+        "by": ('q = "*"\nby = "adress"\nthreshold = 5', "lacking_field"),
+        "topic": ('q = "topic:audti"', "empty_topic"),
+        "word": ('q = "eventName"', "word_is_member_name"),
+    }
+    tables = (f'[[query]]\nname = "{name}"\n{keys}\n' for name, (keys, _) in queries.items())
+    Path("queries.toml").write_text("".join(tables))
+    start_gateways(lab, "right")
+    log(ROOT_EVENT, json.dumps({"Application": "Azure Portal"}))
+    advised = {f'{{code="{code}",query="{name}"}} 1' for name, (_, code) in queries.items() if code}
+    wait_for("the advice", lambda: series("advice") == [advised, advised])
+    Path("queries.toml").write_text("")
+    wait_for("the end of the advice", lambda: series("advice") == [set(), set()])
+
+
+@pytest.mark.skipif(not ADDRESSES, reason="scripts/long/alerts runs it")
+def test_five_failures_among_many_addresses_fire_and_four_do_not(lab: Lab) -> None:
+    name, started = "failed-sign-ins-by-address", time.monotonic()
+    lab.init()
+    lab.start_node(0)
+    tables = (SAMPLES / "queries.toml").read_text().split("[[query]]")
+    [table] = (table for table in tables if name in table)
+    # A slow machine must not outlast the window.
+    table = table.replace("window_seconds = 300", "window_seconds = 3600")
+    typo = 'name = "typo"\nq = "adress:192.0.2.1"'
+    Path("queries.toml").write_text(f"[[query]]{table}[[query]]\n{typo}")
+    start_prometheus(lab)
+    start_gateways(lab, name)
+    others = [f"10.{nth >> 16}.{nth >> 8 & 255}.{nth & 255}" for nth in range(ADDRESSES)]
+    for quarter in range(4):
+        failures("192.0.2.4", "192.0.2.5")
+        own = others[quarter::4]
+        for start in range(0, len(own), 2_500):
+            failures(*own[start : start + 2_500])
+
+    def await_counts(total: int) -> None:
+        # Unoptimised binaries need longer than `wait_for` allows.
+        deadline = time.monotonic() + 600
+        while metric("recent_matches", name) != [total] * 2 or metric("up", name) != [1, 1]:
+            assert time.monotonic() < deadline, "the gateways do not catch up"
+            time.sleep(1)
+
+    def at_threshold() -> list[int]:
+        assert metric("groups_overflow", name) == [0, 0]
+        return metric("groups_at_threshold", name)
+
+    await_counts(ADDRESSES + 8)
+    wait_for("the alert on the typo", lambda: "QueryMayBeWrong" in firing())
+    assert at_threshold() == [0, 0] and "RepeatedFailedSignIns" not in firing()
+    print(f"four failures: silent after {time.monotonic() - started:.0f} s")
+    lab.kill(*PORTS)
+    failures("192.0.2.5")
+    started = time.monotonic()
+    spawn_gateways(lab)
+    await_counts(ADDRESSES + 9)
+    wait_for("the alert", lambda: "RepeatedFailedSignIns" in firing())
+    assert at_threshold() == [1, 1]
+    print(f"five failures: firing {time.monotonic() - started:.0f} s after the restart")

@@ -23,6 +23,8 @@ READABLE = {
     "tenant": ["acme-eu", "acme-us", "shared"],
     "nobody": [],
 }
+OTHERS_IN_KQL = "creto.topic:(creto.admin+or+acme2-eu)"
+QUERIES = 'query = [{name = "all", q = "login"}, {name = "acme", q = "topic:acme-e*"}]'
 
 
 def call(token: str, path: str, body: str | None = None):
@@ -43,6 +45,7 @@ def start(lab) -> dict[str, dict]:
     Path("tokens.toml").write_text("".join(rules))
     flags = [f"--node=node-0=http://{HOST}:8080", "--genesis=chain/genesis", "--tokens=tokens.toml"]
     flags += [f"--listen={HOST}:8000", f"--metrics-listen={HOST}:8001", "--access-record=required"]
+    flags += [f"--queries-toml={QUERIES}"]
     lab.spawn("gateway", "cretoai-api", *flags, "--intake-expected-interval=anonymous=1d")
     wait_for("the gateway", lambda: bool(get(f"http://{HOST}:8001/ready")))
     for topic in WRITTEN:
@@ -94,8 +97,18 @@ def test_a_grant_gives_its_matches_and_the_access_record_needs_its_name(lab):
             ("excludeTopic=acme-eu", [topic for topic in readable if topic != "acme-eu"]),
         ]:
             assert named(call(token, f"/v1/counts?by=topic&{query}").body) == expected, token
-        total = call(token, "/v1/counts?q=topic:(creto.admin+OR+acme2-eu)").json()["total"]
-        assert total == (token == "root"), token
+        for query in ("q=topic:(creto.admin+OR+acme2-eu)", f"syntax=kql&q={OTHERS_IN_KQL}"):
+            response = call(token, f"/v1/counts?{query}")
+            if token == "root":
+                counts = response.json()
+                assert (counts["total"], counts["warningCodes"]) == (1, ["forbidden_topic"])
+            else:
+                assert (response.status, response.json()["code"]) == (403, "forbidden_topic"), token
+        listed = [query["name"] for query in call(token, "/v1/queries").json()["queries"]]
+        assert listed == ["all", *(["acme"] if "acme-eu" in readable else [])], token
+    for route in ("entries", "export", "stream/entries"):
+        assert call("tenant", f"/v1/{route}?q=topic:acme2-eu").status == 403, route
+    assert "warning" not in call("tenant", "/v1/entries?q=topic:ac*+NOT+topic:acme2-eu").json()
 
     for token, senders in [("root", 1), ("tenant", 1), ("nobody", 0)]:
         assert len(call(token, "/v1/sources").json()["expected"]) == senders, token
@@ -140,6 +153,9 @@ def test_one_query_says_who_read_a_topic_and_who_was_refused(lab):
         ("root", "extracts/%61cme-eu", "success"),
         ("root", "entries?topic=acme-eu&limit=0", "failure"),
         ("root", "entries?q=topic:shared", None),
+        ("root", "entries?q=topic:shared&syntax=kql", "success"),
+        ("root", "entries?q=creto.topic:shared&syntax=kql", None),
+        ("root", "queries", None),
         ("root", "entries?excludeTopic=acme-eu", None),
         ("tenant", "sources", "success"),
         ("tenant", "scan?topic=acme-eu&budget=1", "denied"),

@@ -1,7 +1,7 @@
 //! The metrics of a gateway.
 //!
 //! The rule: no label that an outsider can grow. Nodes are validators. Statuses, files and reasons
-//! are fixed words.
+//! are fixed words. A named query may ask for values of events as labels, and gets at most 100.
 
 use axum::http::StatusCode;
 use cretoai_http_api::IntakeMetrics;
@@ -34,6 +34,10 @@ pub struct Metrics {
     pub(crate) query_matches: IntCounterVec,
     pub(crate) query_recent: IntGaugeVec,
     pub(crate) query_up: IntGaugeVec,
+    pub(crate) query_groups: IntGaugeVec,
+    pub(crate) query_group_matches: IntGaugeVec,
+    pub(crate) query_overflow: IntGaugeVec,
+    pub(crate) query_advice: IntGaugeVec,
     pub(crate) intake: IntakeMetrics,
     /// Whether clients are served.
     pub(crate) ready: IntGauge,
@@ -117,11 +121,12 @@ impl Metrics {
         );
         let retiring_token = IntGaugeVec::new(retiring_token, &["client"])?;
         registry.register(Box::new(retiring_token.clone()))?;
-        let by_query = |name: &str, help: &str| {
-            let gauges = IntGaugeVec::new(Opts::new(name, help), &["query"])?;
+        let gauges = |name: &str, help: &str, labels: &[&str]| {
+            let gauges = IntGaugeVec::new(Opts::new(name, help), labels)?;
             registry.register(Box::new(gauges.clone()))?;
             Ok::<_, prometheus::Error>(gauges)
         };
+        let by_query = |name: &str, help: &str| gauges(name, help, &["query"]);
         Ok(Self {
             query_matches: counters(
                 "cretoai_api_query_matches_total",
@@ -135,6 +140,24 @@ impl Metrics {
             query_up: by_query(
                 "cretoai_api_query_up",
                 "1 if the count of a named query is current, and its window has no gap",
+            )?,
+            query_groups: by_query(
+                "cretoai_api_query_groups_at_threshold",
+                "Values of a named query's field that have reached its threshold within its window",
+            )?,
+            query_group_matches: gauges(
+                "cretoai_api_query_group_matches",
+                "Matches of up to 100 such values, for a query with label_values",
+                &["query", "value"],
+            )?,
+            query_overflow: by_query(
+                "cretoai_api_query_groups_overflow",
+                "1 if a named query's field has more values within its window than are counted",
+            )?,
+            query_advice: gauges(
+                "cretoai_api_query_advice",
+                "1 for each reason why a named query may not ask what was meant",
+                &["query", "code"],
             )?,
             sender_silent,
             retiring_token,

@@ -418,13 +418,18 @@ pub async fn run_until(
         tasks.spawn(Arc::clone(&file).follow(arguments.reload_interval_ms, Arc::clone(&metrics)));
         queries = Some(Source::File(file));
     }
-    if let Some(queries) = queries {
+    if let Some(queries) = queries.clone() {
+        let (open, metrics) = (open.clone(), Arc::clone(&metrics));
+        let open = move || open(&Extensions::new());
+        tasks.spawn(named_queries::watch(queries.clone(), open.clone(), Arc::clone(&metrics)));
         let state_file = arguments.state_dir.map(|path| path.join(format!("{}.queries", chain.id)));
         let queries = NamedQueries::open(queries, state_file).context("--state-dir")?;
-        let open = open.clone();
-        tasks.spawn(queries.run(move || open(&Extensions::new()), Arc::clone(&metrics)));
+        tasks.spawn(queries.run(open, metrics));
     }
-    let api = api_router(open, arguments.wait_ms, description);
+    let mut api = api_router(open, arguments.wait_ms, description);
+    if let Some(queries) = queries {
+        api = api.within(move |api, request| api.answer(queries.attach(request)));
+    }
     let api = api.within(move |api, request| guard(Arc::clone(&state), api, request));
     let probes = Arc::new(Probes {
         chain: Arc::clone(&chain),

@@ -1,5 +1,6 @@
 # Prometheus alerts on the queries in queries.toml. Every gateway counts the whole ledger, so the
 # rules take the maximum, never the sum. The minute bridges a restart.
+# In the links, replace ledger.example.com with the address of your explorer.
 groups:
   - name: creto-queries
     rules:
@@ -21,6 +22,34 @@ groups:
             (max_over_time(cretoai_api_query_recent_matches{query="failed-sign-ins"}[1m])) > 20
         labels: {severity: warning}
         annotations: {summary: "{{ $value }} sign-ins failed within five minutes"}
+      - alert: RepeatedFailedSignIns
+        expr: |
+          max by (namespace, creto, query) (max_over_time(
+            cretoai_api_query_groups_at_threshold{query=~"failed-sign-ins-by-.+"}[1m])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} addresses or actors failed to sign in repeatedly"
+          link: >-
+            https://ledger.example.com/#review?name={{ $labels.query }}&at={{ query "time()"
+            | first | value | printf "%.0f" }}
+      - alert: QueryHasTooManyValues
+        expr: |
+          max by (namespace, creto, query)
+            (max_over_time(cretoai_api_query_groups_overflow[1m])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            Some values of the query {{ $labels.query }} are not counted, so its alert may be missed
+          link: >-
+            https://ledger.example.com/#review?name={{ $labels.query }}&at={{ query "time()"
+            | first | value | printf "%.0f" }}
+      - alert: QueryMayBeWrong
+        expr: max by (namespace, creto, query, code) (cretoai_api_query_advice) > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            The query {{ $labels.query }} has the advice {{ $labels.code }}; see the gateways' logs
       - alert: QueryNotCounted
         expr: |
           max by (namespace, creto, query) (cretoai_api_query_up) == 0

@@ -2,39 +2,40 @@
 //!
 //! Invariant: the numbers and the position change together, so each record is counted once.
 
-use super::file::NamedQuery;
+use super::{file::NamedQuery, pages::Pages};
 use cretoai_http_api::{ApiError, ReadBackend};
 use cretoai_intake::Rules;
-use cretoai_search::{EventFilter, Goal, Grouping, Scan, Search};
 use cretoai_types::Sequence;
 use serde::{Deserialize, Serialize};
-use std::{collections::BTreeMap, num::NonZeroU64};
+use std::collections::BTreeMap;
 
-/// The entries of one scan, and of one with own profiles, which may be far more costly.
-const BUDGET: u64 = 1 << 16;
-const PROFILE_BUDGET: u64 = 1 << 11;
-/// A window is counted in so many intervals.
-const INTERVALS: u64 = 60;
 /// A query is up while its count was current this recently.
-const MAX_LAG_MS: u64 = 30_000;
+pub(super) const MAX_LAG_MS: u64 = 30_000;
 
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct Counter {
-    pub(super) text: String,
-    pub(super) window_ms: u64,
+    text: String,
+    #[serde(default)]
+    is_kql: bool,
+    window_ms: u64,
     pub(super) total: u64,
     /// The first record that is not counted.
     next: u64,
     /// The newest record at its start or last recount. Those up to there only fill the window.
-    start: u64,
+    pub(super) start: u64,
     /// The matches by the time at which they leave the window.
     recent: BTreeMap<u64, u64>,
     /// Until when the window lacks records or events.
     incomplete_until_ms: u64,
+    /// The first record that the count by a field has not reported on.
+    #[serde(default)]
+    pub(super) groups_next: Option<u64>,
     /// When it last reached the newest record.
     #[serde(skip)]
     current_ms: u64,
+    #[serde(skip)]
+    pages: Pages,
 }
 
 impl Counter {
@@ -45,18 +46,28 @@ impl Counter {
         newest: u64,
         now_ms: u64,
     ) -> Result<Self, ApiError> {
-        let next = window_start(query, ledger, now_ms).await?;
+        let next = first_since(ledger, now_ms.saturating_sub(query.window_ms)).await?;
         let (text, recent) = (query.text.clone(), BTreeMap::new());
         Ok(Self {
             text,
+            is_kql: query.is_kql(),
             window_ms: query.window_ms,
             total: 0,
             next,
             start: newest,
             recent,
             incomplete_until_ms: 0,
+            groups_next: None,
             current_ms: 0,
+            pages: Pages::default(),
         })
+    }
+
+    /// Whether it counts the matches of this query.
+    pub(super) fn is_for(&self, query: &NamedQuery) -> bool {
+        self.text == query.text
+            && self.is_kql == query.is_kql()
+            && self.window_ms == query.window_ms
     }
 
     /// Counts one page of records. Returns whether it has reached `newest`.
@@ -81,8 +92,15 @@ impl Counter {
             let targets = targets.filter(|target| query.query.may_match_topic(&target.topic));
             let last = targets.flat_map(|target| &target.spans).map(|span| span.last.0).max();
             if let Some((order, last)) = orders.first().zip(last) {
-                let first = window_start(query, ledger, now_ms).await?;
-                recount = (first <= last).then_some((order.sequence, first));
+                let first = first_since(ledger, now_ms.saturating_sub(query.window_ms)).await?;
+                // What is reported of a field's values depends on two windows.
+                let reach = match query.by {
+                    Some(_) => {
+                        first_since(ledger, now_ms.saturating_sub(2 * query.reach_ms())).await?
+                    }
+                    None => first,
+                };
+                recount = (reach <= last).then_some((order.sequence, first));
             }
         }
         let is_current = self.count_page(query, ledger, rules, newest, now_ms).await?;
@@ -111,11 +129,11 @@ impl Counter {
         if self.next <= newest {
             let is_backfill = self.next <= self.start;
             let to = if is_backfill { self.start.min(newest) } else { newest };
-            let page = ledger.scan(scan(query, rules, self.next, to)).await?;
+            let page = self.pages.count(query, ledger, rules, self.next..=to, None).await?;
             if page.unreadable.is_some() || page.counts.unevaluated > 0 {
                 self.note_gap(query, now_ms, "records are lost, or a profile exceeded its budget");
             }
-            let interval_ms = query.window_ms / INTERVALS;
+            let interval_ms = query.interval_ms();
             for interval in page.counts.histogram {
                 // A match that is counted late, as after an outage, still gets its window.
                 let is_late = !is_backfill && interval.start_ms + interval_ms + MAX_LAG_MS < now_ms;
@@ -148,30 +166,11 @@ impl Counter {
     }
 }
 
-/// Returns the first record of the window that ends now.
-async fn window_start(
-    query: &NamedQuery,
-    ledger: &dyn ReadBackend,
-    now_ms: u64,
-) -> Result<u64, ApiError> {
-    match ledger.first_since(ledger.first()?, now_ms.saturating_sub(query.window_ms)).await {
+/// Returns the first record that is not before a time.
+pub(super) async fn first_since(ledger: &dyn ReadBackend, time_ms: u64) -> Result<u64, ApiError> {
+    match ledger.first_since(ledger.first()?, time_ms).await {
         // The first scan notes the gap.
         Err(error) if error.is_before_first() => Ok(1),
         found => Ok(found?.0),
-    }
-}
-
-fn scan(query: &NamedQuery, rules: &Rules, from: u64, to: u64) -> Scan {
-    let event = EventFilter {
-        query: Some(query.query.clone()),
-        rules: rules.fields.to_vec(),
-        profiles: rules.profiles.to_vec(),
-        ..EventFilter::default()
-    };
-    let interval_ms = NonZeroU64::new(query.window_ms / INTERVALS);
-    Scan {
-        budget: if event.profiles.is_empty() { BUDGET } else { PROFILE_BUDGET },
-        search: Search { event, from, to, limit: 1, ..Search::default() },
-        goal: Goal::Counts(Grouping { interval_ms, ..Grouping::default() }),
     }
 }

@@ -4,18 +4,25 @@
 //! matches of the last window follow from the ledger alone, so an alert on them survives a restart
 //! that loses all state. With a state directory, counting also resumes at its last record.
 
+mod advice;
 mod counter;
 mod file;
+mod groups;
+mod pages;
+mod window;
 
+pub(crate) use advice::watch;
 pub(crate) use file::parse;
 
 use crate::{kept::Kept, metrics::Metrics};
 use anyhow::{Context, Result};
+use axum::extract::Request;
 use counter::Counter;
 use cretoai_http_api::{ApiError, Backends, unix_ms};
 use file::NamedQuery;
+use groups::{Groups, Step};
 use std::{
-    collections::{BTreeMap, btree_map::Entry},
+    collections::{BTreeMap, BTreeSet, btree_map::Entry},
     fs,
     io::{self, ErrorKind},
     path::{Path, PathBuf},
@@ -25,7 +32,12 @@ use std::{
 use tokio::{task::spawn_blocking, time::sleep};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
+/// The counts of values that all queries hold together, and that one holds. Each takes at most
+/// about 100 bytes.
+const MAX_COUNTS: usize = 1_000_000;
+const MAX_COUNTS_OF_QUERY: usize = 250_000;
 
+#[derive(Clone)]
 pub(crate) enum Source {
     File(Arc<Kept<Vec<NamedQuery>>>),
     Fixed(Arc<Vec<NamedQuery>>),
@@ -42,6 +54,16 @@ impl Source {
         Self::Fixed(Arc::new(queries))
     }
 
+    /// Adds the queries to a request for their list.
+    pub(crate) fn attach(&self, mut request: Request) -> Request {
+        if request.uri().path() == cretoai_http_api::NamedQueries::PATH {
+            let queries = self.get();
+            let listed = queries.iter().map(|named| (named.view(), Arc::clone(&named.query)));
+            request.extensions_mut().insert(cretoai_http_api::NamedQueries(listed.collect()));
+        }
+        request
+    }
+
     fn get(&self) -> Arc<Vec<NamedQuery>> {
         match self {
             Self::File(file) => file.get(),
@@ -53,6 +75,10 @@ impl Source {
 pub(crate) struct NamedQueries {
     queries: Source,
     counters: BTreeMap<String, Counter>,
+    /// The counts by a field, for the queries that have one.
+    groups: BTreeMap<String, Groups>,
+    /// The queries and the values that have a series in the metrics.
+    labels: BTreeSet<[String; 2]>,
     state_file: Option<PathBuf>,
     /// The content of that file.
     saved: Vec<u8>,
@@ -69,7 +95,8 @@ fn load(path: &Path) -> Result<BTreeMap<String, Counter>> {
 impl NamedQueries {
     pub(crate) fn open(queries: Source, state_file: Option<PathBuf>) -> Result<Self> {
         let counters = state_file.as_deref().map(load).transpose()?.unwrap_or_default();
-        Ok(Self { queries, counters, state_file, saved: Vec::new() })
+        let (groups, labels, saved) = Default::default();
+        Ok(Self { queries, counters, groups, labels, state_file, saved })
     }
 
     /// Counts until the task is dropped.
@@ -77,25 +104,13 @@ impl NamedQueries {
         let (mut previous, mut has_failed) = (self.queries.get(), false);
         loop {
             let queries = self.queries.get();
-            let is_current = |name: &str, text: &str, window_ms: u64| {
-                queries.iter().any(|query| {
-                    query.name == name && query.text == text && query.window_ms == window_ms
-                })
-            };
-            self.counters
-                .retain(|name, counter| is_current(name, &counter.text, counter.window_ms));
-            for query in previous
-                .iter()
-                .filter(|query| !is_current(&query.name, &query.text, query.window_ms))
-            {
-                drop(metrics.query_matches.remove_label_values(&[&query.name]));
-                drop(metrics.query_recent.remove_label_values(&[&query.name]));
-                drop(metrics.query_up.remove_label_values(&[&query.name]));
-            }
+            self.forget_changed(&previous, &queries, &metrics);
+            let grouped = queries.iter().filter(|query| query.by.is_some()).count();
+            let capacity = MAX_COUNTS_OF_QUERY.min(MAX_COUNTS / grouped.max(1));
             let (mut is_behind, mut failure) = (false, None);
             for query in queries.iter() {
                 self.publish_health(&queries, &metrics);
-                match self.advance(query, &open()).await {
+                match self.advance(query, &open(), capacity).await {
                     Ok(is_current) => is_behind |= !is_current,
                     Err(error) => failure = Some(format!("{}: {}", query.name, error.code())),
                 }
@@ -105,6 +120,7 @@ impl NamedQueries {
                 failure = Some(format!("writing to --state-dir: {error}"));
             }
             self.publish_counts(&metrics);
+            self.publish_groups(&metrics);
             self.publish_health(&queries, &metrics);
             if let Some(error) = failure.as_ref().filter(|_| !has_failed) {
                 tracing::warn!(error, "counting named queries failed; retrying");
@@ -116,7 +132,38 @@ impl NamedQueries {
         }
     }
 
-    async fn advance(&mut self, query: &NamedQuery, backends: &Backends) -> Result<bool, ApiError> {
+    /// Drops the counts and the series of the queries that have changed or are gone.
+    fn forget_changed(
+        &mut self,
+        previous: &[NamedQuery],
+        queries: &[NamedQuery],
+        metrics: &Metrics,
+    ) {
+        let current = |name: &str| queries.iter().find(|query| query.name == name);
+        self.counters.retain(|name, counter| current(name).is_some_and(|it| counter.is_for(it)));
+        for NamedQuery { name, by, .. } in previous {
+            let is_kept = self.counters.contains_key(name);
+            if !is_kept || current(name).is_none_or(|query| query.by != *by) {
+                self.groups.remove(name);
+                drop(metrics.query_groups.remove_label_values(&[name]));
+                drop(metrics.query_overflow.remove_label_values(&[name]));
+            }
+            if !is_kept {
+                drop(metrics.query_matches.remove_label_values(&[name]));
+                drop(metrics.query_recent.remove_label_values(&[name]));
+            }
+            if current(name).is_none() {
+                drop(metrics.query_up.remove_label_values(&[name]));
+            }
+        }
+    }
+
+    async fn advance(
+        &mut self,
+        query: &NamedQuery,
+        backends: &Backends,
+        capacity: usize,
+    ) -> Result<bool, ApiError> {
         let (ledger, now_ms) = (&*backends.reads, unix_ms());
         let newest = (*ledger.newest()?.borrow()).filter(|_| ledger.status().ready);
         let newest = newest.ok_or_else(|| ApiError::not_ready("it does not follow the chain"))?.0;
@@ -127,7 +174,27 @@ impl NamedQueries {
             }
         };
         let rules = backends.writes.intake_rules().unwrap_or_default();
-        counter.advance(query, ledger, &rules, newest, now_ms).await
+        let start = counter.start;
+        let is_current = counter.advance(query, ledger, &rules, newest, now_ms).await;
+        // An erasure order has started a recount.
+        if counter.start != start {
+            self.groups.remove(&query.name);
+        }
+        let is_current = is_current?;
+        let Some(by) = &query.by else {
+            counter.groups_next = None;
+            return Ok(is_current);
+        };
+        let step = Step { query, ledger, rules: &rules, newest, now_ms, capacity };
+        let groups = match self.groups.entry(query.name.clone()) {
+            Entry::Occupied(entry) => entry.into_mut(),
+            Entry::Vacant(entry) => {
+                entry.insert(Groups::start(step, by, counter.groups_next).await?)
+            }
+        };
+        let are_groups_current = groups.advance(step, by).await?;
+        counter.groups_next = Some(groups.next.max(groups.first_unreported));
+        Ok(is_current && are_groups_current)
     }
 
     async fn save(&mut self) -> io::Result<()> {
@@ -151,9 +218,29 @@ impl NamedQueries {
         }
     }
 
+    fn publish_groups(&mut self, metrics: &Metrics) {
+        let mut labels = BTreeSet::new();
+        for (name, groups) in &self.groups {
+            metrics.query_groups.with_label_values(&[name]).set(groups.window.reached() as i64);
+            let has_overflow = groups.has_overflow(unix_ms());
+            metrics.query_overflow.with_label_values(&[name]).set(has_overflow.into());
+            for (value, count) in groups.window.labels() {
+                let series = [name.clone(), value.clone()];
+                metrics.query_group_matches.with_label_values(&series).set(count.cast_signed());
+                labels.insert(series);
+            }
+        }
+        for series in self.labels.difference(&labels) {
+            drop(metrics.query_group_matches.remove_label_values(series));
+        }
+        self.labels = labels;
+    }
+
     fn publish_health(&self, queries: &[NamedQuery], metrics: &Metrics) {
-        for NamedQuery { name, .. } in queries {
-            let is_up = self.counters.get(name).is_some_and(|counter| counter.is_up(unix_ms()));
+        let now_ms = unix_ms();
+        for NamedQuery { name, by, .. } in queries {
+            let is_up = self.counters.get(name).is_some_and(|counter| counter.is_up(now_ms))
+                && (by.is_none() || self.groups.get(name).is_some_and(|it| it.is_up(now_ms)));
             metrics.query_up.with_label_values(&[name]).set(is_up.into());
         }
     }
