@@ -413,6 +413,24 @@ def test_query_on_nodes_of_another_revision_is_warned_of_or_refused(programs, re
         assert ask(server, "counts?q=ip:10.0.0.0/8")["code"] == "older_nodes"
 
 
+@pytest.mark.parametrize("release", [RELEASES["0.5"]])
+def test_every_query_of_the_previous_revision_works_during_an_upgrade(programs, released, saved):
+    def ask(server, query):
+        return request("GET", f"{server}/v1/{query}", {}).json()
+
+    queries = ("counts?q=actor:u", "entries?q=ip:10.0.0.0/8", "entries?q=u&sort=eventTime")
+    chain = saved / "chain"
+    with released.chain(chain), programs.gateway(chain) as server:
+        wait_for("the index", lambda: "total" in ask(server, queries[0]))
+        for query in queries:
+            assert "other_release" in ask(server, query)["warningCodes"], query
+        assert ask(server, "entries?q=a:b&syntax=kql")["code"] == "older_nodes"
+    with programs.chain(chain), released.gateway(chain) as server:
+        wait_for("the index", lambda: "total" in ask(server, queries[0]))
+        for query in queries:
+            assert "code" not in ask(server, query), query
+
+
 @pytest.mark.parametrize("release", since("0.4"))
 def test_released_python_client_gets_no_warning_on_a_complete_result(programs, release, tmp_path):
     source = subprocess.check_output(["git", "archive", release, "clients/python/src"], cwd=ROOT)

@@ -1771,7 +1771,7 @@ export interface operations {
                 profile?: string;
                 /** @description Refuses the search unless the server's shipped profiles have this version. */
                 fieldsVersion?: number;
-                /** @description Refuses the search unless the server has exactly these corrections of profiles and queries. */
+                /** @description Refuses the search unless the server has at least these corrections of profiles and queries. */
                 revision?: number;
                 /** @description Only this sender. */
                 sender?: string;
@@ -1928,7 +1928,7 @@ export interface operations {
                 profile?: string;
                 /** @description Refuses the search unless the server's shipped profiles have this version. */
                 fieldsVersion?: number;
-                /** @description Refuses the search unless the server has exactly these corrections of profiles and queries. */
+                /** @description Refuses the search unless the server has at least these corrections of profiles and queries. */
                 revision?: number;
                 /** @description Only this sender. */
                 sender?: string;
@@ -2418,7 +2418,7 @@ export interface operations {
                 profile?: string;
                 /** @description Refuses the search unless the server's shipped profiles have this version. */
                 fieldsVersion?: number;
-                /** @description Refuses the search unless the server has exactly these corrections of profiles and queries. */
+                /** @description Refuses the search unless the server has at least these corrections of profiles and queries. */
                 revision?: number;
                 /** @description Only this sender. */
                 sender?: string;
@@ -3823,7 +3823,7 @@ export interface operations {
                 profile?: string;
                 /** @description Refuses the search unless the server's shipped profiles have this version. */
                 fieldsVersion?: number;
-                /** @description Refuses the search unless the server has exactly these corrections of profiles and queries. */
+                /** @description Refuses the search unless the server has at least these corrections of profiles and queries. */
                 revision?: number;
                 /** @description Only this sender. */
                 sender?: string;
@@ -4171,7 +4171,7 @@ export interface operations {
                 profile?: string;
                 /** @description Refuses the search unless the server's shipped profiles have this version. */
                 fieldsVersion?: number;
-                /** @description Refuses the search unless the server has exactly these corrections of profiles and queries. */
+                /** @description Refuses the search unless the server has at least these corrections of profiles and queries. */
                 revision?: number;
                 /** @description Only this sender. */
                 sender?: string;

@@ -88,7 +88,7 @@ pub(crate) struct Filter {
     /// Refuses the search unless the server's shipped profiles have this version.
     #[param(value_type = Option<u8>)]
     fields_version: Option<String>,
-    /// Refuses the search unless the server has exactly these corrections of profiles and queries.
+    /// Refuses the search unless the server has at least these corrections of profiles and queries.
     #[param(value_type = Option<u8>)]
     revision: Option<String>,
     /// Only this sender.
@@ -196,7 +196,8 @@ impl Filter {
                 .fix("run one release on all servers, or leave out fieldsVersion"));
         }
         let is_other_revision = match &filter.revision {
-            Some(text) => *text != REVISION.to_string(),
+            // A gateway of an earlier revision has no other way to ask, and takes either's page.
+            Some(text) => !text.parse().is_ok_and(|revision| (1..=REVISION).contains(&revision)),
             // A gateway of 0.4 would take the page of either release.
             None => {
                 filter.fields_version.is_some()

@@ -49,12 +49,8 @@ impl Api {
         if scan.search.is_empty() {
             return Ok(Scanned::default());
         }
-        let event = &scan.search.event;
-        let has_fallback = scan.is_revised()
-            && event.selection.is_none()
-            && !event.query.as_ref().is_some_and(|query| query.needs_revision());
         let refusal = match self.ledger.scan(scan.clone()).await {
-            Err(error) if error.code() == "older_nodes" && has_fallback => error,
+            Err(error) if error.code() == "older_nodes" && scan.is_revised() => error,
             page => return page,
         };
         // A query that worked before an upgrade keeps working during it, with a warning.

@@ -137,6 +137,15 @@ impl EventFilter {
         (self.query.is_some() || is_derived.contains(&true)) && !self.accepts_any_revision
     }
 
+    /// The revision that its query names. One that need not be the newest still demands the first
+    /// for a selection, and for a form that 0.4 would misread.
+    pub(crate) fn revision(&self, is_revised: bool) -> Option<String> {
+        let needs_first = self.accepts_any_revision
+            && (self.selection.is_some()
+                || self.query.as_ref().is_some_and(|query| query.needs_revision()));
+        is_revised.then_some(REVISION).or(needs_first.then_some(1)).map(|it| it.to_string())
+    }
+
     /// `fields` are the entry's by the shipped profiles. Returns `None` if an own one exceeds its
     /// budget.
     pub(crate) fn matches_fields(
@@ -293,7 +302,7 @@ impl Search {
             ("now", event.query.and_then(|query| query.clock_ms()).map(|ms| ms.to_string())),
             ("select", event.selection.map(|selection| selection.to_string())),
             ("skipParts", self.skip_parts.then(|| "true".into())),
-            ("revision", self.event.is_revised().then(|| REVISION.to_string())),
+            ("revision", self.event.revision(self.event.is_revised())),
             ("fieldsVersion", self.event.is_versioned().then(|| FIELDS_VERSION.to_string())),
         ];
         single

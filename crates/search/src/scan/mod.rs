@@ -24,7 +24,7 @@ pub use selection::{Selection, SortKey};
 pub use task::{Plan, Task};
 
 use crate::{
-    FIELDS_VERSION, Field, ListedEntry, REVISION, Search,
+    FIELDS_VERSION, Field, ListedEntry, Search,
     language::{Expr, Predicate, Test},
 };
 use cretoai_entry::{Counts, Cursor};
@@ -85,12 +85,12 @@ pub struct Scanned {
     pub next: Option<Cursor>,
     /// The first record that was skipped because it is damaged.
     pub unreadable: Option<u64>,
-    /// Whether nodes of another [`REVISION`] may have made it.
+    /// Whether nodes of another [`crate::REVISION`] may have made it.
     pub is_other_revision: bool,
 }
 
 impl Scan {
-    /// Whether its query names [`REVISION`].
+    /// Whether its query names [`crate::REVISION`].
     #[must_use]
     pub fn is_revised(&self) -> bool {
         match &self.goal {
@@ -106,7 +106,8 @@ impl Scan {
     pub fn parameters(&self) -> Vec<(&'static str, String)> {
         let mut parameters = self.search.parameters();
         parameters.retain(|(name, _)| !["fieldsVersion", "revision"].contains(name));
-        parameters.extend(self.is_revised().then(|| ("revision", REVISION.to_string())));
+        let revision = self.search.event.revision(self.is_revised());
+        parameters.extend(revision.map(|revision| ("revision", revision)));
         parameters.extend([
             ("fieldsVersion", FIELDS_VERSION.to_string()),
             ("budget", self.budget.to_string()),
