@@ -40,6 +40,7 @@ pub(crate) async fn blind_spots(
             return warnings;
         }
     };
+    warnings.extend(query.advice().iter().map(|advice| advice.message.clone()));
     let checks = [
         ("other topics", confinement(source, filter).await),
         ("the access record", access_record(source, filter, &query).await),

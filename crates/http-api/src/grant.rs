@@ -70,6 +70,16 @@ impl TopicGrant {
         if query.may_match_outside(&forbidden) { Ok(Some(names)) } else { Err(names) }
     }
 
+    /// Whether a query can match a granted topic.
+    pub(crate) fn may_match(&self, query: &Query) -> bool {
+        match self {
+            Self::Only { names, prefixes } if prefixes.is_empty() => {
+                names.iter().any(|name| query.may_match_topic(name))
+            }
+            _ => self.check(query).is_ok(),
+        }
+    }
+
     /// Narrows the topics of a search to those that are granted.
     pub fn restrict(&self, search: &mut Search) {
         let (names, prefixes) = match self {

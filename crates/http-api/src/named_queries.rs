@@ -8,6 +8,7 @@ use crate::{
     request::{Api, Shared},
 };
 use axum::{Extension, http::Extensions, response::Response};
+use cretoai_entry::EntryView;
 use cretoai_search::{EventFilter, Field, Notice, Query, Search};
 use cretoai_serve::Caller;
 use serde::Serialize;
@@ -80,7 +81,7 @@ async fn list_queries(
     queries: Option<Extension<NamedQueries>>,
 ) -> Result<Response, ApiError> {
     let Extension(NamedQueries(mut all)) = queries.unwrap_or_default();
-    all.retain(|(_, query)| rights.as_ref().is_none_or(|grant| grant.check(query).is_ok()));
+    all.retain(|(_, query)| rights.as_ref().is_none_or(|grant| grant.may_match(query)));
     api.json(caller, &NamedQueryList { queries: all.into_iter().map(|(view, _)| view).collect() })
 }
 
@@ -112,6 +113,7 @@ pub async fn diagnose(backends: Backends, query: Arc<Query>) -> Result<Diagnosis
     }
     let is_empty = api.recent_match(&search, None, false).await?.is_none();
     advice.extend(api.probe(&search, is_empty, Instant::now() + PROBE_TIME).await);
+    let mut newest = None;
     for topic in query.wanted_topics() {
         let topics = Some([topic.start.to_owned()].into());
         let in_topic = Search { topics, ..everything.clone() };
@@ -122,8 +124,18 @@ pub async fn diagnose(backends: Backends, query: Arc<Query>) -> Result<Diagnosis
         if found.entries.is_empty() && found.next.is_none() {
             advice.push(Notice::new("empty_topic", format!("topic {topic} has no entry")));
         }
+        newest = found
+            .entries
+            .into_iter()
+            .map(|entry| EntryView::from(entry).sequence)
+            .chain(newest)
+            .max();
     }
-    let seen = api.sample_fields(&search).await?.fields;
+    let mut seen = api.sample_fields(&search).await?.fields;
+    // Busier topics can fill the sample, so a second one starts at the query's own newest entry.
+    if let Some(to) = newest.filter(|_| seen.is_empty()) {
+        seen = api.sample_fields(&Search { to, ..search.clone() }).await?.fields;
+    }
     let mut absent_fields = search.filtered_fields();
     absent_fields.retain(|field| {
         !seen.is_empty() && seen.values().all(|names| !names.contains(field.name()))

@@ -125,9 +125,13 @@ impl Api {
 
     /// Returns which of the filtered fields each topic has in its newest entries.
     pub(crate) async fn sample_fields(&self, search: &Search) -> Result<Scanned, ApiError> {
+        // Older nodes refuse such a query, although they can scan for others.
+        let is_extended = search.event.query.as_ref().is_some_and(|query| query.is_extended());
         let search = Search { descending: true, skip_parts: false, ..search.clone() };
         let page = self.scan(&Scan { search, goal: Goal::Fields, budget: SAMPLE_BUDGET }).await;
-        if let Err(error) = &page {
+        if let Err(error) = &page
+            && !is_extended
+        {
             self.note_scan_failure(error);
         }
         page
@@ -141,6 +145,10 @@ impl Api {
         }
         let sample = self.has_scans().then(|| timeout(SAMPLE_TIME, self.sample_fields(search)))?;
         let page = sample.await.ok()?.ok()?;
+        // Other topics have filled the sample.
+        if page.fields.is_empty() && page.next.is_some() {
+            return None;
+        }
         let of_field = |field: &cretoai_search::Field| {
             let without = page.fields.iter().filter(|(_, names)| !names.contains(field.name()));
             let mut lacking = Lacking::default();

@@ -223,7 +223,8 @@ class EventCalls(Calls):
             result = parse(response)
             if query.get("syntax") == "kql" and response.headers.get("x-creto-syntax") != "kql":
                 is_unconfirmed = True
-                raise ValueError(UNCONFIRMED)
+                # After a ValueError the other servers are tried, by an endless call for ever.
+                raise (UnexpectedResponse if is_endless else ValueError)(UNCONFIRMED)
             return result
 
         while True:

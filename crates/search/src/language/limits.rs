@@ -11,6 +11,8 @@ const MAX_VALUE_BYTES: usize = 2_048;
 const MAX_DEPTH: usize = 32;
 /// Each term may be evaluated for every entry of a scan. Elasticsearch has the same default.
 const MAX_TERMS: usize = 1_024;
+/// Each term of a list such as `name:(1 OR 2)` has its own copy of the name.
+const MAX_NAME_BYTES: usize = BASE_TERMS * MAX_VALUE_BYTES;
 
 /// The limits of release 0.5. The budgets of scans are sized for a query within them.
 pub(super) const BASE_TERMS: usize = 64;
@@ -21,6 +23,7 @@ const BASE_DEPTH: usize = 16;
 #[derive(Default)]
 pub(super) struct Usage {
     terms: Cell<usize>,
+    name_bytes: Cell<usize>,
     depth: Cell<usize>,
 }
 
@@ -41,6 +44,15 @@ impl Usage {
         self.terms.update(|terms| terms + count);
         if self.terms.get() > MAX_TERMS {
             return Err(mistake(at, format!("a query has at most {MAX_TERMS} terms")));
+        }
+        Ok(())
+    }
+
+    /// Counts the name of the field that a term tests.
+    pub(super) fn add_name(&self, at: &str, name: &str) -> Result<(), Err<Mistake>> {
+        self.name_bytes.update(|bytes| bytes + name.len());
+        if self.name_bytes.get() > MAX_NAME_BYTES {
+            return Err(mistake(at, "this list has too many values for so long a name"));
         }
         Ok(())
     }

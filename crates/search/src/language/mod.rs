@@ -175,7 +175,8 @@ impl Query {
     }
 
     /// Whether it needs a server of 0.6, because of its syntax, its size or its date math.
-    pub(crate) const fn is_extended(&self) -> bool {
+    #[must_use]
+    pub const fn is_extended(&self) -> bool {
         self.notes.is_extended
     }
 

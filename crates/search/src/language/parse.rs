@@ -169,6 +169,7 @@ impl Grammar<'_> {
             ));
         }
         self.usage.add_terms(input, 1)?;
+        self.usage.add_name(input, self.field.unwrap_or_default())?;
         if input.starts_with(['<', '>', '[', '{']) {
             let name = self.field.filter(|name| !FUNCTIONS.contains(name));
             let problem = "a comparison needs a field, as in status:>=400; or use double quotes";

@@ -103,6 +103,24 @@ fn ranges_go_by_the_spelling_of_their_limit() {
 }
 
 #[test]
+fn dates_of_the_common_schema_are_compared_as_dates() {
+    let matching =
+        "event.created >= 2024 and event.created > 1709229599999\nevent.created:now-1d/d";
+    let event = r#"{"event":{"created":"2024-02-29T18:00:00Z"}}"#;
+    assert_matches(JSON, event, matching, "event.created >= 2025");
+}
+
+#[test]
+fn long_names_and_patterns_of_tokens_count_towards_the_limits() {
+    let list = |name: &str| format!("{name}:({})", ["1"; 500].join(" OR "));
+    let long = list(&["a"; 500].join("."));
+    assert!(parse(&list("process.parent.executable")).is_ok() && parse(&long).is_err());
+    assert!(Query::parse(&long, NOON_MS, parse_at).is_err());
+    let patterns = ["*a"; 600].join(" ");
+    assert!(parse(&patterns).is_ok() && parse(&format!("{patterns} or {patterns}")).is_err());
+}
+
+#[test]
 fn what_kibana_cannot_run_is_refused_at_its_position() {
     // The mistake is at the caret.
     let all = r#"a:1 b^:2

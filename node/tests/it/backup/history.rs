@@ -322,7 +322,8 @@ async fn gateway_serves_pruned_records_across_a_restore_and_a_new_backup_key() {
     }
     let rare = shop.search("").await;
     assert_eq!(rare.len(), 44);
-    assert_eq!((shop.count("").await, shop.count("q=topic:orders").await), (44, 0));
+    assert_eq!(shop.count("").await, 44);
+    assert_eq!(shop.code("/v1/counts?q=topic:orders").await, "forbidden_topic");
     let lacking = &shop.json("/v1/counts?q=actor:ada").await["lacking"];
     assert_eq!((&lacking[0]["field"], &lacking[0]["topics"]), (&"actor".into(), &["rare"].into()));
     let pruned = shop.get(&format!("/v1/payloads/{}", rare[10]["id"].as_str().unwrap())).await;

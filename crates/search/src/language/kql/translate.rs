@@ -104,6 +104,18 @@ fn text(value: &Value, test: impl Fn(Predicate) -> Test) -> Vec<Expr<Test>> {
         .collect()
 }
 
+/// Whether a test is one of those that [`text`] makes for each token.
+const fn is_token(test: &Test) -> bool {
+    let (Test::Field(_, predicate) | Test::Members(_, predicate)) = test else { return false };
+    matches!(predicate, Predicate::Tokens(_) | Predicate::TokenWildcard(_) | Predicate::Scalar)
+}
+
+/// Whether a field is a date by its name, or by the Elastic Common Schema.
+fn is_date(field: &Field) -> bool {
+    const DATES: [&str; 4] = ["event.created", "event.ingested", "event.start", "event.end"];
+    is_timestamp(field) || DATES.contains(&field.name())
+}
+
 /// Returns the span that a date names. Elasticsearch completes a month to its first day.
 fn date(text: &str) -> Option<Range<u64>> {
     let text = if text.len() == "2026-03".len() { format!("{text}-01") } else { text.to_owned() };
@@ -132,6 +144,7 @@ impl Translator<'_> {
         is_nested: bool,
     ) -> Result<Expr<Test>, Err<Mistake>> {
         let refuse = |problem: String| mistake(term.at, problem);
+        self.usage.add_name(term.at, term.name.as_ref().map_or("", |name| &name.literal.text))?;
         let target = Target::of(term.name.as_ref(), is_nested).map_err(|it| refuse(it.into()))?;
         match (&term.condition, target) {
             (Condition::Is(value) | Condition::Compares(_, value), _) if value.is_null() => Err(
@@ -140,9 +153,8 @@ impl Translator<'_> {
             (Condition::Is(value), target) => {
                 let expr = self.equality(target, value).map_err(refuse)?;
                 // Each further token of a text costs as much as a term.
-                let is_phrase = |test: &&Test| matches!(test, Test::Phrase(_));
-                let phrases = expr.leaves().into_iter().filter(is_phrase).count();
-                self.usage.add_terms(term.at, phrases.saturating_sub(1))?;
+                let tokens = expr.leaves().into_iter().filter(|test| is_token(test)).count();
+                self.usage.add_terms(term.at, tokens.saturating_sub(1))?;
                 Ok(expr)
             }
             (Condition::Compares(how, limit), Target::Keyword(field) | Target::BuiltIn(field)) => {
@@ -167,7 +179,7 @@ impl Translator<'_> {
     fn equality(&self, target: Target, value: &Value) -> Result<Expr<Test>, String> {
         let (literal, is_any) = (value.literal.clone(), value.literal.is_wildcard());
         if let Target::Keyword(field) | Target::BuiltIn(field) = &target
-            && (field.is_time() || is_timestamp(field))
+            && (field.is_time() || is_date(field))
             && !literal.has_star()
             && let Some(period) = date_math::period(&literal.text, self.parse_time)
         {
@@ -192,8 +204,9 @@ impl Translator<'_> {
                 let member = |predicate| Test::Members(Some(names.clone()), predicate);
                 let mut alternatives = vec![keyword(literal, member)?];
                 if names.matches("message") {
+                    let message = Wildcard(vec!["message".into()]);
                     alternatives
-                        .extend(text(value, |own| Test::Field(Field::member("message"), own)));
+                        .extend(text(value, |own| Test::Members(Some(message.clone()), own)));
                 }
                 Expr::any(alternatives)
             }
@@ -240,8 +253,7 @@ impl Translator<'_> {
         if let Some(number) = Number::parse(text) {
             // For a date, four digits are a year, and any other number is Unix milliseconds.
             let instant = || text.parse().ok().map(|ms: u64| ms..ms.saturating_add(1));
-            let period =
-                date(&format!("{text}-01")).or_else(instant).filter(|_| is_timestamp(field));
+            let period = date(&format!("{text}-01")).or_else(instant).filter(|_| is_date(field));
             let times = period.and_then(|period| within(Limit::Period(period)).ok());
             return Ok(Expr::any(
                 [within(Limit::Number(number))?].into_iter().chain(times).collect(),
@@ -251,8 +263,7 @@ impl Translator<'_> {
             return Ok(Expr::any(Vec::from_iter(addresses(comparison, limit).map(leaf))));
         }
         let unit = text.trim_start_matches(|digit: char| digit.is_ascii_digit());
-        if is_timestamp(field) || (unit.len() < text.len() && unit.chars().all(char::is_alphabetic))
-        {
+        if is_date(field) || (unit.len() < text.len() && unit.chars().all(char::is_alphabetic)) {
             return Err("write a number without a unit, a date, or an age as now-15m".into());
         }
         let (low, high) = comparison.bounds(text.to_owned());
