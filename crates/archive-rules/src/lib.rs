@@ -11,10 +11,17 @@
 //! | [`copies`] | What follows from a failed read of something that is stored twice? |
 //! | [`descent`] | Which of several restored chains continues the ledger? |
 //! | [`evidence`] | May an object be deleted? |
+//! | [`expiry`] | Up to which record does the archive expire? |
 //! | [`map`] | Which object supplies a record, and where are the holes? |
 //! | [`ranges`] | Do some ranges of records cover another one? |
 //! | [`repair`] | What can be repaired, and what does a person have to decide? |
+//! | [`restore`] | Which backup stands in for `latest`? |
 //! | [`retention`] | Which backups are outdated? |
+//! | [`retirement`] | Can an earlier destination be retired? |
+//! | [`reuse`] | Does a new backup read back the objects that it shares? |
+//! | [`scrub`] | When does the archiver read old objects again? |
+//! | [`status`] | Which problems degrade an archive? |
+//! | [`watermark`] | For how long may the nodes prune against a backup? |
 #![no_std]
 
 extern crate alloc;
@@ -23,7 +30,14 @@ pub mod backup;
 pub mod copies;
 pub mod descent;
 pub mod evidence;
+pub mod expiry;
 pub mod map;
 pub mod ranges;
 pub mod repair;
+pub mod restore;
 pub mod retention;
+pub mod retirement;
+pub mod reuse;
+pub mod scrub;
+pub mod status;
+pub mod watermark;

@@ -23,14 +23,17 @@
 //! ```
 //!
 //! The walk sends no request. If it needs the content of a page or an increment, it hands that
-//! extent to the caller, who reads it and gives the result to [`Walk::add`].
+//! extent to the caller, who reads it and gives the result to [`Walk::add`]. A caller that
+//! reads each chosen object at once calls [`Walk::reject`] for one that fails, and gets the next
+//! best.
 
+pub mod tail;
 #[cfg(test)]
 mod tests;
 
 use crate::ranges::Records;
 use alloc::vec::Vec;
-use core::iter::Peekable;
+use core::iter::{Empty, Peekable, empty};
 
 /// What an extent stands for.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -78,6 +81,23 @@ pub struct Extent<T, H> {
     pub rank: usize,
 }
 
+impl<T> Extent<T, ()> {
+    /// Returns a readable object, for a caller that has compared the chain hashes already.
+    pub const fn object(place: T, records: &Records, rank: usize) -> Self {
+        Self {
+            place,
+            kind: Kind::Object,
+            first: *records.start(),
+            last: *records.end(),
+            before: None,
+            after: None,
+            health: Health::Readable,
+            is_inherited: false,
+            rank,
+        }
+    }
+}
+
 impl<T, H: Copy> Extent<T, H> {
     const fn is_increment(&self) -> bool {
         matches!(self.kind, Kind::Increment(_))
@@ -122,6 +142,21 @@ pub struct Ledger<H> {
     pub accepted: Vec<Records>,
 }
 
+impl<H> Ledger<H> {
+    /// Returns a part of a ledger, after which the chain hash is `end`.
+    pub const fn part(records: &Records, end: H) -> Self {
+        Self {
+            first: *records.start(),
+            end: (*records.end(), end),
+            epoch_ends: Vec::new(),
+            cutoff: None,
+            matched_cutoff: records.start().saturating_sub(1),
+            expired: 0,
+            accepted: Vec::new(),
+        }
+    }
+}
+
 /// The next result of a walk.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step<T, H> {
@@ -150,6 +185,26 @@ pub struct Walk<T, H, I: Iterator<Item = Extent<T, H>>> {
     last: u64,
     /// The chain hash after `last`. It is unknown before a gap.
     chain_hash: Option<H>,
+    /// The values of `last` and `chain_hash` before the last step.
+    previous: (u64, Option<H>),
+}
+
+impl<T: Clone> Walk<T, (), Empty<Extent<T, ()>>> {
+    /// Starts at the end of `records`, without chain hashes.
+    #[must_use]
+    pub fn over(records: &Records, extents: Vec<Extent<T, ()>>) -> Self {
+        Self::new(Ledger::part(records, ()), empty(), extents)
+    }
+}
+
+/// Returns the place that supplies the newest record that any of the `extents` has.
+#[must_use]
+pub fn furthest<T: Clone>(extents: Vec<Extent<T, ()>>) -> Option<T> {
+    let last = extents.iter().map(|extent| extent.last).max()?;
+    match Walk::over(&(last..=last), extents).step()? {
+        Step::Supply(extent) => Some(extent.place),
+        _ => None,
+    }
 }
 
 impl<T: Clone, H: Copy + Eq, I: Iterator<Item = Extent<T, H>>> Walk<T, H, I> {
@@ -158,9 +213,9 @@ impl<T: Clone, H: Copy + Eq, I: Iterator<Item = Extent<T, H>>> Walk<T, H, I> {
     /// memory.
     pub fn new(ledger: Ledger<H>, unrivalled: I, others: Vec<Extent<T, H>>) -> Self {
         let ((last, chain_hash), unrivalled) = (ledger.end, unrivalled.peekable());
-        let (earlier, current) = (Vec::new(), Vec::new());
-        let mut walk =
-            Self { ledger, unrivalled, earlier, current, last, chain_hash: Some(chain_hash) };
+        let (earlier, current, chain_hash) = (Vec::new(), Vec::new(), Some(chain_hash));
+        let previous = (last, chain_hash);
+        let mut walk = Self { ledger, unrivalled, earlier, current, last, chain_hash, previous };
         walk.add(others);
         walk
     }
@@ -170,6 +225,11 @@ impl<T: Clone, H: Copy + Eq, I: Iterator<Item = Extent<T, H>>> Walk<T, H, I> {
         let floor = self.ledger.matched_cutoff;
         self.earlier.extend(extents.into_iter().filter(|extent| extent.last > floor));
         self.earlier.sort_by_key(|extent| extent.last);
+    }
+
+    /// Drops the extent that the last step has supplied, and maps its records again.
+    pub const fn reject(&mut self) {
+        (self.last, self.chain_hash) = self.previous;
     }
 
     /// Returns the next step, or `None` at the start of the ledger.
@@ -185,6 +245,7 @@ impl<T: Clone, H: Copy + Eq, I: Iterator<Item = Extent<T, H>>> Walk<T, H, I> {
         if last <= self.ledger.matched_cutoff || is_cutoff {
             return None;
         }
+        self.previous = (last, self.chain_hash);
         let step = self.choose().or_else(|| self.gap().map(Step::Gap))?;
         match &step {
             // After a hole, the walk may have passed the cutoff without its chain hash.

@@ -242,3 +242,34 @@ fn unrivalled_extents_continue_the_others() {
     let steps = walk(ledger(6), unrivalled, vec![object("a", 1, 1, 2)]);
     assert_eq!(parts(steps), [("a", 1, 2), ("b", 3, 4), ("c", 5, 6)]);
 }
+
+#[test]
+fn rejected_object_gives_way_to_the_next_best() {
+    let copies = [("old", 1..=2), ("head", 3..=6), ("bad", 5..=9), ("new", 8..=9), ("rest", 7..=8)];
+    let extents = copies.iter().map(|(place, records)| Extent::object(*place, records, 1));
+    let (mut walk, mut parts) = (Walk::over(&(3..=9), extents.collect()), Vec::new());
+    while let Some(Step::Supply(extent)) = walk.step() {
+        match extent.place {
+            "bad" => walk.reject(),
+            place => parts.insert(0, (place, extent.first, extent.last)),
+        }
+    }
+    assert_eq!(parts, [("head", 3, 6), ("rest", 7, 7), ("new", 8, 9)]);
+}
+
+#[test]
+fn rejection_keeps_the_chain_hash_that_rules_a_fork_out() {
+    let extents = vec![object("bad", 1, 1, 4), forked(object("fork", 2, 1, 4))];
+    let mut walk = Walk::new(Ledger::part(&(1..=4), 4), core::iter::empty(), extents);
+    assert!(matches!(walk.step(), Some(Step::Supply(Extent { place: "bad", .. }))));
+    walk.reject();
+    assert_eq!(walk.step(), Some(Step::Gap(1..=4)));
+}
+
+#[test]
+fn lowest_rank_among_the_longest_is_furthest() {
+    let extents = [("short", 1..=5), ("first", 3..=9), ("second", 1..=9)];
+    let extents = (1..).zip(extents).map(|(rank, (place, it))| Extent::object(place, &it, rank));
+    assert_eq!(furthest(extents.collect()), Some("first"));
+    assert_eq!(furthest::<()>(Vec::new()), None);
+}

@@ -1,0 +1,42 @@
+//! The codes of the problems that degrade an archive.
+//!
+//! An archiver lists them as `problems` in its status, and the operator acts on them. Each needs
+//! attention even while the archive keeps up with the nodes. A reader must accept unknown codes.
+
+/// Most validators lack a record that was archived.
+pub const ROLLBACK: &str = "rollback";
+/// The history of an earlier destination has not arrived yet.
+pub const RECEIVING_HISTORY: &str = "receiving_history";
+/// The nodes prune against another archive.
+pub const WATERMARK_REFUSED: &str = "watermark_refused";
+/// The archive has a hole that nobody has accepted, or has lost an erasure order.
+pub const RECORDS_MISSING: &str = "records_missing";
+/// The inventories keep failing, so a hole would go unnoticed.
+pub const INVENTORY_FAILING: &str = "inventory_failing";
+/// An object that no manifest names may be the last copy of its records.
+pub const UNNAMED_LAST_COPY: &str = "unnamed_last_copy";
+/// The merges keep failing.
+pub const MERGES_FAILING: &str = "merges_failing";
+/// A release without codes has reported a problem.
+pub const UNKNOWN: &str = "unknown";
+
+/// Starts the message about a degraded archive. Releases before 0.6 know only this prefix.
+pub const DEGRADED_PREFIX: &str = "degraded: ";
+
+/// Returns the code for a message that a release before 0.6 has sent or stored.
+#[must_use]
+pub fn of_released_message(message: &str) -> Option<&'static str> {
+    let rest = message.strip_prefix(DEGRADED_PREFIX)?;
+    Some(if rest.starts_with("rollback") { ROLLBACK } else { UNKNOWN })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn messages_of_earlier_releases_get_codes() {
+        let messages = ["degraded: rollback: 3 of 4", "degraded: merging: 503", "merging: 503"];
+        assert_eq!(messages.map(of_released_message), [Some(ROLLBACK), Some(UNKNOWN), None]);
+    }
+}
