@@ -12,6 +12,7 @@ use crate::{
     verify::{Reread, verify_with},
 };
 use anyhow::{Result, bail};
+use cretoai_bucket::watermark::Permit;
 use cretoai_control::archiver::{ArchiveIdentity, PruningStatus, WatermarkSource};
 use cretoai_types::Hash;
 use serde_json::{Value, json};
@@ -72,8 +73,9 @@ pub async fn verify<N: Nodes>(
     }
     result["archive"] = json!(identity);
     if let Some(nodes) = connect()? {
-        let watermark = watermark::of_backup(&manifest.summary(), Some(identity));
-        let responses = watermark::send(&nodes, WatermarkSource::Backup, Some(watermark)).await;
+        let permit = Box::pin(Permit::of_backup(repository, id, &manifest)).await?;
+        let responses =
+            watermark::send(&nodes, WatermarkSource::Backup, Some(&permit), Some(identity)).await;
         if let Some(refusal) = PruningStatus::refusal(responses.values().flatten()) {
             tracing::warn!("{refusal}");
             result["warning"] = json!(refusal);

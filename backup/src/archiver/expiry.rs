@@ -8,6 +8,7 @@
 use super::{Archiver, Inventory, announce::Announcement};
 use crate::{manifest::owner, timeline::Timeline};
 use anyhow::{Context, Result, bail};
+use cretoai_archive_rules::expiry;
 use cretoai_control::archiver::Cutoff;
 use cretoai_types::Hash;
 use jiff::Timestamp;
@@ -162,11 +163,11 @@ impl Archiver {
         max_age: Duration,
         now: Timestamp,
     ) -> Result<u64> {
-        let now = now
-            .min(timeline.end_time(&self.repository).await?)
-            .min(self.repository.published_at(&timeline.id).await?);
-        let max_age_ms = max_age.as_millis().try_into()?;
-        Ok(u64::try_from(now.as_millisecond())?.saturating_sub(max_age_ms))
+        let chain_time = timeline.end_time(&self.repository).await?;
+        let bucket_time = self.repository.published_at(&timeline.id).await?;
+        let clocks =
+            [now, chain_time, bucket_time].map(|time| time.as_millisecond().max(0).unsigned_abs());
+        Ok(expiry::horizon(clocks, max_age.as_millis().try_into()?))
     }
 
     /// Returns the last sequence of the timeline that may expire, and the chain hash after it.
@@ -188,9 +189,8 @@ impl Archiver {
         };
         let segments = &timeline.manifest.segments;
         let merged = segments.len() - timeline.increments.len();
-        // An extract from the cutoff on needs the record before it, so one more object stays.
         let old = if cretoai_bucket::guard!(ExpiryNeedsAge, old < merged) { old } else { merged };
-        let last = old.checked_sub(2).and_then(|index| segments.get(index));
+        let last = expiry::last_expired(old, merged).and_then(|index| segments.get(index));
         Ok(last.map(|segment| (segment.last, segment.chain_hash)))
     }
 }

@@ -32,8 +32,8 @@ pub(super) struct Findings {
 }
 
 impl Findings {
-    pub(super) const fn is_degraded(&self) -> bool {
-        self.problem.is_some() || self.failures >= FAILURES
+    pub(super) const fn keeps_failing(&self) -> bool {
+        self.failures >= FAILURES
     }
 
     pub(super) fn needs_merge(&self) -> bool {
@@ -48,13 +48,27 @@ impl Archiver {
             let interval = if self.state().inventory.error.is_some() { 1 } else { INTERVAL_LAGS };
             timeout(self.max_lag * interval, self.needs_inventory.notified()).await.unwrap_or(());
             self.check_base().await;
-            self.take_inventory().await;
+            let inventory = self.current_inventory().await;
             // Validators with full disks log nothing, so the acceptance does not wait for this.
             let failure = self.log_losses().await.err();
             let warning = failure.map(|error| format!("an accepted loss is not logged: {error:#}"));
             warning.iter().for_each(|warning| warn!("{warning}"));
             self.state().loss_warning = warning;
+            if let Some(inventory) = inventory {
+                self.scrub(&inventory).await;
+            }
         }
+    }
+
+    /// Reads old objects again, unless scheduled backups do.
+    async fn scrub(&self, inventory: &Inventory) {
+        let scrubbed = Box::pin(inventory.scrub()).await;
+        if matches!(scrubbed, Ok(true)) {
+            self.needs_inventory.notify_one();
+        }
+        let warning = scrubbed.err().map(|error| format!("old objects were not re-read: {error}"));
+        warning.iter().for_each(|warning| warn!("{warning}"));
+        self.state().scrub_warning = warning;
     }
 
     /// Withdraws the watermark if its backup is not intact. The inventory may follow another one.
@@ -82,9 +96,14 @@ impl Archiver {
 
     /// Compares the bucket with what it must hold. [`Self::status`] shows the result.
     pub async fn take_inventory(&self) {
+        self.current_inventory().await;
+    }
+
+    /// As [`Self::take_inventory`]. Returns the inventory, unless it has failed.
+    async fn current_inventory(&self) -> Option<Inventory> {
         match Inventory::open_sparse(&self.repository).await {
             // The rounds report that there is no verified backup.
-            Err(BackupError::Settings(_) | BackupError::Key { .. }) => {}
+            Err(BackupError::Settings(_) | BackupError::Key { .. }) => None,
             inventory => self.note_inventory(inventory).await,
         }
     }
@@ -100,7 +119,7 @@ impl Archiver {
         }
     }
 
-    async fn note_inventory(&self, inventory: Result<Inventory, BackupError>) {
+    async fn note_inventory(&self, inventory: Result<Inventory, BackupError>) -> Option<Inventory> {
         let inventory = Box::pin(async {
             let inventory = inventory?.maintain().await?;
             self.state().identity = Some(inventory.identity().await?);
@@ -116,7 +135,7 @@ impl Archiver {
                 warn!(%error, "the inventory failed; retrying");
                 findings.error = Some(format!("the inventory failed: {error}"));
                 findings.failures = findings.failures.saturating_add(1);
-                return;
+                return None;
             }
         };
         let (problem, holes) = (lost_order.or(inventory.problem()), inventory.holes());
@@ -138,5 +157,6 @@ impl Archiver {
             unlogged: inventory.unlogged_losses().to_vec(),
             attempted: findings.attempted,
         };
+        Some(inventory)
     }
 }

@@ -3,9 +3,8 @@
 use super::{Archiver, Frozen, Inventory, needs_merge, too_few};
 use crate::{
     BackupError,
-    create::{Created, Subject, create},
+    create::{Outcome, Subject, create_with_outcome},
     prune::{Pruned, Retention, Tracked, prune_with_outcome},
-    repository::LOCK_WARNING,
     verify::{Reread, verify_with},
 };
 use futures::future::join_all;
@@ -78,7 +77,8 @@ impl Archiver {
         for (name, source) in sources {
             let (chain_id, cluster) = (self.chain_id, self.cluster.clone());
             let subject = Subject { chain_id, cluster, node: name.clone(), opened_at };
-            let Created { id, warnings, .. } = match create(&source, repository, subject).await {
+            let outcome = create_with_outcome(&source, repository, subject).await;
+            let Outcome { created, mut lock_warning, .. } = match outcome {
                 Err(failure) if is_of_node(&failure) => {
                     warn!(node = name, error = %failure, "merging from another node");
                     self.state().failed.insert(name.clone());
@@ -88,9 +88,11 @@ impl Archiver {
                     error = Some(failure);
                     continue;
                 }
-                created => created?,
+                outcome => outcome?,
             };
-            // Scheduled backups re-read old objects. A limit of zero leaves their cursor in place.
+            let id = created.id;
+            // Scheduled backups or the scrub re-read old objects. A limit of zero leaves the
+            // cursor.
             let reread = Reread { period: SignedDuration::from_hours(1), limit: Some(0) };
             if !cretoai_bucket::guard!(MergeVerifies) {
                 repository.mark_verified(&id).await?;
@@ -110,7 +112,6 @@ impl Archiver {
                 self.take_inventory().await;
             }
             let prune_warning = self.prune(&id).await;
-            let mut lock_warning = warnings.into_iter().find(|it| it.starts_with(LOCK_WARNING));
             // Only the first merge of a day extends the locks by itself.
             if lock_warning.is_none() && self.state().lock_warning.is_some() {
                 lock_warning = repository

@@ -24,7 +24,8 @@ use crate::{
     repository::Repository,
     timeline::Timeline,
 };
-use cretoai_bucket::inventory::Inventory;
+use cretoai_archive_rules::status::{self, DEGRADED_PREFIX};
+use cretoai_bucket::{inventory::Inventory, watermark::Permit};
 use cretoai_control::{
     archiver::{ArchiveIdentity, ArchiverStatus, PruningStatus, WatermarkSource},
     client::ControlError,
@@ -65,8 +66,6 @@ const MERGE_BACKOFF: Duration = Duration::from_secs(10);
 const DOUBLINGS: u32 = 6;
 /// Consecutive failed merges after which the archive is degraded.
 const MERGE_FAILURES: u32 = 3;
-/// Starts an error in the status that needs attention whatever the lag. The operator matches it.
-const DEGRADED: &str = "degraded: ";
 
 #[derive(Default)]
 struct State {
@@ -89,6 +88,8 @@ struct State {
     merged_at: Option<Instant>,
     /// The verified backup that the timeline starts with.
     base: Option<Summary>,
+    /// The evidence for its watermark.
+    permit: Option<Permit>,
     /// The archive that has this backup.
     identity: Option<ArchiveIdentity>,
     /// Says why nodes refuse the watermark.
@@ -106,6 +107,7 @@ struct State {
     prune_warning: Option<PruneWarning>,
     expiry_warning: Option<String>,
     loss_warning: Option<String>,
+    scrub_warning: Option<String>,
     /// Whether `base` starts before the cutoff.
     has_expired_segments: bool,
     /// Whether only the catalog says that `base` is verified.
@@ -180,6 +182,12 @@ impl Archiver {
     /// The current progress.
     #[must_use]
     pub fn status(&self) -> ArchiverStatus {
+        self.status_and_problems().0
+    }
+
+    /// As [`Self::status`], with the codes of the problems that degrade the archive.
+    #[must_use]
+    pub fn status_and_problems(&self) -> (ArchiverStatus, Vec<&'static str>) {
         let state = self.state();
         let seconds = |at: Instant| u32::try_from(at.elapsed().as_secs()).unwrap_or(u32::MAX);
         let prune_warning = state.prune_warning.clone();
@@ -197,26 +205,34 @@ impl Archiver {
             &prune_warning,
             &state.expiry_warning,
             &state.loss_warning,
+            &state.scrub_warning,
             &state.slow_node,
             &state.inventory.notice,
         ];
         let mut errors: Vec<&str> = errors.into_iter().flatten().map(String::as_str).collect();
         errors.dedup();
-        let is_degraded = state.rollback.is_some()
-            || state.reception.pending.is_some()
-            || state.refusal.is_some()
-            || state.inventory.is_degraded()
-            || matches!(state.prune_warning, Some(PruneWarning::LastCopy(_)))
-            || state.merge_failures >= MERGE_FAILURES;
-        let prefix = if is_degraded { DEGRADED } else { "" };
-        ArchiverStatus {
+        let keeps_last_copy = matches!(state.prune_warning, Some(PruneWarning::LastCopy(_)));
+        let problems = [
+            (status::ROLLBACK, state.rollback.is_some()),
+            (status::RECEIVING_HISTORY, state.reception.pending.is_some()),
+            (status::RECORDS_MISSING, state.inventory.problem.is_some()),
+            (status::WATERMARK_REFUSED, state.refusal.is_some()),
+            (status::MERGES_FAILING, state.merge_failures >= MERGE_FAILURES),
+            (status::INVENTORY_FAILING, state.inventory.keeps_failing()),
+            (status::UNNAMED_LAST_COPY, keeps_last_copy),
+        ];
+        let problems: Vec<_> =
+            problems.into_iter().filter_map(|(code, holds)| holds.then_some(code)).collect();
+        let prefix = if problems.is_empty() { "" } else { DEGRADED_PREFIX };
+        let status = ArchiverStatus {
             chain_id: self.chain_id.to_string(),
             sequence: state.sequence,
             key: self.repository.key_id().map(String::from),
             history_received: state.reception.is_complete,
             lag_seconds: state.complete_at.map(seconds),
             error: (!errors.is_empty()).then(|| format!("{prefix}{}", errors.join("; "))),
-        }
+        };
+        (status, problems)
     }
 
     /// Archives until it is dropped. Failures are retried, and show in [`Self::status`].
@@ -288,8 +304,9 @@ impl Archiver {
         let has_failed = cretoai_bucket::guard!(WatermarkNeedsRound, result.is_err());
         let base = self.state().base.clone().filter(|_| !has_failed);
         let identity = self.state().identity.clone();
-        let watermark = base.as_ref().map(|base| watermark::of_backup(base, identity));
-        let nodes = watermark::send(&*self.nodes, WatermarkSource::Archiver, watermark).await;
+        let permit = self.state().permit.clone().filter(|_| base.is_some());
+        let source = WatermarkSource::Archiver;
+        let nodes = watermark::send(&*self.nodes, source, permit.as_ref(), identity).await;
         let is_blocked = 3 * nodes.values().flatten().filter(|it| it.blocked).count() > nodes.len();
         let required = nodes.values().flatten().filter(|node| node.required).count();
         if base.is_none() && result.is_ok() && 3 * required > nodes.len() {
@@ -352,8 +369,11 @@ impl Archiver {
     /// Returns whether there still is a timeline.
     async fn reopen_if_damaged(&self) -> Result<bool, BackupError> {
         let cached = self.state().timeline.clone();
-        let Some(cached) = cached.filter(|_| self.state().base.is_some()) else { return Ok(true) };
-        if !self.repository.has_new_damage(&cached.manifest).await? {
+        let cached = cached.filter(|_| self.state().base.is_some());
+        let permit = self.state().permit.clone();
+        let Some((cached, permit)) = cached.zip(permit) else { return Ok(true) };
+        if let Some(renewed) = permit.renewed(&self.repository, &cached.manifest).await? {
+            self.state().permit = Some(renewed);
             return Ok(true);
         }
         self.state().base = None;
@@ -412,18 +432,10 @@ impl Archiver {
         self.state().recorded_end = manifest.sequence;
         self.repository.check_encryption(&self.cluster, &timeline.lineage).await?;
         self.repository.store_orders().await?;
-        self.repository.check_present(&manifest).await?;
-        if !timeline.is_verified {
-            let why = "its last verification failed".to_owned();
-            return Err(BackupError::Damaged { object: format!("backup {}", timeline.id), why });
-        }
+        let permit = Box::pin(Permit::of_backup(&self.repository, &timeline.id, &manifest)).await?;
         self.state().identity = Some(self.repository.identity(&manifest, false).await?);
-        let (mut base, cutoff) = (manifest.summary(), self.repository.cutoff(&self.cluster).await?);
+        let (base, cutoff) = (manifest.summary(), self.repository.cutoff(&self.cluster).await?);
         let expired = self.repository.expired_in(cutoff.as_ref(), &mut manifest).await?;
-        // Expired records are no gap, and nodes need not wait for a backup of them.
-        if base.first <= expired.saturating_add(1) {
-            base.first = 1;
-        }
         let has_expired_segments = expired_segments(&manifest, expired) > 0;
         let lacks_marker = self.repository.reread_cursor(&timeline.id).await?.is_none();
         let inventory =
@@ -431,6 +443,7 @@ impl Archiver {
         self.take_inventory_briefly(Box::pin(inventory)).await;
         let mut state = self.state();
         (state.base, state.rounds_cached) = (Some(base), 0);
+        state.permit = Some(permit.with_expired(expired));
         state.audited_at = Some(Instant::now());
         state.has_expired_segments = has_expired_segments;
         (state.lacks_marker, state.merges_without_base) = (lacks_marker, 0);

@@ -16,10 +16,12 @@ impl Watch for Unwatched {
 }
 
 fn respond(archiver: &Archiver, anchorer: Option<&Anchorer>, path: &str) -> Response<Full<Bytes>> {
-    let status = archiver.status();
+    let (status, problems) = archiver.status_and_problems();
     let (code, media_type, body) = match path {
         ARCHIVER_STATUS_PATH => {
-            (StatusCode::OK, "application/json", serde_json::json!(status).to_string())
+            let mut body = serde_json::json!(status);
+            body["problems"] = problems.into();
+            (StatusCode::OK, "application/json", body.to_string())
         }
         "/metrics" => {
             let lag = status.lag_seconds.map_or_else(|| "+Inf".to_owned(), |lag| lag.to_string());

@@ -5,6 +5,7 @@
 
 use super::Nodes;
 use crate::manifest::Summary;
+use cretoai_bucket::watermark::Permit;
 use cretoai_control::archiver::{
     ArchiveIdentity, PruningStatus, SetWatermark, Watermark, WatermarkSource,
 };
@@ -16,26 +17,33 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Sets the watermark of `source` on all nodes to a verified backup, or withdraws it. Returns each
 /// node's response.
+#[deprecated(note = "it checks nothing and names no archive; use `jobs::verify`")]
 pub async fn publish(
     nodes: &dyn Nodes,
     source: WatermarkSource,
     backup: Option<&Summary>,
 ) -> BTreeMap<String, Result<PruningStatus, String>> {
-    send(nodes, source, backup.map(|backup| of_backup(backup, None))).await
-}
-
-/// Returns the watermark of a verified backup in this archive.
-pub(crate) fn of_backup(backup: &Summary, archive: Option<ArchiveIdentity>) -> Watermark {
-    Watermark {
+    let watermark = backup.map(|backup| Watermark {
         first: backup.first,
         sequence: backup.sequence,
         chain_hash: backup.chain_hash.to_string(),
-        archive: archive.filter(|_| cretoai_bucket::guard!(WatermarkNamesArchive)),
-    }
+        archive: None,
+    });
+    set(nodes, source, watermark).await
 }
 
-/// As [`publish`], for a watermark that may name its archive.
+/// Sets the watermark of `source` on all nodes, or withdraws it unless there is a valid permit.
+/// Returns each node's response.
 pub(crate) async fn send(
+    nodes: &dyn Nodes,
+    source: WatermarkSource,
+    permit: Option<&Permit>,
+    archive: Option<ArchiveIdentity>,
+) -> BTreeMap<String, Result<PruningStatus, String>> {
+    set(nodes, source, permit.and_then(|permit| permit.watermark(archive))).await
+}
+
+async fn set(
     nodes: &dyn Nodes,
     source: WatermarkSource,
     watermark: Option<Watermark>,

@@ -2,10 +2,11 @@
 
 use anyhow::{Context, Result};
 use cretoai_archive::{Lineage, Taken};
-use cretoai_backup::{history::LATEST, repository::Repository, timeline::Timeline, verify::Check};
-use cretoai_bucket::source::{Archive, Catalog, ReadError, Scan};
+use cretoai_backup::{
+    BackupError, history::LATEST, inventory::Inventory, repository::Repository, timeline::Timeline,
+    verify::Check,
+};
 use cretoai_erasure::TOPIC;
-use cretoai_ledger::{Receipted, RecordData, RecordSource, executed, receipt};
 use cretoai_types::{
     CheckpointCertificate, Domain, Hash, Outcome, OutcomeLeaf, Payload, Proposal, Receipt,
     ReceiptProof, Record, RecordLink, Sequence,
@@ -13,47 +14,36 @@ use cretoai_types::{
 use cretoai_verify::{Inclusion, Proof, audit::OrderProof};
 use futures::TryStreamExt;
 use std::{collections::BTreeSet, pin::pin};
-use tokio::{runtime::Handle, task::spawn_blocking};
-
-const CACHE_BYTES: usize = 64 << 20;
 
 /// Returns the valid orders in these records, and the records that have none to give.
 pub async fn order_proofs(
     repository: &Repository,
-    mut cited: BTreeSet<Sequence>,
+    cited: BTreeSet<Sequence>,
 ) -> Result<(Vec<OrderProof>, Vec<u64>)> {
-    let (archive, runtime) = (Archive::new(repository.clone(), CACHE_BYTES), Handle::current());
-    let catalog = Catalog::open(archive.repository()).await?;
-    // The catalog has all verified backups, but not the increments after the newest one.
-    let mut replayed = cited.split_off(&Sequence(catalog.range.last).next());
-    let describe = |sequence| format!("reading the order in record {sequence}");
-    let read = move || -> Result<_> {
-        let mut records = Vec::new();
-        for sequence in cited {
-            let orders = match in_backups(&archive, &catalog, &runtime, sequence) {
-                Err(ReadError::OutOfRange(_) | ReadError::Lost { .. }) => Vec::new(),
-                // The lookup of a receipt by id can miss. A replay of the record needs no lookup.
-                Err(ReadError::Uncertified(_)) => {
-                    replayed.insert(sequence);
-                    continue;
-                }
-                orders => orders.with_context(|| describe(sequence))?,
-            };
-            records.push((sequence, orders));
-        }
-        Ok((records, replayed))
-    };
-    let (mut records, replayed) = spawn_blocking(read).await??;
-    if !replayed.is_empty() {
-        let timeline = Timeline::open_across_gaps(repository, LATEST).await?;
-        for sequence in replayed {
-            let orders = by_replay(repository, &timeline, sequence).await;
-            records.push((sequence, orders.with_context(|| describe(sequence))?));
-        }
+    let inventory = Inventory::open_sparse(repository).await?;
+    // The inventory has all verified backups, but not the increments after the newest one.
+    let mut timeline = None;
+    if cited.last().is_some_and(|newest| newest.0 > inventory.last()) {
+        timeline = Some(Timeline::open_across_gaps(repository, LATEST).await?);
     }
-    let unproved = records.iter().filter(|(_, orders)| orders.is_empty()).map(|(it, _)| it.0);
-    let unproved = unproved.collect();
-    Ok((records.into_iter().flat_map(|(_, orders)| orders).collect(), unproved))
+    let lineage = timeline.as_ref().map_or(inventory.lineage(), |timeline| &timeline.lineage);
+    let (mut proofs, mut unproved) = (Vec::new(), Vec::new());
+    for sequence in cited {
+        let mut collector = Collector::default();
+        let visit = |taken| {
+            collector.visit(sequence, lineage, taken);
+            collector.certificate.is_some()
+        };
+        let replayed = match timeline.as_ref().filter(|_| sequence.0 > inventory.last()) {
+            Some(timeline) => replay_increments(repository, timeline, sequence.0, visit).await,
+            None => inventory.replay_from(sequence.0, visit).await,
+        };
+        replayed.with_context(|| format!("reading the order in record {sequence}"))?;
+        let orders = collector.orders(lineage);
+        unproved.extend(orders.is_empty().then_some(sequence.0));
+        proofs.extend(orders);
+    }
+    Ok((proofs, unproved))
 }
 
 fn is_of_orders(payload: &Payload) -> bool {
@@ -72,28 +62,6 @@ fn complete(
     receipt.epochs = chain.epochs.get(..receipt.epoch().0 as usize)?.to_vec();
     let proof = Proof::new(receipt, payload.key, payload.valid_until_ms, Some(proposal.clone()));
     Some(OrderProof::new(proof, payload.data)).filter(|it| it.is_valid(&chain.genesis.genesis))
-}
-
-fn in_backups(
-    archive: &Archive,
-    catalog: &Catalog,
-    runtime: &Handle,
-    sequence: Sequence,
-) -> Result<Vec<OrderProof>, ReadError> {
-    let scan = || Scan::new(archive, catalog, runtime);
-    let record = scan().record(sequence)?.ok_or(ReadError::OutOfRange(sequence.0))?;
-    let (head, mut payloads, mut orders) = (record.head(), Vec::new(), Vec::new());
-    executed(&record, None, &mut |found| {
-        payloads.extend(is_of_orders(found.payload).then(|| found.payload.clone()));
-    })?;
-    for payload in payloads {
-        let scan = scan().within_validity(Some(payload.valid_until_ms));
-        let Receipted::Ready(found) = receipt(&scan, &payload.id(head.domain.chain_id))? else {
-            return Err(ReadError::Uncertified(sequence.0));
-        };
-        orders.extend(complete(&catalog.lineage, *found, &head.record.proposal, payload));
-    }
-    Ok(orders)
 }
 
 /// Follows a replay from one record up to the next certificate.
@@ -165,20 +133,19 @@ impl Collector {
     }
 }
 
-async fn by_replay(
+/// As [`Inventory::replay_from`], for a record after the newest backup.
+async fn replay_increments(
     repository: &Repository,
     timeline: &Timeline,
-    sequence: Sequence,
-) -> Result<Vec<OrderProof>> {
+    sequence: u64,
+    mut visit: impl FnMut(Taken) -> bool,
+) -> Result<(), BackupError> {
     let Timeline { id, manifest, lineage, .. } = timeline;
-    let index = manifest.segments.partition_point(|segment| segment.last < sequence.0);
+    let index = manifest.segments.partition_point(|segment| segment.last < sequence);
     let mut check = Check::begin(id, manifest, lineage)?.skip(index);
-    let (mut contents, mut collector) =
-        (pin!(timeline.contents(repository, index)), Collector::default());
-    while collector.certificate.is_none()
-        && let Some((segment, content)) = contents.try_next().await?
-    {
-        check.visit(&segment, &content, |taken| collector.visit(sequence, lineage, taken))?;
+    let (mut contents, mut is_done) = (pin!(timeline.contents(repository, index)), false);
+    while !is_done && let Some((segment, content)) = contents.try_next().await? {
+        check.visit(&segment, &content, |taken| is_done |= visit(taken))?;
     }
-    Ok(collector.orders(lineage))
+    Ok(())
 }

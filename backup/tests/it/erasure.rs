@@ -12,6 +12,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use cretoai_backup::{
     BackupError,
+    archiver::Archiver,
     bucket::Bucket,
     file,
     point::Point,
@@ -119,6 +120,32 @@ async fn extract_and_bundle_of_an_older_backup_obey_a_later_order() {
     for bytes in [fs::read(extract).unwrap(), members] {
         assert!(contains(&bytes, "event 3") && !contains(&bytes, "event 2"));
     }
+}
+
+#[tokio::test]
+async fn bundle_proves_orders_in_an_ancestor_and_in_an_increment() {
+    let (mock, old, _) = hidden().await;
+    let mut chain = old.restored();
+    chain.raise().first = 7;
+    let repository = process(&mock, &chain);
+    chain.verified_backup(&repository, "prod").await;
+    let nodes = Cluster::of(order(&mut chain, Verb::Hide, 3));
+    Archiver::new(repository, nodes, (chain.id, "prod"), TIMEOUT).round().await.unwrap();
+
+    let directory = tempfile::tempdir().unwrap();
+    let file = format!("--file={}/zip", directory.path().display());
+    let period = ["--since=1970-01-01", "--until=1970-01-01T00:00:01.004Z"];
+    let arguments = [&["bundle", "--topic=audit", "--no-anchors", &file, "latest"][..], &period];
+    let result = command(&mock, &chain, &arguments.concat()).await.unwrap();
+    let result: serde_json::Value = serde_json::from_str(&result).unwrap();
+    assert_eq!(result["unprovedOrders"], serde_json::json!([]));
+    let mut zip = zip::ZipArchive::new(File::open(&file["--file=".len()..]).unwrap()).unwrap();
+    let mut members = Vec::new();
+    for index in 0..zip.len() {
+        zip.by_index(index).unwrap().read_to_end(&mut members).unwrap();
+    }
+    assert!(contains(&members, "event 1"));
+    assert!(!contains(&members, "event 2") && !contains(&members, "event 3"));
 }
 
 #[tokio::test]

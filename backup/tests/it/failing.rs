@@ -14,6 +14,7 @@ use cretoai_backup::{
     inventory::{Inventory, accept_loss},
     jobs::check,
     prune::prune_at,
+    repository::Repository,
     restore::restore,
     verify::verify,
 };
@@ -149,4 +150,35 @@ async fn failing_orphan_is_kept_and_a_damaged_one_is_deleted() {
     let pruned = prune_at(&repository, KEEP_ONE, None, <_>::default(), later).await;
     assert_eq!((pruned.objects, pruned.failure, pruned.warning.is_some()), (1, None, true));
     store.intact.head(&orphans[0]).await.unwrap();
+}
+
+#[tokio::test]
+async fn check_does_not_pass_if_an_unreadable_backup_is_replaced_while_it_runs() {
+    let (store, mut chain, _, old_object) = backed_up().await;
+    chain.grow(1, 0);
+    let replaced = chain.verified_backup(&store.process(&chain), "prod").await;
+    store.intact.delete(&store.path_of(&chain, &replaced, 5).await).await.unwrap();
+
+    // The next backup starts after the lost record, and takes the place of the one that named it.
+    let later = Arc::new(store.intact.fork());
+    let repository = Repository::new(later.clone(), "bucket", "", chain.id, None);
+    chain.grow(1, 0).first = 6;
+    chain.verified_backup(&repository, "prod").await;
+    repository.withdraw(&replaced).await.unwrap();
+
+    for path in
+        [store.paths(&chain, "backups").await, store.paths(&chain, "catalog").await].concat()
+    {
+        if path.as_ref().contains(&replaced) {
+            store.intact.put(&path, "damaged".into()).await.unwrap();
+        }
+    }
+    store.faults().changes_with = Some((old_object, later.fork()));
+    let raced = check(&store.process(&chain), false).await.unwrap();
+    assert_eq!(
+        (raced.checked.sequence, raced.checked.holes.len(), raced.problems.len()),
+        (4, 0, 1)
+    );
+    let repeated = check(&store.process(&chain), false).await.unwrap();
+    assert_eq!(Vec::from_iter(repeated.checked.holes.iter().map(|hole| hole.first)), [5]);
 }

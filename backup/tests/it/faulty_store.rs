@@ -13,6 +13,7 @@ use std::{
     collections::BTreeSet,
     fmt,
     sync::{Arc, Mutex, MutexGuard},
+    time::Duration,
 };
 
 #[derive(Debug, Default)]
@@ -23,6 +24,12 @@ pub struct Faults {
     pub outage: usize,
     /// An object that vanishes during the next read of a page.
     pub vanishes_with_page: Option<Path>,
+    /// An object, and all that the bucket holds from its next read on.
+    pub changes_with: Option<(Path, InMemory)>,
+    /// An object whose reads take a minute.
+    pub slow: Option<Path>,
+    /// The objects that were read and the directories that were listed.
+    pub requests: Vec<Path>,
 }
 
 #[derive(Debug, Default)]
@@ -39,6 +46,21 @@ impl FaultyStore {
     /// The repository of a program that has just started.
     pub fn process(self: &Arc<Self>, chain: &Chain) -> Repository {
         Repository::new(self.clone(), "bucket", "", chain.id, None)
+    }
+
+    /// Returns how often `path` was read or listed since the last call.
+    pub fn take_requests(&self, path: &Path) -> usize {
+        self.faults().requests.drain(..).filter(|requested| requested == path).count()
+    }
+
+    async fn replace_all(&self, new: &InMemory) -> Result<()> {
+        for old in self.intact.list(None).try_collect::<Vec<_>>().await? {
+            self.intact.delete(&old.location).await?;
+        }
+        for ObjectMeta { location, .. } in new.list(None).try_collect::<Vec<_>>().await? {
+            self.intact.put(&location, new.get(&location).await?.bytes().await?.into()).await?;
+        }
+        Ok(())
     }
 
     /// The paths in one of the chain's directories.
@@ -85,11 +107,19 @@ impl ObjectStore for FaultyStore {
         let (fails, vanishing) = {
             let mut faults = self.faults();
             let fails = faults.outage > 0 || faults.failing.contains(path);
+            faults.requests.push(path.clone());
             faults.outage = faults.outage.saturating_sub(1);
             (fails, faults.vanishes_with_page.take_if(|_| path.as_ref().contains("/pages/")))
         };
         if let Some(vanishing) = vanishing {
             self.intact.delete(&vanishing).await?;
+        }
+        let change = self.faults().changes_with.take_if(|(trigger, _)| trigger == path);
+        if let Some((_, new)) = change {
+            self.replace_all(&new).await?;
+        }
+        if self.faults().slow.as_ref() == Some(path) {
+            tokio::time::sleep(Duration::from_secs(60)).await;
         }
         if fails {
             return Err(Error::Generic { store: "test", source: "input/output error".into() });
@@ -105,6 +135,7 @@ impl ObjectStore for FaultyStore {
     }
 
     fn list(&self, prefix: Option<&Path>) -> BoxStream<'static, Result<ObjectMeta>> {
+        self.faults().requests.extend(prefix.cloned());
         self.intact.list(prefix)
     }
 

@@ -46,6 +46,7 @@ async fn rollback_is_named_whether_the_fork_is_shorter_equal_or_longer() {
             }
             let error = archiver.status().error.unwrap();
             assert!(error.starts_with("degraded: rollback"), "{length}: {error}");
+            assert_eq!(archiver.status_and_problems().1, ["rollback"]);
         }
         nodes.serve(&chain);
         assert!(archiver.round().await.unwrap());

@@ -9,6 +9,7 @@ use crate::{
 };
 use cretoai_backup::{
     inventory::Inventory,
+    key::BackupKey,
     manifest::Manifest,
     prune::prune_at,
     reader::summarize,
@@ -268,16 +269,79 @@ async fn verification_relies_on_a_listing_only_until_that_expires() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn renewed_listing_shows_a_loss_from_the_time_in_which_it_read_the_pages() {
+async fn first_and_renewed_listings_show_a_loss_from_the_time_in_which_they_read_the_pages() {
+    for is_first in [false, true] {
+        let (store, mut chain) = (Arc::<FaultyStore>::default(), chain_of(38));
+        let repository = store.process(chain.raise()).scaled_down();
+        let id = chain.verified_backup(&repository, "prod").await;
+        let sparse = repository.sparse_manifest(&id).await.unwrap();
+        repository.check_present(&sparse).await.unwrap();
+        let lost = store.path_of(&chain, &id, 10).await;
+        store.faults().vanishes_with_page = Some(lost);
+        tokio::time::advance(Duration::from_secs(5)).await;
+        let repository = if is_first { store.process(&chain).scaled_down() } else { repository };
+        assert!(repository.check_present(&sparse).await.unwrap_err().is_lost());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn concurrent_tasks_share_one_listing() {
     let (store, mut chain) = (Arc::<FaultyStore>::default(), chain_of(38));
     let repository = store.process(chain.raise()).scaled_down();
     let id = chain.verified_backup(&repository, "prod").await;
     let sparse = repository.sparse_manifest(&id).await.unwrap();
-    repository.check_present(&sparse).await.unwrap();
-    let lost = store.path_of(&chain, &id, 10).await;
-    store.faults().vanishes_with_page = Some(lost);
+    let objects = Path::from(format!("{}/objects", chain.id));
+    store.faults().slow = store.paths(&chain, "pages").await.pop();
     tokio::time::advance(Duration::from_secs(5)).await;
-    assert!(repository.check_present(&sparse).await.unwrap_err().is_lost());
+    store.take_requests(&objects);
+    let check = || repository.check_present(&sparse);
+    tokio::try_join!(check(), check()).unwrap();
+    assert_eq!(store.take_requests(&objects), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn verification_resumes_in_a_process_that_has_loaded_other_pages() {
+    let (store, mut chain) = (Arc::<FaultyStore>::default(), chain_of(18));
+    let (chain_id, key) = (chain.raise().id, BackupKey::read(&"7".repeat(64)).unwrap());
+    let process =
+        || Repository::new(store.clone(), "bucket", "", chain_id, Some(key.clone())).scaled_down();
+    let running = process();
+    let mut id = chain.verified_backup(&running, "prod").await;
+    running.sparse_manifest(&id).await.unwrap();
+    // The running process has listed the bucket before these pages were written, so it loads them.
+    for is_base in [true, false] {
+        (0..20).for_each(|_| _ = chain.grow(1, 0));
+        id = chain.backup(&process(), "prod").await.unwrap().id;
+        if is_base {
+            verify_with(&process(), &id, None, LISTING_ONLY, None).await.unwrap();
+        }
+    }
+    let replayed = store.path_of(&chain, &id, 45).await;
+    let broken = store.path_of(&chain, &id, 55).await;
+    store.faults().slow = Some(replayed.clone());
+    store.faults().failing.insert(broken);
+    assert!(verify_with(&running, &id, None, LISTING_ONLY, None).await.unwrap_err().is_failing());
+    store.faults().failing.clear();
+    assert_ne!(store.take_requests(&replayed), 0);
+    verify_with(&process(), &id, None, LISTING_ONLY, None).await.unwrap();
+    assert_eq!(store.take_requests(&replayed), 0);
+}
+
+#[tokio::test]
+async fn lost_page_fails_only_the_lookups_that_find_nothing_elsewhere() {
+    let archive = Archive::new().await;
+    summarize(&archive.process()).await.unwrap();
+    let entries = Served::start(&archive.process()).await.search("sender=shop&order=asc").await;
+    let page = archive.first.pages.iter().find(|page| page.last >= 20).unwrap();
+    let reader = Served::start(&archive.process()).await;
+    for copy in ["", "copy-"] {
+        let path = format!("{}/pages/{copy}{}", archive.chain.id, page.hash);
+        archive.store.delete(&path.into()).await.unwrap();
+    }
+    for _ in 0..2 {
+        assert_eq!(reader.get(&format!("entries/{}", entries[0].id)).await.body, "event 1");
+    }
+    assert_eq!(reader.code(&format!("entries/{}", entries[19].id)).await, "history_missing");
 }
 
 #[tokio::test]

@@ -31,6 +31,7 @@ use std::{
         Arc, Mutex,
         atomic::{AtomicU64, Ordering::Relaxed},
     },
+    task::Poll,
     time::Duration,
 };
 
@@ -39,8 +40,9 @@ use std::{
 struct Counted {
     store: InMemory,
     synthetic: u64,
-    requests: AtomicU64,
-    listings: AtomicU64,
+    requests: Arc<AtomicU64>,
+    /// The listings of the objects that were read to their end.
+    listings: Arc<AtomicU64>,
     bytes: AtomicU64,
     costs: Mutex<Vec<Cost>>,
 }
@@ -111,10 +113,22 @@ impl ObjectStore for Counted {
             self.requests.fetch_add(listed.div_ceil(1000).max(1), Relaxed);
             return self.store.list(prefix);
         };
-        self.listings.fetch_add(1, Relaxed);
         let count = self.synthetic;
-        let objects = (1..=count).map(move |sequence| synthetic(sequence, count)).map(
-            move |Segment { object, .. }| {
+        // A listing that is given up counts as one request for every 1,000 names that it has read.
+        let (requests, listings) = (Arc::clone(&self.requests), Arc::clone(&self.listings));
+        let own = Arc::clone(&requests);
+        let count_request = move |sequence: &u64| {
+            own.fetch_add(u64::from(sequence % 1000 == 1), Relaxed);
+        };
+        let end = stream::poll_fn(move |_| {
+            requests.fetch_sub(count.div_ceil(1000), Relaxed);
+            listings.fetch_add(1, Relaxed);
+            Poll::Ready(None)
+        });
+        let objects = (1..=count)
+            .inspect(count_request)
+            .map(move |sequence| synthetic(sequence, count))
+            .map(move |Segment { object, .. }| {
                 let (location, size) = (directory.clone().join(object.name()), object.stored);
                 Ok(ObjectMeta {
                     location,
@@ -123,9 +137,8 @@ impl ObjectStore for Counted {
                     e_tag: None,
                     version: None,
                 })
-            },
-        );
-        stream::iter(objects).chain(self.store.list(prefix)).boxed()
+            });
+        stream::iter(objects).chain(self.store.list(prefix)).chain(end).boxed()
     }
 
     async fn list_with_delimiter(&self, _: Option<&Path>) -> Result<ListResult> {
@@ -148,7 +161,7 @@ impl ObjectStore for Counted {
 impl Counted {
     async fn measure<T>(&self, name: &'static str, work: impl Future<Output = T>) -> T {
         let take =
-            || [&self.requests, &self.listings, &self.bytes].map(|count| count.swap(0, Relaxed));
+            || [&*self.requests, &*self.listings, &self.bytes].map(|count| count.swap(0, Relaxed));
         take();
         HEAP.reset_peak_usage();
         let before = HEAP.current_usage();

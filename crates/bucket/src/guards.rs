@@ -124,6 +124,12 @@ pub enum Guard {
     VerifyRereadsOldObjects,
     /// A bad copy of something that is stored twice is rewritten from the other one.
     BadCopyIsRewritten,
+    /// Without scheduled backups, the archiver reads the old objects that are due.
+    ArchiverScrubs,
+    /// The operator renews the watermark of a backup only for a limited time.
+    OperatorWatermarkExpires,
+    /// Prune leaves a backup that is held.
+    PruneKeepsHeld,
 }
 
 thread_local! {

@@ -11,6 +11,7 @@ use crate::{
 };
 use bytes::Bytes;
 use cretoai_archive::{Increment, Lineage};
+use cretoai_archive_rules::map::tail::reach;
 use cretoai_types::{decode, encode};
 use jiff::Timestamp;
 use std::fmt;
@@ -50,9 +51,7 @@ impl IncrementName {
 /// their names.
 #[must_use]
 pub fn continued_to(backup: &Summary, increments: &[IncrementName]) -> Option<u64> {
-    let end = increments.iter().fold(backup.sequence, |end, name| {
-        if name.first <= end.saturating_add(1) { end.max(name.last) } else { end }
-    });
+    let end = reach(backup.sequence, increments.iter().map(|name| name.first..=name.last));
     Some(end).filter(|end| *end > backup.sequence)
 }
 

@@ -19,6 +19,7 @@
 //! | [`restore`] | brings a backup into empty nodes |
 //! | [`point`] | finds the place in a backup up to which it is restored |
 //! | [`prune`] | removes old backups, and objects whose records are elsewhere |
+//! | [`watermark`] | the evidence with which a program lets the nodes prune |
 //! | [`mod@file`] | one backup as one file |
 //!
 //! The rule: a backup exists once its manifest does, and the manifest is written last. Whatever
@@ -47,7 +48,7 @@ pub mod increment;
 pub mod inventory;
 pub mod key;
 pub mod manifest;
-
+mod map;
 mod pack;
 pub mod point;
 pub mod prune;
@@ -62,6 +63,7 @@ mod span;
 pub mod timeline;
 mod trust;
 pub mod verify;
+pub mod watermark;
 
 pub use error::BackupError;
 pub use verify::history;

@@ -282,7 +282,10 @@ async fn remove(
     }
     let mut held = repository.held().await?;
     held.extend(tracked.held.iter().cloned());
-    let counts = |backup: &&Listed| !held.contains(&backup.id) || Some(&*backup.id) == verified;
+    let counts = |backup: &&Listed| {
+        let is_held = crate::guard!(PruneKeepsHeld, held.contains(&backup.id));
+        !is_held || Some(&*backup.id) == verified
+    };
     let counted: Vec<Listed> = backups.iter().filter(counts).cloned().collect();
     let mut gone = BTreeMap::new();
     for plan in plans(&counted, retention, verified, now) {

@@ -7,19 +7,20 @@ use crate::{
     verify::{progress, segments},
 };
 use cretoai_archive::Lineage;
+use cretoai_archive_rules::{
+    map::{Extent, furthest},
+    reuse,
+};
 use cretoai_control::archive::SEGMENT;
 use cretoai_types::decode;
 use futures::TryStreamExt;
-use jiff::{SignedDuration, Timestamp};
+use jiff::Timestamp;
 use std::{collections::BTreeMap, pin::pin};
 use tracing::warn;
 
 /// The seconds since its last note for which another backup goes on with an unfinished one. It is
 /// half of the time after which [`crate::prune`] removes that.
 const RESUMED: i64 = 3 * 86_400;
-
-/// The time for which another writer's newest backup may be waiting for its verification.
-const VERIFYING: SignedDuration = SignedDuration::from_hours(1);
 
 /// The size from which a scheduled backup reuses the last segment of the previous one, instead of
 /// writing it again with the new records. An archiver merges often, so it fills each segment.
@@ -121,28 +122,16 @@ pub(crate) async fn known(
     let key = repository.key_id();
     let Bases { mut newest, mut verified, all: backups } =
         bases(repository, lineage, writer).await?;
-    let may_be_ours =
-        |backup: &&Listed| backup.manifest.as_ref().ok().is_none_or(|summary| summary.key == key);
-    let summaries = backups.iter().filter(|it| it.verified).flat_map(|it| &it.manifest);
-    let own = summaries.filter(|it| it.key == key && is_merged(&it.cluster) == writer.is_archiver);
-    let checked_at = own.map(|it| it.made_at).max();
-    // Scheduled backups and the archiver run concurrently, and neither vouches for the other.
-    let doubt = [false, true].into_iter().any(|merged| {
-        let is_of_kind = |backup: &&Listed| {
-            backup.manifest.as_ref().is_ok_and(|it| is_merged(&it.cluster)) == merged
-        };
-        let newest = backups.iter().filter(may_be_ours).rfind(is_of_kind);
-        newest.filter(|newest| !newest.verified).is_some_and(|newest| {
-            let age =
-                newest.manifest.as_ref().map(|it| repository.now().duration_since(it.made_at));
-            // A backup of ours that began after that wait has read the objects back already.
-            let is_checked = newest.manifest.as_ref().is_ok_and(|it| {
-                checked_at.is_some_and(|at| at.duration_since(it.made_at) > VERIFYING)
-            });
-            merged == writer.is_archiver
-                || (!is_checked && age.ok().is_none_or(|age| age > VERIFYING))
+    let may_be_ours = backups.iter().filter_map(|backup| {
+        let summary = backup.manifest.as_ref().ok();
+        summary.is_none_or(|summary| summary.key == key).then(|| reuse::Backup {
+            is_merged: summary.is_some_and(|summary| is_merged(&summary.cluster)),
+            is_verified: backup.verified,
+            made_ms: summary.map(|summary| summary.made_at.as_millisecond()),
         })
     });
+    let now_ms = repository.now().as_millisecond();
+    let doubt = reuse::is_in_doubt(&Vec::from_iter(may_be_ours), writer.is_archiver, now_ms);
     // A verification that was interrupted or never ran casts no doubt on what an earlier one read.
     let is_intact = doubt && !repository.has_damaged(&backups).await?;
     repository.recheck_unreadable().await?;
@@ -178,31 +167,37 @@ pub(crate) async fn known(
     };
     let reach = |segments: &[Segment]| segments.last().map_or(0, |last| last.last);
     let lineages = [&newest, &verified].into_iter().flatten().map(|it| it.lineage).collect();
-    let (mut known, mut lost) = (Vec::<Segment>::new(), Vec::new());
-    let (mut start, mut pages, mut remainder) = (None, Vec::new(), newest.clone());
+    let (mut prefixes, mut lost) = (Vec::<Manifest>::new(), Vec::new());
+    let mut remainder = newest.clone();
     // The ends of two backups are different objects. If that of the newest one is damaged, the
     // other may hold records that the node has deleted.
-    for manifest in [newest, verified].into_iter().flatten().chain(unfinished) {
+    for mut manifest in [newest, verified].into_iter().flatten().chain(unfinished) {
         let replayed =
             if is_intact { progress::load(repository, &manifest, 0).await? } else { None };
-        let mut segments = manifest.segments;
+        let segments = &manifest.segments;
         let mut usable = segments.iter().take_while(|segment| is_there(segment)).count();
         let absent = segments.get(usable).filter(|segment| repository.decrypts(segment.object.key));
         let mut error = absent.and_then(|segment| faults.get(&segment.object.name())).cloned();
         if doubt {
             let present = segments.get(..usable).unwrap_or_default();
-            let skipped = common_prefix(present, &known).max(common_prefix(present, &intact));
+            let read = prefixes.iter().map(|prefix| common_prefix(present, &prefix.segments));
+            let skipped = read.fold(common_prefix(present, &intact), usize::max);
             let skipped =
-                replayed.map_or(skipped, |replayed| replayed.until.clamp(skipped, usable));
+                replayed.map_or(skipped, |replayed| replayed.index.clamp(skipped, usable));
             let (sound, damage) = sound(repository, present, &manifest.pages, skipped).await?;
             (usable, error) = (sound, damage.map(|damage| damage.to_string()).or(error));
         }
         lost.extend(segments.get(usable).map(|segment| segment.last).zip(error));
-        segments.truncate(usable);
-        if reach(&segments) > reach(&known) {
-            (known, start, pages) = (segments, manifest.start, manifest.pages);
-        }
+        manifest.segments.truncate(usable);
+        prefixes.push(manifest);
     }
+    let extents = prefixes.iter().enumerate().map(|(rank, prefix)| {
+        Extent::object(rank, &(prefix.first()..=reach(&prefix.segments)), rank)
+    });
+    let base = furthest(extents.collect()).map(|rank| prefixes.swap_remove(rank));
+    drop(prefixes);
+    let (mut known, start, pages) =
+        base.map(|base| (base.segments, base.start, base.pages)).unwrap_or_default();
     let lost = lost.into_iter().find(|(last, _)| *last > reach(&known));
     let lost = lost.map(|(_, error)| error);
     remainder = remainder.filter(|_| lost.is_some() && writer.blocks);

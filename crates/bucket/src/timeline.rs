@@ -19,6 +19,7 @@ use crate::{
 };
 use bytes::Bytes;
 use cretoai_archive::{Increment, Lineage, Replay};
+use cretoai_archive_rules::map::tail::Gaps;
 use cretoai_control::keys::MlDsa87;
 use cretoai_types::Hash;
 use futures::{Stream, StreamExt, stream};
@@ -169,7 +170,7 @@ impl Timeline {
         repository: &Repository,
         backups: &[Listed],
         mut capacity: usize,
-        mut crosses_gaps: bool,
+        crosses_gaps: bool,
     ) -> Result<(), BackupError> {
         let later = repository
             .increments_from(0)
@@ -178,6 +179,7 @@ impl Timeline {
             .filter(|name| name.last > self.manifest.sequence);
         let (names, encrypted): (Vec<_>, Vec<_>) =
             later.partition(|name| repository.decrypts(name.object.key));
+        let mut gaps = Gaps::new(encrypted.iter().map(|name| name.first..=name.last).collect());
         let reads = stream::iter(names.clone())
             .map(|name| async move { (name, repository.increment(&name).await) });
         let mut reads = std::pin::pin!(reads.buffered(INCREMENTS_AHEAD));
@@ -189,12 +191,8 @@ impl Timeline {
                 }
                 read => read?,
             };
-            let end = self.manifest.sequence;
-            let needs_key =
-                encrypted.iter().any(|other| end < other.last && other.first < name.first);
             if crosses_gaps
-                && !needs_key
-                && name.first > end + 1
+                && gaps.crosses(self.manifest.sequence, name.first)
                 && let Some(longer) = self.with_gap_before(&increment)
                 && longer
                     .verify(repository, &name.to_string(), &increment)
@@ -213,8 +211,7 @@ impl Timeline {
                 Ok(None) => {}
                 Err(BackupError::Archive(why)) => {
                     warn!(%name, why, "skipping an increment");
-                    // It may be of another history, which later increments would continue.
-                    crosses_gaps = false;
+                    gaps.note_invalid();
                 }
                 Err(error) => return Err(error),
             }

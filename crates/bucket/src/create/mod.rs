@@ -148,6 +148,28 @@ pub async fn create(
     repository: &Repository,
     subject: Subject,
 ) -> Result<Created, BackupError> {
+    Ok(create_with_outcome(node, repository, subject).await?.created)
+}
+
+/// The result of [`create_with_outcome`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Outcome {
+    /// The backup.
+    pub created: Created,
+    /// The one of its warnings which says that the Object Locks were not extended.
+    pub lock_warning: Option<String>,
+}
+
+/// As [`create`], for a caller that acts on a warning.
+///
+/// # Errors
+/// Those of [`create`].
+pub async fn create_with_outcome(
+    node: &dyn ArchiveSource,
+    repository: &Repository,
+    subject: Subject,
+) -> Result<Outcome, BackupError> {
     // The archiver lists by itself, and its verification would discard an assumed index.
     let view = repository.assuming_verified(!is_merged(&subject.cluster));
     match attempt(node, &view, subject.clone()).await {
@@ -164,7 +186,7 @@ async fn attempt(
     node: &dyn ArchiveSource,
     repository: &Repository,
     subject: Subject,
-) -> Result<Created, BackupError> {
+) -> Result<Outcome, BackupError> {
     let encoded = tried(|| node.lineage()).await?;
     let lineage: Lineage =
         decode(&encoded).map_err(|error| BackupError::Archive(error.to_string()))?;
@@ -252,14 +274,14 @@ async fn attempt(
     // That takes a request per object, and an archiver may merge every few minutes.
     let day = |time: Timestamp| time.as_second() / 86_400;
     let is_locked = writer.is_archiver && known.merged_at.map(day) == Some(day(manifest.made_at));
-    if !is_locked && let Err(why) = repository.extend_locks(&id, &manifest).await {
-        warnings.push(why);
-    }
+    let lock_warning =
+        if is_locked { None } else { repository.extend_locks(&id, &manifest).await.err() };
+    warnings.extend(lock_warning.clone());
     warnings.iter().for_each(|warning| warn!("{warning}"));
     if let Err(error) = repository.remove_note(&note_of(&manifest.cluster)).await {
         info!(%error, "cannot remove the resume marker; prune removes it later");
     }
-    Ok(Created {
+    let created = Created {
         id,
         sequence: manifest.sequence,
         chain_hash: manifest.chain_hash.to_string(),
@@ -271,7 +293,8 @@ async fn attempt(
         restore_size: manifest.restore_size(),
         signed_by,
         warnings,
-    })
+    };
+    Ok(Outcome { created, lock_warning })
 }
 
 /// Copies reused segments to the current key, so that a backup needs only one key even if the nodes

@@ -19,6 +19,7 @@ use bytes::Bytes;
 use cretoai_archive::Lineage;
 use cretoai_archive_rules::{
     evidence::{self, Orphan, Permit, Read, Verdict},
+    map::{Extent, Step, Walk},
     ranges::{covers, overlap},
 };
 use cretoai_types::{Snapshot, decode};
@@ -294,32 +295,24 @@ impl<'a> Collector<'a> {
         Ok(())
     }
 
-    /// Reads back other objects with these records, as far as there are any.
+    /// Reads back the other objects that the map chooses for these records, up to the first gap.
     async fn read_copies(
         &mut self,
         records: RangeInclusive<u64>,
     ) -> Result<Vec<Read>, BackupError> {
         self.references.load(self.repository, |page| overlap(&page.records, &records)).await?;
-        let mut copies: Vec<_> = self
-            .references
-            .copies()
-            .filter(|(range, _)| overlap(range, &records))
-            .cloned()
-            .collect();
-        copies.retain(|(_, object)| !self.unusable.contains(&object.name()));
-        let ((mut next, last), mut reads) = (records.into_inner(), Vec::new());
-        copies.sort_by_key(|(range, _)| *range.start());
-        for (range, object) in copies {
-            if next <= last && range.contains(&next) {
-                match self.read_back(&object).await {
-                    Ok(at) => {
-                        next = range.end().saturating_add(1);
-                        reads.push(Read { records: range, at });
-                    }
-                    Err(error)
-                        if error.is_unreadable() || matches!(error, BackupError::Key { .. }) => {}
-                    Err(error) => return Err(error),
+        let usable = self.references.copies().filter(|(range, object)| {
+            overlap(range, &records) && !self.unusable.contains(&object.name())
+        });
+        let copies = usable.map(|(range, object)| Extent::object(*object, range, 1)).collect();
+        let (mut walk, mut reads) = (Walk::over(&records, copies), Vec::new());
+        while let Some(Step::Supply(Extent { place: object, first, last, .. })) = walk.step() {
+            match self.read_back(&object).await {
+                Ok(at) => reads.push(Read { records: first..=last, at }),
+                Err(error) if error.is_unreadable() || matches!(error, BackupError::Key { .. }) => {
+                    walk.reject();
                 }
+                Err(error) => return Err(error),
             }
         }
         Ok(reads)

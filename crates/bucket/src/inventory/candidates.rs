@@ -4,6 +4,7 @@ use super::{Cause, Chain, Span};
 use crate::{
     BackupError,
     manifest::{Manifest, owner},
+    map::Candidate,
     repository::{Listed, Listing, Paging, Repository},
 };
 use cretoai_control::archiver::Cutoff;
@@ -12,13 +13,6 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
 };
-
-/// A span that may be chosen.
-pub(super) struct Candidate {
-    pub(super) span: Span,
-    /// The order of preference: 0 for the newest backup, and then one number for each source.
-    pub(super) rank: usize,
-}
 
 /// A backup that names spans.
 #[derive(Clone)]

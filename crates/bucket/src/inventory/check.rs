@@ -143,7 +143,8 @@ impl Inventory {
             Vec::new(),
             self.paging,
         ));
-        Ok(Self { id: self.id, is_fallback: self.is_fallback, ..taken.await? })
+        let (id, is_fallback, scheduled_ms) = (self.id, self.is_fallback, self.scheduled_ms);
+        Ok(Self { id, is_fallback, scheduled_ms, ..taken.await? })
     }
 
     /// Gives the pages, older manifests, certificates, markers and documents that the ledger needs
@@ -200,6 +201,7 @@ impl Inventory {
             }
         }
         self.holes = Hole::among(&self.spans);
+        self.observed_at = self.repository().uptime();
         if let Err(error) = self.record_returned().await {
             warn!(%error, "the loss of records that have returned still counts as accepted");
         }

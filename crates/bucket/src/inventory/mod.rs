@@ -16,6 +16,8 @@ mod join;
 mod period;
 mod rebuild;
 mod receive;
+mod replay;
+mod scrub;
 mod walk;
 
 pub use crate::span::Cause;
@@ -34,7 +36,7 @@ use crate::{
     BackupError,
     content::Content,
     history::select,
-    manifest::{Manifest, Object, Segment},
+    manifest::{Manifest, Object, Segment, owner},
     repository::{DOCUMENTS, ERASURES, IDENTITY, Paging, REPLICAS, Repository},
     timeline::Timeline,
     verify::Check,
@@ -45,7 +47,7 @@ use cretoai_control::{archiver::ArchiveIdentity, keys::MlDsa87};
 use cretoai_types::Hash;
 use duty::Duty;
 use object_store::path::Path;
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 /// The directories whose names decide an inventory, apart from those of manifests and objects.
 pub(crate) const MARKER_DIRECTORIES: [&str; 5] =
@@ -82,6 +84,10 @@ pub struct Inventory {
     damaged: Vec<String>,
     /// Whether a verified backup that may have more records than `head` could not be read.
     is_fallback: bool,
+    /// The times of the cluster's verified backups that no archiver wrote, in Unix milliseconds.
+    scheduled_ms: Vec<i64>,
+    /// The end of the last listing or pass of reads, as the repository's uptime.
+    observed_at: Duration,
     paging: Paging,
 }
 
@@ -136,6 +142,9 @@ impl Inventory {
                 .as_ref()
                 .map_or(backup.id > id, |other| other.sequence > chosen.sequence)
         });
+        let verified = backups.iter().filter(|backup| backup.verified).flat_map(|it| &it.manifest);
+        let scheduled = verified.filter(|summary| summary.cluster == owner(&chosen.cluster));
+        let scheduled_ms = scheduled.map(|summary| summary.made_at.as_millisecond()).collect();
         drop(backups);
         let Timeline { manifest, lineage, .. } =
             Timeline::open_with(repository, &id, 0, false, paging).await?;
@@ -144,6 +153,7 @@ impl Inventory {
         Ok(Self {
             id: Some(id),
             is_fallback,
+            scheduled_ms,
             ..Self::with_spans(repository, manifest, lineage, Vec::new(), paging).await?
         })
     }
@@ -211,6 +221,8 @@ impl Inventory {
             older,
             damaged,
             is_fallback: false,
+            scheduled_ms: Vec::new(),
+            observed_at: repository.uptime(),
             paging,
         };
         inventory.is_expired = (1..=inventory.duty.expired).contains(&(inventory.first() - 1));

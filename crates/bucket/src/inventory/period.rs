@@ -2,6 +2,7 @@
 
 use super::{Inventory, Span};
 use crate::BackupError;
+use cretoai_archive_rules::expiry::last_expired;
 use cretoai_types::Hash;
 use jiff::Timestamp;
 
@@ -87,8 +88,7 @@ impl Inventory {
     /// The bucket failed, or an object is damaged.
     pub async fn older_cutoff(&self, before_ms: u64) -> Result<Option<(u64, Hash)>, BackupError> {
         let readable: Vec<&Span> = self.older_spans().collect();
-        // An extract from the cutoff on needs the record before it, so one more object stays.
-        let last = count_before(&readable, before_ms).await?.checked_sub(2);
+        let last = last_expired(count_before(&readable, before_ms).await?, readable.len());
         Ok(last.map(|index| (readable[index].segment.last, readable[index].segment.chain_hash)))
     }
 }

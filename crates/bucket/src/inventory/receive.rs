@@ -10,6 +10,7 @@ use super::{
 use crate::{
     BackupError, history::LATEST, manifest::Manifest, repository::Repository, timeline::Timeline,
 };
+use cretoai_archive_rules::retirement::{Permit, State, Target, judge};
 
 /// Copies what `to` lacks of the ledger in `from`. `current` is the timeline of `to`, which must
 /// have reached the nodes: whatever they have pruned before its start is then in `from`.
@@ -34,7 +35,7 @@ pub async fn receive(
         )));
     }
     let has_all =
-        |target: &Inventory| target.holes.is_empty() && target.first_lacking(&source).is_none();
+        |target: &Inventory| target.holes.is_empty() && target.permit_to_retire(&source).is_ok();
     let target = Inventory::open(to).await?;
     if !crate::guard!(ReceiveChecksTarget) {
         return Ok(());
@@ -52,14 +53,14 @@ pub async fn receive(
 impl Inventory {
     /// Lets this archive take the place of `source`, unless that has records which it lacks.
     pub(super) async fn take_over(&self, source: &Self) -> Result<(), BackupError> {
-        if let Some(span) = self.first_lacking(source) {
-            return Err(BackupError::Settings(match span.fault {
+        let permit = self.permit_to_retire(source).map_err(|span| {
+            BackupError::Settings(match span.fault {
                 Some(_) => source.describe_hole(span),
                 None => format!(
                     "the copy of {span} cannot be read; `cretoai-backup check` has the cause"
                 ),
-            }));
-        }
+            })
+        })?;
         let lacks_later = self.last() <= source.last()
             || self.holes.iter().any(|hole| !hole.accepted && hole.last > source.last());
         if lacks_later {
@@ -68,23 +69,24 @@ impl Inventory {
         }
         source.copy_orders_to(self.repository()).await?;
         self.orders().await?.check(self.first())?;
-        self.repository().succeed(source.repository()).await
+        self.repository().succeed(source.repository(), permit).await
     }
 
-    /// Returns the first span of `source` that this inventory lacks, and that `source` can supply
-    /// or may supply after a repair.
-    fn first_lacking<'a>(&self, source: &'a Self) -> Option<&'a Span> {
-        source.spans.iter().find(|span| {
-            let mut overlapping = self
-                .holes
-                .iter()
-                .filter(|hole| hole.first <= span.segment.last && span.first <= hole.last);
-            if span.fault.is_some() {
-                return !span.is_accepted && overlapping.any(|hole| !hole.accepted);
-            }
-            (span.first < self.first() && !self.is_expired)
-                || span.segment.last > self.last()
-                || overlapping.next().is_some()
-        })
+    /// Fails with the first span of `source` that this inventory lacks, and that `source` can
+    /// supply or may supply after a repair.
+    fn permit_to_retire<'a>(&self, source: &'a Self) -> Result<Permit, &'a Span> {
+        let of_hole = |is_accepted| if is_accepted { State::Accepted } else { State::Hole };
+        let holes = self.holes.iter().map(|hole| (hole.first..=hole.last, of_hole(hole.accepted)));
+        let target = Target {
+            records: self.first()..=self.last(),
+            starts_at_cutoff: self.is_expired,
+            holes: holes.collect(),
+            observed_at: self.observed_at,
+        };
+        let parts = source.spans.iter().map(|span| {
+            let state = span.fault.map_or(State::Readable, |_| of_hole(span.is_accepted));
+            (span, span.first..=span.segment.last, state)
+        });
+        judge(parts, &target)
     }
 }

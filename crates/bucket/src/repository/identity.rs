@@ -2,6 +2,7 @@
 
 use super::Repository;
 use crate::{BackupError, manifest::Manifest};
+use cretoai_archive_rules::retirement::Permit;
 use cretoai_control::archiver::ArchiveIdentity;
 use cretoai_types::Hash;
 use std::collections::BTreeSet;
@@ -89,7 +90,11 @@ impl Repository {
     }
 
     /// Takes the place of `source`, whose history has arrived. One more ID keeps the two apart.
-    pub(crate) async fn succeed(&self, source: &Self) -> Result<(), BackupError> {
+    pub(crate) async fn succeed(&self, source: &Self, permit: Permit) -> Result<(), BackupError> {
+        if !permit.is_valid(self.uptime()) {
+            let why = "the comparison of the two destinations is outdated; copy again";
+            return Err(BackupError::Settings(why.to_owned()));
+        }
         let mut ids = source.archive_ids().await?;
         ids.insert(self.new_archive_id(&ids.iter().map(String::as_str).collect::<String>()));
         self.adopt(ids).await.map(drop)

@@ -104,7 +104,10 @@ impl Listing<'_> {
     pub(crate) async fn load_suspects(&self, manifest: &mut Manifest) -> Result<bool, BackupError> {
         self.apply_marks();
         if self.index.objects().is_refuted {
-            self.refresh().await?;
+            let _lock = self.repository.lock_listing().await;
+            if self.index.objects().is_refuted {
+                self.refresh().await?;
+            }
         }
         let key = manifest.lineage.key;
         self.repository.load_if(manifest, |page| !self.is_page_intact(page, key)).await
@@ -216,7 +219,13 @@ impl Repository {
         let unreadable = self.unreadable().await?;
         let (index, lookups_left) = match self.reusable_index(may_assume) {
             Some(index) => (index, MAX_LOOKUPS),
-            None => (Box::pin(self.new_index()).await?, 0),
+            None => {
+                let _lock = self.lock_listing().await;
+                match self.reusable_index(may_assume) {
+                    Some(index) => (index, MAX_LOOKUPS),
+                    None => (Box::pin(self.new_index()).await?, 0),
+                }
+            }
         };
         let listing =
             Listing { repository: self, index, lookups_left: lookups_left.into(), unreadable };
@@ -244,7 +253,11 @@ impl Repository {
 
     /// As [`Self::checked_listing`], and never reuses one.
     pub(crate) async fn current_listing(&self) -> Result<CheckedListing<'_>, BackupError> {
-        self.caches.indexes().remove(&self.root);
+        {
+            // A listing that another task has under way began before this call.
+            let _lock = self.lock_listing().await;
+            self.caches.indexes().remove(&self.root);
+        }
         self.checked_listing().await
     }
 

@@ -27,6 +27,7 @@
 //! PREFIX/CHAIN/probes/NAME        there while a copy checks that its source is another place
 //! PREFIX/CHAIN/incomplete/newest  the time of the newest large backup that has lacked an object
 //! PREFIX/CHAIN/rereads/NAME       the re-read cursor of objects before the newest backup
+//! PREFIX/CHAIN/scrub/NAME         the re-read cursor of an archiver without scheduled backups
 //! PREFIX/CHAIN/expiry/NAME        the running time that the next expiry has waited; encrypted
 //! PREFIX/CHAIN/verifying/NAME     how far an interrupted verification has come; encrypted
 //! PREFIX/anchors/CHAIN/...        the anchor log that the chain started
@@ -94,6 +95,7 @@ use std::{
     },
     time::Duration,
 };
+use tokio::time::Instant;
 
 /// The directory of increments.
 pub(crate) const INCREMENTS: &str = "continuous";
@@ -153,6 +155,9 @@ pub(crate) struct Caches {
     damage: Mutex<unreadable::Damage>,
     /// By the directory of their chain.
     indexes: Mutex<BTreeMap<Path, ObjectIndex>>,
+    /// The lock of each such directory, which a task holds while it lists the objects.
+    listing_locks: Mutex<BTreeMap<Path, Arc<tokio::sync::Mutex<()>>>>,
+    started: Instant,
 }
 
 impl Caches {
@@ -221,6 +226,8 @@ impl Repository {
                 orders: Mutex::default(),
                 damage: Mutex::default(),
                 indexes: Mutex::default(),
+                listing_locks: Mutex::default(),
+                started: Instant::now(),
             }),
             keeps_manifests: false,
             thresholds: Thresholds::DEFAULT,
@@ -251,6 +258,11 @@ impl Repository {
     #[must_use]
     pub fn now(&self) -> Timestamp {
         self.clock.now()
+    }
+
+    /// The monotonic time by which evidence expires.
+    pub(crate) fn uptime(&self) -> Duration {
+        self.caches.started.elapsed()
     }
 
     /// Caches manifests, for a long-running process that lists the backups repeatedly.

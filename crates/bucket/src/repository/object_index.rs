@@ -21,7 +21,7 @@ use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
-use tokio::time::Instant;
+use tokio::{sync::OwnedMutexGuard, time::Instant};
 
 /// The names in one response of a listing.
 pub(super) const LIST_PAGE: usize = 1000;
@@ -86,13 +86,6 @@ impl Objects {
         self.paged.invalidate_object(object);
     }
 
-    fn use_pages(&mut self, paged: PageIndex) {
-        self.paged = paged;
-        self.loose.retain(|&(hash, key), stored| {
-            !self.paged.set(&Object { hash, bytes: 0, stored: 0, key }, Some(*stored))
-        });
-    }
-
     fn is_expired(&self) -> bool {
         crate::guard!(ListingExpires, Instant::now() >= self.expires_at)
     }
@@ -121,18 +114,32 @@ impl Repository {
         &self,
         after: Option<&str>,
     ) -> Result<(Objects, Option<String>), BackupError> {
-        // In a directory that is known to be large, reading the pages first keeps the listing recent.
-        let (mut objects, mut last) = (Objects::new(), None);
-        let is_large = after.is_none() && self.cached_index().is_some();
-        if is_large {
-            objects.use_pages(Box::pin(PageIndex::read(self)).await?);
+        // A large directory is listed after its pages are read, so that the listing is recent.
+        if after.is_some() || self.cached_index().is_none() {
+            let small = after.map_or(self.thresholds.reused_objects, |_| usize::MAX);
+            let listed = self.list_into(Objects::new(), after, small).await?;
+            if listed.0.count < small {
+                return Ok(listed);
+            }
         }
+        let paged = Box::pin(PageIndex::read(self)).await?;
+        self.list_into(Objects { paged, ..Objects::new() }, None, usize::MAX).await
+    }
+
+    /// As [`Self::list_objects`], and gives up after `most` names.
+    async fn list_into(
+        &self,
+        mut objects: Objects,
+        after: Option<&str>,
+        most: usize,
+    ) -> Result<(Objects, Option<String>), BackupError> {
+        let mut last = None;
         let path = self.root.clone().join("objects");
         let (listed, limit) = match after {
             Some(after) => {
                 (self.store.list_with_offset(Some(&path), &self.object(after)), LIST_PAGE)
             }
-            None => (self.store.list(Some(&path)), usize::MAX),
+            None => (self.store.list(Some(&path)), most),
         };
         let mut listed = listed.take(limit).map_err(|error| self.failed("listing", &path, &error));
         while let Some(found) = listed.try_next().await? {
@@ -142,9 +149,6 @@ impl Repository {
             }
             objects.count += 1;
             last = (objects.count == limit).then(|| name.to_owned());
-            if after.is_none() && !is_large && objects.count == self.thresholds.reused_objects {
-                objects.use_pages(Box::pin(PageIndex::read(self)).await?);
-            }
         }
         objects.paged.finish();
         objects.expires_at = Instant::now() + ttl(objects.count);
@@ -172,6 +176,18 @@ impl Repository {
         self.last_index(may_assume).filter(|index| !index.objects().is_expired())
     }
 
+    /// Waits until no other task of this process lists this directory. The caller may then find
+    /// that it can reuse that task's listing.
+    pub(super) async fn lock_listing(&self) -> OwnedMutexGuard<()> {
+        let lock = {
+            let mut locks =
+                self.caches.listing_locks.lock().unwrap_or_else(PoisonError::into_inner);
+            Arc::clone(locks.entry(self.root.clone()).or_default())
+        };
+        lock.lock_owned().await
+    }
+
+    /// Lists the objects. The caller holds the [lock](Self::lock_listing).
     pub(super) async fn new_index(&self) -> Result<ObjectIndex, BackupError> {
         let index = ObjectIndex::from(self.list_objects(None).await?.0);
         if index.objects().count >= self.thresholds.reused_objects {
@@ -186,6 +202,10 @@ impl Repository {
     /// because whoever judges the objects takes a [`super::Listing`].
     pub(super) fn index_for_pages(&self) -> BoxFuture<'_, Result<ObjectIndex, BackupError>> {
         async {
+            if let Some(index) = self.last_index(self.assumes_verified) {
+                return Ok(index);
+            }
+            let _lock = self.lock_listing().await;
             if let Some(index) = self.last_index(self.assumes_verified) {
                 return Ok(index);
             }

@@ -2,13 +2,15 @@
 
 use crate::{
     BackupError,
-    content::Content,
-    cutoff::expired_segments,
     manifest::{Manifest, Position, Segment, Summary, owner},
+    map::{Candidate, RecordMap},
     repository::{Paging, Repository},
+    span::Span,
     timeline::Timeline,
     verify::Check,
 };
+use cretoai_archive_rules::{map::Ledger, restore::stand_in};
+use std::{collections::BTreeSet, iter::empty, sync::Arc};
 use tracing::info;
 
 /// Returns the backups of the timeline's cluster that count, the preferred one last.
@@ -41,15 +43,10 @@ pub(super) async fn open_earlier(
     repository: &Repository,
     timeline: &Timeline,
 ) -> Result<Option<Timeline>, BackupError> {
-    let first = timeline.manifest.first();
-    if first - 1 <= last_expired(repository, timeline).await? {
-        return Ok(None);
-    }
-    let mut usable = usable_backups(repository, timeline).await?;
-    usable.retain(|(_, summary)| summary.first < first);
-    let Some((id, _)) = usable.iter().max_by_key(|(_, summary)| summary.sequence) else {
-        return Ok(None);
-    };
+    let expired = last_expired(repository, timeline).await?;
+    let usable = usable_backups(repository, timeline).await?;
+    let backups = usable.iter().map(|(id, summary)| (id, summary.first..=summary.sequence));
+    let Some(id) = stand_in(backups, timeline.manifest.first(), expired) else { return Ok(None) };
     let mut earlier = Timeline::open_paged(repository, id, Paging::Lazy).await?;
     earlier.is_latest = true;
     prepend_earlier(repository, &mut earlier).await?;
@@ -66,58 +63,90 @@ pub(super) async fn prepend_earlier(
         return Ok(());
     }
     let expired = last_expired(repository, timeline).await?;
-    let mut usable = usable_backups(repository, timeline).await?;
-    while let Some(start) = timeline.manifest.start.filter(|start| start.sequence > expired)
-        && let Some(index) = usable
-            .iter()
-            .rposition(|(_, summary)| (summary.first..=summary.sequence).contains(&start.sequence))
-    {
-        let (id, _) = usable.remove(index);
-        let mut earlier = match up_to(repository, timeline, &id, start).await {
-            Err(error) if error.is_unreadable() => {
-                info!(%error, id, "cannot take earlier records from this backup");
-                continue;
-            }
-            earlier => earlier?,
+    let Some(end) = timeline.manifest.start.filter(|start| start.sequence > expired) else {
+        return Ok(());
+    };
+    let ledger = Ledger::part(&(expired + 1..=end.sequence), end.chain_hash);
+    let candidates = candidates(repository, timeline, end.sequence).await?;
+    let mut map = RecordMap::new(timeline.manifest.chain_id, ledger, empty(), candidates);
+    // Until they are reversed, the segments are newest first, and count only their own payloads.
+    let (mut segments, mut start) = (Vec::new(), None);
+    while let Some(span) = map.next_object().await? {
+        // The newest object is read in any case, because the caller may just have found it lost.
+        let payloads = match span.payloads.filter(|_| !segments.is_empty()) {
+            Some(payloads) => payloads,
+            None => match count_payloads(timeline, &span).await {
+                Err(error) if error.is_unreadable() => {
+                    info!(%error, "cannot take earlier records from this object");
+                    map.reject();
+                    continue;
+                }
+                payloads => payloads?,
+            },
         };
-        earlier.skip(expired_segments(&earlier, expired));
-        info!(id, first = earlier.first(), "taking earlier records from another backup");
-        repository.load_range(&mut timeline.manifest, 0..=u64::MAX).await?;
-        timeline.manifest.prepend(earlier.start, &earlier.segments);
-        timeline.joints.insert(start.sequence);
+        timeline.joints.extend(span.payloads.is_none().then_some(span.segment.last));
+        segments.push(Segment { payloads, ..span.segment });
+        start = position_before(&span);
     }
+    if segments.is_empty() {
+        return Ok(());
+    }
+    segments.reverse();
+    let mut total = 0_u64;
+    for segment in &mut segments {
+        total = total.saturating_add(segment.payloads);
+        segment.payloads = total;
+    }
+    repository.load_range(&mut timeline.manifest, 0..=u64::MAX).await?;
+    timeline.manifest.prepend(start, &segments);
+    info!(first = timeline.manifest.first(), "taking earlier records from other backups");
     Ok(())
 }
 
-/// Returns the segments of the backup `id` up to `end`. The last one's object may have more records.
-async fn up_to(
+/// Returns the objects and pages in which the cluster's backups have records up to `last`. It asks
+/// no listing about them, because the restore reads each one anyway.
+async fn candidates(
     repository: &Repository,
     timeline: &Timeline,
-    id: &str,
-    end: Position,
-) -> Result<Manifest, BackupError> {
-    let damaged = |why: String| BackupError::Damaged {
-        object: format!("record {} of backup {id}", end.sequence),
-        why,
-    };
-    let mut manifest = repository.manifest_with(id, Paging::Lazy).await?;
-    repository.load_range(&mut manifest, end.sequence..=end.sequence).await?;
-    let index = manifest.segments.partition_point(|segment| segment.last < end.sequence);
-    let joint =
-        *manifest.segments.get(index).ok_or_else(|| damaged("no object has it".to_owned()))?;
-    let content = Content::of(&joint, repository.get(&joint.object).await?);
+    last: u64,
+) -> Result<Vec<Candidate>, BackupError> {
+    let (source, mut seen, mut all) = (Arc::new(repository.clone()), BTreeSet::new(), Vec::new());
+    let mut usable = usable_backups(repository, timeline).await?;
+    usable.retain(|(_, summary)| summary.first <= last);
+    for (rank, (id, _)) in (1..).zip(usable.into_iter().rev()) {
+        let manifest = match repository.manifest_with(&id, Paging::Lazy).await {
+            // Pruning may have removed it since the listing.
+            Err(error) if error.is_unreadable() => continue,
+            manifest => manifest?,
+        };
+        for span in Span::of_manifest(&source, &manifest) {
+            if span.first <= last && seen.insert((span.first, span.segment.object.name())) {
+                all.push(Candidate { span, rank });
+            }
+        }
+    }
+    Ok(all)
+}
+
+/// Returns the position before a span, from which payloads are counted. `None` is the start of the
+/// chain.
+fn position_before(span: &Span) -> Option<Position> {
+    span.previous.map(|chain_hash| Position { sequence: span.first - 1, chain_hash, payloads: 0 })
+}
+
+/// Replays the records of a span, whose object may have more, and returns their number of payloads.
+async fn count_payloads(timeline: &Timeline, span: &Span) -> Result<u64, BackupError> {
+    let damaged = |why: String| BackupError::Damaged { object: span.to_string(), why };
+    let content = span.download().await?;
     // The timeline's certificates also prove these records, even if the backup has lost its own.
-    let from_joint =
-        Manifest { start: manifest.before(index), ..timeline.manifest.with_segments(Vec::new()) };
-    let check = Check::begin(id, &from_joint, &timeline.lineage)?;
+    let from_span =
+        Manifest { start: position_before(span), ..timeline.manifest.with_segments(Vec::new()) };
+    let check = Check::begin(&timeline.id, &from_span, &timeline.lineage)?;
     let replayed =
-        content.clip(0..=end.sequence).and_then(|records| check.position_after(&records));
-    let Position { sequence, chain_hash, payloads } =
-        replayed.map_err(|why| damaged(why.to_string()))?;
-    if (sequence, chain_hash) != (end.sequence, end.chain_hash) {
+        content.clip(0..=span.segment.last).and_then(|records| check.position_after(&records));
+    let end = replayed.map_err(|why| damaged(why.to_string()))?;
+    if (end.sequence, end.chain_hash) != (span.segment.last, span.segment.chain_hash) {
         return Err(damaged("it has another chain hash".to_owned()));
     }
-    manifest.segments.splice(index.., [Segment { last: sequence, chain_hash, payloads, ..joint }]);
-    repository.load_range(&mut manifest, 0..=sequence).await?;
-    Ok(manifest)
+    Ok(end.payloads)
 }

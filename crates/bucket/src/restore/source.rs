@@ -11,6 +11,7 @@ use crate::{
     timeline::Timeline,
     verify::Check,
 };
+use cretoai_archive_rules::restore::closer_ends;
 use cretoai_types::CheckpointCertificate;
 use futures::{Stream, StreamExt};
 use jiff::Timestamp;
@@ -197,9 +198,7 @@ impl<'a> Source<'a> {
         let ends = backups.iter().flat_map(|(backup, _)| {
             backup.manifest.iter().map(|summary| (summary.sequence, &backup.id))
         });
-        let mut ends: Vec<_> = ends.filter(|(end, _)| reached < *end && *end <= wanted).collect();
-        ends.sort_unstable();
-        for (sequence, id) in ends.into_iter().rev() {
+        for (sequence, id) in closer_ends(ends, reached, wanted) {
             match Box::pin(self.end_of(id)).await {
                 Ok((older, mark)) if sequence == wanted => {
                     *self = older;
@@ -214,38 +213,11 @@ impl<'a> Source<'a> {
         found
     }
 
-    /// Returns this timeline's segments followed by the end of `other`, if that backup starts
-    /// later.
-    async fn joined_with(&self, other: &Timeline) -> Result<Option<Self>, BackupError> {
-        let (own, count) = (&self.timeline.manifest, self.index_of(other.manifest.sequence));
-        let joint = own
-            .before(count)
-            .filter(|joint| (own.first()..=joint.sequence).contains(&(other.manifest.first() - 1)));
-        let Some(joint) = joint else { return Ok(None) };
-        let mut joined = Self::new(self.repository, other.clone());
-        let skipped = joined.load_segment(joint.sequence + 1).await?;
-        joined.timeline.manifest.skip(skipped);
-        joined.start_after(joint.sequence).await?;
-        let manifest = &mut joined.timeline.manifest;
-        if manifest.start.is_none_or(|start| start.chain_hash != joint.chain_hash) {
-            return Ok(None);
-        }
-        manifest.prepend(own.start, &own.segments[..count]);
-        manifest.pages.clone_from(&own.pages);
-        joined.timeline.joints.clone_from(&self.timeline.joints);
-        Ok(Some(joined))
-    }
-
     /// Opens the backup `id` in the place of `latest`, and reads its last checkpoint.
     async fn end_of(&self, id: &str) -> Result<(Self, Mark), BackupError> {
         let mut older = Self::new(self.repository, Timeline::open(self.repository, id).await?);
         older.timeline.is_latest = true;
-        match self.joined_with(&older.timeline).await {
-            Err(error) if error.is_unreadable() => {
-                warn!(%error, "the restore starts with this backup")
-            }
-            joined => older = joined?.unwrap_or(older),
-        }
+        Box::pin(prepend_earlier(self.repository, &mut older.timeline)).await?;
         let mark = older.find(Point::Sequence(older.timeline.manifest.sequence)).await?;
         Ok((older, mark))
     }

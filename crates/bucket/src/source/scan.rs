@@ -135,6 +135,22 @@ impl<'a> Scan<'a> {
             .map_err(ReadError::of_page)
     }
 
+    /// As [`Self::span`]. If the span is in an unreadable page, it returns the span of that page.
+    pub(super) fn span_or_page(&self, position: usize) -> Result<&'a Span, ReadError> {
+        match self.span(position) {
+            Err(error) if error.is_local() => Ok(self.catalog.spans.enclosing(position)),
+            span => span,
+        }
+    }
+
+    /// As [`Self::overlapping`]. If a bound is in an unreadable page, it returns whole pages.
+    pub(super) fn at_least(&self, first: u64, last: u64) -> Result<Range<usize>, ReadError> {
+        match self.overlapping(first, last) {
+            Err(error) if error.is_local() => Ok(self.catalog.spans.enclosing_range(first, last)),
+            positions => positions,
+        }
+    }
+
     fn load(&self, sequence: u64) -> Result<Arc<Replayed>, ReadError> {
         let has_it = |object: &Arc<Replayed>| {
             (object.span.first..=object.span.segment.last).contains(&sequence)
@@ -204,6 +220,7 @@ impl<'a> Scan<'a> {
     }
 
     /// As [`Self::find_map`], and leaves it to `visit` whether an unreadable span ends the search.
+    /// An unreadable page of the manifest is passed as one span.
     pub(super) fn try_find_map<T: Send, R>(
         &self,
         positions: impl IntoIterator<Item = usize>,
@@ -222,14 +239,23 @@ impl<'a> Scan<'a> {
                 result => result,
             })
         };
+        let mut skipped = 0..0;
         loop {
             self.check_deadline()?;
-            let (mut batch, mut unread) = (Vec::new(), Vec::new());
+            let (mut batch, mut unread, mut lost_page) = (Vec::new(), Vec::new(), None);
             while unread.len() < width
                 && batch.len() < BATCH
-                && let Some(position) = positions.next()
+                && let Some(position) = positions.find(|position| !skipped.contains(position))
             {
-                let span = self.span(position)?;
+                let span = match self.span(position) {
+                    Err(error) if error.is_local() => {
+                        let page = self.catalog.spans.enclosing(position);
+                        skipped = self.catalog.spans.enclosing_range(page.first, page.first);
+                        lost_page = Some((page, error));
+                        break;
+                    }
+                    span => span?,
+                };
                 let index = self.filters.index(span).map_err(ReadError::of_page)?;
                 let filtered = index.map(|index| query(&index)).filter(|result| {
                     !result.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock)
@@ -243,7 +269,7 @@ impl<'a> Scan<'a> {
                     break;
                 }
             }
-            if batch.is_empty() {
+            if batch.is_empty() && lost_page.is_none() {
                 return Ok(None);
             }
             let results: Vec<thread::Result<io::Result<T>>> = thread::scope(|scope| {
@@ -266,6 +292,11 @@ impl<'a> Scan<'a> {
                 if let Some(result) = visit(span, found)? {
                     return Ok(Some(result));
                 }
+            }
+            if let Some((page, error)) = lost_page
+                && let Some(result) = visit(page, Err(error))?
+            {
+                return Ok(Some(result));
             }
             if unread.len() == width {
                 width = FAN_OUT.min(2 * width);

@@ -62,23 +62,23 @@ impl Scan<'_> {
 
     /// The first result of `check` among those `records` that may have a key.
     ///
-    /// An unreadable object fails the lookup only if no other has a result. The records without
-    /// the key are remembered, so that a client's retries add up to one pass.
+    /// An unreadable object or page fails the lookup only if no other has a result. The records
+    /// without the key are remembered, so that a client's retries add up to one pass.
     fn find_key<R>(
         &self,
         key: &[u8],
         records: RangeInclusive<u64>,
         mut check: impl FnMut(ArchivedRecord) -> Result<Lookup<R>, ReadError>,
     ) -> Result<Option<R>, ReadError> {
-        let overlapping = self.overlapping(*records.start(), *records.end())?;
+        let overlapping = self.at_least(*records.start(), *records.end())?;
         let Some(newest) = overlapping.clone().next_back() else { return Ok(None) };
-        let newest = self.span(newest)?;
+        let newest = self.span_or_page(newest)?;
         let progress_key =
             Hash::of_bytes(&encode(&(key, records.start(), records.end(), newest.id())));
         // All records from this one on are known not to have the key.
         let mut searched =
             self.archive.searched.get(&progress_key).unwrap_or(newest.segment.last + 1);
-        let remaining = overlapping.start..self.overlapping(0, searched - 1)?.end;
+        let remaining = overlapping.start..self.at_least(0, searched - 1)?.end;
         let mut recent = Vec::new();
         for object in self.archive.objects.recent(RECENT) {
             let position = self.overlapping(object.span.first, object.span.first)?.next();
@@ -129,9 +129,10 @@ impl Scan<'_> {
             let (first, _) =
                 self.spans_around(end.saturating_sub(VALIDITY_WINDOW_MS))?.into_inner();
             let (_, last) = self.spans_around(end.saturating_add(1))?.into_inner();
-            let Some(first) = self.span_unless_end(first)? else { return Ok(None) };
-            records = first.first
-                ..=self.span_unless_end(last)?.map_or(u64::MAX, |span| span.segment.last);
+            let span = |at| (at < self.catalog.spans.len()).then(|| self.span_or_page(at));
+            let Some(first) = span(first).transpose()? else { return Ok(None) };
+            let last = span(last).transpose()?;
+            records = first.first..=last.map_or(u64::MAX, |span| span.segment.last);
         }
         let mut newest = None;
         let executed = self.find_key(&payload_key(id), records, |record| {

@@ -89,6 +89,20 @@ impl Spans {
         Ok(&self.parts_at(index).await?[position - self.entries[index].position])
     }
 
+    /// Returns the span of the page that has a position, or else that of its object. It reads
+    /// nothing.
+    pub(super) fn enclosing(&self, position: usize) -> &Span {
+        &self.entries[self.index_of(position)].span
+    }
+
+    /// Returns the positions of the pages and other spans that have records from `first` to `last`.
+    /// It reads nothing.
+    pub(super) fn enclosing_range(&self, first: u64, last: u64) -> Range<usize> {
+        let position = |index| self.entries.get(index).map_or(self.len, |it: &Entry| it.position);
+        let start = self.entries.partition_point(|entry| entry.span.segment.last < first);
+        position(start)..position(self.entries.partition_point(|entry| entry.span.first <= last))
+    }
+
     /// Returns copies of the spans at these positions.
     pub(super) async fn cloned(&self, positions: Range<usize>) -> Result<Vec<Span>, BackupError> {
         let mut spans = Vec::with_capacity(positions.len());

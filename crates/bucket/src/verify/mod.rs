@@ -248,9 +248,9 @@ async fn resume(
     let resumed = progress::load(repository, manifest, index).await?;
     let started_at =
         resumed.as_ref().map_or_else(|| repository.now(), |resumed| resumed.started_at);
-    let mut progress = Progress::new(repository, index, resumed.as_ref());
+    let mut progress = Progress::new(repository, manifest, index, resumed.as_ref());
     let verified = async {
-        let until = resumed.map_or(index, |resumed| resumed.until);
+        let until = resumed.map_or(index, |resumed| resumed.index);
         if until > index {
             info!(skipped = until - index, "resuming a verification");
             let suspect =

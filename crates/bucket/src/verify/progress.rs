@@ -1,18 +1,20 @@
 //! Saves how far a long replay has come, so that a verification resumes after a kill.
 //!
 //! Invariant: progress counts only under the current backup key, which authenticates it, and only
-//! for a backup that starts with exactly the replayed segments. The backup may have another ID,
-//! because each attempt of a merge makes a new one.
+//! for a backup that has exactly the replayed segments after the same position. The backup may have
+//! another ID, because each attempt of a merge makes a new one. The next process may also have
+//! loaded other pages of it, so progress is counted in objects, and not in the entries of a
+//! manifest.
 
 use crate::{
     BackupError,
-    manifest::{Manifest, Object},
+    manifest::{Manifest, Object, Segment},
     repository::Repository,
 };
 use cretoai_types::Hash;
 use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
-use std::time::Duration;
+use std::{ops::Range, time::Duration};
 use tokio::time::Instant;
 use tracing::warn;
 
@@ -23,21 +25,66 @@ const MAX_AGE: SignedDuration = SignedDuration::from_hours(3 * 24);
 /// The most documents that are read. They pile up in a bucket that refuses deletes.
 const MAX_READ: usize = 4;
 
-/// The segments `from..until` of a backup were replayed.
+/// The objects `from..until` of a backup were replayed.
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct Replayed {
+struct Replayed {
     from: usize,
-    pub(crate) until: usize,
-    /// The digest of the backup up to there.
+    until: usize,
+    /// The digest of their segments, and of the position before them.
     digest: String,
-    pub(super) started_at: Timestamp,
+    started_at: Timestamp,
     saved_at: Timestamp,
 }
 
-fn digest(manifest: &Manifest, until: usize) -> Option<String> {
-    let prefix = serde_json::to_vec(&(manifest.start, manifest.segments.get(..until)?)).ok()?;
-    Some(Hash::of_bytes(&prefix).to_string())
+/// An interrupted replay that can be continued.
+pub(crate) struct Resumed {
+    /// The number of objects before its start.
+    from: usize,
+    /// The index of the first segment that is left to replay.
+    pub(crate) index: usize,
+    pub(super) started_at: Timestamp,
+}
+
+/// Yields the number of objects that each segment stands for.
+fn counts(manifest: &Manifest) -> impl Iterator<Item = usize> {
+    manifest.segments.iter().map(|it| manifest.page_behind(it).map_or(1, |page| page.segments))
+}
+
+fn objects_before(manifest: &Manifest, index: usize) -> usize {
+    counts(manifest).take(index).sum()
+}
+
+/// Returns the index of the segment with the object that has so many before it.
+fn index_of(manifest: &Manifest, objects: usize) -> usize {
+    let left = counts(manifest).scan(objects, |left, count| {
+        *left = left.checked_sub(count)?;
+        Some(())
+    });
+    left.count()
+}
+
+/// Returns the digest of these objects of a backup, if it has them.
+async fn digest(
+    repository: &Repository,
+    manifest: &Manifest,
+    objects: Range<usize>,
+) -> Result<Option<String>, BackupError> {
+    let index = index_of(manifest, objects.start);
+    let skipped = objects.start - objects_before(manifest, index);
+    let (end, mut segments) = (skipped + objects.len(), Vec::new());
+    for segment in &manifest.segments[index..] {
+        match manifest.page_behind(segment) {
+            _ if segments.len() >= end => break,
+            Some(page) => segments.extend_from_slice(&Box::pin(repository.page(page)).await?),
+            None => segments.push(*segment),
+        }
+    }
+    let previous = skipped.checked_sub(1).and_then(|previous| segments.get(previous));
+    let before = previous.map(Segment::end).or(manifest.before(index));
+    let encoded =
+        segments.get(skipped..end).and_then(|own| serde_json::to_vec(&(before, own)).ok());
+    Ok(encoded.map(|encoded| Hash::of_bytes(&encoded).to_string()))
 }
 
 async fn documents(repository: &Repository) -> Result<Vec<(String, Object)>, BackupError> {
@@ -53,17 +100,19 @@ pub(crate) async fn load(
     repository: &Repository,
     manifest: &Manifest,
     index: usize,
-) -> Result<Option<Replayed>, BackupError> {
+) -> Result<Option<Resumed>, BackupError> {
     let mut names = documents(repository).await?;
     names.retain(|(_, object)| object.key == repository.key_id());
     for (name, object) in names.iter().take(MAX_READ) {
         if let Some(replayed) = repository.document::<Replayed>(DIRECTORY, name, object).await?
-            && (replayed.from..replayed.until).contains(&index)
-            && replayed.until < manifest.segments.len()
+            && (replayed.from..replayed.until).contains(&objects_before(manifest, index))
+            && replayed.until < objects_before(manifest, manifest.segments.len())
             && repository.now().duration_since(replayed.saved_at).abs() < MAX_AGE
-            && digest(manifest, replayed.until).is_some_and(|own| own == replayed.digest)
+            && digest(repository, manifest, replayed.from..replayed.until).await?.as_ref()
+                == Some(&replayed.digest)
         {
-            return Ok(Some(replayed));
+            let Replayed { from, until, started_at, .. } = replayed;
+            return Ok(Some(Resumed { from, index: index_of(manifest, until), started_at }));
         }
     }
     Ok(None)
@@ -80,11 +129,16 @@ pub(super) struct Progress<'a> {
 }
 
 impl<'a> Progress<'a> {
-    /// Starts at the segment `from`, or continues `resumed`.
-    pub(super) fn new(repository: &'a Repository, from: usize, resumed: Option<&Replayed>) -> Self {
+    /// Starts at the segment `index`, or continues `resumed`.
+    pub(super) fn new(
+        repository: &'a Repository,
+        manifest: &Manifest,
+        index: usize,
+        resumed: Option<&Resumed>,
+    ) -> Self {
         Self {
             repository,
-            from: resumed.map_or(from, |resumed| resumed.from),
+            from: resumed.map_or_else(|| objects_before(manifest, index), |resumed| resumed.from),
             started_at: resumed.map_or_else(|| repository.now(), |resumed| resumed.started_at),
             saved_at: Instant::now(),
             is_stored: resumed.is_some(),
@@ -98,9 +152,12 @@ impl<'a> Progress<'a> {
         if !is_due || repository.key_id().is_none() {
             return;
         }
-        let Some(digest) = digest(manifest, until) else { return };
-        let replayed = Replayed { from, until, digest, started_at, saved_at: repository.now() };
+        let until = objects_before(manifest, until);
         let saved = async {
+            let Some(digest) = digest(repository, manifest, from..until).await? else {
+                return Ok(());
+            };
+            let replayed = Replayed { from, until, digest, started_at, saved_at: repository.now() };
             let previous = documents(repository).await?;
             repository.replace_documents(DIRECTORY, until as u64, &replayed, &previous).await
         };

@@ -1,0 +1,89 @@
+//! The evidence with which a program lets the nodes prune.
+//!
+//! A watermark gives up the nodes' copies of its records. It therefore comes only from a
+//! [`Permit`], which only requests to the bucket can make or renew. The rules are in
+//! [`cretoai_archive_rules::watermark`].
+
+use crate::{
+    BackupError,
+    manifest::Manifest,
+    repository::{Paging, Repository},
+};
+use cretoai_archive_rules::watermark::{MAX_MARKS_AGE, first_sequence};
+use cretoai_control::archiver::{ArchiveIdentity, Watermark};
+use tokio::time::Instant;
+
+/// The evidence that a backup is verified, and that a listing has shown all its objects.
+#[derive(Clone, Debug)]
+pub struct Permit {
+    watermark: Watermark,
+    /// The start of the last listing of the marks, which showed none of those objects.
+    marks_listed_at: Instant,
+}
+
+impl Permit {
+    /// Makes the permit of the backup `id`, which has this manifest.
+    ///
+    /// # Errors
+    /// The bucket failed, an object is not intact, or the backup is not verified.
+    pub async fn of_backup(
+        repository: &Repository,
+        id: &str,
+        manifest: &Manifest,
+    ) -> Result<Self, BackupError> {
+        let damaged =
+            |why: &str| BackupError::Damaged { object: format!("backup {id}"), why: why.into() };
+        let marks_listed_at = Instant::now();
+        repository.check_present(manifest).await?;
+        // The catalog may stand in for a lost marker.
+        if repository.reread_cursor(id).await?.is_none() {
+            let backups = repository.backups_with(Paging::Lazy).await?;
+            if !backups.iter().any(|backup| backup.id == id && backup.verified) {
+                return Err(damaged("its last verification failed"));
+            }
+        }
+        let (first, sequence) = (manifest.first(), manifest.sequence);
+        let chain_hash = manifest.chain_hash.to_string();
+        let watermark = Watermark { first, sequence, chain_hash, archive: None };
+        let permit = Self { watermark, marks_listed_at };
+        if permit.is_valid() {
+            return Ok(permit);
+        }
+        // The listing of a large archive takes minutes.
+        let renewed = permit.renewed(repository, manifest).await?;
+        renewed.ok_or_else(|| damaged("one of its objects has just failed a read"))
+    }
+
+    /// Lists the marks again. Returns `None` if any program has found an object of `manifest`
+    /// unreadable meanwhile. That is the backup's manifest, and may also name later increments.
+    ///
+    /// # Errors
+    /// [`BackupError::Bucket`].
+    pub async fn renewed(
+        self,
+        repository: &Repository,
+        manifest: &Manifest,
+    ) -> Result<Option<Self>, BackupError> {
+        let marks_listed_at = Instant::now();
+        let has_damage = repository.has_new_damage(manifest).await?;
+        Ok((!has_damage).then_some(Self { marks_listed_at, ..self }))
+    }
+
+    /// Lets it also cover the records up to `expired`, if the backup follows them.
+    #[must_use]
+    pub const fn with_expired(mut self, expired: u64) -> Self {
+        self.watermark.first = first_sequence(self.watermark.first, expired);
+        self
+    }
+
+    fn is_valid(&self) -> bool {
+        self.marks_listed_at.elapsed() <= MAX_MARKS_AGE
+    }
+
+    /// Returns the watermark for the archive with this identity, unless the permit has expired.
+    #[must_use]
+    pub fn watermark(&self, archive: Option<ArchiveIdentity>) -> Option<Watermark> {
+        let archive = archive.filter(|_| crate::guard!(WatermarkNamesArchive));
+        self.is_valid().then(|| Watermark { archive, ..self.watermark.clone() })
+    }
+}
