@@ -163,6 +163,9 @@ pub struct ArchiveStatus {
     /// Age of `archivedUntil` when the operator last checked.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lag_seconds: Option<i64>,
+    /// Codes of the problems that degrade the archive, such as "rollback".
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub problems: Vec<String>,
     /// Destinations that hold records, each as JSON. An earlier one is listed until its history is
     /// copied into the present one.
     #[serde(default, skip_serializing_if = "Vec::is_empty", with = "crate::destination::as_json")]

@@ -2905,6 +2905,11 @@ spec:
                   place:
                     description: Location that the other fields describe, such as "s3://chains/prod".
                     type: string
+                  problems:
+                    description: Codes of the problems that degrade the archive, such as "rollback".
+                    items:
+                      type: string
+                    type: array
                   sequence:
                     description: Last archived sequence.
                     format: int64

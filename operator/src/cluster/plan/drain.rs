@@ -1,6 +1,7 @@
 //! Hibernation first keeps clients out, and stops the nodes once the archive has all records.
 
 use crate::cluster::view::{Report, View};
+use cretoai_archive_rules::status::{ROLLBACK, of_released_message};
 use cretoai_types::believed;
 
 /// Whether no client can write any more, and the archive has reached the validators.
@@ -9,10 +10,11 @@ pub(super) fn is_done(view: &View) -> bool {
     // Payloads that were pending get at least one pass to become final.
     let has_waited = cluster.hibernation_reason() == Some("WaitingForArchive");
     // After a rollback the archive's sequence belongs to another history.
-    let has_diverged =
-        cluster.status.conditions.iter().any(|it| {
-            it.type_ == "ContinuousArchiving" && it.message.contains("degraded: rollback")
-        });
+    let problems = cluster.status.archive.as_ref().map_or(&[][..], |archive| &archive.problems);
+    // A status that an earlier release has stored has no codes.
+    let stored = cluster.condition("ContinuousArchiving").filter(|_| problems.is_empty());
+    let has_diverged = problems.iter().any(|code| code == ROLLBACK)
+        || stored.and_then(|it| of_released_message(&it.message)) == Some(ROLLBACK);
     if has_diverged || !cluster.drains() || !has_waited || view.gateway_remains {
         return false;
     }

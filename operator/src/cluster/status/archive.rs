@@ -2,7 +2,7 @@
 
 use super::{
     anchors, condition,
-    lag::{Lag, Observed},
+    lag::{Lag, Observed, Report},
 };
 use crate::{
     api::creation_failure,
@@ -24,7 +24,7 @@ use crate::{
 };
 use anyhow::Context;
 use cretoai_client::api::NodeStatus;
-use cretoai_control::archiver::{ARCHIVER_STATUS_PATH, ArchiverStatus};
+use cretoai_control::archiver::ARCHIVER_STATUS_PATH;
 use cretoai_crds::{Backup, Destination};
 use kube::ResourceExt;
 
@@ -79,7 +79,7 @@ fn archivers(cluster: &Cluster, backup: &Backup, snapshot: &Snapshot, plan: &Pla
     let known = &snapshot.due.destinations;
     let source = destinations::source(known, backup).map(Destination::place);
     for pod in pods.into_iter().filter(|pod| running_ip(pod).is_some()) {
-        let report = snapshot.report::<ArchiverStatus>(pod, ARCHIVER_STATUS_PATH);
+        let report = snapshot.report::<Report>(pod, ARCHIVER_STATUS_PATH);
         match report.and_then(|report| report.context("404 Not Found")) {
             Ok(report) => {
                 // A pod that is being replaced reports on the previous source.

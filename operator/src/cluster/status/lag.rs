@@ -8,21 +8,47 @@ use crate::{
     cluster::{Finding, validate::Cluster},
     version,
 };
+use cretoai_archive_rules::status::{
+    DEGRADED_PREFIX, RECEIVING_HISTORY, ROLLBACK, of_released_message,
+};
 use cretoai_control::archiver::ArchiverStatus;
 use cretoai_crds::{ArchiveStatus, Continuous};
 use k8s_openapi::{
     apimachinery::pkg::apis::meta::v1::Time,
     jiff::{SignedDuration, Timestamp},
 };
+use serde::Deserialize;
+use std::ops::Deref;
 
-/// Starts an archiver's error that needs attention whatever the lag.
-const DEGRADED: &str = "degraded: ";
+/// The response of an archiver.
+#[derive(Debug, Deserialize)]
+pub(crate) struct Report {
+    #[serde(flatten)]
+    status: ArchiverStatus,
+    /// The codes of the problems that degrade the archive. Releases before 0.6 send none.
+    problems: Option<Vec<String>>,
+}
+
+impl Report {
+    fn problems(&self) -> Vec<String> {
+        let released = || self.error.as_deref().and_then(of_released_message).map(str::to_owned);
+        self.problems.clone().unwrap_or_else(|| Vec::from_iter(released()))
+    }
+}
+
+impl Deref for Report {
+    type Target = ArchiverStatus;
+
+    fn deref(&self) -> &ArchiverStatus {
+        &self.status
+    }
+}
 
 /// What one check of the archiver's pods found.
 #[derive(Debug, Default)]
 pub(crate) struct Observed {
     /// The reports of the pods that write to the present destination.
-    pub(crate) reports: Vec<ArchiverStatus>,
+    pub(crate) reports: Vec<Report>,
     /// The reason why a pod does not run or cannot read from the validators.
     pub(crate) cause: Option<String>,
     /// Something that the condition says without being False for it.
@@ -85,9 +111,10 @@ impl Lag {
         };
         let state = observed.note.map_or(state.clone(), |note| format!("{state}; {note}"));
         let is_stopped = cluster.hibernates() || cluster.status.chain_id.is_none();
+        status.problems = best.filter(|_| !is_stopped).map(Report::problems).unwrap_or_default();
         let finding = match (status.lag_seconds, cause) {
             _ if is_stopped => ("Unknown", "NotRunning", format!("no chain runs; {state}")),
-            (_, Some(cause)) if cause.starts_with(DEGRADED) => {
+            (_, Some(cause)) if !status.problems.is_empty() => {
                 ("False", "ArchivingFailed", format!("{cause}; {state}"))
             }
             (Some(lag), Some(cause)) if lag <= limit => {
@@ -122,18 +149,21 @@ impl Lag {
         let is_current =
             self.status.lag_seconds.zip(self.limit).is_some_and(|(lag, max)| lag <= max);
         let (status, reason, message) = &mut self.finding;
-        let rest = message.strip_prefix(DEGRADED);
-        if rest.is_some_and(|rest| rest.starts_with("rollback")) {
+        let problems = &mut self.status.problems;
+        if problems.iter().any(|code| code == ROLLBACK) {
             return;
+        }
+        if is_current && problems.iter().all(|code| code != RECEIVING_HISTORY) {
+            problems.push(RECEIVING_HISTORY.to_owned());
         }
         let is_outdated =
             cluster.status.version.as_ref().is_some_and(|nodes| !version::at_least(nodes, (0, 4)));
         let needs = if is_outdated { ", which needs a node image of 0.4.0 or later" } else { "" };
-        let prefix = if is_current || rest.is_some() { DEGRADED } else { "" };
+        let prefix = if problems.is_empty() { "" } else { DEGRADED_PREFIX };
         *message = format!(
             "{prefix}do not retire {place} until its history is copied{needs}; to give that up, \
              list it in spec.backup.abandonedDestinations; {}",
-            rest.unwrap_or(message)
+            message.trim_start_matches(DEGRADED_PREFIX)
         );
         if is_current {
             (*status, *reason) = ("False", "ReceivingHistory");
@@ -146,7 +176,7 @@ impl Lag {
 
     /// Whether records are missing from the archive, or its merges keep failing.
     pub(crate) fn is_degraded(&self) -> bool {
-        self.finding.2.starts_with(DEGRADED)
+        !self.status.problems.is_empty()
     }
 
     /// `archivedUntil` in Unix seconds or 0, and the permitted lag, while an archiver should run.
@@ -194,6 +224,11 @@ mod tests {
         }
 
         fn check(&mut self, second: i64, reports: Vec<ArchiverStatus>) -> (&str, &str) {
+            self.check_json(second, json!(reports))
+        }
+
+        fn check_json(&mut self, second: i64, reports: serde_json::Value) -> (&str, &str) {
+            let reports = serde_json::from_value(reports).unwrap();
             let spec = (
                 &Continuous { max_lag_seconds: 60, anchoring: None, history: None },
                 self.place.to_owned(),
@@ -245,6 +280,23 @@ mod tests {
         let degraded = vec![failing("degraded: merging: 503")];
         assert_eq!(world.check(1020, degraded), ("False", "ArchivingFailed"));
         assert!(world.lag.unwrap().is_degraded());
+    }
+
+    #[test]
+    fn codes_decide_whatever_the_message_says() {
+        for (error, problems, condition) in [
+            ("the nodes went back", &[ROLLBACK][..], ("False", "ArchivingFailed")),
+            ("of a later release", &["new_code"], ("False", "ArchivingFailed")),
+            ("degraded: rollback", &[], ("True", "Archiving")),
+        ] {
+            let (mut world, mut response) = (World::healthy(), json!(report(9, 5)));
+            (response["error"], response["problems"]) = (json!(error), json!(problems));
+            assert_eq!(world.check_json(1010, json!([response])), condition);
+            let mut lag = world.lag.unwrap();
+            assert_eq!(lag.status.problems, problems);
+            lag.await_history(&world.cluster, "s3://old");
+            assert_eq!(lag.finding.1 == "ReceivingHistory", problems != [ROLLBACK]);
+        }
     }
 
     #[test]

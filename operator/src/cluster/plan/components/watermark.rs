@@ -8,14 +8,11 @@ use crate::cluster::{
     validate::Cluster,
 };
 use anyhow::Result;
+use cretoai_archive_rules::watermark::is_renewed;
 use cretoai_control::archiver::{ArchiveIdentity, Watermark};
 use cretoai_crds::CretoBackup;
-use k8s_openapi::jiff::{SignedDuration, Timestamp};
+use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt;
-
-/// How long after its verification a backup counts beside an archiver. The operator does not read
-/// the bucket, and must not vouch for an object that the archiver has since found lost.
-const MAX_AGE: SignedDuration = SignedDuration::from_hours(2);
 
 /// The newest verified backup in the present destination, if one of `keys` decrypts it. A later
 /// backup that failed may have found damage in shared objects.
@@ -36,8 +33,8 @@ fn select(
     // Nodes need not wait for a backup of expired records.
     let first = status.first_sequence?;
     let follows_cutoff = status.expired_sequence >= Some(first.saturating_sub(1));
-    let is_stale =
-        spec.continuous.is_some() && now.duration_since(status.verified_at.as_ref()?.0) > MAX_AGE;
+    let age = now.duration_since(status.verified_at.as_ref()?.0).try_into().unwrap_or_default();
+    let is_stale = !is_renewed(age, spec.continuous.is_some());
     let archive = status.archive_complete.map(|is_complete| ArchiveIdentity {
         ids: status.archive_ids.iter().cloned().collect(),
         replaces_others: is_complete || destinations::are_abandoned(cluster),
@@ -119,10 +116,13 @@ mod tests {
             cluster.spec.backup.as_mut().unwrap().abandoned_destinations = abandoned;
             assert_eq!(select(&cluster, &named, &ring).unwrap().archive, Some(expected));
         }
-        for (continuous, counts) in [(json!(null), true), (json!({}), false)] {
+        for (continuous, hours, counts) in
+            [(json!(null), 34 * 24, true), (json!(null), 35 * 24, false), (json!({}), 2, false)]
+        {
             cluster.spec.backup.as_mut().unwrap().continuous =
                 serde_json::from_value(continuous).unwrap();
-            assert_eq!(super::select(&cluster, &named, &ring, now + MAX_AGE).is_some(), counts);
+            let later = now + std::time::Duration::from_hours(hours);
+            assert_eq!(super::select(&cluster, &named, &ring, later).is_some(), counts);
         }
         cluster.spec.backup.as_mut().unwrap().destination.s3.as_mut().unwrap().prefix = None;
         assert_eq!(select(&cluster, &backups[..1], &ring), None);

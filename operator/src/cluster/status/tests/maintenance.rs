@@ -105,9 +105,14 @@ fn hibernation_refuses_clients_and_waits_for_the_archive() {
     run(&mut world, 5);
     assert_eq!(is(&status_now(&world), condition::READY).1, "WaitingForArchive");
     assert!(world.pods.len() == 4 && world.disks.values().all(|disk| disk.gateway.is_some()));
-    let archive = json!({ "place": "s3://chains", "sequence": 1_000_000 });
-    world.resource.status.as_mut().unwrap().archive = serde_json::from_value(archive).unwrap();
-    run(&mut world, 5);
+    // After a rollback, the archive's sequence belongs to another history.
+    for problems in [json!(["rollback"]), json!(["merges_failing"])] {
+        assert_ne!(is(&status_now(&world), condition::HIBERNATED).0, "True");
+        let archive =
+            json!({ "place": "s3://chains", "sequence": 1_000_000, "problems": problems });
+        world.resource.status.as_mut().unwrap().archive = serde_json::from_value(archive).unwrap();
+        run(&mut world, 5);
+    }
     assert_eq!(is(&status_now(&world), condition::HIBERNATED).0, "True");
     world.resource.spec.hibernate = false;
     run(&mut world, 30);
