@@ -56,6 +56,11 @@ impl Object {
         self.damage.is_none()
     }
 
+    /// The tick at which a program wrote it.
+    pub fn written(&self) -> u64 {
+        self.meta.e_tag.as_ref().unwrap().parse().unwrap()
+    }
+
     pub fn is_failing(&self) -> bool {
         self.damage.is_some_and(|damage| damage.harm == Harm::Failing)
     }
@@ -112,8 +117,10 @@ impl Bucket {
     pub fn intact_records(&self, end: u64) -> Vec<bool> {
         let mut is_intact = vec![false; end as usize + 1];
         for object in self.objects.values().filter(|object| object.is_intact()) {
-            if let Some(records) = object.contents.records().filter(|records| !records.is_empty()) {
-                is_intact[*records.start() as usize..=*records.end() as usize].fill(true);
+            // While an abandoned chain runs, its successor may have later records.
+            let records = object.contents.records().cloned().into_iter().flatten();
+            for sequence in records.take_while(|sequence| *sequence <= end) {
+                is_intact[sequence as usize] = true;
             }
         }
         is_intact

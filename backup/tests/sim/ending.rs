@@ -4,13 +4,14 @@
 use crate::{
     bucket::Object,
     contents::{Contents, split},
+    drills::Baseline,
     faults::Fault,
     node::Health,
     scenario::{ROUND, Simulation},
     violation::{Actor, Cause, Invariant},
-    world::DAY,
+    world::{Armed, DAY},
 };
-use cretoai_backup::prune::LAST_COPY_WARNING;
+use cretoai_archive_rules::status::UNNAMED_LAST_COPY;
 use std::{collections::BTreeSet, ops::RangeInclusive};
 
 /// The days within which the archive must be healthy.
@@ -18,19 +19,18 @@ const HEALING_DAYS: u32 = 4;
 /// The objects that are damaged, each in a copy of the healthy bucket.
 const TRIALS: u32 = 2;
 
-/// What can be recovered from the healthy bucket.
-struct Baseline {
-    served: BTreeSet<u64>,
-    restored: RangeInclusive<u64>,
-}
-
 impl Simulation {
     pub async fn end(&mut self) {
         let aims_at_increment = self.faults.contains(&Fault::EarlyIncrement);
+        let verifies = self.faults.contains(&Fault::FailedVerification);
         self.stop_faults().await;
         let is_healthy = self.heal().await;
+        if self.stops() {
+            return;
+        }
+        let aims_at_last = self.occasional.contains(&Fault::LastIncrement);
         // Leaves some of the newest records in increments.
-        let least = if aims_at_increment { 3 } else { 0 };
+        let least = if aims_at_increment { 3 } else { u64::from(aims_at_last) };
         for _ in 0..if self.config.has_archiver { self.rng.range(least, 3) } else { 0 } {
             self.write();
             self.scheduler.run_for(ROUND).await;
@@ -49,10 +49,26 @@ impl Simulation {
         let Some(baseline) = self.judge_baseline(served, restored.ok()) else { return };
         let (index, healthy) =
             self.shared.with(|it| (it.destination, it.buckets[it.destination].clone()));
-        for _ in 0..TRIALS {
-            let mut paths = healthy.objects.keys();
-            let aim = paths.find(|path| aims_at_increment && split(path).1 == "continuous");
-            self.damage_one_object(index, aim.cloned(), &baseline).await;
+        if self.occasional.contains(&Fault::KeyRetirement) {
+            self.retire_keys(&baseline).await;
+        }
+        if self.occasional.contains(&Fault::FinalCopy) {
+            self.copy_without_nodes(&baseline).await;
+        }
+        for trial in 0..TRIALS {
+            if self.stops() {
+                return;
+            }
+            let listed = healthy.objects.iter().filter(|(_, object)| object.is_intact());
+            let oldest =
+                listed.clone().find(|(_, object)| object.holds(*baseline.restored.start()));
+            let mut paths = listed.map(|(path, _)| path).filter(|it| split(it).1 == "continuous");
+            let aim = match (aims_at_increment, aims_at_last && trial == 0) {
+                (true, _) => paths.next(),
+                (_, true) => paths.next_back(),
+                _ => oldest.filter(|_| verifies).map(|(path, _)| path),
+            };
+            self.damage_one_object(index, aim.cloned(), verifies, &baseline).await;
             if self.config.uses_repair {
                 let repair = self.run_repair();
                 let result = self.finish(repair).await;
@@ -60,6 +76,7 @@ impl Simulation {
             }
             self.shared.lock().buckets[index] = healthy.clone();
         }
+        self.stops();
     }
 
     async fn stop_faults(&mut self) {
@@ -68,9 +85,13 @@ impl Simulation {
         self.shared.with(|world| {
             world.log("the faults end");
             (world.mount_point, world.clock_offset_ms) = (None, 0);
+            world.armed = Armed::default();
             world.nodes.iter_mut().for_each(|node| node.health = Health::Up);
             world.programs.iter_mut().for_each(|program| program.trigger = None);
         });
+        if self.occasional.contains(&Fault::Hold) {
+            self.set_hold(false).await;
+        }
         if self.archivers.len() > 1 || self.archivers.iter().any(|it| it.keys != self.keys) {
             self.stop_services();
         }
@@ -160,17 +181,15 @@ impl Simulation {
         if !self.shared.lock().awaited_archives.is_empty() {
             return Err((Actor::Watermark, Cause::KeepsFailing, "pruning waits".into()));
         }
-        let Some(status) = self.archivers.first().map(|it| it.archiver.status()) else {
+        let Some(running) = self.archivers.first() else { return Ok(()) };
+        let (status, problems) = running.archiver.status_and_problems();
+        if problems.is_empty() && status.lag_seconds.is_some_and(|lag| lag <= 60) {
             return Ok(());
-        };
-        match status.error.filter(|error| error.starts_with("degraded")) {
-            None if status.lag_seconds.is_some_and(|lag| lag <= 60) => Ok(()),
-            // It names `rebuild`, which the administrator has run.
-            Some(error) if error.contains(LAST_COPY_WARNING) => {
-                Err((Actor::Archiver, Cause::Orphan, error))
-            }
-            error => Err((Actor::Archiver, Cause::KeepsFailing, error.unwrap_or("it lags".into()))),
         }
+        // The message then names `rebuild`, which the administrator runs.
+        let cause =
+            if problems.contains(&UNNAMED_LAST_COPY) { Cause::Orphan } else { Cause::KeepsFailing };
+        Err((Actor::Archiver, cause, status.error.unwrap_or("it lags".into())))
     }
 
     /// A healthy bucket serves all that `check` vouches for, and restores to its end.
@@ -207,7 +226,13 @@ impl Simulation {
         Some(Baseline { served, restored: restored? })
     }
 
-    async fn damage_one_object(&mut self, bucket: usize, aim: Option<String>, baseline: &Baseline) {
+    async fn damage_one_object(
+        &mut self,
+        bucket: usize,
+        aim: Option<String>,
+        verifies: bool,
+        baseline: &Baseline,
+    ) {
         let (path, harm) = (aim.or_else(|| self.draw_object(bucket)).unwrap(), self.draw_harm());
         let contents = self.shared.with(|world| {
             world.log("one object of the healthy bucket is damaged");
@@ -224,7 +249,7 @@ impl Simulation {
             (_, "verified" | "damaged") => Cause::BadMarker,
             _ => Cause::BadDocument,
         };
-        if self.rng.percent(30) {
+        if self.rng.percent(30) || verifies {
             self.verify_latest(&self.normal());
             self.scheduler.settle().await;
         }

@@ -35,7 +35,7 @@ impl Simulation {
             let last = end.min(first + rng.pick(&[0, 0, 2, 9]));
             let (hides, is_signed) = (shown.is_none(), rng.percent(85));
             let order = Order {
-                time_ms: world.now_ms() + world.orders.len() as u64,
+                time_ms: world.ledger.next_time_ms(world.now_ms()) + world.orders.len() as u64,
                 verb: if hides { Verb::Hide } else { Verb::Show },
                 reason: Reason::Secret,
                 targets: vec![Target {

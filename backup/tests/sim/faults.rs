@@ -5,7 +5,7 @@ use crate::{
     contents::{Contents, marked_object, split},
     node::{Health, Node},
     programs::Launch,
-    scenario::Simulation,
+    scenario::{ROUND, Simulation},
     scheduler::{Disruption, Trigger},
     world::{DAY, World},
 };
@@ -52,6 +52,46 @@ pub enum Fault {
     /// A backup starts after a lost object, which then returns before a restore. A search can ask
     /// for that.
     LateStart,
+    /// The bucket acknowledges the write of a new object, but stores other bytes.
+    BadWrite,
+    /// One listing leaves an object out.
+    PartialListing,
+    /// The bucket returns to an earlier state, or loses everything.
+    Rollback,
+    /// The bucket begins to refuse deletes, or ends that.
+    RefusedDeletes,
+    /// Some requests of the reader fail.
+    ReaderOutage,
+    /// A restore by sequence or by time runs beside the archiver, and some of its requests may
+    /// fail.
+    Drill,
+    /// The administrator holds the newest backup, or releases the held ones.
+    Hold,
+    /// The chain is restored, and then its old nodes return and make a backup.
+    OldChain,
+    /// The ledger ends with increments, and the newest is damaged.
+    LastIncrement,
+    /// In the end, the administrator drops the keys that `check` does not list as needed.
+    KeyRetirement,
+    /// The bucket is copied after the nodes are gone.
+    FinalCopy,
+    /// No fault: the programs have the thresholds of production, unless the seed needs pages.
+    ProductionSizes,
+    /// No fault: the history is short. A search for a mutant that shows in the ending can ask for
+    /// that.
+    Brief,
+    /// No fault: the cluster has an archiver and no schedule. A search can ask for that.
+    ArchiverOnly,
+    /// No fault: the operator sends the watermarks of backups. A search can ask for that.
+    WithOperator,
+    /// No backup follows a manual one for longer than any exemption lasts.
+    LongPause,
+    /// A round of the archiver fails just after one that succeeded. A search can ask for that.
+    FailedRound,
+    /// The oldest object is lost just after the archiver's audit. A search can ask for that.
+    WatchedLoss,
+    /// In the end, a verification meets a damaged object. A search can ask for that.
+    FailedVerification,
 }
 
 impl Fault {
@@ -70,17 +110,70 @@ impl Fault {
         (Self::Disaster, 30),
     ];
 
+    /// Those that are drawn apart from the others, and happen between steps or in the ending.
+    pub const OCCASIONAL: [(Self, u64); 13] = [
+        (Self::BadWrite, 20),
+        (Self::PartialListing, 20),
+        (Self::Rollback, 12),
+        (Self::RefusedDeletes, 15),
+        (Self::ReaderOutage, 15),
+        (Self::Drill, 20),
+        (Self::Hold, 25),
+        (Self::OldChain, 15),
+        (Self::LastIncrement, 40),
+        (Self::KeyRetirement, 40),
+        (Self::FinalCopy, 15),
+        (Self::ProductionSizes, 30),
+        (Self::LongPause, 20),
+    ];
+
+    pub fn named(name: &str) -> Self {
+        use Fault::*;
+        let drawn = Self::ALL.into_iter().chain(Self::OCCASIONAL).map(|(fault, _)| fault);
+        let mut all = drawn.chain([
+            Relapse,
+            Leak,
+            PagedDamage,
+            BadSector,
+            RepairCommand,
+            Truncation,
+            EarlyIncrement,
+            LateStart,
+            Brief,
+            ArchiverOnly,
+            WithOperator,
+            FailedRound,
+            WatchedLoss,
+            FailedVerification,
+        ]);
+        all.find(|fault| format!("{fault:?}") == name).expect("no such fault")
+    }
+
+    /// The percentage of the steps that an occasional one follows.
+    pub const fn chance_per_step(self) -> u64 {
+        match self {
+            Self::BadWrite | Self::PartialListing | Self::RefusedDeletes | Self::Hold => 15,
+            Self::ReaderOutage | Self::Drill => 10,
+            Self::Rollback | Self::OldChain | Self::LongPause => 6,
+            _ => 0,
+        }
+    }
+
     /// How often it is a step of its own.
     pub const fn weight(self) -> usize {
         match self {
-            Self::Overlap
-            | Self::BadSector
-            | Self::RepairCommand
-            | Self::Truncation
-            | Self::EarlyIncrement => 0,
-            Self::Damage => 4,
+            Self::Damage | Self::FailedRound | Self::WatchedLoss => 4,
             Self::PutBack | Self::Unmount | Self::Node | Self::PagedDamage => 2,
-            _ => 1,
+            Self::Disrupt
+            | Self::SecondArchiver
+            | Self::ClockJump
+            | Self::MissingKey
+            | Self::Move
+            | Self::Disaster
+            | Self::Relapse
+            | Self::Leak
+            | Self::LateStart => 1,
+            _ => 0,
         }
     }
 }
@@ -88,6 +181,7 @@ impl Fault {
 impl World {
     pub fn damage(&mut self, bucket: usize, path: &str, harm: Harm) {
         let tick = self.next_tick();
+        self.tampered.insert(path.to_owned());
         let objects = &mut self.buckets[bucket].objects;
         objects.get_mut(path).unwrap().harm(harm, tick);
         let contents = objects[path].contents.clone();
@@ -212,15 +306,44 @@ impl Simulation {
             Fault::PutBack => self.put_back(),
             Fault::Disrupt => {
                 let trigger = self.draw_trigger();
-                if let Some(archiver) = self.archivers.first() {
-                    self.shared.lock().programs[archiver.process.id].trigger = Some(trigger);
-                }
+                self.disrupt_archiver(trigger);
             }
             Fault::Overlap
             | Fault::BadSector
             | Fault::RepairCommand
             | Fault::Truncation
-            | Fault::EarlyIncrement => {}
+            | Fault::EarlyIncrement
+            | Fault::LastIncrement
+            | Fault::KeyRetirement
+            | Fault::FinalCopy
+            | Fault::ProductionSizes
+            | Fault::Brief
+            | Fault::ArchiverOnly
+            | Fault::WithOperator
+            | Fault::FailedVerification => {}
+            Fault::LongPause => {
+                self.back_up(0, &self.normal());
+                self.skip(40 * DAY).await;
+                self.reconcile();
+                self.watch_status().await;
+            }
+            Fault::FailedRound => {
+                self.scheduler.run_for(ROUND).await;
+                let disruption = Disruption::Outage(8);
+                self.disrupt_archiver(Trigger { disruption, after: 0, counts_only_writes: false });
+                self.scheduler.run_for(ROUND).await;
+            }
+            Fault::WatchedLoss => {
+                self.scheduler.run_for(ROUND).await;
+                self.lose_oldest_object();
+                self.watch_status().await;
+            }
+            Fault::BadWrite | Fault::PartialListing | Fault::RefusedDeletes => self.arm(fault),
+            Fault::Rollback => self.roll_bucket_back().await,
+            Fault::ReaderOutage => self.read_through_outage().await,
+            Fault::Drill => self.drill().await,
+            Fault::Hold => self.toggle_hold().await,
+            Fault::OldChain => self.return_old_chain().await,
             Fault::SecondArchiver => match self.archivers.len() {
                 0 => {}
                 1 => self.start_archiver(&self.normal()),
@@ -274,16 +397,26 @@ impl Simulation {
         }
     }
 
-    async fn restore_after_a_late_start(&mut self) {
-        let lost = self.shared.with(|world| {
+    fn disrupt_archiver(&self, trigger: Trigger) {
+        if let Some(archiver) = self.archivers.first() {
+            self.shared.lock().programs[archiver.process.id].trigger = Some(trigger);
+        }
+    }
+
+    /// Returns its bucket and its path.
+    fn lose_oldest_object(&self) -> Option<(usize, String)> {
+        self.shared.with(|world| {
             let bucket = world.destination;
             let mut objects = world.buckets[bucket].objects.iter();
             let (path, _) = objects.find(|(_, object)| object.is_intact() && object.holds(1))?;
             let path = path.clone();
             world.damage(bucket, &path, Harm::Lost);
             Some((bucket, path))
-        });
-        let Some((bucket, path)) = lost else { return };
+        })
+    }
+
+    async fn restore_after_a_late_start(&mut self) {
+        let Some((bucket, path)) = self.lose_oldest_object() else { return };
         self.write();
         let backup = self.back_up(0, &self.normal());
         drop(self.finish(backup).await);
@@ -321,6 +454,7 @@ impl Simulation {
         let (path, object) = ((*path).clone(), Object { damage: None, ..(*object).clone() });
         let line = format!("  put back: {destination}:{path} {}", object.contents);
         objects.insert(path.clone(), object);
+        world.tampered.insert(path.clone());
         world.log(line);
         self.victim = Some(path);
     }
@@ -338,7 +472,7 @@ impl Simulation {
     }
 
     /// Whether no job runs, and the archive is one bucket.
-    async fn is_steady(&mut self) -> bool {
+    pub async fn is_steady(&mut self) -> bool {
         self.scheduler.settle().await;
         self.shared.with(|world| {
             world.earlier.is_none() && world.mount_point.is_none() && !world.is_busy()

@@ -50,6 +50,7 @@ impl Signer for Key {
     }
 }
 
+#[derive(Clone)]
 pub struct Entry {
     pub record: Record,
     pub chain_hash: Hash,
@@ -59,6 +60,7 @@ pub struct Entry {
     vertex: Frame,
 }
 
+#[derive(Clone)]
 pub struct Ledger {
     pub chain_id: Hash,
     genesis: SignedGenesis,
@@ -112,13 +114,21 @@ impl Ledger {
         (first..=last).filter(|sequence| self.get(*sequence).is_some_and(is_certified)).collect()
     }
 
+    /// Returns the time of the next record. It is rounded down to the hour, because each request
+    /// takes time. One more request in the product would otherwise change all later hashes, and
+    /// with them the objects that a seed damages.
+    pub fn next_time_ms(&self, now_ms: u64) -> u64 {
+        let next = self.entries.last().map_or(0, |entry| entry.record.proposal.time_ms + 1);
+        next.max(now_ms - now_ms % 3_600_000)
+    }
+
     /// Appends `count` records with one payload each, and certifies the last.
     pub fn append(&mut self, count: u64, topic: &str, data: &[u8], now_ms: u64) {
         let domain = Domain { chain_id: self.chain_id, epoch: Epoch(0) };
         for _ in 0..count {
             let sequence = Sequence(self.end() + 1);
             let previous = self.entries.last().filter(|entry| entry.domain == domain);
-            let time_ms = previous.map_or(0, |entry| entry.record.proposal.time_ms + 1).max(now_ms);
+            let time_ms = self.next_time_ms(now_ms);
             let prev = previous.map_or(self.chain_id, |entry| entry.chain_hash);
             let payloads = vec![Payload {
                 key: u128::from(sequence.0).to_le_bytes(),
@@ -206,7 +216,7 @@ impl Ledger {
 
     /// Discards the records after the checkpoint `end`, and continues as a new chain.
     pub fn restore(&mut self, end: u64, now_ms: u64) {
-        let proof = self.proof(end);
+        let (proof, now_ms) = (self.proof(end), self.next_time_ms(now_ms));
         let checkpoint = proof.checkpoint.clone().unwrap();
         let origin = Some(Origin { chain_id: self.chain_id, checkpoint, time_ms: now_ms });
         let genesis = Genesis { origin, created_ms: now_ms, ..self.genesis.genesis.clone() };

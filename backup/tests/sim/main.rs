@@ -4,14 +4,17 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 mod bucket;
+mod bucket_faults;
 mod checker;
 mod contents;
+mod drills;
 mod ending;
 mod erasure;
 mod faults;
 mod ledger;
 mod mutants;
 mod node;
+mod old_chain;
 mod operator;
 mod programs;
 mod report;
@@ -22,16 +25,36 @@ mod store;
 mod violation;
 mod world;
 
+use cretoai_bucket::guards::take_decisions;
 use cretoai_test_support::seeds;
 use scenario::run;
+use std::collections::BTreeMap;
+
+/// The seeds from 0 up to this one run in the first tier.
+const FEW_SEEDS: u64 = 8;
+/// The rest up to this one run in the second.
+const ALL_SEEDS: u64 = 32;
 
 #[test]
 fn archive_keeps_its_invariants_explored() {
-    for seed in seeds(8, 32) {
+    let mut decisions = BTreeMap::new();
+    for seed in seeds(FEW_SEEDS, ALL_SEEDS) {
         let run = run(seed);
         if let Some(kind) = run.violations.keys().next() {
             panic!("seed {seed}:\n{}", run.explain(kind));
         }
+        decisions.insert(seed, take_decisions());
+    }
+    // Fresh seeds may miss a rare guard by chance, so only the second tier's own must reach all.
+    if (FEW_SEEDS..ALL_SEEDS).all(|seed| decisions.contains_key(&seed)) {
+        let seeds = Vec::from_iter(decisions.split_off(&FEW_SEEDS).into_values());
+        let reach = mutants::reach(&seeds);
+        println!("the number of seeds that reach each guard: {reach:?}");
+        let unreached = Vec::from_iter(reach.iter().filter(|(count, _)| *count == 0));
+        assert!(
+            unreached.is_empty(),
+            "no seed reaches {unreached:?}; draw their faults more often"
+        );
     }
 }
 

@@ -1,13 +1,17 @@
 //! Shows that the checker notices a missing guard.
 
 use crate::{
+    ALL_SEEDS,
     faults::Fault::{
-        self, BadSector, Damage, Disaster, Disrupt, EarlyIncrement, LateStart, Leak, MissingKey,
-        Move, PagedDamage, PutBack, Relapse, RepairCommand, Truncation, Unmount,
+        self, ArchiverOnly, BadSector, Brief, Damage, Disaster, EarlyIncrement, FailedRound,
+        FailedVerification, Hold, LastIncrement, LateStart, Leak, LongPause, MissingKey, Move,
+        PagedDamage, PutBack, Relapse, RepairCommand, Truncation, Unmount, WatchedLoss,
+        WithOperator,
     },
-    scenario::run_with,
+    scenario::{Until, run_until},
 };
-use cretoai_bucket::guards::{Guard, remove, take_decisions};
+use cretoai_bucket::guards::{Guard, remove};
+use std::collections::BTreeMap;
 
 /// The seeds that are tried after the listed one, because changes to the product shift schedules.
 const SPARE_SEEDS: u64 = 40;
@@ -19,24 +23,24 @@ const MUTANTS: &[(Guard, &[Fault], u64)] = &[
     (Guard::OrphanNeedsCopy, &[], 3),
     (Guard::ExpiryNeedsAge, &[], 0),
     (Guard::MergeVerifies, &[Damage, Damage, Damage], 9),
-    (Guard::BackupReplacesBadObjects, &[Damage, Damage, Damage], 133),
-    (Guard::CopyWritesRecords, &[Move, Move], 0),
+    (Guard::BackupReplacesBadObjects, &[Damage, Damage, Damage, BadSector, Brief], 13),
+    (Guard::CopyWritesRecords, &[Move, Move, Move, Move, Brief], 1),
     (Guard::ReceiveChecksTarget, &[Move, Move], 0),
     (Guard::CheckReportsFailedReads, &[], 20),
-    (Guard::CheckReadsIncrements, &[Damage, Damage, Damage], 79),
-    (Guard::InventoryNamesMissing, &[], 5),
+    (Guard::CheckReadsIncrements, &[EarlyIncrement, Brief], 1),
+    (Guard::InventoryNamesMissing, &[Damage, Damage, Brief], 0),
     (Guard::InventoryOwesFromStart, &[], 3),
     (Guard::HoleNeedsAcceptance, &[], 0),
     (Guard::StatusNamesHoles, &[], 20),
-    (Guard::RestoreRefusesGap, &[Damage, Damage, Damage, Disaster, Disaster, Disaster], 58),
+    (Guard::RestoreRefusesGap, &[LastIncrement], 1),
     (Guard::RestoreReadsIncrements, &[], 4),
-    (Guard::RestoreStatesStart, &[], 0),
+    (Guard::RestoreStatesStart, &[Disaster, Disaster, Disaster, Brief], 0),
     (Guard::VerifyChecksOldObjects, &[PagedDamage, PagedDamage, Truncation], 17),
-    (Guard::ListingChecksSizes, &[], 9),
-    (Guard::ListingChecksMarks, &[], 0),
+    (Guard::ListingChecksSizes, &[], 24),
+    (Guard::ListingChecksMarks, &[], 1),
     (Guard::FailedReadLeavesMark, &[], 0),
-    (Guard::ReadTriesSecondCopy, &[], 55),
-    (Guard::DamagedBackupCounts, &[], 8),
+    (Guard::ReadTriesSecondCopy, &[Brief], 5),
+    (Guard::DamagedBackupCounts, &[FailedVerification, Brief], 1),
     (Guard::EndCountsLostBackups, &[Damage, Damage, Damage, Disaster, Disaster], 6),
     (Guard::PruneReadsBack, &[Damage, Damage], 9),
     (Guard::CopyReadsTarget, &[Move, Move], 7),
@@ -48,12 +52,12 @@ const MUTANTS: &[(Guard, &[Fault], u64)] = &[
     (Guard::WatermarkNamesArchive, &[], 22),
     (Guard::WatermarkChecksDamage, &[Damage, Damage, Damage], 259),
     (Guard::RestoredChainKeepsMarks, &[Damage, Damage, Disaster, Disaster, Disaster], 24),
-    (Guard::RestoreSkipsHoles, &[], 0),
-    (Guard::RestoreCrossesGaps, &[EarlyIncrement], 1),
+    (Guard::RestoreSkipsHoles, &[Brief], 1),
+    (Guard::RestoreCrossesGaps, &[EarlyIncrement, Brief], 1),
     (Guard::PruneKeepsSharedPages, &[], 27),
     (Guard::CopyWritesPages, &[Move, Move], 16),
-    (Guard::ListingExpires, &[Damage], 1),
-    (Guard::PageChecksMissing, &[PagedDamage], 6),
+    (Guard::ListingExpires, &[ArchiverOnly, PagedDamage, WatchedLoss], 0),
+    (Guard::PageChecksMissing, &[ArchiverOnly, PagedDamage, WatchedLoss], 1),
     (Guard::PageChecksSizes, &[PagedDamage, PagedDamage, Truncation], 17),
     (Guard::PageChecksMarks, &[PagedDamage], 3),
     (Guard::VerifyNeedsListing, &[PagedDamage], 52),
@@ -62,26 +66,27 @@ const MUTANTS: &[(Guard, &[Fault], u64)] = &[
     (Guard::ReaderTriesOtherCopy, &[Disaster], 31),
     (Guard::OrdersPrecedeIncrement, &[Leak, Leak, Leak], 0),
     (Guard::ReaderWatchesOrders, &[Leak, Leak, Leak], 0),
-    (Guard::LostOrderWithholds, &[Leak, Leak, Damage], 3),
+    (Guard::LostOrderWithholds, &[Leak, Leak, Damage], 6),
     (Guard::CopyWritesOrders, &[Leak, Leak, Move, Move, Disaster], 9),
     (Guard::AncestorOrdersApply, &[Leak, Leak, Disaster], 6),
     (Guard::DiscardedOrdersAreClipped, &[Leak, Leak, Disaster], 1),
     (Guard::RestoreWithholdsHidden, &[Leak, Leak, Disaster], 0),
     (Guard::FailingObjectIsNamed, &[Damage, BadSector], 1),
-    (Guard::WatermarkNeedsRound, &[Disrupt, Disrupt, Disrupt, Disrupt], 4),
+    (Guard::WatermarkNeedsRound, &[ArchiverOnly, FailedRound], 0),
     (Guard::VerifyReadsNewObjects, &[PutBack], 0),
     (Guard::VerifyRereadsOldObjects, &[PutBack], 5),
-    (Guard::BadCopyIsRewritten, &[RepairCommand], 1),
+    (Guard::BadCopyIsRewritten, &[RepairCommand, Brief], 2),
+    (Guard::ArchiverScrubs, &[ArchiverOnly, LongPause], 3),
+    (Guard::OperatorWatermarkExpires, &[WithOperator, LongPause], 0),
+    (Guard::PruneKeepsHeld, &[Hold], 0),
 ];
 
-/// Returns the guards whose condition has not held in this thread.
-pub fn undecided() -> Vec<Guard> {
-    let decisions = take_decisions();
-    MUTANTS
-        .iter()
-        .map(|(guard, ..)| *guard)
-        .filter(|guard| !decisions.contains_key(guard))
-        .collect()
+/// Returns each guard with the number of seeds in which its condition has held, the rarest first.
+pub fn reach(seeds: &[BTreeMap<Guard, u64>]) -> Vec<(usize, Guard)> {
+    let count = |guard| seeds.iter().filter(|decisions| decisions.contains_key(guard)).count();
+    let mut reach = Vec::from_iter(MUTANTS.iter().map(|(guard, ..)| (count(guard), *guard)));
+    reach.sort_unstable();
+    reach
 }
 
 pub fn named(name: &str) -> (Guard, &'static [Fault]) {
@@ -89,21 +94,26 @@ pub fn named(name: &str) -> (Guard, &'static [Fault]) {
     mutants.find(|(mutant, _)| format!("{mutant:?}") == name).expect("no such mutant")
 }
 
+/// Whether the seed has a violation without the guard, and none up to that step with it.
+fn catches(guard: Guard, focus: &[Fault], seed: u64) -> bool {
+    remove(Some(guard));
+    let broken = run_until(seed, focus, Until::Violation);
+    remove(None);
+    // The exploration runs these seeds with all guards.
+    let is_explored = focus.is_empty() && seed < ALL_SEEDS;
+    !broken.violations.is_empty()
+        && (is_explored || run_until(seed, focus, Until::Step(broken.steps)).violations.is_empty())
+}
+
 #[test]
 fn each_planted_breakage_is_caught() {
     let mut survivors = Vec::new();
-    for &(mutant, focus, first) in MUTANTS {
-        let run = |seed| run_with(seed, focus);
-        // A kind that the seed also shows without the mutant proves nothing.
-        let caught = (first..=first + SPARE_SEEDS).find_map(|seed| {
-            remove(Some(mutant));
-            let kinds: Vec<_> = run(seed).violations.into_keys().collect();
-            remove(None);
-            let unplanted = (!kinds.is_empty()).then(|| run(seed))?;
-            Some((seed, kinds.into_iter().find(|kind| !unplanted.violations.contains_key(kind))?))
-        });
-        println!("{mutant:?}: {caught:?}");
-        survivors.extend(caught.is_none().then_some(mutant));
+    for &(guard, focus, listed) in MUTANTS {
+        match (listed..=listed + SPARE_SEEDS).find(|seed| catches(guard, focus, *seed)) {
+            Some(seed) if seed == listed => {}
+            Some(seed) => println!("{guard:?}: list seed {seed} instead of {listed} to save time"),
+            None => survivors.push(guard),
+        }
     }
     assert!(survivors.is_empty(), "not caught: {survivors:?}; `survey` may find a seed for each");
 }

@@ -28,7 +28,7 @@ use std::{
 use tokio::time::Instant;
 
 /// The time for which a watermark counts.
-pub const LEASE: Duration = Duration::from_hours(2);
+const LEASE: Duration = Duration::from_hours(2);
 /// A response ends at the first certificate after a multiple of this many records. Each node has
 /// other boundaries, as real ones have other segments.
 const SEGMENT_RECORDS: u64 = 4;

@@ -1,11 +1,9 @@
 //! A model of the operator's watermark, after its `plan/components/watermark.rs`: it renews that of
-//! the newest verified backup without a look at the bucket, until a later backup fails. Beside
-//! an archiver, which does look, it stops after one lease.
+//! the newest verified backup without a look at the bucket, until a later backup fails or the
+//! product's rule ends that.
 
-use crate::{
-    node::{Health, LEASE},
-    world::World,
-};
+use crate::{node::Health, world::World};
+use cretoai_archive_rules::watermark::is_renewed;
 use cretoai_backup::create::Created;
 use cretoai_control::archiver::{ArchiveIdentity, SetWatermark, Watermark, WatermarkSource};
 use tokio::time::Instant;
@@ -33,7 +31,13 @@ impl Backup {
 impl World {
     /// Sends the operator's watermark to all nodes, as the program `operator`.
     pub fn renew_watermark(&mut self, operator: usize, has_archiver: bool) {
-        self.operator.take_if(|backup| has_archiver && backup.verified_at.elapsed() >= LEASE);
+        self.operator.take_if(|backup| {
+            let age = backup.verified_at.elapsed();
+            cretoai_bucket::guard!(OperatorWatermarkExpires, !is_renewed(age, has_archiver))
+        });
+        if let Some(age) = self.operator.as_ref().map(|backup| backup.verified_at.elapsed()) {
+            self.judge_age_of_verification(age, has_archiver);
+        }
         // The verification is the check that precedes a renewal.
         let job = self.operator.as_ref().map_or(operator, |backup| backup.job);
         let checked = self.checked_for_watermark(job);

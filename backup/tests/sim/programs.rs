@@ -55,19 +55,24 @@ pub struct RunningArchiver {
 }
 
 pub struct RunningReader {
-    process: Process,
+    pub process: Process,
     reader: Arc<Reader>,
 }
 
+pub fn backup_key(number: u8) -> BackupKey {
+    BackupKey::read(&Hash([number; 32]).to_string()).unwrap()
+}
+
 fn repository(process: &Process, bucket: usize, keys: &[u8]) -> Repository {
-    let keys = keys.iter().rev().map(|key| BackupKey::read(&Hash([*key; 32]).to_string()).unwrap());
+    let keys = keys.iter().rev().copied().map(backup_key);
     let (mut keys, chain_id) = (keys, process.shared.lock().ledger.chain_id);
     let store = Arc::new(Store { process: process.clone(), bucket });
     let scheme = if process.shared.lock().has_directories { "file:///" } else { "" };
-    Repository::new(store, &format!("{scheme}{bucket}"), "", chain_id, keys.next())
-        .scaled_down()
+    let name = format!("{scheme}{bucket}");
+    let repository = Repository::new(store, &name, "", chain_id, keys.next())
         .with_old_keys(keys.collect())
-        .with_clock(Arc::new(process.shared.clone()))
+        .with_clock(Arc::new(process.shared.clone()));
+    if process.shared.lock().is_scaled_down { repository.scaled_down() } else { repository }
 }
 
 impl Simulation {
@@ -85,7 +90,7 @@ impl Simulation {
         (process, repository)
     }
 
-    fn job<T: 'static>(
+    pub fn job<T: 'static>(
         &mut self,
         (actor, command): (Actor, &str),
         launch: &Launch,
@@ -282,28 +287,39 @@ impl Simulation {
         point: Option<u64>,
         max_size: Option<u64>,
     ) -> Result<RangeInclusive<u64>> {
-        let command = format!("restore latest, sequence {point:?}, max size {max_size:?}");
-        let outcome = self.job(
-            (Actor::Restore, &command),
-            &self.normal(),
-            async move |process, repository| {
+        self.restore_to(point.map(|end| (end, Point::Sequence(end))), max_size, &self.normal())
+            .await
+    }
+
+    /// As [`Self::restore`]. `target` is a checkpoint, and the point by which it is named.
+    pub async fn restore_to(
+        &mut self,
+        target: Option<(u64, Point)>,
+        max_size: Option<u64>,
+        launch: &Launch,
+    ) -> Result<RangeInclusive<u64>> {
+        let (point, named) = target.unzip();
+        let command = format!("restore latest, {named:?}, max size {max_size:?}");
+        let outcome =
+            self.job((Actor::Restore, &command), launch, async move |process, repository| {
                 let node = EmptyNode { process: process.clone(), records: Arc::default() };
                 let (timeline, nodes) = (
                     open_lazily(&repository, LATEST, None).await?,
                     vec![Box::new(node.clone()) as _],
                 );
                 let retained = Retained { max_age: None, max_size };
-                let result = restore_into(
-                    &repository,
-                    timeline,
-                    point.map(Point::Sequence),
-                    retained,
-                    nodes,
-                )
-                .await?;
+                let result = restore_into(&repository, timeline, named, retained, nodes).await?;
                 let (stated, held) =
                     (result.first.unwrap_or(1)..=result.sequence, node.records.lock().unwrap());
                 process.log(format_args!("restored {stated:?}"));
+                // A time is no promise that the bucket still has the last checkpoint before it.
+                let is_gone = |end: u64| {
+                    let world = process.shared.lock();
+                    matches!(named, Some(Point::Time(_)))
+                        && !world.buckets[world.destination].is_named(end)
+                };
+                let point =
+                    point.map(|end| if is_gone(end) { end.min(*stated.end()) } else { end });
                 judge_restore(
                     &process.shared,
                     &stated,
@@ -315,8 +331,7 @@ impl Simulation {
                     judge_start(&process.shared, &stated);
                 }
                 Ok(stated)
-            },
-        );
+            });
         let result = self.finish(outcome).await;
         if let (Some(end), Err(error)) = (point, &result)
             && error.to_string().contains(&format!("hides an entry of record {end};"))
@@ -373,12 +388,15 @@ impl Simulation {
         }
     }
 
+    pub fn start_reader(&self, launch: &Launch) -> RunningReader {
+        let (process, repository) = self.register(Actor::Reader, "serve", launch);
+        RunningReader { process, reader: Reader::new(repository, self.config.reader_cache) }
+    }
+
     /// Asks the reader for each checkpoint's record. Returns the ones that it serves.
     pub async fn read_history(&mut self) -> BTreeSet<u64> {
-        let RunningReader { process, reader } = self.reader.take().unwrap_or_else(|| {
-            let (process, repository) = self.register(Actor::Reader, "serve", &self.normal());
-            RunningReader { process, reader: Reader::new(repository, self.config.reader_cache) }
-        });
+        let RunningReader { process, reader } =
+            self.reader.take().unwrap_or_else(|| self.start_reader(&self.normal()));
         reader.refresh().await;
         let (backend, mut served) = (reader.backend(), BTreeSet::new());
         for sequence in self.shared.with(|world| world.ledger.checkpoints(1, world.ledger.end())) {

@@ -1,10 +1,12 @@
 //! Presents runs to people.
 
 use crate::{
+    faults::Fault,
     mutants,
-    scenario::{Run, run_with},
+    scenario::{Run, Until, run_until},
     violation::Kind,
 };
+use cretoai_bucket::guards::take_decisions;
 use std::{collections::BTreeMap, env};
 
 /// The digits that a trace shows of a hash.
@@ -33,8 +35,8 @@ fn abbreviate(text: &str) -> String {
 }
 
 /// Runs `CRETO_SEEDS` seeds from `CRETO_SEED` on, or until one catches the mutant `CRETO_MUTANT`.
-/// With `CRETO_UNPLANTED`, it takes only that mutant's faults, and `CRETO_FAULTS_OF` takes those
-/// of another one.
+/// With `CRETO_UNPLANTED`, it takes only that mutant's faults, and `CRETO_FAULTS` names others,
+/// separated by commas.
 pub fn survey() {
     let number =
         |name, default| env::var(name).map_or(default, |text| text.parse::<u64>().unwrap());
@@ -42,10 +44,14 @@ pub fn survey() {
     let (mutant, focus) = env::var("CRETO_MUTANT").ok().map(|name| mutants::named(&name)).unzip();
     let mutant = mutant.filter(|_| env::var_os("CRETO_UNPLANTED").is_none());
     cretoai_bucket::guards::remove(mutant);
-    let focus = env::var("CRETO_FAULTS_OF").ok().map(|name| mutants::named(&name).1).or(focus);
-    let mut found = BTreeMap::<Kind, Vec<u64>>::new();
+    let named = env::var("CRETO_FAULTS").ok();
+    let named = named.map(|names| Vec::from_iter(names.split(',').map(Fault::named)));
+    let focus = named.as_deref().or(focus).unwrap_or_default();
+    let until = if mutant.is_some() { Until::Violation } else { Until::End };
+    let (mut found, mut decisions) = (BTreeMap::<Kind, Vec<u64>>::new(), Vec::new());
     for seed in first..first + count {
-        let run = run_with(seed, focus.unwrap_or_default());
+        let run = run_until(seed, focus, until);
+        decisions.push(take_decisions());
         if count == 1 {
             println!("{}", abbreviate(&run.trace.join("\n")));
         }
@@ -57,7 +63,7 @@ pub fn survey() {
         }
         run.violations.into_keys().for_each(|kind| found.entry(kind).or_default().push(seed));
     }
-    println!("guards that never decided anything: {:?}", mutants::undecided());
+    println!("the number of seeds that reach each guard: {:?}", mutants::reach(&decisions));
     for (kind, seeds) in found {
         println!(
             "{kind:?} in {} of {count} seeds: {:?}",

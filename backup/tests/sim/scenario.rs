@@ -20,6 +20,7 @@ use std::{collections::BTreeMap, time::Duration};
 use tokio::{runtime::Builder, task::LocalSet, time::advance};
 
 const STEPS: u64 = 24;
+const BRIEF_STEPS: u64 = 6;
 /// Covers one round of the archiver.
 pub const ROUND: Duration = Duration::from_secs(21);
 /// Covers one inventory of the archiver, within which its status must name a hole.
@@ -74,7 +75,24 @@ pub struct Simulation {
     pub reader: Option<RunningReader>,
     /// The object that was damaged last. Faults tend to return to it.
     pub victim: Option<String>,
+    /// The occasional faults and operations of this seed.
+    pub occasional: Vec<Fault>,
+    /// Takes the place of `rng` for those, so that they leave the other draws alone.
+    occasional_rng: Rng,
     operator: usize,
+    until: Until,
+    /// The number of steps so far. Each part of the ending counts as one.
+    steps: u64,
+}
+
+/// The point at which a run stops.
+#[derive(Clone, Copy)]
+pub enum Until {
+    End,
+    /// The end of the first step with a violation.
+    Violation,
+    /// The end of this step.
+    Step(u64),
 }
 
 /// What happened in one seed.
@@ -83,33 +101,38 @@ pub struct Run {
     /// A hash of all requests in their order.
     pub digest: blake3::Hash,
     pub violations: BTreeMap<Kind, Violation>,
+    pub steps: u64,
 }
 
 pub fn run(seed: u64) -> Run {
-    run_with(seed, &[])
+    run_until(seed, &[], Until::End)
 }
 
 /// Runs a seed with these faults instead of its own, unless there is none. A fault that is named
 /// twice happens twice as often.
-pub fn run_with(seed: u64, focus: &[Fault]) -> Run {
+pub fn run_until(seed: u64, focus: &[Fault], until: Until) -> Run {
     let runtime = Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();
     LocalSet::new().block_on(&runtime, async {
-        let mut simulation = Simulation::new(seed, focus);
+        let mut simulation = Simulation::new(seed, focus, until);
         simulation.play().await;
         let (digest, mut world) =
             (simulation.scheduler.digest.finalize(), simulation.shared.lock());
         Run {
             trace: std::mem::take(&mut world.trace),
             digest,
+            steps: simulation.steps,
             violations: std::mem::take(&mut world.violations),
         }
     })
 }
 
 impl Simulation {
-    fn new(seed: u64, focus: &[Fault]) -> Self {
+    fn new(seed: u64, focus: &[Fault], until: Until) -> Self {
         let mut rng = Rng::new(seed, "scenario");
         let (has_archiver, has_operator) = (rng.percent(45), rng.percent(40));
+        let is_archiver_only = focus.contains(&Fault::ArchiverOnly);
+        let has_archiver = has_archiver || is_archiver_only;
+        let has_operator = has_operator || focus.contains(&Fault::WithOperator);
         let period = SignedDuration::from_hours(rng.pick(&[0, 7 * 24, 7 * 24]));
         let has = |fault, purpose, chance| {
             focus.contains(&fault) || (focus.is_empty() && Rng::new(seed, purpose).percent(chance))
@@ -119,7 +142,7 @@ impl Simulation {
         let config = Config {
             uses_repair: has(Fault::RepairCommand, "repair", 30),
             has_archiver,
-            has_schedule: !has_archiver || rng.percent(40),
+            has_schedule: !has_archiver || (rng.percent(40) && !is_archiver_only),
             has_operator,
             requires_archived: has_operator || rng.percent(50),
             keep: rng.pick(&[1, 1, 2, 4]),
@@ -142,11 +165,18 @@ impl Simulation {
             .chain(draws_pages.then_some(Fault::PagedDamage))
             .collect();
         let faults = if focus.is_empty() { faults } else { focus.to_vec() };
+        let is_drawn = |(fault, chance): &&(Fault, u64)| {
+            let purpose = format!("{fault:?}");
+            focus.contains(fault) || (focus.is_empty() && Rng::new(seed, &purpose).percent(*chance))
+        };
+        let occasional = Vec::from_iter(Fault::OCCASIONAL.iter().filter(is_drawn).map(|it| it.0));
+        world.is_scaled_down = has_pages || !occasional.contains(&Fault::ProductionSizes);
         world.has_directories = faults.contains(&Fault::Unmount);
         let (nodes, retention, max_age) = (world.nodes.len(), world.node_retention, world.max_age);
         world.log(format_args!("{config:?}"));
         world.log(format_args!(
-            "{nodes} nodes keep {retention} records; expiry after {max_age:?}; {faults:?}"
+            "{nodes} nodes keep {retention} records; expiry after {max_age:?}; {faults:?}, \
+             {occasional:?}"
         ));
         let mut order_rng = Rng::new(seed, "orders");
         let has_orders = has_leaks || (focus.is_empty() && order_rng.percent(70));
@@ -167,8 +197,33 @@ impl Simulation {
             archivers,
             reader,
             victim,
+            occasional,
+            occasional_rng: Rng::new(seed, "occasional"),
             operator,
+            until,
+            steps: 0,
         }
+    }
+
+    /// Ends a step, and returns whether the run stops there.
+    pub fn stops(&mut self) -> bool {
+        self.steps += 1;
+        match self.until {
+            Until::End => false,
+            Until::Violation => !self.shared.lock().violations.is_empty(),
+            Until::Step(last) => self.steps >= last,
+        }
+    }
+
+    async fn maybe_occasional(&mut self) {
+        std::mem::swap(&mut self.rng, &mut self.occasional_rng);
+        for fault in self.occasional.clone() {
+            if self.rng.percent(fault.chance_per_step()) {
+                self.shared.lock().log(format_args!("{fault:?}"));
+                self.inject(fault, &self.normal()).await;
+            }
+        }
+        std::mem::swap(&mut self.rng, &mut self.occasional_rng);
     }
 
     async fn play(&mut self) {
@@ -195,10 +250,14 @@ impl Simulation {
         } else {
             self.step(Day).await;
         }
-        for _ in 0..STEPS {
+        for _ in 0..if self.faults.contains(&Fault::Brief) { BRIEF_STEPS } else { STEPS } {
             let step = self.rng.pick(&steps);
             self.step(step).await;
             self.maybe_order().await;
+            self.maybe_occasional().await;
+            if self.stops() {
+                return;
+            }
         }
         self.end().await;
     }
@@ -365,6 +424,7 @@ impl Simulation {
                     has_read_all: false,
                 };
                 world.judge_status(&before, &status);
+                world.judge_rereads(process.id, sequence);
             }
         }
     }

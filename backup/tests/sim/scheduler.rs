@@ -95,7 +95,7 @@ impl Process {
         let (response, turn) = oneshot::channel();
         self.shared.with(|world| match world.programs[self.id].task {
             Some(_) => world.pending.push(Request { program: self.id, label, response }),
-            None => response.send(None).unwrap(),
+            None => response.send(fire(&mut world.programs[self.id].trigger, &label)).unwrap(),
         });
         self.shared.activity.notify_one();
         let disruption = turn.await.ok()?;

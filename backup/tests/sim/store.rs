@@ -20,6 +20,7 @@ use object_store::{
 use std::{
     collections::BTreeSet,
     fmt,
+    task::Poll,
     time::{Duration, UNIX_EPOCH},
 };
 use tokio::time::Instant;
@@ -62,29 +63,41 @@ impl Store {
         response.await.unwrap_or_else(|| Err(failure("the connection was reset")))
     }
 
-    async fn listing(self, prefix: Path) -> Result<Vec<ObjectMeta>> {
+    /// Also returns the tick at which the bucket has responded.
+    async fn listing(self, prefix: Path) -> Result<(Vec<ObjectMeta>, u64)> {
         self.request("LIST", &prefix, |world, bucket| {
-            let program = &mut world.programs[self.process.id];
-            match split(prefix.as_ref()) {
-                _ if self.bucket != world.destination => {}
-                (chain, ..) if chain != world.ledger.chain_id.to_string() => {}
-                (_, "objects", _) => {
-                    let count = world.buckets[bucket].listed(prefix.as_ref()).count() as u32;
-                    program.listed = world.tick;
-                    program.listing_expires_at = Instant::now() + TTL_PER_OBJECT * count;
-                }
-                (_, "unreadable", _) => {
-                    (program.marks_listed, program.marks_listed_at) = (world.tick, Instant::now());
-                }
-                _ => {}
-            }
             let start =
                 if prefix.as_ref().is_empty() { String::new() } else { format!("{prefix}/") };
             let objects = world.buckets[bucket].objects.range(start.clone()..);
             let objects = objects.take_while(|(path, _)| path.starts_with(&start));
-            Ok(objects.filter_map(|(_, object)| object.visible_meta()).collect())
+            let mut listed = Vec::from_iter(objects.filter_map(|(_, it)| it.visible_meta()));
+            let directory = split(prefix.as_ref()).1;
+            let partial = &mut world.armed.partial_listing;
+            if let Some((_, nth)) = partial.take_if(|it| it.0 == directory && !listed.is_empty()) {
+                let omitted = listed.remove(nth % listed.len()).location;
+                world.log_as(self.process.id, format_args!("LIST leaves out {omitted}"));
+            }
+            Ok((listed, world.tick))
         })
         .await
+    }
+
+    /// Notes that the program has taken all `count` names of the listing at `tick`.
+    fn note_listing(&self, prefix: &Path, count: usize, tick: u64) {
+        let world = &mut *self.process.shared.lock();
+        let program = &mut world.programs[self.process.id];
+        match split(prefix.as_ref()) {
+            _ if self.bucket != world.destination => {}
+            (chain, ..) if chain != world.ledger.chain_id.to_string() => {}
+            (_, "objects", _) => {
+                program.listed = tick;
+                program.listing_expires_at = Instant::now() + TTL_PER_OBJECT * count as u32;
+            }
+            (_, "unreadable", _) => {
+                (program.marks_listed, program.marks_listed_at) = (tick, Instant::now());
+            }
+            _ => {}
+        }
     }
 }
 
@@ -125,8 +138,9 @@ impl World {
         let was_read = objects.get(path).is_some_and(|old| old.was_read);
         let read_ms = objects.get(path).and_then(|old| old.read_ms);
         let object = Object { meta, bytes, contents, damage: None, was_read, read_ms };
-        if let Some(old) = objects.insert(path.to_owned(), object) {
-            self.judge_removal(program, bucket, path, &old);
+        match objects.insert(path.to_owned(), object) {
+            Some(old) => self.judge_removal(program, bucket, path, &old),
+            None => self.maybe_store_wrongly(bucket, path),
         }
         self.judge_write(program, bucket, path);
     }
@@ -178,6 +192,7 @@ impl World {
         self.log_as(program, format_args!("DELETE {bucket}:{path} {}", object.contents));
         self.judge_removal(program, bucket, path, &object);
         self.judge_evidence_of_delete(program, bucket, path, &object);
+        self.judge_hold(program, bucket, path);
         self.deleted_at.insert((bucket, path.to_owned()), self.tick);
         self.buckets[bucket].deleted.insert(path.to_owned(), object);
     }
@@ -231,6 +246,10 @@ impl ObjectStore for Store {
             let store = store.clone();
             async move {
                 let effect = |world: &mut World, bucket| {
+                    if world.armed.refuses_deletes {
+                        let source = "403 Forbidden".into();
+                        return Err(Error::PermissionDenied { path: path.to_string(), source });
+                    }
                     world.delete(store.process.id, bucket, path.as_ref());
                     Ok(path.clone())
                 };
@@ -241,14 +260,24 @@ impl ObjectStore for Store {
     }
 
     fn list(&self, prefix: Option<&Path>) -> BoxStream<'static, Result<ObjectMeta>> {
-        let listing = stream::once(self.clone().listing(prefix.cloned().unwrap_or_default()));
-        listing.map_ok(|objects| stream::iter(objects).map(Ok)).try_flatten().boxed()
+        let (store, prefix) = (self.clone(), prefix.cloned().unwrap_or_default());
+        let listing = stream::once(self.clone().listing(prefix.clone()));
+        let names = listing.map_ok(move |(objects, tick)| {
+            let (store, prefix, count) = (store.clone(), prefix.clone(), objects.len());
+            // A program that gives a listing up learns nothing from the rest of it.
+            let end = stream::poll_fn(move |_| {
+                store.note_listing(&prefix, count, tick);
+                Poll::Ready(None)
+            });
+            stream::iter(objects).map(Ok).chain(end)
+        });
+        names.try_flatten().boxed()
     }
 
     async fn list_with_delimiter(&self, prefix: Option<&Path>) -> Result<ListResult> {
         let prefix = prefix.cloned().unwrap_or_default();
         let (depth, mut directories) = (prefix.parts().count() + 1, BTreeSet::<Path>::new());
-        let mut objects = self.clone().listing(prefix).await?;
+        let (mut objects, _) = self.clone().listing(prefix).await?;
         for nested in objects.extract_if(.., |meta| meta.location.parts().count() > depth) {
             directories.insert(nested.location.parts().take(depth).collect());
         }

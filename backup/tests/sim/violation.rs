@@ -113,6 +113,12 @@ pub enum Cause {
     FailureTakenForLoss,
     /// After a repair, something that is stored twice has only one intact copy.
     SingleCopy,
+    /// It deleted a part of a backup that is held.
+    Held,
+    /// The ledger needs a key that `check` does not list.
+    UnlistedKey,
+    /// It took an abandoned chain for the current one, or misjudged whether the two have forked.
+    WrongDescent,
 }
 
 pub type Kind = (Invariant, Actor, Cause);

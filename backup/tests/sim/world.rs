@@ -46,6 +46,13 @@ pub struct World {
     pub awaited_archives: BTreeSet<String>,
     /// Whether the buckets are directories, which can be unmounted.
     pub has_directories: bool,
+    /// Whether the programs fill pages and reuse listings with a few objects.
+    pub is_scaled_down: bool,
+    pub armed: Armed,
+    /// The paths that a fault has ever damaged or put back.
+    pub tampered: BTreeSet<String>,
+    /// Whether an abandoned chain stands in for the ledger, so that the checker lacks the truth.
+    pub is_abandoned: bool,
     /// The backup whose watermark the operator renews.
     pub operator: Option<Backup>,
     /// The error of the programs' clock. The bucket and the chain have the true time.
@@ -83,6 +90,10 @@ impl World {
             ever_accepted: BTreeSet::new(),
             awaited_archives: BTreeSet::new(),
             has_directories: false,
+            is_scaled_down: true,
+            armed: Armed::default(),
+            tampered: BTreeSet::new(),
+            is_abandoned: false,
             operator: None,
             clock_offset_ms: 0,
             has_clock_jumped: false,
@@ -124,13 +135,23 @@ impl World {
     }
 
     pub fn violate(&mut self, kind: Kind, detail: impl fmt::Display) {
-        if !self.violations.contains_key(&kind) {
+        if !self.is_abandoned && !self.violations.contains_key(&kind) {
             self.log(format_args!("VIOLATION {kind:?}: {detail}"));
             let violation =
                 Violation { detail: detail.to_string(), trace_length: self.trace.len() };
             self.violations.insert(kind, violation);
         }
     }
+}
+
+/// The faults that wait for a request to a bucket.
+#[derive(Default)]
+pub struct Armed {
+    /// The number of new objects that are stored correctly before one is not.
+    pub bad_write: Option<u64>,
+    /// The directory whose next listing is incomplete, and a number that selects what it lacks.
+    pub partial_listing: Option<(&'static str, usize)>,
+    pub refuses_deletes: bool,
 }
 
 /// A handle to the world. It is also the clock of the programs.

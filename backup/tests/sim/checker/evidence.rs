@@ -15,6 +15,8 @@ use std::time::Duration;
 const MAX_LISTING_AGE: Duration = Duration::from_secs(10);
 /// The longest period within which a seed's backups re-read all objects.
 const REREAD_DAYS: u32 = 7;
+/// The days within which an archiver without scheduled backups re-reads all objects.
+const SCRUB_DAYS: u32 = 31;
 
 impl World {
     /// A delete needs a read, by the same run, of another copy of each record that has not expired.
@@ -52,6 +54,41 @@ impl World {
         if program.actor == Actor::Archiver && age > MAX_LISTING_AGE {
             let detail = format!("it last listed the marks {age:?} ago");
             self.violate((Invariant::LastCopy, Actor::Watermark, Cause::StaleEvidence), detail);
+        }
+    }
+
+    /// The operator's watermark needs a verification within the limits that the manual states.
+    pub fn judge_age_of_verification(&mut self, age: Duration, has_archiver: bool) {
+        if age > if has_archiver { Duration::from_hours(2) } else { 35 * DAY } {
+            let detail = format!("its backup was verified {age:?} ago");
+            self.violate((Invariant::LastCopy, Actor::Operator, Cause::StaleEvidence), detail);
+        }
+    }
+
+    /// An archiver that reports no error up to `end` has seen to it that each record was read in
+    /// time, by itself or by scheduled backups. An object may have missed its turn while it was
+    /// gone.
+    pub fn judge_rereads(&mut self, program: usize, end: u64) {
+        if self.has_clock_jumped || !self.programs[program].has_all_keys {
+            return;
+        }
+        let limit_ms = ((SCRUB_DAYS + REREAD_DAYS) * DAY).as_millis() as u64;
+        let is_recent = |(path, object): (&String, &Object)| {
+            let written_ms = object.meta.last_modified.timestamp_millis().unsigned_abs();
+            self.tampered.contains(path)
+                || self.now_ms() - object.read_ms.unwrap_or(written_ms) <= limit_ms
+        };
+        let is_overdue = |sequence: &u64| {
+            let objects = self.buckets[self.destination].objects.iter();
+            let mut copies = objects.filter(|(_, object)| object.holds(*sequence)).peekable();
+            !self.is_expired(*sequence)
+                && !self.ever_accepted.contains(sequence)
+                && copies.peek().is_some()
+                && !copies.any(is_recent)
+        };
+        if let Some(sequence) = (1..=end).find(is_overdue) {
+            let detail = format!("nobody has read record {sequence} in time");
+            self.violate((Invariant::Named, Actor::Archiver, Cause::StaleEvidence), detail);
         }
     }
 

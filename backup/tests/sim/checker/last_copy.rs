@@ -103,6 +103,26 @@ impl World {
         }
     }
 
+    /// Judges a delete in the running chain's directory by the holds that preceded the job.
+    pub fn judge_hold(&mut self, program: usize, bucket: usize, path: &str) {
+        let (program, bucket) = (&self.programs[program], &self.buckets[bucket]);
+        let holds = format!("{}/held/", self.ledger.chain_id);
+        let is_broken = bucket.listed(&holds).any(|(hold, marker)| {
+            let manifest = format!("{}/backups/{}.json", split(hold).0, split(hold).2);
+            let names_it = bucket.objects.get(&manifest).is_some_and(|object| {
+                matches!(&object.contents, Contents::Manifest { objects, .. }
+                    if objects.iter().any(|named| named == path))
+            });
+            marker.written() < program.job_started
+                && !self.tampered.contains(hold)
+                && !self.tampered.contains(&manifest)
+                && (names_it || manifest == path)
+        });
+        if is_broken && program.actor != Actor::Repair {
+            self.violate((Invariant::LastCopy, Actor::Prune, Cause::Held), path);
+        }
+    }
+
     /// Judges a watermark that lets a node prune `records`. All nodes get it, so none has a copy.
     pub fn judge_watermark(
         &mut self,
@@ -166,10 +186,7 @@ impl World {
             *path != new && matches!(object.contents, Contents::Records(_))
         };
         let others: Vec<_> = self.buckets[bucket].objects.iter().filter(is_other).collect();
-        let is_older = |object: &Object| {
-            object.meta.e_tag.as_ref().unwrap().parse::<u64>().unwrap()
-                < self.programs[program].job_started
-        };
+        let is_older = |object: &Object| object.written() < self.programs[program].job_started;
         others.iter().all(|(path, _)| path.contains('.'))
             && others.iter().any(|(_, object)| object.is_listed() && is_older(object))
     }
