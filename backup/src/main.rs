@@ -17,6 +17,7 @@ mod commands {
 use anyhow::{Context, Result, bail};
 use clap::{Args, Parser, Subcommand};
 use cretoai_backup::{
+    BackupError,
     archiver::Addresses,
     bucket::Bucket,
     create::Subject,
@@ -29,6 +30,7 @@ use cretoai_backup::{
     prune::{Retention, Tracked, prune_tracked},
     repository::Repository,
     request::{SERVICE_ACCOUNT, request},
+    rollback::Relatives,
     verify::Reread,
 };
 use cretoai_control::{archive::ArchiveClient, keys::SecretKey};
@@ -188,6 +190,11 @@ struct Place {
     /// conflicting backups.
     #[arg(long, env = "CRETO_BACKUP_CONFIRMED", value_name = "HASH", help_heading = "Trust")]
     confirmed: Option<Hash>,
+    /// A chain below the same prefix that shares no record with this one, so that its erasure
+    /// orders need not be readable.
+    #[arg(long = "unrelated-chain", env = "CRETO_UNRELATED_CHAINS", value_name = "ID")]
+    #[arg(value_delimiter = ',', help_heading = "Trust")]
+    unrelated: Vec<Hash>,
 }
 
 /// Lists the flags of [`Bucket`] under one heading. `next_help_heading` would also take all later
@@ -201,6 +208,19 @@ fn group_bucket_flags(flag: clap::Arg) -> clap::Arg {
 impl Place {
     fn open(&self) -> Result<Repository> {
         Ok(repository(&self.bucket, self.chain_id)?.with_trust(self.trust()))
+    }
+
+    fn relatives(&self, repository: &Repository) -> Relatives {
+        Relatives::new(repository, self.chain_id, &self.unrelated)
+    }
+
+    /// Opens the repository for a command that hands out the content of entries. It then also obeys
+    /// the erasure orders of the chains that continue this one.
+    async fn open_for_content(&self) -> Result<Repository, BackupError> {
+        let repository = self.bucket.repository_with(self.chain_id, &Environment::of_process())?;
+        let repository = repository.with_trust(self.trust());
+        Box::pin(self.relatives(&repository).apply_orders()).await?;
+        Ok(repository)
     }
 
     const fn trust(&self) -> Trust {
@@ -452,7 +472,7 @@ async fn run(command: Command) -> Result<Value> {
         Command::Export { place, id, file, include_hidden } => {
             let (repository, id) = place.find(&id).await?;
             anyhow::ensure!(
-                include_hidden || !file::has_hidden(&repository, &id).await?,
+                include_hidden || !file::has_hidden(&place.open_for_content().await?, &id).await?,
                 "backup {id} has hidden entries, and whoever has the file could read them; pass \
                  --include-hidden, or use `extract`, which leaves them out"
             );

@@ -13,6 +13,7 @@ mod live;
 mod merge;
 mod receive;
 pub mod serve;
+mod successors;
 mod summaries;
 pub mod watermark;
 
@@ -120,6 +121,8 @@ struct State {
     client_list: Option<String>,
     /// The timeline as of the last round.
     timeline: Option<Timeline>,
+    /// The chains that have taken this one's place, once the bucket was searched.
+    successors: Option<Vec<crate::rollback::Successor>>,
     /// The nodes that failed since they last delivered records. They are tried last.
     failed: BTreeSet<String>,
 }

@@ -1,6 +1,6 @@
 //! Serves an archiver's status: JSON for the operator, and Prometheus metrics.
 
-use super::Archiver;
+use super::{Archiver, successors};
 use crate::anchors::Anchorer;
 use bytes::Bytes;
 use cretoai_control::archiver::ARCHIVER_STATUS_PATH;
@@ -23,6 +23,9 @@ fn respond(archiver: &Archiver, anchorer: Option<&Anchorer>, path: &str) -> Resp
             body["problems"] = problems.into();
             (StatusCode::OK, "application/json", body.to_string())
         }
+        successors::PATH => {
+            (StatusCode::OK, "application/json", archiver.successor_report().to_string())
+        }
         "/metrics" => {
             let lag = status.lag_seconds.map_or_else(|| "+Inf".to_owned(), |lag| lag.to_string());
             let text = format!(
@@ -33,7 +36,8 @@ fn respond(archiver: &Archiver, anchorer: Option<&Anchorer>, path: &str) -> Resp
             (
                 StatusCode::OK,
                 "text/plain; version=0.0.4",
-                text + &anchorer.map(Anchorer::metrics).unwrap_or_default(),
+                text + &archiver.successor_metric()
+                    + &anchorer.map(Anchorer::metrics).unwrap_or_default(),
             )
         }
         _ => (StatusCode::NOT_FOUND, "text/plain", "use /status or /metrics\n".to_owned()),

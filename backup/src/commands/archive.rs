@@ -123,6 +123,7 @@ pub async fn run(arguments: Arguments) -> Result<Value> {
     let mut terminate = signal(SignalKind::terminate())?;
     tokio::select! {
         () = archiver.run() => {}
+        () = archiver.run_successor_search() => {}
         () = anchors => {}
         () = expiry => {}
         () = reception => {}

@@ -81,7 +81,7 @@ impl Arguments {
         ensure!(since_ms < until, "--until is exclusive, so it must be later than --since");
         ensure!(until <= unix_ms(), "the period has not ended; repeat after --until");
         ensure!(!file.exists(), "{} exists; choose another --file", file.display());
-        let repository = self.place.open()?;
+        let repository = self.place.open_for_content().await?;
         let timeline = Timeline::open_across_gaps(&repository, &self.id).await?;
         let beside = Path::new(".").join(file).with_file_name(".");
         let work = tempfile::Builder::new().prefix(".cretoai-").tempdir_in(beside);

@@ -44,7 +44,7 @@ pub async fn run(arguments: Arguments) -> Result<Value> {
     );
     ensure!(until.is_none_or(|until| until > scope.since_ms), "--until must be after --since");
     let margin_ms = margin.unsigned_abs().as_millis().try_into()?;
-    let repository = place.open()?;
+    let repository = place.open_for_content().await?;
     let timeline = Timeline::open_across_gaps(&repository, &id).await?;
     let extracted = extract_with_margin(&repository, &timeline, (scope, margin_ms), &file).await?;
     Ok(json!({

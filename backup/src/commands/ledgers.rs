@@ -5,6 +5,7 @@ use anyhow::Result;
 use clap::Args;
 use cretoai_backup::{
     bucket::Bucket, environment::Environment, manifest::owner, repository::Repository,
+    rollback::archived_end,
 };
 use cretoai_types::Hash;
 use serde_json::{Value, json};
@@ -33,19 +34,31 @@ pub async fn run(Arguments { bucket, cluster, except }: Arguments) -> Result<Val
     let chains = Repository::chains(&*store, &bucket.bucket, &bucket.prefix).await?;
     let mut found = Vec::new();
     for chain in chains.into_iter().filter(|chain| !except.contains(chain)) {
-        let backups = repository(&bucket, chain)?.backups().await?;
+        let directory = repository(&bucket, chain)?;
+        let backups = directory.backups().await?;
         let readable = || backups.iter().filter_map(|backup| backup.manifest.as_ref().ok());
-        let own = readable().filter(|summary| owner(&summary.cluster) == cluster);
-        let newest = own.map(|summary| (summary.made_at, summary.sequence)).max();
+        let own = || readable().filter(|summary| owner(&summary.cluster) == cluster);
+        let newest = own().map(|summary| (summary.made_at, summary.sequence)).max();
+        let archived = match own().max_by_key(|summary| (summary.sequence, summary.made_at)) {
+            Some(longest) => Some(archived_end(&directory, longest).await?),
+            None => None,
+        };
         // A chain without a readable manifest may belong to any cluster.
         if newest.is_some() || (!backups.is_empty() && readable().next().is_none()) {
-            found.push((Reverse(newest), chain));
+            found.push((Reverse(newest), chain, archived));
         }
     }
     found.sort();
-    let ledgers = found.iter().take(MAX_LISTED).map(|(Reverse(newest), chain)| {
+    let ledgers = found.iter().take(MAX_LISTED).map(|(Reverse(newest), chain, archived)| {
         let (made_at, sequence) = newest.unzip();
-        json!({ "chainId": chain.to_string(), "sequence": sequence, "madeAt": made_at })
+        let (archived_to, archived_at) = archived.unzip();
+        json!({
+            "chainId": chain.to_string(),
+            "sequence": sequence,
+            "madeAt": made_at,
+            "archivedTo": archived_to,
+            "archivedAt": archived_at,
+        })
     });
     let omitted = found.len().saturating_sub(MAX_LISTED);
     Ok(json!({ "ledgers": ledgers.collect::<Vec<_>>(), "omitted": omitted }))

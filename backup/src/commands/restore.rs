@@ -9,7 +9,7 @@ use cretoai_backup::{
     environment::Environment,
     point::{Point, parse_timestamp},
     repository::Repository,
-    restore::{open_lazily, restore_timeline},
+    restore::{End, Preflight, Request, preflight, restore_timeline},
     rollback::{descend, later_chains, newer_backup},
     timeline::{Retained, Timeline},
     verify::Verified,
@@ -21,6 +21,7 @@ use serde_json::{Value, json};
 use std::{
     net::SocketAddr,
     path::{Path, PathBuf},
+    time::Duration,
 };
 
 #[derive(Args)]
@@ -40,6 +41,22 @@ pub struct Arguments {
     /// 2026-12-17T16:45:00Z or 2h. A time without a zone is in UTC.
     #[arg(long, value_name = "TIME", value_parser = parse_timestamp, allow_hyphen_values = true)]
     time: Option<Timestamp>,
+    /// For a switchover: refuse unless the bucket ends exactly with this record, and lacks none.
+    #[arg(long, value_name = "CHAIN:SEQUENCE")]
+    #[arg(conflicts_with_all = ["sequence", "time", "chain_hash"])]
+    end: Option<End>,
+    /// How long to wait for objects that the bucket lacks, such as 5m. A replica may get them.
+    #[arg(long, value_name = "DURATION", default_value = "0s", value_parser = duration)]
+    wait: Duration,
+    /// Restore only about this many MiB of the newest records, after checking that the bucket lists
+    /// the others. It then has their only copy, and a history reader has to serve them.
+    #[arg(long, env = "CRETO_RESTORE_NEWEST", value_name = "MIB",
+        value_parser = clap::value_parser!(u64).range(1..))]
+    newest: Option<u64>,
+    /// If the restore leaves out an erasure order, give the nodes only the records after the hidden
+    /// entries. Without this flag, such a restore is refused.
+    #[arg(long, env = "CRETO_RESTORE_START_AFTER_HIDDEN")]
+    start_after_hidden: bool,
     /// A node: its port 9000, and the fingerprint of its key.
     #[arg(long = "node", value_name = "ADDRESS=FINGERPRINT", value_parser = node)]
     #[arg(required_unless_present = "directory")]
@@ -75,6 +92,27 @@ fn node(text: &str) -> Result<(SocketAddr, Hash), String> {
         .split_once('=')
         .and_then(|(address, key)| Some((address.parse().ok()?, key.parse().ok()?)));
     parsed.ok_or_else(|| "a node is ADDRESS:PORT=FINGERPRINT".to_owned())
+}
+
+fn duration(text: &str) -> Result<Duration, &'static str> {
+    let parsed = text.parse::<SignedDuration>().ok().and_then(|parsed| parsed.try_into().ok());
+    parsed.ok_or("use a duration such as 90s or 5m")
+}
+
+impl Arguments {
+    fn request(&self) -> Request {
+        let bytes = |mib: u64| mib.saturating_mul(1 << 20);
+        Request {
+            id: self.id.clone(),
+            chain_hash: self.chain_hash,
+            point: self.sequence.map(Point::Sequence).or(self.time.map(Point::Time)),
+            retained: Retained { max_age: self.max_age, max_size: self.max_size.map(bytes) },
+            newest: self.newest.map(bytes),
+            end: self.end,
+            wait: self.wait,
+            starts_after_hidden: self.start_after_hidden,
+        }
+    }
 }
 
 pub async fn run(arguments: Arguments) -> Result<Value> {
@@ -159,23 +197,29 @@ async fn copy(
     arguments: &Arguments,
     nodes: impl AsyncFnOnce() -> Result<Vec<ArchiveClient>>,
 ) -> Result<(Verified, Option<String>)> {
-    let Arguments { place, id, chain_hash, sequence, time, cluster, .. } = arguments;
-    let repository = place.open()?;
-    let timeline = open_lazily(&repository, id, *chain_hash).await?;
+    let (Arguments { place, id, cluster, .. }, request) = (arguments, arguments.request());
+    let on_wait = |lack: &str| tracing::info!(lack, "waiting for the bucket");
+    let found = preflight(async || place.open_for_content().await, &request, on_wait).await?;
     let mut newer = None;
     if let Some(cluster) = cluster {
-        let made_at = timeline.manifest.made_at;
+        let made_at = found.timeline.manifest.made_at;
         // A restore by ID alone is all that 0.1 had, and may be repeated: it only warns.
         let requested_at = arguments.requested_at.or((id == "latest").then_some(Timestamp::MIN));
         newer = check_rollback(place, cluster, made_at, requested_at).await?;
     }
-    let point = sequence.map(Point::Sequence).or(time.map(Point::Time));
-    let max_size = arguments.max_size.map(|mib| mib.saturating_mul(1 << 20));
-    let retained = Retained { max_age: arguments.max_age, max_size };
+    found.check(&request)?;
+    let missing = found.missing_warning().inspect(|missing| tracing::warn!("{missing}"));
+    let Preflight { repository, timeline, .. } = found;
     for abandoned in abandoned_records(place, &timeline).await? {
         tracing::warn!("{abandoned}");
     }
-    Ok((restore_timeline(&repository, timeline, point, retained, nodes().await?).await?, newer))
+    let (point, limits) = (request.point, request.limits());
+    let mut restored =
+        restore_timeline(&repository, timeline, point, limits, nodes().await?).await?;
+    let only_copy = request.only_copy_warning(restored.first.unwrap_or(1));
+    let warnings = [missing, restored.warning.take(), only_copy].into_iter().flatten();
+    restored.warning = warnings.reduce(|all, next| format!("{all}; {next}"));
+    Ok((restored, newer))
 }
 
 /// Describes the records that the chain's parent has in the bucket after the restore point.

@@ -41,6 +41,7 @@ pub async fn run(arguments: Arguments) -> Result<Value> {
     place.bucket.retry = RETRY;
     let (key, repository) = (key(&history_key).context("--history-key")?, place.open()?);
     let reader = Reader::new(repository.clone(), usize::from(cache_mib) << 20);
+    reader.obey(place.relatives(&repository)).await;
     let (close, closing) = watch::channel(false);
     let listener = Listener::bind(listen, "--listen", Limits::new(1_024)).await?;
     if let Some(address) = metrics_listen {

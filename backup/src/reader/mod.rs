@@ -9,7 +9,7 @@ pub mod serve;
 
 pub use cretoai_bucket::source::summarize;
 
-use crate::repository::Repository;
+use crate::{repository::Repository, rollback::Relatives};
 use cretoai_bucket::source::{Archive, Catalog, CatalogRange};
 use cretoai_http_api::{ApiError, ReadBackend, history::HistoryRange};
 use std::{
@@ -35,6 +35,8 @@ pub struct Reader {
     catalog: watch::Sender<Result<Arc<Catalog>, ApiError>>,
     /// The markers that the catalog was made from.
     markers: Mutex<Vec<String>>,
+    /// The chains whose erasure orders apply too.
+    relatives: Mutex<Option<Relatives>>,
     /// Whether a read has met a lost object since. Another object may have its records.
     is_stale: AtomicBool,
     permits: Arc<Semaphore>,
@@ -50,10 +52,16 @@ impl Reader {
             archive: Archive::new(repository, cache_bytes),
             catalog: watch::Sender::new(Err(ApiError::not_ready("the reader is starting"))),
             markers: Mutex::default(),
+            relatives: Mutex::default(),
             is_stale: AtomicBool::new(false),
             permits: Arc::new(Semaphore::new(CONCURRENCY)),
             errors: AtomicU64::new(0),
         })
+    }
+
+    /// Also withholds what these relatives of its repository hide, from the next refresh on.
+    pub async fn obey(&self, relatives: Relatives) {
+        *self.relatives.lock().await = Some(relatives);
     }
 
     /// Returns the read routes without a server.
@@ -70,7 +78,10 @@ impl Reader {
     pub async fn refresh(&self) {
         let mut known = self.markers.lock().await;
         let refreshed = async {
-            let markers = self.archive.markers().await?;
+            let mut markers = self.archive.markers().await?;
+            if let Some(relatives) = &mut *self.relatives.lock().await {
+                markers.extend(Box::pin(relatives.apply_orders()).await?);
+            }
             let is_current = !self.is_stale.swap(false, Ordering::Relaxed) && markers == *known;
             match self.catalog() {
                 Ok(catalog) if is_current && catalog.problem.is_none() => Ok(catalog),

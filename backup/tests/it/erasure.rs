@@ -34,7 +34,7 @@ use std::{
 };
 
 /// Appends an order for the entry in one record. A `show` is later than a `hide`.
-fn order(chain: &mut Chain, verb: Verb, sequence: u64) -> &mut Chain {
+pub fn order(chain: &mut Chain, verb: Verb, sequence: u64) -> &mut Chain {
     let time_ms = chain.start_ms + u64::from(verb == Verb::Show);
     let order = Order {
         time_ms,

@@ -12,6 +12,7 @@ mod erasure;
 mod expiry;
 mod extracts;
 mod failing;
+mod failover;
 mod faulty_store;
 mod filters;
 mod forks;

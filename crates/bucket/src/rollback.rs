@@ -3,13 +3,18 @@
 //! The geneses decide which chain continues which, by the rules of
 //! [`cretoai_archive_rules::descent`].
 
+mod relatives;
+
+pub use relatives::Relatives;
+
 use crate::{
     BackupError,
     history::LATEST,
+    increment::IncrementName,
     manifest::{Summary, owner},
-    repository::{Paging, Repository},
+    repository::{INCREMENTS, Paging, Repository},
     timeline::Timeline,
-    verify::lineage,
+    verify::decode_lineage,
 };
 use cretoai_archive_rules::descent::{self, Restore};
 use cretoai_types::Hash;
@@ -42,6 +47,28 @@ pub async fn newer_backup(
     }
     Ok(newer.into_iter().max().map(|(time, sequence, id, location)| {
         format!("backup {id} in {location}, made at {time}, up to sequence {sequence}")
+    }))
+}
+
+/// Returns the sequence up to which increments continue `backup` without a gap, and the time at
+/// which that record was archived. It judges by a listing, and so needs no key.
+///
+/// # Errors
+/// [`BackupError::Bucket`].
+pub async fn archived_end(
+    repository: &Repository,
+    backup: &Summary,
+) -> Result<(u64, Timestamp), BackupError> {
+    let listed = repository.list(INCREMENTS).await?.into_iter().filter_map(|(name, found)| {
+        let name = IncrementName::parse(&name, found.size)?;
+        let time = Timestamp::from_millisecond(found.last_modified.timestamp_millis()).ok()?;
+        Some((name.first, name.last, time))
+    });
+    let mut increments = Vec::from_iter(listed);
+    increments.sort_unstable();
+    let end = (backup.sequence, backup.made_at);
+    Ok(increments.into_iter().fold(end, |end, (first, last, time)| {
+        if first <= end.0.saturating_add(1) && last > end.0 { (last, time) } else { end }
     }))
 }
 
@@ -158,8 +185,10 @@ struct Origins {
     restores: Vec<Restore<Hash>>,
     /// The start of the chain, in Unix milliseconds.
     created_ms: u64,
-    /// Whether the last genesis is that of the directory's chain.
-    is_own: bool,
+    /// The name in its genesis.
+    name: String,
+    /// Whether they were encrypted, and the last genesis is that of the directory's chain.
+    is_authentic: bool,
 }
 
 impl<'a> BackedUp<'a> {
@@ -222,9 +251,13 @@ impl Origins {
         id: &str,
     ) -> Result<Option<Self>, BackupError> {
         let read = async {
-            lineage(repository, id, &repository.manifest_with(id, Paging::Lazy).await?).await
+            let manifest = repository.manifest_with(id, Paging::Lazy).await?;
+            // The manifest of another chain may be forged, so a failed read marks nothing.
+            let encoded = repository.get_unmarked(&manifest.lineage).await?;
+            let lineage = decode_lineage(id, &manifest, &encoded)?;
+            Ok::<_, BackupError>((lineage, manifest.lineage.key.is_some()))
         };
-        let lineage = match read.await {
+        let (lineage, is_encrypted) = match read.await {
             Err(error) if error.is_unreadable() || matches!(error, BackupError::Key { .. }) => {
                 return Ok(None);
             }
@@ -242,7 +275,8 @@ impl Origins {
         Ok(geneses.clone().next_back().map(|own| Self {
             restores: restores.collect(),
             created_ms: own.created_ms,
-            is_own: own.chain_id() == chain_id,
+            name: own.chain_name.clone(),
+            is_authentic: is_encrypted && own.chain_id() == chain_id,
         }))
     }
 }
@@ -327,7 +361,7 @@ pub async fn later_chains(
         let is_newer = own.is_none_or(|own| made_at > own.summary.made_at);
         match &other.origins {
             Some(origins) if other.continues(chain) && (is_namesake || is_newer) => {
-                let is_authentic = other.summary.key.is_some() && origins.is_own;
+                let is_authentic = origins.is_authentic;
                 let cluster = other.cluster().to_owned();
                 later.successors.push(Successor { chain_id, cluster, is_authentic });
                 family.extend(is_namesake.then_some(other));

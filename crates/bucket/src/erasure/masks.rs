@@ -45,6 +45,13 @@ fn subtract(spans: &mut Vec<Span>, cut: Span) {
 }
 
 impl Orders {
+    /// Adds the orders of other chains.
+    pub(crate) fn extend(&mut self, other: &Self) {
+        self.ends.extend(&other.ends);
+        self.readable.extend_from_slice(&other.readable);
+        self.lost.extend_from_slice(&other.lost);
+    }
+
     fn end(&self, chain_id: &Hash) -> u64 {
         self.ends.get(chain_id).copied().unwrap_or(u64::MAX)
     }

@@ -54,6 +54,15 @@ impl Repository {
         self.caches.orders.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    fn orders_of_relatives(&self) -> MutexGuard<'_, Orders> {
+        self.caches.orders_of_relatives.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Sets the orders of other chains that apply to the running chain's records too.
+    pub(crate) fn set_orders_of_relatives(&self, orders: Orders) {
+        *self.orders_of_relatives() = orders;
+    }
+
     /// Notes orders that a replay has found, for [`Self::store_orders`].
     pub(crate) fn remember_orders(&self, orders: Vec<ChainOrder>) {
         for order in orders {
@@ -236,6 +245,9 @@ impl Repository {
                 }
                 None => orders.lost.push(name),
             }
+        }
+        if self.root == self.running_chain {
+            orders.extend(&self.orders_of_relatives());
         }
         Ok(orders)
     }

@@ -76,7 +76,7 @@ use crate::{
     advice::failed,
     cache::Cache,
     clock::{Clock, SystemClock},
-    erasure::OrderName,
+    erasure::{OrderName, Orders},
     key::{BackupKey, KeyId},
     manifest::{Object, Segment, Summary},
     s3::S3Api,
@@ -152,6 +152,7 @@ pub(crate) struct Caches {
     /// The objects that were read intact at another size than a manifest records.
     resized: Cache<(Path, u64), ()>,
     orders: Mutex<BTreeMap<OrderName, erasures::KnownOrder>>,
+    orders_of_relatives: Mutex<Orders>,
     damage: Mutex<unreadable::Damage>,
     /// By the directory of their chain.
     indexes: Mutex<BTreeMap<Path, ObjectIndex>>,
@@ -224,6 +225,7 @@ impl Repository {
                 increments: Cache::new(INCREMENT_CACHE_BYTES),
                 resized: Cache::new(RESIZED_CACHE_BYTES),
                 orders: Mutex::default(),
+                orders_of_relatives: Mutex::default(),
                 damage: Mutex::default(),
                 indexes: Mutex::default(),
                 listing_locks: Mutex::default(),

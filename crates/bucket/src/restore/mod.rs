@@ -4,9 +4,13 @@
 //! bucket, this program or another node. An interrupted restore continues at the progress of each
 //! node. `latest` starts after the newest records that have no intact copy, and says so. Any
 //! restore starts after the entries that only the erasure orders which it leaves out hide.
+//! [`preflight()`] tells a person about both beforehand.
 
 mod earlier;
+mod preflight;
 mod source;
+
+pub use preflight::{End, Preflight, Request, preflight};
 
 use crate::{
     BackupError,
@@ -152,23 +156,8 @@ pub async fn restore_into(
     nodes: Vec<Box<dyn RestoreSink>>,
 ) -> Result<Verified, BackupError> {
     let own_first = timeline.manifest.first();
-    let has_fallback = timeline.is_latest && !timeline.manifest.pages.is_empty();
-    let expected = timeline.is_confirmed.then_some(timeline.manifest.chain_hash);
-    let select = |timeline| Box::pin(Selection::new(repository, timeline, point, retained));
-    let Selection { mut source, mark, checkpoint, first } = match select(timeline).await {
-        // A lost page makes `latest` another backup, and a refusal must name a point that works.
-        Err(error)
-            if has_fallback
-                && (error.is_unreadable()
-                    || matches!(
-                        error,
-                        BackupError::Unreadable { .. } | BackupError::Gap { .. }
-                    )) =>
-        {
-            select(Box::pin(open(repository, LATEST, expected)).await?).await?
-        }
-        selection => selection?,
-    };
+    let Selection { mut source, mark, checkpoint, first } =
+        Selection::select(repository, timeline, point, retained).await?;
     let end = checkpoint.state.sequence.0;
     let mut orders = timeline_orders(repository, &source.timeline, first).await?;
     orders.ends.insert(source.timeline.manifest.chain_id, end);
@@ -209,7 +198,8 @@ pub async fn restore_into(
         source.start_after(hidden).await?;
         warnings.push(format!(
             "the restore starts at record {first}, because it leaves out the order that hides an \
-             entry of record {hidden}; the history reader serves the older records"
+             entry of record {hidden}; the older records stay in the bucket, where only a history \
+             reader serves them"
         ));
     }
     let start = source.timeline.manifest.first();
@@ -260,6 +250,31 @@ struct Selection<'a> {
 }
 
 impl<'a> Selection<'a> {
+    async fn select(
+        repository: &'a Repository,
+        timeline: Timeline,
+        point: Option<Point>,
+        retained: Retained,
+    ) -> Result<Self, BackupError> {
+        let has_fallback = timeline.is_latest && !timeline.manifest.pages.is_empty();
+        let expected = timeline.is_confirmed.then_some(timeline.manifest.chain_hash);
+        let select = |timeline| Box::pin(Self::new(repository, timeline, point, retained));
+        match select(timeline).await {
+            // A lost page makes `latest` another backup, and a refusal must name a valid point.
+            Err(error)
+                if has_fallback
+                    && (error.is_unreadable()
+                        || matches!(
+                            error,
+                            BackupError::Unreadable { .. } | BackupError::Gap { .. }
+                        )) =>
+            {
+                select(Box::pin(open(repository, LATEST, expected)).await?).await
+            }
+            selection => selection,
+        }
+    }
+
     async fn new(
         repository: &'a Repository,
         mut timeline: Timeline,

@@ -1,0 +1,64 @@
+//! Looks for a chain that has taken the place of the archived one.
+//!
+//! After a failover, the old region may return and accept events that the restored ledger will
+//! never have. The archiver has the bucket and its key, so it is the one that can notice. The
+//! operator and the gateway's fence read its report.
+
+use super::Archiver;
+use crate::{
+    manifest::owner,
+    rollback::{Relatives, Successor},
+};
+use serde_json::{Value, json};
+use std::time::Duration;
+use tracing::warn;
+
+/// The path of the report.
+pub(super) const PATH: &str = "/status/successors";
+/// The longest interval between two searches.
+const MAX_INTERVAL: Duration = Duration::from_secs(60);
+/// The interval until the first search has succeeded. A starting gateway waits for that.
+const RETRY_INTERVAL: Duration = Duration::from_secs(5);
+
+impl Archiver {
+    /// Searches the bucket for successors of the same cluster, until it is dropped. The last result
+    /// stands while the bucket fails.
+    pub async fn run_successor_search(&self) {
+        let mut relatives = Relatives::new(&self.repository, self.chain_id, &[]);
+        loop {
+            match relatives.successors(owner(&self.cluster)).await {
+                Ok(found) => {
+                    let known = self.state().successors.replace(found.clone()).unwrap_or_default();
+                    for Successor { chain_id, is_authentic, .. } in
+                        found.iter().filter(|next| !known.contains(next))
+                    {
+                        warn!(%chain_id, is_authentic, "a restored chain continues this one");
+                    }
+                }
+                Err(error) => warn!(%error, "cannot search the bucket for a successor"),
+            }
+            let has_result = self.state().successors.is_some();
+            let interval = if has_result { MAX_INTERVAL } else { RETRY_INTERVAL };
+            tokio::time::sleep(interval.min(self.max_lag)).await;
+        }
+    }
+
+    /// Returns the report. Its `successors` are null until a search has succeeded.
+    pub(super) fn successor_report(&self) -> Value {
+        let describe = |next: Successor| {
+            let chain_id = next.chain_id.to_string();
+            json!({ "chainId": chain_id, "authentic": next.is_authentic })
+        };
+        let found = self.state().successors.clone();
+        let successors = found.map(|found| Vec::from_iter(found.into_iter().map(describe)));
+        json!({ "chainId": self.chain_id.to_string(), "successors": successors })
+    }
+
+    /// Returns the metric in the text format of Prometheus, once a search has succeeded.
+    pub(super) fn successor_metric(&self) -> String {
+        let count = self.state().successors.as_ref().map(Vec::len);
+        count.map_or_else(String::new, |count| {
+            format!("# TYPE creto_archiver_successors gauge\ncreto_archiver_successors {count}\n")
+        })
+    }
+}

@@ -1,0 +1,228 @@
+//! Restores from a replica that lags, and the chains that continue a chain.
+
+use crate::{
+    bucket, chain::Chain, continuous::Cluster, erasure::order, mock::Mock, reader::chain_of,
+    retention::command,
+};
+use cretoai_backup::{
+    BackupError,
+    bucket::Bucket,
+    manifest::Manifest,
+    point::Point,
+    reader::Reader,
+    repository::Repository,
+    restore::{End, Preflight, Request, preflight, restore_timeline},
+    rollback::{Relatives, archived_end},
+};
+use cretoai_erasure::Verb;
+use cretoai_http_api::ReadBackend;
+use cretoai_types::Sequence;
+use cretoai_verify::extract::{Cursor, Scope};
+use std::{cell::RefCell, time::Duration};
+
+/// The repository of a new process, which has no cache.
+fn open(mock: &Mock, chain: &Chain) -> Repository {
+    bucket("chains", &mock.url).repository(chain.id).unwrap()
+}
+
+fn open_with_key(mock: &Mock, chain: &Chain, digit: &str) -> Repository {
+    let keyed = Bucket { encryption_key: Some(digit.repeat(64)), ..bucket("chains", &mock.url) };
+    keyed.repository(chain.id).unwrap()
+}
+
+fn latest() -> Request {
+    Request { id: "latest".into(), ..Request::default() }
+}
+
+/// Checks a restore as the command does.
+async fn check(mock: &Mock, chain: &Chain, request: &Request) -> Result<Preflight, BackupError> {
+    let open = async || {
+        let repository = open(mock, chain);
+        Relatives::new(&repository, chain.id, &[]).apply_orders().await?;
+        Ok(repository)
+    };
+    let found = preflight(open, request, |_| ()).await?;
+    found.check(request).map(|()| found)
+}
+
+/// A backup with records 1 to 4 in two objects, and an increment for each of 5, 6 and 7.
+async fn archived() -> (Mock, Chain) {
+    let (mock, mut chain) = (Mock::start("access-key").await, Chain::raised());
+    let repository = open(&mock, &chain);
+    chain.grow(2, 0).grow(2, 0).verified_backup(&repository, "prod").await;
+    for _ in 0..3 {
+        Cluster::of(chain.grow(1, 0)).archiver(&repository).round().await.unwrap();
+    }
+    (mock, chain)
+}
+
+#[tokio::test]
+async fn demanded_end_is_restored_whole_or_not_at_all_whichever_object_is_late() {
+    let (mock, chain) = archived().await;
+    let end = |sequence| Request { end: Some(End { chain_id: chain.id, sequence }), ..latest() };
+    let (complete, mut refused) = (mock.state().objects.clone(), 0);
+    for late in complete.keys() {
+        mock.state().objects = complete.clone();
+        mock.state().objects.remove(late);
+        let Ok(Preflight { repository, timeline, .. }) = check(&mock, &chain, &end(7)).await else {
+            refused += 1;
+            continue;
+        };
+        let restored = restore_timeline(&repository, timeline, None, <_>::default(), Vec::new());
+        let restored = restored.await.unwrap();
+        assert_eq!((restored.first, restored.sequence, restored.payloads), (None, 7, 7), "{late}");
+    }
+    assert!(refused >= 5, "each object with records is needed");
+    mock.state().objects = complete;
+    assert!(check(&mock, &chain, &end(7)).await.is_ok());
+    assert!(check(&mock, &chain, &end(6)).await.is_err(), "the chain has gone on");
+}
+
+#[tokio::test]
+async fn restore_names_the_last_complete_sequence_or_waits_for_a_late_increment() {
+    let (mock, chain) = archived().await;
+    let repository = open(&mock, &chain);
+    let backup = repository.backups().await.unwrap().remove(0).manifest.unwrap();
+    assert_eq!(archived_end(&repository, &backup).await.unwrap().0, 7);
+    let name = repository.increments(None).await.unwrap()[1].to_string();
+    let path = mock.state().objects.keys().find(|path| path.ends_with(&name)).cloned().unwrap();
+    let late = RefCell::new(mock.state().objects.remove_entry(&path));
+    assert_eq!(archived_end(&repository, &backup).await.unwrap().0, 5);
+    let found = check(&mock, &chain, &latest()).await.unwrap();
+    assert_eq!((found.missing, found.records), (vec![6..=6], 7..=7));
+
+    let patient = Request { wait: Duration::from_secs(1), ..latest() };
+    let deliver = |_: &str| mock.state().objects.extend(late.take());
+    let found = preflight(async || Ok(open(&mock, &chain)), &patient, deliver).await.unwrap();
+    assert_eq!((found.missing, found.records), (vec![], 1..=7));
+}
+
+#[tokio::test]
+async fn short_restore_names_older_holes_and_needs_every_erasure_order() {
+    let (mock, mut chain) = (Mock::start("access-key").await, chain_of(3));
+    let repository = open(&mock, &chain);
+    order(chain.raise(), Verb::Hide, 2).grow(2, 0).grow(2, 0);
+    let id = chain.verified_backup(&repository, "prod").await;
+    let short = Request { newest: Some(1), ..latest() };
+    let found = check(&mock, &chain, &short).await.unwrap();
+    assert_eq!((found.records, found.missing), (9..=10, vec![]));
+
+    let segments = repository.manifest(&id).await.unwrap().segments;
+    let with_order = segments.iter().find(|segment| segment.last == 6).unwrap();
+    repository.remove_object(&with_order.object.name()).await.unwrap();
+    assert_eq!(check(&mock, &chain, &short).await.unwrap().missing, [6..=6]);
+    mock.state().objects.retain(|path, _| !path.contains("/erasures/"));
+    assert!(matches!(check(&mock, &chain, &short).await, Err(BackupError::OrderLost(6))));
+}
+
+#[tokio::test]
+async fn restore_to_before_an_order_drops_older_records_only_on_request() {
+    let (mock, mut chain) = (Mock::start("access-key").await, chain_of(3));
+    order(chain.raise(), Verb::Hide, 2);
+    chain.verified_backup(&open(&mock, &chain), "prod").await;
+    let to = |sequence| Request { point: Some(Point::Sequence(sequence)), ..latest() };
+    assert!(matches!(check(&mock, &chain, &to(5)).await, Err(BackupError::Settings(_))));
+    for (request, records) in
+        [(Request { starts_after_hidden: true, ..to(5) }, 3..=5), (to(1), 1..=1), (latest(), 1..=6)]
+    {
+        assert_eq!(check(&mock, &chain, &request).await.unwrap().records, records);
+    }
+}
+
+async fn reader_of(repository: Repository, chain: &Chain) -> std::sync::Arc<Reader> {
+    let reader = Reader::new(repository.clone(), 8 << 20);
+    reader.obey(Relatives::new(&repository, chain.id, &[])).await;
+    reader
+}
+
+/// Whether a reader serves the content of the event in record 2, unless it serves nothing.
+async fn serves_second_event(reader: &std::sync::Arc<Reader>) -> Option<bool> {
+    reader.refresh().await;
+    let scope = Scope { topic: "audit".parse().unwrap(), since_ms: 0, until_ms: None };
+    let cursor = Cursor { sequence: Sequence(2), frames: 0, last: Sequence(2) };
+    let page = reader.backend().extract_page(scope, cursor).await.ok()?;
+    Some(String::from_utf8_lossy(&page.bytes).contains("event 2"))
+}
+
+#[tokio::test]
+async fn order_of_a_successor_applies_to_its_ancestor_and_that_of_a_copy_does_not() {
+    for (cluster, original_goes_on, is_hidden) in
+        [("prod", true, true), ("renamed", false, true), ("copy", true, false)]
+    {
+        let (mock, mut old) = (Mock::start("access-key").await, chain_of(3));
+        let mut new = old.restored();
+        // The successor starts at 1,000 ms.
+        if original_goes_on {
+            old.grow(1, 0);
+        }
+        let id = old.verified_backup(&open(&mock, &old), "prod").await;
+        let reader = reader_of(open(&mock, &old), &old).await;
+        assert_eq!(serves_second_event(&reader).await, Some(true));
+
+        // Record 4 of the successor is another one than that of its ancestor.
+        order(new.raise(), Verb::Hide, 4);
+        order(&mut new, Verb::Hide, 2);
+        new.verified_backup(&open(&mock, &new), cluster).await;
+        assert_eq!(serves_second_event(&reader).await, Some(!is_hidden), "{cluster}");
+        assert_eq!(check(&mock, &old, &latest()).await.is_err(), is_hidden, "{cluster}");
+        let willing = Request { starts_after_hidden: true, ..latest() };
+        let records = if is_hidden { 3 } else { 1 }..=if original_goes_on { 4 } else { 3 };
+        assert_eq!(check(&mock, &old, &willing).await.unwrap().records, records);
+
+        let directory = tempfile::tempdir().unwrap();
+        let [extract, bundle, export] = ["extract", "zip", "tar.zst"]
+            .map(|name| format!("{}/audit.{name}", directory.path().display()));
+        command(&mock, &old, &["extract", "--topic=audit", "--file", &extract]).await.unwrap();
+        let content = String::from_utf8_lossy(&std::fs::read(extract).unwrap()).into_owned();
+        assert_eq!((content.contains("event 2"), content.contains("event 3")), (!is_hidden, true));
+        assert_eq!(command(&mock, &old, &["export", &id, &export]).await.is_err(), is_hidden);
+        if original_goes_on {
+            let period = ["--since=1970-01-01", "--until=1970-01-01T00:00:01.003Z"];
+            let arguments = ["bundle", "--topic=audit", "--no-anchors", "--file", &bundle];
+            command(&mock, &old, &[&arguments[..], &period].concat()).await.unwrap();
+        }
+    }
+}
+
+#[tokio::test]
+async fn unreadable_namesake_with_orders_withholds_content_unless_it_is_declared_unrelated() {
+    let (mock, old) = (Mock::start("access-key").await, chain_of(3));
+    let (mut new, repository) = (old.restored(), open_with_key(&mock, &old, "1"));
+    old.verified_backup(&repository, "prod").await;
+    new.raise();
+    new.verified_backup(&open_with_key(&mock, &new, "2"), "prod").await;
+    let reader = reader_of(repository.clone(), &old).await;
+    assert_eq!(serves_second_event(&reader).await, Some(true));
+    order(&mut new, Verb::Hide, 2);
+    new.verified_backup(&open_with_key(&mock, &new, "2"), "prod").await;
+    assert_eq!(serves_second_event(&reader).await, None);
+    Relatives::new(&repository, old.id, &[new.id]).apply_orders().await.unwrap();
+}
+
+#[tokio::test]
+async fn only_an_encrypted_successor_of_the_same_cluster_is_authentic() {
+    let (mock, mut old) = (Mock::start("access-key").await, Chain::raised());
+    let repository = open_with_key(&mock, &old, "1");
+    let mut relatives = Relatives::new(&repository, old.id, &[]);
+    assert_eq!(relatives.successors("apps/prod").await.unwrap(), []);
+    let [mut real, mut copy, mut forged] = [(); 3].map(|()| old.grow(1, 0).restored());
+    let plain = open(&mock, &forged);
+    let id = forged.grow(1, 0).verified_backup(&plain, "apps/prod").await;
+    old.verified_backup(&repository, "apps/prod").await;
+    real.grow(1, 0);
+    real.verified_backup(&open_with_key(&mock, &real, "1"), "apps/prod").await;
+    copy.grow(1, 0);
+    copy.verified_backup(&open_with_key(&mock, &copy, "1"), "drill/prod").await;
+
+    // The forger's newest manifest claims the key, but names certificates that do not exist.
+    let mut claim =
+        Manifest { made_at: jiff::Timestamp::now(), ..plain.manifest(&id).await.unwrap() };
+    claim.lineage.key = repository.key_id();
+    claim.segments.iter_mut().for_each(|segment| segment.object.key = repository.key_id());
+    plain.mark_verified(&plain.publish(&claim).await.unwrap()).await.unwrap();
+
+    let mut found = relatives.successors("apps/prod").await.unwrap();
+    found.sort_by_key(|successor| successor.is_authentic);
+    let found = Vec::from_iter(found.iter().map(|next| (next.chain_id, next.is_authentic)));
+    assert_eq!(found, [(forged.id, false), (real.id, true)]);
+}

@@ -1,0 +1,264 @@
+//! Checks what a restore would deliver, before any node is bound to it.
+//!
+//! A replica of a bucket receives objects late and in any order, so what it lacks may still arrive.
+//! [`preflight`] therefore repeats its checks for a while. The restore command and the kubectl
+//! plugin both call it, so that they announce and refuse the same things.
+
+use super::{Selection, last_hidden, open_lazily};
+use crate::{
+    BackupError,
+    inventory::{Inventory, timeline_orders},
+    point::Point,
+    repository::Repository,
+    timeline::{Retained, Timeline},
+};
+use cretoai_types::Hash;
+use std::{fmt, ops::RangeInclusive, str::FromStr, time::Duration};
+use tokio::time::{Instant, sleep};
+use tracing::warn;
+
+/// The pause between two checks of a bucket that lacks something.
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
+
+/// The last record of a chain that has stopped, written as `CHAIN:SEQUENCE`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct End {
+    /// The chain.
+    pub chain_id: Hash,
+    /// Its last sequence.
+    pub sequence: u64,
+}
+
+impl fmt::Display for End {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}:{}", self.chain_id, self.sequence)
+    }
+}
+
+impl FromStr for End {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let end = text.trim().split_once(':').and_then(|(chain_id, sequence)| {
+            Some(Self { chain_id: chain_id.parse().ok()?, sequence: sequence.parse().ok()? })
+        });
+        end.ok_or("an end is a chain ID, a colon and a sequence, as in status.chainEnd")
+    }
+}
+
+/// What a person asks of a restore.
+#[derive(Clone, Debug, Default)]
+pub struct Request {
+    /// The backup ID, or `latest`.
+    pub id: String,
+    /// The chain hash at which the backup must end.
+    pub chain_hash: Option<Hash>,
+    /// The point up to which it is restored.
+    pub point: Option<Point>,
+    /// The retention of the nodes.
+    pub retained: Retained,
+    /// Makes it a short restore: the nodes get about this many bytes of the newest records, and a
+    /// history reader serves the others.
+    pub newest: Option<u64>,
+    /// The bucket must end exactly here, and lack no record.
+    pub end: Option<End>,
+    /// How long to wait for what the bucket lacks.
+    pub wait: Duration,
+    /// Accepts that the nodes start after an entry whose erasure order the restore leaves out.
+    pub starts_after_hidden: bool,
+}
+
+impl Request {
+    /// Returns the limits on the records that the nodes get.
+    #[must_use]
+    pub fn limits(&self) -> Retained {
+        let max_size = self.retained.max_size.into_iter().chain(self.newest).min();
+        Retained { max_size, ..self.retained }
+    }
+
+    /// Whether the restore depends on the whole history, and not only on what the nodes get.
+    #[must_use]
+    pub const fn needs_whole_history(&self) -> bool {
+        self.newest.is_some() || self.end.is_some()
+    }
+
+    /// Returns the warning for a short restore whose nodes start at the record `first`.
+    #[must_use]
+    pub fn only_copy_warning(&self, first: u64) -> Option<String> {
+        (self.newest.is_some() && first > 1).then(|| {
+            format!(
+                "the nodes start at record {first}, so the bucket has the only copy of the older \
+                 records; only a history reader serves them"
+            )
+        })
+    }
+}
+
+/// What a restore would deliver.
+pub struct Preflight {
+    /// The directory of the chain.
+    pub repository: Repository,
+    /// The timeline to pass to [`super::restore_timeline`].
+    pub timeline: Timeline,
+    /// The records that the nodes would get.
+    pub records: RangeInclusive<u64>,
+    /// The records that the restore needs and the bucket lacks, oldest first.
+    pub missing: Vec<RangeInclusive<u64>>,
+    /// The last record with an entry that the nodes would not know to hide.
+    hidden: Option<u64>,
+}
+
+impl Preflight {
+    async fn run(repository: Repository, request: &Request) -> Result<Self, BackupError> {
+        let timeline = open_lazily(&repository, &request.id, request.chain_hash).await?;
+        let Selection { source, checkpoint, first, .. } =
+            Selection::select(&repository, timeline.clone(), request.point, request.limits())
+                .await?;
+        let (selected, last) = (source.timeline, checkpoint.state.sequence.0);
+        let chain_id = selected.manifest.chain_id;
+        if let Some(end) = request.end.filter(|end| end.chain_id == chain_id && end.sequence > last)
+        {
+            return Err(BackupError::Settings(format!(
+                "the bucket is complete only up to sequence {last}, and the chain ended with {}; \
+                 give a replica time to catch up with --wait, or accept the loss without --end",
+                end.sequence
+            )));
+        }
+        let needed = if request.needs_whole_history() { 1 } else { first };
+        let mut orders = timeline_orders(&repository, &selected, needed).await?;
+        orders.ends.insert(chain_id, last);
+        if request.needs_whole_history() {
+            // A history reader serves nothing while one order is lost.
+            orders.check(needed)?;
+        }
+        let hidden = last_hidden(&orders, first, last)?;
+        let mut holes = match Box::pin(holes(&repository, &timeline)).await {
+            // Credentials for a restore may allow reading alone.
+            Err(error) if !request.needs_whole_history() => {
+                warn!(%error, "cannot list the history, so only the restore can find a hole");
+                Vec::new()
+            }
+            holes => holes?,
+        };
+        holes.retain(|(hole, _)| *hole.end() >= needed && *hole.start() <= last);
+        let skipped = holes.iter().filter(|_| timeline.is_latest).map(|(hole, _)| *hole.end());
+        let first = skipped.chain(hidden).map(|skipped| skipped + 1).fold(first, u64::max);
+        let missing = holes.into_iter().filter(|(_, is_accepted)| !is_accepted);
+        let missing = missing.map(|(hole, _)| hole).collect();
+        Ok(Self { repository, timeline, records: first..=last, missing, hidden })
+    }
+
+    /// Names the missing records, and the last sequence before them.
+    #[must_use]
+    pub fn missing_warning(&self) -> Option<String> {
+        let (oldest, others) = self.missing.split_first()?;
+        let more = match others.last() {
+            Some(newest) => format!(" and more up to {}", newest.end()),
+            None => String::new(),
+        };
+        Some(format!(
+            "the bucket lacks records {} to {}{more}, so it is complete only up to sequence {}",
+            oldest.start(),
+            oldest.end(),
+            oldest.start() - 1
+        ))
+    }
+
+    /// Refuses a restore that would lose something that `request` has not given up.
+    ///
+    /// # Errors
+    /// [`BackupError::Settings`], with the choices.
+    pub fn check(&self, request: &Request) -> Result<(), BackupError> {
+        let refuse = |why: String| Err(BackupError::Settings(why));
+        let found =
+            End { chain_id: self.timeline.manifest.chain_id, sequence: *self.records.end() };
+        if let Some(end) = request.end {
+            if end != found {
+                return refuse(format!(
+                    "the bucket ends at {found}, and not at {end}; if the chain has run since, \
+                     stop it and pass its new end"
+                ));
+            }
+            if let Some(missing) = self.missing_warning() {
+                return refuse(format!(
+                    "{missing}; give a replica time to catch up with --wait, run `cretoai-backup \
+                     repair`, or accept the loss without --end"
+                ));
+            }
+        }
+        match self.hidden {
+            // A short restore has asked for nodes without the older records.
+            Some(hidden) if !request.starts_after_hidden && request.newest.is_none() => {
+                refuse(format!(
+                    "this restore leaves out the erasure order for an entry of record {hidden}, so \
+                     the nodes would publish it again. Restore a chain and a point that have the \
+                     order, or a point before the hidden entries. Or pass --start-after-hidden \
+                     (spec.bootstrap.recovery.startAfterHidden): the nodes then get only records \
+                     {} to {}, and only a history reader serves the older ones",
+                    self.records.start(),
+                    self.records.end()
+                ))
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+/// Lists the ledger's holes up to the timeline's end, each with whether its loss was accepted.
+async fn holes(
+    repository: &Repository,
+    timeline: &Timeline,
+) -> Result<Vec<(RangeInclusive<u64>, bool)>, BackupError> {
+    let inventory = Inventory::open_sparse(repository).await?;
+    let holes = inventory.holes().into_iter();
+    let mut holes = Vec::from_iter(holes.map(|hole| (hole.first..=hole.last, hole.accepted)));
+    let mut reached = inventory.last();
+    for increment in &timeline.increments {
+        if increment.first > reached + 1 {
+            holes.push((reached + 1..=increment.first - 1, false));
+        }
+        reached = reached.max(increment.last);
+    }
+    Ok(holes)
+}
+
+/// Whether an object that has yet to reach a replica can cause this error.
+fn may_be_lag(error: &BackupError) -> bool {
+    matches!(
+        error,
+        BackupError::Missing(_)
+            | BackupError::Gap { .. }
+            | BackupError::Unreadable { .. }
+            | BackupError::Outside { .. }
+            | BackupError::OrderLost(_)
+            | BackupError::Settings(_)
+    )
+}
+
+/// Finds out what `request` would restore. While the bucket lacks something, it tells `on_wait` and
+/// tries again, for at most [`Request::wait`]. `open` must return a repository with empty caches.
+/// The caller then has to [`Preflight::check`] the result.
+///
+/// # Errors
+/// Those of the last attempt.
+pub async fn preflight(
+    open: impl AsyncFn() -> Result<Repository, BackupError>,
+    request: &Request,
+    on_wait: impl Fn(&str),
+) -> Result<Preflight, BackupError> {
+    let (started, mut told) = (Instant::now(), String::new());
+    loop {
+        let result = Box::pin(Preflight::run(open().await?, request)).await;
+        let lack = match &result {
+            Ok(preflight) => preflight.missing_warning(),
+            Err(error) => may_be_lag(error).then(|| error.to_string()),
+        };
+        let left = request.wait.saturating_sub(started.elapsed());
+        let Some(lack) = lack.filter(|_| !left.is_zero()) else { return result };
+        if lack != told {
+            on_wait(&lack);
+            told = lack;
+        }
+        sleep(left.min(POLL_INTERVAL)).await;
+    }
+}

@@ -1,0 +1,297 @@
+//! Follows the other chains below a bucket's prefix that share records with one chain.
+//!
+//! A restored chain inherits the records of its parent, and its admins can hide entries in them.
+//! Their orders are stored in the restored chain's directory, so a program that is given the
+//! parent's ID would publish those entries again. [`Relatives::apply_orders`] prevents that:
+//!
+//! 1. An order of a relative applies to the records that both chains have.
+//! 2. The orders of a copy do not apply, because a rehearsal must not act on the original. A copy
+//!    has another cluster name, and the original has recorded more since the copy's start.
+//! 3. A chain of the same cluster that has orders, but whose genesis cannot be read, is an error.
+//!
+//! For example, B continues record 100 of A, and hides an entry of record 7. A later restore C
+//! rolls back to record 90 of A. The readers of both A and C withhold that entry.
+
+use super::{BackedUp, Origins, Successor};
+use crate::{
+    BackupError,
+    erasure::Orders,
+    history::LATEST,
+    inventory::timeline_orders,
+    key::OLD_KEYS,
+    repository::{ERASURES, Paging, Repository},
+    timeline::Timeline,
+};
+use cretoai_archive_rules::descent::Restore;
+use cretoai_types::Hash;
+use std::collections::BTreeMap;
+use tracing::warn;
+
+/// What the newest verified backup of a chain says about it.
+struct Chain {
+    cluster: String,
+    /// The time of that backup, in Unix milliseconds.
+    backed_up_ms: u64,
+    origins: Option<Origins>,
+}
+
+/// The place at which a relative leaves this chain's history.
+#[derive(Debug, PartialEq, Eq)]
+struct Branch {
+    /// The last chain that both descend from.
+    parent: Hash,
+    /// The last record that both have.
+    shared: u64,
+    /// The start of the first chain that is the relative's alone, in Unix milliseconds.
+    started_ms: u64,
+    /// That chain, and those that lead from it to the relative.
+    chains: Vec<Hash>,
+}
+
+impl Branch {
+    /// Returns `None` for an unrelated chain, and for an ancestor.
+    fn of(
+        (own, ours): (Hash, &[Restore<Hash>]),
+        (other, theirs): (Hash, &[Restore<Hash>]),
+    ) -> Option<Self> {
+        let own_end = |chain: Hash| match ours.iter().find(|restore| restore.parent == chain) {
+            Some(restore) => Some(restore.sequence),
+            None => (chain == own).then_some(u64::MAX),
+        };
+        if own_end(other).is_some() {
+            return None;
+        }
+        let index = theirs.iter().rposition(|restore| own_end(restore.parent).is_some())?;
+        let (Restore { parent, sequence, time_ms }, later) = theirs[index..].split_first()?;
+        Some(Self {
+            parent: *parent,
+            shared: own_end(*parent)?.min(*sequence),
+            started_ms: *time_ms,
+            chains: later.iter().map(|restore| restore.parent).chain([other]).collect(),
+        })
+    }
+}
+
+/// The chains beside one chain. A genesis never changes, so each is read only once.
+pub struct Relatives {
+    repository: Repository,
+    chain_id: Hash,
+    chains: BTreeMap<Hash, Chain>,
+    /// The chains that a person has declared to have no record in common with this one.
+    unrelated: Vec<Hash>,
+    /// The orders of each relative, with the names of the objects that they were read from.
+    orders: BTreeMap<Hash, (Vec<String>, Orders)>,
+    has_warned: bool,
+}
+
+impl Relatives {
+    /// Follows the relatives of `chain_id`, whose directory is `repository`.
+    #[must_use]
+    pub fn new(repository: &Repository, chain_id: Hash, unrelated: &[Hash]) -> Self {
+        Self {
+            repository: repository.clone(),
+            chain_id,
+            chains: BTreeMap::new(),
+            unrelated: unrelated.to_vec(),
+            orders: BTreeMap::new(),
+            has_warned: false,
+        }
+    }
+
+    /// Whether reading a chain again could not tell more.
+    fn is_settled(&self, chain: &Chain) -> bool {
+        match &chain.origins {
+            Some(origins) => origins.is_authentic || self.repository.key_id().is_none(),
+            None => self.chains.get(&self.chain_id).is_some_and(|own| own.cluster != chain.cluster),
+        }
+    }
+
+    /// Reads the chains that are new. Returns those that failed, unless the credentials are not
+    /// meant to read them.
+    async fn scan(&mut self) -> Result<Vec<(Hash, BackupError)>, BackupError> {
+        let mut listed = self.repository.all_chains().await?;
+        listed.retain(|chain_id| !self.unrelated.contains(chain_id));
+        self.chains.retain(|chain_id, _| listed.contains(chain_id));
+        if listed.iter().all(|chain_id| *chain_id == self.chain_id) {
+            return Ok(Vec::new());
+        }
+        let mut failed = Vec::new();
+        for chain_id in listed {
+            if self.chains.get(&chain_id).is_some_and(|chain| self.is_settled(chain)) {
+                continue;
+            }
+            match BackedUp::read(chain_id, &self.repository.of_chain(chain_id)).await {
+                Ok(Some(read)) => {
+                    let cluster = read.cluster().to_owned();
+                    let backed_up_ms = read.summary.made_at.as_millisecond().unsigned_abs();
+                    let chain = Chain { cluster, backed_up_ms, origins: read.origins };
+                    self.chains.insert(chain_id, chain);
+                }
+                Err(error) if !error.is_forbidden() => failed.push((chain_id, error)),
+                Ok(None) | Err(_) => {}
+            }
+        }
+        Ok(failed)
+    }
+
+    /// Returns the chains of `cluster` that continue this one.
+    ///
+    /// # Errors
+    /// The bucket failed, so that an empty result could be wrong.
+    pub async fn successors(&mut self, cluster: &str) -> Result<Vec<Successor>, BackupError> {
+        let failed = self.scan().await?;
+        let successors = Vec::from_iter(self.chains.iter().filter_map(|(chain_id, chain)| {
+            let origins = chain.origins.as_ref().filter(|_| chain.cluster == cluster)?;
+            let continues = origins.restores.iter().any(|restore| restore.parent == self.chain_id);
+            // Manifests are not authenticated, so a writer of the bucket could relabel a copy. The
+            // operator also puts NAMESPACE/NAME into the genesis.
+            let is_relabelled = origins.name.contains('/') && origins.name != cluster;
+            continues.then(|| Successor {
+                chain_id: *chain_id,
+                cluster: cluster.to_owned(),
+                is_authentic: origins.is_authentic && !is_relabelled,
+            })
+        }));
+        match failed.into_iter().next() {
+            Some((_, error)) if !successors.iter().any(|next| next.is_authentic) => Err(error),
+            _ => Ok(successors),
+        }
+    }
+
+    /// Makes the repository and its clones obey the erasure orders of the relatives. Returns the
+    /// names of those orders, which change whenever the orders do.
+    ///
+    /// # Errors
+    /// The orders of a chain that may be a relative cannot be read.
+    pub async fn apply_orders(&mut self) -> Result<Vec<String>, BackupError> {
+        let failed = match self.scan().await {
+            // Credentials may be limited to the chain's own directory.
+            Err(error) if error.is_forbidden() => {
+                if !std::mem::replace(&mut self.has_warned, true) {
+                    warn!(%error, "the erasure orders of any later chain go unnoticed");
+                }
+                return Ok(Vec::new());
+            }
+            failed => failed?,
+        };
+        for (chain_id, error) in failed {
+            if chain_id == self.chain_id
+                || !self.order_names(chain_id, &[chain_id]).await?.is_empty()
+            {
+                return Err(error);
+            }
+        }
+        let (mut all, mut all_names) = (Orders::default(), Vec::new());
+        for (chain_id, branch) in self.branches().await? {
+            let names = self.order_names(chain_id, &branch.chains).await?;
+            if names.is_empty() || self.is_copy(chain_id, &branch).await? {
+                continue;
+            }
+            let orders = match self.orders.remove(&chain_id) {
+                Some((known, orders)) if known == names && orders.lost.is_empty() => orders,
+                _ => Box::pin(self.read_orders(chain_id, &branch)).await?,
+            };
+            all.extend(&orders);
+            all_names.extend_from_slice(&names);
+            self.orders.insert(chain_id, (names, orders));
+        }
+        self.repository.set_orders_of_relatives(all);
+        Ok(all_names)
+    }
+
+    /// Returns the relatives, and applies rule 3 to the chains that cannot be classified.
+    async fn branches(&self) -> Result<Vec<(Hash, Branch)>, BackupError> {
+        let own = self.chains.get(&self.chain_id);
+        let own_origins = own.and_then(|own| own.origins.as_ref());
+        let ours = own_origins.map_or(&[][..], |origins| &origins.restores);
+        let mut branches = Vec::new();
+        for (&chain_id, chain) in self.chains.iter().filter(|(id, _)| **id != self.chain_id) {
+            if let Some(origins) = &chain.origins {
+                let branch = Branch::of((self.chain_id, ours), (chain_id, &origins.restores));
+                branches.extend(branch.map(|branch| (chain_id, branch)));
+                continue;
+            }
+            // Several ledgers without a name may share a prefix, each with its own key.
+            let may_continue = !chain.cluster.is_empty()
+                && own.is_some_and(|own| own.cluster == chain.cluster)
+                && own_origins.is_some_and(|origins| chain.backed_up_ms > origins.created_ms)
+                && ours.iter().all(|restore| restore.parent != chain_id);
+            if may_continue && !self.order_names(chain_id, &[chain_id]).await?.is_empty() {
+                return Err(BackupError::Bucket {
+                    action: "reading",
+                    object: format!("the erasure orders of chain {chain_id}"),
+                    why: format!(
+                        "it has the same cluster name and cannot be read, so it may hide entries \
+                         of this chain; add its key to {OLD_KEYS}, or list it in \
+                         CRETO_UNRELATED_CHAINS if it does not continue this ledger"
+                    ),
+                });
+            }
+        }
+        Ok(branches)
+    }
+
+    /// Lists the orders in the directory of `chain_id` that one of `chains` has recorded.
+    async fn order_names(
+        &self,
+        chain_id: Hash,
+        chains: &[Hash],
+    ) -> Result<Vec<String>, BackupError> {
+        let chains = Vec::from_iter(chains.iter().map(Hash::to_string));
+        let listed = self.repository.of_chain(chain_id).list(ERASURES).await?.into_iter();
+        let names = listed.map(|(name, _)| name);
+        Ok(names.filter(|name| chains.iter().any(|chain| name.contains(chain))).collect())
+    }
+
+    async fn is_copy(&self, chain_id: Hash, branch: &Branch) -> Result<bool, BackupError> {
+        let cluster = |id: Hash| self.chains.get(&id).map(|chain| &chain.cluster);
+        if [self.chain_id, branch.parent].into_iter().any(|id| cluster(id) == cluster(chain_id)) {
+            return Ok(false);
+        }
+        let directory = self.repository.of_chain(branch.parent);
+        let Some(original) = BackedUp::read(branch.parent, &directory).await? else {
+            return Ok(false);
+        };
+        let end = original.end().await?;
+        let end_ms = end.time.as_millisecond().unsigned_abs();
+        Ok(end.sequence > branch.shared && end_ms > branch.started_ms)
+    }
+
+    /// Reads a branch's orders. They count as discarded by a restore to the last shared record.
+    async fn read_orders(&self, chain_id: Hash, branch: &Branch) -> Result<Orders, BackupError> {
+        let directory = self.repository.of_chain(chain_id);
+        let timeline = Timeline::open_with(&directory, LATEST, 0, true, Paging::Lazy).await?;
+        let mut orders = timeline_orders(&directory, &timeline, 1).await?;
+        orders.readable.retain(|(chain, _)| branch.chains.contains(chain));
+        orders.lost.retain(|name| branch.chains.contains(&name.chain_id));
+        orders.ends = branch.chains.iter().map(|chain| (*chain, branch.shared)).collect();
+        Ok(orders)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn branch_shares_the_records_before_either_chain_left_their_parent() {
+        let [a, b, c, d, stranger] = [1, 2, 3, 4, 5].map(|byte| Hash([byte; 32]));
+        let restore = |parent, sequence| Restore { parent, sequence, time_ms: sequence };
+        // B continues A, and C continues B. D rolls back to an earlier record of A.
+        let restores = |chain| match chain {
+            _ if chain == b => vec![restore(a, 100)],
+            _ if chain == c => vec![restore(a, 100), restore(b, 150)],
+            _ if chain == d => vec![restore(a, 90)],
+            _ => Vec::new(),
+        };
+        let branch = |own, other| {
+            let found = Branch::of((own, &restores(own)), (other, &restores(other)));
+            found.map(|branch| (branch.parent, branch.shared, branch.chains))
+        };
+        assert_eq!(branch(a, c), Some((a, 100, vec![b, c])));
+        assert_eq!(branch(b, c), Some((b, 150, vec![c])));
+        assert_eq!(branch(d, c), Some((a, 90, vec![b, c])));
+        assert_eq!(branch(c, d), Some((a, 90, vec![d])));
+        assert_eq!([branch(c, a), branch(c, b), branch(c, stranger)], [None, None, None]);
+    }
+}
