@@ -6,6 +6,7 @@
 //! when they change (`kept`).
 
 mod auth;
+mod fence;
 mod history;
 mod kept;
 mod metrics;

@@ -41,6 +41,8 @@ pub struct Metrics {
     pub(crate) intake: IntakeMetrics,
     /// Whether clients are served.
     pub(crate) ready: IntGauge,
+    /// Whether the fence refuses writes.
+    pub(crate) fenced: IntGauge,
     /// Warnings about the tokens file.
     pub(crate) config_warnings: IntGauge,
     /// Whether a client still uses a token that is being replaced.
@@ -158,6 +160,10 @@ impl Metrics {
                 "cretoai_api_query_advice",
                 "1 for each reason why a named query may not ask what was meant",
                 &["query", "code"],
+            )?,
+            fenced: gauge(
+                "cretoai_api_fenced",
+                "1 while writes are refused, because a restored chain continues this one",
             )?,
             sender_silent,
             retiring_token,

@@ -2,6 +2,7 @@
 
 use crate::{
     auth::{oidc::Keys, tokens::Tokens},
+    fence::Fence,
     kept::Kept,
     metrics::Metrics,
     quorum::follower::Chain,
@@ -17,6 +18,7 @@ use axum::{
 use cretoai_control::gateway::{CONFIG_PATH, LoadedConfig};
 use cretoai_http_api::ApiError;
 use rustls::sign::CertifiedKey;
+use serde::Serialize;
 use std::sync::{
     Arc,
     atomic::{AtomicBool, Ordering},
@@ -32,6 +34,9 @@ pub(crate) struct Probes {
     pub(crate) keys: Option<Arc<Keys>>,
     pub(crate) tokens: Option<Arc<Kept<Tokens>>>,
     pub(crate) certificate: Option<Arc<Kept<CertifiedKey>>>,
+    pub(crate) fence: Option<Arc<Fence>>,
+    /// Why a part of `--queries-toml` is ignored.
+    pub(crate) query_error: Option<String>,
     /// Until then the gateway is not ready, so that a rollout keeps the pods that have one.
     pub(crate) had_valid_certificate: AtomicBool,
     /// Whether the gateway was told to stop.
@@ -52,6 +57,7 @@ impl Probes {
     fn hindrance(&self) -> Option<String> {
         let stopping = self.stopping.load(Ordering::Relaxed);
         let asks = self.keys.as_ref().is_some_and(|keys| !keys.were_asked());
+        let awaits_fence = self.fence.as_ref().is_some_and(|fence| fence.is_starting());
         let is_valid = self.certificate.as_ref().is_none_or(|it| tls::is_valid(&it.get()));
         let was_valid =
             self.had_valid_certificate.fetch_or(is_valid, Ordering::Relaxed) || is_valid;
@@ -60,6 +66,7 @@ impl Probes {
             .or_else(|| (!was_valid).then(|| "has no certificate that is valid now".to_owned()))
             .or_else(|| self.chain.hindrance())
             .or_else(|| asks.then(|| "is fetching the keys of its OIDC issuers".to_owned()))
+            .or_else(|| awaits_fence.then(|| "is waiting for the archiver's report".to_owned()))
     }
 }
 
@@ -82,10 +89,20 @@ async fn ready(State(probes): State<Arc<Probes>>) -> impl IntoResponse {
     }
 }
 
-async fn config(State(probes): State<Arc<Probes>>) -> Json<LoadedConfig> {
+/// The response at [`CONFIG_PATH`].
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Config {
+    #[serde(flatten)]
+    loaded: LoadedConfig,
+    fenced: bool,
+    query_error: Option<String>,
+}
+
+async fn config(State(probes): State<Arc<Probes>>) -> Json<Config> {
     let (tokens, tokens_error) = probes.tokens.as_ref().map(|it| it.loaded()).unwrap_or_default();
     let certificate = probes.certificate.as_ref();
-    Json(LoadedConfig {
+    let loaded = LoadedConfig {
         tokens,
         tokens_error,
         supports_topic_prefixes: true,
@@ -96,7 +113,9 @@ async fn config(State(probes): State<Arc<Probes>>) -> Json<LoadedConfig> {
             .collect(),
         certificate: certificate.and_then(|it| tls::validity(&it.get())),
         certificate_error: certificate.and_then(|it| it.loaded().1),
-    })
+    };
+    let fenced = probes.fence.as_ref().is_some_and(|fence| fence.is_closed());
+    Json(Config { loaded, fenced, query_error: probes.query_error.clone() })
 }
 
 async fn metrics(State(probes): State<Arc<Probes>>) -> Result<impl IntoResponse, ApiError> {

@@ -16,6 +16,7 @@ use crate::{
         rejection::LogThrottle,
         tokens::Tokens,
     },
+    fence::Fence,
     history::{HistoryClient, TieredBackend},
     kept::Kept,
     metrics::Metrics,
@@ -37,7 +38,7 @@ use cretoai_control::keys::{MlDsa87, SecretKey};
 use cretoai_http_api::{Backends, Description, Hosts, Layered, ReadBackend, api_router};
 use cretoai_intake::IntakeArguments;
 use cretoai_serve::{Arriving, Limits, Listener, Watch};
-use cretoai_types::{EpochPin, SignedGenesis};
+use cretoai_types::{EpochPin, Hash, SignedGenesis};
 use hyper::Request;
 use rustls::sign::CertifiedKey;
 use std::{
@@ -171,6 +172,15 @@ pub struct Arguments {
     #[arg(long, env = "CRETO_ANCHOR_LOG", value_name = "URL")]
     #[arg(help_heading = "Archiver and history reader")]
     pub anchor_log: Option<String>,
+    /// The URL of the archiver's --listen address. The gateway refuses writes with 503 while the
+    /// archiver finds a restored chain of the same cluster, under the same backup key.
+    #[arg(long, env = "CRETO_FENCE", value_name = "URL")]
+    #[arg(help_heading = "Archiver and history reader")]
+    pub fence: Option<String>,
+    /// A restored chain that --fence ignores, because it was given up.
+    #[arg(long = "abandoned-chain", env = "CRETO_ABANDONED_CHAINS", value_name = "ID")]
+    #[arg(value_delimiter = ',', requires = "fence", help_heading = "Archiver and history reader")]
+    pub abandoned_chains: Vec<Hash>,
     /// The https URL of `cretoai-backup serve`, which serves the records that nodes have pruned.
     #[arg(long, env = "CRETO_HISTORY", value_name = "URL", requires = "history_key")]
     #[arg(help_heading = "Archiver and history reader")]
@@ -381,7 +391,17 @@ pub async fn run_until(
         Description { title: "CretoAI gateway", tokens: tokens.is_some(), rates: rates.is_some() };
     let asked = tokens.is_some().then(|| Arc::clone(&keys));
     let stopping = Arc::new(AtomicBool::new(false));
+    let fence = arguments.fence.map(|url| Fence::new(&url, chain.id, arguments.abandoned_chains));
+    let fence = fence.transpose().context("--fence")?;
+    if let Some(fence) = fence.clone() {
+        let interval = Duration::from_millis(arguments.reload_interval_ms);
+        tasks.spawn(fence.follow(interval, metrics.fenced.clone()));
+    }
+    let query_error = arguments.queries_toml.as_ref().and_then(|text| {
+        named_queries::parse(&[text.clone().into_bytes()]).err().map(|error| format!("{error:#}"))
+    });
     let state = Arc::new(Guard {
+        fence: fence.clone(),
         tokens: tokens.clone(),
         keys,
         rates,
@@ -435,6 +455,8 @@ pub async fn run_until(
         chain: Arc::clone(&chain),
         metrics: Arc::clone(&metrics),
         keys: asked,
+        fence,
+        query_error,
         had_valid_certificate: false.into(),
         certificate,
         tokens,

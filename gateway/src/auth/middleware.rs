@@ -12,7 +12,7 @@ use super::{
     rejection::{Check, LogThrottle, Rejection},
     tokens::Tokens,
 };
-use crate::{kept::Kept, metrics::Metrics};
+use crate::{fence::Fence, kept::Kept, metrics::Metrics};
 use axum::{
     body::{Body, to_bytes},
     extract::Request,
@@ -47,6 +47,7 @@ pub(crate) struct Guard {
     pub(crate) keys: Arc<Keys>,
     pub(crate) rates: Option<Arc<Rates>>,
     pub(crate) cors: Option<Cors>,
+    pub(crate) fence: Option<Arc<Fence>>,
     pub(crate) access_log: bool,
     pub(crate) access_record: Option<Arc<AccessRecord>>,
     pub(crate) redaction: Redaction,
@@ -243,9 +244,10 @@ async fn admit_and_serve(guard: &Arc<Guard>, api: Layered, mut request: Request)
     let uncached =
         |error: ApiError| error.header(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
     let is_admitted = admitted.is_ok();
-    let mut response = match admitted {
-        Ok(()) => api.answer(request).await,
-        Err(error) => {
+    let fenced = || guard.fence.as_ref()?.refusal(request.method());
+    let mut response = match admitted.err().or_else(fenced) {
+        None => api.answer(request).await,
+        Some(error) => {
             let error = uncached(error);
             if is_intake_path(request.uri().path()) {
                 guard.metrics.intake.refuse(&request, error)

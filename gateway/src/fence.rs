@@ -1,0 +1,171 @@
+//! Refuses writes once a restored chain has taken the place of this one.
+//!
+//! The archiver finds such a successor in the bucket. Shippers keep the events that get a 503, and
+//! deliver them once they reach the successor.
+//!
+//! The fence is advisory. A gateway that gets no report accepts writes, because an outage of the
+//! bucket or the archiver must not become one of the ledger. It only delays its start a little, so
+//! that a region which returns is fenced before its first write.
+
+use anyhow::{Result, ensure};
+use axum::http::{Method, StatusCode};
+use cretoai_client::{Credentials, Server};
+use cretoai_http_api::ApiError;
+use cretoai_types::Hash;
+use prometheus::IntGauge;
+use serde::Deserialize;
+use std::{sync::Arc, time::Duration};
+use tokio::{
+    sync::watch,
+    time::{Instant, sleep},
+};
+
+/// The archiver's route with the [`Report`].
+const PATH: &str = "/status/successors";
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a starting gateway waits for its first report, and how often it asks meanwhile.
+const START_TIMEOUT: Duration = Duration::from_secs(30);
+const START_INTERVAL: Duration = Duration::from_millis(250);
+const RETRY_AFTER_MS: u64 = 10_000;
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Report {
+    chain_id: String,
+    /// `None` until the archiver has searched the bucket.
+    successors: Option<Vec<Successor>>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Successor {
+    chain_id: String,
+    /// Whether a holder of the backup key wrote it.
+    authentic: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum State {
+    Starting,
+    Open,
+    /// This chain continues the gateway's.
+    Closed(Hash),
+}
+
+impl Report {
+    fn state(self, chain_id: Hash, abandoned: &[Hash]) -> Result<State> {
+        ensure!(self.chain_id == chain_id.to_string(), "it archives chain {}", self.chain_id);
+        let Some(successors) = self.successors else {
+            anyhow::bail!("it has not searched the bucket yet");
+        };
+        for successor in successors.into_iter().filter(|successor| successor.authentic) {
+            let successor = successor.chain_id.parse()?;
+            if !abandoned.contains(&successor) {
+                return Ok(State::Closed(successor));
+            }
+        }
+        Ok(State::Open)
+    }
+}
+
+pub(crate) struct Fence {
+    archiver: Server,
+    chain_id: Hash,
+    abandoned: Vec<Hash>,
+    state: watch::Sender<State>,
+}
+
+impl Fence {
+    /// A fence for `chain_id` that asks the archiver at `url`, and ignores the `abandoned` chains.
+    pub(crate) fn new(url: &str, chain_id: Hash, abandoned: Vec<Hash>) -> Result<Arc<Self>> {
+        let archiver = Server::new(url, &Credentials::default())?;
+        let state = watch::Sender::new(State::Starting);
+        Ok(Arc::new(Self { archiver, chain_id, abandoned, state }))
+    }
+
+    pub(crate) fn is_starting(&self) -> bool {
+        *self.state.borrow() == State::Starting
+    }
+
+    pub(crate) fn is_closed(&self) -> bool {
+        matches!(*self.state.borrow(), State::Closed(_))
+    }
+
+    /// Returns the response to a request with this method, unless the request may pass.
+    pub(crate) fn refusal(&self, method: &Method) -> Option<ApiError> {
+        match *self.state.borrow() {
+            _ if method.is_safe() => None,
+            State::Open => None,
+            State::Starting => {
+                Some(ApiError::not_ready("this gateway is checking whether its chain is current"))
+            }
+            State::Closed(successor) => {
+                let detail = format!("chain {successor} has taken the place of this one");
+                let error = ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "superseded", detail);
+                let fix = "keep the event, and send it to a gateway of that chain";
+                Some(error.fix(fix).retry_after_ms(RETRY_AFTER_MS))
+            }
+        }
+    }
+
+    async fn ask(&self) -> Result<State> {
+        let response = self.archiver.get_json(PATH, REQUEST_TIMEOUT).await?;
+        ensure!(response.status == StatusCode::OK, "it responds with {}", response.status);
+        response.json::<Report>()?.state(self.chain_id, &self.abandoned)
+    }
+
+    /// Follows the archiver's reports until the task is dropped. The last one stands while there is
+    /// no other.
+    pub(crate) async fn follow(self: Arc<Self>, interval: Duration, is_closed: IntGauge) {
+        let (started, mut is_failing) = (Instant::now(), false);
+        loop {
+            let asked = self.ask().await;
+            let state = match &asked {
+                Ok(state) => *state,
+                Err(_) if self.is_starting() && started.elapsed() < START_TIMEOUT => {
+                    sleep(START_INTERVAL).await;
+                    continue;
+                }
+                Err(_) if self.is_starting() => State::Open,
+                Err(_) => *self.state.borrow(),
+            };
+            if let (Err(error), false) = (&asked, is_failing) {
+                tracing::warn!(%error, "the fence gets no report from the archiver");
+            }
+            is_failing = asked.is_err();
+            match (self.state.send_replace(state), state) {
+                (before, State::Closed(successor)) if before != state => {
+                    tracing::warn!(%successor, "another chain continues this one; refusing writes");
+                }
+                (State::Closed(_), State::Open) => tracing::info!("accepting writes again"),
+                _ => {}
+            }
+            is_closed.set(self.is_closed().into());
+            sleep(interval).await;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use super::*;
+    use serde_json::{Value, json};
+
+    #[test]
+    fn only_an_authentic_successor_that_is_not_abandoned_closes_the_fence() {
+        let [own, next, abandoned] = [1, 2, 3].map(|byte| Hash([byte; 32]));
+        let state = |chain: Hash, successors: Value| {
+            let report = json!({ "chainId": chain.to_string(), "successors": successors });
+            serde_json::from_value::<Report>(report).unwrap().state(own, &[abandoned]).ok()
+        };
+        let found =
+            |id: Hash, authentic| json!({ "chainId": id.to_string(), "authentic": authentic });
+        let both = json!([found(abandoned, true), found(next, true)]);
+        assert_eq!(state(own, both.clone()), Some(State::Closed(next)));
+        let neither = json!([found(abandoned, true), found(next, false)]);
+        assert_eq!(state(own, neither), Some(State::Open));
+        assert_eq!((state(own, Value::Null), state(next, both)), (None, None));
+    }
+}
