@@ -68,6 +68,8 @@ rbac:
   create: true
   # Whether the operator may get Nodes, to count zones for the condition FailureDomains.
   readNodes: true
+  # Whether the operator may get StorageClasses, to warn of one that does not exist.
+  readStorageClasses: true
 
 # Keeps at least one operator pod available during a drain. Created only if replicas is above 1.
 podDisruptionBudget:

@@ -14,7 +14,13 @@ local function health(word, kind)
   return { status = word, message = conditions[kind].message }
 end
 
-if conditions.Ready == nil or status.observedGeneration ~= obj.metadata.generation then
+-- A standby has no condition Ready while it waits.
+local is_current = status.observedGeneration == obj.metadata.generation
+if is_current and conditions.Progressing ~= nil and conditions.Progressing.reason == "Standby" then
+  if is("Degraded", "True") then return health("Degraded", "Degraded") end
+  return health("Healthy", "Progressing")
+end
+if conditions.Ready == nil or not is_current then
   return { status = "Progressing", message = "waits until the operator has seen the spec" }
 end
 if conditions.Ready.reason == "Hibernating" then return health("Progressing", "Ready") end

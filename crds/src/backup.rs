@@ -3,6 +3,7 @@
 use crate::{
     anchoring::Anchoring,
     destination::{Destination, s3_bucket_rule, s3_endpoint_rule},
+    failover::Standby,
     rules,
 };
 use k8s_openapi::apimachinery::pkg::{
@@ -48,8 +49,13 @@ pub struct Backup {
     /// is Degraded. Needs a node image of 0.4.0 or later.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub wait_for_restore: Option<bool>,
-    /// IDs of earlier chains of this cluster that are not to be restored. Their backups are kept.
-    /// Any other chain still counts, so the list may stay in the manifest.
+    /// Makes the cluster a standby for another region: it starts no chain, is healthy while it
+    /// waits for `kubectl creto restore`, and reports how recent the destination is. `{}` enables
+    /// it with the defaults. It has no effect once the cluster has a chain.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub standby: Option<Standby>,
+    /// IDs of other chains of this cluster that are neither to be restored, nor to supersede it.
+    /// Their backups are kept. Any other chain still counts, so the list may stay in the manifest.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 64), inner(length(min = 64, max = 64), pattern(r"^[0-9a-f]{64}$")))]
     pub abandoned_chains: Vec<String>,
@@ -142,6 +148,11 @@ pub struct Continuous {
     /// images of 0.3.0 or later.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub history: Option<crate::History>,
+    /// Has the gateway refuse writes with 503 once the destination has a restored chain of this
+    /// namespace and name that continues this one, under the same backup key. The fence is
+    /// advisory: a region that cannot see that chain goes on writing. Needs images of 0.6.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub fence: Option<bool>,
 }
 
 const fn default_max_lag() -> i32 {
@@ -290,6 +301,12 @@ pub struct Bootstrap {
 #[x_kube(validation = Rule::new("!has(self.sequence) || !has(self.time)").message(
     "spec.bootstrap.recovery takes either sequence or time; remove one of them"
 ))]
+#[x_kube(validation = Rule::new(
+    "!has(self.end) || (has(self.id) && !has(self.sequence) && !has(self.time) && \
+     !has(self.chainHash))"
+).message(
+    "spec.bootstrap.recovery.end needs id and chainId; remove sequence, time and chainHash"
+))]
 pub struct Recovery {
     /// Name of a verified CretoBackup of this namespace.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -324,6 +341,20 @@ pub struct Recovery {
     /// that is not after it, as `status.restored` says. The default is all of the backup.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub time: Option<Time>,
+    /// For a switchover: `status.chainEnd` of the hibernated cluster. The restore is retried until
+    /// the bucket ends exactly there, and lacks no record. Needs a node image of 0.6.0 or later.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 84), pattern(r"^[0-9a-f]{64}:[0-9]{1,19}$"))]
+    pub end: Option<String>,
+    /// Restores only about this many MiB of the newest records. The bucket then has the only copy
+    /// of the others, so this needs a history reader. Node images before 0.6.0 restore all records.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = 1_073_741_824))]
+    pub newest_mb: Option<i32>,
+    /// If the restore leaves out an erasure order, gives the nodes only the records after the
+    /// hidden entries. Otherwise such a restore is refused.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub start_after_hidden: Option<bool>,
     /// Time at which this restore was requested. The restore is refused if the bucket holds a
     /// later backup of this cluster under another chain id, because the manifest is then stale.
     /// The default is the time of the restored backup for `latest`; others only warn.

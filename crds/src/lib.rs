@@ -16,6 +16,7 @@ pub mod ceremony;
 pub mod client_list;
 pub mod conditions;
 mod destination;
+mod failover;
 mod gateway;
 mod generate;
 mod history;
@@ -37,6 +38,7 @@ pub use backup::{
     VariableSource,
 };
 pub use destination::{Access, Azure, Destination, Gcs, S3, Store};
+pub use failover::{MAX_SUCCESSORS, Standby, StandbyStatus, Successor};
 pub use gateway::client::ApiClient;
 pub use gateway::intake::{Intake, IntakeSender, IntakeTopic};
 pub use gateway::{

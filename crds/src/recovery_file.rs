@@ -18,7 +18,7 @@ pub fn original_uid(secret: &Secret) -> Option<&String> {
     metadata.annotations.as_ref().and_then(|all| all.get(ORIGINAL_UID)).or(metadata.uid.as_ref())
 }
 
-/// A digest for `SPEC`, one for `SETTINGS`, and one for each `Secret NAME` and `ConfigMap
+/// A digest for `SPEC`, `SETTINGS` and `UNLABELLED`, and one for each `Secret NAME` and `ConfigMap
 /// NAME`.
 pub type Digests = BTreeMap<String, String>;
 
@@ -26,10 +26,13 @@ pub type Digests = BTreeMap<String, String>;
 const SPEC: &str = "spec";
 /// The part that covers the fields of the spec that a recovery depends on.
 const SETTINGS: &str = "settings";
+/// The same without the values of the inherited labels, one of which may name the release. Their
+/// keys count, because an admission policy may require them. Releases before 0.6 lack this part.
+const UNLABELLED: &str = "unlabelled";
 
 /// The fields of the spec that only size, place, schedule or tune the cluster. A restore with older
 /// values loses no record and locks out no client.
-const TUNING: [&str; 28] = [
+const TUNING: [&str; 29] = [
     "/replicas",
     "/imagePullPolicy",
     "/resources",
@@ -58,6 +61,7 @@ const TUNING: [&str; 28] = [
     "/backup/rereadLimitMb",
     "/backup/continuous/maxLagSeconds",
     "/backup/continuous/history/replicas",
+    "/backup/continuous/fence",
 ];
 
 /// The objects that a cluster depends on, by name.
@@ -113,6 +117,7 @@ fn lasting(spec: &CretoClusterSpec) -> Value {
         backup.take_over_anchors(None);
         (backup.wait_for_restore, backup.abandoned_chains) = (None, Vec::new());
         backup.abandoned_destinations.clear();
+        backup.standby = None;
     }
     if let Some(api) = &mut spec.api {
         (api.clients, api.tokens) = (None, None);
@@ -131,13 +136,19 @@ fn settings(spec: &CretoClusterSpec) -> Value {
     spec
 }
 
+fn unlabelled(spec: &CretoClusterSpec) -> Value {
+    let mut spec = spec.clone();
+    spec.inherited_metadata.labels.values_mut().for_each(String::clear);
+    settings(&spec)
+}
+
 /// The parts of `current` that a recovery needs, and that the `saved` file lacks.
 #[must_use]
 pub fn outdated(saved: &Digests, current: &Digests) -> Vec<String> {
     let differs = |part: &str| saved.get(part) != current.get(part);
     let is_outdated = |part: &&String| match part.as_str() {
-        SPEC => differs(SPEC) && differs(SETTINGS),
-        SETTINGS => false,
+        SPEC => differs(SPEC) && differs(SETTINGS) && differs(UNLABELLED),
+        SETTINGS | UNLABELLED => false,
         object => differs(object),
     };
     current.keys().filter(is_outdated).cloned().collect()
@@ -167,6 +178,7 @@ pub fn digests(spec: &CretoClusterSpec, secrets: &[Secret], config_maps: &[Confi
     secrets
         .chain(config_maps)
         .chain([(SPEC.to_owned(), lasting(spec)), (SETTINGS.to_owned(), settings(spec))])
+        .chain([(UNLABELLED.to_owned(), unlabelled(spec))])
         .map(|(part, it)| (part, digest(it)))
         .collect()
 }
@@ -193,9 +205,20 @@ mod tests {
     }
 
     #[test]
+    fn new_value_of_a_label_keeps_the_file_current_and_a_new_key_outdates_it() {
+        let labelled = |labels: Value| {
+            let spec = json!({ "replicas": 4, "inheritedMetadata": { "labels": labels } });
+            digests(&serde_json::from_value(spec).unwrap(), &[], &[])
+        };
+        let saved = labelled(json!({ "version": "1" }));
+        assert!(outdated(&saved, &labelled(json!({ "version": "2" }))).is_empty());
+        assert_eq!(outdated(&saved, &labelled(json!({ "version": "1", "team": "a" }))), [SPEC]);
+    }
+
+    #[test]
     fn file_of_an_earlier_release_stays_current_until_the_spec_changes() {
         let mut saved = digests_with(4, "chains", None);
-        saved.remove(SETTINGS);
+        saved.retain(|part, _| part == SPEC);
         assert!(outdated(&saved, &digests_with(4, "chains", Some(true))).is_empty());
         assert_eq!(outdated(&saved, &digests_with(4, "other", None)), [SPEC]);
     }

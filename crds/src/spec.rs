@@ -3,6 +3,7 @@
 use crate::{
     admin::{Admin, AdminSigner},
     backup::{Backup, Bootstrap},
+    destination::Destination,
     gateway::Gateway,
     members::{ExternalMember, Members},
     platform::{InheritedMetadata, Placements},
@@ -274,6 +275,14 @@ impl CretoClusterSpec {
     #[must_use]
     pub fn owners(&self) -> Option<&Members> {
         self.members.as_ref().filter(|members| members.chain.is_some())
+    }
+
+    /// Whether a history reader serves the records in `source`, which a short restore leaves there.
+    #[must_use]
+    pub fn reads_history_from(&self, source: &Destination) -> bool {
+        let backup = self.backup.as_ref().filter(|it| it.destination.place() == source.place());
+        let continuous = backup.and_then(|backup| backup.continuous.as_ref());
+        self.api.is_some() && continuous.is_some_and(|continuous| continuous.history.is_some())
     }
 
     /// The validators on machines outside of Kubernetes.

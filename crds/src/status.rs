@@ -104,6 +104,18 @@ pub struct CretoClusterStatus {
     /// State up to which the chain was restored from a backup, if it was.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restored: Option<Restored>,
+    /// Chain ID and last sequence, once hibernation has archived all records. A restore with this
+    /// `end` loses none of them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub chain_end: Option<String>,
+    /// How recent the destination is, while the cluster is a standby.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub standby: Option<crate::StandbyStatus>,
+    /// Restored chains of this namespace and name that continue this one, as the archiver last
+    /// reported them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = crate::MAX_SUCCESSORS))]
+    pub successors: Vec<crate::Successor>,
     /// The validators, and the pods that are to become validators.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 31))]

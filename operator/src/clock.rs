@@ -1,11 +1,35 @@
-//! Times in Unix milliseconds, as nodes and the disruption budget count them.
+//! The wall clock, and times in Unix milliseconds, as nodes and the disruption budget count them.
 
 use k8s_openapi::{apimachinery::pkg::apis::meta::v1::Time, jiff::Timestamp};
+use std::sync::Arc;
 
-/// The time of this machine.
-#[must_use]
-pub fn now_ms() -> u64 {
-    to_ms(Timestamp::now())
+/// The only source of wall-clock time for a reconcile. A test can replace it.
+#[derive(Clone)]
+pub struct Clock(Arc<dyn Fn() -> Timestamp + Send + Sync>);
+
+impl Clock {
+    /// A clock that asks `now`.
+    pub fn new(now: impl Fn() -> Timestamp + Send + Sync + 'static) -> Self {
+        Self(Arc::new(now))
+    }
+
+    /// The clock of this machine.
+    #[must_use]
+    pub fn system() -> Self {
+        Self::new(Timestamp::now)
+    }
+
+    /// The current time.
+    #[must_use]
+    pub fn now(&self) -> Timestamp {
+        (self.0)()
+    }
+
+    /// The current time in Unix milliseconds.
+    #[must_use]
+    pub fn now_ms(&self) -> u64 {
+        to_ms(self.now())
+    }
 }
 
 /// A time, or 0 if that is before 1970.

@@ -1,6 +1,7 @@
 //! The common needs of all passes, and their common end.
 
 use crate::{
+    clock::Clock,
     cluster::{
         reconcile::{checks::Checks, memory::Memories, rest::News},
         validate::Settings,
@@ -33,6 +34,8 @@ pub struct Context {
     pub settings: Settings,
     /// The way to the nodes.
     pub connector: Arc<dyn Connector>,
+    /// The wall clock.
+    pub clock: Clock,
     /// The operator's identity in Events.
     pub reporter: Reporter,
     /// Events about objects, counted.
@@ -69,6 +72,7 @@ impl Context {
             client,
             settings,
             connector,
+            clock: Clock::system(),
             reporter,
             recorder,
             metrics,

@@ -1,5 +1,5 @@
 //! An upgrade of the operator alone restarts no pod: the objects of one spec are the same in each
-//! version. A hash in `golden.txt` changes only with a change of an object that is meant.
+//! version. The files in `golden/` change only with a change of an object that is meant.
 #![allow(clippy::unwrap_used)]
 
 use crate::{
@@ -86,9 +86,9 @@ fn of_backups(spec: Value) -> Vec<Value> {
     scheduled.into_iter().filter_map(|wanted| wanted.object).chain(jobs).collect()
 }
 
-/// The text of an object without the chain ID, which differs in each run because signatures are
+/// An object without the chain ID, which differs in each run because signatures are
 /// randomised, and without the digests that cover it.
-fn stable_text(object: &Value, chain_id: &str) -> String {
+fn stable(object: &Value, chain_id: &str) -> Value {
     let mut text = object.to_string();
     if text.contains(chain_id) {
         for annotation in [ADMITTED, WANTED] {
@@ -97,7 +97,7 @@ fn stable_text(object: &Value, chain_id: &str) -> String {
             }
         }
     }
-    text.replace(chain_id, "")
+    serde_json::from_str(&text.replace(chain_id, "")).unwrap()
 }
 
 #[test]
@@ -107,25 +107,21 @@ fn every_version_makes_the_same_objects() {
     let mut world = World::new(spec);
     world.settle(60);
     let chain_id = world.genesis.as_ref().unwrap().0.genesis.chain_id().to_string();
-    let mut lines = String::new();
     for (spec, list) in [
         ("plain", objects(plain()).into_values().chain(of_backups(plain())).collect::<Vec<_>>()),
         ("full", objects(full()).into_values().chain(of_backups(full())).collect()),
         ("gateway", world.live.into_values().collect()),
     ] {
-        for object in list {
-            let (kind, name) = (&object["kind"], &object["metadata"]["name"]);
-            let hash: String = Hash::of_bytes(stable_text(&object, &chain_id).as_bytes())
-                .to_string()
-                .chars()
-                .take(16)
-                .collect();
-            lines +=
-                &format!("{spec} {} {} {hash}\n", kind.as_str().unwrap(), name.as_str().unwrap());
+        let path = format!("{}/src/golden/{spec}.yaml", env!("CARGO_MANIFEST_DIR"));
+        let objects = Vec::from_iter(list.iter().map(|object| stable(object, &chain_id)));
+        if std::env::var_os("CRETO_WRITE").is_some() {
+            let documents = objects.iter().map(|object| serde_saphyr::to_string(object).unwrap());
+            std::fs::write(&path, Vec::from_iter(documents).join("---\n")).unwrap();
         }
+        let golden = std::fs::read_to_string(&path).unwrap();
+        let golden: Vec<Value> = serde_saphyr::from_multiple(&golden).unwrap();
+        assert!(objects == golden, "{path} differs; CRETO_WRITE=1 rewrites it for `git diff`");
     }
-    let golden = include_str!("golden.txt");
-    assert!(lines == golden, "golden.txt would be:\n{lines}");
 }
 
 /// A cluster with the features of 0.4, whose nodes run that release.
@@ -140,7 +136,7 @@ fn of_release_0_4() -> Value {
     spec
 }
 
-/// Unlike those of `golden.txt`, these hashes never change: another one restarts every node.
+/// Unlike the golden files, these hashes never change: another one restarts every node.
 #[test]
 fn pod_templates_of_nodes_are_those_of_release_0_4() {
     let hashes = [plain(), full(), of_release_0_4()].map(|spec| {

@@ -40,6 +40,12 @@ pub struct Metrics {
     pub anchors_unwitnessed: IntGaugeVec,
     /// Whether the condition HistoryAvailable is False, by cluster.
     pub history_unavailable: IntGaugeVec,
+    /// Whether a running cluster has the condition Superseded.
+    pub superseded: IntGaugeVec,
+    /// The time at which the newest record in each standby's destination was archived.
+    pub standby_archived: IntGaugeVec,
+    /// The permitted age of that time.
+    pub standby_max_age: IntGaugeVec,
     /// CretoClusters that wait for a person.
     pub clusters_stuck: IntGauge,
     /// 1 for each CretoCluster that hibernates.
@@ -133,6 +139,27 @@ impl Metrics {
                 ),
                 &["cluster_namespace", "cluster_name"],
             )?,
+            superseded: IntGaugeVec::new(
+                Opts::new(
+                    "creto_operator_cluster_superseded",
+                    "1 if a restored chain continues that of a CretoCluster which still runs",
+                ),
+                &["cluster_namespace", "cluster_name"],
+            )?,
+            standby_archived: IntGaugeVec::new(
+                Opts::new(
+                    "creto_operator_standby_archived_timestamp_seconds",
+                    "Time at which the newest record in a standby's destination was archived, or 0",
+                ),
+                &["cluster_namespace", "cluster_name"],
+            )?,
+            standby_max_age: IntGaugeVec::new(
+                Opts::new(
+                    "creto_operator_standby_max_age_seconds",
+                    "The value of spec.backup.standby.maxAgeSeconds",
+                ),
+                &["cluster_namespace", "cluster_name"],
+            )?,
             clusters_stuck: IntGauge::new(
                 "creto_operator_clusters_stuck",
                 "CretoClusters with which the operator cannot proceed without intervention",
@@ -162,6 +189,9 @@ impl Metrics {
         metrics.registry.register(Box::new(metrics.anchors_unwitnessed.clone()))?;
         metrics.registry.register(Box::new(metrics.history_unavailable.clone()))?;
         metrics.registry.register(Box::new(metrics.backup_max_age.clone()))?;
+        metrics.registry.register(Box::new(metrics.superseded.clone()))?;
+        metrics.registry.register(Box::new(metrics.standby_archived.clone()))?;
+        metrics.registry.register(Box::new(metrics.standby_max_age.clone()))?;
         metrics.registry.register(Box::new(metrics.clusters_stuck.clone()))?;
         metrics.registry.register(Box::new(metrics.log_lines_dropped.clone()))?;
         metrics.registry.register(Box::new(metrics.hibernated.clone()))?;

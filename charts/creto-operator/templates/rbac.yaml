@@ -118,6 +118,13 @@ rules:
     resources: [nodes]
     verbs: [get]
   {{- end }}
+  {{- /* `helm upgrade --reuse-values` leaves this value unset. */}}
+  {{- if ne (toString .Values.rbac.readStorageClasses) "false" }}
+  # Whether the class of spec.storage exists.
+  - apiGroups: [storage.k8s.io]
+    resources: [storageclasses]
+    verbs: [get]
+  {{- end }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding

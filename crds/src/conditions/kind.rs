@@ -58,3 +58,7 @@ pub const HOSTS: &str = "HostsAvailable";
 pub const EARLIER_LEDGER: &str = "EarlierLedger";
 /// False while a client uses a token that is being replaced.
 pub const TOKENS: &str = "TokensCurrent";
+/// True while a restored chain has taken the place of this cluster's.
+pub const SUPERSEDED: &str = "Superseded";
+/// False while the gateway ignores a part of `spec.api.queries`.
+pub const QUERIES: &str = "QueriesValid";

@@ -20,6 +20,22 @@ pub const RULES: &[Rule] = &[
         advice: "if the Node is surely powered off, taint it as the message says",
     },
     Rule {
+        kind: kind::SUPERSEDED,
+        meaning: "present only as True, while a [restored chain](../how-to/failover.md#the-fence) \
+            continues this one",
+        healthy: "False",
+        severity: Degraded,
+        deadline_minutes: 0,
+        exceptions: &[
+            ("Fenced", Some(Outage)),
+            ("SuccessorClaimed", Some(Warning)),
+            ("Hibernated", None),
+        ],
+        command: Some("kubectl edit creto NAME"),
+        advice: "move the clients and set spec.hibernate, or list the other chain in \
+            spec.backup.abandonedChains",
+    },
+    Rule {
         kind: kind::EARLIER_LEDGER,
         meaning: "the backup destination holds [another \
             ledger](../how-to/gitops.md#after-a-disaster) of this cluster",
@@ -31,6 +47,8 @@ pub const RULES: &[Rule] = &[
             ("CheckFailed", Some(Warning)),
             ("WaitingForImage", Some(Warning)),
             ("OlderLedger", Some(Warning)),
+            ("ReplicaEmpty", Some(Warning)),
+            ("Standby", None),
         ],
         command: Some("kubectl creto restore --recovery-file NAME.recovery.age"),
         advice: "continues the earlier ledger; to give it up, list its chains in \
@@ -50,6 +68,7 @@ pub const RULES: &[Rule] = &[
             ("WaitingForDeletion", Some(Progress)),
             ("Hibernating", Some(Progress)),
             ("Hibernated", None),
+            ("Standby", None),
         ],
         command: Some("kubectl creto logs NAME --since 15m"),
         advice: "bring the absent validators back, and delete no volume",
@@ -188,6 +207,17 @@ pub const RULES: &[Rule] = &[
         advice: "raise spec.storage.size, or lower spec.storage.records",
     },
     Rule {
+        kind: kind::QUERIES,
+        meaning: "present only as False, while the gateway ignores an invalid [named \
+            query](../how-to/alert-on-a-query.md)",
+        healthy: "True",
+        severity: Warning,
+        deadline_minutes: 0,
+        exceptions: &[],
+        command: Some("kubectl edit creto NAME"),
+        advice: "correct spec.api.queries; the alerts on that query do not fire meanwhile",
+    },
+    Rule {
         kind: kind::RECOVERY_FILE,
         meaning: "the last [recovery file](../how-to/disaster-recovery.md) has all that a restore \
             needs",
@@ -311,7 +341,7 @@ pub const RULES: &[Rule] = &[
     },
     Rule {
         kind: kind::READY,
-        meaning: "the chain accepts payloads",
+        meaning: "the chain accepts payloads; absent on a standby",
         healthy: "True",
         severity: Degraded,
         deadline_minutes: 1,
@@ -337,7 +367,7 @@ pub const RULES: &[Rule] = &[
     },
     Rule {
         kind: kind::PROGRESSING,
-        meaning: "a change is under way; False with `Settled`, `ProtocolPending` or \
+        meaning: "a change is under way; False with `Settled`, `ProtocolPending`, `Standby` or \
             `WaitingForWindow` when idle",
         healthy: "False",
         severity: Progress,

@@ -78,7 +78,7 @@ pub(super) async fn upload(
     let why = format!("Secret {name} is not of this backup; delete it, if it stays");
     let seed =
         ensure_key(&context.client, builder, &name).await?.ok_or(StepError::Unavailable(why))?;
-    let opened = open_archive(sources, &control, &seed).await;
+    let opened = open_archive(context, sources, &control, &seed).await;
     let (source, archive, opened_at) = opened.map_err(StepError::Unavailable)?;
 
     // The validators can confirm the end of the archive only once it is open.
@@ -99,6 +99,7 @@ pub(super) async fn upload(
 
 /// Opens the archive of the first node that accepts, for the key with this `seed`.
 async fn open_archive(
+    context: &Context,
     sources: Vec<Source>,
     control: &SecretKey,
     seed: &[u8; 32],
@@ -110,7 +111,7 @@ async fn open_archive(
         let key =
             source.key.parse().map_err(|error| format!("{node} has no fingerprint: {error}"))?;
         let archive = ArchiveClient::new(control.clone(), source.address, key);
-        let opened_at = Timestamp::now();
+        let opened_at = context.clock.now();
         match archive.open(reader.public_key().fingerprint()).await {
             Ok(()) => return Ok((source, archive, opened_at)),
             Err(error) => why = format!("{node} does not open its archive: {error}"),

@@ -84,7 +84,9 @@ pub(super) async fn chain(
 ) -> kube::Result<(Observation, Vec<(SocketAddr, NodeStatus)>)> {
     let Context { client, connector, memories, .. } = context;
     let known = memories.epoch(&cluster.uid);
-    let seen = observe::observe(client, connector.as_ref(), cluster.clone(), &known).await?;
+    let seen =
+        observe::observe(client, connector.as_ref(), &context.clock, cluster.clone(), &known)
+            .await?;
     let nodes = Vec::from_iter(seen.view.reports.iter().filter_map(|(ordinal, report)| {
         let Report::Status(status) = report else { return None };
         let address = control_address(seen.view.pods.get(ordinal)?.ip?);

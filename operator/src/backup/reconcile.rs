@@ -70,7 +70,7 @@ async fn reconcile_backup(
     }
     let clusters: Api<DeserializeGuard<CretoCluster>> = Api::namespaced(client.clone(), &namespace);
     let cluster = clusters.get_opt(&backup.spec.cluster).await?;
-    let (cluster_uid, now) = (cluster.as_ref().and_then(ResourceExt::uid), Timestamp::now());
+    let (cluster_uid, now) = (cluster.as_ref().and_then(ResourceExt::uid), context.clock.now());
 
     let mut outcome = Outcome::default();
     match plan::validate(&backup, cluster) {

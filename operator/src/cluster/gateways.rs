@@ -5,16 +5,29 @@ use anyhow::{Context, Result};
 use cretoai_control::gateway::LoadedConfig;
 use k8s_openapi::{api::core::v1::Pod, jiff::Timestamp};
 use kube::ResourceExt;
+use serde::Deserialize;
 use std::collections::BTreeSet;
 
 /// A certificate is about to expire in its last 14 days, or the last fifth of a shorter life.
 const EXPIRY_WARNING_SECONDS: u64 = 14 * 86_400;
 const OUTDATED: &str = "that needs a gateway image of 0.3.0 or later";
 
+/// What gateways of 0.6 or later report beside their [`LoadedConfig`].
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct Diagnostics {
+    /// Whether it refuses writes, because its chain has a successor.
+    fenced: bool,
+    /// Why it ignores a part of `spec.api.queries`.
+    query_error: Option<String>,
+}
+
 /// The reports of the running gateways, including terminating ones.
 #[derive(Debug, Default)]
 pub(crate) struct Gateways {
     reports: Vec<LoadedConfig>,
+    /// Those of the pods that are not terminating.
+    pub(crate) diagnostics: Vec<Diagnostics>,
     /// Why the reports are incomplete.
     missing: Option<String>,
     /// Silent pods that are terminating or on a lost Node. The Service sends them no new clients,
@@ -71,6 +84,19 @@ impl Gateways {
             clients.join(", ")
         );
         (!clients.is_empty()).then_some(("False", "RetiringTokenInUse", why))
+    }
+
+    /// Whether gateways run, and all of them confirm that they refuse writes.
+    pub(crate) fn are_fenced(&self) -> bool {
+        self.is_reported() && self.diagnostics.iter().map(|it| it.fenced).min() == Some(true)
+    }
+
+    /// The condition QueriesValid, if any gateway reports. It is present only while it is False.
+    pub(crate) fn queries(&self) -> Option<Option<Finding>> {
+        let error = self.diagnostics.iter().find_map(|it| it.query_error.as_ref());
+        let message = |error| format!("the gateway ignores a part of spec.api.queries: {error}");
+        let finding = error.map(|error| ("False", "InvalidQuery", message(error)));
+        (!self.diagnostics.is_empty()).then_some(finding)
     }
 
     /// Whether gateways run, and all of them report.

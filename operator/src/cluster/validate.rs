@@ -273,12 +273,27 @@ impl Cluster {
         self.refuses_clients() && !self.drains()
     }
 
-    /// Whether `spec.backup.waitForRestore` applies. One of several owners cannot restore a chain.
+    /// Whether `spec.backup.waitForRestore` or `standby` applies. One of several owners cannot
+    /// restore a chain.
     #[must_use]
     pub fn waits_for_restore(&self) -> bool {
-        self.spec.backup.iter().any(|backup| backup.wait_for_restore == Some(true))
+        self.spec.backup.iter().any(|it| it.wait_for_restore == Some(true) || it.standby.is_some())
             && self.spec.bootstrap.is_none()
             && self.spec.owners().is_none()
+    }
+
+    /// Whether the cluster is a standby that nobody has restored yet.
+    #[must_use]
+    pub fn is_standby(&self) -> bool {
+        self.spec.backup.iter().any(|backup| backup.standby.is_some())
+            && self.waits_for_restore()
+            && !self.status.bootstrapped
+    }
+
+    /// Whether the gateway is to refuse writes once the chain has a successor.
+    #[must_use]
+    pub fn fences(&self) -> bool {
+        self.spec.api.is_some() && self.continuous().is_some_and(|it| it.fence == Some(true))
     }
 
     /// The condition of this type after the last reconcile.
@@ -330,9 +345,8 @@ impl Cluster {
     /// generated meanwhile.
     #[must_use]
     pub fn awaits_destination(&self) -> bool {
-        self.waits_for_restore()
-            && !self.status.bootstrapped
-            && self.earlier_ledger().is_none_or(|condition| condition.status != "False")
+        let may_hold = self.earlier_ledger().is_none_or(|condition| condition.status != "False");
+        self.is_standby() || (self.waits_for_restore() && !self.status.bootstrapped && may_hold)
     }
 
     /// Whether clients need credentials.

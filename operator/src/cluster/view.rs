@@ -75,6 +75,8 @@ pub struct View {
     pub gateway_warnings: Option<u32>,
     /// Whether the gateway is too old for the rules in `spec.api.intake`, if that is known.
     pub gateway_is_outdated: Option<bool>,
+    /// The storage class that the spec names, if it is known not to exist.
+    pub missing_class: Option<String>,
     /// Whether the last order failed, so that none is in force, and is given again later.
     pub unordered: bool,
     /// The nodes' answers in this pass, by ordinal. A pod without address has no entry.

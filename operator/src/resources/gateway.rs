@@ -352,9 +352,17 @@ fn container(blueprint: &Blueprint<'_>, gateway: &Gateway) -> Container {
         env.push(variable("CRETO_CORS_ORIGINS", cors.allowed_origins.join(",")));
     }
     let continuous = blueprint.cluster.spec.backup.as_ref().and_then(|it| it.continuous.as_ref());
+    let archiver = format!("http://{}.{}.svc:{METRICS_PORT}", names.archiver(), names.namespace);
     if continuous.is_some_and(|it| it.anchoring.is_some()) {
-        let url = format!("http://{}.{}.svc:{METRICS_PORT}", names.archiver(), names.namespace);
-        env.push(variable("CRETO_ANCHOR_LOG", url));
+        env.push(variable("CRETO_ANCHOR_LOG", archiver.clone()));
+    }
+    if let Some(backup) =
+        blueprint.cluster.spec.backup.as_ref().filter(|_| blueprint.cluster.fences())
+    {
+        env.push(variable("CRETO_FENCE", archiver));
+        if !backup.abandoned_chains.is_empty() {
+            env.push(variable("CRETO_ABANDONED_CHAINS", backup.abandoned_chains.join(",")));
+        }
     }
     if blueprint.cluster.serves_history() {
         let url = format!("https://{}.{}.svc:{API_PORT}", names.history(), names.namespace);

@@ -239,7 +239,8 @@ impl World {
         let view = self.view();
         let plan = plan(&view, &settings(), self.now_ms);
         let now = self.now();
-        self.resource.status = Some(crate::cluster::status::derive(&view.cluster, &plan, &[], now));
+        self.resource.status =
+            Some(crate::cluster::status::derive(&view.cluster, &plan, &Default::default(), now));
     }
 
     pub(crate) fn now(&self) -> Timestamp {

@@ -178,6 +178,7 @@ impl World {
             gateway_trouble: None,
             gateway_warnings: None,
             gateway_is_outdated: None,
+            missing_class: None,
             unordered: false,
             reports,
             answered_ms: self.now_ms..self.now_ms,

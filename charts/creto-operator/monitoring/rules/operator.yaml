@@ -122,6 +122,35 @@ groups:
           description: Writes continue, but pruned records cannot be read.
           runbook_url: docs/runbooks/HistoryUnavailable.md
 
+      - alert: StandbyStale
+        expr: |
+          max by (namespace, cluster_namespace, cluster_name) (
+            time() - creto_operator_standby_archived_timestamp_seconds
+              > creto_operator_standby_max_age_seconds
+          )
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: The standby {{ $labels.cluster_namespace }}/{{ $labels.cluster_name }} has no
+            recent records
+          description: A failover would lose the events that have not reached its bucket.
+          runbook_url: docs/runbooks/StandbyStale.md
+
+      - alert: ClusterSuperseded
+        expr: |
+          max by (namespace, cluster_namespace, cluster_name) (
+            creto_operator_cluster_superseded
+          ) > 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: A restored chain continues
+            {{ $labels.cluster_namespace }}/{{ $labels.cluster_name }}
+          description: Events that reach this cluster will not be in the restored ledger.
+          runbook_url: docs/runbooks/ClusterSuperseded.md
+
       - alert: OperatorWithoutLeader
         expr: max by (namespace) (creto_operator_leader) < 1
         for: 2m

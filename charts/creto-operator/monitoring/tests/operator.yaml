@@ -279,6 +279,53 @@ tests:
               description: 'Writes continue, but pruned records cannot be read.'
               runbook_url: 'docs/runbooks/HistoryUnavailable.md'
               summary: 'No history reader of apps/prod is ready'
+  - name: the replica of a standby receives nothing after twenty minutes
+    interval: 1m
+    input_series:
+      - series: 'creto_operator_standby_archived_timestamp_seconds{namespace="sys",
+          cluster_namespace="apps", cluster_name="prod"}'
+        values: '0+60x20 1200x25'
+      - series: 'creto_operator_standby_max_age_seconds{namespace="sys",
+          cluster_namespace="apps", cluster_name="prod"}'
+        values: '900x45'
+    alert_rule_test:
+      - eval_time: 35m
+        alertname: StandbyStale
+        exp_alerts: []
+      - eval_time: 45m
+        alertname: StandbyStale
+        exp_alerts:
+          - exp_labels:
+              severity: 'warning'
+              namespace: 'sys'
+              cluster_namespace: 'apps'
+              cluster_name: 'prod'
+            exp_annotations:
+              description: 'A failover would lose the events that have not reached its bucket.'
+              runbook_url: 'docs/runbooks/StandbyStale.md'
+              summary: 'The standby apps/prod has no recent records'
+  - name: a cluster finds its successor after ten minutes
+    interval: 1m
+    input_series:
+      - series: 'creto_operator_cluster_superseded{namespace="sys",
+          cluster_namespace="apps", cluster_name="prod"}'
+        values: '0x10 1x5'
+    alert_rule_test:
+      - eval_time: 10m
+        alertname: ClusterSuperseded
+        exp_alerts: []
+      - eval_time: 15m
+        alertname: ClusterSuperseded
+        exp_alerts:
+          - exp_labels:
+              severity: 'critical'
+              namespace: 'sys'
+              cluster_namespace: 'apps'
+              cluster_name: 'prod'
+            exp_annotations:
+              description: 'Events that reach this cluster will not be in the restored ledger.'
+              runbook_url: 'docs/runbooks/ClusterSuperseded.md'
+              summary: 'A restored chain continues apps/prod'
   - name: an archiver finds a gap after ten minutes
     interval: 1m
     input_series:

@@ -1076,8 +1076,8 @@ spec:
                 properties:
                   abandonedChains:
                     description: |-
-                      IDs of earlier chains of this cluster that are not to be restored. Their backups are kept.
-                      Any other chain still counts, so the list may stay in the manifest.
+                      IDs of other chains of this cluster that are neither to be restored, nor to supersede it.
+                      Their backups are kept. Any other chain still counts, so the list may stay in the manifest.
                     items:
                       maxLength: 64
                       minLength: 64
@@ -1164,6 +1164,13 @@ spec:
                         - keySecret
                         - witnesses
                         type: object
+                      fence:
+                        description: |-
+                          Has the gateway refuse writes with 503 once the destination has a restored chain of this
+                          namespace and name that continues this one, under the same backup key. The fence is
+                          advisory: a region that cannot see that chain goes on writing. Needs images of 0.6.0.
+                        nullable: true
+                        type: boolean
                       history:
                         description: |-
                           Has the gateway serve pruned records from the bucket. Needs `spec.api`, and node and gateway
@@ -1575,6 +1582,24 @@ spec:
                       optionalOldSelf: true
                       rule: >-
                         (self.matches('^[[:space:]]*((?i:([*?]|0*[0-5]?[0-9](-0*[0-5]?[0-9])?)(/0*[1-9][0-9]*)?(,([*?]|0*[0-5]?[0-9](-0*[0-5]?[0-9])?)(/0*[1-9][0-9]*)?)*[[:space:]]+([*?]|0*(1?[0-9]|2[0-3])(-0*(1?[0-9]|2[0-3]))?)(/0*[1-9][0-9]*)?(,([*?]|0*(1?[0-9]|2[0-3])(-0*(1?[0-9]|2[0-3]))?)(/0*[1-9][0-9]*)?)*[[:space:]]+([*?]|0*([1-9]|[12][0-9]|3[01])(-0*([1-9]|[12][0-9]|3[01]))?)(/0*[1-9][0-9]*)?(,([*?]|0*([1-9]|[12][0-9]|3[01])(-0*([1-9]|[12][0-9]|3[01]))?)(/0*[1-9][0-9]*)?)*[[:space:]]+([*?]|(0*([1-9]|1[0-2])|jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec)(-(0*([1-9]|1[0-2])|jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec))?)(/0*[1-9][0-9]*)?(,([*?]|(0*([1-9]|1[0-2])|jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec)(-(0*([1-9]|1[0-2])|jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec))?)(/0*[1-9][0-9]*)?)*[[:space:]]+([*?]|(0*[0-7]|sun|mon|tue|wed|thu|fri|sat)(-(0*[0-7]|sun|mon|tue|wed|thu|fri|sat))?)(/0*[1-9][0-9]*)?(,([*?]|(0*[0-7]|sun|mon|tue|wed|thu|fri|sat)(-(0*[0-7]|sun|mon|tue|wed|thu|fri|sat))?)(/0*[1-9][0-9]*)?)*)|@(yearly|annually|monthly|weekly|daily|midnight|hourly)|@every +([1-9][0-9]*d|([0-9]+([.][0-9]+)?(h|m|s|ms))+))[[:space:]]*$')) || (oldSelf.hasValue() && oldSelf.value() == self)
+                  standby:
+                    description: |-
+                      Makes the cluster a standby for another region: it starts no chain, is healthy while it
+                      waits for `kubectl creto restore`, and reports how recent the destination is. `{}` enables
+                      it with the defaults. It has no effect once the cluster has a chain.
+                    nullable: true
+                    properties:
+                      maxAgeSeconds:
+                        default: 900
+                        description: |-
+                          Age of the replica's newest record from which the alert StandbyStale fires. Let it exceed
+                          the longest time without events, or between two backups without continuous archiving. The
+                          replica is read every five minutes.
+                        format: int32
+                        maximum: 31536000.0
+                        minimum: 600.0
+                        type: integer
+                    type: object
                   suspend:
                     default: false
                     description: Whether the schedule is suspended.
@@ -1839,6 +1864,14 @@ spec:
                             s3.prefix
                           optionalOldSelf: true
                           rule: "!has(self.s3) || !has(self.s3.endpoint) || !self.s3.endpoint.matches('//[^/]+/[^/]') || !(self.s3.endpoint + '/').contains('/' + self.s3.bucket + '/') || (oldSelf.hasValue() && oldSelf.value() == self)"
+                      end:
+                        description: |-
+                          For a switchover: `status.chainEnd` of the hibernated cluster. The restore is retried until
+                          the bucket ends exactly there, and lacks no record. Needs a node image of 0.6.0 or later.
+                        maxLength: 84
+                        nullable: true
+                        pattern: ^[0-9a-f]{64}:[0-9]{1,19}$
+                        type: string
                       id:
                         description: |-
                           ID of a backup in the bucket, or "latest" for the verified one with the most records,
@@ -1847,6 +1880,15 @@ spec:
                         minLength: 1
                         nullable: true
                         type: string
+                      newestMb:
+                        description: |-
+                          Restores only about this many MiB of the newest records. The bucket then has the only copy
+                          of the others, so this needs a history reader. Node images before 0.6.0 restore all records.
+                        format: int32
+                        maximum: 1073741824.0
+                        minimum: 1.0
+                        nullable: true
+                        type: integer
                       requestedAt:
                         description: |-
                           Time at which this restore was requested. The restore is refused if the bucket holds a
@@ -1863,6 +1905,12 @@ spec:
                         minimum: 1.0
                         nullable: true
                         type: integer
+                      startAfterHidden:
+                        description: |-
+                          If the restore leaves out an erasure order, gives the nodes only the records after the
+                          hidden entries. Otherwise such a restore is refused.
+                        nullable: true
+                        type: boolean
                       time:
                         description: |-
                           Time up to which the chain is restored, by the clock of the chain: up to the last checkpoint
@@ -1880,6 +1928,10 @@ spec:
                       rule: has(self.id) == has(self.chainId)
                     - message: spec.bootstrap.recovery takes either sequence or time; remove one of them
                       rule: "!has(self.sequence) || !has(self.time)"
+                    - message: >-
+                        spec.bootstrap.recovery.end needs id and chainId; remove sequence, time and
+                        chainHash
+                      rule: "!has(self.end) || (has(self.id) && !has(self.sequence) && !has(self.time) && !has(self.chainHash))"
                 required:
                 - recovery
                 type: object
@@ -2929,6 +2981,12 @@ spec:
                 default: false
                 description: Whether the chain is bootstrapped. It never becomes false again.
                 type: boolean
+              chainEnd:
+                description: |-
+                  Chain ID and last sequence, once hibernation has archived all records. A restore with this
+                  `end` loses none of them.
+                nullable: true
+                type: string
               chainId:
                 description: "Hash of the genesis, which identifies the chain: 64 hexadecimal digits."
                 nullable: true
@@ -3244,6 +3302,27 @@ spec:
                 format: int64
                 nullable: true
                 type: integer
+              standby:
+                description: How recent the destination is, while the cluster is a standby.
+                nullable: true
+                properties:
+                  archivedAt:
+                    description: Time at which that record was archived.
+                    format: date-time
+                    nullable: true
+                    type: string
+                  chainId:
+                    description: >-
+                      Chain that was archived last, 64 hexadecimal digits. The bucket's claim is not
+                      verified.
+                    nullable: true
+                    type: string
+                  sequence:
+                    description: Last sequence that follows its newest backup without a gap.
+                    format: int64
+                    nullable: true
+                    type: integer
+                type: object
               storage:
                 description: Growth of the validators' volumes, as far as it is known.
                 nullable: true
@@ -3275,6 +3354,29 @@ spec:
                 maxLength: 32
                 nullable: true
                 type: string
+              successors:
+                description: |-
+                  Restored chains of this namespace and name that continue this one, as the archiver last
+                  reported them.
+                items:
+                  description: >-
+                    A restored chain of the same namespace and name that continues this cluster's
+                    chain.
+                  properties:
+                    authentic:
+                      description: >-
+                        Whether a holder of the backup key wrote it. Otherwise any writer of the bucket
+                        may have.
+                      type: boolean
+                    chainId:
+                      description: Id of that chain, 64 hexadecimal digits.
+                      type: string
+                  required:
+                  - authentic
+                  - chainId
+                  type: object
+                maxItems: 16
+                type: array
               summary:
                 description: "Human-readable summary: the columns of `kubectl get`."
                 nullable: true

@@ -3,7 +3,7 @@
 use super::{StepError, api_error, certificate, put, remove};
 use crate::{
     api,
-    clock::now_ms,
+    clock::Clock,
     cluster::{
         notice::Notice,
         observe::read_key,
@@ -119,6 +119,7 @@ async fn write_secret(
 /// Makes the other writes, and adds their errors to those of `plan`.
 pub(crate) async fn apply(
     client: &Client,
+    clock: &Clock,
     cluster: &Cluster,
     snapshot: &Snapshot,
     plan: &mut Plan,
@@ -130,7 +131,7 @@ pub(crate) async fn apply(
         }
         let is_schedule = component == Component::Schedule;
         let is_apply = matches!(write, Write::Apply { .. });
-        match execute(client, cluster, snapshot, write, &mut applied).await {
+        match execute(client, clock, cluster, snapshot, write, &mut applied).await {
             Ok(()) => applied.changed_schedule |= is_schedule && is_apply,
             Err(error) => {
                 let (namespace, cluster) = (&cluster.names.namespace, &cluster.names.cluster);
@@ -147,6 +148,7 @@ pub(crate) async fn apply(
 
 async fn execute(
     client: &Client,
+    clock: &Clock,
     cluster: &Cluster,
     snapshot: &Snapshot,
     write: Write,
@@ -182,7 +184,7 @@ async fn execute(
         Write::SetWatermark(watermark) => {
             applied.pruning = set_watermark(nodes()?, watermark).await
         }
-        Write::LogAdminEvents(events) => log_admin_events(nodes()?, cluster, events).await?,
+        Write::LogAdminEvents(events) => log_admin_events(nodes()?, clock, cluster, events).await?,
     }
     Ok(())
 }
@@ -225,12 +227,13 @@ async fn authorize(nodes: Nodes, reader: Option<Hash>) -> Result<()> {
 /// Sends equal payloads to all nodes, because a Byzantine one may confirm what it has dropped.
 async fn log_admin_events(
     clients: Nodes,
+    clock: &Clock,
     cluster: &Cluster,
     events: Vec<Map<String, Value>>,
 ) -> Result<()> {
     let quorum = cluster.status.quorum.as_ref().context("the quorum is unknown")?;
     ensure!(quorum.participating >= quorum.required, "the chain has no quorum");
-    let (key, valid_until_ms) = (rand::random(), now_ms() + ADMIN_EVENT_VALIDITY_MS);
+    let (key, valid_until_ms) = (rand::random(), clock.now_ms() + ADMIN_EVENT_VALIDITY_MS);
     let request = &AdminEvents { key, valid_until_ms, events };
     let send = |(pod, client): (String, ArchiveClient)| async move {
         client.log_admin_events(request).await.context(pod)

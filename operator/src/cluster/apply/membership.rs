@@ -7,7 +7,7 @@ use super::{
     sign::{former_admin, sign, sign_as_former},
 };
 use crate::{
-    clock::now_ms,
+    clock::Clock,
     cluster::{
         observe::Observation,
         plan::{Order, Ordered, policy_with, share_of, validators},
@@ -131,8 +131,8 @@ fn key_and_epoch(seen: &Observation) -> Result<(&PublicKey, &ProvenEpoch), StepE
 }
 
 /// Makes an order that is valid for this time.
-fn valid_for(milliseconds: u64, order: &Order, change: Change) -> Reconfig {
-    Reconfig::new(order.epoch, now_ms().saturating_add(milliseconds), change)
+fn valid_for(clock: &Clock, milliseconds: u64, order: &Order, change: Change) -> Reconfig {
+    Reconfig::new(order.epoch, clock.now_ms().saturating_add(milliseconds), change)
 }
 
 /// Signs an order with the admin key, unless enough owners have signed it already.
@@ -148,7 +148,7 @@ async fn signed(
         return Ok(SignedReconfig { ready, consents, ..signed.clone() });
     }
     let valid = u64::try_from(ORDER_LIMIT.as_millis()).unwrap_or_default();
-    let reconfig = valid_for(valid, order, change);
+    let reconfig = valid_for(&seen.clock, valid, order, change);
     let message = reconfig.signing_message(epoch.chain);
     let policy = &epoch.validators.admins;
     let admins = if matches!(order.change, Ordered::NewAdmin(_)) {
@@ -173,7 +173,7 @@ pub(super) async fn ask_owners(
             agree(client, seen, epoch, order).await?.change
         }
     };
-    let reconfig = valid_for(SIGNED_WITHIN_MS, order, change);
+    let reconfig = valid_for(&seen.clock, SIGNED_WITHIN_MS, order, change);
     let message = reconfig.signing_message(epoch.chain);
     let admins = sign(client, seen, &policy_with(key, epoch), &message).await?;
     if admins.is_empty() {

@@ -52,6 +52,27 @@ use serde_json::json;
 /// HTTP's word for an eviction that a PodDisruptionBudget forbids.
 const TOO_MANY_REQUESTS: u16 = 429;
 
+/// What came of the steps of a plan.
+#[derive(Debug, Default)]
+pub struct Applied {
+    /// The errors of the steps that failed.
+    pub errors: Vec<std::sync::Arc<StepError>>,
+    /// Whether they began to fail a short while ago, so that they may succeed soon.
+    pub retries: bool,
+    /// Why the API server did not evict the pod that was to be replaced.
+    pub eviction_waits: Option<String>,
+    /// The conflict with another operator, while it lasts.
+    pub operator_conflict: Option<String>,
+}
+
+impl Applied {
+    /// The errors in one sentence, if there are any.
+    #[must_use]
+    pub fn failures(&self) -> Option<String> {
+        self.errors.iter().map(ToString::to_string).reduce(|all, next| format!("{all}; {next}"))
+    }
+}
+
 /// Why a step was not done.
 #[derive(Debug, thiserror::Error)]
 pub enum StepError {

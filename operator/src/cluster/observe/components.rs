@@ -4,7 +4,7 @@ use super::{get, hosts, jobs, metadata};
 use crate::{
     api,
     cluster::{
-        gateways::Gateways,
+        gateways::{Diagnostics, Gateways},
         snapshot::{Due, Read, ScheduleRuns, Snapshot, running_ip, text},
         validate::{Cluster, Settings},
     },
@@ -13,7 +13,7 @@ use crate::{
     resources::{
         Key, Kind,
         backup::{
-            deployments::{self, ANCHORS_STATUS_PATH, HISTORY_STATUS_PATH},
+            deployments::{self, ANCHORS_STATUS_PATH, HISTORY_STATUS_PATH, SUCCESSORS_PATH},
             jobs::upload_name,
             schedule,
         },
@@ -30,6 +30,7 @@ use cretoai_crds::{
 use futures::future::{OptionFuture, join_all};
 use k8s_openapi::{api::core::v1::Secret, jiff::Timestamp};
 use kube::{Api, Client, ResourceExt};
+use serde::Deserialize;
 use std::collections::{BTreeMap, BTreeSet};
 use tracing::warn;
 
@@ -193,7 +194,10 @@ async fn poll_gateways(
     snapshot: &Snapshot,
 ) -> Gateways {
     let mut gateways = Gateways::new(cluster, None);
-    if !cluster.spec.api.iter().any(|api| api.authenticates() || api.tls.is_some()) {
+    let mut api = cluster.spec.api.iter();
+    let has_files =
+        api.any(|api| api.authenticates() || api.tls.is_some() || api.queries.is_some());
+    if !has_files && !cluster.fences() {
         return gateways;
     }
     let pods = match snapshot.pods(&gateway_managed_selector(&cluster.names)) {
@@ -209,13 +213,14 @@ async fn poll_gateways(
         let container =
             status.container_statuses.iter().flatten().find(|container| container.name == "api")?;
         let ip = container.state.as_ref()?.running.as_ref().and(status.pod_ip.as_ref())?;
-        let report = async move {
-            let response = connector.pod_status(ip.parse()?, CONFIG_PATH).await?;
-            anyhow::Ok(response.map(serde_json::from_value).transpose()?)
-        };
+        let report = async move { connector.pod_status(ip.parse()?, CONFIG_PATH).await };
         Some(async move { (pod, report.await) })
     }));
-    for (pod, report) in join_all(requests).await {
+    for (pod, response) in join_all(requests).await {
+        if let (Ok(Some(response)), None) = (&response, &pod.metadata.deletion_timestamp) {
+            gateways.diagnostics.extend(Diagnostics::deserialize(response));
+        }
+        let report = response.and_then(|body| Ok(body.map(serde_json::from_value).transpose()?));
         gateways.add(pod, report, &lost);
     }
     gateways
@@ -223,7 +228,11 @@ async fn poll_gateways(
 
 async fn poll_archive(connector: &dyn Connector, cluster: &Cluster, snapshot: &mut Snapshot) {
     let Some(spec) = cluster.continuous() else { return };
-    let mut routes = vec![("archiver", ARCHIVER_STATUS_PATH), ("history", HISTORY_STATUS_PATH)];
+    let mut routes = vec![
+        ("archiver", ARCHIVER_STATUS_PATH),
+        ("archiver", SUCCESSORS_PATH),
+        ("history", HISTORY_STATUS_PATH),
+    ];
     routes.extend(spec.anchoring.as_ref().map(|_| ("archiver", ANCHORS_STATUS_PATH)));
     let mut requests = Vec::new();
     for (component, path) in routes {

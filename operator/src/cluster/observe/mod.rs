@@ -17,7 +17,7 @@ pub use nodes::{KnownEpoch, Unproven, check_claims, check_token};
 pub use objects::{read_ceremony, read_genesis, read_key};
 
 use crate::{
-    clock::now_ms,
+    clock::Clock,
     cluster::{
         validate::Cluster,
         view::{AdminKey, Ceremony, GenesisFound, View, Volume},
@@ -33,6 +33,7 @@ use cretoai_crds::{CretoBackup, CretoBackupStatus};
 use futures::future::try_join_all;
 use k8s_openapi::{
     api::core::v1::{ConfigMap, Node, PersistentVolumeClaim, Pod as KubePod, Secret},
+    api::storage::v1::StorageClass,
     apimachinery::pkg::apis::meta::v1::FieldsV1,
     jiff::Timestamp,
 };
@@ -60,6 +61,8 @@ pub struct Observation {
     pub control: Option<SecretKey>,
     /// The nodes, if there is a control key to speak to them.
     pub nodes: Option<Arc<dyn NodeClient>>,
+    /// The clock by which the steps date their orders.
+    pub clock: Clock,
 }
 
 /// The API server's answer for an API that it lacks. It has no reason by which `is_not_found` would
@@ -76,10 +79,11 @@ const PAGE: u32 = 250;
 pub async fn observe(
     client: &Client,
     connector: &dyn Connector,
+    clock: &Clock,
     cluster: Cluster,
     known: &KnownEpoch,
 ) -> Result<Observation, kube::Error> {
-    let (namespace, now) = (&cluster.names.namespace, Timestamp::now());
+    let (namespace, now) = (&cluster.names.namespace, clock.now());
     let secrets: Api<Secret> = Api::namespaced(client.clone(), namespace);
     let config_maps: Api<ConfigMap> = Api::namespaced(client.clone(), namespace);
     let claims: Api<PersistentVolumeClaim> = Api::namespaced(client.clone(), namespace);
@@ -153,6 +157,7 @@ pub async fn observe(
         gateway_trouble: None,
         gateway_warnings: None,
         gateway_is_outdated: None,
+        missing_class: missing_class(client, &cluster).await?,
         unordered: false,
         reports: BTreeMap::new(),
         storage: BTreeMap::new(),
@@ -217,13 +222,13 @@ pub async fn observe(
         {
             view.genesis = regained;
         }
-        let asked_ms = now_ms();
-        let responses = ask(client, nodes.as_ref(), &view, known).await;
+        let asked_ms = clock.now_ms();
+        let responses = ask(client, nodes.as_ref(), clock, &view, known).await;
         (view.reports, view.epoch) = (responses.reports, responses.epoch);
         (view.storage, view.histories) = (responses.storage, responses.histories);
-        view.answered_ms = asked_ms..now_ms();
+        view.answered_ms = asked_ms..clock.now_ms();
     }
-    Ok(Observation { view, admin, control, nodes })
+    Ok(Observation { view, admin, control, nodes, clock: clock.clone() })
 }
 
 /// The status of the CretoBackup that `spec.bootstrap` names, until the chain exists.
@@ -236,6 +241,20 @@ async fn recovery_backup(
     let backups: Api<DeserializeGuard<CretoBackup>> =
         Api::namespaced(client.clone(), &cluster.names.namespace);
     Ok(backups.get_opt(name).await?.and_then(|backup| backup.0.ok()?.status))
+}
+
+/// The storage class of the spec, if it does not exist. Without the permission to get it, that
+/// shows only once a claim waits for a volume.
+async fn missing_class(client: &Client, cluster: &Cluster) -> Result<Option<String>, kube::Error> {
+    // An empty name asks for volumes without a class.
+    let class = cluster.spec.storage.storage_class_name.as_ref().filter(|name| !name.is_empty());
+    let Some(class) = class else { return Ok(None) };
+    match Api::<StorageClass>::all(client.clone()).get_metadata_opt(class).await {
+        Ok(found) => Ok(found.is_none().then(|| class.clone())),
+        // A name that no object can have is refused too.
+        Err(error) if crate::api::is_refusal(&error) => Ok(None),
+        Err(error) => Err(error),
+    }
 }
 
 /// Reads the zones of the pods' hosts. Without the permission to get nodes they stay unknown.

@@ -1,6 +1,7 @@
 //! Asks the nodes, and attests those that nobody knows yet.
 
 use crate::{
+    clock::Clock,
     cluster::{
         validate::{Cluster, control_address},
         view::{Attested, GenesisFound, Measured, Newcomer, Pod, Report, View},
@@ -48,6 +49,7 @@ pub(super) struct Responses {
 pub(super) async fn ask(
     client: &Client,
     nodes: &dyn NodeClient,
+    clock: &Clock,
     view: &View,
     known: &KnownEpoch,
 ) -> Responses {
@@ -55,7 +57,7 @@ pub(super) async fn ask(
         || view.pods.iter().filter_map(|(at, pod)| Some((*at, pod, control_address(pod.ip?))));
     let GenesisFound::Present { genesis, made_for, .. } = &view.genesis else {
         let attested = pods().map(|(ordinal, pod, address)| async move {
-            let answer = attest(client, nodes, view, &view.cluster.uid, pod, address).await;
+            let answer = attest(client, nodes, clock, view, &view.cluster.uid, pod, address).await;
             (ordinal, answer.map_or_else(Report::from, Report::Attested))
         });
         let mut reports = join_all(attested).await.into_iter().collect();
@@ -84,7 +86,7 @@ pub(super) async fn ask(
         Some((*ordinal, cretoai_control::account::history(report)))
     });
     let (storage, histories) = (storage.collect(), histories.collect());
-    let judge = &Judge { client, nodes, view, uid: made_for, epoch: &epoch };
+    let judge = &Judge { client, nodes, clock, view, uid: made_for, epoch: &epoch };
     let reports = answers.into_iter().map(|(ordinal, pod, address, answer)| async move {
         let report = match answer {
             Ok((key, report)) => judge.report(ordinal, pod, address, key, report.status).await?,
@@ -243,6 +245,7 @@ async fn newest_epoch(
 struct Judge<'a> {
     client: &'a Client,
     nodes: &'a dyn NodeClient,
+    clock: &'a Clock,
     view: &'a View,
     /// UID of the CretoCluster that the chain was born under.
     uid: &'a str,
@@ -276,7 +279,8 @@ impl Judge<'_> {
                 status.epoch
             )));
         }
-        let attested = attest(self.client, self.nodes, self.view, self.uid, pod, address).await;
+        let attested =
+            attest(self.client, self.nodes, self.clock, self.view, self.uid, pod, address).await;
         let attested = match attested {
             Ok(attested) => attested,
             Err(error) => return Some(Report::from(error)),
@@ -298,15 +302,16 @@ impl Judge<'_> {
 async fn attest(
     client: &Client,
     nodes: &dyn NodeClient,
+    clock: &Clock,
     view: &View,
     cluster_uid: &str,
     pod: &Pod,
     address: SocketAddr,
 ) -> Result<Attested, Unattested> {
     let nonce: [u8; 32] = rand::random();
-    let asked = Timestamp::now();
+    let asked = clock.now();
     let (key, attestation) = nodes.attest(address, &nonce, &view.cluster.chain()).await?;
-    let measured = attestation.preflight.map(|found| measured(found, asked, Timestamp::now()));
+    let measured = attestation.preflight.map(|found| measured(found, asked, clock.now()));
     check_claims(&attestation, cluster_uid, pod)?;
     let audience = token_audience(cluster_uid);
     let review = TokenReview {

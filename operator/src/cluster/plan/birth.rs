@@ -34,6 +34,9 @@ pub(super) enum Unborn {
     /// The backup destination may hold a ledger to restore.
     #[error("{0}")]
     Destination(String),
+    /// The spec declares a standby, which only a restore gives a chain.
+    #[error("standing by for `kubectl creto restore`; {0}")]
+    Standby(String),
     /// A pod that is replaced after the birth would take the quorum away.
     #[error("all nodes are attested; waiting until their pods are of the newest template")]
     Template,
@@ -96,7 +99,9 @@ pub(super) fn attested(
     }
     if view.cluster.awaits_destination() {
         let found = view.cluster.earlier_ledger().map(|condition| condition.message.as_str());
-        return Err(Unborn::Destination(found.unwrap_or("searching for an earlier ledger").into()));
+        let found = found.unwrap_or("searching for an earlier ledger").to_owned();
+        let is_standby = view.cluster.is_standby();
+        return Err(if is_standby { Unborn::Standby(found) } else { Unborn::Destination(found) });
     }
     if !current {
         return Err(Unborn::Template);

@@ -44,7 +44,7 @@ use crate::{
     },
     resources::{self, Key, Kind, Owner, Unready},
 };
-use birth::{attested, pushes};
+use birth::{Unborn, attested, pushes};
 use cretoai_control::report::StorageStatus;
 use cretoai_crds::{GatewayStatus, OwnerStatus};
 use cretoai_roster::budget::{Budget, Denial};
@@ -115,10 +115,6 @@ pub struct Plan {
     pub storage: Vec<StorageStatus>,
     /// Why an outdated pod is not replaced now.
     pub rollout_waits: Option<Denial>,
-    /// Why the API server did not evict the pod that was to be replaced.
-    pub eviction_waits: Option<String>,
-    /// Whether a step that fails began to do so a short while ago, so that it may succeed soon.
-    pub retries: bool,
     /// Whether the StatefulSet is not as wanted yet, or its controller has not seen its newest
     /// template.
     pub unseen: bool,
@@ -188,8 +184,10 @@ pub struct Plan {
     pub deleted_claims: Option<String>,
     /// A validator's claim that its storage class will never bind, with advice.
     pub unbound_claim: Option<String>,
-    /// The conflict with another operator, while it lasts.
-    pub operator_conflict: Option<String>,
+    /// The storage class that the spec names, if it does not exist.
+    pub missing_class: Option<String>,
+    /// Whether the nodes of a standby are attested, so that only a restore is missing.
+    pub is_standing_by: bool,
 }
 
 /// Plans the next steps. `now_ms` is written into a genesis, and members are timed by it.
@@ -225,8 +223,6 @@ pub fn plan(view: &View, settings: &Settings, now_ms: u64) -> Plan {
             .filter(|_| view.cluster.spec.image.is_some())
             .map(|held| held.message),
         storage: view.storage.values().copied().collect(),
-        eviction_waits: None,
-        retries: false,
         unseen: true,
         unproven_since: None,
         returning: Vec::new(),
@@ -266,7 +262,8 @@ pub fn plan(view: &View, settings: &Settings, now_ms: u64) -> Plan {
         outdated_claims: volumes::of_another_class(view),
         deleted_claims: volumes::deleted(view),
         unbound_claim: volumes::unbound(view),
-        operator_conflict: None,
+        missing_class: view.missing_class.clone(),
+        is_standing_by: false,
     };
     match decision {
         Err(Blocker::NoAdminKey) => {
@@ -511,7 +508,10 @@ fn with_identity(
                 plan.steps.push(Step::CreateGenesis(Box::new(genesis)));
                 Stage::Unborn("all nodes are attested, the genesis is being created".to_string())
             }
-            Err(waits) => Stage::Unborn(waits.to_string()),
+            Err(waits) => {
+                plan.is_standing_by = matches!(waits, Unborn::Standby(_));
+                Stage::Unborn(waits.to_string())
+            }
         };
     }
     plan.steps.extend(changes);

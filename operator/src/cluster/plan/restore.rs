@@ -101,6 +101,12 @@ pub(crate) enum Pending {
          it, or set spec.storage.records to restore only the newest records"
     )]
     TooSmall { needed: String, size: String },
+    /// Nothing would serve the records that a short restore leaves in the bucket.
+    #[error(
+        "spec.bootstrap.recovery.newestMb needs a history reader for the older records; set \
+         spec.api and spec.backup.continuous.history, with the backup's location as the destination"
+    )]
+    NoReader,
     /// Only a verified backup is restored.
     #[error("CretoBackup {0} is not there, or was not verified")]
     Unverified(String),
@@ -245,8 +251,10 @@ fn agreed(ran: Option<&Run>, answers: &[Option<Restored>], chain_id: Hash) -> Op
 /// Refuses volumes that are smaller than a whole backup. The Job checks the size of a partial one.
 fn check_size(cluster: &Cluster, recovery: &Recovery, needed: Option<i64>) -> Result<(), Pending> {
     let storage = &cluster.spec.storage;
-    let is_whole =
-        storage.records.is_none() && recovery.sequence.is_none() && recovery.time.is_none();
+    let is_whole = storage.records.is_none()
+        && recovery.newest_mb.is_none()
+        && recovery.sequence.is_none()
+        && recovery.time.is_none();
     let size = thousandths(&storage.size).and_then(|size| i64::try_from(size / 1000).ok());
     match needed.zip(size).filter(|(needed, size)| is_whole && needed > size) {
         Some((needed, _)) => {
@@ -257,12 +265,22 @@ fn check_size(cluster: &Cluster, recovery: &Recovery, needed: Option<i64>) -> Re
 }
 
 pub(crate) fn target(view: &View, recovery: &Recovery) -> Result<Target, Pending> {
+    let target = locate(view, recovery)?;
+    if recovery.newest_mb.is_some() && !view.cluster.spec.reads_history_from(&target.destination) {
+        return Err(Pending::NoReader);
+    }
+    Ok(target)
+}
+
+fn locate(view: &View, recovery: &Recovery) -> Result<Target, Pending> {
     let cluster = &view.cluster;
     let own = cluster.spec.backup.as_ref().map(|backup| &backup.destination);
     let named = recovery.destination.clone();
     let mut what = Vec::new();
     what.extend(recovery.sequence.map(|sequence| format!("--sequence={sequence}")));
     what.extend(recovery.time.as_ref().map(|time| format!("--time={}", time.0)));
+    // An older image would ignore a variable, and lose records. It refuses this flag instead.
+    what.extend(recovery.end.as_ref().map(|end| format!("--end={end}")));
     if let (Some(id), Some(chain_id)) = (&recovery.id, &recovery.chain_id) {
         let destination = named.or_else(|| own.cloned()).ok_or(Pending::NoDestination)?;
         what.extend(recovery.chain_hash.iter().map(|hash| format!("--chain-hash={hash}")));
@@ -345,6 +363,27 @@ mod tests {
         for (state, is_replaced) in [("waiting", true), ("running", false), ("terminated", false)] {
             let (steps, _) = planned(released, &[json!({ state: {} })]);
             assert_eq!(matches!(steps[0], RestoreStep::DeleteJob(_)), is_replaced, "{state}");
+        }
+    }
+
+    #[test]
+    fn job_gets_the_end_as_a_flag_and_the_other_options_as_variables() {
+        let (chain, end) = (Hash::ZERO.to_string(), format!("{}:9", Hash::ZERO));
+        let recovery = json!({
+            "id": "latest", "chainId": chain, "end": end, "newestMb": 256, "startAfterHidden": true,
+        });
+        let destination = json!({ "s3": { "bucket": "replica" } });
+        let backup = json!({ "destination": destination, "continuous": { "history": {} } });
+        let bootstrap = json!({ "recovery": recovery });
+        let spec = json!({ "replicas": 4, "api": {}, "backup": backup, "bootstrap": bootstrap });
+        let (view, settings) = (testing::World::new(spec).view(), testing::settings());
+        let target = target(&view, &serde_json::from_value(recovery).unwrap()).unwrap();
+        let job = json!(testing::builder(&view.cluster, &settings).restore(&target.what, &[]));
+        let container = &job["spec"]["template"]["spec"]["containers"][0];
+        assert!(container["args"].as_array().unwrap().contains(&json!(format!("--end={end}"))));
+        for (name, value) in [("NEWEST", "256"), ("START_AFTER_HIDDEN", "true")] {
+            let variable = json!({ "name": format!("CRETO_RESTORE_{name}"), "value": value });
+            assert!(container["env"].as_array().unwrap().contains(&variable), "{name}");
         }
     }
 

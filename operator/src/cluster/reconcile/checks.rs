@@ -145,7 +145,18 @@ impl Checks {
         metrics.archive_degraded.reset();
         metrics.anchors_unwitnessed.reset();
         metrics.history_unavailable.reset();
-        for LastChecks { cluster, assessment: Assessment { health, lag, .. }, .. } in clusters {
+        metrics.superseded.reset();
+        metrics.standby_archived.reset();
+        metrics.standby_max_age.reset();
+        for LastChecks { cluster, assessment, .. } in clusters {
+            let Assessment { health, lag, is_superseded, replica, .. } = assessment;
+            if lag.is_some() {
+                metrics.superseded.with_label_values(cluster).set((*is_superseded).into());
+            }
+            if let Some((archived_at, max_age)) = *replica {
+                metrics.standby_archived.with_label_values(cluster).set(archived_at);
+                metrics.standby_max_age.with_label_values(cluster).set(max_age);
+            }
             if let Some(lag) = lag
                 && let Some((until, max_lag)) = lag.metrics()
             {

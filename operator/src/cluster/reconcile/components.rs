@@ -25,7 +25,7 @@ pub(crate) async fn reconcile(
     status: &mut CretoClusterStatus,
     now: Timestamp,
 ) -> Vec<Notice> {
-    let Context { client, connector, settings, checks, .. } = context;
+    let Context { client, connector, settings, checks, clock, .. } = context;
     let due = checks.of(&cluster.uid, |last| last.start(cluster, status, &settings.timing));
     let mut snapshot = observe(client, connector.as_ref(), cluster, settings, due, now).await;
 
@@ -39,7 +39,7 @@ pub(crate) async fn reconcile(
         write_secrets(client, cluster, &mut snapshot, planned.secrets).await;
         planned = plan(cluster, settings, status, &snapshot);
     }
-    let applied = apply(client, cluster, &snapshot, &mut planned).await;
+    let applied = apply(client, clock, cluster, &snapshot, &mut planned).await;
 
     checks.of(&cluster.uid, |last| {
         notices.extend(derive(

@@ -13,7 +13,7 @@ use self::{
 use crate::{
     clock::to_ms,
     cluster::{
-        apply::{self, Notice, StepError},
+        apply::{self, Applied, Notice, StepError},
         identity::RefusalReason,
         observe::{self, Observation, observe},
         plan::{Plan, Stage, Step, plan, restore},
@@ -97,7 +97,7 @@ async fn is_idle(context: &Context, place: &Place, version: Option<&str>) -> boo
     let Some(rest) = rest else { return false };
     let stays = rest.answers.stay().await;
     if stays {
-        context.memories.of(&place.uid, |memory| memory.heard_all(Timestamp::now()));
+        context.memories.of(&place.uid, |memory| memory.heard_all(context.clock.now()));
     }
     stays
 }
@@ -234,13 +234,13 @@ async fn reconcile_cluster(place: &Place, context: &Context) -> Result<Done, Rec
         memory.hibernating = cluster.hibernates().then(|| cluster.names.clone());
     });
     let mut outcome = reconcile_chain(context, place, cluster).await;
-    let now = Timestamp::now();
+    let now = context.clock.now();
     let (mut status, done) = match &outcome {
         Ok(round) => (
-            status::derive(&round.cluster, &round.plan, &round.errors, now),
+            status::derive(&round.cluster, &round.plan, &round.applied, now),
             Done {
                 action: round.next(&context.settings.timing),
-                is_complete: round.errors.is_empty(),
+                is_complete: round.applied.errors.is_empty(),
             },
         ),
         Err(error) => {
@@ -296,7 +296,7 @@ async fn report_invalid_spec(
 ) -> Result<Done, ReconcileError> {
     let reason = Reason::Refused(RefusalReason::InvalidSpec);
     let generation = generation.unwrap_or_default();
-    let status = status::without_view(previous, generation, reason, why, Timestamp::now());
+    let status = status::without_view(previous, generation, reason, why, context.clock.now());
     let told = context.memories.of(&place.uid, |memory| memory.told(previous));
     let known = status::find(&told.conditions, condition::DEGRADED)
         .is_some_and(|old| old.reason == reason.as_str() && old.message == why);
@@ -319,7 +319,7 @@ async fn report_invalid_spec(
 struct Round {
     cluster: Cluster,
     plan: Plan,
-    errors: Vec<Arc<StepError>>,
+    applied: Applied,
     /// The nodes' answers, if there was nothing to do at all.
     answers: Option<Answers>,
 }
@@ -327,12 +327,13 @@ struct Round {
 impl Round {
     /// When to requeue.
     fn next(&self, timing: &Timing) -> Action {
-        let is_changing = !self.errors.is_empty()
+        let is_changing = !self.applied.errors.is_empty()
             || !self.plan.steps.is_empty()
-            || self.plan.stage != Stage::Born;
+            || (self.plan.stage != Stage::Born && !self.plan.is_standing_by);
         match &self.plan.stage {
             Stage::Refused(_) => Action::requeue(timing.reconcile),
             _ if !is_changing && self.plan.hibernation == Some(0) => Action::requeue(SLOW_REQUEUE),
+            _ if !is_changing && self.plan.is_standing_by => Action::requeue(timing.reconcile),
             _ if is_changing || self.plan.roll.participating() < self.plan.roll.quorum.n => {
                 Action::requeue(timing.reconcile_changing)
             }
@@ -348,52 +349,47 @@ async fn reconcile_chain(
     place: &Place,
     mut cluster: Cluster,
 ) -> Result<Round, kube::Error> {
-    let (mut preflight, mut rollback) = (None, None);
-    let mut round = 0;
+    let (mut round, mut earlier) = (0, None);
     loop {
         round += 1;
         context.memories.of(&place.uid, |memory| memory.recall(&mut cluster.status));
         let known = context.memories.epoch(&place.uid);
-        let mut seen =
-            observe(&context.client, context.connector.as_ref(), cluster, &known).await?;
+        let (connector, clock) = (context.connector.as_ref(), &context.clock);
+        let mut seen = observe(&context.client, connector, clock, cluster, &known).await?;
         seen.view.unordered =
             context.memories.of(&place.uid, |memory| memory.unordered(Instant::now()));
-        // The nodes may take seconds to respond, and no report may be newer than the plan.
-        let now = Timestamp::now();
-        let mut plan = plan(&seen.view, &context.settings, to_ms(now));
-        // The round after the bootstrap sees no measurements any more.
-        preflight = plan.preflight.take().or(preflight);
-        plan.preflight.clone_from(&preflight);
-        if let Some(recovery) = restore::pending(&seen.view.cluster, &plan) {
-            restore::gate_genesis(
-                &mut plan,
-                reconcile_restore(context, &seen, recovery, now).await,
-            );
-        }
-        rollback = plan.rollback.take().or(rollback);
-        plan.rollback.clone_from(&rollback);
-        let (errors, fenced) = apply_steps(context, place, &seen, &plan).await?;
-        plan.eviction_waits = fenced;
-        plan.operator_conflict = context.memories.of(&place.uid, |memory| memory.conflict());
-        plan.retries = context.memories.of(&place.uid, |memory| {
-            let now = Instant::now();
-            !plan.steps.iter().any(|step| memory.lasts(&step.subject(), now))
-        });
+        let plan = plan_round(context, &seen, earlier.take()).await;
+        let applied = apply_steps(context, place, &seen, &plan).await?;
         let opens_the_way = plan.steps.iter().any(|step| !step.ends_the_pass())
             && !plan.steps.iter().any(|step| matches!(step, Step::Reconfigure(_)));
         let idle = round == 1 && plan.steps.is_empty() && plan.unavailable.is_empty();
         let answers = if idle { Answers::of(&seen) } else { None };
         cluster = seen.view.cluster;
         if opens_the_way
-            && errors.is_empty()
+            && applied.errors.is_empty()
             && round < MAX_ROUNDS
             && let Some(newest) = newest(context, place).await?
         {
-            cluster = newest;
+            (cluster, earlier) = (newest, Some(plan));
             continue;
         }
-        return Ok(Round { cluster, plan, errors, answers });
+        return Ok(Round { cluster, plan, applied, answers });
     }
+}
+
+/// Plans one round, after the `earlier` one of the same reconcile. The plan is final.
+async fn plan_round(context: &Context, seen: &Observation, earlier: Option<Plan>) -> Plan {
+    // The nodes may take seconds to respond, and no report may be newer than the plan.
+    let now = context.clock.now();
+    let mut plan = plan(&seen.view, &context.settings, to_ms(now));
+    if let Some(recovery) = restore::pending(&seen.view.cluster, &plan) {
+        restore::gate_genesis(&mut plan, reconcile_restore(context, seen, recovery, now).await);
+    }
+    // The round after the bootstrap sees neither the measurements nor the restore any more.
+    let Some(earlier) = earlier else { return plan };
+    let preflight = plan.preflight.take().or(earlier.preflight);
+    let rollback = plan.rollback.take().or(earlier.rollback);
+    Plan { preflight, rollback, ..plan }
 }
 
 /// Advances the restore that has to precede the genesis. Returns its result once it is complete.
@@ -434,13 +430,13 @@ const fn is_irreversible(step: &Step) -> bool {
     )
 }
 
-/// Takes the steps of a plan. Returns those that failed, and why a pod was not evicted.
+/// Takes the steps of a plan.
 async fn apply_steps(
     context: &Context,
     place: &Place,
     seen: &Observation,
     plan: &Plan,
-) -> Result<(Vec<Arc<StepError>>, Option<String>), kube::Error> {
+) -> Result<Applied, kube::Error> {
     let (cluster, namespace) = (place.name.as_str(), place.namespace.as_str());
     let mut errors = Vec::new();
     let (mut unprepared, mut ordered, mut fenced) = (false, false, None);
@@ -506,7 +502,11 @@ async fn apply_steps(
             }
         }
     }
-    Ok((errors, fenced))
+    let (retries, operator_conflict) = context.memories.of(&place.uid, |memory| {
+        let now = Instant::now();
+        (!plan.steps.iter().any(|step| memory.lasts(&step.subject(), now)), memory.conflict())
+    });
+    Ok(Applied { errors, retries, eviction_waits: fenced, operator_conflict })
 }
 
 async fn publish(context: &Context, place: &Place, notice: Notice) {

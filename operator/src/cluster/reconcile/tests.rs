@@ -5,6 +5,7 @@ mod birth;
 mod changes;
 mod crashes;
 mod edits;
+mod failover;
 mod faults;
 mod fuse;
 mod neighbours;

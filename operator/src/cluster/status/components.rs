@@ -5,7 +5,7 @@ use super::{
     backups::{Health, refusal},
     condition, credentials, find,
     lag::Lag,
-    missed_backup, pruning, set,
+    missed_backup, pruning, set, successors,
 };
 use crate::{
     cluster::{
@@ -43,6 +43,13 @@ pub(crate) struct Assessment {
     pub(crate) lag: Option<Lag>,
     /// Why existing objects lack inherited metadata.
     pub(crate) metadata_error: Option<String>,
+    /// Whether all gateways that report refuse writes.
+    is_fenced: bool,
+    /// Whether a chain that is not stopped has a successor.
+    pub(crate) is_superseded: bool,
+    /// On a standby: when the replica's newest record was archived, in Unix seconds or 0, and the
+    /// age that it may reach.
+    pub(crate) replica: Option<(i64, i64)>,
 }
 
 /// Updates `last` with the checks that were due, and completes `status`. Returns an Event, if any.
@@ -56,6 +63,8 @@ pub(crate) fn derive(
 ) -> Option<Notice> {
     let (due, now, mut notice) = (&snapshot.due, snapshot.now, None);
     earlier_ledger(cluster, plan, status, now);
+    standby(cluster, plan, last, status);
+    superseded(cluster, snapshot, last, status);
     if due.credentials {
         credentials::derive(cluster, snapshot, plan, status);
     }
@@ -122,6 +131,9 @@ fn backup_health(cluster: &Cluster, snapshot: &Snapshot, plan: &Plan) -> Result<
     {
         refusals.push(format!("the time of spec.backup.schedule {text:?} never comes; correct it"));
     }
+    if cluster.is_standby() && refusals.is_empty() {
+        return Ok(Health { last: None, finding: None, deadline: None });
+    }
     let cron_job = text.and(snapshot.object(&schedule::key(cluster))?);
     let health = missed_backup::assess(
         cluster,
@@ -157,6 +169,36 @@ fn earlier_ledger(cluster: &Cluster, plan: &Plan, status: &mut CretoClusterStatu
         }
     };
     set(status, condition::EARLIER_LEDGER, finding, now);
+}
+
+/// Updates `status.standby`. The last result stands while a search runs or fails.
+fn standby(cluster: &Cluster, plan: &Plan, last: &mut Assessment, status: &mut CretoClusterStatus) {
+    let spec = cluster.spec.backup.as_ref().and_then(|backup| backup.standby.as_ref());
+    let spec = spec.filter(|_| cluster.is_standby() && !status.bootstrapped);
+    let replica = plan.replica.clone().or(status.standby.take()).unwrap_or_default();
+    let archived_at = replica.archived_at.as_ref().map_or(0, |time| time.0.as_second());
+    last.replica = spec.map(|spec| (archived_at, spec.max_age_seconds.into()));
+    status.standby = spec.map(|_| replica);
+}
+
+/// Updates `status.successors` and the condition Superseded. Both stand while no archiver reports.
+fn superseded(
+    cluster: &Cluster,
+    snapshot: &Snapshot,
+    last: &mut Assessment,
+    status: &mut CretoClusterStatus,
+) {
+    if cluster.continuous().is_none() {
+        status.successors.clear();
+    } else if let Some(reported) = successors::reported(cluster, snapshot) {
+        status.successors = reported;
+    }
+    if snapshot.due.credentials {
+        last.is_fenced = snapshot.gateways.are_fenced();
+    }
+    let finding = successors::finding(cluster, &status.successors, last.is_fenced);
+    last.is_superseded = finding.is_some() && !cluster.hibernates();
+    set(status, condition::SUPERSEDED, finding, snapshot.now);
 }
 
 /// Whether a search has no result yet.

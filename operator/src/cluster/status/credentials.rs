@@ -25,6 +25,7 @@ pub(crate) fn inputs(cluster: &Cluster, status: &CretoClusterStatus) -> Value {
         condition::RECOVERY_FILE,
         condition::TOKENS,
         condition::HOSTS,
+        condition::QUERIES,
     ];
     let found = kinds.map(|kind| find(&status.conditions, kind));
     let participating = status.quorum.as_ref().map(|quorum| quorum.participating);
@@ -68,6 +69,12 @@ pub(super) fn derive(
     set(status, condition::CREDENTIALS, credentials, now);
     set(status, condition::TOKENS, gateways.retiring_tokens(), now);
     set(status, condition::RECOVERY_FILE, recovery, now);
+    // Only a gateway can parse the queries, so its last word stands while none reports.
+    if cluster.spec.api.iter().all(|api| api.queries.is_none()) {
+        set(status, condition::QUERIES, None, now);
+    } else if let Some(finding) = gateways.queries() {
+        set(status, condition::QUERIES, finding, now);
+    }
 }
 
 /// The condition HostsAvailable. It is present only while it is False.

@@ -4,15 +4,26 @@ use super::reason::{Finding, Reason, condition, truth};
 use crate::cluster::{apply::StepError, plan::Plan, validate::Cluster};
 use std::sync::Arc;
 
+/// The value of `status.chainEnd`. There is one only if the chain has stopped for good, and the
+/// archive has every record that the validators reported.
+pub(super) fn chain_end(cluster: &Cluster, plan: &Plan) -> Option<String> {
+    let (spec, status) = (&cluster.spec, &cluster.status);
+    let is_stopped = plan.hibernation == Some(0) && spec.members.is_none();
+    let backup = spec.backup.as_ref().filter(|backup| is_stopped && backup.continuous.is_some())?;
+    let archive = status.archive.as_ref().filter(|it| it.place == backup.destination.place())?;
+    let sequence = archive.sequence.filter(|archived| Some(*archived) >= status.sequence)?;
+    Some(format!("{}:{sequence}", status.chain_id.as_ref()?))
+}
+
 /// The condition Hibernated.
 pub(super) fn finding(cluster: &Cluster, plan: &Plan) -> Finding {
     let (reason, message) = match plan.hibernation {
-        Some(0) => (
-            Reason::Hibernated,
-            "hibernated: all pods are stopped and the volumes are kept; set spec.hibernate to \
-             false to resume"
-                .to_owned(),
-        ),
+        Some(0) => {
+            let stopped = "hibernated: all pods are stopped and the volumes are kept; set \
+                           spec.hibernate to false to resume";
+            let end = chain_end(cluster, plan).map(|end| format!(", or restore with --end {end}"));
+            (Reason::Hibernated, format!("{stopped}{}", end.unwrap_or_default()))
+        }
         Some(pods) => {
             (Reason::Hibernating, format!("hibernating: waiting for {pods} pods to stop"))
         }

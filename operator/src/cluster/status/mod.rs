@@ -11,18 +11,24 @@ pub(crate) mod backups;
 pub(crate) mod components;
 mod conditions;
 pub(crate) mod credentials;
+mod degraded;
 mod domains;
 mod escalation;
 mod facts;
+mod findings;
 mod hibernation;
+mod keys;
 mod lag;
 pub(crate) mod missed_backup;
+mod progressing;
 mod pruning;
 mod quorum;
+mod ready;
 mod reason;
 mod recovery_file;
 mod spec;
 mod storage;
+mod successors;
 mod transitions;
 
 pub use conditions::{find, has, since};
@@ -33,7 +39,7 @@ pub use transitions::transitions;
 
 use crate::{
     cluster::{
-        apply::StepError,
+        apply::Applied,
         members::MemberState,
         placement,
         plan::{Plan, Stage},
@@ -41,16 +47,17 @@ use crate::{
     },
     names::label_selector,
 };
-use conditions::{conditions, findings, for_tools, sentence};
+use conditions::{conditions, sentence};
 use cretoai_crds::{CretoClusterStatus, ImageStatus, QuorumStatus, Summary};
 use cretoai_types::MAX_MEMBERS;
 use facts::{candidate_status, keep_keys, member_status, restored, take_facts};
+use findings::findings;
 use k8s_openapi::{
     apimachinery::pkg::apis::meta::v1::{Condition, Time},
     jiff::{SignedDuration, Timestamp},
 };
+use progressing::for_tools;
 use reason::Finding;
-use std::sync::Arc;
 
 /// Facts that are younger count although the newest look failed.
 const FACTS_STAY: SignedDuration = SignedDuration::from_secs(30);
@@ -62,7 +69,8 @@ const IMAGE_HISTORY: usize = 8;
 /// for example, that the gateways have dropped a client that the same edit removed. The conditions
 /// that record a past event, such as the preflight check or a proven violation, stay as they are.
 /// So does RecoveryFileCurrent, whose reason holds back pruning until a new backup key is saved.
-const EVALUATED_FROM_SPEC: [&str; 14] = [
+const EVALUATED_FROM_SPEC: [&str; 15] = [
+    condition::QUERIES,
     condition::WITNESSED,
     condition::HISTORY,
     condition::CREDENTIALS,
@@ -79,12 +87,12 @@ const EVALUATED_FROM_SPEC: [&str; 14] = [
     condition::HOSTS,
 ];
 
-/// The status after a pass. `errors` are the steps that failed.
+/// The status after a pass.
 #[must_use]
 pub fn derive(
     cluster: &Cluster,
     plan: &Plan,
-    errors: &[Arc<StepError>],
+    applied: &Applied,
     now: Timestamp,
 ) -> CretoClusterStatus {
     let previous = &cluster.status;
@@ -169,8 +177,13 @@ pub fn derive(
         previous.ungrown_since.clone().filter(|_| is_known).unwrap_or(Time(now))
     });
     status.api.clone_from(&plan.gateway);
-    let findings = findings(cluster, plan, errors, &status, now);
+    status.chain_end = hibernation::chain_end(cluster, plan);
+    let findings = findings(cluster, plan, applied, &status, now);
     status.conditions = conditions(&previous.conditions, findings, cluster.generation, now);
+    if plan.is_standing_by {
+        // Flux takes a resource for unfinished unless Ready is True or absent.
+        set(&mut status, condition::READY, None, now);
+    }
     let history = storage::history(&status.members);
     set(&mut status, condition::HISTORY_COMPLETE, history, now);
     set(&mut status, condition::SEARCH, storage::search(&plan.storage), now);

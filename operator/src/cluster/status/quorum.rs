@@ -18,6 +18,9 @@ pub(super) fn quorum(plan: &Plan) -> Finding {
         Stage::Departing(what) => {
             return finding("False", Reason::WaitingForDeletion, what.clone());
         }
+        Stage::Unborn(waits) if plan.is_standing_by => {
+            return finding("False", Reason::Standby, waits.clone());
+        }
         Stage::Unborn(waits) => {
             return finding(
                 "False",

@@ -130,6 +130,10 @@ pub enum Reason {
     LedgerFound,
     /// The bootstrap waits, because the backup destination holds a ledger of this cluster.
     WaitingForRestore,
+    /// `spec.backup.standby` asks the cluster to wait for a restore.
+    Standby,
+    /// No StorageClass has the name in `spec.storage.storageClassName`.
+    StorageClassMissing,
     /// `spec.backup.waitForRestore` is not set.
     BootstrapUnguarded,
     /// Removing a field from the manifest would not remove it from the spec.
@@ -207,6 +211,8 @@ impl Reason {
             Self::HostLost => "HostLost",
             Self::LedgerFound => "LedgerFound",
             Self::WaitingForRestore => "WaitingForRestore",
+            Self::Standby => "Standby",
+            Self::StorageClassMissing => "StorageClassMissing",
             Self::BootstrapUnguarded => "BootstrapUnguarded",
             Self::SpecNotOwned => "SpecNotOwned",
             Self::OperatorConflict => "OperatorConflict",

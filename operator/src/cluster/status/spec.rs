@@ -5,7 +5,7 @@ use super::{
     reason::{Finding, Reason, condition},
 };
 use crate::{
-    cluster::{plan::Plan, validate::Cluster},
+    cluster::{apply::Applied, plan::Plan, validate::Cluster},
     resources, schedule,
 };
 use cretoai_crds::CretoClusterStatus;
@@ -20,7 +20,12 @@ pub(super) fn schedule_fault(cluster: &Cluster) -> Option<String> {
 }
 
 /// The condition ConfigWarning. `status` is the new status without its conditions.
-pub(super) fn warning(cluster: &Cluster, plan: &Plan, status: &CretoClusterStatus) -> Finding {
+pub(super) fn warning(
+    cluster: &Cluster,
+    plan: &Plan,
+    applied: &Applied,
+    status: &CretoClusterStatus,
+) -> Finding {
     let mut warnings = Vec::new();
     let before = find(&cluster.status.conditions, condition::CONFIG_WARNING);
     // Only the restore's Job can tell, so this stands alone until spec.bootstrap is removed.
@@ -30,8 +35,15 @@ pub(super) fn warning(cluster: &Cluster, plan: &Plan, status: &CretoClusterStatu
         let kind = condition::CONFIG_WARNING;
         return Finding { kind, status: "True", reason: Reason::RolledBack, message };
     }
-    warnings.extend(plan.operator_conflict.clone().map(|note| (Reason::OperatorConflict, note)));
+    warnings.extend(applied.operator_conflict.clone().map(|note| (Reason::OperatorConflict, note)));
     warnings.extend(cluster.ownership_fault.clone().map(|fault| (Reason::SpecNotOwned, fault)));
+    warnings.extend(plan.missing_class.as_ref().map(|class| {
+        let message = format!(
+            "StorageClass {class:?} does not exist, so no volume is provisioned for a new or \
+             replaced validator; create it, or correct spec.storage.storageClassName"
+        );
+        (Reason::StorageClassMissing, message)
+    }));
     let was_shared = before.is_some_and(|before| before.reason == Reason::SharedIssuer.as_str());
     if plan.gateway_warnings.map_or(was_shared, |count| count > 0) {
         let message = "an [[oidc]] entry in spec.api.tokens admits every customer of a shared \
@@ -73,7 +85,11 @@ pub(super) fn warning(cluster: &Cluster, plan: &Plan, status: &CretoClusterStatu
                        spec.storage.records.requireArchived to true, or to false to accept that";
         warnings.push((Reason::PruningUnguarded, message.to_owned()));
     }
-    if cluster.spec.backup.iter().any(|backup| backup.wait_for_restore.is_none())
+    if cluster
+        .spec
+        .backup
+        .iter()
+        .any(|backup| backup.wait_for_restore.is_none() && backup.standby.is_none())
         && cluster.spec.owners().is_none()
     {
         let message = "after the loss of the namespace, this manifest would start an empty ledger \

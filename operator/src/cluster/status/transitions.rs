@@ -48,6 +48,7 @@ pub fn transitions(
         (condition::HOSTS, Reason::HostLost, true),
         (condition::EARLIER_LEDGER, Reason::LedgerFound, true),
         (condition::CONFIG_WARNING, Reason::SpecNotOwned, true),
+        (condition::CONFIG_WARNING, Reason::StorageClassMissing, true),
         (condition::DEGRADED, Reason::ForeignPods, true),
         (condition::DEGRADED, Reason::RestoreFailed, true),
         (condition::CONFIG_WARNING, Reason::BootstrapLeft, true),
@@ -60,6 +61,11 @@ pub fn transitions(
         if let (None, Some((_, _, note))) = (with(before), with(after)) {
             notices.push(observed(reason.as_str(), note, warning));
         }
+    }
+    if let (None, Some((_, _, note))) =
+        (of(before, condition::SUPERSEDED), of(after, condition::SUPERSEDED))
+    {
+        notices.push(observed(condition::SUPERSEDED, note, true));
     }
     if let Some(refusal) = plan.and_then(Plan::refusal) {
         let tells = |status: &CretoClusterStatus| {

@@ -40,6 +40,8 @@ pub(crate) const INPUTS: &str = "cretoai.io/inputs";
 pub(crate) const HISTORY_STATUS_PATH: &str = "/status";
 /// The archiver's route with the state of its anchors.
 pub(crate) const ANCHORS_STATUS_PATH: &str = "/status/anchors";
+/// The archiver's route with the chains that continue its own.
+pub(crate) const SUCCESSORS_PATH: &str = "/status/successors";
 
 type Labels = BTreeMap<String, String>;
 
@@ -141,8 +143,8 @@ pub(crate) fn archiver(
     let metadata = || metadata::owned(cluster, &name, selector.clone());
     // Two archivers do no harm, so a rollout starts the new pod first.
     let deployment = deployment(metadata(), &selector, i32::from(!cluster.hibernates()), template);
-    // The gateway reads the anchors through it.
-    let service = spec.anchoring.as_ref().map(|_| {
+    // The gateway reads the anchors and the successors through it.
+    let service = (spec.anchoring.is_some() || cluster.fences()).then(|| {
         let spec = service_spec(&selector, "anchors", METRICS_PORT);
         let spec = Some(ServiceSpec { cluster_ip: Some("None".into()), ..spec });
         Service { metadata: metadata(), spec, status: None }

@@ -342,7 +342,9 @@ impl<'a> JobBuilder<'a> {
     /// The settings of a restore that older images ignore.
     fn restore_variables(&self) -> impl Iterator<Item = (&'static str, String)> + use<> {
         let spec = &self.cluster.spec;
-        let requested = spec.bootstrap.as_ref().and_then(|it| it.recovery.requested_at.as_ref());
+        let recovery = spec.bootstrap.as_ref().map(|bootstrap| &bootstrap.recovery);
+        let requested = recovery.and_then(|it| it.requested_at.as_ref());
+        let skips_hidden = recovery.is_some_and(|it| it.start_after_hidden == Some(true));
         let kept = spec.storage.records.as_ref();
         let variables = [
             ("CRETO_RESTORE_REQUESTED_AT", requested.map(|time| time.0.to_string())),
@@ -351,6 +353,8 @@ impl<'a> JobBuilder<'a> {
                 kept.and_then(|it| it.max_age_hours).map(|h| format!("{h}h")),
             ),
             ("CRETO_RESTORE_MAX_SIZE", kept.and_then(|it| it.max_size_mb).map(|mb| mb.to_string())),
+            ("CRETO_RESTORE_NEWEST", recovery.and_then(|it| it.newest_mb).map(|mb| mb.to_string())),
+            ("CRETO_RESTORE_START_AFTER_HIDDEN", skips_hidden.then(|| "true".to_owned())),
         ];
         variables.into_iter().filter_map(|(name, value)| Some((name, value?)))
     }

@@ -51,6 +51,8 @@ pub(crate) fn key(cluster: &Cluster) -> Key {
 pub fn objects(cluster: &Cluster, settings: &Settings, image: &str) -> Vec<Desired> {
     let backup = cluster.spec.backup.as_ref();
     let schedule = backup.and_then(|backup| Some((backup, backup.schedule.as_deref()?)));
+    // A standby has nothing to back up, and its first backup must not count as long overdue.
+    let schedule = schedule.filter(|_| !cluster.is_standby());
     let (name, names) = (name(cluster), &cluster.names);
     let metadata = || metadata::owned(cluster, &name, labels(names));
     let scheduled = schedule.is_some();

@@ -76,7 +76,7 @@ fn alive_with(validators: u8) -> World {
 
 fn status(world: &World) -> CretoClusterStatus {
     let view = world.view();
-    derive(&view.cluster, &world.plan(), &[], world.now())
+    derive(&view.cluster, &world.plan(), &Default::default(), world.now())
 }
 
 fn condition(world: &World, kind: &str) -> (String, String, String) {

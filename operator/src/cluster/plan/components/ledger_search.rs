@@ -14,12 +14,19 @@ use crate::{
     version,
 };
 use anyhow::{Result, ensure};
-use cretoai_crds::{Backup, CretoClusterStatus, Destination, conditions::kind::EARLIER_LEDGER};
-use k8s_openapi::{api::batch::v1::Job, jiff::SignedDuration};
+use cretoai_crds::{
+    Backup, CretoClusterStatus, Destination, StandbyStatus, conditions::kind::EARLIER_LEDGER,
+};
+use k8s_openapi::{
+    api::batch::v1::Job,
+    apimachinery::pkg::apis::meta::v1::Time,
+    jiff::{SignedDuration, Timestamp},
+};
 use kube::ResourceExt;
 use serde::Deserialize;
 
 const FAILED: &str = "CheckFailed";
+const RESULT_GONE: &str = "the result of its Job is gone";
 
 /// The result of `cretoai-backup ledgers`.
 #[derive(Deserialize)]
@@ -34,6 +41,42 @@ struct Ledger {
     chain_id: String,
     sequence: Option<u64>,
     made_at: Option<String>,
+    /// The end of the increments after its newest backup. Images before 0.6 do not report it.
+    archived_to: Option<u64>,
+    archived_at: Option<String>,
+}
+
+/// The newest records in the result of a search, unless that is gone.
+fn replica(result: &str) -> Option<StandbyStatus> {
+    let Found { ledgers, .. } = serde_json::from_str(result).ok()?;
+    let ends = ledgers.into_iter().filter_map(|ledger| {
+        let time: Timestamp = ledger.archived_at.or(ledger.made_at)?.parse().ok()?;
+        Some((time, ledger.archived_to.or(ledger.sequence)?, ledger.chain_id))
+    });
+    Some(ends.max().map_or_else(StandbyStatus::default, |(time, sequence, chain_id)| {
+        StandbyStatus {
+            chain_id: Some(chain_id),
+            sequence: i64::try_from(sequence).ok(),
+            // Kubernetes drops fractions of a second.
+            archived_at: Timestamp::from_second(time.as_second()).ok().map(Time),
+        }
+    }))
+}
+
+/// The finding of a standby, for which a ledger in the destination is what it waits beside.
+fn judge_replica(backup: &Backup, replica: &StandbyStatus) -> Finding {
+    let place = backup.destination.place();
+    let (Some(chain_id), Some(sequence), Some(at)) =
+        (&replica.chain_id, &replica.sequence, &replica.archived_at)
+    else {
+        let message = format!(
+            "{place} has no readable backup of this namespace and name; check the replication of \
+             the bucket, and spec.backup.destination"
+        );
+        return ("Unknown", "ReplicaEmpty", message);
+    };
+    let end = format!("up to sequence {sequence}, archived at {}", at.0);
+    ("True", "Standby", format!("{place} has chain {chain_id} {end}"))
 }
 
 /// The finding for a destination without another ledger. The message names all inputs of the
@@ -57,12 +100,12 @@ pub(crate) fn failed(backup: &Backup, why: &str) -> Finding {
 
 fn judge(cluster: &Cluster, backup: &Backup, status: &CretoClusterStatus, result: &str) -> Finding {
     let Ok(Found { ledgers, omitted }) = serde_json::from_str(result) else {
-        return failed(backup, "the result of its Job is gone");
+        return failed(backup, RESULT_GONE);
     };
     if ledgers.is_empty() {
         return clear(backup);
     }
-    let chains = ledgers.iter().map(|Ledger { chain_id, sequence, made_at }| {
+    let chains = ledgers.iter().map(|Ledger { chain_id, sequence, made_at, .. }| {
         match sequence.zip(made_at.as_ref()) {
             Some((sequence, time)) => format!("{chain_id} (up to sequence {sequence}, at {time})"),
             None => format!("{chain_id} (no readable manifest)"),
@@ -113,7 +156,8 @@ pub(crate) fn phase(cluster: &Cluster, chain: &CretoClusterStatus) -> Phase {
     let Some(backup) = cluster.spec.backup.as_ref().filter(|_| applies) else {
         return Phase::NotNeeded;
     };
-    if cluster.condition(EARLIER_LEDGER).is_some_and(|last| last.message == clear(backup).2) {
+    let last = cluster.condition(EARLIER_LEDGER).filter(|_| !cluster.is_standby());
+    if last.is_some_and(|last| last.message == clear(backup).2) {
         return Phase::Done;
     }
     let nodes = if chain.image.is_some() { &chain.image_version } else { &chain.version };
@@ -168,6 +212,13 @@ pub(super) fn plan(planner: &mut Planner<'_>, chain: &CretoClusterStatus) -> Res
         return Ok(());
     }
     let finding = match (&live.run, &live.blocker) {
+        (Run::Succeeded(result), _) if cluster.is_standby() => {
+            planner.plan.replica = replica(result);
+            match &planner.plan.replica {
+                Some(replica) => judge_replica(backup, replica),
+                None => failed(backup, RESULT_GONE),
+            }
+        }
         (Run::Succeeded(result), _) => judge(cluster, backup, chain, result),
         (Run::Failed(why), _) | (Run::Active, Some(why)) => failed(backup, why),
         (Run::Active, None) => return Ok(()),

@@ -26,7 +26,7 @@ use crate::{
 use anyhow::{Result, anyhow};
 pub(crate) use clients::TokenFiles;
 use cretoai_control::archiver::Watermark;
-use cretoai_crds::{CretoBackup, CretoClusterStatus};
+use cretoai_crds::{CretoBackup, CretoClusterStatus, StandbyStatus};
 use cretoai_types::Hash;
 use k8s_openapi::api::batch::v1::Job;
 use secrets::{SecretWrite, Secrets};
@@ -94,6 +94,8 @@ pub(crate) struct Plan {
     pub(crate) expiry_note: Option<String>,
     /// The result of the ledger search, if its Job has one.
     pub(crate) search_result: Option<Finding>,
+    /// What the search of a standby has found, if its Job has succeeded.
+    pub(crate) replica: Option<StandbyStatus>,
     /// What `creto.admin` has once [`Write::LogAdminEvents`] has succeeded.
     pub(crate) recorded: Option<RecordedSettings>,
 }

@@ -35,7 +35,7 @@ fn fingerprint(seed: u8) -> Hash {
 /// The reason and the message of a condition.
 fn told(world: &World, kind: &str) -> (String, String) {
     let view = world.view();
-    let status = status::derive(&view.cluster, &world.plan(), &[], world.now());
+    let status = status::derive(&view.cluster, &world.plan(), &Default::default(), world.now());
     let found = status::find(&status.conditions, kind).unwrap();
     (found.reason.clone(), found.message.clone())
 }

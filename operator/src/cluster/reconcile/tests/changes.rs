@@ -215,7 +215,10 @@ async fn planned(context: &Context, resource: &CretoCluster) -> (Place, Observat
     let Found::Here(read) = find(&context.client, &place).await.unwrap() else { panic!() };
     let cluster = Cluster::new(&read).unwrap();
     let known = context.memories.epoch(&place.uid);
-    let seen = observe(&context.client, context.connector.as_ref(), cluster, &known).await.unwrap();
+    let seen =
+        observe(&context.client, context.connector.as_ref(), &context.clock, cluster, &known)
+            .await
+            .unwrap();
     let now_ms = u64::try_from(Timestamp::now().as_millisecond()).unwrap();
     let plan = plan(&seen.view, &context.settings, now_ms);
     (place, seen, plan)
@@ -386,7 +389,13 @@ async fn take_away(
     });
     let client = Client::new(service, "default");
     let world = crate::testing::World::new(json!({"replicas": 4}));
-    let seen = Observation { control: None, view: world.view(), admin: None, nodes: None };
+    let seen = Observation {
+        control: None,
+        view: world.view(),
+        admin: None,
+        nodes: None,
+        clock: crate::clock::Clock::system(),
+    };
     let (pod, uid) = ("prod-1".to_string(), "pod-1".to_string());
     let step = Step::ReplacePod { ordinal: 1, pod, uid, how, why: "a test", volume: None };
     let result = apply::apply(&client, &seen, &step).await;

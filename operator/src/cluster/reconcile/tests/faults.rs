@@ -173,7 +173,13 @@ async fn a_write_in_between_is_no_failure() {
     let mut stale = live;
     stale["metadata"]["resourceVersion"] = json!("0");
     view.live.insert(key, stale);
-    let seen = Observation { control: None, view, admin: None, nodes: None };
+    let seen = Observation {
+        control: None,
+        view,
+        admin: None,
+        nodes: None,
+        clock: crate::clock::Clock::system(),
+    };
     assert_eq!(apply::apply(&context.client, &seen, step).await.unwrap(), None);
     let puts =
         server.lock().unwrap().log.iter().filter(|(method, _)| *method == Method::PUT).count();

@@ -99,7 +99,15 @@ async fn restored_genesis_records_the_request() {
     let path = "/apis/cretoai.io/v1alpha1/namespaces/apps/cretobackups/nightly";
     server.lock().unwrap().objects.insert(path.into(), backup);
     let known = context.memories.epoch(&place.uid);
-    let see = || observe(&context.client, context.connector.as_ref(), cluster.clone(), &known);
+    let see = || {
+        observe(
+            &context.client,
+            context.connector.as_ref(),
+            &context.clock,
+            cluster.clone(),
+            &known,
+        )
+    };
     let mut seen = see().await.unwrap();
     let found = std::mem::replace(&mut seen.view.genesis, GenesisFound::Missing);
     let GenesisFound::Present { genesis, .. } = found else { panic!("{found:?}") };

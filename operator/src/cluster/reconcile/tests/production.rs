@@ -31,7 +31,7 @@ const PUBLISHED: [(&str, &str); 11] = [
 
 pub(super) struct Production {
     pub(super) setup: Setup,
-    nodes: Nodes,
+    pub(super) nodes: Nodes,
     /// Every value that each of [`PUBLISHED`] has had.
     values: BTreeMap<(&'static str, &'static str), Vec<String>>,
     /// Those that the user has asked to change.

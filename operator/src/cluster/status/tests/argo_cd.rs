@@ -59,6 +59,16 @@ fn argo_cd_waits_for_what_goes_on_and_tells_what_does_not() {
 }
 
 #[test]
+fn argo_cd_calls_a_standby_healthy_once_its_nodes_run() {
+    let backup = json!({ "destination": { "s3": { "bucket": "replica" } }, "standby": {} });
+    let mut world = World::new(json!({ "replicas": 4, "backup": backup }));
+    assert_eq!(in_argo_cd(&world, status_now(&world)).0, "Progressing");
+    world.settle(20);
+    assert_eq!(in_argo_cd(&world, status_now(&world)).0, "Healthy");
+    assert!(world.genesis.is_none());
+}
+
+#[test]
 fn a_sync_ends_if_a_person_has_to_decide() {
     let mut world = World::alive(4);
     world.recreate();

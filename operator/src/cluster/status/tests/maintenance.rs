@@ -113,10 +113,16 @@ fn hibernation_refuses_clients_and_waits_for_the_archive() {
         world.resource.status.as_mut().unwrap().archive = serde_json::from_value(archive).unwrap();
         run(&mut world, 5);
     }
-    assert_eq!(is(&status_now(&world), condition::HIBERNATED).0, "True");
+    let status = status_now(&world);
+    assert_eq!(is(&status, condition::HIBERNATED).0, "True");
+    assert_eq!(status.chain_end, status.chain_id.map(|chain| format!("{chain}:1000000")));
+    let mut lagging = world.view();
+    lagging.cluster.status.sequence = Some(1_000_001);
+    assert_eq!(status_of(&lagging, &[], world.now()).chain_end, None);
     world.resource.spec.hibernate = false;
     run(&mut world, 30);
     assert!(world.pods.len() == 4 && world.disks.values().all(|disk| disk.gateway.is_none()));
+    assert_eq!(status_now(&world).chain_end, None);
 }
 
 #[test]

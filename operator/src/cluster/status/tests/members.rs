@@ -180,7 +180,7 @@ fn a_status_has_no_more_members_than_the_api_server_takes() {
         version: None,
     };
     plan.membership.candidates = vec![candidate; 28];
-    assert_eq!(derive(&view.cluster, &plan, &[], world.now()).members.len(), 31);
+    assert_eq!(derive(&view.cluster, &plan, &Applied::default(), world.now()).members.len(), 31);
 }
 
 #[test]

@@ -39,7 +39,7 @@ fn failed_restore_is_stalled_until_it_makes_progress() {
         world.now_ms += minutes * 60_000;
         let stage = Stage::Unborn(format!("{restore:?}"));
         let plan = Plan { restore: Some(restore), stage, ..world.plan() };
-        let status = derive(&world.view().cluster, &plan, &[], world.now());
+        let status = derive(&world.view().cluster, &plan, &Applied::default(), world.now());
         let (truth, _, message) = is(&status, condition::STALLED);
         let why = (truth == "True").then(|| message.to_owned());
         world.resource.status = Some(status);
@@ -61,12 +61,15 @@ fn bootstrap_left_in_the_spec_is_a_warning_and_its_removal_changes_no_object() {
     let restored = json!({ "chainId": "old", "sequence": 128, "time": "2026-01-01T00:00:00Z" });
     let mut status = status_now(&world);
     status.restored = serde_json::from_value(restored).unwrap();
-    let warning = spec::warning(&world.view().cluster, &world.plan(), &status);
+    let warning = spec::warning(&world.view().cluster, &world.plan(), &Applied::default(), &status);
     assert_eq!((warning.status, warning.reason), ("True", Reason::BootstrapLeft));
     assert!(warning.message.contains("sequence 128"), "{}", warning.message);
     world.settle(2);
     world.resource.spec.bootstrap = None;
-    assert_eq!(spec::warning(&world.view().cluster, &world.plan(), &status).status, "False");
+    assert_eq!(
+        spec::warning(&world.view().cluster, &world.plan(), &Applied::default(), &status).status,
+        "False"
+    );
     assert_eq!(world.plan().steps, []);
 }
 
@@ -76,7 +79,8 @@ fn rollback_is_a_warning_until_bootstrap_is_removed() {
     let recovery = json!({ "recovery": { "backup": "monday" } });
     world.resource.spec.bootstrap = serde_json::from_value(recovery).unwrap();
     let plan = Plan { rollback: Some("newer backup".into()), ..world.plan() };
-    world.resource.status = Some(derive(&world.view().cluster, &plan, &[], world.now()));
+    world.resource.status =
+        Some(derive(&world.view().cluster, &plan, &Applied::default(), world.now()));
     let status = status_now(&world);
     assert_eq!(is(&status, condition::CONFIG_WARNING), ("True", "RolledBack", "newer backup"));
     world.resource.spec.bootstrap = None;

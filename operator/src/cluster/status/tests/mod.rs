@@ -13,10 +13,14 @@ mod rollout;
 
 use super::*;
 use crate::{
-    cluster::view::{Report, View},
+    cluster::{
+        apply::StepError,
+        view::{Report, View},
+    },
     testing::{World, settings},
 };
 use serde_json::json;
+use std::sync::Arc;
 
 fn at(seconds: i64) -> Timestamp {
     Timestamp::from_second(1_800_100_000 + seconds).unwrap()
@@ -24,7 +28,8 @@ fn at(seconds: i64) -> Timestamp {
 
 fn status_of(view: &View, errors: &[Arc<StepError>], now: Timestamp) -> CretoClusterStatus {
     let now_ms = u64::try_from(now.as_millisecond()).unwrap();
-    derive(&view.cluster, &crate::cluster::plan::plan(view, &settings(), now_ms), errors, now)
+    let applied = Applied { errors: errors.to_vec(), ..Applied::default() };
+    derive(&view.cluster, &crate::cluster::plan::plan(view, &settings(), now_ms), &applied, now)
 }
 
 fn status(world: &World) -> CretoClusterStatus {

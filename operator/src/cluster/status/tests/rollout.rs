@@ -126,7 +126,7 @@ fn a_change_that_is_blocked_hides_no_rollout() {
     plan.membership.progress = "prod-4 becomes a validator; waiting for signatures".into();
     plan.membership.blocked = true;
     plan.outdated = vec!["prod-1".into()];
-    let told = derive(&view.cluster, &plan, &[], world.now());
+    let told = derive(&view.cluster, &plan, &Applied::default(), world.now());
     for kind in [condition::PROGRESSING, condition::DEGRADED] {
         let (_, reason, message) = is(&told, kind);
         assert_eq!(reason, "ValidatorsBlocked");

@@ -1,0 +1,49 @@
+//! The parts of the spec and the status that concern a second region.
+
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use kube::KubeSchema;
+use serde::{Deserialize, Serialize};
+
+/// The most entries of `status.successors`.
+pub const MAX_SUCCESSORS: usize = 16;
+
+/// A cluster that waits beside a replica of the bucket.
+#[derive(KubeSchema, Clone, Debug, Deserialize, Serialize, PartialEq, Eq)]
+#[serde(rename_all = "camelCase")]
+pub struct Standby {
+    /// Age of the replica's newest record from which the alert StandbyStale fires. Let it exceed
+    /// the longest time without events, or between two backups without continuous archiving. The
+    /// replica is read every five minutes.
+    #[serde(default = "default_max_age")]
+    #[schemars(range(min = 600, max = 31_536_000))]
+    pub max_age_seconds: i32,
+}
+
+const fn default_max_age() -> i32 {
+    900
+}
+
+/// The newest records that a standby has found in its destination. Empty if it has found none.
+#[derive(KubeSchema, Clone, Debug, Default, Deserialize, Serialize, PartialEq)]
+#[serde(rename_all = "camelCase")]
+pub struct StandbyStatus {
+    /// Chain that was archived last, 64 hexadecimal digits. The bucket's claim is not verified.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub chain_id: Option<String>,
+    /// Last sequence that follows its newest backup without a gap.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sequence: Option<i64>,
+    /// Time at which that record was archived.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub archived_at: Option<Time>,
+}
+
+/// A restored chain of the same namespace and name that continues this cluster's chain.
+#[derive(KubeSchema, Clone, Debug, Deserialize, Serialize, PartialEq, Eq)]
+#[serde(rename_all = "camelCase")]
+pub struct Successor {
+    /// Id of that chain, 64 hexadecimal digits.
+    pub chain_id: String,
+    /// Whether a holder of the backup key wrote it. Otherwise any writer of the bucket may have.
+    pub authentic: bool,
+}

@@ -1,0 +1,172 @@
+//! A standby in a second region, and a cluster that a restored chain has superseded.
+
+use super::{
+    production::Production,
+    recovery::{JOB, Setup, found},
+    *,
+};
+use crate::{clock::Clock, resources::backup::deployments::SUCCESSORS_PATH};
+use cretoai_control::gateway::CONFIG_PATH;
+use cretoai_crds::conditions::{Severity, problems};
+use k8s_openapi::jiff::SignedDuration;
+
+const GATEWAY: &str = "/apis/apps/v1/namespaces/apps/deployments/prod-api";
+const CRON_JOB: &str = "/apis/batch/v1/namespaces/apps/cronjobs/prod-backup";
+const RESTORE: &str = "/apis/batch/v1/namespaces/apps/jobs/prod-restore";
+
+fn status_of(setup: &Setup) -> CretoClusterStatus {
+    serde_json::from_value(setup.get(CLUSTER).unwrap()["status"].take()).unwrap()
+}
+
+fn reason(setup: &Setup, kind: &str) -> Option<String> {
+    status::find(&status_of(setup).conditions, kind).map(|found| found.reason.clone())
+}
+
+fn metric(setup: &Setup, name: &str) -> Option<i64> {
+    setup.context.checks.count(&setup.context.metrics);
+    let text = setup.context.metrics.text().unwrap();
+    let line = text.lines().find(|line| line.starts_with(&format!("{name}{{")))?;
+    line.rsplit(' ').next()?.parse().ok()
+}
+
+/// `production.yaml` as a standby, whose nodes are attested.
+async fn standby() -> Setup {
+    let setup = Production::new().setup;
+    setup.edit_spec(&json!({ "backup": { "standby": {}, "waitForRestore": null } }));
+    setup.reconcile().await;
+    start_pods(&setup.server);
+    setup.reconcile().await;
+    setup
+}
+
+#[tokio::test]
+async fn standby_is_healthy_for_as_long_as_it_waits_and_shows_the_newest_record() {
+    let (mut setup, chain) = (standby().await, "5a".repeat(32));
+    let ledger = json!({
+        "chainId": chain, "sequence": 9, "madeAt": "2026-12-01T00:00:00Z",
+        "archivedTo": 12, "archivedAt": "2026-12-01T00:10:00.5Z",
+    });
+    setup.finish_search(0, &json!({ "ledgers": [ledger], "omitted": 0 }).to_string()).await;
+    let later = || Timestamp::now() + SignedDuration::from_hours(48);
+    Arc::get_mut(&mut setup.context).unwrap().clock = Clock::new(later);
+    setup.reconcile().await;
+
+    let status = status_of(&setup);
+    let replica = json!({ "chainId": chain, "sequence": 12, "archivedAt": "2026-12-01T00:10:00Z" });
+    assert_eq!(json!(status.standby), replica);
+    let mut problems = problems(&status.conditions, later());
+    problems.retain(|problem| problem.severity < Severity::Info);
+    assert!(problems.is_empty(), "{problems:#?}");
+    assert_eq!((reason(&setup, condition::READY), setup.get(GENESIS)), (None, None));
+    assert_eq!(setup.get(CRON_JOB), None);
+    let archived = metric(&setup, "creto_operator_standby_archived_timestamp_seconds");
+    assert_eq!(archived, status.standby.unwrap().archived_at.map(|time| time.0.as_second()));
+    assert_eq!(metric(&setup, "creto_operator_standby_max_age_seconds"), Some(900));
+}
+
+#[tokio::test]
+async fn standby_starts_no_chain_beside_an_empty_replica() {
+    let setup = standby().await;
+    setup.finish_search(0, &found(&[])).await;
+    assert_eq!((setup.get(GENESIS), setup.secret("prod-backup-key")), (None, None));
+    assert_eq!(setup.condition(condition::CONFIG_WARNING)[..2], ["True", "ReplicaEmpty"]);
+    assert_eq!(metric(&setup, "creto_operator_standby_archived_timestamp_seconds"), Some(0));
+    assert!(setup.get(JOB).is_some(), "the search goes on");
+}
+
+#[tokio::test]
+async fn short_restore_of_a_standby_needs_a_reader_of_its_source() {
+    let (setup, chain) = (standby().await, "5a".repeat(32));
+    let recovery = json!({
+        "id": "latest", "chainId": chain, "newestMb": 256,
+        "destination": { "s3": { "bucket": "elsewhere" } },
+    });
+    setup.edit_spec(&json!({ "bootstrap": { "recovery": recovery } }));
+    setup.reconcile().await;
+    assert_eq!(setup.condition(condition::STALLED)[..2], ["True", "RestoreFailed"]);
+    assert_eq!(setup.get(RESTORE), None);
+    assert_eq!(metric(&setup, "creto_operator_standby_max_age_seconds"), None);
+    assert!(setup.get(CRON_JOB).is_some());
+}
+
+/// Has a running archiver report these successors, and a gateway this configuration.
+async fn report(production: &Production, successors: Value, gateway: Value) {
+    let setup = &production.setup;
+    let (names, status) = (crate::names::Names::new("apps", "prod"), status_of(setup));
+    let labels = crate::resources::backup::deployments::selector(&names, "archiver");
+    let pod = json!({
+        "metadata": { "name": "archiver", "labels": labels },
+        "status": { "phase": "Running", "podIP": "127.0.0.1" },
+    });
+    setup.put("/api/v1/namespaces/apps/pods/archiver", pod);
+    let successors = json!({ "chainId": status.chain_id, "successors": successors });
+    let reports = [(SUCCESSORS_PATH, successors), (CONFIG_PATH, gateway)];
+    production.nodes.pod_reports.lock().unwrap().extend(reports);
+    setup.context.checks.of("uid-1", |last| last.archive_at = None);
+    setup.reconcile().await;
+}
+
+#[tokio::test]
+async fn successor_is_reported_until_it_is_abandoned() {
+    let (mut production, next) = (Production::new(), "5a".repeat(32));
+    production.install().await;
+    let setup = &production.setup;
+    assert!(!setup.get(GATEWAY).unwrap().to_string().contains("CRETO_FENCE"));
+    setup.edit_spec(&json!({ "backup": { "continuous": { "fence": true } } }));
+    let successor = |authentic| json!([{ "chainId": next, "authentic": authentic }]);
+    for (successors, fenced, expected) in [
+        (json!([]), false, None),
+        (successor(false), false, Some("SuccessorClaimed")),
+        (successor(true), false, Some("SuccessorFound")),
+        // An archiver that has restarted knows nothing yet.
+        (Value::Null, true, Some("Fenced")),
+    ] {
+        report(&production, successors, json!({ "fenced": fenced })).await;
+        assert_eq!(reason(setup, condition::SUPERSEDED).as_deref(), expected);
+        let alerts = metric(setup, "creto_operator_cluster_superseded");
+        assert_eq!(alerts, Some(expected.is_some().into()));
+    }
+    assert_eq!(setup.condition(condition::READY)[0], "False");
+    assert!(events(&setup.server).iter().any(|event| event.starts_with("Superseded")));
+    assert!(setup.get("/api/v1/namespaces/apps/services/prod-archiver").is_some());
+
+    setup.edit_spec(&json!({ "backup": { "abandonedChains": [next] } }));
+    report(&production, successor(true), json!({})).await;
+    assert_eq!(reason(setup, condition::SUPERSEDED), None);
+    let env =
+        setup.get(GATEWAY).unwrap()["spec"]["template"]["spec"]["containers"][0]["env"].take();
+    for (name, value) in
+        [("CRETO_FENCE", "http://prod-archiver.apps.svc:9090"), ("CRETO_ABANDONED_CHAINS", &next)]
+    {
+        assert!(
+            env.as_array().unwrap().contains(&json!({ "name": name, "value": value })),
+            "{env}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn invalid_query_is_a_warning_until_the_gateway_accepts_all() {
+    let mut production = Production::new();
+    production.install().await;
+    production.setup.edit_spec(&json!({ "api": { "queries": "[[query]]\nname = 'logins'" } }));
+    for (error, expected) in
+        [(Some("query \"logins\" lacks q"), Some("InvalidQuery")), (None, None)]
+    {
+        report(&production, json!([]), json!({ "queryError": error })).await;
+        assert_eq!(reason(&production.setup, condition::QUERIES).as_deref(), expected);
+    }
+}
+
+#[tokio::test]
+async fn missing_storage_class_is_a_warning_before_any_claim_needs_it() {
+    let (server, _, resource, context) = settled().await;
+    let setup = Setup { server, resource, context };
+    setup.edit_spec(&json!({ "storage": { "storageClassName": "fsat" } }));
+    setup.reconcile().await;
+    assert_eq!(setup.condition(condition::CONFIG_WARNING)[..2], ["True", "StorageClassMissing"]);
+    let class = json!({ "metadata": { "name": "fsat" } });
+    setup.put("/apis/storage.k8s.io/v1/storageclasses/fsat", class);
+    setup.reconcile().await;
+    assert_eq!(setup.condition(condition::CONFIG_WARNING)[0], "False");
+}

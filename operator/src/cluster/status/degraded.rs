@@ -1,0 +1,156 @@
+//! The conditions Degraded and ByzantineSuspected.
+
+use super::{
+    progressing::{changes, rollout},
+    quorum::takes_part,
+    ready::{stalled, storage_low},
+    reason::{Finding, Reason, condition},
+};
+use crate::{
+    api::creation_failure,
+    cluster::{
+        apply::Applied,
+        identity::RefusalReason,
+        plan::{Plan, Stage},
+    },
+    names::CLUSTER,
+    resources::Unready,
+};
+
+/// The lead of chain time from which payloads begin to expire early.
+const TIME_AHEAD_MS: u64 = 15_000;
+
+pub(super) fn suspicion(plan: &Plan, suspected: &[String]) -> Finding {
+    let finding =
+        |status, reason, message| Finding { kind: condition::BYZANTINE, status, reason, message };
+    let quorum = plan.roll.quorum;
+    if suspected.is_empty() {
+        return finding(
+            "False",
+            Reason::AsExpected,
+            "the chain holds no proof of a violation".to_string(),
+        );
+    }
+    let beyond = if suspected.len() > quorum.f {
+        format!("; these are more than the {} that the chain tolerates: stop the clients", quorum.f)
+    } else {
+        String::new()
+    };
+    let message = format!(
+        "{} violated the protocol, and the chain holds the proof, as {} nodes report{beyond}; keep \
+        GET /v1/evidence of another node, and look at image, host and volume of the pod",
+        suspected.join(", "),
+        quorum.w
+    );
+    finding("True", Reason::MemberSuspected, message)
+}
+
+pub(super) fn degraded(
+    plan: &Plan,
+    applied: &Applied,
+    suspicion: &Finding,
+    progressing: &Finding,
+) -> Finding {
+    let finding =
+        |status, reason, message| Finding { kind: condition::DEGRADED, status, reason, message };
+    let roll = &plan.roll;
+    if let Stage::Refused(refusal) = &plan.stage {
+        return finding("True", Reason::Refused(refusal.reason), refusal.message.clone());
+    }
+    if let Some(sequence) = roll.agreement.divided_at {
+        return finding(
+            "True",
+            Reason::ChainDivided,
+            format!("validators report conflicting chain hashes at sequence {sequence}"),
+        );
+    }
+    if !roll.agreement.dissenters.is_empty() {
+        let message = format!(
+            "{} reports another chain hash than {} others; keep its volume as evidence",
+            roll.dissenters().join(", "),
+            roll.quorum.w
+        );
+        return finding("True", Reason::MemberDissents, message);
+    }
+    if let Some(why) = stalled(plan) {
+        return finding("True", Reason::ConsensusStalled, why);
+    }
+    if plan.time_ahead_ms > TIME_AHEAD_MS {
+        let message = format!(
+            "chain time is up to {} min ahead of the validators' clocks, so new records are \
+             misdated; see docs/runbooks/ChainTimeAhead.md",
+            plan.time_ahead_ms.div_ceil(60_000)
+        );
+        return finding("True", Reason::ChainTimeAhead, message);
+    }
+    if let Some(lost) = plan.identity.as_ref().and_then(|identity| identity.admin_key_lost.as_ref())
+    {
+        return finding("True", Reason::Refused(lost.reason), lost.message.clone());
+    }
+    if let Some(taken) = &plan.taken {
+        return finding("True", Reason::Refused(taken.reason), taken.message.clone());
+    }
+    if let Some(advice) = &plan.deleted_claims {
+        return finding("True", Reason::VolumeDeleted, advice.clone());
+    }
+    if let Some(advice) = &plan.unbound_claim {
+        return finding("True", Reason::VolumeUnbound, advice.clone());
+    }
+    if let Some((_, reason, message)) = changes(plan, applied).filter(|_| plan.membership.blocked) {
+        return finding("True", reason, message);
+    }
+    if plan.rollout_waits.as_ref().is_some_and(|denial| denial.stalls() || denial.blocks()) {
+        let (_, reason, message) = rollout(plan, applied);
+        return finding("True", reason, message);
+    }
+    if let Some(why) = &plan.pods_refused {
+        return finding("True", Reason::PodsRefused, creation_failure("pods", why));
+    }
+    let gateway = plan.unready.as_ref().filter(|gateway| gateway.stalls || gateway.is_closed);
+    // Without a quorum the gateway has nothing to follow, and is not the cause.
+    let decides = plan.stage == Stage::Born && roll.participating() >= roll.quorum.q;
+    if let Some(Unready { why, .. }) = gateway.filter(|_| decides) {
+        return finding("True", Reason::GatewayNotReady, why.clone());
+    }
+    let absent = roll.absent();
+    if plan.stage == Stage::Born && !absent.is_empty() {
+        return finding("True", Reason::MembersAbsent, takes_part(roll, &absent));
+    }
+    if let Some(low) = storage_low(plan) {
+        return finding("True", Reason::StorageLow, low);
+    }
+    if suspicion.status == "True" {
+        return finding("True", suspicion.reason, suspicion.message.clone());
+    }
+    if !plan.foreign_pods.is_empty() {
+        let message = format!(
+            "these pods have the nodes' labels but are not nodes of this cluster: {}; delete them, \
+             or remove their label {CLUSTER}",
+            plan.foreign_pods.join(", ")
+        );
+        return finding("True", Reason::ForeignPods, message);
+    }
+    if let Some(fault) = &plan.clock_fault {
+        return finding("True", Reason::OperatorClockOff, fault.clone());
+    }
+    let may_stall = matches!(
+        progressing.reason,
+        Reason::VolumesTooSmall
+            | Reason::Attesting
+            | Reason::RestoreFailed
+            | Reason::WaitingForRestore
+            | Reason::ImageTooOld
+            | Reason::Refused(RefusalReason::InvalidSpec)
+    );
+    if may_stall && progressing.status == "False" {
+        return finding("True", progressing.reason, progressing.message.clone());
+    }
+    if let Some(failures) = applied.failures() {
+        return finding("True", Reason::ReconcileFailed, failures);
+    }
+    let message = match &plan.stage {
+        Stage::Born => "all members are participating, and every step succeeded",
+        _ => "no step failed; the chain is not bootstrapped yet",
+    };
+    finding("False", Reason::AsExpected, message.to_string())
+}

@@ -1,0 +1,106 @@
+//! Collects the conditions of the chain, each with its reason and a message that names the next
+//! step.
+
+use super::{
+    degraded::{degraded, suspicion},
+    domains::failure_domains,
+    hibernation,
+    keys::keys,
+    progressing::{for_tools, progressing},
+    quorum::quorum,
+    ready::{ready, steady},
+    reason::{Finding, Reason, condition, truth},
+    spec,
+};
+use crate::{
+    cluster::{apply::Applied, plan::Plan, preflight::Preflight, validate::Cluster},
+    resources::{self, GATEWAY_API, MONITORING_API},
+};
+use cretoai_crds::CretoClusterStatus;
+use k8s_openapi::jiff::Timestamp;
+
+/// The findings of a pass. `after` is its status without its conditions.
+pub(super) fn findings(
+    cluster: &Cluster,
+    plan: &Plan,
+    applied: &Applied,
+    after: &CretoClusterStatus,
+    now: Timestamp,
+) -> Vec<Finding> {
+    let quorum = steady(quorum(plan), &cluster.status, now);
+    let ready = ready(plan, &quorum);
+    let paused = Finding {
+        kind: condition::PAUSED,
+        status: truth(cluster.spec.paused),
+        reason: if cluster.spec.paused { Reason::PausedBySpec } else { Reason::Running },
+        message: if cluster.spec.paused {
+            "spec.paused is true: the operator only reports status, and backups are suspended"
+                .to_string()
+        } else {
+            "reconciliation is active".to_string()
+        },
+    };
+    let suspicion = suspicion(plan, &after.suspected);
+    let progressing = progressing(cluster, plan, applied, after, now);
+    let degraded = degraded(plan, applied, &suspicion, &progressing);
+    let [reconciling, stalled] = for_tools(&progressing);
+    let preflight = plan.preflight.as_ref().map(|found| Finding {
+        kind: condition::PREFLIGHT,
+        status: truth(found.passed()),
+        reason: match found {
+            // This one can stop the chain, so it comes first.
+            Preflight { lost: true, .. } => Reason::DatagramsLost,
+            Preflight { slow: true, .. } => Reason::DiskSlow,
+            Preflight { off: true, .. } => Reason::ClockOff,
+            _ => Reason::AsExpected,
+        },
+        message: found.message.clone(),
+    });
+    let findings = [
+        ready,
+        quorum,
+        progressing,
+        degraded,
+        keys(cluster, plan, &applied.errors),
+        suspicion,
+        paused,
+        reconciling,
+        stalled,
+        failure_domains(cluster, plan),
+        hibernation::finding(cluster, plan),
+        spec::warning(cluster, plan, applied, after),
+    ];
+    let findings = findings.into_iter().chain(optional(cluster, plan)).chain(preflight);
+    findings
+        .filter_map(|finding| hibernation::adjust(cluster, plan, &applied.errors, finding))
+        .collect()
+}
+
+/// The conditions about optional objects. Each has the objects' API, the reason if the objects are
+/// not as the spec asks, and the message if the spec asks for none.
+const OPTIONAL: [(&str, &str, Reason, &str); 2] = [
+    (
+        condition::MONITORED,
+        MONITORING_API,
+        Reason::MonitoringUnavailable,
+        "spec.monitoring is off; the operator's Helm chart can enable monitoring for all clusters",
+    ),
+    (condition::ROUTED, GATEWAY_API, Reason::RouteUnavailable, "spec.api.service.route is not set"),
+];
+
+/// Whether the optional objects that the spec asks for do their work. A chain is well without them.
+fn optional(cluster: &Cluster, plan: &Plan) -> [Finding; 2] {
+    OPTIONAL.map(|(kind, api, unavailable, unasked)| {
+        let objects = resources::optional(cluster).into_iter();
+        let asked: Vec<String> = objects
+            .filter(|(key, asked)| *asked && key.kind.optional_api() == Some(api))
+            .map(|(key, _)| key.to_string())
+            .collect();
+        let (status, reason, message) = match plan.unavailable.get(api) {
+            _ if asked.is_empty() => ("False", Reason::NotAsked, unasked.to_string()),
+            Some(why) => ("False", unavailable, why.clone()),
+            None => ("True", Reason::AsExpected, asked.join(" and ")),
+        };
+        Finding { kind, status, reason, message }
+    })
+}

@@ -1,0 +1,286 @@
+//! The condition Progressing, and Reconciling and Stalled, which repeat it for kstatus.
+
+use super::{
+    conditions::find,
+    ready::ungrown,
+    reason::{Finding, Reason, condition, truth},
+    spec, time,
+};
+use crate::{
+    api::{creation_failure, is_lasting},
+    cluster::{
+        apply::Applied,
+        identity::RefusalReason,
+        plan::{Plan, Restore, Stage},
+        validate::Cluster,
+    },
+    resources::Unready,
+};
+use cretoai_crds::{CretoClusterStatus, conditions::REFUSAL};
+use cretoai_roster::budget::Denial;
+use k8s_openapi::{
+    apimachinery::pkg::apis::meta::v1::Time,
+    jiff::{SignedDuration, Timestamp},
+};
+
+/// A change that waits for nothing but larger volumes stalls after this time: some providers never
+/// let them grow.
+const VOLUMES_GROW: SignedDuration = SignedDuration::from_hours(1);
+
+/// Nodes that are not all attested so long after the newest pod was made hardly will be by
+/// themselves. A Deployment gives its pods as much time.
+const BIRTH: SignedDuration = SignedDuration::from_mins(10);
+
+/// Whether something has been so since a time that is so long ago.
+fn lasts(since: &Time, limit: SignedDuration, now: Timestamp) -> bool {
+    now.duration_since(since.0) >= limit
+}
+
+/// Whether a birth has waited for its nodes for too long. It waits anew for the next generation of
+/// the spec, and for new pods, which a corrected template or a raised quota brings.
+fn is_birth_late(cluster: &Cluster, plan: &Plan, now: Timestamp) -> bool {
+    // A restore that runs may take days, and so may the other owners.
+    if matches!(plan.restore, Some(Restore::Starting | Restore::Running))
+        || cluster.spec.owners().is_some()
+    {
+        return false;
+    }
+    let pods = plan.roll.members.iter().filter_map(|member| member.pod.as_ref()?.made_ms);
+    let newest = pods.max().and_then(time);
+    let before = find(&cluster.status.conditions, condition::PROGRESSING).filter(|before| {
+        before.reason == Reason::Attesting.as_str()
+            && before.observed_generation == Some(cluster.generation)
+    });
+    let was_late = before.is_some_and(|before| {
+        before.status == "False" || lasts(&before.last_transition_time, BIRTH, now)
+    });
+    was_late && newest.is_none_or(|newest| lasts(&newest, BIRTH, now))
+}
+
+/// The condition Progressing in the words of kstatus.
+pub(super) fn for_tools(progressing: &Finding) -> [Finding; 2] {
+    let at_work = progressing.status == "True";
+    let fine = matches!(
+        progressing.reason,
+        Reason::Settled
+            | Reason::ProtocolPending
+            | Reason::PausedBySpec
+            | Reason::WaitingForWindow
+            | Reason::Standby
+    );
+    [(condition::RECONCILING, at_work), (condition::STALLED, !at_work && !fine)].map(
+        |(kind, holds)| Finding {
+            kind,
+            status: truth(holds),
+            reason: progressing.reason,
+            message: progressing.message.clone(),
+        },
+    )
+}
+
+/// The condition Progressing. `after` is the new status without its conditions.
+pub(super) fn progressing(
+    cluster: &Cluster,
+    plan: &Plan,
+    applied: &Applied,
+    after: &CretoClusterStatus,
+    now: Timestamp,
+) -> Finding {
+    let progressing = current_change(cluster, plan, applied);
+    let stalls = match progressing.reason {
+        Reason::VolumesTooSmall => {
+            after.ungrown_since.as_ref().is_some_and(|since| lasts(since, VOLUMES_GROW, now))
+        }
+        Reason::Attesting => is_birth_late(cluster, plan, now),
+        _ => false,
+    };
+    if stalls { Finding { status: "False", ..progressing } } else { progressing }
+}
+
+fn current_change(cluster: &Cluster, plan: &Plan, applied: &Applied) -> Finding {
+    let finding =
+        |status, reason, message| Finding { kind: condition::PROGRESSING, status, reason, message };
+    if cluster.spec.paused {
+        return finding(
+            "False",
+            Reason::PausedBySpec,
+            "spec.paused is true; set it to false to resume".to_string(),
+        );
+    }
+    if let Some(failures) = applied.failures() {
+        let message = format!("retrying: {failures}");
+        return finding(truth(applied.retries), Reason::ReconcileFailed, message);
+    }
+    if let Some(why) = plan.pods_refused.as_ref().filter(|why| is_lasting(why))
+        && plan.refusal().is_none()
+        && !plan.unseen
+        && plan.hibernation.is_none()
+    {
+        return finding("False", Reason::PodsRefused, creation_failure("pods", why));
+    }
+    match &plan.stage {
+        Stage::Refused(refusal) => {
+            finding("False", Reason::Refused(refusal.reason), refusal.message.clone())
+        }
+        Stage::Departing(what) => finding("True", Reason::WaitingForDeletion, what.clone()),
+        Stage::Unborn(waits) if plan.is_standing_by => {
+            finding("False", Reason::Standby, waits.clone())
+        }
+        Stage::Unborn(waits) => {
+            let earlier = cluster.earlier_ledger().filter(|found| found.status == "True");
+            if let Some(found) =
+                earlier.filter(|_| cluster.awaits_destination() && !cluster.is_standby())
+            {
+                return finding("False", Reason::WaitingForRestore, found.message.clone());
+            }
+            match restore_failure(cluster, plan, waits) {
+                Some(why) => finding("False", Reason::RestoreFailed, why),
+                None if waits.contains(REFUSAL) => {
+                    finding("False", Reason::ReconcileFailed, waits.clone())
+                }
+                None => finding("True", Reason::Attesting, waits.clone()),
+            }
+        }
+        Stage::Born => {
+            if let Some(advice) = &plan.unbound_claim {
+                return finding("False", Reason::VolumeUnbound, advice.clone());
+            }
+            let (status, reason, message) =
+                changes(plan, applied).unwrap_or_else(|| rollout(plan, applied));
+            let is_idle = matches!(reason, Reason::Settled | Reason::WaitingForWindow);
+            // A rollout goes on beside a bad affinity, but must not hide it.
+            let fault = cluster.placement_fault.clone().filter(|_| is_idle || status == "True");
+            let fault = fault.or_else(|| spec::schedule_fault(cluster).filter(|_| is_idle));
+            if let Some(fault) = fault {
+                return finding("False", Reason::Refused(RefusalReason::InvalidSpec), fault);
+            }
+            match (&plan.membership.asked, &plan.membership.protocol) {
+                (Some(asked), _) if is_idle => {
+                    finding("True", Reason::SignatureAsked, asked.clone())
+                }
+                (None, Some(offer)) if reason == Reason::Settled => {
+                    finding("False", Reason::ProtocolPending, offer.clone())
+                }
+                _ => finding(status, reason, message),
+            }
+        }
+    }
+}
+
+/// Why the restore failed. A failure stands while the Job is retried, until a node has records or
+/// the spec changes.
+fn restore_failure(cluster: &Cluster, plan: &Plan, waits: &str) -> Option<String> {
+    match plan.restore? {
+        Restore::Failed => Some(format!("{waits}; check spec.bootstrap.recovery")),
+        Restore::Running => None,
+        Restore::Starting | Restore::Hindered => {
+            let before = find(&cluster.status.conditions, condition::PROGRESSING)?;
+            let stands = before.reason == Reason::RestoreFailed.as_str()
+                && before.observed_generation == Some(cluster.generation);
+            stands.then(|| before.message.clone())
+        }
+    }
+}
+
+/// The progress of a change of the validators and of a rollout, if there is one.
+pub(super) fn changes(plan: &Plan, applied: &Applied) -> Option<(&'static str, Reason, String)> {
+    let told = &plan.membership.progress;
+    if told.is_empty() {
+        return None;
+    }
+    let pods = match rollout(plan, applied) {
+        (_, Reason::Settled, _) => String::new(),
+        (_, _, pods) => format!("; {pods}"),
+    };
+    let (status, reason) = if plan.membership.blocked {
+        ("False", Reason::ValidatorsBlocked)
+    } else {
+        ("True", Reason::ValidatorsChanging)
+    };
+    Some((status, reason, format!("{told}{pods}")))
+}
+
+/// How far the pods of a living chain are.
+pub(super) fn rollout(plan: &Plan, applied: &Applied) -> (&'static str, Reason, String) {
+    if let Some(waits) = &plan.control_key_waits {
+        return ("True", Reason::WaitingForDeletion, waits.clone());
+    }
+    if let Some(taken) = &plan.taken {
+        return ("False", Reason::Refused(taken.reason), taken.message.clone());
+    }
+    if let Some(held) = &plan.image_held {
+        return ("False", Reason::ImageTooOld, held.clone());
+    }
+    if plan.unseen {
+        let message = "waiting until the StatefulSet controller has seen the newest template";
+        return ("True", Reason::RollingOut, message.to_string());
+    }
+    let older = || format!("{} still run an older template", plan.outdated.join(", "));
+    let waits = plan.rollout_waits.as_ref();
+    match waits {
+        Some(denial) if denial.stalls() => {
+            return ("False", Reason::RolloutStalled, format!("{}; {denial}", older()));
+        }
+        Some(denial @ Denial::VolumeGoes(_)) => {
+            return ("False", Reason::VolumeDeleted, format!("{}; {denial}", older()));
+        }
+        Some(denial) if denial.blocks() => {
+            return ("False", Reason::RolloutBlocked, format!("{}; {denial}", older()));
+        }
+        _ => {}
+    }
+    if !plan.outdated.is_empty() && plan.window_waits.is_none() {
+        let denial = waits.map(ToString::to_string).or_else(|| applied.eviction_waits.clone());
+        let waits = denial.map(|denial| format!("; {denial}")).unwrap_or_default();
+        return ("True", Reason::RollingOut, format!("{}{waits}", older()));
+    }
+    if !plan.returning.is_empty() {
+        let names = plan.returning.join(", ");
+        let seconds = plan.min_ready_ms / 1000;
+        let mut message = format!("waiting for {names} to participate for at least {seconds} s");
+        if plan.returning_restarted {
+            let minutes = cretoai_roster::budget::LEAST_AFTER_RESTART_MS / 60_000;
+            message += &format!(", or {minutes} min after a restart of the container");
+        }
+        return ("True", Reason::RollingOut, message);
+    }
+    if !plan.behind.is_empty() {
+        let message = format!(
+            "{} still run older settings; nodes reload a change within two minutes, and their logs \
+            say why if they do not",
+            plan.behind.join(", ")
+        );
+        return ("True", Reason::RollingOut, message);
+    }
+    let (service, gateway) = (plan.service_waits.as_deref(), plan.unready.as_ref());
+    let waits = [service, gateway.map(|gateway| gateway.why.as_str())];
+    let waits: Vec<&str> = waits.into_iter().flatten().collect();
+    if !waits.is_empty() {
+        let (status, reason) = match gateway {
+            Some(Unready { stalls: true, .. }) => ("False", Reason::GatewayNotReady),
+            _ => ("True", Reason::RollingOut),
+        };
+        return (status, reason, waits.join("; "));
+    }
+    if !plan.going.is_empty() {
+        let message = format!(
+            "waiting until {} is deleted, to recreate it; if it stays, whoever set its finalizers \
+            has to remove them",
+            plan.going.join(", ")
+        );
+        return ("True", Reason::WaitingForDeletion, message);
+    }
+    if let Some(waits) = ungrown(plan) {
+        return ("True", Reason::VolumesTooSmall, waits);
+    }
+    if let Some(window) = &plan.window_waits {
+        return ("False", Reason::WaitingForWindow, format!("{}; {window}", older()));
+    }
+    let absent = plan.roll.absent();
+    let message = if absent.is_empty() {
+        "all pods run the newest template and are participating".to_string()
+    } else {
+        format!("all pods run the newest template; missing: {}", absent.join(", "))
+    };
+    ("False", Reason::Settled, message)
+}

@@ -1,0 +1,105 @@
+//! The condition Ready: whether the chain accepts payloads.
+
+use super::{
+    conditions::has,
+    reason::{Finding, Reason, condition},
+};
+use crate::cluster::{members::RollCall, plan::Plan};
+use cretoai_crds::CretoClusterStatus;
+use k8s_openapi::{
+    apimachinery::pkg::apis::meta::v1::Time,
+    jiff::{SignedDuration, Timestamp},
+};
+
+/// A quorum that took part so short a while ago is not called unknown because nodes did not answer
+/// one look.
+const QUORUM_STAYS: SignedDuration = SignedDuration::from_secs(15);
+
+/// A payload has its outcome within a second. After 45 s it expires, which is one, too.
+const STALLED_MS: u64 = 60_000;
+
+/// Whether the chain takes payloads: it decides, not all disks are nearly full, and clients have a
+/// way in.
+pub(super) fn ready(plan: &Plan, quorum: &Finding) -> Finding {
+    let roll = &plan.roll;
+    let decides = quorum.status == "True";
+    if let Some(message) = stalled(plan).filter(|_| decides) {
+        let (kind, reason) = (condition::READY, Reason::ConsensusStalled);
+        return Finding { kind, status: "False", reason, message };
+    }
+    let closed = plan.unready.as_ref().filter(|it| it.is_closed && decides);
+    let (status, reason, message) = match (storage_low(plan), closed) {
+        (Some(low), _) if roll.participating() >= roll.quorum.q && !takes_payloads(roll) => {
+            ("False", Reason::StorageLow, low)
+        }
+        (_, Some(gateway)) => ("False", Reason::GatewayNotReady, gateway.why.clone()),
+        _ => (quorum.status, quorum.reason, quorum.message.clone()),
+    };
+    Finding { kind: condition::READY, status, reason, message }
+}
+
+/// How long payloads have waited although the validators hear each other, if that is too long.
+pub(super) fn stalled(plan: &Plan) -> Option<String> {
+    let roll = &plan.roll;
+    let is_connected = roll.participating() >= roll.quorum.q && roll.ready() >= roll.quorum.w;
+    (is_connected && plan.waiting_ms >= STALLED_MS).then(|| {
+        format!(
+            "a quorum is available, but payloads have waited for {} min, and nothing is finalized; \
+            save the logs with `kubectl creto report`, then restart one pod after the other with \
+            `kubectl creto restart`",
+            plan.waiting_ms / 60_000
+        )
+    })
+}
+
+/// Whether a node takes payloads.
+fn takes_payloads(roll: &RollCall) -> bool {
+    roll.members.iter().any(|member| member.account.as_ref().is_some_and(|account| account.ready))
+}
+
+/// The nodes whose disks are nearly full, if there are any, with the fix.
+pub(super) fn storage_low(plan: &Plan) -> Option<String> {
+    let low = plan.roll.members.iter().filter(|member| {
+        let account = member.account.as_ref();
+        account.is_some_and(|account| account.storage_low)
+    });
+    let names: Vec<&str> = low.map(|member| member.name.as_str()).collect();
+    // They may have been asked to grow already.
+    let fix = ungrown(plan).unwrap_or_else(|| "raise spec.storage.size".to_string());
+    (!names.is_empty()).then(|| {
+        format!(
+            "little space is left on the disks of {}: they reject payloads, and stop once they are \
+            full; {fix}, or make a backup and then let nodes keep less (spec.storage.records)",
+            names.join(", ")
+        )
+    })
+}
+
+/// The volumes that are smaller than they should be, if there are any.
+pub(super) fn ungrown(plan: &Plan) -> Option<String> {
+    let first = plan.ungrown.first()?;
+    Some(format!(
+        "the volumes of {} have not been expanded to the requested size yet, and `kubectl describe \
+         pvc {first}` says why",
+        plan.ungrown.join(", ")
+    ))
+}
+
+/// A quorum that took part a moment ago stays, although too few nodes answered this one look.
+pub(super) fn steady(quorum: Finding, before: &CretoClusterStatus, now: Timestamp) -> Finding {
+    let took_part = has(&before.conditions, condition::QUORUM, "True");
+    let fresh = |Time(time): &Time| now.duration_since(*time) < QUORUM_STAYS;
+    let recent = before.agreed_at.as_ref().is_some_and(fresh);
+    if quorum.reason != Reason::NodesUnreachable || !took_part || !recent {
+        return quorum;
+    }
+    Finding {
+        status: "True",
+        reason: Reason::QuorumParticipates,
+        message: format!(
+            "a quorum was available a moment ago, but not all nodes responded this time: {}",
+            quorum.message
+        ),
+        ..quorum
+    }
+}

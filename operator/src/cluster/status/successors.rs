@@ -1,0 +1,63 @@
+//! The condition Superseded: a restored chain has taken the place of this cluster's chain.
+//!
+//! The archiver searches the bucket, and the gateways ask it themselves, so their fence also works
+//! without an operator. This module only reports what they say.
+
+use crate::{
+    cluster::{Finding, snapshot::Snapshot, validate::Cluster},
+    resources::backup::deployments::{SUCCESSORS_PATH, selector},
+};
+use cretoai_crds::{MAX_SUCCESSORS, Successor};
+use serde::Deserialize;
+
+/// The archiver's response at [`SUCCESSORS_PATH`].
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Report {
+    chain_id: String,
+    /// `None` until it has searched the bucket.
+    successors: Option<Vec<Successor>>,
+}
+
+/// Returns the successors that an archiver reports, the authentic ones first.
+pub(super) fn reported(cluster: &Cluster, snapshot: &Snapshot) -> Option<Vec<Successor>> {
+    let pods = snapshot.pods(&selector(&cluster.names, "archiver")).ok()?.into_iter();
+    let reports = pods.filter_map(|pod| snapshot.report::<Report>(pod, SUCCESSORS_PATH).ok()?);
+    let own = reports.filter(|report| cluster.status.chain_id.as_ref() == Some(&report.chain_id));
+    let mut successors = own.filter_map(|report| report.successors).max_by_key(Vec::len)?;
+    successors.sort_by_key(|next| (is_abandoned(cluster, next), !next.authentic));
+    successors.truncate(MAX_SUCCESSORS);
+    Some(successors)
+}
+
+fn is_abandoned(cluster: &Cluster, successor: &Successor) -> bool {
+    cluster.spec.backup.iter().any(|backup| backup.abandoned_chains.contains(&successor.chain_id))
+}
+
+/// The condition, which is present only while it is True. `is_fenced` is what the gateways confirm.
+pub(super) fn finding(
+    cluster: &Cluster,
+    successors: &[Successor],
+    is_fenced: bool,
+) -> Option<Finding> {
+    let standing = successors.iter().filter(|next| !is_abandoned(cluster, next));
+    let Successor { chain_id, authentic } = standing.min_by_key(|next| !next.authentic)?;
+    let (reason, consequence) = if cluster.hibernates() {
+        ("Hibernated", "do not resume this one")
+    } else if !authentic {
+        (
+            "SuccessorClaimed",
+            "it is not authenticated by the backup key, so confirm its ID with your records",
+        )
+    } else if is_fenced {
+        ("Fenced", "the gateways refuse writes")
+    } else {
+        ("SuccessorFound", "events that this cluster accepts will not be in that ledger")
+    };
+    let message = format!(
+        "chain {chain_id} was restored from this cluster's backups under the same name; \
+         {consequence}. Move the clients there and hibernate this cluster, or give that chain up \
+         in spec.backup.abandonedChains"
+    );
+    Some(("True", reason, message))
+}
