@@ -96,6 +96,9 @@ impl Server {
             "/apis/batch/v1/namespaces/team/jobs" if self.parts["jobs"].is_array() => {
                 list(self.parts["jobs"].as_array()?.clone())
             }
+            "/api/v1/namespaces/team/persistentvolumeclaims" if self.parts["claims"].is_array() => {
+                list(self.parts["claims"].as_array()?.clone())
+            }
             "/apis/apps/v1/namespaces/team/deployments/prod-archiver" => {
                 self.parts.get("archiver")?.clone()
             }
@@ -923,6 +926,28 @@ async fn storage_migration_deletes_no_volume_unless_that_is_safe() {
         assert!(error.contains(expected), "{error}");
         assert!(world.writes().iter().all(|(_, path, _)| !path.contains("prod-1")), "{expected}");
     }
+}
+
+#[tokio::test]
+async fn storage_migration_deletes_the_test_claim_of_an_interrupted_run() {
+    let claim = |name: &str, prefix: &str, uid: &str| {
+        let owner =
+            json!({ "apiVersion": "v1", "kind": "CretoCluster", "name": "prod", "uid": uid });
+        json!({ "metadata": { "name": name, "generateName": prefix, "ownerReferences": [owner] } })
+    };
+    let edit = |parts: &mut Value| {
+        parts["cluster"]["metadata"]["uid"] = json!("ours");
+        parts["claims"] = json!([
+            claim("left", "prod-storage-check-", "ours"),
+            claim("foreign", "prod-storage-check-", "theirs"),
+            claim("data-prod-0", "", "ours"),
+        ]);
+    };
+    let world = World::new(None, edit).await;
+    world.run(&["migrate-storage", "prod", "--timeout=1s"]).await;
+    let writes = world.writes();
+    let is_deleted = |path: &str| path.contains("/persistentvolumeclaims/left");
+    assert!(matches!(&writes[..], [(Method::DELETE, path, _)] if is_deleted(path)), "{writes:?}");
 }
 
 /// A workload of the operator whose pods access `bucket`.

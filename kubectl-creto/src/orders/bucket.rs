@@ -147,11 +147,15 @@ impl Reader {
         self
     }
 
+    /// The chains that have a directory in the bucket.
+    pub async fn chains(&self) -> Result<Vec<Hash>, BackupError> {
+        let store = self.bucket.open_with(&self.environment())?;
+        Repository::chains(&*store, &self.bucket.bucket, &self.bucket.prefix).await
+    }
+
     /// The chains that a restore of `chain` would leave out, apart from the `abandoned` ones.
     pub async fn later(&self, chain: Hash, abandoned: &[Hash]) -> Result<LaterChains, BackupError> {
-        let store = self.bucket.open_with(&self.environment())?;
-        let mut chains =
-            Repository::chains(&*store, &self.bucket.bucket, &self.bucket.prefix).await?;
+        let mut chains = self.chains().await?;
         chains.retain(|other| *other == chain || !abandoned.contains(other));
         later_chains(&self.repositories(&chains)?, chain).await
     }
@@ -167,10 +171,8 @@ impl Reader {
 
     /// The verified backups of each chain, one in a line.
     pub async fn list(&self) -> Result<String, BackupError> {
-        let Bucket { bucket, prefix, .. } = &self.bucket;
-        let store = self.bucket.open_with(&self.environment())?;
         let mut text = String::new();
-        for chain in Repository::chains(&*store, bucket, prefix).await? {
+        for chain in self.chains().await? {
             let repository = self.repository(chain)?;
             writeln!(text, "chain {chain}").unwrap_or_default();
             if let Some(next) = self.later(chain, &[]).await?.successors.last() {

@@ -7,7 +7,7 @@ use cretoai_crds::{Access, Azure, Destination, Gcs, S3};
 #[command(next_help_heading = "Location of the backup")]
 pub struct Location {
     /// The bucket and prefix: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or
-    /// az://ACCOUNT/CONTAINER/PREFIX.
+    /// az://ACCOUNT/CONTAINER/PREFIX. With --recovery-file, these flags override the file's.
     #[arg(long, value_name = "URL", value_parser = bucket)]
     pub bucket: Option<Destination>,
     /// URL of the server. The default is the cloud's public endpoint.
@@ -98,6 +98,40 @@ impl Location {
             ..destination
         })
     }
+
+    /// The destination, if --bucket is given, with what `saved` has for the other flags. The key
+    /// is always inherited, and the server and the identity within one kind of store.
+    pub fn over(&self, saved: &Destination) -> Option<Destination> {
+        let (bucket, mut merged) = (self.bucket.as_ref()?, self.clone());
+        merged.encryption_secret = merged.encryption_secret.or(saved.encryption_secret.clone());
+        if (bucket.s3.is_some(), bucket.gcs.is_some()) != (saved.s3.is_some(), saved.gcs.is_some())
+        {
+            return merged.destination();
+        }
+        let store = saved.store();
+        merged.endpoint = merged.endpoint.or(store.endpoint.map(str::to_owned));
+        merged.ca_config_map = merged.ca_config_map.or(store.ca_config_map.map(str::to_owned));
+        if self.credentials_secret.is_none()
+            && self.service_account.is_none()
+            && !self.instance_metadata
+        {
+            merged.credentials_secret = store.credentials_secret.map(str::to_owned);
+            merged.service_account.clone_from(&saved.service_account_name);
+            merged.instance_metadata = saved.instance_metadata == Some(true);
+        }
+        let mut destination = merged.destination()?;
+        if let Some((new, old)) = destination.s3.as_mut().zip(saved.s3.as_ref()) {
+            new.region = self.region.clone().unwrap_or_else(|| old.region.clone());
+            new.virtual_hosted |= old.virtual_hosted;
+            // A KMS key belongs to one region of one provider.
+            if (&new.region, &new.endpoint) == (&old.region, &old.endpoint) {
+                new.kms_key_id.clone_from(&old.kms_key_id);
+            } else if old.kms_key_id.is_some() {
+                eprintln!("warning: the saved kmsKeyId is left out; set that of the new location");
+            }
+        }
+        Some(destination)
+    }
 }
 
 #[cfg(test)]
@@ -105,6 +139,34 @@ mod tests {
     #![allow(clippy::unwrap_used)]
 
     use super::*;
+
+    #[test]
+    fn flags_override_the_saved_location_field_by_field() {
+        use serde_json::json;
+        let s3 = json!({
+            "bucket": "east", "prefix": "prod", "region": "us-east-2", "virtualHosted": true,
+            "endpoint": "https://s3.example", "credentialsSecret": "bucket", "kmsKeyId": "k",
+        });
+        let saved = json!({ "s3": s3, "encryptionSecret": "key" });
+        let over = |url, flags: Location| {
+            let flags = Location { bucket: bucket(url).ok(), ..flags };
+            json!(flags.over(&serde_json::from_value(saved.clone()).unwrap()))
+        };
+        let mut expected = saved.clone();
+        expected["s3"]["bucket"] = json!("west");
+        assert_eq!(over("s3://west/prod", Location::default()), expected);
+        let (region, service_account) = (Some("us-west-1".into()), Some("backup".into()));
+        let s3 = json!({
+            "bucket": "west", "region": "us-west-1", "virtualHosted": true,
+            "endpoint": "https://s3.example",
+        });
+        assert_eq!(
+            over("s3://west", Location { region, service_account, ..Location::default() }),
+            json!({ "s3": s3, "encryptionSecret": "key", "serviceAccountName": "backup" })
+        );
+        let other_store = json!({ "gcs": { "bucket": "west" }, "encryptionSecret": "key" });
+        assert_eq!(over("gs://west", Location::default()), other_store);
+    }
 
     #[test]
     fn bucket_url_is_the_place_that_a_status_shows() {

@@ -3,7 +3,7 @@
 //! Invariant: a volume is deleted only while all validators participate and have their history. The
 //! command keeps no state, so it can be interrupted and run again.
 
-use super::{Replace, Trial, confirm, replace, status_of, temporary_pod};
+use super::{Replace, Trial, accidental::delete, confirm, replace, status_of, temporary_pod};
 use crate::{
     access::{Scope, limited},
     error::Error,
@@ -13,10 +13,16 @@ use crate::{
 };
 use cretoai_crds::{CretoCluster, LostVolume, MemberStatus, conditions::kind};
 use k8s_openapi::{
-    api::{apps::v1::StatefulSet, core::v1::PersistentVolumeClaim},
+    api::{
+        apps::v1::StatefulSet,
+        core::v1::{PersistentVolumeClaim, Pod},
+    },
     jiff::SignedDuration,
 };
-use kube::{Resource, ResourceExt, api::ObjectMeta};
+use kube::{
+    Resource, ResourceExt,
+    api::{ListParams, ObjectMeta},
+};
 use serde_json::json;
 use std::time::{Duration, Instant};
 
@@ -105,6 +111,34 @@ async fn wait_until_settled(
     }
 }
 
+/// The start of the names of the test claim and its pod.
+fn check_prefix(cluster: &CretoCluster) -> String {
+    format!("{}-storage-check-", cluster.name_any())
+}
+
+/// Deletes the test claims and their pods that an interrupted run has left.
+async fn remove_leftovers(
+    scope: &Scope,
+    cluster: &CretoCluster,
+    trial: Trial,
+) -> Result<(), Error> {
+    let is_leftover = |metadata: &ObjectMeta| {
+        let mut owners = metadata.owner_references.iter().flatten();
+        metadata.generate_name == Some(check_prefix(cluster))
+            && owners.any(|owner| Some(&owner.uid) == cluster.metadata.uid.as_ref())
+    };
+    let all = ListParams::default();
+    let pods = limited("listing pods", scope.api::<Pod>().list(&all)).await?;
+    for pod in pods.iter().filter(|pod| is_leftover(&pod.metadata)) {
+        delete(scope, trial, pod).await?;
+    }
+    let claims = limited("listing claims", scope.api::<PersistentVolumeClaim>().list(&all)).await?;
+    for claim in claims.iter().filter(|claim| is_leftover(&claim.metadata)) {
+        delete(scope, trial, claim).await?;
+    }
+    Ok(())
+}
+
 /// Checks that a claim like the validators' next ones binds. Most classes wait for a pod.
 async fn check_binding(
     scope: &Scope,
@@ -122,7 +156,7 @@ async fn check_binding(
             "StatefulSet {name} does not create claims of class {class}; upgrade the operator"
         )));
     };
-    let prefix = format!("{name}-storage-check-");
+    let prefix = check_prefix(cluster);
     let mut claim: PersistentVolumeClaim = serde_json::from_value(template.clone())?;
     let owner_references = cluster.owner_ref(&()).map(|owner| vec![owner]);
     claim.metadata = ObjectMeta {
@@ -165,7 +199,9 @@ fn outdated(cluster: &CretoCluster) -> Vec<MemberStatus> {
 
 /// Replaces each validator whose claim has another class, one at a time.
 pub async fn migrate_storage(scope: &Scope, wanted: &MigrateStorage) -> Result<(), Error> {
-    let (class, trial) = (target_class(&scope.cluster(&wanted.name).await?)?, wanted.trial);
+    let (cluster, trial) = (scope.cluster(&wanted.name).await?, wanted.trial);
+    remove_leftovers(scope, &cluster, trial).await?;
+    let class = target_class(&cluster)?;
     let cluster = wait_until_settled(scope, wanted, &class, None).await?;
     let pods = Vec::from_iter(outdated(&cluster).into_iter().map(|member| member.name));
     if !pods.is_empty() {

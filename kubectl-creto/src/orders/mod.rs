@@ -15,6 +15,7 @@ mod destination;
 mod drill;
 mod establish;
 mod existing;
+mod inspect;
 mod migrate_storage;
 mod ownership;
 mod protocol;
@@ -25,6 +26,7 @@ mod replace;
 mod restart;
 mod restore;
 mod rotate;
+mod source;
 mod temporary_pod;
 
 pub use archive::{Check, Repair, check, repair};

@@ -13,11 +13,13 @@ use super::{
     existing::{
         check_unchanged, client_list, create_missing, is_regenerated, value, write_secrets,
     },
+    inspect::{Inspection, inspect},
     relay::Relay,
     restore::{
-        Restore, check_not_continued, continued, continued_in_place, inspect, prepare_namespace,
-        recovery, volume_size,
+        Restore, check_not_continued, check_reader, continued, continued_in_place,
+        prepare_namespace, recovery, secret, volume_size,
     },
+    source::Connector,
     status_of,
 };
 use crate::{
@@ -202,6 +204,9 @@ fn from_file(
 ) -> Result<CretoCluster, Error> {
     let is_partial = recovery.sequence.is_some() || recovery.time.is_some();
     let mut new = CretoCluster::new(&file.name, file.spec.clone());
+    if let Some((backup, source)) = new.spec.backup.as_mut().zip(recovery.destination.clone()) {
+        backup.destination = source;
+    }
     new.spec = if is_copy { continued(&new, recovery) } else { continued_in_place(&new, recovery) };
     if wanted.drill {
         new.spec.backup = None;
@@ -309,26 +314,25 @@ async fn recover_with(
         let live = limited("reading a ConfigMap", scope.api().get_opt(&saved.name_any())).await?;
         config_maps.push(live.unwrap_or_else(|| saved.clone()));
     }
-    let destination =
+    let saved =
         file.spec.backup.clone().ok_or_else(|| Error::NoDestination(name.clone()))?.destination;
-    let secrets = [&kept[..], &file.secrets, &regenerated].concat();
-    let reader = Reader::with(&destination, &secrets, &config_maps);
-    if reader.is_unreachable().await {
-        eprintln!("this machine cannot reach {}", destination.place());
-        let spec = existing.as_ref().map_or(&file.spec, |cluster| &cluster.spec);
-        if trial.dry_run {
-            eprintln!("without --dry-run, a temporary pod reads it");
-        } else {
-            match Relay::start(scope, wanted, spec, &secrets).await {
-                Ok(started) => *relay = Some(started),
-                Err(error) => eprintln!("warning: cannot read it through the cluster: {error}"),
-            }
-        }
-    }
+    let mut flags = wanted.location.over(&saved);
+    let credentials = flags.as_mut().map(|flags| secret(wanted, &name, flags));
+    let credentials = credentials.transpose().map_err(failed)?.flatten();
+    let mut secrets = [&kept[..], &file.secrets, &regenerated].concat();
+    // Without a Secret of that name, the reader takes the same credentials from the environment.
+    secrets.retain(|secret| credentials.iter().all(|new| new.name_any() != secret.name_any()));
+    let spec = existing.as_ref().map_or(&file.spec, |cluster| &cluster.spec);
+    let waiting = existing.iter().filter(|cluster| !is_running(cluster));
+    let waiting = waiting.flat_map(|cluster| &cluster.spec.backup).map(|it| &it.destination).next();
+    let mut connector = Connector { scope, wanted, spec, secrets, config_maps };
+    let saved_chain = file.chain_id.parse().map_err(failed)?;
+    let (destination, reader) =
+        connector.choose((&saved, saved_chain), flags, waiting, relay).await?;
+    let is_replica = destination.place() != saved.place();
     let proxy = relay.as_ref().map(|relay| relay.url.as_str());
-    let reader = reader.through(proxy).patient();
     let [mut chains, claimed] = lineage(&reader, &file, scope).await?;
-    let named = wanted.chain_id.as_ref().and_then(|id| id.parse::<Hash>().ok());
+    let named = wanted.named_chain().and_then(|id| id.parse::<Hash>().ok());
     let backup = existing.as_ref().map_or(&file.spec, |cluster| &cluster.spec).backup.as_ref();
     let abandoned = backup.iter().flat_map(|backup| &backup.abandoned_chains);
     let abandoned: Vec<Hash> = abandoned.filter_map(|id| id.parse().ok()).collect();
@@ -374,7 +378,7 @@ async fn recover_with(
         later.unrelated.retain(|chain| chain.to_string() != *running);
     }
     let mut recovery = recovery(wanted, None, Some(&destination))?;
-    recovery.chain_id = Some(chain.to_string());
+    (recovery.chain_id, recovery.destination) = (Some(chain.to_string()), Some(destination));
     recovery.requested_at.take_if(|_| !wanted.rolls_back());
     eprintln!("restoring chain {chain}");
     let family = [&later.ancestors[..], &[chain]].concat();
@@ -384,7 +388,8 @@ async fn recover_with(
         descent.abandoned.iter().for_each(|abandoned| eprintln!("warning: {abandoned}"));
     }
     let spec = existing.as_ref().map_or(&file.spec, |cluster| &cluster.spec);
-    let needed = inspect(&reader, &recovery, spec).await.map_err(failed)?;
+    let inspection = inspect(&reader, &recovery, spec, wanted.patience(is_replica)).await;
+    let Inspection { bytes: needed, missing } = inspection.map_err(failed)?;
     let list = clients(scope, wanted, &mut file, (&reader, &kept), (chain, &chains)).await?;
     let (mut new, manifest) = match &existing {
         Some(live) => {
@@ -402,7 +407,14 @@ async fn recover_with(
     {
         eprintln!("takes over the witnessed anchor log of chain {chain}");
     }
+    check_reader(&new.spec).map_err(failed)?;
     let mut questions = questions(wanted, &later, is_copy);
+    questions.extend(missing.filter(|_| is_replica).map(|missing| {
+        format!(
+            "The replica may be lagging: {missing}. Pass --wait to give it time, or --sequence to \
+             stop before the hole. Otherwise the nodes get only the records after it."
+        )
+    }));
     questions.extend(accident.iter().map(|(_, question)| question.clone()));
     if !questions.is_empty() {
         confirm(wanted.yes, trial, &questions.join("\n"))?;
@@ -423,7 +435,7 @@ async fn recover_with(
         bootstrap.recovery.requested_at = Timestamp::from_second(now + 1).ok().map(Time);
     }
     let mut verb = "created";
-    if prepare_namespace(scope, wanted, None).await? {
+    if prepare_namespace(scope, wanted, credentials).await? {
         let secrets = file.secrets.iter_mut().map(|secret| &mut secret.metadata);
         let config_maps = file.config_maps.iter_mut().map(|map| &mut map.metadata);
         let accounts = file.service_accounts.iter_mut().map(|account| &mut account.metadata);

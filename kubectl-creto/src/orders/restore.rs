@@ -4,6 +4,7 @@ use super::{
     Trial,
     bucket::{Reader, local_credentials},
     destination::Location,
+    inspect::{Patience, inspect},
     ownership::hand_over,
     status_of,
 };
@@ -13,8 +14,8 @@ use crate::{
     logs::age,
 };
 use cretoai_bucket::{
-    BackupError, history::LATEST, key::VARIABLE as KEY, point::parse_timestamp, restore::open,
-    rollback::LaterChains, timeline::Retained,
+    BackupError, history::LATEST, key::VARIABLE as KEY, point::parse_timestamp, restore::End,
+    rollback::LaterChains,
 };
 use cretoai_crds::{
     Bootstrap, CretoBackup, CretoBackupStatus, CretoCluster, CretoClusterSpec, Destination,
@@ -40,7 +41,7 @@ pub struct Restore {
     /// Recreate the cluster of this recovery file under its name, with its gateway, clients and
     /// backups, from the newest chain that continues it. A CretoCluster that waits is filled, and a
     /// chain that started empty in its place is replaced after a confirmation.
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["list", "like", "bucket"])]
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["list", "like"])]
     #[arg(help_heading = "From a recovery file")]
     pub recovery_file: Option<std::path::PathBuf>,
     /// Admit the clients in the recovery file, even those that were revoked since.
@@ -113,6 +114,23 @@ pub struct Restore {
     #[arg(long, value_name = "TIME", value_parser = parse_timestamp, allow_hyphen_values = true)]
     #[arg(help_heading = "What to restore")]
     pub time: Option<Timestamp>,
+    /// For a switchover: status.chainEnd of the hibernated cluster. Refuses unless the bucket ends
+    /// exactly there, and lacks no record.
+    #[arg(long, value_name = "CHAIN:SEQUENCE", help_heading = "What to restore")]
+    #[arg(conflicts_with_all = ["from", "sequence", "time", "chain_hash"])]
+    pub end: Option<End>,
+    /// How long to wait for objects that the bucket lacks, such as 5m. A replica may get them.
+    #[arg(long, value_name = "AGE", value_parser = age, help_heading = "What to restore")]
+    pub wait: Option<SignedDuration>,
+    /// Restore only about this many MiB of the newest records, after checking that the bucket lists
+    /// the others. It then has their only copy, and the cluster's history reader serves them.
+    #[arg(long, value_name = "MIB", conflicts_with = "drill", help_heading = "What to restore",
+        value_parser = clap::value_parser!(i32).range(1..=1 << 30))]
+    pub newest: Option<i32>,
+    /// If the restore leaves out an erasure order, give the nodes only the records after the hidden
+    /// entries. Without this flag, such a restore is refused.
+    #[arg(long, help_heading = "What to restore")]
+    pub start_after_hidden: bool,
     #[command(flatten)]
     pub trial: Trial,
     #[command(flatten)]
@@ -120,6 +138,15 @@ pub struct Restore {
 }
 
 impl Restore {
+    /// The chain that --chain-id or --end names.
+    pub(super) fn named_chain(&self) -> Option<String> {
+        self.chain_id.clone().or(self.end.map(|end| end.chain_id.to_string()))
+    }
+
+    pub(super) fn patience(&self, is_replica: bool) -> Patience {
+        Patience { wait: self.wait.unwrap_or_default().unsigned_abs(), is_replica }
+    }
+
     /// Whether the user asks for less than all that the bucket has.
     pub(super) fn rolls_back(&self) -> bool {
         self.roll_back
@@ -165,7 +192,7 @@ pub async fn restore(scope: &Scope, wanted: &Restore) -> Result<(), Error> {
         return Ok(());
     }
     let archiving = archiving_chain(scope, wanted).await;
-    let backup = match (&wanted.chain_id, &archiving) {
+    let backup = match (wanted.named_chain(), &archiving) {
         (None, None) => Some(verified(scope, wanted).await?),
         _ => None,
     };
@@ -189,10 +216,11 @@ pub async fn restore(scope: &Scope, wanted: &Restore) -> Result<(), Error> {
     let whole_size = status.as_ref().and_then(|it| it.restore_bytes.or(it.size_bytes));
     let mut recovery = recovery(wanted, status, present.map(|backup| &backup.destination))?;
     recovery.chain_id = recovery.chain_id.or(archiving);
-    if is_latest && is_archived {
+    if is_latest && (is_archived || wanted.end.is_some()) {
         (recovery.id, recovery.chain_hash) = (Some(LATEST.into()), wanted.chain_hash.clone());
     }
-    let secret = secret(wanted, &mut recovery).map_err(failed)?;
+    let destination = recovery.destination.get_or_insert_default();
+    let secret = secret(wanted, &wanted.new, destination).map_err(failed)?;
     let reader = Reader::new(scope, &recovery.destination.clone().unwrap_or_default()).await;
     let chain = recovery.chain_id.as_ref().and_then(|id| id.parse().ok());
     let is_live = like.iter().flat_map(|it| &it.status).any(|it| it.chain_id == recovery.chain_id);
@@ -211,8 +239,9 @@ pub async fn restore(scope: &Scope, wanted: &Restore) -> Result<(), Error> {
     };
     spec.replicas = wanted.replicas.unwrap_or(spec.replicas);
     let is_partial = recovery.sequence.is_some() || recovery.time.is_some();
-    let needed = match inspect(&reader, &recovery, &spec).await {
-        Ok(needed) => Some(needed),
+    check_reader(&spec).map_err(failed)?;
+    let needed = match inspect(&reader, &recovery, &spec, wanted.patience(false)).await {
+        Ok(inspection) => Some(inspection.bytes),
         // This machine may lack the credentials or the route that the restore's Job has.
         Err(
             error @ (BackupError::Bucket { .. }
@@ -220,7 +249,8 @@ pub async fn restore(scope: &Scope, wanted: &Restore) -> Result<(), Error> {
             | BackupError::Unreadable { .. }),
         ) => {
             eprintln!("the bucket was not checked from here: {error}");
-            let whole_size = whole_size.filter(|_| spec.storage.records.is_none());
+            let whole_size =
+                whole_size.filter(|_| spec.storage.records.is_none() && wanted.newest.is_none());
             whole_size.and_then(|size| u64::try_from(size).ok())
         }
         Err(error) => return Err(failed(error.to_string())),
@@ -271,9 +301,12 @@ async fn archiving_chain(scope: &Scope, wanted: &Restore) -> Option<String> {
     status.archive?.sequence.and(status.chain_id)
 }
 
-/// The Secret for --credentials-from-env. The recovery's destination then refers to it.
-fn secret(wanted: &Restore, recovery: &mut Recovery) -> Result<Option<Secret>, String> {
-    let Some(destination) = &mut recovery.destination else { return Ok(None) };
+/// The Secret of the cluster `name` for --credentials-from-env. `destination` then refers to it.
+pub(super) fn secret(
+    wanted: &Restore,
+    name: &str,
+    destination: &mut Destination,
+) -> Result<Option<Secret>, String> {
     if !wanted.location.credentials_from_env {
         return Ok(None);
     }
@@ -283,9 +316,9 @@ fn secret(wanted: &Restore, recovery: &mut Recovery) -> Result<Option<Secret>, S
         let keys: Vec<_> = keys.iter().map(|(key, _)| *key).collect();
         return Err(format!("--credentials-from-env needs credentials in {}", keys.join(", ")));
     }
-    let name = format!("{}-bucket", wanted.new);
+    let name = format!("{name}-bucket");
     let location = Location { credentials_secret: Some(name.clone()), ..wanted.location.clone() };
-    *destination = location.destination().unwrap_or_default();
+    *destination = location.over(destination).unwrap_or_default();
     if is_set(KEY) {
         destination.encryption_secret.get_or_insert_with(|| name.clone());
     }
@@ -293,52 +326,19 @@ fn secret(wanted: &Restore, recovery: &mut Recovery) -> Result<Option<Secret>, S
     Ok(Some(Secret { metadata, string_data: Some(variables), ..Secret::default() }))
 }
 
-/// Checks the backup in the bucket. Returns the bytes that each volume needs for it.
-pub(super) async fn inspect(
-    reader: &Reader,
-    recovery: &Recovery,
-    spec: &CretoClusterSpec,
-) -> Result<u64, BackupError> {
-    let unchecked =
-        |why: String| BackupError::Bucket { action: "opening", object: "it".into(), why };
-    let hash = |text: &Option<String>| text.as_ref().and_then(|text| text.parse().ok());
-    let (Some(id), Some(chain)) = (&recovery.id, hash(&recovery.chain_id)) else {
-        return Err(unchecked("the backup has no valid chain ID".into()));
-    };
-    let repository = reader.repository(chain);
-    let repository = repository.map_err(|error| unchecked(error.to_string()))?;
-    let mut timeline = open(&repository, id, hash(&recovery.chain_hash)).await?;
-    if recovery.sequence.is_none() && recovery.time.is_none() {
-        timeline.check_complete()?;
+/// Refuses a short restore if nothing would serve the records that it leaves in the bucket.
+pub(super) fn check_reader(spec: &CretoClusterSpec) -> Result<(), String> {
+    let recovery = spec.bootstrap.as_ref().map(|bootstrap| &bootstrap.recovery);
+    let source =
+        recovery.filter(|it| it.newest_mb.is_some()).and_then(|it| it.destination.as_ref());
+    match source.filter(|source| !spec.reads_history_from(source)) {
+        None => Ok(()),
+        Some(source) => Err(format!(
+            "--newest needs a history reader for the older records: spec.api, and \
+             spec.backup.continuous.history with {} as the destination",
+            source.place()
+        )),
     }
-    let (sequence, time) = (timeline.manifest.sequence, timeline.manifest.made_at);
-    let first = timeline.manifest.first();
-    match timeline.end_time(&repository).await {
-        Ok(end) => eprintln!("the backup has records {first} to {sequence}, as of {end}"),
-        // An earlier point or another copy may do. If not, the Job names the sequence to pass.
-        Err(error)
-            if error.is_unreadable()
-                && (id == "latest" || recovery.sequence.is_some() || recovery.time.is_some()) =>
-        {
-            eprintln!("warning: the backup has records {first} to {sequence}, but {error}");
-        }
-        Err(error) => return Err(error),
-    }
-    let is_later = recovery.sequence.is_some_and(|wanted| wanted.unsigned_abs() > sequence)
-        || recovery.time.as_ref().is_some_and(|wanted| wanted.0 > time);
-    if is_later {
-        let why = format!("it ends at sequence {sequence} and {time}; name an earlier point");
-        return Err(BackupError::Settings(why));
-    }
-    let kept = spec.storage.records.as_ref();
-    let retained = Retained {
-        max_age: kept
-            .and_then(|it| it.max_age_hours)
-            .map(|it| SignedDuration::from_hours(it.into())),
-        max_size: kept.and_then(|it| it.max_size_mb).map(|it| u64::from(it.unsigned_abs()) << 20),
-    };
-    timeline.retain(&repository, retained, sequence).await?;
-    Ok(timeline.manifest.restore_size())
 }
 
 /// The bytes of a Kubernetes quantity.
@@ -463,7 +463,7 @@ pub(super) fn recovery(
 ) -> Result<Recovery, Error> {
     let status = status.unwrap_or_else(|| CretoBackupStatus {
         id: Some(wanted.from.clone()),
-        chain_id: wanted.chain_id.clone(),
+        chain_id: wanted.named_chain(),
         chain_hash: wanted.chain_hash.clone(),
         ..CretoBackupStatus::default()
     });
@@ -488,6 +488,9 @@ pub(super) fn recovery(
         destination: Some(destination),
         sequence: wanted.sequence,
         time: wanted.time.map(Time),
+        end: wanted.end.map(|end| end.to_string()),
+        newest_mb: wanted.newest,
+        start_after_hidden: wanted.start_after_hidden.then_some(true),
         // Kubernetes drops fractions of a second.
         requested_at: Timestamp::from_second(Timestamp::now().as_second() + 1).ok().map(Time),
     })

@@ -310,7 +310,8 @@ fn headline(
     members: &[Member],
 ) -> (&'static str, String) {
     let Word::Old { since, .. } = word else {
-        let ready = condition(status, "Ready").map_or("Unknown", |ready| match &*ready.status {
+        let absent = if status.standby.is_some() { "False" } else { "Unknown" };
+        let ready = condition(status, "Ready").map_or(absent, |ready| match &*ready.status {
             "True" => "True",
             "False" => "False",
             _ => "Unknown",

@@ -296,6 +296,10 @@ fn about_reason(seen: &Seen, account: &Account, reason: &str) -> Option<Step> {
             format!("kubectl describe job {name}-ledgers{flags}"),
             "correct spec.backup.destination or its credentials; the search is retried",
         ),
+        "ReplicaEmpty" => Step::new(
+            format!("kubectl edit creto {name}{flags}"),
+            "set spec.backup.destination to the replica, and check the bucket's replication",
+        ),
         "HostLost" => Step::new(
             format!("kubectl get nodes{}", seen.way),
             "a Node does not report, but its validators participate: check its kubelet",
@@ -434,7 +438,8 @@ fn in_progress(seen: &Seen, account: &Account) -> Option<Step> {
         return wait(format!("condition={}={}", rule.kind, rule.healthy));
     }
     let command = format!("kubectl describe creto {name}{flags}");
-    (account.ready != "True" && !seen.cluster.spec.hibernate)
+    let is_standby = status.is_some_and(|status| status.standby.is_some());
+    (account.ready != "True" && !seen.cluster.spec.hibernate && !is_standby)
         .then(|| Step::new(command, "its Events say what happened last"))
 }
 
