@@ -1,0 +1,214 @@
+"""A failover, the return of the old region and a switchover back, as the manual describes them."""
+
+import json
+import os
+import shutil
+import subprocess
+import time
+from base64 import b64encode
+from contextlib import ExitStack
+from pathlib import Path
+
+import recovery_file
+from audit_trail import upload
+from conftest import BINARIES, Lab, get
+from cretoai.receipt import genesis_of
+from harness import Programs, Response, preloadable, request, wait_for
+from history import KEYS
+
+KEY = KEYS["CRETO_BACKUP_KEY"]
+
+
+class Region:
+    """One validator with its archiver, history reader and gateway, and a directory as its bucket.
+
+    Its clocks are set back by `seconds_ago`. A restore waits for a minute after the last record,
+    and a later region skips that wait by having a later clock.
+    """
+
+    def __init__(self, lab: Lab, name: str, host: str, seconds_ago: int) -> None:
+        self.lab, self.name, self.host = lab, name, host
+        self.bucket = Path(f"{name}-bucket").resolve()
+        self.bucket.mkdir()
+        self.env = {"LD_PRELOAD": str(Path("clock.c.so").resolve()), "CRETO_BACKUP_KEY": KEY}
+        self.env |= {"SECONDS_AGO": str(seconds_ago)}
+        self.env |= {"CRETO_BACKUP_BUCKET": f"file://{self.bucket}"}
+
+    @property
+    def chain_id(self) -> str:
+        return genesis_of(Path(f"{self.name}/genesis").read_bytes()).chain_id.hex()
+
+    def spawn(self, role: str, program: str, *arguments: str) -> None:
+        self.lab.spawn(f"{self.name}-{role}", program, *arguments, **self.env)
+
+    def attempt(self, program: str, *arguments: str) -> subprocess.CompletedProcess[str]:
+        command, env = [str(BINARIES / program), *arguments], os.environ | self.env
+        return subprocess.run(command, env=env, capture_output=True, text=True, timeout=120)
+
+    def run(self, program: str, *arguments: str) -> str:
+        result = self.attempt(program, *arguments)
+        assert result.returncode == 0, result.stderr
+        return result.stdout
+
+    def status(self, port: int, path: str) -> dict:
+        return json.loads(get(f"http://{self.host}:{port}{path}") or "{}")
+
+    def init(self, *flags: str) -> None:
+        self.run("cretoai-node", "init", "--nodes=1", f"--host={self.host}", *flags, self.name)
+        self.start_node()
+
+    def start_node(self) -> None:
+        flags = f"--config={self.name}/node-0/node.toml", f"--api-listen={self.host}:8080"
+        self.spawn("node", "cretoai-node", "run", *flags)
+        wait_for("the node", lambda: bool(get(f"http://{self.host}:9090/health")))
+
+    def restore(self, chain_id: str, *flags: str) -> subprocess.CompletedProcess[str]:
+        flags += (f"--chain-id={chain_id}", f"--dir={self.name}")
+        return self.attempt("cretoai-backup", "restore", "latest", *flags)
+
+    def start_services(self) -> None:
+        chain = f"--chain-id={self.chain_id}"
+        flags = [f"--node={self.host}:9000", f"--reader={self.name}/control/control.key"]
+        flags += [f"--listen={self.host}:8002", "--cluster=ledger/prod", "--max-lag=1s"]
+        self.spawn("archiver", "cretoai-backup", "archive", chain, *flags)
+        flags = [f"--listen={self.host}:8003", "--history-key=history.key"]
+        self.spawn("reader", "cretoai-backup", "serve", chain, *flags)
+        self.start_gateway()
+
+    def start_gateway(self, *more: str) -> None:
+        flags = [f"--genesis={self.name}/genesis", f"--node=node-0=http://{self.host}:8080"]
+        flags += [f"--listen={self.host}:8000", f"--metrics-listen={self.host}:8001"]
+        flags += [f"--history=https://{self.host}:8003", "--history-key=history.key"]
+        self.spawn("gateway", "cretoai-api", *flags, f"--fence=http://{self.host}:8002", *more)
+        wait_for("the gateway", lambda: bool(get(f"http://{self.host}:8001/ready")))
+
+    def stop(self, *roles: str) -> None:
+        roles = roles or ("gateway", "reader", "archiver", "node")
+        self.lab.kill(*(f"{self.name}-{role}" for role in roles))
+
+    def send(self, event: bytes) -> Response:
+        url = f"http://{self.host}:8000/v1/intake/audit?ids=true"
+        return request("POST", url, {"Content-Type": "text/plain"}, event)
+
+    def write(self, event: bytes) -> str:
+        """Returns the event's id once the bucket has it."""
+        response = self.send(event)
+        assert response.status == 200, response.body
+        self.await_archive()
+        return response.json()["ids"][0]
+
+    def await_archive(self) -> int:
+        end = self.status(8080, "/v1/status")["sequence"]
+        wait_for("the archive", lambda: (self.status(8002, "/status").get("sequence") or 0) >= end)
+        return end
+
+    def replicate_to(self, other: "Region") -> None:
+        # A file that is still being written has a "#" in its name.
+        pending = shutil.ignore_patterns("*#*")
+        shutil.copytree(self.bucket, other.bucket, ignore=pending, dirs_exist_ok=True)
+
+    def ids(self) -> list[str]:
+        pages = []
+
+        def is_complete() -> bool:
+            pages.append(self.status(8000, "/v1/entries?topic=audit&order=asc&from=1"))
+            return bool(pages[-1].get("complete"))
+
+        wait_for("a complete search", is_complete)
+        return [entry["id"] for entry in pages[-1]["entries"]]
+
+
+def check_plugin(bucket: list[str], replica: Path, first_chain: str, end: str) -> None:
+    """A recovery file of the first chain, whose own bucket is lost, finds its successor."""
+    prefix = f"replica-{time.time_ns()}"
+    shutil.copytree(replica, f"upload/{prefix}")
+    upload(bucket, Path("upload"))
+    programs, file = Programs(BINARIES, Path("plugin")), "--recovery-file=prod.age"
+
+    def cluster(prefix: str) -> dict:
+        s3 = {"bucket": bucket[1], "endpoint": bucket[3], "credentialsSecret": "bucket"}
+        destination = {"s3": s3 | {"prefix": prefix}, "encryptionSecret": "backup-key"}
+        backup = {"destination": destination, "continuous": {"history": {}}}
+        return {"metadata": {"name": "prod"}, "spec": {"replicas": 4, "api": {}, "backup": backup}}
+
+    def restore(objects: dict, *flags: str) -> subprocess.CompletedProcess[str]:
+        return recovery_file.attempt_plugin(programs, objects, "restore", file, *flags)
+
+    lost = recovery_file.secrets() | {
+        "configmaps/prod-genesis": {"metadata": {"name": "prod-genesis"}},
+        "cretoclusters/prod": cluster("lost") | {"status": {"chainId": first_chain}},
+    }
+    recovery_file.run_plugin(programs, lost, "recovery-file", "prod", "--file=prod.age")
+    created: dict = {}
+    result = restore(created, f"--bucket=s3://{bucket[1]}/{prefix}", "--newest=1")
+    assert result.returncode == 0, result.stderr
+    spec = created["cretoclusters/prod"]["spec"]
+    recovery = spec["bootstrap"]["recovery"]
+    assert (recovery["chainId"], recovery["newestMb"]) == (end.partition(":")[0], 1)
+    assert recovery["destination"] == spec["backup"]["destination"]
+    assert recovery["destination"]["s3"]["prefix"] == prefix
+
+    standby = {"cretoclusters/prod": cluster(prefix)}
+    assert restore(standby, f"--end={end}0").returncode == 1
+    assert list(standby) == ["cretoclusters/prod"], "a refused restore creates nothing"
+    result = restore(standby, f"--end={end}")
+    assert result.returncode == 0, result.stderr
+
+
+def test_failover_fences_the_old_region_and_a_switchover_loses_nothing(
+    bucket: list[str], tmp_path: Path, monkeypatch
+) -> None:
+    monkeypatch.chdir(tmp_path)
+    preloadable("clock.c", tmp_path)
+    Path("history.key").write_bytes(os.urandom(32))
+    with ExitStack() as stack:
+        lab = Lab(stack, bucket)
+        east = Region(lab, "east", "127.0.80.41", 400)
+        west = Region(lab, "west", "127.0.80.42", 200)
+        east.init()
+        east.run("cretoai-node", "protocol", "3", "--dir=east")
+        east.start_services()
+        # Random bytes do not compress, so a restore of 1 MiB leaves some of them in the bucket.
+        kept = [east.write(b64encode(os.urandom(450_000))) for _ in range(4)]
+        east.replicate_to(west)
+        east.write(b"the replication had no time for this event")
+        east.stop()
+
+        west.init("--restore")
+        restored = west.restore(east.chain_id, "--newest=1")
+        assert restored.returncode == 0, restored.stderr
+        result = json.loads(restored.stdout)
+        assert result["first"] > 1 and result["warning"]
+        west.start_services()
+        kept.append(west.write(b"after the failover"))
+        assert west.ids() == kept
+
+        # The old region returns, and the replication resumes.
+        west.replicate_to(east)
+        east.start_node()
+        east.start_services()
+        refused = east.send(b"from a shipper that still has the old address")
+        assert (refused.status, refused.json()["code"]) == (503, "superseded")
+        assert len(east.ids()) == 5 and east.status(8001, "/config")["fenced"]
+        east.stop("gateway")
+        east.start_gateway(f"--abandoned-chain={west.chain_id}", "--queries-toml=[[query]]")
+        config = east.status(8001, "/config")
+        assert not config["fenced"] and config["queryError"]
+        east.stop()
+
+        kept.append(west.write(b"before the switchover"))
+        west.stop("gateway")
+        end = f"{west.chain_id}:{west.await_archive()}"
+        west.stop()
+        home = Region(lab, "home", "127.0.80.41", 0)
+        east.replicate_to(home)
+        home.init("--restore")
+        assert home.restore(east.chain_id).returncode == 1, "another chain continues it"
+        assert home.restore(west.chain_id, f"--end={end}").returncode == 1, "the replica lags"
+        west.replicate_to(home)
+        check_plugin(bucket, home.bucket, east.chain_id, end)
+        restored = home.restore(west.chain_id, f"--end={end}", "--wait=1m")
+        assert restored.returncode == 0, restored.stderr
+        home.start_services()
+        kept.append(home.write(b"after the switchover"))
+        assert home.ids() == kept
