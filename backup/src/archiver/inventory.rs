@@ -4,6 +4,7 @@ use super::{Archiver, Inventory, MAX_TIMEOUT, announce::Announcement};
 use crate::BackupError;
 use cretoai_control::archiver::Loss;
 use cretoai_types::Hash;
+use jiff::SignedDuration;
 use tokio::time::timeout;
 use tracing::{info, warn};
 
@@ -11,6 +12,8 @@ use tracing::{info, warn};
 const INTERVAL_LAGS: u32 = 5;
 /// Consecutive failures after which the archive is degraded, because its state is unknown.
 const FAILURES: u32 = 3;
+/// A failed scrub downloads its whole batch again, so it is not retried with every inventory.
+const SCRUB_BACKOFF: SignedDuration = SignedDuration::from_hours(1);
 
 /// What the last inventory found.
 #[derive(Default)]
@@ -44,6 +47,7 @@ impl Findings {
 impl Archiver {
     /// Takes the inventory now and then, until it is dropped.
     pub(super) async fn run_inventory(&self) {
+        let mut scrub_failed_at = None;
         loop {
             let interval = if self.state().inventory.error.is_some() { 1 } else { INTERVAL_LAGS };
             timeout(self.max_lag * interval, self.needs_inventory.notified()).await.unwrap_or(());
@@ -54,21 +58,26 @@ impl Archiver {
             let warning = failure.map(|error| format!("an accepted loss is not logged: {error:#}"));
             warning.iter().for_each(|warning| warn!("{warning}"));
             self.state().loss_warning = warning;
-            if let Some(inventory) = inventory {
-                self.scrub(&inventory).await;
+            let now = self.repository.now();
+            let is_due =
+                scrub_failed_at.is_none_or(|at| now.duration_since(at).abs() >= SCRUB_BACKOFF);
+            if let Some(inventory) = inventory.filter(|_| is_due) {
+                scrub_failed_at = (!self.scrub(&inventory).await).then_some(now);
             }
         }
     }
 
-    /// Reads old objects again, unless scheduled backups do.
-    async fn scrub(&self, inventory: &Inventory) {
+    /// Reads old objects again, unless scheduled backups do. Returns whether that succeeded.
+    async fn scrub(&self, inventory: &Inventory) -> bool {
         let scrubbed = Box::pin(inventory.scrub()).await;
         if matches!(scrubbed, Ok(true)) {
             self.needs_inventory.notify_one();
         }
         let warning = scrubbed.err().map(|error| format!("old objects were not re-read: {error}"));
         warning.iter().for_each(|warning| warn!("{warning}"));
+        let has_succeeded = warning.is_none();
         self.state().scrub_warning = warning;
+        has_succeeded
     }
 
     /// Withdraws the watermark if its backup is not intact. The inventory may follow another one.

@@ -11,7 +11,7 @@ use tracing::{info, warn};
 /// The directory of the time up to which the reads are done.
 const CURSORS: &str = "scrub";
 /// The most bytes that are read before the cursor is saved, and so the most that a restart repeats.
-const BATCH_BYTES: u64 = 4 << 30;
+const BATCH_BYTES: u64 = 1 << 30;
 
 const fn is_readable(span: &Span) -> bool {
     span.fault.is_none()

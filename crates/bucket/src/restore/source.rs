@@ -217,6 +217,8 @@ impl<'a> Source<'a> {
     async fn end_of(&self, id: &str) -> Result<(Self, Mark), BackupError> {
         let mut older = Self::new(self.repository, Timeline::open(self.repository, id).await?);
         older.timeline.is_latest = true;
+        // The earlier records are those of this ledger, even if the backup has another name.
+        older.timeline.manifest.cluster.clone_from(&self.timeline.manifest.cluster);
         Box::pin(prepend_earlier(self.repository, &mut older.timeline)).await?;
         let mark = older.find(Point::Sequence(older.timeline.manifest.sequence)).await?;
         Ok((older, mark))

@@ -36,7 +36,7 @@ fn judge(nodes: &[(String, PruningStatus)]) -> Finding {
         ("True", "OtherArchive", why.to_owned())
     } else if !blocked.is_empty() {
         let why = format!(
-            "{} exceed spec.storage.records, but no verified backup has their oldest records; \
+            "{} exceed spec.storage.records, but no recently verified backup has their oldest records; \
              check BackupHealthy and ContinuousArchiving, or create a backup",
             blocked.join(", ")
         );
