@@ -100,7 +100,7 @@ last-copy: ## pruning under outages, restarts and key changes in seeded orders; 
 archive-sim: ## the archive's simulator; SEEDS=500 SEED_BASE=0 (5 min)
 	@CRETO_SEED=$(or $(SEED_BASE),0) CRETO_SEEDS=$(or $(SEEDS),500) scripts/cargo test -p cretoai-backup --test sim explored
 
-mutants-archive: ## cargo-mutants on the archive's pure rules; needs cargo-mutants
+mutants-archive: ## cargo-mutants on the archive's pure rules
 	@scripts/long/mutants-archive
 
 histories: ## the operator's disruption rules in random histories; COUNT=100000 MINUTES=20
@@ -140,7 +140,10 @@ import: ## an import of a million events, killed 20 times; its rate and memory
 log-lives: ## 500 seeded lives of an imported log
 	@CRETO_SEEDS=500 scripts/cargo test -p cretoai-cli --test it each_event_of_a_log
 
-opensearch: ## 2,000 generated queries, compared with a real OpenSearch
+alerts: ## five failures among 100,000 addresses fire in a real Prometheus
+	@$(TEST_BINARIES) && scripts/long/alerts
+
+opensearch: ## 2,000 generated queries in each syntax, compared with a real OpenSearch
 	@$(TEST_BINARIES) && scripts/long/opensearch
 
 shippers: applications ## kube-apiserver, OTel, MinIO and syslog-ng write to the intake while the quorum is lost
