@@ -8,7 +8,6 @@ use super::{
     journal::State,
     plan::{File, refuse},
     progress::Progress,
-    repeats::Repeats,
 };
 use crate::{
     search::output::printable,
@@ -268,7 +267,7 @@ pub(super) async fn check(
         Ok(_) if has_only_hmacs == Some(true) => Some("the topic stores only salted digests"),
         Ok(Found { count, .. }) => {
             let repeats = match count {
-                0 => Repeats::default(),
+                0 => Default::default(),
                 _ => ledger.repeats((files, &sampled), &recent, settings).await?,
             };
             refuse(repeats.refusals)?;
