@@ -195,6 +195,11 @@ struct Place {
     #[arg(long = "unrelated-chain", env = "CRETO_UNRELATED_CHAINS", value_name = "ID")]
     #[arg(value_delimiter = ',', help_heading = "Trust")]
     unrelated: Vec<Hash>,
+    /// A chain of the same cluster that was given up. If no key reads it, its erasure orders are
+    /// left out; otherwise they still apply.
+    #[arg(long = "abandoned-chain", env = "CRETO_ABANDONED_CHAINS", value_name = "ID")]
+    #[arg(value_delimiter = ',', help_heading = "Trust")]
+    abandoned: Vec<Hash>,
 }
 
 /// Lists the flags of [`Bucket`] under one heading. `next_help_heading` would also take all later
@@ -211,7 +216,7 @@ impl Place {
     }
 
     fn relatives(&self, repository: &Repository) -> Relatives {
-        Relatives::new(repository, self.chain_id, &self.unrelated)
+        Relatives::new(repository, self.chain_id, &self.unrelated).with_abandoned(&self.abandoned)
     }
 
     /// Opens the repository for a command that hands out the content of entries. It then also obeys

@@ -123,6 +123,8 @@ struct State {
     timeline: Option<Timeline>,
     /// The chains that have taken this one's place, once the bucket was searched.
     successors: Option<Vec<crate::rollback::Successor>>,
+    /// Why the last search for them failed.
+    search_error: Option<String>,
     /// The nodes that failed since they last delivered records. They are tried last.
     failed: BTreeSet<String>,
 }

@@ -17,7 +17,7 @@ use tracing::warn;
 pub(super) const PATH: &str = "/status/successors";
 /// The longest interval between two searches.
 const MAX_INTERVAL: Duration = Duration::from_secs(60);
-/// The interval until the first search has succeeded. A starting gateway waits for that.
+/// The first backoff after a failure. It is short, because a starting gateway waits for a result.
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
 impl Archiver {
@@ -25,25 +25,34 @@ impl Archiver {
     /// stands while the bucket fails.
     pub async fn run_successor_search(&self) {
         let mut relatives = Relatives::new(&self.repository, self.chain_id, &[]);
+        let first_backoff = RETRY_INTERVAL.min(self.max_lag);
+        let mut backoff = first_backoff;
         loop {
-            match relatives.successors(owner(&self.cluster)).await {
+            let interval = match relatives.successors(owner(&self.cluster)).await {
                 Ok(found) => {
                     let known = self.state().successors.replace(found.clone()).unwrap_or_default();
                     for Successor { chain_id, is_authentic, .. } in
                         found.iter().filter(|next| !known.contains(next))
                     {
-                        warn!(%chain_id, is_authentic, "a restored chain continues this one");
+                        warn!(%chain_id, is_authentic, "a restored chain may continue this one");
                     }
+                    (self.state().search_error, backoff) = (None, first_backoff);
+                    MAX_INTERVAL.min(self.max_lag)
                 }
-                Err(error) => warn!(%error, "cannot search the bucket for a successor"),
-            }
-            let has_result = self.state().successors.is_some();
-            let interval = if has_result { MAX_INTERVAL } else { RETRY_INTERVAL };
-            tokio::time::sleep(interval.min(self.max_lag)).await;
+                Err(error) => {
+                    if self.state().search_error.replace(error.to_string()).is_none() {
+                        warn!(%error, "cannot search the bucket for a successor");
+                    }
+                    let doubled = MAX_INTERVAL.min(backoff * 2);
+                    std::mem::replace(&mut backoff, doubled)
+                }
+            };
+            tokio::time::sleep(interval).await;
         }
     }
 
-    /// Returns the report. Its `successors` are null until a search has succeeded.
+    /// Returns the report. Its `successors` are null until a search has succeeded, and its `error`
+    /// is null unless the last one has failed.
     pub(super) fn successor_report(&self) -> Value {
         let describe = |next: Successor| {
             let chain_id = next.chain_id.to_string();
@@ -51,7 +60,8 @@ impl Archiver {
         };
         let found = self.state().successors.clone();
         let successors = found.map(|found| Vec::from_iter(found.into_iter().map(describe)));
-        json!({ "chainId": self.chain_id.to_string(), "successors": successors })
+        let error = self.state().search_error.clone();
+        json!({ "chainId": self.chain_id.to_string(), "successors": successors, "error": error })
     }
 
     /// Returns the metric in the text format of Prometheus, once a search has succeeded.

@@ -51,16 +51,17 @@ fn key(seed: u8) -> SecretKey {
 impl Chain {
     /// An empty chain. Every call returns one with the same ID.
     pub fn new() -> Self {
-        static EMPTY: LazyLock<Chain> = LazyLock::new(Chain::bootstrap);
+        static EMPTY: LazyLock<Chain> = LazyLock::new(|| Chain::bootstrap(1_000));
         EMPTY.clone()
     }
 
-    fn bootstrap() -> Self {
+    /// An empty chain whose ID depends on `created_ms`.
+    pub fn bootstrap(created_ms: u64) -> Self {
         let (key, admin) = (key(1), key(9));
         let proof = key.sign(&Genesis::possession_message("test", "a"));
         let member = GenesisMember { name: "a".into(), key: key.public_key().clone(), proof };
         let admins = AdminPolicy::one(admin.public_key().clone());
-        let genesis = Genesis::new("test", admins, vec![member], 1_000);
+        let genesis = Genesis::new("test", admins, vec![member], created_ms);
         let (id, validators) = (genesis.chain_id(), genesis.validators());
         let genesis = SignedGenesis::sign(genesis, &[&admin]);
         let proof = ChainProof { genesis, epochs: Vec::new(), checkpoint: None };
@@ -88,7 +89,13 @@ impl Chain {
 
     /// A new chain that continues this one.
     pub fn restored(&self) -> Self {
+        self.restored_at(self.genesis().created_ms)
+    }
+
+    /// As [`Self::restored`], with the time in its genesis.
+    pub fn restored_at(&self, created_ms: u64) -> Self {
         let (mut genesis, checkpoint) = (self.genesis().clone(), self.checkpoint(None));
+        genesis.created_ms = created_ms;
         genesis.origin = Some(Origin { chain_id: self.id, checkpoint, time_ms: 1_000 });
         let (id, validators) = (genesis.chain_id(), genesis.validators());
         let genesis = SignedGenesis::sign(genesis, &[&key(9)]);

@@ -197,6 +197,136 @@ async fn unreadable_namesake_with_orders_withholds_content_unless_it_is_declared
     new.verified_backup(&open_with_key(&mock, &new, "2"), "prod").await;
     assert_eq!(serves_second_event(&reader).await, None);
     Relatives::new(&repository, old.id, &[new.id]).apply_orders().await.unwrap();
+
+    let relatives = |repository| Relatives::new(repository, old.id, &[]);
+    assert_eq!(relatives(&repository).find_unreadable().await.unwrap(), Some(new.id));
+    let mut abandoning = relatives(&repository).with_abandoned(&[new.id]);
+    assert_eq!(abandoning.find_unreadable().await.unwrap(), None);
+    assert!(abandoning.apply_orders().await.unwrap().is_empty());
+    let with_key = open_with_key(&mock, &old, "2");
+    let orders = relatives(&with_key).with_abandoned(&[new.id]).apply_orders().await.unwrap();
+    assert!(!orders.is_empty(), "an abandoned chain's readable orders still apply");
+}
+
+/// Whether the orders of any other chain apply to `chain`.
+async fn obeys_another(mock: &Mock, chain: &Chain) -> bool {
+    let mut relatives = Relatives::new(&open(mock, chain), chain.id, &[]);
+    !relatives.apply_orders().await.unwrap().is_empty()
+}
+
+#[tokio::test]
+async fn copy_of_a_dead_ancestor_does_not_act_on_the_chain_that_was_running() {
+    let (mock, dead) = (Mock::start("access-key").await, chain_of(3));
+    let [mut running, mut copy, mut rollback] =
+        [1_000, 1_500, 1_800].map(|at| dead.restored_at(at));
+    order(copy.raise(), Verb::Hide, 2);
+    copy.verified_backup(&open(&mock, &copy), "rehearsal").await;
+    for chain in [&mut running, &mut rollback] {
+        chain.start_ms = 2_000;
+        chain.grow(1, 0);
+        chain.verified_backup(&open(&mock, chain), "prod").await;
+    }
+    assert!(!obeys_another(&mock, &running).await, "the ancestor has no backup");
+    dead.verified_backup(&open(&mock, &dead), "prod").await;
+    assert!(!obeys_another(&mock, &running).await);
+    // For a chain that started later, the other one may be a successor under a new name.
+    assert!(obeys_another(&mock, &rollback).await);
+}
+
+#[tokio::test]
+async fn unnamed_chain_is_a_copy_once_its_original_has_gone_on() {
+    let (mock, mut old) = (Mock::start("access-key").await, chain_of(3));
+    let mut new = old.restored();
+    old.verified_backup(&open(&mock, &old), "").await;
+    order(new.raise(), Verb::Hide, 2);
+    new.verified_backup(&open(&mock, &new), "").await;
+    assert!(obeys_another(&mock, &old).await);
+    old.grow(1, 0);
+    old.verified_backup(&open(&mock, &old), "").await;
+    assert!(!obeys_another(&mock, &old).await);
+}
+
+/// Backs up a chain under the key "1", and its successor under `key`.
+async fn succeeded(cluster: &str, key: &str) -> (Mock, Relatives, Chain) {
+    let (mock, old) = (Mock::start("access-key").await, chain_of(1));
+    let (mut new, repository) = (old.restored(), open_with_key(&mock, &old, "1"));
+    old.verified_backup(&repository, cluster).await;
+    new.grow(1, 0);
+    new.verified_backup(&open_with_key(&mock, &new, key), cluster).await;
+    (mock, Relatives::new(&repository, old.id, &[]), new)
+}
+
+async fn assert_only_claimed(cluster: &str, key: &str) {
+    let (_mock, mut relatives, new) = succeeded(cluster, key).await;
+    let found = relatives.successors(cluster).await.unwrap();
+    let found = Vec::from_iter(found.iter().map(|next| (next.chain_id, next.is_authentic)));
+    assert_eq!(found, [(new.id, false)]);
+}
+
+#[tokio::test]
+async fn successor_under_a_new_key_is_reported_but_not_authentic() {
+    assert_only_claimed("prod", "2").await;
+}
+
+#[tokio::test]
+async fn unnamed_successor_is_reported_but_not_authentic() {
+    assert_only_claimed("", "1").await;
+}
+
+#[tokio::test]
+async fn forbidden_directory_fails_the_search_for_successors_but_no_reader() {
+    let (mock, mut relatives, new) = succeeded("prod", "1").await;
+    mock.state().unlistable = Some(new.id.to_string());
+    assert!(relatives.successors("prod").await.unwrap_err().is_forbidden());
+    relatives.apply_orders().await.unwrap();
+    mock.state().unlistable = None;
+    assert!(relatives.successors("prod").await.unwrap()[0].is_authentic);
+}
+
+#[tokio::test]
+async fn unencrypted_neighbour_is_read_only_once() {
+    let (mock, own) = (Mock::start("access-key").await, chain_of(1));
+    let (mut neighbour, repository) = (Chain::bootstrap(999), open_with_key(&mock, &own, "1"));
+    own.verified_backup(&repository, "prod").await;
+    neighbour.grow(1, 0);
+    neighbour.verified_backup(&open(&mock, &neighbour), "other").await;
+    let mut relatives = Relatives::new(&repository, own.id, &[]);
+    relatives.apply_orders().await.unwrap();
+    mock.state().requests = 0;
+    relatives.apply_orders().await.unwrap();
+    assert_eq!(mock.state().requests, 1, "only the prefix is listed");
+}
+
+#[tokio::test]
+async fn order_that_an_earlier_restore_left_out_refuses_no_later_one() {
+    let (mock, mut old) = (Mock::start("access-key").await, chain_of(3));
+    let mut new = old.raise().restored();
+    order(&mut old, Verb::Hide, 2);
+    old.verified_backup(&open(&mock, &old), "prod").await;
+    order(new.raise(), Verb::Hide, 3);
+    new.verified_backup(&open(&mock, &new), "prod").await;
+    assert_eq!(check(&mock, &new, &latest()).await.unwrap().records, 3..=8);
+    let before_own_order = Request { point: Some(Point::Sequence(7)), ..latest() };
+    assert!(matches!(check(&mock, &new, &before_own_order).await, Err(BackupError::Settings(_))));
+}
+
+#[tokio::test]
+async fn restore_waits_for_the_record_of_an_order_that_arrived_first() {
+    let (mock, mut chain) = (Mock::start("access-key").await, chain_of(3));
+    let repository = open(&mock, &chain);
+    chain.raise().verified_backup(&repository, "prod").await;
+    Cluster::of(order(&mut chain, Verb::Hide, 2)).archiver(&repository).round().await.unwrap();
+    let name = repository.increments(None).await.unwrap()[0].to_string();
+    let complete = mock.state().objects.clone();
+    mock.state().objects.retain(|path, _| !path.ends_with(&name));
+    let short = Request { newest: Some(1 << 20), ..latest() };
+    assert_eq!(check(&mock, &chain, &short).await.unwrap().missing, [6..=6]);
+
+    let patient = Request { wait: Duration::from_secs(1), ..latest() };
+    let deliver = |_: &str| mock.state().objects.clone_from(&complete);
+    let found = preflight(async || Ok(open(&mock, &chain)), &patient, deliver).await.unwrap();
+    found.check(&patient).unwrap();
+    assert_eq!((found.missing, found.records), (vec![], 1..=6));
 }
 
 #[tokio::test]

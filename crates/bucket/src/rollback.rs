@@ -189,6 +189,9 @@ struct Origins {
     name: String,
     /// Whether they were encrypted, and the last genesis is that of the directory's chain.
     is_authentic: bool,
+    /// Whether the ID of the directory's chain commits to all of them, so that no other backup of
+    /// it can name other ancestors.
+    is_complete: bool,
 }
 
 impl<'a> BackedUp<'a> {
@@ -272,7 +275,11 @@ impl Origins {
                 time_ms: genesis.created_ms,
             })
         });
+        let parents = geneses.clone().map(|genesis| Some(genesis.origin.as_ref()?.chain_id));
+        let ids = geneses.clone().map(|genesis| Some(genesis.chain_id()));
+        let is_complete = parents.chain([Some(chain_id)]).eq([None].into_iter().chain(ids));
         Ok(geneses.clone().next_back().map(|own| Self {
+            is_complete,
             restores: restores.collect(),
             created_ms: own.created_ms,
             name: own.chain_name.clone(),

@@ -121,6 +121,20 @@ impl Orders {
             || self.lost_from(first).next().is_some()
     }
 
+    /// Returns the sequence of the last order that a chain is known to have recorded.
+    pub(crate) fn last_recorded_by(&self, chain_id: Hash) -> Option<u64> {
+        let readable = self.readable.iter().map(|(chain, order)| (*chain, order.sequence));
+        let all = readable.chain(self.lost.iter().map(|name| (name.chain_id, name.sequence)));
+        all.filter(|(chain, _)| *chain == chain_id).map(|(_, sequence)| sequence).max()
+    }
+
+    /// Returns the readable orders that are kept, or that one of `chains` has recorded.
+    pub(crate) fn kept_or_recorded_by(&self, chains: &[Hash]) -> Self {
+        let mut readable = self.readable.clone();
+        readable.retain(|(chain, it)| chains.contains(chain) || it.sequence <= self.end(chain));
+        Self { ends: self.ends.clone(), readable, lost: Vec::new() }
+    }
+
     /// Returns the last record from `first` on with an entry that only discarded orders hide.
     pub(crate) fn last_hidden_by_discarded(&self, first: u64) -> Result<Option<u64>, BackupError> {
         let (all, kept) = (self.masks(), Masks::from_iter(self.kept().cloned()));

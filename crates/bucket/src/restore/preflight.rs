@@ -104,7 +104,8 @@ pub struct Preflight {
     pub records: RangeInclusive<u64>,
     /// The records that the restore needs and the bucket lacks, oldest first.
     pub missing: Vec<RangeInclusive<u64>>,
-    /// The last record with an entry that the nodes would not know to hide.
+    /// The last record with an entry that the nodes would not know to hide, unless an earlier
+    /// restore has already left out the order. The restore only warns of that.
     hidden: Option<u64>,
 }
 
@@ -144,7 +145,16 @@ impl Preflight {
         let skipped = holes.iter().filter(|_| timeline.is_latest).map(|(hole, _)| *hole.end());
         let first = skipped.chain(hidden).map(|skipped| skipped + 1).fold(first, u64::max);
         let missing = holes.into_iter().filter(|(_, is_accepted)| !is_accepted);
-        let missing = missing.map(|(hole, _)| hole).collect();
+        let missing = missing.map(|(hole, _)| hole);
+        // An order can reach a replica before its record does.
+        let wants_all =
+            timeline.is_latest && request.point.is_none() && request.chain_hash.is_none();
+        let ahead = orders.last_recorded_by(chain_id).filter(|order| wants_all && *order > last);
+        let missing = missing.chain(ahead.map(|order| last + 1..=order)).collect();
+        let origins = selected.lineage.0.iter().filter_map(|it| it.genesis.genesis.origin.as_ref());
+        let ancestors = Vec::from_iter(origins.map(|origin| origin.chain_id));
+        let inherited = orders.kept_or_recorded_by(&ancestors).last_hidden_by_discarded(1)?;
+        let hidden = hidden.filter(|hidden| Some(*hidden) > inherited);
         Ok(Self { repository, timeline, records: first..=last, missing, hidden })
     }
 

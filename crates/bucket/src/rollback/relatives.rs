@@ -6,8 +6,9 @@
 //!
 //! 1. An order of a relative applies to the records that both chains have.
 //! 2. The orders of a copy do not apply, because a rehearsal must not act on the original. A copy
-//!    has another cluster name, and the original has recorded more since the copy's start.
-//! 3. A chain of the same cluster that has orders, but whose genesis cannot be read, is an error.
+//!    has another cluster name or none, and a chain that ran at its start has recorded more since.
+//! 3. A chain of the same cluster that has orders, but whose genesis cannot be read, is an error,
+//!    unless a person has abandoned it.
 //!
 //! For example, B continues record 100 of A, and hides an entry of record 7. A later restore C
 //! rolls back to record 90 of A. The readers of both A and C withhold that entry.
@@ -46,6 +47,9 @@ struct Branch {
     started_ms: u64,
     /// That chain, and those that lead from it to the relative.
     chains: Vec<Hash>,
+    /// The parent, and the chains from it to this one that had started by `started_ms`. One that
+    /// started later is a rollback, so its records do not show that the relative is a copy.
+    originals: Vec<Hash>,
 }
 
 impl Branch {
@@ -63,7 +67,11 @@ impl Branch {
         }
         let index = theirs.iter().rposition(|restore| own_end(restore.parent).is_some())?;
         let (Restore { parent, sequence, time_ms }, later) = theirs[index..].split_first()?;
+        let children = ours.iter().skip(1).map(|restore| restore.parent).chain([own]);
+        let since_parent = ours.iter().zip(children).skip_while(|(it, _)| it.parent != *parent);
+        let earlier = since_parent.filter(|(restore, _)| restore.time_ms <= *time_ms);
         Some(Self {
+            originals: [*parent].into_iter().chain(earlier.map(|(_, child)| child)).collect(),
             parent: *parent,
             shared: own_end(*parent)?.min(*sequence),
             started_ms: *time_ms,
@@ -79,6 +87,8 @@ pub struct Relatives {
     chains: BTreeMap<Hash, Chain>,
     /// The chains that a person has declared to have no record in common with this one.
     unrelated: Vec<Hash>,
+    /// The chains that a person has given up.
+    abandoned: Vec<Hash>,
     /// The orders of each relative, with the names of the objects that they were read from.
     orders: BTreeMap<Hash, (Vec<String>, Orders)>,
     has_warned: bool,
@@ -93,21 +103,61 @@ impl Relatives {
             chain_id,
             chains: BTreeMap::new(),
             unrelated: unrelated.to_vec(),
+            abandoned: Vec::new(),
             orders: BTreeMap::new(),
             has_warned: false,
         }
     }
 
+    /// Goes on without the orders of these chains if their geneses cannot be read. The orders of
+    /// one that is known to be a relative still apply.
+    #[must_use]
+    pub fn with_abandoned(self, abandoned: &[Hash]) -> Self {
+        Self { abandoned: abandoned.to_vec(), ..self }
+    }
+
+    fn own_origins(&self) -> Option<&Origins> {
+        self.chains.get(&self.chain_id)?.origins.as_ref()
+    }
+
+    fn own_restores(&self) -> &[Restore<Hash>] {
+        self.own_origins().map_or(&[], |origins| &origins.restores)
+    }
+
+    fn is_ancestor(&self, chain_id: Hash) -> bool {
+        self.own_restores().iter().any(|restore| restore.parent == chain_id)
+    }
+
+    fn branch(&self, chain_id: Hash, origins: &Origins) -> Option<Branch> {
+        Branch::of((self.chain_id, self.own_restores()), (chain_id, &origins.restores))
+    }
+
+    /// Whether a chain whose genesis cannot be read may continue this one, as under a new key.
+    fn may_continue(&self, chain_id: Hash, chain: &Chain) -> bool {
+        // Several ledgers without a name may share a prefix, each with its own key.
+        chain.origins.is_none()
+            && !chain.cluster.is_empty()
+            && self.chains.get(&self.chain_id).is_some_and(|own| own.cluster == chain.cluster)
+            && self.own_origins().is_some_and(|own| chain.backed_up_ms > own.created_ms)
+            && !self.is_ancestor(chain_id)
+    }
+
     /// Whether reading a chain again could not tell more.
-    fn is_settled(&self, chain: &Chain) -> bool {
+    fn is_settled(&self, chain_id: Hash, chain: &Chain) -> bool {
         match &chain.origins {
-            Some(origins) => origins.is_authentic || self.repository.key_id().is_none(),
-            None => self.chains.get(&self.chain_id).is_some_and(|own| own.cluster != chain.cluster),
+            Some(origins) => {
+                origins.is_authentic
+                    || self.repository.key_id().is_none()
+                    || (origins.is_complete && self.branch(chain_id, origins).is_none())
+            }
+            None => {
+                self.is_ancestor(chain_id)
+                    || self.chains.get(&self.chain_id).is_some_and(|it| it.cluster != chain.cluster)
+            }
         }
     }
 
-    /// Reads the chains that are new. Returns those that failed, unless the credentials are not
-    /// meant to read them.
+    /// Reads the chains that are not settled, and returns those that failed.
     async fn scan(&mut self) -> Result<Vec<(Hash, BackupError)>, BackupError> {
         let mut listed = self.repository.all_chains().await?;
         listed.retain(|chain_id| !self.unrelated.contains(chain_id));
@@ -117,7 +167,7 @@ impl Relatives {
         }
         let mut failed = Vec::new();
         for chain_id in listed {
-            if self.chains.get(&chain_id).is_some_and(|chain| self.is_settled(chain)) {
+            if self.chains.get(&chain_id).is_some_and(|chain| self.is_settled(chain_id, chain)) {
                 continue;
             }
             match BackedUp::read(chain_id, &self.repository.of_chain(chain_id)).await {
@@ -127,30 +177,34 @@ impl Relatives {
                     let chain = Chain { cluster, backed_up_ms, origins: read.origins };
                     self.chains.insert(chain_id, chain);
                 }
-                Err(error) if !error.is_forbidden() => failed.push((chain_id, error)),
-                Ok(None) | Err(_) => {}
+                Ok(None) => {}
+                Err(error) => failed.push((chain_id, error)),
             }
         }
+        failed.retain(|(chain_id, _)| !self.is_ancestor(*chain_id));
         Ok(failed)
     }
 
-    /// Returns the chains of `cluster` that continue this one.
+    /// Returns the chains of `cluster` that continue this one, or may do so. Without a cluster
+    /// name, none is authentic, because nothing tells it from a copy.
     ///
     /// # Errors
-    /// The bucket failed, so that an empty result could be wrong.
+    /// The bucket failed or refused a read, so that an empty result could be wrong.
     pub async fn successors(&mut self, cluster: &str) -> Result<Vec<Successor>, BackupError> {
         let failed = self.scan().await?;
-        let successors = Vec::from_iter(self.chains.iter().filter_map(|(chain_id, chain)| {
-            let origins = chain.origins.as_ref().filter(|_| chain.cluster == cluster)?;
-            let continues = origins.restores.iter().any(|restore| restore.parent == self.chain_id);
-            // Manifests are not authenticated, so a writer of the bucket could relabel a copy. The
-            // operator also puts NAMESPACE/NAME into the genesis.
-            let is_relabelled = origins.name.contains('/') && origins.name != cluster;
-            continues.then(|| Successor {
-                chain_id: *chain_id,
-                cluster: cluster.to_owned(),
-                is_authentic: origins.is_authentic && !is_relabelled,
-            })
+        let namesakes = self.chains.iter().filter(|(_, chain)| chain.cluster == cluster);
+        let successors = Vec::from_iter(namesakes.filter_map(|(&chain_id, chain)| {
+            let is_authentic = match &chain.origins {
+                Some(origins) if origins.restores.iter().any(|it| it.parent == self.chain_id) => {
+                    // Manifests are not authenticated, so a writer of the bucket could relabel a
+                    // copy. The operator also puts NAMESPACE/NAME into the genesis.
+                    let is_relabelled = origins.name.contains('/') && origins.name != cluster;
+                    origins.is_authentic && !is_relabelled && !cluster.is_empty()
+                }
+                None if self.may_continue(chain_id, chain) => false,
+                _ => return None,
+            };
+            Some(Successor { chain_id, cluster: cluster.to_owned(), is_authentic })
         }));
         match failed.into_iter().next() {
             Some((_, error)) if !successors.iter().any(|next| next.is_authentic) => Err(error),
@@ -165,24 +219,40 @@ impl Relatives {
     /// The orders of a chain that may be a relative cannot be read.
     pub async fn apply_orders(&mut self) -> Result<Vec<String>, BackupError> {
         let failed = match self.scan().await {
-            // Credentials may be limited to the chain's own directory.
             Err(error) if error.is_forbidden() => {
-                if !std::mem::replace(&mut self.has_warned, true) {
-                    warn!(%error, "the erasure orders of any later chain go unnoticed");
-                }
+                self.warn_of_refusal(&error);
                 return Ok(Vec::new());
             }
             failed => failed?,
         };
         for (chain_id, error) in failed {
-            if chain_id == self.chain_id
+            if error.is_forbidden() {
+                self.warn_of_refusal(&error);
+            } else if self.chains.contains_key(&chain_id) {
+                // What an earlier scan has read still stands.
+                warn!(%error, %chain_id, "cannot read a chain again");
+            } else if chain_id == self.chain_id
                 || !self.order_names(chain_id, &[chain_id]).await?.is_empty()
             {
                 return Err(error);
             }
         }
+        if let Some(chain_id) = self.first_unreadable().await? {
+            return Err(BackupError::Bucket {
+                action: "reading",
+                object: format!("the erasure orders of chain {chain_id}"),
+                why: format!(
+                    "it has the same cluster name and cannot be read, so it may hide entries of \
+                     this chain; add its key to {OLD_KEYS}, or give it up with --abandoned-chain \
+                     (spec.backup.abandonedChains)"
+                ),
+            });
+        }
+        let branches = Vec::from_iter(self.chains.iter().filter_map(|(&chain_id, chain)| {
+            Some((chain_id, self.branch(chain_id, chain.origins.as_ref()?)?))
+        }));
         let (mut all, mut all_names) = (Orders::default(), Vec::new());
-        for (chain_id, branch) in self.branches().await? {
+        for (chain_id, branch) in branches {
             let names = self.order_names(chain_id, &branch.chains).await?;
             if names.is_empty() || self.is_copy(chain_id, &branch).await? {
                 continue;
@@ -199,36 +269,34 @@ impl Relatives {
         Ok(all_names)
     }
 
-    /// Returns the relatives, and applies rule 3 to the chains that cannot be classified.
-    async fn branches(&self) -> Result<Vec<(Hash, Branch)>, BackupError> {
-        let own = self.chains.get(&self.chain_id);
-        let own_origins = own.and_then(|own| own.origins.as_ref());
-        let ours = own_origins.map_or(&[][..], |origins| &origins.restores);
-        let mut branches = Vec::new();
-        for (&chain_id, chain) in self.chains.iter().filter(|(id, _)| **id != self.chain_id) {
-            if let Some(origins) = &chain.origins {
-                let branch = Branch::of((self.chain_id, ours), (chain_id, &origins.restores));
-                branches.extend(branch.map(|branch| (chain_id, branch)));
-                continue;
-            }
-            // Several ledgers without a name may share a prefix, each with its own key.
-            let may_continue = !chain.cluster.is_empty()
-                && own.is_some_and(|own| own.cluster == chain.cluster)
-                && own_origins.is_some_and(|origins| chain.backed_up_ms > origins.created_ms)
-                && ours.iter().all(|restore| restore.parent != chain_id);
-            if may_continue && !self.order_names(chain_id, &[chain_id]).await?.is_empty() {
-                return Err(BackupError::Bucket {
-                    action: "reading",
-                    object: format!("the erasure orders of chain {chain_id}"),
-                    why: format!(
-                        "it has the same cluster name and cannot be read, so it may hide entries \
-                         of this chain; add its key to {OLD_KEYS}, or list it in \
-                         CRETO_UNRELATED_CHAINS if it does not continue this ledger"
-                    ),
-                });
+    /// Credentials may be limited to the chain's own directory, so a refusal is no error.
+    fn warn_of_refusal(&mut self, error: &BackupError) {
+        if !std::mem::replace(&mut self.has_warned, true) {
+            warn!(%error, "the erasure orders of a later chain may go unnoticed");
+        }
+    }
+
+    /// Returns a chain that makes [`Self::apply_orders`] fail until a person adds its key or
+    /// abandons it.
+    ///
+    /// # Errors
+    /// [`BackupError::Bucket`].
+    pub async fn find_unreadable(&mut self) -> Result<Option<Hash>, BackupError> {
+        self.scan().await?;
+        self.first_unreadable().await
+    }
+
+    /// Applies rule 3 to the chains of the last scan.
+    async fn first_unreadable(&self) -> Result<Option<Hash>, BackupError> {
+        for (&chain_id, chain) in &self.chains {
+            if self.may_continue(chain_id, chain)
+                && !self.abandoned.contains(&chain_id)
+                && !self.order_names(chain_id, &[chain_id]).await?.is_empty()
+            {
+                return Ok(Some(chain_id));
             }
         }
-        Ok(branches)
+        Ok(None)
     }
 
     /// Lists the orders in the directory of `chain_id` that one of `chains` has recorded.
@@ -245,16 +313,26 @@ impl Relatives {
 
     async fn is_copy(&self, chain_id: Hash, branch: &Branch) -> Result<bool, BackupError> {
         let cluster = |id: Hash| self.chains.get(&id).map(|chain| &chain.cluster);
-        if [self.chain_id, branch.parent].into_iter().any(|id| cluster(id) == cluster(chain_id)) {
+        let is_namesake = |id: Hash| {
+            cluster(id).is_some_and(|name| !name.is_empty()) && cluster(id) == cluster(chain_id)
+        };
+        if is_namesake(self.chain_id) || is_namesake(branch.parent) {
             return Ok(false);
         }
-        let directory = self.repository.of_chain(branch.parent);
-        let Some(original) = BackedUp::read(branch.parent, &directory).await? else {
-            return Ok(false);
-        };
-        let end = original.end().await?;
-        let end_ms = end.time.as_millisecond().unsigned_abs();
-        Ok(end.sequence > branch.shared && end_ms > branch.started_ms)
+        for &original in branch.originals.iter().rev() {
+            let directory = self.repository.of_chain(original);
+            let end = match BackedUp::read(original, &directory).await {
+                Ok(Some(original)) => original.end().await?,
+                Err(error) if !error.is_forbidden() => return Err(error),
+                // Without evidence of a copy, the orders apply.
+                Ok(None) | Err(_) => continue,
+            };
+            let end_ms = end.time.as_millisecond().unsigned_abs();
+            if end.sequence > branch.shared && end_ms > branch.started_ms {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// Reads a branch's orders. They count as discarded by a restore to the last shared record.
