@@ -21,19 +21,21 @@ pub const RULES: &[Rule] = &[
     },
     Rule {
         kind: kind::SUPERSEDED,
-        meaning: "present only as True, while a [restored chain](../how-to/failover.md#the-fence) \
-            continues this one",
+        meaning: "a [restored chain](../how-to/failover.md#the-fence) continues this one; Unknown \
+            while the fence could not notice one, and otherwise absent",
         healthy: "False",
         severity: Degraded,
         deadline_minutes: 0,
         exceptions: &[
             ("Fenced", Some(Outage)),
             ("SuccessorClaimed", Some(Warning)),
+            ("SearchFailed", Some(Warning)),
+            ("NoReport", Some(Notice)),
             ("Hibernated", None),
         ],
         command: Some("kubectl edit creto NAME"),
         advice: "move the clients and set spec.hibernate, or list the other chain in \
-            spec.backup.abandonedChains",
+            spec.backup.abandonedChains; if it is Unknown, correct the archiver's access or image",
     },
     Rule {
         kind: kind::EARLIER_LEDGER,

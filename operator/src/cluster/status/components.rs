@@ -45,6 +45,8 @@ pub(crate) struct Assessment {
     pub(crate) metadata_error: Option<String>,
     /// Whether all gateways that report refuse writes.
     is_fenced: bool,
+    /// Why the fence would not notice a successor.
+    search_problem: Option<Finding>,
     /// Whether a chain that is not stopped has a successor.
     pub(crate) is_superseded: bool,
     /// On a standby: when the replica's newest record was archived, in Unix seconds or 0, and the
@@ -198,7 +200,14 @@ fn superseded(
     }
     let finding = successors::finding(cluster, &status.successors, last.is_fenced);
     last.is_superseded = finding.is_some() && !cluster.hibernates();
-    set(status, condition::SUPERSEDED, finding, snapshot.now);
+    if !cluster.fences() || !status.bootstrapped || cluster.hibernates() {
+        last.search_problem = None;
+    } else if snapshot.due.archive {
+        last.search_problem = successors::unknown(cluster, snapshot);
+    }
+    let problem = last.search_problem.as_ref();
+    let problem = problem.map(|(value, reason, why)| (*value, *reason, shorten(why)));
+    set(status, condition::SUPERSEDED, finding.or(problem), snapshot.now);
 }
 
 /// Whether a search has no result yet.

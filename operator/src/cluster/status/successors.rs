@@ -17,13 +17,33 @@ struct Report {
     chain_id: String,
     /// `None` until it has searched the bucket.
     successors: Option<Vec<Successor>>,
+    /// Why its last search failed.
+    error: Option<String>,
+}
+
+/// The reports of the archivers of the cluster's chain.
+fn reports(cluster: &Cluster, snapshot: &Snapshot) -> Vec<Report> {
+    let pods = snapshot.pods(&selector(&cluster.names, "archiver")).into_iter().flatten();
+    let reports = pods.filter_map(|pod| snapshot.report::<Report>(pod, SUCCESSORS_PATH).ok()?);
+    reports.filter(|report| cluster.status.chain_id.as_ref() == Some(&report.chain_id)).collect()
+}
+
+/// The condition as Unknown, if no archiver has a current result for the fence to act on.
+pub(super) fn unknown(cluster: &Cluster, snapshot: &Snapshot) -> Option<Finding> {
+    let reports = reports(cluster, snapshot);
+    if reports.iter().any(|report| report.successors.is_some() && report.error.is_none()) {
+        return None;
+    }
+    let (reason, why) = match reports.into_iter().find_map(|report| report.error) {
+        Some(error) => ("SearchFailed", format!("the archiver cannot search the bucket: {error}")),
+        None => ("NoReport", "no archiver of 0.6 or later has searched the bucket".to_owned()),
+    };
+    Some(("Unknown", reason, format!("the fence would not notice a restored chain; {why}")))
 }
 
 /// Returns the successors that an archiver reports, the authentic ones first.
 pub(super) fn reported(cluster: &Cluster, snapshot: &Snapshot) -> Option<Vec<Successor>> {
-    let pods = snapshot.pods(&selector(&cluster.names, "archiver")).ok()?.into_iter();
-    let reports = pods.filter_map(|pod| snapshot.report::<Report>(pod, SUCCESSORS_PATH).ok()?);
-    let own = reports.filter(|report| cluster.status.chain_id.as_ref() == Some(&report.chain_id));
+    let own = reports(cluster, snapshot).into_iter();
     let mut successors = own.filter_map(|report| report.successors).max_by_key(Vec::len)?;
     successors.sort_by_key(|next| (is_abandoned(cluster, next), !next.authentic));
     successors.truncate(MAX_SUCCESSORS);
@@ -34,7 +54,7 @@ fn is_abandoned(cluster: &Cluster, successor: &Successor) -> bool {
     cluster.spec.backup.iter().any(|backup| backup.abandoned_chains.contains(&successor.chain_id))
 }
 
-/// The condition, which is present only while it is True. `is_fenced` is what the gateways confirm.
+/// The condition as True, if a successor stands. `is_fenced` is what the gateways confirm.
 pub(super) fn finding(
     cluster: &Cluster,
     successors: &[Successor],
@@ -47,15 +67,16 @@ pub(super) fn finding(
     } else if !authentic {
         (
             "SuccessorClaimed",
-            "it is not authenticated by the backup key, so confirm its ID with your records",
+            "the backup key does not authenticate it, so confirm its ID with your records",
         )
     } else if is_fenced {
         ("Fenced", "the gateways refuse writes")
     } else {
         ("SuccessorFound", "events that this cluster accepts will not be in that ledger")
     };
+    let verb = if *authentic { "was" } else { "may have been" };
     let message = format!(
-        "chain {chain_id} was restored from this cluster's backups under the same name; \
+        "chain {chain_id} {verb} restored from this cluster's backups under the same name; \
          {consequence}. Move the clients there and hibernate this cluster, or give that chain up \
          in spec.backup.abandonedChains"
     );

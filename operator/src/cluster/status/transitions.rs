@@ -62,9 +62,8 @@ pub fn transitions(
             notices.push(observed(reason.as_str(), note, warning));
         }
     }
-    if let (None, Some((_, _, note))) =
-        (of(before, condition::SUPERSEDED), of(after, condition::SUPERSEDED))
-    {
+    let superseded = |status| of(status, condition::SUPERSEDED).filter(|(it, ..)| it == "True");
+    if let (None, Some((_, _, note))) = (superseded(before), superseded(after)) {
         notices.push(observed(condition::SUPERSEDED, note, true));
     }
     if let Some(refusal) = plan.and_then(Plan::refusal) {

@@ -6,7 +6,7 @@
 use super::{
     Desired, desired,
     environment::{anchoring_variables, attach_source, variables},
-    jobs::{JobBuilder, PLACE},
+    jobs::{ABANDONED_CHAINS, JobBuilder, PLACE, abandoned_chains},
     labels,
 };
 use crate::{
@@ -20,6 +20,7 @@ use crate::{
         },
         pod::{Workload, annotate},
     },
+    version,
 };
 use cretoai_control::archiver::ARCHIVER_STATUS_PATH;
 use cretoai_crds::{Continuous, Destination, History};
@@ -182,7 +183,12 @@ pub(crate) fn history(builder: &JobBuilder<'_>, spec: &History, inputs: Hash) ->
     ];
     let mut template = builder.pod(Workload::History, selector.clone(), arguments, Some(&name));
     annotate(&mut template, INPUTS, inputs);
+    // An older reader would ignore the variable, so it must not be restarted for it.
+    let is_current = cluster.status.version.iter().any(|it| version::at_least(it, (0, 6)));
+    let abandoned = abandoned_chains(cluster).filter(|_| is_current);
     for container in template.spec.iter_mut().flat_map(|pod| &mut pod.containers) {
+        let abandoned = abandoned.iter().map(|chains| variable(ABANDONED_CHAINS, chains));
+        container.env.get_or_insert_default().extend(abandoned);
         container.ports = Some(vec![
             container_port("history", API_PORT, "TCP"),
             container_port("status", METRICS_PORT, "TCP"),

@@ -202,6 +202,15 @@ fn set_env(job: &mut Job, name: &str, value: &str) {
     }
 }
 
+/// The variable with `spec.backup.abandonedChains`.
+pub(crate) const ABANDONED_CHAINS: &str = "CRETO_ABANDONED_CHAINS";
+
+/// The value of [`ABANDONED_CHAINS`], unless the list is empty.
+pub(crate) fn abandoned_chains(cluster: &Cluster) -> Option<String> {
+    let chains = &cluster.spec.backup.as_ref()?.abandoned_chains;
+    (!chains.is_empty()).then(|| chains.join(","))
+}
+
 /// `spec.backup.resources`, or else these requests with the limits of a node.
 pub(crate) fn resources(cluster: &Cluster, cpu: &str, memory: &str) -> ResourceRequirements {
     if let Some(own) = cluster.spec.backup.as_ref().and_then(|backup| backup.resources.as_ref()) {
@@ -353,6 +362,7 @@ impl<'a> JobBuilder<'a> {
                 kept.and_then(|it| it.max_age_hours).map(|h| format!("{h}h")),
             ),
             ("CRETO_RESTORE_MAX_SIZE", kept.and_then(|it| it.max_size_mb).map(|mb| mb.to_string())),
+            (ABANDONED_CHAINS, abandoned_chains(self.cluster)),
             ("CRETO_RESTORE_NEWEST", recovery.and_then(|it| it.newest_mb).map(|mb| mb.to_string())),
             ("CRETO_RESTORE_START_AFTER_HIDDEN", skips_hidden.then(|| "true".to_owned())),
         ];

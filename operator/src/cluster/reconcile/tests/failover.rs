@@ -114,6 +114,9 @@ async fn successor_is_reported_until_it_is_abandoned() {
     assert!(!setup.get(GATEWAY).unwrap().to_string().contains("CRETO_FENCE"));
     setup.edit_spec(&json!({ "backup": { "continuous": { "fence": true } } }));
     let successor = |authentic| json!([{ "chainId": next, "authentic": authentic }]);
+    report(&production, Value::Null, json!({})).await;
+    assert_eq!(setup.condition(condition::SUPERSEDED)[..2], ["Unknown", "NoReport"]);
+    assert_eq!(metric(setup, "creto_operator_cluster_superseded"), Some(0));
     for (successors, fenced, expected) in [
         (json!([]), false, None),
         (successor(false), false, Some("SuccessorClaimed")),
