@@ -5,6 +5,7 @@ use cretoai_bucket::{
     BackupError,
     history::LATEST,
     point::Point,
+    repository::Repository,
     restore::{Request, open, preflight},
     rollback::Relatives,
     timeline::Retained,
@@ -59,6 +60,16 @@ fn request(
     })
 }
 
+/// The other chains, as the Job of a cluster with this `spec` will see them.
+fn relatives(repository: &Repository, chain: Hash, spec: &CretoClusterSpec) -> Relatives {
+    let variables = spec.backup.iter().flat_map(|backup| &backup.env);
+    let lists = variables.filter(|it| it.name == "CRETO_UNRELATED_CHAINS").flat_map(|it| &it.value);
+    let unrelated = lists.flat_map(|list| list.split(',')).filter_map(|id| id.parse().ok());
+    let abandoned = spec.backup.iter().flat_map(|backup| &backup.abandoned_chains);
+    Relatives::new(repository, chain, &Vec::from_iter(unrelated))
+        .with_abandoned(&Vec::from_iter(abandoned.filter_map(|id| id.parse().ok())))
+}
+
 /// Checks the backup in the bucket, and prints what the nodes will get.
 pub(super) async fn inspect(
     reader: &Reader,
@@ -75,7 +86,7 @@ pub(super) async fn inspect(
     let request = request(recovery, spec, wait)?;
     let open = async || {
         let repository = reader.repository(chain)?;
-        if let Err(error) = Relatives::new(&repository, chain, &[]).apply_orders().await {
+        if let Err(error) = relatives(&repository, chain, spec).apply_orders().await {
             eprintln!("warning: the erasure orders of later chains are left to the Job: {error}");
         }
         Ok(repository)
@@ -84,6 +95,16 @@ pub(super) async fn inspect(
     let is_strict = is_replica || request.needs_whole_history() || !wait.is_zero();
     let early = if is_strict { Some(check().await?) } else { None };
     let bytes = measure(reader, chain, &request).await?;
+    // The Job would fail for ever. Any other error may be this machine's alone.
+    let mut others = relatives(&reader.repository(chain)?, chain, spec);
+    if let Ok(Some(other)) = Box::pin(others.find_unreadable()).await {
+        return Err(BackupError::Settings(format!(
+            "chain {other} has the same name and erasure orders that no known key reads, so this \
+             restore may publish what it has hidden. Use a recovery file that has its key. Or list \
+             it in spec.backup.abandonedChains of a CretoCluster, and restore into that one with \
+             --recovery-file (without --drill), or beside it with --like"
+        )));
+    }
     let found = match early {
         Some(found) => Ok(found),
         None => check().await,

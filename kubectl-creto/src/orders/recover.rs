@@ -324,12 +324,15 @@ async fn recover_with(
     secrets.retain(|secret| credentials.iter().all(|new| new.name_any() != secret.name_any()));
     let spec = existing.as_ref().map_or(&file.spec, |cluster| &cluster.spec);
     let waiting = existing.iter().filter(|cluster| !is_running(cluster));
-    let waiting = waiting.flat_map(|cluster| &cluster.spec.backup).map(|it| &it.destination).next();
+    let waiting = waiting.flat_map(|cluster| &cluster.spec.backup).next();
+    let is_standby = waiting.is_some_and(|backup| backup.standby.is_some());
+    let waiting = waiting.map(|backup| &backup.destination);
     let mut connector = Connector { scope, wanted, spec, secrets, config_maps };
     let saved_chain = file.chain_id.parse().map_err(failed)?;
     let (destination, reader) =
         connector.choose((&saved, saved_chain), flags, waiting, relay).await?;
-    let is_replica = destination.place() != saved.place();
+    // In a failback, the file's own destination has become the replica.
+    let is_replica = is_standby || destination.place() != saved.place();
     let proxy = relay.as_ref().map(|relay| relay.url.as_str());
     let [mut chains, claimed] = lineage(&reader, &file, scope).await?;
     let named = wanted.named_chain().and_then(|id| id.parse::<Hash>().ok());
@@ -387,8 +390,10 @@ async fn recover_with(
     {
         descent.abandoned.iter().for_each(|abandoned| eprintln!("warning: {abandoned}"));
     }
-    let spec = existing.as_ref().map_or(&file.spec, |cluster| &cluster.spec);
-    let inspection = inspect(&reader, &recovery, spec, wanted.patience(is_replica)).await;
+    let mut spec = existing.as_ref().map_or(&file.spec, |cluster| &cluster.spec).clone();
+    // The Job of a drill gets none of these settings.
+    spec.backup.take_if(|_| wanted.drill);
+    let inspection = inspect(&reader, &recovery, &spec, wanted.patience(is_replica)).await;
     let Inspection { bytes: needed, missing } = inspection.map_err(failed)?;
     let list = clients(scope, wanted, &mut file, (&reader, &kept), (chain, &chains)).await?;
     let (mut new, manifest) = match &existing {
@@ -412,7 +417,7 @@ async fn recover_with(
     questions.extend(missing.filter(|_| is_replica).map(|missing| {
         format!(
             "The replica may be lagging: {missing}. Pass --wait to give it time, or --sequence to \
-             stop before the hole. Otherwise the nodes get only the records after it."
+             stop before the hole. Otherwise the nodes get only the records named above."
         )
     }));
     questions.extend(accident.iter().map(|(_, question)| question.clone()));
