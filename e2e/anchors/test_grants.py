@@ -105,7 +105,8 @@ def test_a_grant_gives_its_matches_and_the_access_record_needs_its_name(lab):
             else:
                 assert (response.status, response.json()["code"]) == (403, "forbidden_topic"), token
         listed = [query["name"] for query in call(token, "/v1/queries").json()["queries"]]
-        assert listed == ["all", *(["acme"] if "acme-eu" in readable else [])], token
+        may_match = {"all": bool(readable), "acme": "acme-eu" in readable}
+        assert listed == [name for name, is_listed in may_match.items() if is_listed], token
     for route in ("entries", "export", "stream/entries"):
         assert call("tenant", f"/v1/{route}?q=topic:acme2-eu").status == 403, route
     assert "warning" not in call("tenant", "/v1/entries?q=topic:ac*+NOT+topic:acme2-eu").json()
