@@ -109,6 +109,7 @@ def is_exhaustive(page: str) -> bool:
 def rust_items(module: Path, prefix: str = "") -> Iterator[tuple[str, Path]]:
     """Every path below a module with its page. Rustdoc either inlines a re-export or links it."""
     index = (module / "index.html").read_text()
+    index = index.replace('<dt class="deprecated">', "<dt>")
     items = re.findall(r'<dt><a class="\w+" href="([^"]+)" title="[^"]*::(\w+)"', index)
     for name, code in re.findall(r'<dt(?: id="reexport\.(\w+)[^"]*")?><code>(.*?)</code>', index):
         items += [(link, name) for link in re.findall(r'href="([\w./]+\.html)"', code)[-1:]]
