@@ -135,7 +135,7 @@ impl Api {
         search: &Search,
         mut position: Position,
     ) -> Result<SortedPage, ApiError> {
-        let mut found = Found::default();
+        let mut sorted = Matches { found: Found::default(), is_other_version: false };
         let next = loop {
             position = match position {
                 Position::Recorded(cursor) => {
@@ -144,22 +144,24 @@ impl Api {
                     return Ok((matches, next));
                 }
                 Position::Entry(at) => self.position_of(search, at).await?,
-                Position::Timed(pass) => match self.timed(search, pass, &mut found).await? {
+                Position::Timed(pass) => match self.timed(search, pass, &mut sorted).await? {
                     Position::Untimed(_) if search.event.period().is_some() => break None,
-                    next @ Position::Untimed(_) if found.entries.is_empty() => next,
+                    next @ Position::Untimed(_) if sorted.found.entries.is_empty() => next,
                     next => break Some(next),
                 },
                 Position::Untimed(cursor) => {
                     let mut search = Search { cursor, ..search.clone() };
                     search.event.selection = Some(Selection::Untimed);
-                    let page = self.scan_entries(&search).await?.found;
-                    found.entries = page.entries;
-                    found.unreadable = found.unreadable.or(page.unreadable);
+                    let Matches { found: page, is_other_version } =
+                        self.scan_entries(&search).await?;
+                    sorted.found.entries = page.entries;
+                    sorted.found.unreadable = sorted.found.unreadable.or(page.unreadable);
+                    sorted.is_other_version |= is_other_version;
                     break page.next.map(|at| Position::Untimed(Some(at)));
                 }
             };
         };
-        Ok((Matches { found, is_other_version: false }, next))
+        Ok((sorted, next))
     }
 
     async fn position_of(&self, search: &Search, at: Cursor) -> Result<Position, ApiError> {
@@ -175,7 +177,7 @@ impl Api {
         &self,
         search: &Search,
         Pass { after, scanned, mut keys, limit }: Pass,
-        found: &mut Found<ListedEntry>,
+        Matches { found, is_other_version }: &mut Matches,
     ) -> Result<Position, ApiError> {
         let (started, limit) = (Instant::now(), search.limit.min(limit.unwrap_or(usize::MAX)));
         let mut scan = Scan {
@@ -190,6 +192,7 @@ impl Api {
             let period = low.map_or(0, |key| key.time_ms)..end;
             scan.search.event.selection = Some(Selection::Period(period));
             let page = self.scan(&scan).await?;
+            *is_other_version |= page.is_other_revision;
             keys.extend(page.keys);
             SortKey::keep_first(&mut keys, limit, search.descending);
             found.unreadable = found.unreadable.or(page.unreadable);
