@@ -221,6 +221,10 @@ impl PackedPayload for Packed<'_> {
         self.1.write_head(output);
     }
 
+    fn members(&self) -> [&[u8]; 3] {
+        self.1.members()
+    }
+
     fn data(&self) -> &[u8] {
         self.1.data()
     }

@@ -80,12 +80,24 @@ pub(super) fn compress_predicted(
     Ok(Some(body))
 }
 
+/// The decompressed size that the zstd frames of a body declare.
+fn declared_size(mut body: &[u8]) -> Option<usize> {
+    let mut total = 0_usize;
+    while !body.is_empty() {
+        let size = zstd_safe::get_frame_content_size(body).ok()??;
+        total = total.checked_add(size.try_into().ok()?)?;
+        body = body.get(zstd_safe::find_frame_compressed_size(body).ok()?..)?;
+    }
+    Some(total)
+}
+
 /// Undoes the compression of a body, whose frames have `length` bytes. In version 2 the result is
 /// the sections, which are shorter.
 fn inflate(body: &[u8], length: usize, offset: u64) -> Result<Bytes, SegmentError> {
     #[cfg(feature = "counters")]
     crate::counters::DECOMPRESSIONS.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
-    let mut bytes = vec![0; length];
+    // The sections take half of `length`, and shrinking a buffer of that size would copy them.
+    let mut bytes = vec![0; declared_size(body).map_or(length, |size| size.min(length))];
     let written = zstd_safe::decompress(bytes.as_mut_slice(), body)
         .map_err(|code| damaged(offset, zstd_safe::get_error_name(code)))?;
     bytes.truncate(written);

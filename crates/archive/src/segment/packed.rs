@@ -64,6 +64,12 @@ impl PackedEnvelope {
         self.is_text
     }
 
+    /// Returns the members between the id and the digest, in pieces.
+    #[must_use]
+    pub fn members(&self) -> [&[u8]; 3] {
+        self.pieces().members
+    }
+
     /// Appends the text that precedes the members `sha256`, `size` and `data`.
     pub fn write_head(&self, output: &mut Vec<u8>) {
         self.pieces().write_head(output);

@@ -12,6 +12,8 @@ pub trait PackedPayload {
     fn topic(&self) -> Option<&Topic>;
     /// Appends the text that precedes the member `sha256`.
     fn write_head(&self, output: &mut Vec<u8>);
+    /// Returns the end of that text, from the quote that ends the id on, in pieces.
+    fn members(&self) -> [&[u8]; 3];
     /// Returns the value of the member `data`.
     fn data(&self) -> &[u8];
     /// Whether that value is the event as a JSON string, instead of the event itself.

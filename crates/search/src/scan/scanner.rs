@@ -1,8 +1,8 @@
 //! Finds the matches in the records of one task. Several threads share a scanner.
 
 use super::{
-    Goal, Grouping, PayloadBuffer, PayloadForm, Plan, Scan, ScanPayload, Selection, SortKey, Task,
-    leaf::Leaf, prefilter::Haystack, tally::Tally, task::Work,
+    Goal, Grouping, PackedPayload, PayloadBuffer, PayloadForm, Plan, Scan, ScanPayload, Selection,
+    SortKey, Task, leaf::Leaf, prefilter::Haystack, tally::Tally, task::Work,
 };
 use crate::{
     Field, Fields, Mapping,
@@ -103,8 +103,8 @@ pub struct Scanner<'a> {
 #[derive(Clone, Copy)]
 enum Searchable<'a> {
     Payload(&'a [u8]),
-    /// The member `data` of a usual envelope, a separator, and its subject.
-    Entry([&'a [u8]; 3]),
+    /// A packed envelope. Its id, digest and size are not searched.
+    Packed(&'a dyn PackedPayload),
 }
 
 /// The state of one task.
@@ -467,34 +467,27 @@ impl<E> Worker<'_, E> {
         is_wanted: impl FnOnce(&mut Haystack, Searchable<'_>) -> bool,
         then: impl FnOnce(&mut Self, ScanPayload<'_>, Option<&[u8]>),
     ) {
-        let (mut text, mut buffer) = self.buffers.take().unwrap_or_default();
-        let usual = match payload.form {
-            PayloadForm::Packed(packed) if !self.scanner.reads_digests => {
-                text.clear();
-                packed.write_head(&mut text);
-                Head::parse(&text).zip(packed.topic()).map(|(head, topic)| (packed, head, topic))
-            }
-            _ => None,
+        let (searchable, packed) = match payload.form {
+            PayloadForm::Packed(packed) => (Searchable::Packed(packed), Some(packed)),
+            PayloadForm::Whole(whole) => (Searchable::Payload(&whole.data), None),
         };
-        if let Some((packed, head, topic)) = usual {
-            let subject = head.subject().unwrap_or_default().as_bytes();
-            if is_wanted(&mut self.haystack, Searchable::Entry([packed.data(), b"\"", subject])) {
-                if let Some(event) = head.event(packed.data(), packed.is_text()) {
-                    let size = event.len() as u64;
-                    self.view.load_head(payload.at, payload.time_ms, topic.as_str(), &head, size);
-                    then(self, payload, Some(&event));
-                } else {
-                    let whole = buffer.load(payload);
-                    if let Some(event) = whole.parse_into(&mut self.view) {
-                        then(self, whole.into(), event.as_deref());
-                    }
-                }
-            }
+        if !is_wanted(&mut self.haystack, searchable) {
+            return;
+        }
+        let (mut text, mut buffer) = self.buffers.take().unwrap_or_default();
+        let usual = packed.filter(|_| !self.scanner.reads_digests).and_then(|packed| {
+            text.clear();
+            packed.write_head(&mut text);
+            let head = Head::parse(&text)?;
+            Some((head.event(packed.data(), packed.is_text())?, head, packed.topic()?))
+        });
+        if let Some((event, head, topic)) = usual {
+            let size = event.len() as u64;
+            self.view.load_head(payload.at, payload.time_ms, topic.as_str(), &head, size);
+            then(self, payload, Some(&event));
         } else {
             let whole = buffer.load(payload);
-            if is_wanted(&mut self.haystack, Searchable::Payload(&whole.payload.data))
-                && let Some(event) = whole.parse_into(&mut self.view)
-            {
+            if let Some(event) = whole.parse_into(&mut self.view) {
                 then(self, whole.into(), event.as_deref());
             }
         }
@@ -516,8 +509,11 @@ impl<E> Worker<'_, E> {
                     _ if kind.is_in_parts || kind.is_encoded => None,
                     Searchable::Payload(data) => haystack.load(&[data]),
                     // A malformed envelope is a raw payload, all of whose bytes are its event.
-                    Searchable::Entry(_) if kind.sender.is_none() => None,
-                    Searchable::Entry(pieces) => haystack.load(&pieces),
+                    Searchable::Packed(_) if kind.sender.is_none() => None,
+                    Searchable::Packed(packed) => {
+                        let [before, subject, after] = packed.members();
+                        haystack.load(&[before, subject, after, b":", packed.data()])
+                    }
                 };
                 let judge = |leaf: &Leaf| {
                     leaf.judge_row(group, row, is_exact).or_else(|| leaf.judge_bytes(haystack))
