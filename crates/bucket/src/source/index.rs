@@ -31,7 +31,7 @@ pub(super) fn build(catalog: &Catalog, object: &Replayed) -> Result<Vec<u8>, Rea
                 keys.insert(payload_key(leaf.payload));
                 keys.extend(leaf.topic.as_ref().map(topic_key));
             }
-            let headers = record.0.vertices.iter().map(|(vertex, _)| &vertex.header);
+            let headers = record.0.vertices.iter().map(|vertex| vertex.parts().0);
             keys.extend(headers.map(|header| vertex_key(header.author, header.height)));
             keys.iter().for_each(|key| indexed.add_key(key));
             builder.push(record.sequence(), Some(record.0.chain_hash), indexed);

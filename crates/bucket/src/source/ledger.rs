@@ -4,8 +4,8 @@ use super::{ArchivedRecord, ReadError, Scan, catalog::Span};
 use cretoai_archive::ChainProof;
 use cretoai_entry::{Cursor, EntryView};
 use cretoai_ledger::{
-    Candidates, Coverage, EntryIndex, EntryScan, PageProgress, RecordSource, executed, is_hidden,
-    lookup, unless_hidden,
+    Candidates, Coverage, EntryIndex, EntryScan, PageProgress, RecordSource, executed,
+    executed_as_stored, is_hidden, is_visible, lookup, unless_hidden,
 };
 use cretoai_search::{Part, ReadRecord, Task};
 use cretoai_types::{Epoch, Hash, MAX_FOLLOWING, Outcome, Payload, Proof, Sequence};
@@ -114,8 +114,11 @@ impl EntryScan for Scan<'_> {
         for task in tasks {
             self.check_deadline()?;
             let result = work(task, &|sequence, wanted, each| {
-                let each = &mut unless_hidden(self.masks(), |payload| each(payload.into()));
-                executed(&self.read(sequence)?, wanted, each)
+                executed_as_stored(&self.read(sequence)?, wanted, &mut |payload| {
+                    if is_visible(self.masks(), &payload) {
+                        each(payload);
+                    }
+                })
             });
             if consume(task, result)?.is_break() {
                 break;

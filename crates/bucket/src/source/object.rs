@@ -3,14 +3,14 @@
 use super::{
     ReadError,
     catalog::{Catalog, Span},
-    record::{ArchivedRecord, FullRecord},
+    record::{ArchivedRecord, ArchivedVertex, FullRecord},
 };
 use crate::{
     BackupError,
     content::{Content, Fault},
 };
 use cretoai_archive::{ArchiveError, Blocks, Frame, FrameError, Frames};
-use cretoai_types::Sequence;
+use cretoai_types::{Record, Sequence};
 use std::{ops::Range, rc::Rc};
 
 /// The size from which uncompressed frames start a new chunk.
@@ -105,37 +105,43 @@ impl Replayed {
 
     fn decode(&self, catalog: &Catalog, sequence: u64) -> Result<Vec<FullRecord>, Fault> {
         let unproven = || ArchiveError::Unproven(Sequence(sequence));
-        let (_, range) = self.chunks.iter().rfind(|it| it.0 <= sequence).ok_or_else(unproven)?;
-        let (bytes, mut frames) = (&self.content.bytes[range.clone()], Vec::new());
-        if self.content.blocks {
-            for block in Blocks::new(bytes) {
-                frames.extend(block?.frames()?);
+        let chunk = self.chunks.iter().rfind(|(first, _)| *first <= sequence);
+        let (first, range) = chunk.ok_or_else(unproven)?;
+        let (bytes, mut records) = (&self.content.bytes[range.clone()], Vec::new());
+        let begin = |record: Record| {
+            let domain = catalog.era(record.proposal.sequence.0).ok_or_else(unproven)?.domain;
+            let (chain_hash, vertices) = (record.chain_hash(&domain), Vec::new());
+            Ok::<_, Fault>(FullRecord { domain, record, chain_hash, vertices, certificate: None })
+        };
+        if !self.content.blocks {
+            for frame in Frames::of(bytes) {
+                match (frame?, records.last_mut()) {
+                    (Frame::Record(record), _) => records.push(begin(record)?),
+                    (Frame::Checkpoint(certificate), Some(open)) => {
+                        open.certificate = Some(*certificate);
+                    }
+                    (frame, open) => {
+                        let ((vertex, outcomes), open) =
+                            frame.into_vertex().zip(open).ok_or_else(unproven)?;
+                        open.vertices.push(ArchivedVertex::Framed(vertex, outcomes));
+                    }
+                }
             }
-        } else {
-            frames = Frames::of(bytes).collect::<Result<_, _>>()?;
+            return Ok(records);
         }
-        let mut records: Vec<FullRecord> = Vec::new();
-        for frame in frames {
-            match (frame, records.last_mut()) {
-                (Frame::Record(record), _) => {
-                    let domain =
-                        catalog.era(record.proposal.sequence.0).ok_or_else(unproven)?.domain;
-                    let (chain_hash, vertices) = (record.chain_hash(&domain), Vec::new());
-                    records.push(FullRecord {
-                        domain,
-                        record,
-                        chain_hash,
-                        vertices,
-                        certificate: None,
-                    });
-                }
-                (Frame::Checkpoint(certificate), Some(open)) => {
-                    open.certificate = Some(*certificate)
-                }
-                (frame, open) => {
-                    let (vertex, open) = frame.into_vertex().zip(open).ok_or_else(unproven)?;
-                    open.vertices.push(vertex);
-                }
+        for block in Blocks::new(bytes) {
+            let block = block?;
+            let decoded = block.decode()?;
+            for (record, _) in decoded.records {
+                records.push(begin(record)?);
+            }
+            for vertex in decoded.vertices {
+                let position = vertex.sequence.0.checked_sub(*first);
+                let owner = position.and_then(|position| records.get_mut(position as usize));
+                owner.ok_or_else(unproven)?.vertices.push(ArchivedVertex::Stored(vertex));
+            }
+            if let Some(certificate) = block.certificate()? {
+                records.last_mut().ok_or_else(unproven)?.certificate = Some(certificate);
             }
         }
         Ok(records)

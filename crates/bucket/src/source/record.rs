@@ -1,15 +1,39 @@
 //! A record that was decoded from an object.
 
 use super::ReadError;
+use cretoai_archive::StoredVertex;
 use cretoai_ledger::{Head, Payloads, RecordData, Selection, VertexRef};
-use cretoai_types::{CheckpointCertificate, CompactVertex, Domain, Hash, Outcome, Record};
+use cretoai_types::{
+    CheckpointCertificate, CompactVertex, Domain, Hash, Outcome, Record, VertexHeader,
+};
 use std::{ops::ControlFlow, rc::Rc};
+
+/// A vertex in the form in which its object holds it.
+pub(super) enum ArchivedVertex {
+    /// A vertex of an object without blocks.
+    Framed(CompactVertex, Vec<Outcome>),
+    /// A vertex of a block. Its envelopes are rebuilt only when they are read.
+    Stored(StoredVertex),
+}
+
+impl ArchivedVertex {
+    pub(super) fn parts(&self) -> (&VertexHeader, Payloads<'_, ReadError>, &[Outcome]) {
+        match self {
+            Self::Framed(vertex, outcomes) => {
+                (&vertex.header, Payloads::Decoded(&vertex.payloads), outcomes)
+            }
+            Self::Stored(vertex) => {
+                (&vertex.header, Payloads::Stored(&vertex.payloads), &vertex.outcomes)
+            }
+        }
+    }
+}
 
 pub(super) struct FullRecord {
     pub(super) domain: Domain,
     pub(super) record: Record,
     pub(super) chain_hash: Hash,
-    pub(super) vertices: Vec<(CompactVertex, Vec<Outcome>)>,
+    pub(super) vertices: Vec<ArchivedVertex>,
     pub(super) certificate: Option<CheckpointCertificate>,
 }
 
@@ -31,7 +55,7 @@ impl RecordData for ArchivedRecord {
     }
 
     fn payload_count(&self) -> Result<u32, ReadError> {
-        Ok(self.0.vertices.iter().map(|(_, outcomes)| outcomes.len() as u32).sum())
+        Ok(self.0.vertices.iter().map(|vertex| vertex.parts().2.len() as u32).sum())
     }
 
     fn scan(
@@ -39,9 +63,6 @@ impl RecordData for ArchivedRecord {
         selection: Selection<'_>,
         visit: impl FnMut(VertexRef<'_, ReadError>) -> Result<ControlFlow<()>, ReadError>,
     ) -> Result<(), ReadError> {
-        let vertices = self.0.vertices.iter().map(|(vertex, outcomes)| {
-            (&vertex.header, Payloads::Decoded(&vertex.payloads), &outcomes[..])
-        });
-        selection.scan(vertices, visit)
+        selection.scan(self.0.vertices.iter().map(ArchivedVertex::parts), visit)
     }
 }
