@@ -15,6 +15,7 @@ use super::{
 };
 use crate::metrics::Metrics;
 use cretoai_client::api::{NodeStatus, OutcomeWord, Place, RecordPage, RecordView};
+use cretoai_control::api::Role;
 use cretoai_erasure::Masks;
 use cretoai_http_api::PAGE_PAYLOADS;
 use cretoai_types::{
@@ -517,8 +518,11 @@ impl Chain {
     /// the nodes' time.
     async fn statuses(&self, members: &Members) -> Vec<NodeStatus> {
         let ask = members.nodes.iter().map(|node| self.status_of(node));
+        // A node that is still opening its store reports sequence 0. If that counted after a restart
+        // of all nodes, the gateway would take the first record for the newest.
+        let responses = join_all(ask).await.into_iter().flatten();
         let (ahead, told): (Vec<Option<i64>>, Vec<NodeStatus>) =
-            join_all(ask).await.into_iter().flatten().unzip();
+            responses.filter(|(_, status)| status.role != Role::Waiting).unzip();
         self.clock.set(ahead.into_iter().flatten().collect(), members.w());
         let mut firsts: Vec<u64> = told.iter().map(|status| status.first).collect();
         firsts.sort_unstable();

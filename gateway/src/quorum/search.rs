@@ -5,7 +5,7 @@ use axum::http::StatusCode;
 use cretoai_client::{Answer, encoded};
 use cretoai_entry::{EntryPage, SourceList};
 use cretoai_http_api::ApiError;
-use cretoai_search::{Fields, Found, Scan, Search};
+use cretoai_search::{Fields, Found, Pager, Scan, Search};
 use serde::{Deserialize, de::DeserializeOwned};
 use std::{
     num::NonZeroU64,
@@ -46,7 +46,9 @@ pub(crate) fn entry_page(response: Answer) -> Result<(EntryPage, u64), cretoai_c
 }
 
 impl QuorumBackend {
-    pub(super) async fn find_entries(&self, search: Search) -> Result<Found, ApiError> {
+    pub(super) async fn find_entries(&self, mut search: Search) -> Result<Found, ApiError> {
+        // A node's page starts at the cursor's record, and must cover the range that it was asked.
+        search.from = *Pager::new(&search).records().start();
         let covering = |(mut page, unevaluated): (EntryPage, u64), _| {
             // Nodes of 0.2 derive no fields, and no node has this gateway's rules.
             page.entries.iter_mut().for_each(|entry| drop(Fields::default().assign_to(entry)));

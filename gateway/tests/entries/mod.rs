@@ -2,7 +2,7 @@
 
 use crate::world::{
     Gateway,
-    Manner::{self, Denies, Full, Honest, Lies, Overloaded, Pruned, Sheds},
+    Manner::{self, Denies, Full, Honest, Lies, Overloaded, Pruned, Sheds, Starting},
     World, gateway, server,
 };
 use cretoai_client::Answer;
@@ -48,6 +48,24 @@ async fn search_that_one_node_covers_is_not_reported_as_complete() {
     let status = response.status.as_u16();
     let page = response.json::<EntryPage>().ok();
     assert!(page.map_or(matches!(status, 404 | 503), |page| !page.complete), "{status}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn export_by_actor_continues_beyond_the_first_page_of_the_nodes() {
+    let world = World::new([Honest; 4]).await;
+    (0..150).for_each(|number| world.decide(number));
+    let (_, gateway) = gateway(&world, &[]).await;
+    let export = server(gateway.clients).get("/v1/export?actor=ada&column=cursor", LIMIT).await;
+    assert_eq!(String::from_utf8_lossy(&export.unwrap().body).lines().count(), 150);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn gateway_does_not_take_the_sequence_of_nodes_that_are_starting() {
+    let world = World::new([Honest, Starting, Starting, Starting]).await;
+    (0..9).for_each(|number| world.decide(number));
+    let (_, gateway) = gateway(&world, &[]).await;
+    let page = server(gateway.clients).get("/v1/entries", LIMIT).await.unwrap();
+    assert_eq!(page.json::<EntryPage>().unwrap().to, 9);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -99,6 +99,9 @@ pub enum Manner {
     LacksIds,
     /// The node claims the whole history, and denies every payload.
     Denies,
+    /// The node says in its first status that it is still opening its store. It then takes long to
+    /// read old records.
+    Starting,
     /// The node takes 700 ms to look a payload up.
     Loaded,
     /// The node takes 1.2 s to accept a payload, and drops it if the request is cancelled.
@@ -249,6 +252,7 @@ struct Node {
     index: usize,
     shared: Arc<Shared>,
     manner: Manner,
+    has_started: AtomicBool,
 }
 
 impl Node {
@@ -417,13 +421,15 @@ impl Ledger for Node {
         ready(Ok(Page { bytes, next: None }))
     }
 
-    /// One entry for each record of the range.
+    /// One entry for each record of the range, in ascending pages.
     fn search(&self, search: Search) -> Answer<'_, Found> {
         let sender = Some(if self.manner == Manner::Lies { "forged" } else { "true" }.to_owned());
         let entry = |sequence| EntryView { sequence, sender: sender.clone(), ..Default::default() };
-        let entries = (search.from..=search.to).map(entry);
-        let entries = entries.filter(|_| self.manner != Manner::Denies).collect();
-        ready(Ok(Found { entries, ..Found::default() }))
+        let first = search.cursor.map_or(search.from, |after| after.sequence + 1);
+        let entries = (first..=search.to).take(search.limit).map(entry);
+        let entries: Vec<_> = entries.filter(|_| self.manner != Manner::Denies).collect();
+        let next = entries.last().filter(|last| last.sequence < search.to).map(EntryView::cursor);
+        ready(Ok(Found { entries, next, ..Found::default() }))
     }
 
     fn records(
@@ -458,6 +464,8 @@ impl Ledger for Node {
         };
         let hesitation = if records.is_empty() {
             Duration::from_millis(self.shared.hesitation.load(Ordering::SeqCst))
+        } else if self.manner == Manner::Starting {
+            Duration::from_secs(600)
         } else {
             Duration::ZERO
         };
@@ -531,6 +539,9 @@ impl Ledger for Node {
     }
 
     fn status(&self) -> NodeStatus {
+        if self.manner == Manner::Starting && !self.has_started.swap(true, Ordering::SeqCst) {
+            return NodeStatus { role: Role::Waiting, ..NodeStatus::default() };
+        }
         let newest = self.shared.newest.borrow().map_or(0, |newest| newest.0);
         NodeStatus {
             name: "node".into(),
@@ -704,7 +715,8 @@ impl World {
         });
         let (mut addresses, mut served) = (Vec::new(), Vec::new());
         for (index, manner) in manners.into_iter().enumerate() {
-            let node = Node { index, shared: Arc::clone(&shared), manner };
+            let node =
+                Node { index, shared: Arc::clone(&shared), manner, has_started: false.into() };
             let description = Description { title: "node", tokens: false, rates: false };
             let dated = from_fn_with_state(Arc::clone(&shared), dated);
             let node = router(Arc::new(node), 5_000, description);
