@@ -313,6 +313,31 @@ impl Storage {
         options: StorageOptions,
         metrics: Arc<impl AsRef<StoreMetrics>>,
     ) -> Result<Self, StorageError> {
+        Self::open_with(path, db_options(options), options, metrics)
+    }
+
+    /// Opens the new store of a repair, which needs room beside the damaged one.
+    ///
+    /// RocksDB would preallocate a write buffer's worth of WAL, such as 44 MiB for a store of 2.
+    ///
+    /// # Errors
+    /// As [`Self::open`].
+    pub fn open_for_repair(
+        path: &Path,
+        options: StorageOptions,
+        metrics: Arc<impl AsRef<StoreMetrics>>,
+    ) -> Result<Self, StorageError> {
+        let frugal = db_options(options).get_options_from_string("allow_fallocate=false");
+        let frugal = frugal.map_err(|source| StorageError::of(path, source))?;
+        Self::open_with(path, frugal, options, metrics)
+    }
+
+    fn open_with(
+        path: &Path,
+        mut db_options: rocksdb::Options,
+        options: StorageOptions,
+        metrics: Arc<impl AsRef<StoreMetrics>>,
+    ) -> Result<Self, StorageError> {
         // One pass over the MANIFEST suffices for an intact database with all column families.
         let plan = Recovery::plan(path).ok();
         let has_all_families = plan.as_ref().is_some_and(|plan| plan.has_all_families);
@@ -324,7 +349,6 @@ impl Storage {
         }
         let found = files::look(path)?;
         db::background::start();
-        let mut db_options = db_options(options);
         db_options.create_if_missing(found == files::Found::Nothing);
         db_options.create_missing_column_families(found.is_new());
         let cache = cache(options.cache_bytes);

@@ -144,8 +144,9 @@ fn verify(node: &Node) -> anyhow::Result<()> {
     if !verified.needs_repair {
         bail!(
             "{} has damaged files that a running node replaces. Start the node: it rebuilds id \
-             files from its segments, and fetches segments from the other validators. Only if it \
-             does not start, run `cretoai-node db repair`",
+             files from its segments, and fetches segments from the other validators. A segment \
+             that no other validator has needs a restore from a backup. Only if the node does not \
+             start, run `cretoai-node db repair`",
             node.config.storage.path.display()
         );
     }

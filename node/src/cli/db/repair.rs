@@ -44,7 +44,7 @@ pub(super) fn run(node: &Node, force: bool) -> anyhow::Result<()> {
 
 fn rebuild(node: &Node, made: &Path, others: &mut Peers) -> anyhow::Result<Rebuilt> {
     let metrics = Arc::new(Metrics::new()?);
-    let new = Storage::open(made, node.config.storage_options(), metrics)?;
+    let new = Storage::open_for_repair(made, node.config.storage_options(), metrics)?;
     let mut progress = Progress::new("rebuilt");
     let rebuilt = node
         .stopped

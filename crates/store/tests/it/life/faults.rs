@@ -7,6 +7,7 @@ use cretoai_types::{Hash, Outcome, VALIDITY_WINDOW_MS};
 use rand::{Rng, seq::IndexedRandom};
 use std::{
     fs,
+    os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
     thread,
     time::Duration,
@@ -22,6 +23,13 @@ fn size_of(directory: &Path) -> u64 {
         metadata => metadata.map_or(0, |metadata| metadata.len()),
     };
     files.map(size).sum()
+}
+
+/// The files that take far more of the disk than their length.
+fn preallocated(directory: &Path) -> Vec<PathBuf> {
+    let files = fs::read_dir(directory).unwrap().map(|file| file.unwrap().path());
+    let is_padded = |metadata: fs::Metadata| metadata.blocks() * 512 > metadata.len() + (256 << 10);
+    files.filter(|path| fs::metadata(path).is_ok_and(is_padded)).collect()
 }
 
 impl Life {
@@ -93,7 +101,8 @@ impl Life {
             // With a small write buffer, rows reach the disk as they do in a large store.
             let small = StorageOptions { write_buffer_bytes: 1 << 20, ..options() };
             let old = Storage::open_stopped(path, options()).unwrap();
-            let (new, mut peak) = (Storage::open(&made, small, metrics()).unwrap(), 0);
+            let (new, mut peak) = (Storage::open_for_repair(&made, small, metrics()).unwrap(), 0);
+            assert_eq!(preallocated(&made), [PathBuf::new(); 0]);
             thread::scope(|scope| {
                 let repair = scope.spawn(|| old.rebuild(&genesis, &new, &mut Nobody, |_, _| {}));
                 while !repair.is_finished() {
