@@ -85,7 +85,7 @@ async fn count(
 ) -> Result<Counts, ApiError> {
     let started = Instant::now();
     let (may_skip, is_first) = (search.from == 0, search.from == 0 && search.cursor.is_none());
-    let is_held = api.resolve(&mut search, period).await?;
+    let held = api.resolve(&mut search, period).await?;
     let lacking = api.lacking(&search, is_first);
     let (scanned, lacking) = join(api.scan_counts(&search, grouping), lacking).await;
     let scanned = scanned?;
@@ -94,6 +94,7 @@ async fn count(
         return Err(api.ledger.unreadable_error(sequence));
     }
     let mut notices = omissions(scanned.unreadable, counts.unevaluated, scanned.is_other_revision);
+    notices.warnings.extend(held.warning());
     let (since_ms, has_from, is_empty) = (period[0], !may_skip, counts.total == 0);
     let first = FirstPage {
         grant,
@@ -101,7 +102,7 @@ async fn count(
         started,
         since_ms,
         has_from,
-        is_held,
+        is_held: held.has_start,
         is_empty,
         is_listing: false,
     };
@@ -109,7 +110,7 @@ async fn count(
     notices.assign_to(&mut counts);
     (counts.from, counts.to, counts.lacking) =
         (search.from, search.to, lacking.unwrap_or_default());
-    counts.complete = is_held && scanned.unreadable.is_none();
+    counts.complete = held.is_whole() && scanned.unreadable.is_none();
     counts.next = scanned.next.map(|cursor| cursor.to_string());
     Ok(counts)
 }

@@ -139,12 +139,12 @@ async fn export_entries(
     if !reserved.grow(RESERVED_BYTES) {
         return Err(ApiError::overloaded("this server has reached its limit of exports"));
     }
-    let (first, lacking, search, complete) = retry_from_first(|| async {
+    let (first, lacking, search, held) = retry_from_first(|| async {
         let mut search = search.clone();
-        let complete = api.resolve(&mut search, period).await?;
+        let held = api.resolve(&mut search, period).await?;
         let lacking = api.lacking(&search, position.is_start() && search.cursor.is_none());
         let (first, lacking) = join(api.locate_sorted(&search, position.clone()), lacking).await;
-        Ok((first?, lacking, search, complete))
+        Ok((first?, lacking, search, held))
     })
     .await?;
     // Pruned records have their own header.
@@ -160,6 +160,7 @@ async fn export_entries(
         is_listing: false,
     };
     let mut notices = omissions(None, 0, first.0.is_other_version);
+    notices.warnings.extend(held.warning());
     if position.is_start() {
         api.explain(&search, page, &mut notices).await;
         notices.advice.extend(lacking.iter().flatten().map(lacking_advice));
@@ -209,7 +210,10 @@ async fn export_entries(
         (header::CONTENT_TYPE, content_type),
         (header::CONTENT_DISPOSITION, disposition),
         (HeaderName::from_static("x-accel-buffering"), "no"),
-        (HeaderName::from_static("x-creto-complete"), if complete { "true" } else { "false" }),
+        (
+            HeaderName::from_static("x-creto-complete"),
+            if held.has_start { "true" } else { "false" },
+        ),
     ];
     Ok((head, echo, notices.headers(), Body::from_stream(start.chain(chunks))).into_response())
 }

@@ -48,6 +48,14 @@ pub trait ReadBackend: Send + Sync {
         false
     }
 
+    /// Whether the chain may have records after this backend's newest, beyond the usual delay.
+    ///
+    /// # Errors
+    /// The backend is not ready.
+    fn is_catching_up(&self) -> Result<bool, ApiError> {
+        Ok(false)
+    }
+
     /// Counts the entries in the range, the topics and the sender of a search.
     fn sources(&self, search: Search, interval_ms: Option<NonZeroU64>) -> Answer<'_, SourceList>;
 

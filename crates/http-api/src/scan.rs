@@ -180,7 +180,7 @@ async fn scan_page(
     };
     let (form, listing) = ScanForm::requested(&headers).unzip();
     search.listing = listing.unwrap_or_default();
-    let complete = api.resolve(&mut search, [None; 2]).await?;
+    let complete = api.resolve(&mut search, [None; 2]).await?.is_whole();
     if let Some(Sequence(to)) = to.filter(|to| search.to < to.0) {
         return Err(ApiError::unknown_record(Sequence(to)).field("to"));
     }

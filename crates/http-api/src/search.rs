@@ -22,7 +22,7 @@ use axum::{
 };
 use cretoai_entry::{EntryPage, Lacking};
 use cretoai_intake::Rules;
-use cretoai_search::Search;
+use cretoai_search::{Notice, Search};
 use cretoai_serve::Caller;
 use cretoai_types::Sequence;
 use cretoai_verify::time::parse_at;
@@ -88,6 +88,27 @@ struct Page {
     unevaluated: Option<NonZeroU64>,
 }
 
+/// How much of a search's period a server holds.
+#[derive(Clone, Copy)]
+pub(crate) struct Held {
+    /// Whether no record of the period is pruned.
+    pub(crate) has_start: bool,
+    /// False if the period reaches beyond the newest record of a server that is catching up.
+    has_end: bool,
+}
+
+impl Held {
+    pub(crate) const fn is_whole(self) -> bool {
+        self.has_start && self.has_end
+    }
+
+    /// Every page needs this warning, because clients take `complete: false` alone for pruning.
+    pub(crate) fn warning(self) -> Option<Notice> {
+        let message = "this node is catching up, and may lack the newest records";
+        (!self.has_end).then(|| Notice::new("catching_up", message))
+    }
+}
+
 pub(crate) fn is_descending(order: Option<&str>) -> Result<bool, ApiError> {
     match order {
         None | Some("asc") => Ok(false),
@@ -122,18 +143,23 @@ impl Api {
         }
     }
 
-    /// Narrows a search to the records of a period. Returns whether all of them are held here.
+    /// Narrows a search to the records of a period.
     pub(crate) async fn resolve(
         &self,
         search: &mut Search,
         [since, until]: [Option<u64>; 2],
-    ) -> Result<bool, ApiError> {
+    ) -> Result<Held, ApiError> {
+        // This is asked first, because the node may catch up right after it named its newest record.
+        let is_behind = self.ledger.is_catching_up()?;
         let newest = *self.ledger.newest()?.borrow();
         let newest = newest.ok_or_else(|| ApiError::not_ready("this server is stopping"))?;
         let held = self.ledger.first()?;
+        let mut is_open_ended = search.to > newest.0;
         search.to = search.to.min(newest.0);
         if let Some(until) = until {
-            search.to = search.to.min(self.first_at(held, until).await?.saturating_sub(1));
+            let end = self.first_at(held, until).await?;
+            search.to = search.to.min(end.saturating_sub(1));
+            is_open_ended &= end > newest.0;
         }
         let since = match since {
             Some(since) => self.first_at(held, since).await?,
@@ -145,9 +171,9 @@ impl Api {
             return Err(self.ledger.pruned_error("from", Sequence(first)));
         }
         let resumed = search.cursor.filter(|_| !search.descending).map_or(0, |at| at.sequence);
-        let complete = first <= 1 || search.from.max(resumed) >= first || since > first;
+        let has_start = first <= 1 || search.from.max(resumed) >= first || since > first;
         search.from = search.from.max(since).max(resumed).max(first);
-        Ok(complete)
+        Ok(Held { has_start, has_end: !(is_behind && is_open_ended) })
     }
 
     async fn page(
@@ -160,7 +186,7 @@ impl Api {
         let started = Instant::now();
         // Readers that name their first record rely on getting every later one.
         let may_skip = search.from == 0;
-        let is_held = self.resolve(&mut search, period).await?;
+        let held = self.resolve(&mut search, period).await?;
         let is_first = may_skip && position.is_start();
         let lacking = self.lacking(&search, is_first);
         let (matches, lacking) = join(self.locate_sorted(&search, position.clone()), lacking).await;
@@ -169,6 +195,7 @@ impl Api {
             return Err(self.ledger.unreadable_error(sequence));
         }
         let mut notices = omissions(found.unreadable, found.unevaluated, is_other_version);
+        notices.warnings.extend(held.warning());
         if position.is_start() {
             let (since_ms, has_from, is_empty) = (period[0], !may_skip, found.entries.is_empty());
             let first = FirstPage {
@@ -177,7 +204,7 @@ impl Api {
                 started,
                 since_ms,
                 has_from,
-                is_held,
+                is_held: held.has_start,
                 is_empty,
                 is_listing: true,
             };
@@ -188,7 +215,7 @@ impl Api {
             next: next.map(|position| position.to_string()),
             from: search.from,
             to: search.to,
-            complete: is_held && found.unreadable.is_none(),
+            complete: held.is_whole() && found.unreadable.is_none(),
             notices: notices.members(),
             lacking: lacking.unwrap_or_default(),
             unevaluated: NonZeroU64::new(found.unevaluated),

@@ -70,7 +70,7 @@ async fn count(
     period: [Option<u64>; 2],
     interval_ms: Option<NonZeroU64>,
 ) -> Result<Sources, ApiError> {
-    let is_held = api.resolve(&mut search, period).await?;
+    let held = api.resolve(&mut search, period).await?;
     let list = if search.is_empty() {
         Census::new(&search, None).finish()
     } else {
@@ -78,8 +78,9 @@ async fn count(
     };
     let is_future = list.sources.is_empty() && period[0] > Some(unix_ms());
     let warning = if is_future { Some(future_period()) } else { api.hidden_warning(&search).await };
-    let notices = Notices { warnings: warning.into_iter().collect(), advice: Vec::new() }.members();
-    let list = SourceList { complete: is_held && list.complete, warning: None, ..list };
+    let warnings = held.warning().into_iter().chain(warning).collect();
+    let notices = Notices { warnings, advice: Vec::new() }.members();
+    let list = SourceList { complete: held.is_whole() && list.complete, warning: None, ..list };
     Ok(Sources { list, notices })
 }
 

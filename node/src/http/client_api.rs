@@ -477,6 +477,10 @@ impl ReadBackend for LocalBackend {
         Ok(self.ledger()?.newest())
     }
 
+    fn is_catching_up(&self) -> Result<bool, ApiError> {
+        Ok(self.ledger()?.is_catching_up()?)
+    }
+
     fn status(&self) -> NodeStatus {
         self.server.status()
     }

@@ -376,8 +376,19 @@ impl Snapshot {
         Some(format!("catching up: {behind} decisions behind the others"))
     }
 
+    /// Whether the others may have decided records that this node lacks, beyond the usual delay.
+    ///
+    /// A node that has just started knows nothing of that until a correct member has reported. For
+    /// example, it may have missed a day while it was down, and now start before its peers.
+    pub(super) fn may_be_behind(&self) -> bool {
+        let Quorum { n, w, .. } = self.validators.quorum();
+        let is_alone = n == 1 && self.own.is_some();
+        let is_informed = self.role == engine::Role::Validator || self.peers.len() >= w;
+        !(is_alone || is_informed) || self.decisions_behind().is_some()
+    }
+
     /// How far a correct member is ahead, if that is more than the usual delay.
-    pub(super) fn decisions_behind(&self) -> Option<u64> {
+    fn decisions_behind(&self) -> Option<u64> {
         let w = self.validators.quorum().w;
         let known = believed(self.peers.values().map(|heard| heard.executed.0), w);
         Some(known?.saturating_sub(self.sequence.0)).filter(|behind| *behind > CAUGHT_UP)
@@ -618,6 +629,24 @@ mod tests {
         assert!(told.contains("2 of 4 validators can vote and a decision needs 3"), "{told}");
         assert!(told.contains("node-1 is stale") && told.contains("node-2 is stale"), "{told}");
         assert_eq!(snapshot.participating(), 4, "all of them are heard");
+    }
+
+    #[test]
+    fn node_may_be_behind_until_a_correct_member_has_reported() {
+        let (mut snapshot, _) = setting();
+        for role in [engine::Role::Checking, engine::Role::Learner, engine::Role::Stale] {
+            snapshot.role = role;
+            snapshot.peers.clear();
+            says(&mut snapshot, 1, true, unix_ms());
+            assert!(snapshot.may_be_behind(), "one member may lie");
+            says(&mut snapshot, 2, true, unix_ms());
+            assert!(!snapshot.may_be_behind());
+        }
+        snapshot.role = engine::Role::Validator;
+        for heard in snapshot.peers.values_mut() {
+            heard.executed = Sequence(snapshot.sequence.0 + CAUGHT_UP + 1);
+        }
+        assert!(snapshot.may_be_behind());
     }
 
     #[test]

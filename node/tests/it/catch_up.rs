@@ -72,3 +72,39 @@ async fn old_volume_replays_compacted_epochs_of_both_protocols_and_is_stale() {
     assert_eq!((replayed.chain_hash, replayed.first), (chain.chain_hash, chain.first));
     assert_eq!((replayed.epoch, replayed.role), (1, Role::Stale));
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn node_that_starts_before_its_peers_reports_no_absence() {
+    let volume = tempfile::tempdir().unwrap();
+    let directory = volume.path().join("chain");
+    let hosts = [5, 6, 7, 8].map(|node| host(23, node));
+    assert!(init(&directory, &["--host", &hosts.join(",")]).status.success());
+    let client: SocketAddr = format!("{}:8080", hosts[0]).parse().unwrap();
+    let get = async |path: &str| {
+        let (status, body) = try_http(client, &format!("GET {path}"), b"").await?;
+        Some((status, serde_json::from_slice::<serde_json::Value>(&body).ok()?))
+    };
+    let served = async |path: &str| {
+        until(path, async || get(path).await.filter(|(status, _)| *status == 200)).await.1
+    };
+    let unknown = format!("/v1/payloads/{}", "1".repeat(64));
+    let lists = ["/v1/entries", "/v1/counts", "/v1/sources"];
+
+    let mut nodes = start(&directory);
+    finalised(client, b"first").await;
+    assert_eq!(get(&unknown).await.unwrap().0, 404);
+    for path in lists {
+        assert_eq!(served(path).await["complete"], true, "{path}");
+    }
+    nodes.clear();
+
+    nodes.push(run(&directory, 0));
+    for path in lists {
+        let page = served(path).await;
+        assert_eq!(page["warningCodes"], serde_json::json!(["catching_up"]), "{path}");
+        assert_eq!(page["complete"], false, "{path}");
+        // A gateway names the end of its range, and compares the pages of its nodes.
+        assert_eq!(served(&format!("{path}?to={}", page["to"])).await["complete"], true, "{path}");
+    }
+    assert_eq!(get(&unknown).await.unwrap().0, 503);
+}

@@ -149,7 +149,7 @@ impl NodeHandle for Node {
     }
 
     fn is_catching_up(&self) -> Result<bool, Unreadable> {
-        Ok(self.is_joining()? || lock(&self.snapshot).decisions_behind().is_some())
+        Ok(self.is_joining()? || lock(&self.snapshot).may_be_behind())
     }
 
     fn receipt(&self, id: &Hash) -> Result<Receipted, Unreadable> {
