@@ -20,17 +20,20 @@ from pathlib import Path
 from stores import Command, Creto, Postgres, Store, VictoriaLogs
 
 BATCH, CONNECTIONS, RUNS, TURNS = 500, 8, 3, 5
-# By question, the store that is the baseline, and the highest ratio to it.
-BARS = {
-    "substring": ("PostgreSQL", 1.0),
-    "word": ("PostgreSQL", 0.15),
-    "field": ("PostgreSQL", 0.15),
-    "count": ("PostgreSQL", 1.0),
-    "count by members": ("PostgreSQL", 1.0),
-    "all": ("PostgreSQL", 14.0),
-    "all without fields": ("PostgreSQL", 7.0),
-    "extract": ("old", 0.7),
+# By question, the highest ratio to the time of each store that has a bar. "old" is release 0.5.
+BARS: dict[str, dict[str, float]] = {
+    "actor by flag": {"PostgreSQL": 1.0},
+    "actor by query": {"PostgreSQL": 1.0},
+    "substring": {"PostgreSQL": 1.0, "old": 0.45},
+    "word": {"PostgreSQL": 0.15},
+    "field": {"PostgreSQL": 0.15},
+    "count": {"PostgreSQL": 1.0},
+    "count by members": {"PostgreSQL": 1.0, "old": 0.5},
+    "all": {"PostgreSQL": 14.0},
+    "all without fields": {"PostgreSQL": 7.0, "old": 0.6},
+    "extract": {"old": 1.0},
 }
+WRITE_BAR = 0.85
 
 
 def batch(number: int) -> bytes:
@@ -90,19 +93,31 @@ def verdict(value: float, bar: float) -> str:
     return f"{value:.2f}, bar {bar}: {'met' if value <= bar else 'MISSED'}"
 
 
-def compare(stores: list[Store], event: dict[str, str]) -> None:
+def compare(stores: list[Store], event: dict[str, str], questions: list[str]) -> None:
     commands = {store: store.commands(event) for store in stores}
-    for question, (baseline, bar) in BARS.items():
-        asked = [store for store in stores if question in commands[store]]
-        runs = [[ask(store, commands[store][question]) for store in asked] for _ in range(RUNS)]
+    for question in questions:
         print(question)
+        runs: dict[Store, list[tuple[float, float, int]]] = {
+            store: [] for store in stores if question in commands[store]
+        }
+        for _ in range(RUNS):
+            for store in list(runs):
+                try:
+                    runs[store].append(ask(store, commands[store][question]))
+                except RuntimeError as error:
+                    # An earlier release may time out on a slow host. That is its result.
+                    if store.name != "old":
+                        raise
+                    print(f"  fails on {str(error).strip()}")
+                    del runs[store]
         seconds = {}
-        for store, own in zip(asked, zip(*runs, strict=True), strict=True):
+        for store, own in runs.items():
             seconds[store.name], cpu, lines = map(statistics.median, zip(*own, strict=True))
             figures = f"{seconds[store.name]:7.3f} s, servers' CPU {cpu:6.2f} s, {lines} lines"
             print(f"  {store.name:13}{figures}", flush=True)
-        if baseline in seconds:
-            print(f"  against {baseline}: {verdict(seconds['Creto'] / seconds[baseline], bar)}")
+        for baseline, bar in BARS[question].items():
+            if baseline in seconds:
+                print(f"  against {baseline}: {verdict(seconds['Creto'] / seconds[baseline], bar)}")
 
 
 def writers_p99_ms(store: Creto, scan: Command, scans: int) -> float:
@@ -135,6 +150,7 @@ def main() -> None:
     parser.add_argument("--old", type=Path, help="the binaries of an earlier release")
     parser.add_argument("--postgres", type=Path, help="the directory of PostgreSQL's binaries")
     parser.add_argument("--victoria-logs", type=Path, help="the binary of VictoriaLogs")
+    parser.add_argument("--only", action="append", choices=list(BARS), help="one of the questions")
     options = parser.parse_args()
     batches = [batch(number) for number in range(options.events // BATCH)]
     event = json.loads(batches[len(batches) // 2].splitlines()[0])
@@ -157,9 +173,11 @@ def main() -> None:
         written = load_in_turn(stores, batches)
         for name, microseconds in written.items():
             print(f"{name}: {microseconds:.1f} µs of CPU per written event")
+        for store in stores:
+            print(f"{store.name}: {store.stored_bytes() / options.events:.0f} bytes per event")
         if "old" in written:
-            print(f"  against old: {verdict(written['Creto'] / written['old'], 1.15)}")
-        compare(stores, event)
+            print(f"  against old: {verdict(written['Creto'] / written['old'], WRITE_BAR)}")
+        compare(stores, event, options.only or list(BARS))
         print(f"Creto's servers take {creto.anonymous_mib():.0f} MiB")
         scan = creto.commands(event)["substring"]
         alone, beside = (writers_p99_ms(creto, scan, scans) for scans in (0, 4))

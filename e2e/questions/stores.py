@@ -42,6 +42,12 @@ def cpu_seconds(pid: int) -> float:
     return own + sum(cpu_seconds(int(child)) for child in children)
 
 
+def size_of(directory: Path) -> int:
+    """The bytes of the files in a directory, without RocksDB's log."""
+    files = (file for file in directory.rglob("*") if not file.name.startswith("LOG"))
+    return sum(file.stat().st_size for file in files if file.is_file())
+
+
 class Store:
     """Server processes, and the commands that ask them each question."""
 
@@ -95,6 +101,10 @@ class Store:
     def request(self, path: str, body: bytes | None = None) -> bool:
         return self.fetch(path, body) is not None
 
+    def stored_bytes(self) -> int:
+        """The size of one copy of the events, with its indexes."""
+        return size_of(self.directory / "data")
+
     def settle(self) -> float:
         """Does the work that writes have deferred. Returns its CPU time."""
         return 0.0
@@ -117,7 +127,7 @@ class Creto(Store):
         super().__init__(name, directory, host)
         self.binaries, self.chain = binaries.resolve(), self.directory / "chain"
         self.node = self.binaries / "cretoai-node"
-        self.protocol = 1
+        self.protocol, self.sealed_bytes = 1, 0
 
     def administer(self, *arguments: str | Path) -> str:
         done = subprocess.run([self.node, *arguments], capture_output=True, text=True, check=False)
@@ -180,6 +190,8 @@ class Creto(Store):
     def seal(self) -> float:
         """Stops the servers, and seals all events on each node. Returns the CPU time of sealing."""
         newest = json.loads(self.fetch("/v1/status") or b"")["sequence"]
+        # Nodes remember recent ids until a later record is 10 s newer. Those are no lasting bytes.
+        time.sleep(11)
         # Only certified records are sealed, and a quiet chain certifies them after a second.
         self.write_marker()
         time.sleep(3)
@@ -194,10 +206,14 @@ class Creto(Store):
 
     def settle(self) -> float:
         seconds = self.seal()
+        self.sealed_bytes = size_of(self.chain / "node-0")
         self.run_servers()
         self.await_indexes()
         self.await_idle()
         return seconds
+
+    def stored_bytes(self) -> int:
+        return self.sealed_bytes
 
     def index_bytes(self) -> int:
         """The size of one node's index. It is complete once the node has stopped."""
@@ -209,6 +225,7 @@ class Creto(Store):
         cli += [f"--home={self.directory}/home"]
         search: Command = [*cli, "-o", "json", "search", "--topic=audit"]
         released: dict[str, Command] = {
+            "actor by flag": [*search, f"--actor={event['user']}"],
             "substring": [*search, f"--contains={event['request'][-11:]}"],
             "all": search,
             "extract": [*cli, "extract", "--topic=audit", f"--file={self.directory}/extract"],
@@ -220,6 +237,7 @@ class Creto(Store):
         export = f"http://{self.host}:{self.port}/v1/export?topic=audit&column=event"
         return released | {
             "all without fields": [*curl, export],
+            "actor by query": [*search, f'actor:"{event["user"]}"'],
             "word": [*search, event["request"]],
             "field": [*search, f"--field=address={event['address']}"],
             "count": [*count, "outcome:403", "--by=actor"],
@@ -258,6 +276,9 @@ class Postgres(Store):
     def send(self, batches: Iterable[bytes]) -> None:
         self.run(b"".join(b"copy t (e) from stdin;\n%b\\.\n" % batch for batch in batches))
 
+    def stored_bytes(self) -> int:
+        return int(subprocess.check_output([*self.psql, "-cselect pg_total_relation_size('t')"]))
+
     def settle(self) -> float:
         before = self.cpu()
         self.run(b"checkpoint")
@@ -265,7 +286,10 @@ class Postgres(Store):
 
     def commands(self, event: dict[str, str]) -> dict[str, Command]:
         count = "select e::json->>'user', count(*) from t where e::json->>'status'='403' group by 1"
+        actor = f"select e from t where e::json->>'user' = '{event['user']}'"
         statements = {
+            "actor by flag": actor,
+            "actor by query": actor,
             "substring": f"select e from t where e ilike '%{event['request'][-11:]}%'",
             "word": f"select e from t where e ilike '%{event['request']}%'",
             "field": f"select e from t where e::json->>'address' = '{event['address']}'",
@@ -297,6 +321,8 @@ class VictoriaLogs(Store):
     def commands(self, event: dict[str, str]) -> dict[str, Command]:
         count = "status:=403 | stats by (user) count()"
         queries = {
+            "actor by flag": f'user:="{event["user"]}"',
+            "actor by query": f'user:="{event["user"]}"',
             "substring": f'request:~"{event["request"][-11:]}"',
             "word": f'request:"{event["request"]}"',
             "field": f'address:="{event["address"]}"',
