@@ -510,7 +510,10 @@ impl Chain {
             return None;
         }
         self.forked().remove(&node.id);
-        self.firsts.lock().unwrap_or_else(PoisonError::into_inner).insert(node.id, status.first);
+        if status.role != Role::Waiting {
+            let mut firsts = self.firsts.lock().unwrap_or_else(PoisonError::into_inner);
+            firsts.insert(node.id, status.first);
+        }
         Some((ahead, status))
     }
 

@@ -96,7 +96,9 @@ async fn lookup_gets_503_until_a_lost_id_file_is_rebuilt() {
     }
     let _peers = [1, 2].map(start);
     volumes.until_served(all[0], 1).await;
-    assert_eq!(get("payloads", Hash::ZERO).await, Some((404, false)));
+    // One peer heals the segment, but the node reports absence only once it has heard from two.
+    let is_absent = |response: &(u16, bool)| *response == (404, false);
+    until("absence", async || get("payloads", Hash::ZERO).await.filter(is_absent)).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
