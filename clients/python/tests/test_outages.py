@@ -73,6 +73,11 @@ def test_stream_resumes() -> None:
     assert [next(records)["sequence"] for _ in range(2)] == [1, 2]
 
 
+def test_follow_does_not_begin_at_the_sequence_of_a_starting_server() -> None:
+    starting = httpx.Response(200, json={"sequence": 0, "ready": False})
+    assert next(client_of(scripted(starting, page(7), page(8))).follow()).id == "8"
+
+
 def test_follow_of_a_wrong_address_fails() -> None:
     with pytest.raises(Unreachable):
         next(client_of(scripted(None)).follow(since="1h"))

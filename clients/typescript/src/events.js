@@ -294,7 +294,14 @@ export class Events {
     const query = toQuery(filters);
     if (newestFirst) query.order = "desc";
     if (follows && !query.since && !query.cursor) {
-      query.from = (await this.#get("/v1/status", {}, json("sequence"), waiting)).sequence + 1;
+      const status = await this.#get("/v1/status", {}, json("sequence"), waiting);
+      let newest = status.sequence;
+      if (newest === 0 && status.ready === false) {
+        // A starting server reports sequence 0, but refuses a search until it knows better.
+        const last = { order: "desc", limit: 1 };
+        newest = (await this.#get("/v1/entries", last, json("to"), waiting)).to;
+      }
+      query.from = newest + 1;
       waiting.onOutage = onOutage;
     }
     /** @type {Parser} */

@@ -42,6 +42,13 @@ test("stream resumes", async (t) => {
   await records.return();
 });
 
+test("follow does not begin at the sequence of a starting server", async (t) => {
+  const starting = Response.json({ sequence: 0, ready: false });
+  const entries = scripted(t, starting, page(7), page(8)).follow();
+  assert.equal((await entries.next()).value.id, "8");
+  await entries.return();
+});
+
 test("follow of a wrong address fails", async (t) => {
   await assert.rejects(scripted(t).follow({ since: "1h" }).next(), Unreachable);
 });

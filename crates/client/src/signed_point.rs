@@ -41,6 +41,11 @@ async fn shown(server: &Server, path: &str, limit: Duration) -> Result<Option<An
     Ok((!refused).then_some(answer))
 }
 
+/// Whether a status may have sequence 0 only because its server has not opened its ledger yet.
+pub(crate) const fn may_be_starting(status: &NodeStatus) -> bool {
+    status.sequence == 0 && !status.ready
+}
+
 /// Fails if the server lacks the known point of its chain.
 pub(crate) async fn meet(
     server: &Server,
@@ -54,7 +59,8 @@ pub(crate) async fn meet(
         return Ok(());
     };
     let rolled_back = |reason| Error::RolledBack { server: server.address().to_owned(), reason };
-    if status.sequence < sequence.0 {
+    // A server that is starting refuses the next request, which is no sign of a rollback.
+    if status.sequence < sequence.0 && !may_be_starting(&status) {
         let reached = status.sequence;
         return Err(rolled_back(format!(
             "it is at sequence {reached}, and a quorum signed sequence {sequence}"

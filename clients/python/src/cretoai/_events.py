@@ -244,7 +244,12 @@ class EventCalls(Calls):
     def _start(self, pages: Pages) -> Call[None]:
         if not pages.query.keys() & {"since", "cursor"}:
             status = yield from self._get("/v1/status", document("sequence"))
-            pages.query["from"] = status["sequence"] + 1
+            newest = status["sequence"]
+            if newest == 0 and status.get("ready") is False:
+                # A starting server reports sequence 0, but refuses a search until it knows better.
+                page = yield from self._get("/v1/entries", document("to"), order="desc", limit=1)
+                newest = page["to"]
+            pages.query["from"] = newest + 1
             pages.is_endless = True
 
     def _next_entry(self, pages: Pages) -> Call[LogEntry | None]:

@@ -1,9 +1,7 @@
 //! Searches and follows entries.
 
 use super::Client;
-use crate::{
-    Answer, Query, api::NodeStatus, backoff::retry_after, server::Error, submission::encoded,
-};
+use crate::{Answer, Query, backoff::retry_after, server::Error, submission::encoded};
 use cretoai_control::api::encode_base64;
 use cretoai_entry::{Cursor, EntryDetails, EntryPage, EntryView, Lacking, SourceList};
 use hyper::{HeaderMap, StatusCode};
@@ -380,8 +378,7 @@ impl Client {
         }
         let starts_now = ["since", "from", "cursor"].iter().all(|name| query.get(name).is_none());
         if starts_now {
-            let status: NodeStatus = self.get("/v1/status").await?.json()?;
-            query = query.with("from", status.sequence.saturating_add(1));
+            query = query.with("from", self.sequence().await?.saturating_add(1));
         }
         Ok(Entries { follows: true, has_connected: starts_now, ..self.search(query) })
     }

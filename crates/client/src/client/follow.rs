@@ -6,8 +6,10 @@ use crate::{
     backoff::Backoff,
     race::PAUSE,
     server::{Error, Server},
+    signed_point::may_be_starting,
     submission::encoded,
 };
+use cretoai_entry::EntryPage;
 use std::sync::atomic::Ordering;
 use tokio::time::{Instant, sleep};
 
@@ -24,8 +26,13 @@ fn other_history(server: &Server, sequence: u64) -> Error {
 
 impl Client {
     /// The newest sequence that a server executed.
-    async fn sequence(&self) -> Result<u64, Error> {
-        Ok(self.get("/v1/status").await?.json::<NodeStatus>()?.sequence)
+    pub(super) async fn sequence(&self) -> Result<u64, Error> {
+        let status: NodeStatus = self.get("/v1/status").await?.json()?;
+        if !may_be_starting(&status) {
+            return Ok(status.sequence);
+        }
+        // Unlike the status, a search is refused until the server knows its newest record.
+        Ok(self.get("/v1/entries?order=desc&limit=1").await?.json::<EntryPage>()?.to)
     }
 
     /// Follows the stream of records, and gives the data of each to `take`, until that says no. A

@@ -288,6 +288,22 @@ async fn a_server_that_rolled_back_gives_way_to_one_that_has_the_known_history()
 }
 
 #[tokio::test]
+async fn sequence_0_of_a_starting_server_is_neither_the_newest_nor_a_rollback() {
+    let known =
+        SignedPoint { chain_id: Hash([1; 32]), sequence: Sequence(7), chain_hash: Hash([2; 32]) };
+    let chain_id = Some(known.chain_id.to_string());
+    let status = crate::api::NodeStatus { chain_id, ..Default::default() };
+    let starting = told(&serde_json::to_string(&status).unwrap());
+    let page = told(r#"{"entries":[],"complete":true,"from":1,"to":7}"#);
+    let (address, _requests) = server(vec![starting, BUSY, page, starting, BUSY]);
+    let client = Client { again: PATIENCE, ..client(std::slice::from_ref(&address)) };
+    assert_eq!(client.sequence().await.unwrap(), 7);
+    let server = crate::Server::new(&address, &Credentials::default()).unwrap();
+    let error = crate::signed_point::meet(&server, &[known], PATIENCE).await.unwrap_err();
+    assert!(matches!(error, Error::Refused { .. }), "{error}");
+}
+
+#[tokio::test]
 async fn followed_entries_outlast_an_outage_but_not_a_refusal() {
     let page = told(r#"{"entries":[],"complete":true,"from":1,"to":7}"#);
     let maintenance = "HTTP/1.1 200 OK\r\nContent-Type: text/html\r\nConnection: close\r\n\r\n";
