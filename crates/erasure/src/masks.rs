@@ -22,6 +22,8 @@ pub struct Mask {
 }
 
 /// The state of one topic from each key up to the next.
+///
+/// Invariant: the state changes at each key, so undone orders leave nothing to pass over.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Intervals(BTreeMap<u128, Option<Mask>>);
 
@@ -32,9 +34,11 @@ impl Intervals {
 
     fn set(&mut self, range: Range<u128>, mask: Option<Mask>) {
         if !range.is_empty() {
+            let before = range.start.checked_sub(1).and_then(|at| self.get(at));
             let after = self.get(range.end);
-            self.0.extract_if(range.clone(), |_, _| true).for_each(drop);
-            self.0.extend([(range.start, mask), (range.end, after)]);
+            self.0.extract_if(range.start..=range.end, |_, _| true).for_each(drop);
+            self.0.extend((before != mask).then_some((range.start, mask)));
+            self.0.extend((after != mask).then_some((range.end, after)));
         }
     }
 
@@ -65,24 +69,48 @@ impl FromIterator<RecordedOrder> for Masks {
         orders.sort_by(|a, b| (&a.order, a.sequence).cmp(&(&b.order, b.sequence)));
         orders.dedup_by(|later, first| later.order == first.order);
         orders.sort_by_key(|it| (it.order.time_ms, it.order.verb, Reverse(it.sequence)));
-        let mut topics = BTreeMap::<String, Intervals>::new();
-        for &RecordedOrder { sequence, ref order, .. } in &orders {
-            let mask =
-                (order.verb == Verb::Hide).then_some(Mask { sequence, reason: order.reason });
-            for target in &order.targets {
-                let intervals = topics.entry(target.topic.clone()).or_default();
-                for span in &target.spans {
-                    intervals.set(number(span.first)..number(span.last) + 1, mask);
-                }
-            }
+        let mut masks = Self::default();
+        for recorded in &orders {
+            masks.apply(recorded);
         }
-        topics.retain(|_, intervals| intervals.0.values().any(Option::is_some));
         orders.sort();
-        Self { orders, topics }
+        Self { orders, ..masks }
     }
 }
 
 impl Masks {
+    /// Lets an order prevail over all that have been applied.
+    fn apply(&mut self, &RecordedOrder { sequence, ref order, .. }: &RecordedOrder) {
+        let mask = (order.verb == Verb::Hide).then_some(Mask { sequence, reason: order.reason });
+        for target in &order.targets {
+            let intervals = self.topics.entry(target.topic.clone()).or_default();
+            for span in &target.spans {
+                intervals.set(number(span.first)..number(span.last) + 1, mask);
+            }
+            if intervals.0.is_empty() {
+                self.topics.remove(&target.topic);
+            }
+        }
+    }
+
+    /// Returns the masks with further orders. The earlier ones are applied again only if a new one
+    /// does not prevail over all that it overlaps.
+    #[must_use]
+    pub fn with(&self, new: Vec<RecordedOrder>) -> Self {
+        let mut masks = self.clone();
+        for recorded in &new {
+            let positions = Positions::of(&recorded.order.targets);
+            let mut later =
+                masks.orders.iter().filter(|it| it.order.time_ms >= recorded.order.time_ms);
+            if later.any(|it| it.order == recorded.order || positions.overlaps(&it.order.targets)) {
+                return self.orders.iter().cloned().chain(new).collect();
+            }
+            masks.apply(recorded);
+            masks.orders.insert(masks.orders.partition_point(|it| it < recorded), recorded.clone());
+        }
+        masks
+    }
+
     /// Returns the distinct orders, by ascending sequence.
     #[must_use]
     pub fn orders(&self) -> &[RecordedOrder] {

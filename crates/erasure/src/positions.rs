@@ -86,6 +86,18 @@ impl Positions {
         })
     }
 
+    /// Whether the set has a position of some targets.
+    #[must_use]
+    pub fn overlaps(&self, targets: &[Target]) -> bool {
+        targets.iter().any(|Target { topic, spans }| {
+            let Some(ranges) = self.0.get(topic) else { return false };
+            spans.iter().any(|span| {
+                let next = ranges.partition_point(|range| range.end <= number(span.first));
+                ranges.get(next).is_some_and(|range| range.start <= number(span.last))
+            })
+        })
+    }
+
     /// Returns the positions that `other` does not have.
     #[must_use]
     pub fn without(&self, other: &Self) -> Self {

@@ -48,6 +48,9 @@ fn latest_order_wins_whatever_the_arrival_order_and_the_replays() {
         let replays = orders.iter().map(|it| RecordedOrder { sequence: 99, ..it.clone() });
         let mut mixed: Vec<_> = replays.chain(orders.clone()).collect();
         mixed.shuffle(rng);
+        let add = |known: Masks, new: &[RecordedOrder]| known.with(new.to_vec());
+        assert_eq!(mixed.chunks(2).fold(Masks::default(), add), masks, "seed {seed}");
+        assert_eq!(orders.chunks(1).fold(Masks::default(), add), masks, "seed {seed}");
         assert_eq!(Masks::from_iter(mixed), masks, "seed {seed}");
 
         let (from, to) = (rng.random_range(0..5), rng.random_range(1..6));
@@ -156,6 +159,7 @@ fn sets_of_positions_agree_with_their_members() {
             assert_eq!(found, [in_a || in_b, in_a && in_b, in_a && !in_b], "seed {seed}");
             assert_eq!(a.contains("a", at), in_a, "seed {seed}");
         }
+        assert_eq!(a.overlaps(&other), !results[1].is_empty(), "seed {seed}");
         assert_eq!(a.is_subset(&b), results[2].is_empty(), "seed {seed}");
         assert_eq!(Positions::of(&results[2].split(2).concat()), results[2], "seed {seed}");
     }
@@ -200,6 +204,10 @@ fn undo_leaves_what_another_order_hides_and_a_wider_show_exposes_it() {
     let masks = after(vec![first, recorded(9, Verb::Show, undo(&masks, 5))]);
     assert!(masks.hidden().is_empty());
     assert_eq!(states(&masks), [(false, vec![]), (false, vec![])]);
+
+    // A `show` order does not prevail over a `hide` order of the same time.
+    let masks = after(vec![RecordedOrder { sequence: 8, ..recorded(7, Verb::Show, hour.clone()) }]);
+    assert_eq!(states(&masks), [(true, vec![]), (true, vec![])]);
 
     let masks = after(vec![recorded(8, Verb::Show, hour)]);
     assert_eq!(states(&masks), [(true, password), (false, vec![])]);

@@ -109,7 +109,7 @@ impl Storage {
         if !found.is_empty() {
             // Releases that ignore orders must not open the store, also after a restore.
             self.raise_format(FORMAT)?;
-            masks = Arc::new(masks.orders().iter().cloned().chain(found).collect());
+            masks = Arc::new(masks.with(found));
             self.put(&mut batch, CONSENSUS, ORDERS, &encode(&masks.orders()))?;
         }
         if has_read {

@@ -9,7 +9,7 @@ use axum::{
     http::StatusCode,
 };
 use cretoai_control::keys::MlDsa87;
-use cretoai_erasure::{InvalidOrder, OrderContext, OrderList, RecordedOrder, TOPIC};
+use cretoai_erasure::{InvalidOrder, Masks, OrderContext, OrderList, RecordedOrder, TOPIC};
 use cretoai_types::MAX_PAYLOAD_DATA;
 use std::sync::Arc;
 use tokio::task::spawn_blocking;
@@ -20,6 +20,11 @@ fn no_chain() -> ApiError {
 
 fn ledger(server: &ServerState) -> Result<&Arc<dyn NodeHandle>, ApiError> {
     server.ledger().ok_or_else(no_chain)
+}
+
+async fn masks(ledger: Arc<dyn NodeHandle>) -> Result<Arc<Masks>, ApiError> {
+    let read = spawn_blocking(move || ledger.masks()).await;
+    Ok(read.map_err(|error| ApiError::internal(error.to_string()))??)
 }
 
 pub(super) async fn list(
@@ -50,12 +55,12 @@ pub(super) async fn submit(
     let RecordedOrder { order, .. } = verified.map_err(|why| {
         ApiError::new(StatusCode::BAD_REQUEST, "bad_order", format!("the order is invalid: {why}"))
     })?;
-    let find = |Json(list): Json<OrderList>| list.orders.into_iter().find(|it| it.order == order);
-    if let Some(known) = find(list(State(Arc::clone(&server))).await?) {
+    let find = |masks: Arc<Masks>| masks.orders().iter().find(|it| it.order == order).cloned();
+    if let Some(known) = find(masks(Arc::clone(ledger)).await?) {
         return Ok(Json(known));
     }
     client_api::log(Arc::clone(&server), TOPIC, data.to_vec()).await?;
     // The admins may have changed meanwhile, or this lane had another order in the same record.
-    let recorded = find(list(State(Arc::clone(&server))).await?);
+    let recorded = find(masks(Arc::clone(ledger)).await?);
     recorded.map(Json).ok_or_else(|| ApiError::not_ready("the order has not taken effect"))
 }
