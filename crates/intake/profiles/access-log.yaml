@@ -4,10 +4,14 @@ name: access-log
 patterns:
   - - '^(?:[\w.-]+(?::\d+)? )??(?P<from>[\w.:\[\]-]+)(?:, [\w.:]+)* - (?P<user>""|(?:[^"\\]|\\.)+?)'
     - &time ' \[(?P<time>\d\d/[A-Za-z]{3}/\d{4}:[\d:.]+ [+-]\d{4})\] '
-    - &request '"(?:(?P<method>[A-Z][A-Z-]*) (?P<path>(?:[^\s"\\]|\\.)+))?(?:[^"\\]|\\.)*" '
+    # Both servers log a space in the URL as the client has sent it.
+    - &request '"(?:(?P<method>[A-Z][A-Z-]*) (?P<path>(?:[^\s"\\]|\\.)(?:[^"\\]|\\.)*?)'
+    - &protocol '(?: +HTTP/[\d.]+)?|(?:[^"\\]|\\.)*)" '
     - &status '(?P<status>\d{3})(?: |$)'
   # With the name that identd has reported.
-  - ['^(?P<from>\S+) \S+ (?P<user>\S+)', *time, *request, *status]
+  - ['^(?P<from>\S+) \S+ (?P<user>\S+)', *time, *request, *protocol, *status]
+# A shipper that has parsed the line keeps it beside its own fields, and may know more than it says.
+yieldsToWrapper: true
 empty: ['-', '""']
 timeFormat: '%d/%b/%Y:%H:%M:%S%.f %z'
 actor: user

@@ -27,7 +27,6 @@ const FORMAT_STEPS: usize = 512;
 const MAX_ACTOR_BYTES: usize = 4 << 10;
 /// The shipped profiles that go by common names, and know no source.
 const GENERIC: [&str; 2] = ["generic", "logfmt"];
-const ACCESS_LOG: &str = "access-log";
 /// What the generic profiles take for no actor. As an outcome, such a word is a value.
 const PLACEHOLDERS: [&str; 4] = ["unknown", "-", "null", "n/a"];
 
@@ -56,8 +55,7 @@ struct Derived {
     is_generic: bool,
     /// Whether it is one of the server's own.
     is_own: bool,
-    /// Whether a wrapper's fields take precedence. A shipper that has parsed an access log keeps
-    /// the line beside its own fields, and may know more than the line says.
+    /// Whether the fields of a wrapper take precedence, if it has any.
     yields_to_wrapper: bool,
 }
 
@@ -80,8 +78,8 @@ impl Derived {
         let Fields { outcome, target, address, .. } = &self.fields;
         let is_parsed =
             self.names_deed() || [outcome, target, address].into_iter().any(Option::is_some);
-        let yields = are_both_generic || (inner.yields_to_wrapper && is_parsed);
-        let is_inner_event = inner.is_own || (inner.names_deed() && !yields);
+        let is_inner_event = (inner.is_own || (inner.names_deed() && !are_both_generic))
+            && !(inner.yields_to_wrapper && is_parsed);
         let (outer, content) = (self.fields, inner.fields);
         if is_inner_event {
             let fields = Fields {
@@ -188,6 +186,7 @@ impl Derivation<'_> {
         if is_defined {
             fields.profile = own.profile;
             (derived.is_generic, derived.is_own) = (false, derived.names_deed());
+            derived.yields_to_wrapper = profile.yields_to_wrapper;
         }
         derived
     }
@@ -208,7 +207,7 @@ impl Derivation<'_> {
             self.complete(&mut fields, &Scope::assume(generic, layer, budget, shape));
         }
         let may_wrap = fields.actor.is_none() || (fields.action.is_none() && !is_generic);
-        let yields_to_wrapper = scope.profile.name == ACCESS_LOG;
+        let yields_to_wrapper = scope.profile.yields_to_wrapper;
         let outer = Derived { fields, is_generic, is_own: false, yields_to_wrapper };
         match may_wrap.then(|| self.unwrapped(&scope)).flatten() {
             Some(inner) => outer.around(inner),

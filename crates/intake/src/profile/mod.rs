@@ -165,6 +165,8 @@ pub struct Profile {
     pub unwrap: Vec<Alternative>,
     /// The program that logged the unwrapped text.
     pub program: Vec<Alternative>,
+    /// Whether the fields of a wrapper around the event take precedence, if it has any.
+    pub yields_to_wrapper: bool,
     /// How to read its times.
     pub clock: Clock,
     /// Who acted.

@@ -9,8 +9,8 @@ use serde_json::{Map, Value};
 use std::sync::Arc;
 
 const KEYS: &str = "name, topics, events, columns, when, roots, empty, from, patterns, pairs, \
-    unwrap, program, zone, year, timeFormat, actor, action, outcome, result, target, address, \
-    time or message";
+    unwrap, program, yieldsToWrapper, zone, year, timeFormat, actor, action, outcome, result, \
+    target, address, time or message";
 /// Every path has a copy of all roots.
 const MAX_ROOTS: usize = 12;
 const MAX_ROOT_STEPS: usize = 48;
@@ -202,6 +202,9 @@ impl Parser {
             "pairs" => profile.pairs = Some(self.pattern(value)?),
             "unwrap" => profile.unwrap = self.field(value)?,
             "program" => profile.program = self.field(value)?,
+            "yieldsToWrapper" => {
+                profile.yields_to_wrapper = value.as_bool().ok_or("it is true or false")?;
+            }
             "zone" => profile.clock.zone = Some(zone(value)?),
             "year" => profile.clock.year = Some(year(value)?),
             "timeFormat" => profile.clock.formats = texts(value)?,
