@@ -16,13 +16,18 @@ VALUES += ['say "hi"', "(root)", "arn:aws:iam::1:root", "Root", "root", "not", "
 OWN = ["kql", "orders", "anonymous", "success", "ada@example.com"]
 WORDS = ["Failed", "password", "größe", "timeout", "db.sample.org", "re-try", "won't", "key=value"]
 WORDS += ["sample", "peer:quux", "198.51.100.7:22", "x_y"]
-# Kibana also compares a value without a field to whole keywords, so these and the patterns of
-# `bare` occur in none.
+# No keyword has these words inside it.
 BARE = ["failed", "password", "größe", "timeout", "db.sample.org", "re-try", "sample", "quux"]
+# No number, address, date or boolean fits these. Elasticsearch would skip such a field.
+BARE_PATTERNS = ["pass*", "*ampl*", "*word", "time*t", "db.sam*", "Az*", "az*", "*tal", "/etc/*"]
+BARE_PATTERNS += ["*sh*", "ro*", "R*t", "*sand*", "ord*", "Azure Po*", "add or* --no*", "*@*.com"]
+# The name of a query for a word that the default syntax also finds inside keywords.
+INSIDE = "inside keywords"
 KEYWORDS = dict.fromkeys(["process.args", "process.name", "Event name", "host.a", "host.b"], VALUES)
 KEYWORDS |= dict.fromkeys(["topic", "sender", "action", "result"], OWN)
 TYPES = dict.fromkeys(KEYWORDS, "keyword") | {"source.ip": "ip", "price": "double"}
 TYPES |= {"serial": "long", "@timestamp": "date", "message": "text", "ok": "boolean"}
+TYPES |= {"error.message": "text"}
 MAPPING: Dsl = {name: {"type": kind} for name, kind in TYPES.items()}
 MAPPING["process.name"]["fields"] = {
     "text": {"type": "text"},
@@ -30,8 +35,12 @@ MAPPING["process.name"]["fields"] = {
 }
 MAPPING["items"] = {
     "type": "nested",
+    "include_in_parent": True,
     "properties": {"kind": {"type": "keyword"}, "size": {"type": "long"}},
 }
+# A value without a field is tried on all but `.caseless`, which the Elastic Common Schema lacks.
+DEFAULT_FIELDS = [*TYPES, "process.name.text", "items.kind", "items.size"]
+SETTINGS: Dsl = {"query.default_field": DEFAULT_FIELDS, "query_string.lenient": True}
 
 
 @dataclass(frozen=True)
@@ -50,6 +59,7 @@ def event(rng: Random, number: int) -> str:
         "source.ip": rng.choice(ADDRESSES),
         "@timestamp": rng.choice(DAYS) + rng.choice(CLOCKS),
         "message": rng.choice([" ", ", ", " - "]).join(rng.sample(WORDS, rng.randint(1, 4))),
+        "error": {"message": " ".join(rng.sample(WORDS, 2))},
         "ok": rng.random() < 0.5,
         "items": items,
     } | {name: rng.choice(OWN) for name, pool in KEYWORDS.items() if pool is OWN}
@@ -76,6 +86,11 @@ def name(rng: Random, field: str) -> str:
     return json.dumps(field) if rng.random() < 0.1 else field
 
 
+def starred(pieces: list[str]) -> str:
+    """The query string that has a star between each two pieces."""
+    return "*".join(re.sub(r'[-+=&|><!(){}[\]^"~*?:\\/]', r"\\\g<0>", piece) for piece in pieces)
+
+
 def pattern(rng: Random, text: str, most_dropped: int) -> tuple[str, str]:
     """A text with stars, in KQL and as a query string."""
     start = rng.randint(0, len(text))
@@ -83,8 +98,7 @@ def pattern(rng: Random, text: str, most_dropped: int) -> tuple[str, str]:
     pieces = rng.choice([pieces, ["", pieces[1] or text], [pieces[0] or text, ""], ["", text, ""]])
     pieces = ["", text, ""] if not any(pieces) else pieces
     pieces[0], pieces[-1] = pieces[0].lstrip(), pieces[-1].rstrip()
-    escaped = (re.sub(r'[-+=&|><!(){}[\]^"~*?:\\/]', r"\\\g<0>", piece) for piece in pieces)
-    return "*".join(map(unquoted, pieces)), "*".join(escaped)
+    return "*".join(map(unquoted, pieces)), starred(pieces)
 
 
 def value(rng: Random, field: str) -> Tree:
@@ -93,10 +107,10 @@ def value(rng: Random, field: str) -> Tree:
     if roll < 0.06:
         return Tree("*", {"exists": {"field": field}})
     if kind == "text":
-        pool = WORDS if field == "message" else VALUES
+        pool = WORDS if field in TYPES else VALUES
         words = " ".join(rng.sample(pool, rng.choice([1, 1, 2])))
         words = rng.choice([words, words.lower()])
-        if roll < 0.3 and field == "message":
+        if roll < 0.3 and field in TYPES:
             text, query = pattern(rng, words, 2)
             return Tree(text, {"query_string": {"fields": [field], "query": query}})
         text, is_quoted = spelled(rng, words)
@@ -165,21 +179,27 @@ def comparison(rng: Random) -> Tree:
 
 
 def bare(rng: Random) -> Tree:
+    roll = rng.random()
+    if roll < 0.35:
+        pieces = rng.choice(BARE_PATTERNS).split("*")
+        return Tree("*".join(map(unquoted, pieces)), {"query_string": {"query": starred(pieces)}})
     words = " ".join(rng.sample(BARE, rng.choice([1, 1, 2])))
-    if rng.random() < 0.2:
-        text = rng.choice(["passwo*", "*word", "*sampl*", "time*t", "db.sam*"])
-        return Tree(text, {"query_string": {"query": text}})
+    words, label = (words, "") if roll < 0.7 else (rng.choice([*VALUES, *OWN, "portal"]), INSIDE)
     text, is_quoted = spelled(rng, words)
     kind = "phrase" if is_quoted else "best_fields"
-    return Tree(text, {"multi_match": {"query": words, "type": kind, "lenient": True}})
+    query = {"query": words, "type": kind, "lenient": True, "_name": label or "word"}
+    return Tree(text, {"multi_match": query})
 
 
 def several_fields(rng: Random) -> Tree:
     if rng.random() < 0.3:
         return Tree("host:*", {"exists": {"field": "host"}})
-    names, chosen = rng.choice(["host.*", "ho*", "*.args"]), rng.choice(VALUES)
-    terms = [{"term": {field: chosen}} for field in KEYWORDS if fnmatchcase(field, names)]
-    return Tree(f"{names}:{spelled(rng, chosen)[0]}", boolean("should", *terms))
+    names = rng.choice(["host.*", "ho*", "*.args", "*message", "process.*t"])
+    chosen = rng.choice(WORDS if names == "*message" else VALUES)
+    text, is_quoted = spelled(rng, chosen)
+    fields = (field for field in DEFAULT_FIELDS if fnmatchcase(field, names))
+    terms = ({"match_phrase" if is_quoted else "match": {field: chosen}} for field in fields)
+    return Tree(f"{names}:{text}", boolean("should", *terms))
 
 
 def nested(rng: Random) -> Tree:
@@ -195,7 +215,7 @@ def tree(rng: Random, depth: int) -> Tree:
     precedence = rng.randrange(4) if depth else 3
     if precedence == 3:
         leaves = [field_term, comparison, bare, several_fields, nested, long_list]
-        return rng.choices(leaves, [64, 15, 10, 4, 4, 3])[0](rng)
+        return rng.choices(leaves, [56, 15, 16, 6, 4, 3])[0](rng)
     count = 1 if precedence == 2 else rng.randint(2, 3)
     return combined(rng, precedence, [tree(rng, depth - 1) for _ in range(count)])
 

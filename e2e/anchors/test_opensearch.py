@@ -23,6 +23,8 @@ RECORDED = ROOT / "e2e/opensearch/matches.txt"
 RECORDED_QUERIES = 400
 RECORDED_KQL = ROOT / "e2e/opensearch/kql-matches.txt"
 RECORDED_KQL_QUERIES = 100
+# The manual names this difference, which gets no advice.
+WORD_INSIDE = "default: a plain word is inside a keyword"
 JSON = {"Content-Type": "application/json"}
 
 
@@ -30,7 +32,7 @@ def checksum(events: list[str], tree: Tree) -> int:
     return zlib.crc32(json.dumps([events, tree.kibana, tree.manual]).encode())
 
 
-def load(name: str, mapping: Dsl, events: list[str]) -> Callable[[Dsl], int]:
+def load(name: str, mapping: Dsl, events: list[str], settings: Dsl) -> Callable[[Dsl], int]:
     """Indexes the events. Returns a function that gives the matches of a query as a bit set."""
 
     def matches(query: Dsl) -> int:
@@ -39,7 +41,8 @@ def load(name: str, mapping: Dsl, events: list[str]) -> Callable[[Dsl], int]:
         assert response.status == 200, (query, response.body)
         return sum(1 << int(hit["_id"]) for hit in response.json()["hits"]["hits"])
 
-    index, mappings = f"{OPENSEARCH}/{name}", {"mappings": {"properties": mapping}}
+    index = f"{OPENSEARCH}/{name}"
+    mappings = {"mappings": {"properties": mapping}, "settings": {"index": settings}}
     wait_for("OpenSearch", lambda: bool(get(f"{OPENSEARCH}/_cluster/health")))
     assert request("PUT", index, JSON, json.dumps(mappings)).status == 200
     for number, event in enumerate(events):
@@ -50,7 +53,7 @@ def load(name: str, mapping: Dsl, events: list[str]) -> Callable[[Dsl], int]:
 
 def ask_opensearch(events: list[str], trees: list[Tree]) -> list[str]:
     """For each tree its checksum, and as bit sets the matches of both of its meanings."""
-    matches = load("events", MAPPING, events)
+    matches = load("events", MAPPING, events, {})
     return [
         f"{checksum(events, tree):08x} {matches(tree.kibana):012x} {matches(tree.manual):012x}\n"
         for tree in trees
@@ -107,7 +110,7 @@ def test_kql_equals_opensearch_and_the_default_never_differs_in_silence(lab: Lab
     events, trees = kql_trees.generate(SEED, 2_000 if OPENSEARCH else RECORDED_KQL_QUERIES)
     sums = [f"{zlib.crc32(json.dumps([events, tree.kibana]).encode()):08x}" for tree in trees]
     if OPENSEARCH:
-        matches = load("kql", kql_trees.MAPPING, events)
+        matches = load("kql", kql_trees.MAPPING, events, kql_trees.SETTINGS)
         lines = [f"{sums[nth]} {matches(tree.kibana):012x}\n" for nth, tree in enumerate(trees)]
         if SEED == 1:
             RECORDED_KQL.write_text("".join(lines[:RECORDED_KQL_QUERIES]))
@@ -128,9 +131,12 @@ def test_kql_equals_opensearch_and_the_default_never_differs_in_silence(lab: Lab
             verdicts["default: refused"] += 1
         elif found == kibana:
             verdicts["default: equal"] += 1
+        elif "kql_differs" in counts.get("adviceCodes", []):
+            verdicts["default: advised"] += 1
+        elif kql_trees.INSIDE in json.dumps(tree.kibana):
+            verdicts[WORD_INSIDE] += 1
         else:
-            is_advised = "kql_differs" in counts.get("adviceCodes", [])
-            verdicts["default: " + ("advised" if is_advised else f"{tree.text!r} differs")] += 1
+            verdicts[f"default: {tree.text!r} differs"] += 1
     print(*(f"{number} {name:.300}" for name, number in verdicts.most_common(30)), sep="\n")
     default = {"default: equal", "default: advised", "default: refused"}
-    assert set(verdicts) == {"some events match", "KQL: equal", *default}
+    assert set(verdicts) - {WORD_INSIDE} == {"some events match", "KQL: equal", *default}

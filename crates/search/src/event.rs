@@ -4,7 +4,7 @@ use crate::{
     Field, Fields, Mapping, Pager, Search,
     budget::{Budget, Cancellation},
     document::{ATTRIBUTES, Document, Leaf, readable},
-    language::{Expr, Number, Predicate, Test, Wildcard, address, lowercase, tokens},
+    language::{Expr, Number, Predicate, Test, Wildcard, address, lowercase, selects_text, tokens},
     time::{rfc3339, utc_ms},
     words,
 };
@@ -97,13 +97,14 @@ impl Event<'_> {
         self.document.get_or_init(|| Document::parse(self.content_type(), self.text))
     }
 
-    fn has_member(&self, names: Option<&Wildcard>, predicate: &Predicate) -> bool {
-        if names.is_none() && self.document().is_empty() {
-            return self.bytes.is_some() && predicate.fits(&readable("", self.text));
+    /// Passes the values of the text fields whose names fit a pattern to `visit`.
+    fn any_text(&self, names: &[String], visit: &mut dyn FnMut(Leaf<'_>) -> bool) -> bool {
+        let has_message = Wildcard::fits(names, "message");
+        if self.document().is_empty() {
+            return has_message && visit(Leaf::Text(&readable("", self.text)));
         }
-        self.document().walk(&mut |path, value| {
-            names.is_none_or(|names| names.matches(path)) && predicate.fits_leaf(value)
-        })
+        self.document().walk(&mut |path, value| selects_text(names, path) && visit(value))
+            || (has_message && self.any(&Field::OwnMessage, visit))
     }
 
     /// Whether an object inside the event passes an expression.
@@ -139,7 +140,6 @@ impl Event<'_> {
                 phrase.is_in(self.phrase_text[usize::from(has_names)].get_or_init(text))
             }
             Test::Positions(positions) => positions.binary_search(&self.entry.cursor()).is_ok(),
-            Test::Members(names, predicate) => self.has_member(names.as_ref(), predicate),
             Test::Nested(field, inner) => self.any(field, &mut |value| {
                 value.object().is_some_and(|object| self.object_passes(object, inner))
             }),
@@ -201,6 +201,12 @@ impl Event<'_> {
                 let parent = &steps[..steps.len().saturating_sub(1)];
                 return self.search(steps, visit) || self.search(parent, visit);
             }
+            Field::Members(_, names) => {
+                let mut visit =
+                    |path: &str, own: Leaf<'_>| Wildcard::fits(names, path) && visit(own);
+                return self.document().walk(&mut visit);
+            }
+            Field::Texts(names) => return self.any_text(names, visit),
             Field::Profile => self.fields().profile.as_deref(),
             Field::Path(path, _) => {
                 let attribute = || entry.attributes.as_ref()?.get(path.strip_prefix(ATTRIBUTES)?);

@@ -228,6 +228,12 @@ impl Search {
         is_included && !self.excluded_topics.contains(topic)
     }
 
+    /// Whether it includes a topic, and its query does not rule that out.
+    #[must_use]
+    pub fn may_match_topic(&self, topic: &str) -> bool {
+        self.has_topic(topic) && self.event.query.iter().all(|query| query.may_match_topic(topic))
+    }
+
     /// Whether it has no record or no topic.
     #[must_use]
     pub fn is_empty(&self) -> bool {

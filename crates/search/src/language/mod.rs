@@ -2,6 +2,7 @@
 
 mod analyzer;
 mod date_math;
+mod ecs;
 mod kql;
 mod limits;
 mod number;
@@ -15,13 +16,15 @@ mod value;
 use crate::Notice;
 pub(crate) use analyzer::{is_word, lowercase, tokens};
 use cretoai_entry::Cursor;
-use kql::Reading;
+pub(crate) use ecs::selects_text;
+use kql::{Differences, Reading};
 pub(crate) use number::Number;
 pub use outline::WantedTopic;
 use std::{
     fmt,
     ops::{Bound, Range, RangeInclusive},
     str::FromStr,
+    sync::OnceLock,
 };
 use token::Literal;
 pub use token::SyntaxError;
@@ -88,17 +91,35 @@ impl Notes {
 }
 
 /// A parsed query. Its text, its syntax and its clock reproduce it on another server.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 pub struct Query {
     pub(crate) text: String,
     /// `None` unless its author chose one.
     syntax: Option<Syntax>,
     pub(crate) now_ms: u64,
     pub(crate) expr: Expr<Test>,
-    /// Matches the entries that KQL judges otherwise, although it builds the same tree.
-    pub(crate) kql_differences: Option<Expr<Test>>,
     notes: Notes,
+    parse_time: fn(&str, u64) -> Result<u64, String>,
+    /// It takes a second parse, which a node needs only for a gateway's probe.
+    comparison: OnceLock<Comparison>,
 }
+
+/// The result of reading a query in the default syntax as KQL too.
+#[derive(Clone, Debug)]
+struct Comparison {
+    /// That of the query's own parser, and that on the differences.
+    advice: Vec<Notice>,
+    differences: Option<Differences>,
+}
+
+impl PartialEq for Query {
+    fn eq(&self, other: &Self) -> bool {
+        (&self.text, self.syntax, self.now_ms, &self.expr)
+            == (&other.text, other.syntax, other.now_ms, &other.expr)
+    }
+}
+
+impl Eq for Query {}
 
 impl Query {
     /// Parses a query in the default syntax. `parse_time` reads a time, which may be relative to
@@ -125,28 +146,38 @@ impl Query {
         now_ms: u64,
         parse_time: fn(&str, u64) -> Result<u64, String>,
     ) -> Result<Self, SyntaxError> {
-        let parse_time = &|time: &str| parse_time(time, now_ms);
+        let time = &|time: &str| parse_time(time, now_ms);
         let is_kql = syntax == Some(Syntax::Kql);
-        let parsed =
-            if is_kql { kql::query(text, parse_time) } else { parse::query(text, parse_time) };
-        let (expr, mut notes) = parsed.map_err(|error| {
+        let parsed = if is_kql { kql::query(text, time) } else { parse::query(text, time) };
+        let (expr, notes) = parsed.map_err(|error| {
             let mut error = SyntaxError::new(text, error);
-            if syntax.is_none() && kql::query(text, parse_time).is_ok() {
+            if syntax.is_none() && kql::query(text, time).is_ok() {
                 error.message += "; if this is KQL, set the syntax to kql";
             }
             error
         })?;
-        let mut kql_differences = None;
-        match (!is_kql).then(|| kql::compare(text, &expr, parse_time)) {
-            Some(Reading::SameTree(differences)) => kql_differences = differences,
-            Some(Reading::OtherTree(source)) if syntax.is_none() => {
-                let message = format!("KQL reads `{source:.80}` differently; {CHOOSE_SYNTAX}");
-                notes.advice.push(Notice::new("kql_differs", message));
+        let (text, comparison) = (text.into(), OnceLock::new());
+        Ok(Self { text, syntax, now_ms, expr, notes, parse_time, comparison })
+    }
+
+    fn comparison(&self) -> &Comparison {
+        self.comparison.get_or_init(|| {
+            let time = &|time: &str| (self.parse_time)(time, self.now_ms);
+            let (mut advice, mut differences) = (self.notes.advice.clone(), None);
+            let is_lucene = self.syntax() == Syntax::Lucene;
+            match is_lucene.then(|| kql::compare(&self.text, &self.expr, time)) {
+                Some(Reading::SameTree(found)) => differences = found,
+                Some(Reading::OtherTree(source)) if self.syntax.is_none() => {
+                    let message = format!("KQL reads `{source:.80}` differently; {CHOOSE_SYNTAX}");
+                    advice.push(Notice::new("kql_differs", message));
+                }
+                Some(Reading::Refused) if self.syntax.is_none() => {
+                    advice.extend(escape_advice(&self.text));
+                }
+                _ => {}
             }
-            Some(Reading::Refused) if syntax.is_none() => notes.advice.extend(escape_advice(text)),
-            _ => {}
-        }
-        Ok(Self { text: text.into(), syntax, now_ms, expr, kql_differences, notes })
+            Comparison { advice, differences }
+        })
     }
 
     /// The syntax in which it was read.
@@ -158,14 +189,25 @@ impl Query {
     /// The advice that follows from its text alone.
     #[must_use]
     pub fn advice(&self) -> &[Notice] {
-        &self.notes.advice
+        &self.comparison().advice
     }
 
     /// Whether its author chose no syntax, and a scan for [`crate::Selection::KqlDifferences`] can
     /// find any.
     #[must_use]
-    pub const fn may_differ_in_kql(&self) -> bool {
-        self.syntax.is_none() && self.kql_differences.is_some()
+    pub fn may_differ_in_kql(&self) -> bool {
+        self.syntax.is_none() && self.kql_differences().is_some()
+    }
+
+    /// Whether it matches every entry that KQL judges otherwise.
+    #[must_use]
+    pub fn matches_kql_differences(&self) -> bool {
+        self.comparison().differences.as_ref().is_none_or(|all| all.are_matches)
+    }
+
+    /// Matches the entries that KQL judges otherwise, although it builds the same tree.
+    pub(crate) fn kql_differences(&self) -> Option<&Expr<Test>> {
+        Some(&self.comparison().differences.as_ref()?.expr)
     }
 
     /// Whether it has a form that 0.4 accepts with an unrelated meaning, such as a CIDR.
@@ -319,17 +361,26 @@ pub(crate) enum Test {
     Field(Field, Predicate),
     /// Holds at these positions, which are sorted.
     Positions(Vec<Cursor>),
-    /// Holds if a value fits whose dotted path matches the pattern. Without a pattern, any value of
-    /// the event counts, and so does the text of an event that has no members.
-    Members(Option<Wildcard>, Predicate),
     /// Holds if one object at the field passes the expression, whose paths start at that object.
     Nested(Field, Box<Expr<Test>>),
 }
 
 impl Test {
+    /// The fields that it names, also those inside braces.
+    pub(crate) fn named_fields(&self) -> Vec<Field> {
+        match self {
+            Self::Field(field, _) if !field.name().is_empty() => vec![field.clone()],
+            Self::Nested(outer, inner) => {
+                let inner = inner.leaves().into_iter().flat_map(Self::named_fields);
+                [outer.clone()].into_iter().chain(inner.filter_map(|it| it.below(outer))).collect()
+            }
+            _ => Vec::new(),
+        }
+    }
+
     fn compares_time(&self) -> bool {
         match self {
-            Self::Field(_, Predicate::Times(_)) | Self::Members(_, Predicate::Times(_)) => true,
+            Self::Field(_, Predicate::Times(_)) => true,
             Self::Nested(_, inner) => inner.leaves().into_iter().any(Self::compares_time),
             _ => false,
         }
@@ -398,6 +449,12 @@ pub enum Field {
     MultiField(String, Vec<String>),
     /// In KQL, the event's member `message`, or else the derived one.
     OwnMessage,
+    /// In KQL, the members whose dotted paths fit a pattern: its text, and the pieces between its
+    /// stars. The text is empty if the query only implies the pattern.
+    Members(String, Vec<String>),
+    /// In KQL, the text fields whose names fit a pattern with these pieces. An event that has no
+    /// members counts as its own `message`.
+    Texts(Vec<String>),
 }
 
 static BUILT_IN: [(&str, Field); 14] = [
@@ -436,6 +493,28 @@ impl Field {
         Self::Path(if is_taken { format!("/{path}") } else { path.into() }, Self::steps(path))
     }
 
+    /// All members of an event.
+    pub(crate) fn everywhere() -> Self {
+        Self::Members(String::new(), Wildcard::any().0)
+    }
+
+    /// The same field, given that its path starts at the objects of `outer`.
+    fn below(&self, outer: &Self) -> Option<Self> {
+        let (Self::Path(_, start) | Self::MultiField(_, start)) = outer else { return None };
+        let prefix = start.join(".") + ".";
+        let joined = |steps: &[String]| [&start[..], steps].concat();
+        Some(match self {
+            Self::Path(_, steps) => Self::Path(prefix + &steps.join("."), joined(steps)),
+            Self::MultiField(name, steps) => Self::MultiField(prefix + name, joined(steps)),
+            Self::Members(name, pieces) if !name.is_empty() => {
+                let mut pieces = pieces.clone();
+                pieces.first_mut()?.insert_str(0, &prefix);
+                Self::Members(prefix + name, pieces)
+            }
+            _ => return None,
+        })
+    }
+
     fn steps(dotted_path: &str) -> Vec<String> {
         dotted_path.split('.').map(String::from).collect()
     }
@@ -450,11 +529,11 @@ impl Field {
         matches!(self, Self::RecordTime | Self::EventTime)
     }
 
-    /// Its name, or its path.
+    /// Its name, or its path. It is empty for a field that a query only implies.
     #[must_use]
     pub fn name(&self) -> &str {
         match self {
-            Self::Path(path, _) | Self::MultiField(path, _) => path,
+            Self::Path(path, _) | Self::MultiField(path, _) | Self::Members(path, _) => path,
             Self::OwnMessage => "message",
             _ => BUILT_IN.iter().find(|(_, own)| own == self).map_or("", |(name, _)| name),
         }
@@ -467,7 +546,8 @@ impl Field {
 
     /// Whether profiles decide its value.
     pub(crate) const fn is_derived(&self) -> bool {
-        !self.is_of_entry() && !matches!(self, Self::Path(..) | Self::MultiField(..))
+        !self.is_of_entry()
+            && !matches!(self, Self::Path(..) | Self::MultiField(..) | Self::Members(..))
     }
 
     /// Whether its value may come from a member that no profile knows.
@@ -481,6 +561,8 @@ impl Field {
                 | Self::Path(..)
                 | Self::MultiField(..)
                 | Self::OwnMessage
+                | Self::Members(..)
+                | Self::Texts(_)
         )
     }
 }

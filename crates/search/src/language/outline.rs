@@ -103,6 +103,7 @@ fn redacted(expr: &Expr<Test>, mask: &str, hides_paths: bool) -> String {
         Expr::Leaf(Test::Field(Field::Topic, Predicate::Wildcard(pattern))) => {
             format!("topic:{}", pattern.0.join("*"))
         }
+        Expr::Leaf(Test::Field(Field::Members(..) | Field::Texts(_), _)) => mask.to_owned(),
         Expr::Leaf(Test::Field(field, _)) => {
             format!("{}:{mask}", field.redacted(mask, hides_paths))
         }

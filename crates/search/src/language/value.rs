@@ -14,9 +14,18 @@ use std::{
 pub(crate) struct Wildcard(pub(crate) Vec<String>);
 
 impl Wildcard {
-    /// Takes the first occurrence of each piece, so it needs linear time and never backtracks.
+    /// The pattern `*`.
+    pub(crate) fn any() -> Self {
+        Self(vec![String::new(); 2])
+    }
+
     pub(crate) fn matches(&self, value: &str) -> bool {
-        let [first, middle @ .., last] = &self.0[..] else { return false };
+        Self::fits(&self.0, value)
+    }
+
+    /// Takes the first occurrence of each piece, so it needs linear time and never backtracks.
+    pub(crate) fn fits(pieces: &[String], value: &str) -> bool {
+        let [first, middle @ .., last] = pieces else { return false };
         let inner = value.strip_prefix(first).and_then(|rest| rest.strip_suffix(last));
         let rest = inner.and_then(|inner| {
             middle.iter().try_fold(inner, |rest, piece| {

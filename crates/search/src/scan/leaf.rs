@@ -41,13 +41,13 @@ impl Leaf {
                 let hashes =
                     required_hashes(text, false, matches!(predicate, Predicate::Prefix(_)));
                 match field {
-                    Field::Path(..) => (hashes, needle(text)),
+                    Field::Path(..) | Field::Members(..) => (hashes, needle(text)),
                     Field::Subject => (Vec::new(), needle(text)),
                     Field::Target | Field::Address if !has_own_profiles => (hashes, None),
                     _ => (Vec::new(), None),
                 }
             }
-            Test::Field(Field::Path(..), Predicate::Wildcard(pattern)) => {
+            Test::Field(Field::Path(..) | Field::Members(..), Predicate::Wildcard(pattern)) => {
                 let piece = pattern.longest_piece();
                 (required_hashes(piece, true, true), needle(piece))
             }
@@ -58,8 +58,8 @@ impl Leaf {
             Test::Field(Field::Path(_, steps), _) | Test::Nested(Field::Path(_, steps), _) => {
                 by_name(steps.iter().map(String::as_str))
             }
-            Test::Members(Some(names), _) => {
-                let parent = names.0.first().and_then(|start| start.rsplit_once('.'));
+            Test::Field(Field::Members(_, names), _) => {
+                let parent = names.first().and_then(|start| start.rsplit_once('.'));
                 by_name(parent.map_or("", |(parent, _)| parent).split('.'))
             }
             _ => (Vec::new(), None),

@@ -162,7 +162,7 @@ impl Test {
 
     fn reads_content(&self) -> bool {
         match self {
-            Self::Phrase(_) | Self::Contains(_) | Self::Members(..) | Self::Nested(..) => true,
+            Self::Phrase(_) | Self::Contains(_) | Self::Nested(..) => true,
             Self::Object { .. } | Self::Positions(_) => false,
             Self::Field(field, _) => field.reads_members(),
         }
@@ -198,7 +198,7 @@ impl Search {
             .chain(event.contains.as_ref().map(|text| Test::Contains(text.to_lowercase())));
         let query = event.query.as_ref().map(|query| match event.selection {
             Some(Selection::KqlDifferences) => {
-                query.kql_differences.clone().unwrap_or(Expr::Any(Vec::new()))
+                query.kql_differences().cloned().unwrap_or(Expr::Any(Vec::new()))
             }
             _ => query.expr.clone(),
         });
@@ -214,13 +214,9 @@ impl Search {
     #[must_use]
     pub fn filtered_fields(&self) -> Vec<Field> {
         let mut fields = Vec::new();
-        for test in self.expr().leaves() {
-            match test {
-                Test::Field(field, _) if field.is_of_entry() => {}
-                Test::Field(field, _) | Test::Nested(field, _) if !fields.contains(field) => {
-                    fields.push(field.clone());
-                }
-                _ => {}
+        for field in self.expr().leaves().into_iter().flat_map(Test::named_fields) {
+            if !field.is_of_entry() && !fields.contains(&field) {
+                fields.push(field);
             }
         }
         fields

@@ -6,37 +6,86 @@
 use crate::{
     Field, Mapping, Notice, Search, Syntax,
     event::Event,
-    language::{CHOOSE_SYNTAX, Expr, Phrase, Predicate, Test},
+    language::{CHOOSE_SYNTAX, Expr, Phrase, Predicate, Test, lowercase, tokens},
 };
 use cretoai_entry::EntryView;
+use std::cmp::Reverse;
+
+/// The most tokens of a value that an index is asked for.
+const INDEXED_TOKENS: usize = 3;
 
 /// The looser reading of a test.
 struct Loose {
     /// That the text is anywhere in the event. An index can rule this out.
-    anywhere: Test,
-    /// That it is among the words of the member.
-    inside: Option<Test>,
+    anywhere: Expr<Test>,
+    /// That it is among the words of a member, and then among its tokens. It may be empty.
+    inside: Vec<Test>,
+}
+
+impl Loose {
+    /// The reading of a member's whole value as text. `Access-Denied` then has `access denied`.
+    fn with_tokens(mut self, field: &Field, text: &str) -> Self {
+        let mut all: Vec<String> = tokens(&lowercase(text)).map(String::from).collect();
+        // One token says too little: `-c` would nearly match every path on drive C.
+        if all.len() > 1 {
+            self.inside.push(Test::Field(field.clone(), Predicate::Tokens(all.clone())));
+            all.sort_by_key(|token| Reverse(token.len()));
+            let longest = all.iter().take(INDEXED_TOKENS);
+            let phrases = longest.map(|token| Expr::Leaf(Test::Phrase(Phrase::new(token, false))));
+            self.anywhere = Expr::All(phrases.collect());
+        }
+        self
+    }
+
+    fn test(self) -> Expr<Test> {
+        if self.inside.is_empty() {
+            return self.anywhere;
+        }
+        Expr::any(self.inside.into_iter().map(Expr::Leaf).collect())
+    }
+}
+
+/// The text of a predicate, or its longest piece.
+fn text_of(predicate: &Predicate) -> Option<&str> {
+    match predicate {
+        Predicate::Equals(text) | Predicate::Prefix(text) => Some(text),
+        Predicate::Wildcard(pattern) | Predicate::TokenWildcard(pattern) => {
+            Some(pattern.longest_piece())
+        }
+        Predicate::Tokens(all) => all.iter().map(String::as_str).max_by_key(|token| token.len()),
+        _ => None,
+    }
 }
 
 fn loosen(test: &Test) -> Option<Loose> {
     let Test::Field(field, predicate) = test else { return None };
+    let text = text_of(predicate).filter(|text| !text.is_empty())?;
     let (anywhere, inside) = match predicate {
-        Predicate::Equals(text) | Predicate::Prefix(text) if !text.is_empty() => {
+        Predicate::Wildcard(pattern) => {
+            (Test::Contains(text.to_lowercase()), Predicate::WordWildcard(pattern.lowercase()))
+        }
+        Predicate::TokenWildcard(_) => (Test::Contains(text.to_lowercase()), predicate.clone()),
+        Predicate::Tokens(_) => (Test::Phrase(Phrase::new(text, false)), predicate.clone()),
+        _ => {
             let phrase = Phrase::new(text, matches!(predicate, Predicate::Prefix(_)));
             (Test::Phrase(phrase.clone()), Predicate::Phrase(phrase))
         }
-        Predicate::Wildcard(pattern) => (
-            Test::Contains(pattern.longest_piece().to_lowercase()),
-            Predicate::WordWildcard(pattern.lowercase()),
-        ),
-        _ => return None,
     };
+    let anywhere = Expr::Leaf(anywhere);
     match (field, predicate) {
+        // A term without a field, or with a pattern of fields, has a test of text fields.
+        (Field::Texts(names), _) => {
+            let members = Field::Members(String::new(), names.clone());
+            Some(Loose { anywhere, inside: vec![Test::Field(members, inside)] })
+        }
+        (_, Predicate::Tokens(_) | Predicate::TokenWildcard(_)) => None,
         (Field::Path(..), _) => {
-            Some(Loose { anywhere, inside: Some(Test::Field(field.clone(), inside)) })
+            let loose = Loose { anywhere, inside: vec![Test::Field(field.clone(), inside)] };
+            let is_whole = matches!(predicate, Predicate::Equals(_));
+            Some(if is_whole { loose.with_tokens(field, text) } else { loose })
         }
         (Field::Actor | Field::Target | Field::Address, Predicate::Equals(_)) => {
-            Some(Loose { anywhere, inside: None })
+            Some(Loose { anywhere, inside: Vec::new() })
         }
         _ => None,
     }
@@ -54,9 +103,9 @@ impl Expr<Test> {
             Self::Not(operand) => Self::Not(operand.reading(is_widest, !is_negated, texts).into()),
             Self::Leaf(test) => match loosen(test).filter(|_| is_widest != is_negated) {
                 // Excluding an actor is not meant to exclude each mention of the name.
-                Some(Loose { anywhere, inside }) if inside.is_some() || !is_negated => {
-                    texts.push(Self::Leaf(anywhere.clone()));
-                    Self::Any(vec![self.clone(), Self::Leaf(inside.unwrap_or(anywhere))])
+                Some(loose) if !loose.inside.is_empty() || !is_negated => {
+                    texts.push(loose.anywhere.clone());
+                    Self::Any(vec![self.clone(), loose.test()])
                 }
                 _ => self.clone(),
             },
@@ -83,6 +132,17 @@ impl Search {
     #[must_use]
     pub fn may_have_near_misses(&self) -> bool {
         self.expr().near_misses().is_some()
+    }
+
+    /// Whether KQL judges an entry otherwise, given one that passes the search's other filters.
+    #[must_use]
+    pub fn differs_in_kql(&self, entry: &EntryView, bytes: Option<&[u8]>) -> bool {
+        let mapping = Mapping { rules: &self.event.rules, profiles: &self.event.profiles };
+        self.event.query.as_ref().and_then(|query| query.kql_differences()).is_some_and(|expr| {
+            Event::with(entry, bytes, mapping, &self.cancellation, |event| {
+                expr.eval(&|test| event.passes(test)) == Some(true)
+            })
+        })
     }
 
     /// Says why KQL judges an entry otherwise, given one of [`super::Selection::KqlDifferences`].
@@ -141,36 +201,39 @@ impl Search {
         let explain = |event: &Event<'_>, test: &Test| {
             let (Loose { anywhere, inside }, at) = (loosen(test)?, entry.cursor());
             let Test::Field(field, predicate) = test else { return None };
-            if event.passes(test)? || !event.passes(inside.as_ref().unwrap_or(&anywhere))? {
+            let text = text_of(predicate)?;
+            if event.passes(test)? || !anywhere.eval(&|test| event.passes(test))? {
                 return None;
             }
-            let text = match predicate {
-                Predicate::Equals(text) | Predicate::Prefix(text) => text,
-                Predicate::Wildcard(pattern) => pattern.longest_piece(),
-                _ => return None,
-            };
-            Some(match inside {
-                Some(_) => {
-                    let fix = if is_kql {
-                        let path = field.name().trim_start_matches('/');
-                        format!("{path}.text:{text:?} for its words in any case")
-                    } else {
-                        format!("{field}:*{}*, or contains:{text:?} for any case", escaped(text))
-                    };
-                    let message = format!(
-                        "{field} is compared as a whole, but entry {at} has {text:?} inside it or \
-                         in another case; write {fix}"
-                    );
-                    Notice::new("value_inside_field", message)
-                }
-                None => Notice::new(
-                    "value_outside_field",
-                    format!(
-                        "entry {at} has {text:?}, but not as its {field}; search for {text:?} without \
+            if inside.is_empty() {
+                let message = format!(
+                    "entry {at} has {text:?}, but not as its {field}; search for {text:?} without \
                      a field to find all such events"
-                    ),
-                ),
-            })
+                );
+                return Some(Notice::new("value_outside_field", message));
+            }
+            let passed = inside.iter().position(|test| event.passes(test) == Some(true))?;
+            let path = field.name().trim_start_matches('/');
+            let (name, fix) = match field {
+                Field::Texts(_) => {
+                    ("a keyword", format!("creto.contains:{text:?}, or NAME.text:{text:?}"))
+                }
+                _ if is_kql || passed > 0 => {
+                    (field.name(), format!("{path}.text:{text:?} in KQL for its words in any case"))
+                }
+                _ => {
+                    let escaped = escaped(text);
+                    (
+                        field.name(),
+                        format!("{field}:*{escaped}*, or contains:{text:?} for any case"),
+                    )
+                }
+            };
+            let message = format!(
+                "{name} is compared as a whole, but entry {at} has {text:?} inside it or in \
+                 another case; write {fix}"
+            );
+            Some(Notice::new("value_inside_field", message))
         };
         Event::with(entry, bytes, mapping, &self.cancellation, |event| {
             self.expr().leaves().into_iter().find_map(|test| explain(event, test))

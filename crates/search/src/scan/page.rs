@@ -126,6 +126,15 @@ impl<'a> ScanPager<'a> {
     ) -> Result<(), L> {
         let (scanner, scan) = (self.scanner, self.scanner.scan);
         let (is_deferred, cancellation) = (scan.search.skip_parts, &scan.search.cancellation);
+        if scan.goal == Goal::Fields {
+            if scanner.lacks_fields(&entry.topic) {
+                let (bytes, mapping) = (assemble(&entry, lookup)?, scanner.mapping());
+                Event::with(&entry, bytes.as_deref(), mapping, cancellation, |event| {
+                    scanner.probe_event(event);
+                });
+            }
+            return Ok(());
+        }
         let bytes =
             if scanner.needs_event(!is_deferred) { assemble(&entry, lookup)? } else { None };
         let is_listed =

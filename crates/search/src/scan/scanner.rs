@@ -235,6 +235,16 @@ impl<'a> Scanner<'a> {
         is_unknown
     }
 
+    /// Whether a topic has not shown all fields yet.
+    pub(super) fn lacks_fields(&self, topic: &str) -> bool {
+        self.probe(topic, |_| None)
+    }
+
+    /// Notes the fields of an event. An unevaluated one may have any derived field.
+    pub(super) fn probe_event(&self, event: &Event<'_>) {
+        self.probe(&event.entry.topic, |probe| Some(event.passes(&probe.test) != Some(false)));
+    }
+
     /// Judges an entry by partial knowledge. `Some(false)` means that the scan needs no more of it.
     fn screen(&self, topic: &str, judge: impl Fn(&Leaf) -> Option<bool>) -> Option<bool> {
         match self.scan.goal {
@@ -540,23 +550,18 @@ impl<E> Worker<'_, E> {
     ) {
         let (scanner, entry, is_in_parts) = (self.scanner, &self.view, self.view.parts.is_some());
         let (mapping, cancellation) = (scanner.mapping(), &scanner.scan.search.cancellation);
-        let is_listed = Event::with(entry, bytes, mapping, cancellation, |event| {
-            match &scanner.scan.goal {
-                // An event in parts is not read for this. Like an unevaluated one, it may have any
-                // field.
+        let is_listed =
+            Event::with(entry, bytes, mapping, cancellation, |event| match &scanner.scan.goal {
+                _ if is_in_parts => true,
                 Goal::Fields => {
-                    scanner.probe(&entry.topic, |probe| {
-                        Some(is_in_parts || event.passes(&probe.test) != Some(false))
-                    });
+                    scanner.probe_event(event);
                     false
                 }
-                _ if is_in_parts => true,
                 goal => {
                     let verdict = if is_match { Some(true) } else { scanner.judge(event, true) };
                     result.add_event(goal, event, verdict)
                 }
-            }
-        });
+            });
         if is_listed {
             result.entries.push(self.lister.list(
                 payload,

@@ -67,20 +67,55 @@ fn text_is_matched_by_its_tokens() {
         message:db.example.com
         message:*example*
         message:nothing pass*
-        nothing portal
-        "azure-portal"
-        *zur*
+        mess*:root
+        *:password
         app.text:portal and app.caseless:azure p* and app.keyword:Azure Portal"#;
     let others = r#"message:"password failed"
         message:example
         message:portal
         message:*root@db*
-        "portal a"
-        args
+        app*:portal
         app.caseless:azure"#;
     assert_matches(JSON, EVENT, matching, others);
     assert_matches(JSON, r#"{"msg":"disk full"}"#, "message:disk", "message:msg");
     assert_matches("text/plain", "disk is full", "\"is full\"\nnothing disk", "\"disk full\"");
+}
+
+#[test]
+fn value_without_a_field_matches_tokens_of_text_and_whole_keywords() {
+    let matching =
+        "nothing PASSWORD\npass*\nAzure Portal\n-c\n403.0\n10.0.0.0/8\n*zur*\nnothing Az*";
+    let others = "portal\n\"azure-portal\"\nazure*\nPort*\nargs\nbash -c";
+    assert_matches(JSON, EVENT, matching, others);
+    let event = r#"{"error":{"message":"Access-Denied"},"source":{"user":{"name":"Ada L"}},
+        "superuser":{"name":"Bob M"},"msg":"disk full","note":""}"#;
+    let matching = "denied\nerror.message:\"access denied\"\nada\nsource.*:ada\ndisk";
+    assert_matches(JSON, event, matching, "bob\nsource.user.name:ada\n*.name:ada\nx*  y*");
+}
+
+#[test]
+fn keyword_that_would_match_as_text_is_a_near_miss() {
+    let payload = payload(JSON, EVENT.as_bytes());
+    let near = "portal|azure*|app:\"azure-portal\"|app:Azure|ap*:azure|not portal";
+    let others = "Azure Portal|root|app:Azure Tools|args:/c|nothing";
+    for (list, expected) in [(near, true), (others, false)] {
+        for text in list.split('|') {
+            let (query, selection) =
+                (parse(text).ok().map(Into::into), Some(Selection::NearMisses));
+            let probe = EventFilter { query, selection, ..Default::default() };
+            assert_eq!(passes(probe, &payload), expected, "{text}");
+        }
+    }
+}
+
+#[test]
+fn names_in_braces_and_patterns_of_names_are_checked_for_existence() {
+    let mut search = Search::default();
+    let query =
+        parse("a:{ b:1 and c:{ d*:2 } and e.text:3 } or f.*:4 or g:* or word or creto.topic:t");
+    search.event.query = Some(query.unwrap().into());
+    let names: Vec<_> = search.filtered_fields().iter().map(ToString::to_string).collect();
+    assert_eq!(names, ["a", "a.b", "a.c", "a.c.d*", "a.e.text", "f.*", "g"]);
 }
 
 #[test]
@@ -93,7 +128,7 @@ fn existence_patterns_of_names_and_nested_queries() {
 
 #[test]
 fn ranges_go_by_the_spelling_of_their_limit() {
-    let matching = r#"code>=403 and code < "404"
+    let matching = r#"code>=403 and code < "404" and code < 1709229599999
         source.ip > 10.0.3.3 and source.ip <= 10.0.20.0
         version > 1.2.10 and app < B
         @timestamp <= 2024-02-29 and @timestamp >= now-1d/d and @timestamp:now-1d/d
@@ -161,7 +196,7 @@ fn is_advised(query: &Query, event: &str) -> bool {
 fn default_advises_the_switch_only_where_it_matters() {
     let advised = "args:(-c or -l)|app: Azure Portal|a b|topic:orders|topic:audit|sender:ada*|\
                    message:example|message:\"failed-password\"|empty:*|topic:*|\
-                   topic:(orders and *)|t > 2024-03-01";
+                   topic:(orders and *)|t > 2024-03-01|port*|topic:audit or code:403";
     let silent = "actor:ada|NOT action:get|a:1 b:2|a:(b OR c*) and not d >= 5|message:failed|\
                   /topic:orders|contains:zure|os:*|portal|code:{1 TO 5}|recordTime > now-1h";
     for (list, expected) in [(advised, true), (silent, false)] {
@@ -183,10 +218,17 @@ fn any_text_that_both_grammars_accept_has_the_same_result_or_advice() {
     for _ in 0..6_000 {
         let text: String =
             (0..rng.random_range(1..6)).map(|_| *pieces.choose(&mut rng).unwrap()).collect();
-        if let (Ok(kql), Ok(default)) = (parse(&text), Query::parse(&text, NOON_MS, parse_at))
-            && matches(kql, false, &payload) != matches(default.clone(), false, &payload)
-        {
-            assert!(is_advised(&default, EVENT), "{text}");
+        let (Ok(kql), Ok(default)) = (parse(&text), Query::parse(&text, NOON_MS, parse_at)) else {
+            continue;
+        };
+        let is_match = matches(default.clone(), false, &payload);
+        if matches(kql.clone(), false, &payload) != is_match {
+            // A plain word inside a keyword gets no advice. It is a near miss of the KQL query.
+            let selection = Some(Selection::NearMisses);
+            let near = EventFilter { query: Some(kql.into()), selection, ..Default::default() };
+            let is_inside = !text.contains([':', '*']) && passes(near, &payload);
+            assert!(is_advised(&default, EVENT) || is_inside, "{text}");
+            assert!(is_match || !default.advice().is_empty() || !default.matches_kql_differences());
             different += 1;
         }
     }

@@ -9,7 +9,8 @@ mod grammar;
 mod translate;
 
 use super::{
-    Expr, Field, Notes, Predicate, Test,
+    Expr, Field, Notes, Number, Predicate, Test,
+    analyzer::tokens,
     date_math::ParseTime,
     limits::Usage,
     term::{FUNCTIONS, term},
@@ -41,8 +42,17 @@ pub(super) enum Reading<'a> {
     Refused,
     /// It builds another tree. The text is that of the first term which the default one lacks.
     OtherTree(&'a str),
-    /// It builds the same tree. The expression matches the entries that it still judges otherwise.
-    SameTree(Option<Expr<Test>>),
+    /// It builds the same tree, but may still judge some entries otherwise.
+    SameTree(Option<Differences>),
+}
+
+/// The entries that two readings with the same tree judge otherwise.
+#[derive(Clone, Debug)]
+pub(super) struct Differences {
+    pub(super) expr: Expr<Test>,
+    /// Whether the default syntax matches all of them, so that a server that has its matches need
+    /// not look further.
+    pub(super) are_matches: bool,
 }
 
 /// Returns a term as KQL splits it, with the names and the rules for words of the default syntax.
@@ -65,13 +75,43 @@ struct Conditions {
     necessary: Vec<Expr<Test>>,
     /// An entry that matches one of these counts as a difference, whatever the results for it are.
     sufficient: Vec<Expr<Test>>,
+    /// Whether some term can match more in KQL.
+    may_widen: bool,
+}
+
+/// Returns the text of a term that has no field and no star.
+fn bare_text<'t>(term: &'t Term<'_>) -> Option<&'t str> {
+    match (&term.name, &term.condition) {
+        (None, Condition::Is(value)) if !value.literal.has_star() => Some(&value.literal.text),
+        _ => None,
+    }
+}
+
+/// Lets the tests of text fields apply to every member, as under a dynamic mapping.
+fn in_every_member(expr: Expr<Test>) -> Expr<Test> {
+    expr.map(&mut |test| match &test {
+        Test::Field(Field::Texts(_), predicate) => {
+            let wider = Test::Field(Field::everywhere(), predicate.clone());
+            Expr::Any([wider, test].map(Expr::Leaf).into())
+        }
+        _ => Expr::Leaf(test),
+    })
+}
+
+fn has_negation(expr: &Expr<Test>) -> bool {
+    match expr {
+        Expr::All(operands) | Expr::Any(operands) => operands.iter().any(has_negation),
+        Expr::Not(_) => true,
+        Expr::Leaf(_) => false,
+    }
 }
 
 /// Returns KQL's meaning of a term that the default syntax reads as `ours`, and notes when the two
 /// differ.
 ///
 /// One of our names keeps our meaning for an event that has no such member, because nobody who
-/// writes `actor:ada` for CloudTrail means a member `actor`.
+/// writes `actor:ada` for CloudTrail means a member `actor`. Likewise, nobody is surprised that a
+/// plain word finds `{"error": "disk full"}`, although ECS would compare that value as a whole.
 fn with_kql_meaning(
     translator: &Translator<'_>,
     term: &Term<'_>,
@@ -84,15 +124,23 @@ fn with_kql_meaning(
     let Some(theirs) = theirs.filter(|theirs| *theirs != ours && !is_ours_alone) else {
         return ours;
     };
+    // A single token is also a word. A number has further spellings, which are not.
+    let is_token = |text: &str| tokens(text).eq([text]) && Number::parse(text).is_none();
+    conditions.may_widen |= !bare_text(term).is_some_and(is_token);
+    let theirs = if bare_text(term).is_some() { in_every_member(theirs) } else { theirs };
     match name.map(Field::named) {
         Some(field) if !matches!(field, Field::Path(..) | Field::Message) => {
             let has_member =
                 Expr::Leaf(Test::Field(Field::member(field.name()), Predicate::Scalar));
             conditions.necessary.push(has_member.clone());
-            // Whether an entry has a sender says nothing about its event, so `sender:*` is
-            // ambiguous as soon as one event has that member.
-            if field.is_of_entry() && ours == Expr::Leaf(Test::Field(field, Predicate::Exists)) {
-                conditions.sufficient.push(has_member.clone());
+            // An entry's sender says nothing about its event. So one event with that member makes
+            // the term ambiguous if it matches the entry, whatever the other terms say.
+            if field.is_of_entry() {
+                let mut tests = vec![has_member.clone(), ours.clone()];
+                if ours != Expr::Leaf(Test::Field(field, Predicate::Exists)) {
+                    tests.push(Expr::Not(theirs.clone().into()));
+                }
+                conditions.sufficient.push(Expr::All(tests));
             }
             let otherwise = Expr::All(vec![Expr::Not(has_member.into()), ours]);
             Expr::Any(vec![theirs, otherwise])
@@ -134,12 +182,13 @@ pub(super) fn compare<'a>(
         let ours = with_default_meaning(translator, term).ok_or(())?;
         Ok::<_, ()>(with_kql_meaning(translator, term, ours, &mut conditions))
     });
-    let Conditions { necessary, sufficient: mut differences } = conditions;
+    let Conditions { necessary, sufficient: mut differences, may_widen } = conditions;
     Reading::SameTree(theirs.ok().filter(|_| !necessary.is_empty()).map(|theirs| {
         let only = |one: &Expr<Test>, other: &Expr<Test>| {
             Expr::All(vec![one.clone(), Expr::Not(other.clone().into())])
         };
         differences.extend([only(default, &theirs), only(&theirs, default)]);
-        Expr::All(vec![Expr::Any(necessary), Expr::Any(differences)])
+        let expr = Expr::All(vec![Expr::Any(necessary), Expr::Any(differences)]);
+        Differences { expr, are_matches: !may_widen && !has_negation(default) }
     }))
 }

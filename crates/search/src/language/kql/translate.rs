@@ -1,9 +1,8 @@
 //! Translates the terms of KQL to tests, as Kibana translates them to queries of Elasticsearch.
 //!
-//! Elasticsearch goes by the mapping of a field, and events have none. This module assumes that of
-//! the Elastic Common Schema: `message` is text, and other strings are keywords with the
-//! multi-fields `.text`, `.caseless` and `.keyword`. The spelling of a value decides whether it is
-//! also a number, an address or a date.
+//! The types of fields are those of [`ecs`]. Every keyword also has the multi-fields `.text`,
+//! `.caseless` and `.keyword` for a term that names them. The spelling of a value decides whether
+//! it is also a number, an address or a date.
 
 use super::grammar::{Comparison, Condition, Term, Value};
 use crate::{
@@ -11,8 +10,9 @@ use crate::{
         Expr, Field, Number, PREFIX, Phrase, Predicate, Test, Wildcard,
         analyzer::{lowercase, tokens},
         date_math::{self, ParseTime},
+        ecs::{self, is_date},
         limits::Usage,
-        term::{Limit, field_term, is_timestamp, range, term},
+        term::{Limit, field_term, range, term},
         token::{Literal, Mistake, mistake},
         value::{address, precision_ms},
     },
@@ -57,6 +57,7 @@ impl Target {
             _ if !is_nested && name.strip_prefix(PREFIX) == Some("contains") => Self::Contains,
             (_, Some(field), _) => Self::BuiltIn(field),
             ("message", ..) if !is_nested => Self::Text(Field::OwnMessage),
+            _ if !is_nested && ecs::is_text(name) => Self::Text(Field::member(name)),
             (.., Some("text")) => Self::Text(multi_field()),
             (.., Some("caseless")) => Self::Caseless(multi_field()),
             (.., Some("keyword")) => Self::Keyword(multi_field()),
@@ -106,14 +107,40 @@ fn text(value: &Value, test: impl Fn(Predicate) -> Test) -> Vec<Expr<Test>> {
 
 /// Whether a test is one of those that [`text`] makes for each token.
 const fn is_token(test: &Test) -> bool {
-    let (Test::Field(_, predicate) | Test::Members(_, predicate)) = test else { return false };
+    let Test::Field(_, predicate) = test else { return false };
     matches!(predicate, Predicate::Tokens(_) | Predicate::TokenWildcard(_) | Predicate::Scalar)
 }
 
-/// Whether a field is a date by its name, or by the Elastic Common Schema.
-fn is_date(field: &Field) -> bool {
-    const DATES: [&str; 4] = ["event.created", "event.ingested", "event.start", "event.end"];
-    is_timestamp(field) || DATES.contains(&field.name())
+fn members(names: &Wildcard) -> Field {
+    Field::Members(names.0.join("*"), names.0.clone())
+}
+
+/// Returns the test of a value without a field. Elasticsearch tries it on every field, so it
+/// matches the tokens of a text or the whole of a keyword.
+fn anywhere(value: &Value) -> Result<Expr<Test>, &'static str> {
+    let mut alternatives = text(value, |own| Test::Field(Field::Texts(Wildcard::any().0), own));
+    let mut literals = vec![value.literal.clone()];
+    if value.literal.has_star() {
+        // In a query string, each pattern stands alone, and the words between two stay together.
+        let parts = value.literal.pattern().split_whitespace();
+        let runs = parts.chunk_by(|one, next| one.0.len() == 1 && next.0.len() == 1);
+        let literal = |run: &[Wildcard]| match run {
+            [Wildcard(pieces)] if pieces.len() > 1 => {
+                let (last, pieces) = pieces.split_last()?;
+                Some(Literal::joined(pieces.to_vec(), last.clone()))
+            }
+            words => {
+                let words: Vec<String> = words.iter().map(|word| word.0.concat()).collect();
+                let text = words.join(" ").trim().to_owned();
+                (!text.is_empty()).then(|| Literal::plain(text))
+            }
+        };
+        literals = runs.filter_map(literal).collect();
+    }
+    for literal in literals {
+        alternatives.push(keyword(literal, |own| Test::Field(Field::everywhere(), own))?);
+    }
+    Ok(Expr::any(alternatives))
 }
 
 /// Returns the span that a date names. Elasticsearch completes a month to its first day.
@@ -163,7 +190,7 @@ impl Translator<'_> {
             (Condition::Compares(how, limit), Target::Members(names)) => {
                 let expr = self.comparison(&Field::member(""), *how, limit).map_err(refuse)?;
                 Ok(expr.map(&mut |test| match test {
-                    Test::Field(_, own) => Expr::Leaf(Test::Members(Some(names.clone()), own)),
+                    Test::Field(_, own) => Expr::Leaf(Test::Field(members(&names), own)),
                     other => Expr::Leaf(other),
                 }))
             }
@@ -190,25 +217,13 @@ impl Translator<'_> {
             Target::Members(names) if is_any && names.0.concat().is_empty() => {
                 Expr::All(Vec::new())
             }
-            Target::Everything => {
-                let anywhere = |predicate| Test::Members(None, predicate);
-                let mut alternatives = text(value, anywhere);
-                // Tokens cannot stand in for the whole of a keyword such as `--` or `/etc/*`.
-                let has_symbols = !literal.pattern().0.concat().chars().all(char::is_alphanumeric);
-                if alternatives.is_empty() || (literal.has_star() && has_symbols) {
-                    alternatives.push(keyword(literal, anywhere)?);
-                }
-                Expr::any(alternatives)
-            }
+            Target::Everything => anywhere(value)?,
             Target::Members(names) => {
-                let member = |predicate| Test::Members(Some(names.clone()), predicate);
-                let mut alternatives = vec![keyword(literal, member)?];
-                if names.matches("message") {
-                    let message = Wildcard(vec!["message".into()]);
-                    alternatives
-                        .extend(text(value, |own| Test::Members(Some(message.clone()), own)));
-                }
-                Expr::any(alternatives)
+                let whole = keyword(literal, |own| Test::Field(members(&names), own))?;
+                let tokens = text(value, |own| Test::Field(Field::Texts(names.0.clone()), own));
+                Expr::any(
+                    [whole].into_iter().chain(tokens.into_iter().filter(|_| !is_any)).collect(),
+                )
             }
             Target::Text(field) => Expr::any(text(value, |own| Test::Field(field.clone(), own))),
             Target::Caseless(field) => keyword(literal.lowercase(), |predicate| {
@@ -216,11 +231,9 @@ impl Translator<'_> {
             })?,
             // An object exists if it has a value somewhere inside.
             Target::Keyword(Field::Path(name, steps)) if is_any => {
-                let inside = Wildcard(vec![steps.join(".") + ".", String::new()]);
-                let own = Test::Field(Field::Path(name, steps), Predicate::Scalar);
-                Expr::Any(
-                    [own, Test::Members(Some(inside), Predicate::Scalar)].map(Expr::Leaf).into(),
-                )
+                let inside = vec![steps.join(".") + ".", String::new()];
+                let fields = [Field::Path(name, steps), Field::Members(String::new(), inside)];
+                Expr::Any(fields.map(|it| Expr::Leaf(Test::Field(it, Predicate::Scalar))).into())
             }
             Target::Keyword(field) => keyword(literal, |own| Test::Field(field.clone(), own))?,
             Target::BuiltIn(field) => field_term(field, literal)?,
