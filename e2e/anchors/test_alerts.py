@@ -18,6 +18,7 @@ ROOT_EVENT = json.dumps({"eventName": "ListUsers", "userIdentity": {"type": "Roo
 STOP_EVENT = json.dumps({"eventName": "StopLogging", "eventSource": "cloudtrail"})
 FAILED_LOGIN = "Failed password for ada from 192.0.2.1 port 5100 ssh2"
 KQL = "kql_differs"
+LACKING = "lacking_field"
 ADDRESSES = int(os.environ.get("CRETO_ADDRESSES", "0"))
 PORTS = {"stateful": 8001, "stateless": 8011}
 
@@ -186,6 +187,7 @@ def test_values_are_counted_across_a_restart_and_are_labels_only_on_request(lab:
 def test_named_query_gets_the_advice_of_a_search(lab: Lab) -> None:
     lab.init()
     lab.start_node(0)
+    by_object = 'by = "userIdentity"\nthreshold = 5'
     queries = {
         "right": ('q = "userIdentity.type:Root"', None),
         "case": ('q = "userIdentity.type:root"', "value_inside_field"),
@@ -193,13 +195,22 @@ def test_named_query_gets_the_advice_of_a_search(lab: Lab) -> None:
         "typo": ('q = "userIdentity.typ:Root"', "lacking_field"),
         "optional": ('q = "rare:1"\noptional_fields = ["rare"]', None),
         "by": ('q = "*"\nby = "adress"\nthreshold = 5', "lacking_field"),
+        "by-right": ('q = "*"\nby = "userIdentity.type"\nthreshold = 5', None),
+        "by-object": ('q = "rare:1"\noptional_fields = ["rare"]\n' + by_object, LACKING),
+        "by-unmatched": ('q = "eventName:*"\nby = "Application"\nthreshold = 5', LACKING),
+        "braces": ('q = "userIdentity:{ typ:Root }"\nsyntax = "kql"', LACKING),
+        "braces-right": ('q = "userIdentity:{ ty*:Root }"\nsyntax = "kql"', None),
+        "pattern": ('q = "usrIdentity.*:Root"\nsyntax = "kql"', LACKING),
+        "in-parts": ('q = "padding:*"', None),
         "topic": ('q = "topic:audti"', "empty_topic"),
         "word": ('q = "eventName"', "word_is_member_name"),
     }
     tables = (f'[[query]]\nname = "{name}"\n{keys}\n' for name, (keys, _) in queries.items())
     Path("queries.toml").write_text("".join(tables))
     start_gateways(lab, "right")
-    log(ROOT_EVENT, json.dumps({"Application": "Azure Portal"}))
+    # An event in parts has its own fields, and must not pass for one that has all.
+    large = json.dumps({"padding": "-" * 140_000})
+    log(large, ROOT_EVENT, json.dumps({"Application": "Azure Portal"}))
     advised = {f'{{code="{code}",query="{name}"}} 1' for name, (_, code) in queries.items() if code}
     wait_for("the advice", lambda: series("advice") == [advised, advised])
     Path("queries.toml").write_text("")

@@ -397,9 +397,6 @@ pub async fn run_until(
         let interval = Duration::from_millis(arguments.reload_interval_ms);
         tasks.spawn(fence.follow(interval, metrics.fenced.clone()));
     }
-    let query_error = arguments.queries_toml.as_ref().and_then(|text| {
-        named_queries::parse(&[text.clone().into_bytes()]).err().map(|error| format!("{error:#}"))
-    });
     let state = Arc::new(Guard {
         fence: fence.clone(),
         tokens: tokens.clone(),
@@ -432,7 +429,8 @@ pub async fn run_until(
         };
         Backends { reads, writes: live }
     };
-    let mut queries = arguments.queries_toml.map(|text| Source::inline(&text, &metrics));
+    let inline = arguments.queries_toml.map(|text| Source::inline(&text, &metrics));
+    let (mut queries, query_error) = inline.map_or((None, None), |(all, error)| (Some(all), error));
     if let Some(file) = arguments.queries {
         let file = Kept::open("queries", vec![file], named_queries::parse).context("--queries")?;
         tasks.spawn(Arc::clone(&file).follow(arguments.reload_interval_ms, Arc::clone(&metrics)));

@@ -104,6 +104,7 @@ async fn count(
         has_from,
         is_held: held.has_start,
         is_empty,
+        matches: (is_empty && scanned.next.is_none()).then(Vec::new),
         is_listing: false,
     };
     api.explain(&search, first, &mut notices).await;

@@ -54,7 +54,7 @@ impl Api {
         let Ok(masks) = self.ledger.masks(Sequence(search.from)).await else {
             return Some(Notice::new("orders_unreadable", UNKNOWN_WARNING));
         };
-        let has_hidden = masks.topics(search.from..=search.to).any(|topic| search.has_topic(topic));
+        let has_hidden = masks.topics(search.from..=search.to).any(|it| search.may_match_topic(it));
         has_hidden.then(|| Notice::new("hidden_entries", HIDDEN_WARNING))
     }
 }

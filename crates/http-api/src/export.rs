@@ -157,6 +157,7 @@ async fn export_entries(
         has_from: false,
         is_held: true,
         is_empty,
+        matches: None,
         is_listing: false,
     };
     let mut notices = omissions(None, 0, first.0.is_other_version);

@@ -407,6 +407,6 @@ pub(crate) fn hidden_topic<'a>(search: &Search, rules: &'a Rules) -> Option<&'a 
     let needs_content = search.subject.as_deref().is_some_and(|subject| !is_digest(subject))
         || search.event
             != EventFilter { related, rules: own_rules, profiles, ..EventFilter::default() };
-    let is_searched = |topic: &&str| search.has_topic(topic);
+    let is_searched = |topic: &&str| search.may_match_topic(topic);
     rules.digest_topics().find(is_searched).filter(|_| needs_content)
 }

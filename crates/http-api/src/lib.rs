@@ -91,6 +91,7 @@ pub use request::unix_ms;
 pub use router::{api_router, read_router};
 pub use scan::ScanPage;
 pub use scan_form::ScanForm;
+pub use scan_loop::next_budget;
 pub use shipper::{Sender, is_hec_probe, is_intake_path};
 pub use sign_in::{SignInProvider, SignInProviders};
 pub use sources::sender_state;

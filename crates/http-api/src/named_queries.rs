@@ -6,13 +6,15 @@ use crate::{
     openapi::Refusal,
     parameters::LARGEST,
     request::{Api, Shared},
+    scan_loop::{FIRST_BUDGET, scaled},
 };
 use axum::{Extension, http::Extensions, response::Response};
 use cretoai_entry::EntryView;
-use cretoai_search::{EventFilter, Field, Notice, Query, Search};
+use cretoai_search::{EventFilter, Field, Goal, Grouping, Notice, Query, Scan, Search};
 use cretoai_serve::Caller;
+use cretoai_types::Topic;
 use serde::Serialize;
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use tokio::time::Instant;
 use utoipa::ToSchema;
 use utoipa_axum::{router::OpenApiRouter, routes};
@@ -92,13 +94,49 @@ pub struct Diagnosis {
     pub advice: Vec<Notice>,
     /// Its fields that none of its topics has. It is empty while those have no entries.
     pub absent_fields: Vec<Field>,
+    /// Whether the field by which it is counted has no value in any recent match. Without a match,
+    /// the entries of its topics stand in.
+    pub lacks_groups: bool,
 }
 
-/// Checks a query against the newest entries of all topics.
+impl Api {
+    /// Whether any of the newest matches has a value of a field, unless there is no match.
+    async fn has_values(&self, search: Search, field: &Field) -> Result<Option<bool>, ApiError> {
+        let goal = Goal::Counts(Grouping { by: vec![field.clone()], ..Grouping::default() });
+        let budget = scaled(2 * FIRST_BUDGET, &search);
+        let counts = self.scan(&Scan { search, goal, budget }).await?.counts;
+        Ok((counts.total > 0).then(|| counts.fields.iter().any(|it| it.missing < counts.total)))
+    }
+
+    /// See [`Diagnosis::lacks_groups`]. Unlike a test for existence, a count takes no object for a
+    /// value, and no topic that the query rules out.
+    async fn lacks_groups(&self, search: &Search, by: &Field) -> Result<bool, ApiError> {
+        if let Some(has_values) = self.has_values(search.clone(), by).await? {
+            return Ok(!has_values);
+        }
+        let mut in_topics = search.clone();
+        if let Some((names, prefixes)) =
+            in_topics.event.query.take().and_then(|it| it.topic_bounds())
+        {
+            // Nodes refuse a name that no topic can have.
+            let valid = |names: BTreeSet<String>| {
+                names.into_iter().filter(|name| Topic::new(name.as_str()).is_ok()).collect()
+            };
+            (in_topics.topics, in_topics.topic_prefixes) = (Some(valid(names)), valid(prefixes));
+        }
+        Ok(self.has_values(in_topics, by).await? == Some(false))
+    }
+}
+
+/// Checks a query against the newest entries of all topics. It may be counted `by` a field.
 ///
 /// # Errors
 /// The ledger cannot be read.
-pub async fn diagnose(backends: Backends, query: Arc<Query>) -> Result<Diagnosis, ApiError> {
+pub async fn diagnose(
+    backends: Backends,
+    query: Arc<Query>,
+    by: Option<&Field>,
+) -> Result<Diagnosis, ApiError> {
     let Backends { reads, writes } = backends;
     let open = move |_: &Extensions| (Arc::clone(&reads), Some(Arc::clone(&writes)));
     let api = Api::open(&Arc::new(Shared::new(Box::new(open), 0)), &Extensions::new());
@@ -112,12 +150,12 @@ pub async fn diagnose(backends: Backends, query: Arc<Query>) -> Result<Diagnosis
         return Ok(Diagnosis { advice, ..Diagnosis::default() });
     }
     let is_empty = api.recent_match(&search, None, false).await?.is_none();
-    advice.extend(api.probe(&search, is_empty, Instant::now() + PROBE_TIME).await);
+    advice.extend(api.probe(&search, is_empty, None, Instant::now() + PROBE_TIME).await);
     let mut newest = None;
     for topic in query.wanted_topics() {
         let topics = Some([topic.start.to_owned()].into());
         let in_topic = Search { topics, ..everything.clone() };
-        if !topic.is_exact || cretoai_types::Topic::new(topic.start).is_err() {
+        if !topic.is_exact || Topic::new(topic.start).is_err() {
             continue;
         }
         let found = api.locate(&in_topic).await?.found;
@@ -132,13 +170,19 @@ pub async fn diagnose(backends: Backends, query: Arc<Query>) -> Result<Diagnosis
             .max();
     }
     let mut seen = api.sample_fields(&search).await?.fields;
+    let mut sampled = search.clone();
     // Busier topics can fill the sample, so a second one starts at the query's own newest entry.
     if let Some(to) = newest.filter(|_| seen.is_empty()) {
-        seen = api.sample_fields(&Search { to, ..search.clone() }).await?.fields;
+        sampled.to = to;
+        seen = api.sample_fields(&sampled).await?.fields;
     }
     let mut absent_fields = search.filtered_fields();
     absent_fields.retain(|field| {
         !seen.is_empty() && seen.values().all(|names| !names.contains(field.name()))
     });
-    Ok(Diagnosis { advice, absent_fields })
+    let lacks_groups = match by {
+        Some(by) => api.lacks_groups(&sampled, by).await?,
+        None => false,
+    };
+    Ok(Diagnosis { advice, absent_fields, lacks_groups })
 }

@@ -38,8 +38,9 @@ pub(crate) fn scaled(budget: u64, search: &Search) -> u64 {
     if search.event.profiles.is_empty() { budget } else { budget / PROFILE_COST }
 }
 
-/// The budget after a page that took some time.
-pub(crate) fn next_budget(Scan { search, budget, .. }: &Scan, elapsed: Duration) -> u64 {
+/// The budget of a scan's next page, after one that took some time.
+#[must_use]
+pub fn next_budget(Scan { search, budget, .. }: &Scan, elapsed: Duration) -> u64 {
     let factor = PAGE_TIME.div_duration_f64(elapsed).min(MAX_GROWTH);
     ((*budget as f64 * factor) as u64).clamp(scaled(MIN_BUDGET, search), MAX_BUDGET)
 }

@@ -196,8 +196,9 @@ impl Api {
         }
         let mut notices = omissions(found.unreadable, found.unevaluated, is_other_version);
         notices.warnings.extend(held.warning());
+        let entries = self.describe(&search, found.entries).await?;
         if position.is_start() {
-            let (since_ms, has_from, is_empty) = (period[0], !may_skip, found.entries.is_empty());
+            let (since_ms, has_from, is_empty) = (period[0], !may_skip, entries.is_empty());
             let first = FirstPage {
                 grant,
                 lacking: lacking.as_deref(),
@@ -206,12 +207,13 @@ impl Api {
                 has_from,
                 is_held: held.has_start,
                 is_empty,
+                matches: next.is_none().then(|| entries.iter().map(|it| &it.entry).collect()),
                 is_listing: true,
             };
             self.explain(&search, first, &mut notices).await;
         }
         Ok(Page {
-            entries: self.describe(&search, found.entries).await?,
+            entries,
             next: next.map(|position| position.to_string()),
             from: search.from,
             to: search.to,

@@ -1,7 +1,7 @@
 //! Requests to the history reader, and the check that its archive joins the live chain.
 
 use super::masks::MaskUnion;
-use crate::quorum::backend::QuorumBackend;
+use crate::quorum::{backend::QuorumBackend, lookup::request_within};
 use cretoai_client::{Answer, Error, Server};
 use cretoai_control::{keys::SecretKey, tls::Expect};
 use cretoai_erasure::{COUNT_HEADER, Masks, OrderList};
@@ -10,7 +10,6 @@ use cretoai_http_api::{
     history::{HistoryFault, HistoryRange, LostRanges},
 };
 use cretoai_types::Sequence;
-use hyper::{Request, header::ACCEPT};
 use prometheus::IntGauge;
 use serde::de::DeserializeOwned;
 use std::{fmt::Display, sync::Arc, time::Duration};
@@ -117,12 +116,7 @@ impl HistoryClient {
     ) -> Result<Answer, ApiError> {
         cretoai_serve::drop_after_half_close(HALF_CLOSE_GRACE);
         let needed = self.live.first()?.0 - 1;
-        let mut request = Request::get(path)
-            .header(ACCEPT, "application/json")
-            .header(ACCEPT_UNEVALUATED, "true");
-        if let Some(time) = valid_until_ms {
-            request = request.header(HistoryRange::VALID_UNTIL, time);
-        }
+        let request = request_within(path, valid_until_ms).header(ACCEPT_UNEVALUATED, "true");
         let request = request.header(HistoryRange::NEEDED, needed).body(bytes::Bytes::new());
         let response = self.server.call(request.map_err(unavailable)?, TIMEOUT).await;
         let response = response.map_err(unavailable)?;

@@ -3,9 +3,8 @@
 
 use super::{POLL_INTERVAL, Source, file::NamedQuery};
 use crate::metrics::Metrics;
-use cretoai_http_api::{ApiError, Backends, diagnose};
-use cretoai_search::{Field, Notice, Query};
-use cretoai_verify::time::parse_at;
+use cretoai_http_api::{ApiError, Backends, Diagnosis, diagnose};
+use cretoai_search::{Field, Notice};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio::time::{Instant, sleep};
 
@@ -27,13 +26,9 @@ struct Checked {
 }
 
 async fn advice_for(named: &NamedQuery, backends: &Backends) -> Result<Vec<Notice>, ApiError> {
-    let diagnosis = diagnose(backends.clone(), Arc::clone(&named.query)).await?;
-    let (mut advice, mut absent) = (diagnosis.advice, diagnosis.absent_fields);
-    if let Some(by) = &named.by
-        && let Ok(exists) = Query::parse(&format!("_exists_:{:?}", by.field.name()), 0, parse_at)
-    {
-        absent.extend(diagnose(backends.clone(), exists.into()).await?.absent_fields);
-    }
+    let by = named.by.as_ref().map(|by| &by.field);
+    let Diagnosis { mut advice, absent_fields: absent, lacks_groups } =
+        diagnose(backends.clone(), Arc::clone(&named.query), by).await?;
     let is_required = |field: &&Field| {
         let is_same = |name: &String| {
             name.trim_start_matches('/') == field.name().trim_start_matches('/')
@@ -46,6 +41,13 @@ async fn advice_for(named: &NamedQuery, backends: &Backends) -> Result<Vec<Notic
         let names = names.join(", ");
         let message =
             format!("no recent entry has {names}; correct it, or add it to optional_fields");
+        advice.push(Notice::new("lacking_field", message));
+    }
+    if let Some(by) = by.filter(|by| lacks_groups && is_required(by)) {
+        let message = format!(
+            "no recent match has a text or a number as its {by}, so no threshold is reached; by \
+             names Creto's field first, and /NAME the event's member"
+        );
         advice.push(Notice::new("lacking_field", message));
     }
     Ok(advice)

@@ -45,13 +45,15 @@ pub(crate) enum Source {
 
 impl Source {
     /// Leaves out invalid queries, so that a typo in a cluster's spec cannot stop its intake.
-    pub(crate) fn inline(text: &str, metrics: &Metrics) -> Self {
+    /// Also returns the first error.
+    pub(crate) fn inline(text: &str, metrics: &Metrics) -> (Self, Option<String>) {
         let (queries, errors) = file::parse_each(text);
+        let first = errors.first().map(|(_, error)| format!("{error:#}"));
         for (label, error) in errors {
             tracing::error!(error = format!("{error:#}"), "ignoring a part of --queries-toml");
             metrics.query_up.with_label_values(&[label]).set(0);
         }
-        Self::Fixed(Arc::new(queries))
+        (Self::Fixed(Arc::new(queries)), first)
     }
 
     /// Adds the queries to a request for their list.

@@ -7,7 +7,7 @@ use super::{
     submit::repeat,
     verdict::{Known, Report, Tally, Verdict},
 };
-use axum::http::{Request, StatusCode, header::ACCEPT};
+use axum::http::{Request, StatusCode, header::ACCEPT, request::Builder};
 use bytes::Bytes;
 use cretoai_client::{Answer, agree, api::PayloadStatus};
 use cretoai_control::report::NodeReport;
@@ -39,13 +39,18 @@ struct Wanted {
     valid_until_ms: Option<u64>,
 }
 
+/// Starts a request for JSON. A lookup reads only the validity window up to `valid_until_ms`.
+pub(crate) fn request_within(path: &str, valid_until_ms: Option<u64>) -> Builder {
+    let request = Request::get(path).header(ACCEPT, "application/json");
+    match valid_until_ms {
+        Some(time) => request.header(HistoryRange::VALID_UNTIL, time),
+        None => request,
+    }
+}
+
 impl Wanted {
     async fn request(self, node: &Node) -> Option<Answer> {
-        let mut request =
-            Request::get(format!("/v1/payloads/{}", self.id)).header(ACCEPT, "application/json");
-        if let Some(time) = self.valid_until_ms {
-            request = request.header(HistoryRange::VALID_UNTIL, time);
-        }
+        let request = request_within(&format!("/v1/payloads/{}", self.id), self.valid_until_ms);
         node.server.call(request.body(Bytes::new()).ok()?, READ).await.ok()
     }
 }

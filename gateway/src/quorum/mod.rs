@@ -11,7 +11,7 @@ pub(crate) mod epochs;
 mod erasures;
 pub(crate) mod extracts;
 pub(crate) mod follower;
-mod lookup;
+pub(crate) mod lookup;
 pub(crate) mod members;
 pub(crate) mod pages;
 mod read;

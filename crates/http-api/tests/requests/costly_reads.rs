@@ -108,3 +108,13 @@ async fn event_that_has_lost_a_part_is_listed_and_marked_and_fails_no_other() {
     let refusal = api.get(&format!("/v1/entries/{cut}")).await;
     assert_eq!((refusal.status, refusal.json["code"].as_str()), (404, Some("missing_part")));
 }
+
+#[tokio::test]
+async fn server_that_cannot_sample_the_fields_says_so() {
+    let api = Ledger::default().serve();
+    let page = api.get("/v1/entries?actor=ada").await.json;
+    assert_eq!(page["adviceCodes"], serde_json::json!(["fields_unchecked"]));
+    let export = api.get("/v1/export?actor=ada").await;
+    assert_eq!(export.headers["x-creto-advice-codes"], "fields_unchecked");
+    assert!(api.get("/v1/entries?topic=audit").await.json["adviceCodes"].is_null());
+}
