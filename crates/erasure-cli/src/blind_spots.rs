@@ -12,7 +12,7 @@ use cretoai_erasure::{PROTECTED_TOPICS, Positions};
 use cretoai_search::Query;
 use cretoai_types::quoted;
 use cretoai_verify::time::parse_at;
-use std::{ops::ControlFlow, time::Duration};
+use std::{collections::BTreeSet, ops::ControlFlow, time::Duration};
 
 /// No index helps a search for substrings, and it must not hold up an urgent order.
 const SUBSTRING_TIMEOUT: Duration = Duration::from_secs(60);
@@ -32,10 +32,28 @@ pub(crate) async fn blind_spots(
             names.join(", ")
         ));
     }
-    let Some(text) = &filter.query else { return warnings };
-    let query = match Query::parse(text, source.now_ms, parse_at) {
-        Ok(query) => query,
-        Err(error) => {
+    if !selection.without_topic.is_empty() {
+        let first: Vec<_> =
+            selection.without_topic.iter().take(LISTED).map(u64::to_string).collect();
+        warnings.push(format!(
+            "payloads without a topic were recorded near the matches; they may have the same \
+             content, or a key that confirms a guess of it, and cannot be hidden; see \
+             the records {}",
+            first.join(", ")
+        ));
+    }
+    let parsed = filter.query.as_ref().map(|text| Query::parse(text, source.now_ms, parse_at));
+    let wanted = parsed.iter().flatten().flat_map(Query::wanted_topics).filter(|it| it.is_exact);
+    let named = wanted.map(|it| it.start).chain(filter.topics.iter().map(String::as_str));
+    for topic in named.collect::<BTreeSet<_>>() {
+        if !selection.topics.contains_key(topic) {
+            warnings.extend(empty_topic(source, topic).await);
+        }
+    }
+    let query = match parsed {
+        None => return warnings,
+        Some(Ok(query)) => query,
+        Some(Err(error)) => {
             warnings.push(format!("the plan cannot tell what the query misses: {error}"));
             return warnings;
         }
@@ -50,6 +68,16 @@ pub(crate) async fn blind_spots(
         result.unwrap_or_else(|error| Some(format!("checking for {what} failed: {error:#}")))
     }));
     warnings
+}
+
+/// A misspelt topic has no match, and the others may still make a plan.
+async fn empty_topic(source: &Source, topic: &str) -> Option<String> {
+    let name = quoted(topic);
+    match source.probe(&Filter::of_topic(topic)).await {
+        Ok(page) if !page.entries.is_empty() || page.next.is_some() => None,
+        Ok(_) => Some(format!("topic {name} has no visible entry; check its spelling")),
+        Err(error) => Some(format!("topic {name} cannot be searched: {error:#}")),
+    }
 }
 
 /// No route lists a client's topics, but a gateway lets only a client without such a list scan.

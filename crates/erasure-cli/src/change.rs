@@ -2,7 +2,7 @@
 //!
 //! Every signer repeats this, so no signature rests on the state in which the plan was made.
 
-use crate::plan_file::PlanFile;
+use crate::plan_file::{PlanFile, RecordId};
 use anyhow::{Result, bail, ensure};
 use cretoai_erasure::{
     HideOrder, MAX_SPANS, Order, Positions, RecordedOrder, Standing, Target, Undo,
@@ -41,23 +41,24 @@ pub(crate) fn hide_orders(plan: &PlanFile, standing: &Standing<'_>) -> Result<Ve
 }
 
 /// Returns the `hide` orders in some records, each of which must have one.
-fn named<'s>(sequences: &[u64], standing: &'s Standing<'s>) -> Result<Vec<&'s HideOrder<'s>>> {
+fn named<'s>(records: &[RecordId], standing: &'s Standing<'s>) -> Result<Vec<&'s HideOrder<'s>>> {
     let mut found = Vec::new();
-    for sequence in sequences {
+    for record in records {
         let count = found.len();
-        found.extend(standing.hides().iter().filter(|it| it.recorded.sequence == *sequence));
+        found.extend(standing.hides().iter().filter(|it| RecordId::of(it.recorded) == *record));
         ensure!(
             found.len() > count,
-            "record {sequence} has no hide order; `erase status` lists them"
+            "record {} has no hide order; `erase status` lists them",
+            record.sequence
         );
     }
     Ok(found)
 }
 
 /// Plans the undo of the `hide` orders in some records.
-pub(crate) fn undo_of<'s>(sequences: &[u64], standing: &'s Standing<'s>) -> Result<Undo<'s>> {
-    named(sequences, standing)?;
-    Ok(standing.undo(|hide| sequences.contains(&hide.recorded.sequence)))
+pub(crate) fn undo_of<'s>(records: &[RecordId], standing: &'s Standing<'s>) -> Result<Undo<'s>> {
+    named(records, standing)?;
+    Ok(standing.undo(|hide| records.contains(&RecordId::of(hide.recorded))))
 }
 
 /// Plans the undo that `show` makes of a plan. The plan of a `hide` reverses the orders that were

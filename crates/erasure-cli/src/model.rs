@@ -2,20 +2,23 @@
 //! compares the masks with a model of who may see what.
 //!
 //! The model knows whose event each payload is, and which payloads each order was meant for. It
-//! shares no rule with the planner.
+//! shares no rule with the planner. An import here only adds events and the digests of files. The
+//! guard of `cretoai import` has its own histories, in `cli/tests/it/import/hiding.rs`.
 
 #![allow(clippy::unwrap_used)]
 
 use crate::{
-    change::Change,
+    change::{Change, undo_of_plan},
     plan::reverse,
-    plan_file::PlanFile,
+    plan_file::{PlanFile, RecordId},
     selection::{Additions, Selection},
     source::{Filter, Ledger, Row, Surroundings},
 };
 use anyhow::Result;
 use cretoai_entry::EntryView;
-use cretoai_erasure::{Masks, Order, Position, Positions, Reason, RecordedOrder, Standing, Verb};
+use cretoai_erasure::{
+    Masks, Order, Position, Positions, Reason, RecordedOrder, Span, Standing, Target, Verb,
+};
 use cretoai_types::Hash;
 use futures::FutureExt;
 use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
@@ -50,10 +53,14 @@ struct Event {
 #[derive(Clone, Default)]
 struct World {
     sequence: u64,
+    /// The time of the newest order, which also names it. A restore does not turn it back.
+    clock: u64,
     events: Vec<Event>,
     payloads: Vec<Payload>,
     orders: Vec<RecordedOrder>,
     masks: Masks,
+    /// The orders whose records a restore has left out.
+    discarded: BTreeSet<u64>,
     /// For each order that nobody has undone, the payloads that it was meant to hide.
     meant: BTreeMap<u64, BTreeSet<Position>>,
 }
@@ -71,7 +78,6 @@ impl Ledger for World {
                 && (filter.query.is_none() || filter.query == entry.subject)
                 && (filter.sha256.is_none() || filter.sha256 == entry.sha256)
                 && (filter.action.is_none() || filter.action == entry.action.as_deref())
-                && filter.from.is_none_or(|from| from <= entry.sequence)
                 && period.contains(&entry.time_ms)
         });
         matches.any(|entry| each(entry).is_break());
@@ -223,60 +229,169 @@ impl World {
         let selected: BTreeSet<_> = selected.map(|payload| payload.row.at).collect();
         assert!(required.is_subset(&selected), "missed: {:?}", &required - &selected);
         assert!(selected.is_subset(&allowed), "other people's: {:?}", &selected - &allowed);
-        (!positions.is_empty())
-            .then(|| PlanFile::new(String::new(), Reason::Legal, positions.targets()))
+        let reason = *[Reason::Legal, Reason::Secret].choose(rng).unwrap();
+        (!positions.is_empty()).then(|| PlanFile::new(String::new(), reason, positions.targets()))
     }
 
-    fn record(&mut self, verb: Verb, change: &Change) {
+    fn add_order(&mut self, recorded: RecordedOrder) {
+        if recorded.order.verb == Verb::Hide {
+            let positions = Positions::of(&recorded.order.targets);
+            let meant = self.payloads.iter().filter(|it| positions.contains(it.topic, it.row.at));
+            self.meant.insert(recorded.recorded_ms, meant.map(|it| it.row.at).collect());
+        }
+        self.masks = self.masks.with(vec![recorded.clone()]);
+        self.orders.push(recorded);
+    }
+
+    fn record(&mut self, verb: Verb, plan: &PlanFile, change: &Change) {
         for targets in change.orders.iter().cloned() {
-            self.sequence += 1;
+            // Every other order waits for the sequence of a discarded one.
+            let taken = self.orders.iter().map(|it| it.sequence).filter(|it| *it > self.sequence);
+            let taken = taken.min().filter(|_| self.clock.is_multiple_of(2));
+            (self.sequence, self.clock) = (taken.unwrap_or(self.sequence + 1), self.clock + 1);
             Order::check_targets(&targets, self.sequence).unwrap();
-            let (sequence, positions) = (self.sequence, Positions::of(&targets));
-            if verb == Verb::Hide {
-                let meant =
-                    self.payloads.iter().filter(|it| positions.contains(it.topic, it.row.at));
-                self.meant.insert(sequence, meant.map(|payload| payload.row.at).collect());
-            } else {
-                change.check_show(&targets, &Standing::new(&self.masks)).unwrap();
+            if verb == Verb::Show {
+                change.check_show(&targets, &Standing::new(&self.masks_for(plan))).unwrap();
             }
-            let order = Order { time_ms: sequence, verb, reason: Reason::Legal, targets };
-            self.orders.push(RecordedOrder { sequence, recorded_ms: sequence, order });
-            self.masks = self.orders.iter().cloned().collect();
+            let order = Order { time_ms: self.clock, verb, reason: plan.reason, targets };
+            self.add_order(RecordedOrder {
+                sequence: self.sequence,
+                recorded_ms: self.clock,
+                order,
+            });
         }
     }
 
-    fn hide(&mut self, plan: &PlanFile) {
-        let change = Change::hide(plan, &Standing::new(&self.masks), |_| false).unwrap();
-        self.record(Verb::Hide, &change);
-        let again = Change::hide(plan, &Standing::new(&self.masks), |_| false).unwrap();
-        assert!(again.orders.is_empty(), "a repeated command records nothing");
-        assert!(Positions::of(&plan.targets).is_subset(&self.masks.hidden()));
+    /// The masks that a command with this plan works with.
+    fn masks_for(&self, plan: &PlanFile) -> Masks {
+        plan.related(&self.orders).into_iter().cloned().collect()
     }
 
-    fn positions_of(&self, sequence: u64) -> Positions {
-        Positions::of(&self.orders.iter().find(|it| it.sequence == sequence).unwrap().order.targets)
+    fn order(&self, time_ms: u64) -> &RecordedOrder {
+        self.orders.iter().find(|it| it.recorded_ms == time_ms).unwrap()
+    }
+
+    fn positions_of(&self, orders: impl IntoIterator<Item = u64>) -> Positions {
+        Positions::of(orders.into_iter().flat_map(|it| &self.order(it).order.targets))
+    }
+
+    fn standing(&self, is_wanted: impl Fn(u64) -> bool) -> Positions {
+        self.positions_of(self.meant.keys().copied().filter(|it| is_wanted(*it)))
+    }
+
+    /// Hides the positions of a plan, or those of the orders that it names.
+    fn hide(&mut self, plan: &PlanFile) {
+        let change = |world: &Self| {
+            let is_discarded = |it: &RecordedOrder| world.discarded.contains(&it.recorded_ms);
+            Change::hide(plan, &Standing::new(&world.masks_for(plan)), is_discarded).unwrap()
+        };
+        self.record(Verb::Hide, plan, &change(self));
+        assert!(change(self).orders.is_empty(), "a repeated command records nothing");
+        // A bundle can prove only an order whose record the chain has.
+        let provable = self.standing(|it| {
+            let has_reason = self.order(it).order.reason == plan.reason || !plan.undoes.is_empty();
+            has_reason && !self.discarded.contains(&it)
+        });
+        assert!(Positions::of(&plan.targets).is_subset(&provable));
+    }
+
+    /// Whether an order is one of `named`, or says the same as one of them.
+    fn is_among(&self, order: u64, named: &[u64]) -> bool {
+        let content = |it: u64| (self.positions_of([it]), self.order(it).order.reason);
+        named.iter().any(|it| content(*it) == content(order))
+    }
+
+    fn plan_undo(&self, rng: &mut StdRng) -> Option<PlanFile> {
+        let (standing, count) = (Vec::from_iter(self.meant.keys()), rng.random_range(1..3));
+        let chosen = standing.choose_multiple(rng, count).map(|it| self.order(**it).sequence);
+        let sequences: Vec<u64> = chosen.collect();
+        // A sequence names the newest standing order that has it and is not named yet.
+        let mut named = Vec::new();
+        for sequence in &sequences {
+            let is_free = |it: &u64| self.order(*it).sequence == *sequence && !named.contains(it);
+            named.extend(self.meant.keys().copied().rfind(is_free));
+        }
+        let free = self.positions_of(named.clone());
+        let free = free.without(&self.standing(|it| !self.is_among(it, &named)));
+        let plan = reverse(&sequences, &self.masks, String::new()).ok().map(|(plan, _)| plan);
+        assert_eq!(plan.as_ref().map(|it| Positions::of(&it.targets)).unwrap_or_default(), free);
+        let plan = plan?;
+        let ids = BTreeSet::from_iter(plan.undoes.iter().map(|it| it.recorded_ms));
+        assert_eq!(ids, BTreeSet::from_iter(named));
+        assert!(Change::show(&plan, &Standing::new(&self.masks_for(&plan))).is_ok());
+        Some(plan)
+    }
+
+    /// The reverse of an undo hides its positions. Together with a `hide` order, it has no meaning.
+    fn check_reverse_of_undo(&self, rng: &mut StdRng) {
+        let is_unique = |own: &&RecordedOrder| {
+            self.orders.iter().filter(|it| it.sequence == own.sequence).count() == 1
+        };
+        let orders = self.orders.iter().filter(is_unique);
+        let (shows, hides): (Vec<_>, Vec<_>) = orders.partition(|it| it.order.verb == Verb::Show);
+        let Some((show, hide)) = shows.choose(rng).zip(hides.choose(rng)) else { return };
+        let (plan, _) = reverse(&[show.sequence], &self.masks, String::new()).unwrap();
+        assert!(plan.undoes.is_empty());
+        assert_eq!(Positions::of(&plan.targets), self.positions_of([show.recorded_ms]));
+        assert!(reverse(&[show.sequence, hide.sequence], &self.masks, String::new()).is_err());
+    }
+
+    /// A plan that nobody has signed can stand only for orders that it lies in, or is made of.
+    fn check_undo_of_unsigned(&self, plan: &PlanFile) {
+        let (masks, planned) = (self.masks_for(plan), Positions::of(&plan.targets));
+        let standing = Standing::new(&masks);
+        let Ok(undo) = undo_of_plan(plan, &standing) else { return };
+        let fits = |own: &Positions| own.is_subset(&planned) || planned.is_subset(own);
+        assert!(!undo.reversed.is_empty() && undo.reversed.iter().all(|it| fits(&it.0.positions)));
     }
 
     /// Returns whether the undo has shown anything.
     fn show(&mut self, plan: &PlanFile) -> bool {
-        let Ok(change) = Change::show(plan, &Standing::new(&self.masks)) else { return false };
-        let reversed: Vec<u64> = change.reversed.iter().map(|it| it.sequence).collect();
+        let change = |world: &Self| Change::show(plan, &Standing::new(&world.masks_for(plan)));
+        let Ok(first) = change(self) else { return false };
+        let reversed: Vec<u64> = first.reversed.iter().map(|it| it.recorded_ms).collect();
+        let named: Vec<u64> = plan.undoes.iter().map(|it| it.recorded_ms).collect();
         let planned = Positions::of(&plan.targets);
-        for sequence in &reversed {
-            let positions = self.positions_of(*sequence);
-            let is_named = plan.undoes.iter().any(|named| self.positions_of(*named) == positions);
-            assert!(is_named || (plan.undoes.is_empty() && positions.is_subset(&planned)));
-        }
-        // An order that lies within others stands until those are undone, as the command says.
-        let others = self.meant.keys().filter(|sequence| !reversed.contains(sequence));
-        let others = Positions::union(&others.map(|it| self.positions_of(*it)).collect::<Vec<_>>());
-        for sequence in reversed {
-            if !self.positions_of(sequence).is_subset(&others) {
-                self.meant.remove(&sequence);
+        for &order in self.meant.keys() {
+            if !named.is_empty() {
+                assert_eq!(reversed.contains(&order), self.is_among(order, &named));
+            } else if reversed.contains(&order) {
+                assert!(self.positions_of([order]).is_subset(&planned));
             }
         }
-        self.record(Verb::Show, &change);
-        !change.orders.is_empty()
+        // An order that lies within others stands until those are undone, as the command says.
+        let others = self.standing(|it| !reversed.contains(&it));
+        for order in reversed {
+            if !self.positions_of([order]).is_subset(&others) {
+                self.meant.remove(&order);
+            }
+        }
+        self.record(Verb::Show, plan, &first);
+        let again = change(self).map(|again| again.orders).unwrap_or_default();
+        assert!(again.is_empty(), "a repeated command records nothing");
+        !first.orders.is_empty()
+    }
+
+    /// Returns the chain that continues a backup. Its readers still apply the later `hide` orders
+    /// to the restored records, except where a later `show` has reversed them.
+    fn restored(&self, backup: &Self) -> Self {
+        let mut world = Self { clock: self.clock, ..backup.clone() };
+        let spans = vec![Span { first: (0, 0), last: (backup.sequence, u32::MAX) }];
+        let kept =
+            Positions::of(&TOPICS.map(|it| Target { topic: it.into(), spans: spans.clone() }));
+        let later = self.orders.iter().filter(|it| it.recorded_ms > backup.clock);
+        let (hides, shows): (Vec<_>, Vec<_>) = later.partition(|it| it.order.verb == Verb::Hide);
+        for mut hide in hides.into_iter().cloned() {
+            let shows = shows.iter().filter(|show| show.recorded_ms > hide.recorded_ms);
+            let shown = self.positions_of(shows.map(|show| show.recorded_ms));
+            let positions = Positions::of(&hide.order.targets).intersection(&kept).without(&shown);
+            if !positions.is_empty() {
+                hide.order.targets = positions.targets();
+                world.discarded.insert(hide.recorded_ms);
+                world.add_order(hide);
+            }
+        }
+        world
     }
 
     fn check(&self) {
@@ -286,21 +401,22 @@ impl World {
         }
         let standing = Standing::new(&self.masks);
         for hide in standing.hides() {
-            assert_eq!(hide.is_standing, self.meant.contains_key(&hide.recorded.sequence));
+            assert_eq!(hide.is_standing, self.meant.contains_key(&hide.recorded.recorded_ms));
             assert!(standing.exposed(hide).is_empty());
         }
     }
 }
 
-/// Returns the number of undos that had to leave another order's positions hidden.
-fn play(seed: u64) -> usize {
+/// Returns the number of undos that had to leave another order's positions hidden, and of those
+/// whose sequence a discarded order shares with another.
+fn play(seed: u64) -> [usize; 2] {
     let rng = &mut StdRng::seed_from_u64(seed);
     let (mut world, mut backup) = (World::default(), World::default());
     // Plans wait for their signatures while other things happen.
     let (mut hides, mut undos) = (Vec::<PlanFile>::new(), Vec::<PlanFile>::new());
-    let (mut applied, mut overlapping) = (Vec::<PlanFile>::new(), 0);
+    let (mut applied, mut overlapping, mut ambiguous) = (Vec::<PlanFile>::new(), 0, 0);
     for _ in 0..120 {
-        match rng.random_range(0..40) {
+        match rng.random_range(0..43) {
             0..12 => world.write(rng),
             12..20 => hides.extend(world.plan(rng)),
             20..26 if !hides.is_empty() => {
@@ -308,40 +424,42 @@ fn play(seed: u64) -> usize {
                 world.hide(&plan);
                 applied.push(plan);
             }
-            26..31 if !world.meant.is_empty() => {
-                let standing: Vec<u64> = world.meant.keys().copied().collect();
-                let count = rng.random_range(1..3);
-                let named: Vec<u64> = standing.choose_multiple(rng, count).copied().collect();
-                let plan = reverse(&named, &world.masks, String::new());
-                undos.extend(plan.ok().map(|(plan, _)| plan));
-            }
+            26..31 if !world.meant.is_empty() => undos.extend(world.plan_undo(rng)),
             31..36 if !undos.is_empty() => {
                 let plan = undos.swap_remove(rng.random_range(0..undos.len()));
-                let all: Vec<_> = plan.undoes.iter().map(|it| world.positions_of(*it)).collect();
+                let all = world.positions_of(plan.undoes.iter().map(|it| it.recorded_ms));
+                let is_shared = |named: &RecordId| {
+                    world.orders.iter().filter(|it| it.sequence == named.sequence).count() > 1
+                };
+                ambiguous += usize::from(plan.undoes.iter().any(is_shared));
                 let has_shown = world.show(&plan);
-                let kept = Positions::union(&all).intersection(&world.masks.hidden());
-                overlapping += usize::from(has_shown && !kept.is_empty());
+                overlapping +=
+                    usize::from(has_shown && all.overlaps(&world.masks.hidden().targets()));
             }
             36 | 37 if !applied.is_empty() => {
                 world.show(applied.choose(rng).unwrap());
             }
-            38 => backup = world.clone(),
+            38 if !undos.is_empty() => world.hide(undos.choose(rng).unwrap()),
+            39..42 => backup = world.clone(),
             // A restored chain has another id, so earlier plans are refused.
-            39 if rng.random() => {
-                world = backup.clone();
+            42 => {
+                world = world.restored(&backup);
                 (hides, undos, applied) = Default::default();
             }
             _ => {}
         }
         world.check();
+        world.check_reverse_of_undo(rng);
+        hides.iter().for_each(|plan| world.check_undo_of_unsigned(plan));
     }
-    overlapping
+    [overlapping, ambiguous]
 }
 
 #[test]
 fn orders_hide_what_was_meant_and_undos_show_no_more_explored() {
-    // These seeds keep the test from passing without any overlap.
-    assert!((0..10).map(play).sum::<usize>() > 0);
+    // These seeds keep the test from passing without either case.
+    let counts: Vec<_> = (0..20).map(play).collect();
+    assert!([0, 1].iter().all(|&case| counts.iter().any(|it| it[case] > 0)), "{counts:?}");
     for seed in cretoai_test_support::seeds(20, 100) {
         play(seed);
     }

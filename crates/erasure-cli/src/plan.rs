@@ -4,7 +4,7 @@ use crate::{
     blind_spots::blind_spots,
     change::{nothing_to_show, remarks, undo_of},
     listing::print_some,
-    plan_file::PlanFile,
+    plan_file::{PlanFile, RecordId},
     print,
     selection::{Additions, Found, Selection},
     source::{Filter, ServerArguments, Source},
@@ -109,33 +109,50 @@ pub async fn plan(arguments: &PlanArguments, server: Server) -> Result<()> {
     print(format_args!("wrote {output}; nothing changes until you pass it to `erase {verb}`"))
 }
 
+/// Returns the records that some sequences name. Of two with one sequence, it takes the one whose
+/// order stands, or else the newer. Repeating the sequence names the other too.
+fn records_at(sequences: &[u64], masks: &Masks, standing: &Standing<'_>) -> Result<Vec<RecordId>> {
+    let is_standing = |record: RecordId| {
+        standing.hides().iter().any(|it| it.is_standing && RecordId::of(it.recorded) == record)
+    };
+    let mut records = Vec::new();
+    for sequence in sequences {
+        let own = masks.orders().iter().filter(|it| it.sequence == *sequence).map(RecordId::of);
+        let best = own.max_by_key(|it| (!records.contains(it), is_standing(*it), it.recorded_ms));
+        let best = best.with_context(|| {
+            format!("record {sequence} has no order; `erase status` lists them")
+        })?;
+        if !records.contains(&best) {
+            records.push(best);
+        }
+    }
+    Ok(records)
+}
+
 /// Returns the plan that reverses the orders in some records, and the remarks about it.
 pub(crate) fn reverse(
     sequences: &[u64],
     masks: &Masks,
     chain_id: String,
 ) -> Result<(PlanFile, Vec<String>)> {
+    let standing = Standing::new(masks);
+    let records = records_at(sequences, masks, &standing)?;
     let named: Vec<_> =
-        masks.orders().iter().filter(|it| sequences.contains(&it.sequence)).collect();
-    let absent = sequences.iter().find(|sequence| named.iter().all(|it| it.sequence != **sequence));
-    let first = named.first().filter(|_| absent.is_none());
-    let first = first.with_context(|| {
-        format!("record {} has no order; `erase status` lists them", absent.unwrap_or(&0))
-    })?;
+        masks.orders().iter().filter(|it| records.contains(&RecordId::of(it))).collect();
+    let first = named.first().context("no order is named")?;
     let new =
         |positions: Positions| PlanFile::new(chain_id, first.order.reason, positions.targets());
     if named.iter().all(|recorded| recorded.order.verb == Verb::Show) {
         return Ok((new(Positions::of(named.iter().flat_map(|it| &it.order.targets))), Vec::new()));
     }
-    let standing = Standing::new(masks);
-    let undo = undo_of(sequences, &standing)?;
+    let undo = undo_of(&records, &standing)?;
     // An exposed order needs a plan that hides it again, even if undoing it would show nothing.
     let sets = undo.reversed.iter().flat_map(|(hide, free)| [free.clone(), standing.exposed(hide)]);
     let positions = Positions::union(&sets.collect::<Vec<_>>());
     if positions.is_empty() {
         return Err(nothing_to_show(&undo));
     }
-    Ok((new(positions).undoing(sequences), remarks(&undo)))
+    Ok((new(positions).undoing(records), remarks(&undo)))
 }
 
 async fn select(arguments: &PlanArguments, source: &Source) -> Result<PlanFile> {
@@ -157,6 +174,9 @@ async fn select(arguments: &PlanArguments, source: &Source) -> Result<PlanFile> 
                 found.neighbours.len()
             ));
         }
+    }
+    if filter.topics.is_empty() {
+        print("not searched: payloads without a topic, which cannot be hidden")?;
     }
     let missed = blind_spots(source, &filter, &selection).await;
     selection.warnings.iter().chain(&missed).for_each(|warning| eprintln!("warning: {warning}"));

@@ -1,10 +1,15 @@
 //! The file that `plan` writes and the admins sign. It holds positions, and no searched text.
 
 use anyhow::{Context, Result, ensure};
-use cretoai_erasure::{MAX_SPANS, Order, Reason, Target, Verb};
+use cretoai_erasure::{MAX_SPANS, Order, Positions, Reason, RecordedOrder, Target, Verb};
 use cretoai_types::{Hash, decode_text_lossy};
 use serde::{Deserialize, Serialize};
-use std::{collections::BTreeMap, fs, io::Read, path::Path};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fs,
+    io::Read,
+    path::Path,
+};
 
 /// Version 2 is for an undo, and for targets that need several orders.
 const VERSION: u32 = 2;
@@ -17,11 +22,26 @@ pub(crate) struct PlanFile {
     pub(crate) chain_id: String,
     pub(crate) reason: Reason,
     pub(crate) targets: Vec<Target>,
-    /// For an undo, the sequences of the orders that it reverses.
+    /// For an undo, the records of the orders that it reverses.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub(crate) undoes: Vec<u64>,
+    pub(crate) undoes: Vec<RecordId>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) draft: Option<Draft>,
+}
+
+/// The record of an order. Its sequence alone is ambiguous, because an order that a restore has
+/// discarded still applies, while the new chain uses its sequence again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub(crate) struct RecordId {
+    pub(crate) sequence: u64,
+    pub(crate) recorded_ms: u64,
+}
+
+impl RecordId {
+    pub(crate) const fn of(order: &RecordedOrder) -> Self {
+        Self { sequence: order.sequence, recorded_ms: order.recorded_ms }
+    }
 }
 
 /// The orders that wait for more signatures.
@@ -41,8 +61,27 @@ impl PlanFile {
         Self { version, chain_id, reason, targets, undoes: Vec::new(), draft: None }
     }
 
-    pub(crate) fn undoing(self, sequences: &[u64]) -> Self {
-        Self { version: VERSION, undoes: sequences.to_vec(), ..self }
+    pub(crate) fn undoing(self, undoes: Vec<RecordId>) -> Self {
+        Self { version: VERSION, undoes, ..self }
+    }
+
+    /// Returns the orders that it names or overlaps, and those that overlap them in turn. No other
+    /// order has a bearing on it, so a command need not replay all that were ever made.
+    pub(crate) fn related<'a>(
+        &self,
+        orders: impl IntoIterator<Item = &'a RecordedOrder>,
+    ) -> BTreeSet<&'a RecordedOrder> {
+        let (mut others, mut related) = (Vec::from_iter(orders), BTreeSet::new());
+        let mut reached = Positions::of(&self.targets);
+        while !reached.is_empty() {
+            let is_related = |it: &mut &RecordedOrder| {
+                self.undoes.contains(&RecordId::of(it)) || reached.overlaps(&it.order.targets)
+            };
+            let found: Vec<_> = others.extract_if(.., is_related).collect();
+            reached = Positions::of(found.iter().flat_map(|it| &it.order.targets));
+            related.extend(found);
+        }
+        related
     }
 
     pub(crate) fn read(path: &Path) -> Result<Self> {

@@ -44,8 +44,8 @@ pub(crate) struct Related {
     pub(crate) neighbours: BTreeSet<(String, Position)>,
     /// The topics in which the client may not look for those.
     pub(crate) forbidden: BTreeSet<String>,
-    /// Whether the record of a match has a payload without a topic.
-    pub(crate) is_beside_untitled: bool,
+    /// The nearby records that have a payload without a topic.
+    pub(crate) without_topic: BTreeSet<u64>,
 }
 
 impl Matches {
@@ -128,9 +128,9 @@ impl Matches {
         ledger: &impl Ledger,
         topic: &str,
     ) -> Result<Vec<Position>> {
-        let Some(&(first, _)) = self.entries.keys().next() else { return Ok(Vec::new()) };
-        let filter =
-            Filter { action: Some("creto.import"), from: Some(first), ..Filter::of_topic(topic) };
+        // A search from a sequence would fail at a damaged record. One from a time skips it.
+        let since_ms = self.entries.values().next().map(|&(time_ms, _)| time_ms);
+        let filter = Filter { action: Some("creto.import"), since_ms, ..Filter::of_topic(topic) };
         let mut files = Vec::new();
         let is_own = |file: &EntryView| {
             file.sender.as_ref().is_some_and(|sender| self.senders.contains(sender))
@@ -166,9 +166,7 @@ impl Matches {
             let mut rows = Vec::new();
             let around = ledger.payloads(topic, &period, |row| rows.push(row)).await?;
             let keys = self.relate(topic, &rows, &mut related);
-            related.is_beside_untitled |= around.without_topic.iter().any(|&sequence| {
-                self.entries.range((sequence, 0)..=(sequence, u32::MAX)).next().is_some()
-            });
+            related.without_topic.extend(around.without_topic);
             // One batch can have payloads of several topics. Servers choose the keys of their own.
             let others = around.topics.into_iter().filter(|other| {
                 !PROTECTED_TOPICS.contains(&other.as_str())

@@ -41,6 +41,8 @@ pub(crate) struct Selection {
     pub(crate) topics: BTreeMap<String, Found>,
     /// The topics that were recorded near the matches, and that the client may not read.
     pub(crate) forbidden: BTreeSet<String>,
+    /// The records near the matches that have a payload without a topic.
+    pub(crate) without_topic: BTreeSet<u64>,
     pub(crate) warnings: BTreeSet<String>,
 }
 
@@ -111,18 +113,14 @@ impl Selection {
                 matches.add_copies(ledger, &topic, self.additions.equal_bodies).await?;
             found.files = matches.file_entries(ledger, &topic).await?.into_iter().collect();
         }
-        let Related { parts, foreign_parts, neighbours, forbidden, is_beside_untitled } =
+        let Related { parts, foreign_parts, neighbours, forbidden, without_topic } =
             matches.related(ledger, &topic).await?;
         (found.parts, found.foreign_parts) = (parts, foreign_parts);
         for (topic, at) in neighbours {
             self.topics.entry(topic).or_default().neighbours.insert(at);
         }
         self.forbidden.extend(forbidden);
-        if is_beside_untitled {
-            let warning = "payloads without a topic were recorded with the matches; if they are of \
-                           the same batch, their key confirms a guess, and they cannot be hidden";
-            self.warnings.insert(warning.into());
-        }
+        self.without_topic.extend(without_topic);
         Ok(())
     }
 

@@ -85,9 +85,11 @@ fn times(survey: &Survey, positions: &Positions, verb: Verb) -> Result<(u64, u64
     clocks.sort_unstable();
     let now_ms = *clocks.get(clocks.len() / 2).context("no validator responds")?;
     // The order must be later than those that it reverses.
-    let reversed = survey.orders().into_iter().map(|it| it.order).filter(|it| {
-        it.verb != verb && !Positions::of(&it.targets).intersection(positions).is_empty()
-    });
+    let reversed = survey
+        .orders()
+        .into_iter()
+        .map(|it| it.order)
+        .filter(|it| it.verb != verb && positions.overlaps(&it.targets));
     let after = reversed.map(|it| it.time_ms).filter(|ms| *ms < now_ms + CLOCK_SKEW_MS).max();
     Ok((after.map_or(0, |ms| ms + 1).max(now_ms.saturating_sub(ORDER_VALID_MS)), now_ms))
 }

@@ -6,9 +6,9 @@ use cretoai_client::{
     Answer, Credentials, Error, Options, Proxies, Server, api::NodeStatus, encoded,
 };
 use cretoai_control::clock::unix_ms;
-use cretoai_entry::{Content, EntryPage, EntryView, Stored, read};
+use cretoai_entry::{Content, EntryPage, EntryView, Lacking, Stored, read};
 use cretoai_erasure::Position;
-use cretoai_types::{Hash, Outcome, decode_text_lossy};
+use cretoai_types::{Hash, Outcome, decode_text_lossy, quoted};
 use cretoai_verify::extract::{self, Cursor, PageReader};
 use std::{
     cell::RefCell,
@@ -23,6 +23,10 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 const RETRIES: usize = 20;
 const BACKOFF: Duration = Duration::from_millis(500);
 const PAGE_ENTRIES: usize = 1_000;
+/// The codes with which a node or a history reader refuses a damaged record.
+const DAMAGE_CODES: [&str; 3] = ["internal", "unreadable", "records_lost"];
+/// The code of a gateway whose nodes do that. It may also pass within seconds.
+const NO_AGREEMENT: &str = "no_agreement";
 
 /// The server from which a command reads entries.
 #[derive(Args, Clone, Debug)]
@@ -56,10 +60,23 @@ impl ServerArguments {
     }
 }
 
-/// The member of a page for which [`EntryPage`] has no place.
+/// The members of a page for which [`EntryPage`] has no place. They name entries that a query may
+/// have missed, and that would stay visible.
 #[derive(serde::Deserialize)]
 struct Advised {
     advice: Option<String>,
+    #[serde(default)]
+    lacking: Vec<Lacking>,
+}
+
+impl Advised {
+    fn warnings(self) -> impl Iterator<Item = String> {
+        let lacking = self.lacking.into_iter().map(|Lacking { field, topics, .. }| {
+            let topics: Vec<_> = topics.iter().map(|topic| quoted(topic)).collect();
+            format!("the newest entries of {} lack the field {}", topics.join(", "), quoted(&field))
+        });
+        self.advice.into_iter().chain(lacking)
+    }
 }
 
 /// The parameters of a search.
@@ -151,7 +168,7 @@ pub(crate) trait Ledger {
         each: impl FnMut(EntryView) -> ControlFlow<()>,
     ) -> Result<()>;
 
-    /// Passes the payloads of a topic and a period to `each`.
+    /// Passes the payloads of a topic and a period to `each`, some possibly twice.
     async fn payloads(
         &self,
         topic: &str,
@@ -182,20 +199,27 @@ pub(crate) struct Source {
     pub(crate) now_ms: u64,
     /// The reasons why the searches so far may have missed entries.
     warnings: RefCell<BTreeSet<String>>,
+    /// Some records that the server has failed to read.
+    unreadable: RefCell<BTreeSet<u64>>,
 }
 
 impl Source {
     pub(crate) async fn connect(server: Server) -> Result<Self> {
-        let (chain_id, warnings) = Default::default();
-        let source = Self { server, chain_id, now_ms: unix_ms(), warnings };
+        let (chain_id, warnings, unreadable) = Default::default();
+        let source = Self { server, chain_id, now_ms: unix_ms(), warnings, unreadable };
         let status: NodeStatus = source.get("/v1/status").await?.json()?;
         Ok(Self { chain_id: status.chain_id.context("the server runs no chain yet")?, ..source })
     }
 
     pub(crate) async fn get(&self, path: &str) -> Result<Answer> {
+        self.get_unless(path, |_| false).await
+    }
+
+    /// Retries a refusal that may pass, unless its code `is_final`.
+    async fn get_unless(&self, path: &str, is_final: impl Fn(&str) -> bool) -> Result<Answer> {
         let mut response = self.server.get_json(path, TIMEOUT).await?;
         for _ in 0..RETRIES {
-            if !response.is_passing() {
+            if !response.is_passing() || response.problem().is_some_and(|it| is_final(&it.code)) {
                 break;
             }
             tokio::time::sleep(BACKOFF).await;
@@ -214,9 +238,49 @@ impl Source {
         self.warnings.take()
     }
 
+    /// Passes the payloads of a topic in some records to `each`, and adds the others to `around`.
+    /// Returns false if it meets a damaged record. Only an extract has keys and ids in bulk.
+    async fn extract(
+        &self,
+        topic: &str,
+        (first, last): (u64, u64),
+        each: &mut impl FnMut(Row),
+        around: &mut Surroundings,
+        is_retried: bool,
+    ) -> Result<bool> {
+        if self.unreadable.borrow().range(first..=last).next().is_some() {
+            return Ok(false);
+        }
+        let is_damage = |code: &str| DAMAGE_CODES.contains(&code) || code == NO_AGREEMENT;
+        let is_final = |code: &str| is_damage(code) && !(is_retried && code == NO_AGREEMENT);
+        let (mut reader, mut next) = (PageReader::default(), Some(format!("{first}.0.{last}")));
+        while let Some(cursor) = next {
+            let path = format!("/v1/extracts/{}?cursor={cursor}", encoded(topic));
+            let page = self.get_unless(&path, is_final).await;
+            let refusal = page.as_ref().err().and_then(|error| error.downcast_ref());
+            if matches!(refusal, Some(Error::Refused { code, .. }) if is_damage(code)) {
+                self.unreadable.borrow_mut().extend((first == last).then_some(first));
+                return Ok(false);
+            }
+            let page = page.context("reading the neighbours of the matches")?;
+            reader.read(&page.body, |head, leaf, content| {
+                let at = (head.proposal.sequence.0, leaf.index);
+                match (content, leaf.topic) {
+                    (Some(content), _) => each(Row::new(at, leaf.payload, &content)),
+                    _ if leaf.outcome != Outcome::Executed => {}
+                    (None, Some(other)) => around.topics.extend([String::from(other)]),
+                    (None, None) => around.without_topic.extend([at.0]),
+                }
+            })?;
+            next = page.header(Cursor::HEADER).map(str::to_owned);
+        }
+        Ok(true)
+    }
+
     fn note_warnings(&self, page: &EntryPage) {
         let incomplete = "the server lacks some records of the period, so entries may be missing; \
-                          pruned ones need a gateway with a history reader";
+                          pruned ones need a gateway with a history reader, and damaged ones a \
+                          repair";
         let incomplete = (!page.complete).then(|| incomplete.to_owned());
         self.warnings.borrow_mut().extend(page.warning.iter().cloned().chain(incomplete));
     }
@@ -233,8 +297,9 @@ impl Ledger for Source {
             let response = self.get(&path).await?;
             let page: EntryPage = response.clone().json()?;
             self.note_warnings(&page);
-            // Advice can name entries that the query has missed, and that would stay visible.
-            self.warnings.borrow_mut().extend(response.json::<Advised>()?.advice);
+            if filter.query.is_some() {
+                self.warnings.borrow_mut().extend(response.json::<Advised>()?.warnings());
+            }
             let flow = page.entries.into_iter().try_for_each(&mut each);
             let Some(cursor) = page.next.filter(|_| flow.is_continue()) else { return Ok(()) };
             let fixed = Filter { to: Some(page.to), ..filter.clone() };
@@ -242,7 +307,8 @@ impl Ledger for Source {
         }
     }
 
-    /// Only an extract returns keys and ids in bulk.
+    /// A damaged record must not keep a secret elsewhere from being hidden. So a range that fails
+    /// is halved until its parts can be read, or neither of their ends can.
     async fn payloads(
         &self,
         topic: &str,
@@ -250,22 +316,29 @@ impl Ledger for Source {
         mut each: impl FnMut(Row),
     ) -> Result<Surroundings> {
         let EntryPage { from, to, .. } = self.probe(&Filter::within(topic, period)).await?;
-        let mut next = Some(format!("{from}.0.{to}"));
-        let (mut reader, mut around) = (PageReader::default(), Surroundings::default());
-        while let Some(cursor) = next {
-            let page = self.get(&format!("/v1/extracts/{}?cursor={cursor}", encoded(topic))).await;
-            let page = page.context("reading the neighbours of the matches")?;
-            reader.read(&page.body, |head, leaf, content| {
-                let at = (head.proposal.sequence.0, leaf.index);
-                match (content, leaf.topic) {
-                    (Some(content), _) => each(Row::new(at, leaf.payload, &content)),
-                    _ if leaf.outcome != Outcome::Executed => {}
-                    (None, Some(other)) => around.topics.extend([String::from(other)]),
-                    (None, None) => around.without_topic.extend([at.0]),
-                }
-            })?;
-            next = page.header(Cursor::HEADER).map(str::to_owned);
+        let (mut around, mut skipped) = (Surroundings::default(), Vec::<(u64, u64)>::new());
+        let mut pending = Vec::from_iter((from <= to).then_some((from, to)));
+        while let Some((first, last)) = pending.pop() {
+            let mut read = async |range: (u64, u64)| {
+                self.extract(topic, range, &mut each, &mut around, range == (from, to)).await
+            };
+            if read((first, last)).await? {
+                continue;
+            }
+            if first < last && (read((first, first)).await? || read((last, last)).await?) {
+                let middle = first.midpoint(last);
+                pending.extend([(middle + 1, last), (first, middle)]);
+                continue;
+            }
+            let adjacent = skipped.pop_if(|(_, end)| *end + 1 == first);
+            skipped.push((adjacent.map_or(first, |(start, _)| start), last));
         }
+        self.warnings.borrow_mut().extend(skipped.iter().map(|(first, last)| {
+            format!(
+                "the server cannot read records {first} to {last}, so the plan has no part or \
+                 neighbour from them; plan with another server, or after a repair, to cover them"
+            )
+        }));
         around.topics.remove(topic);
         Ok(around)
     }

@@ -67,7 +67,9 @@ impl Holder {
         let mut spans = order.order.targets.iter().flat_map(|target| &target.spans);
         let is_past =
             order.recorded_ms <= self.time_ms && spans.all(|span| span.last.0 < self.first);
-        is_past || (self.masks.orders().contains(order) && (!is_whole || self.masks.satisfy(order)))
+        is_past
+            || (self.masks.orders().binary_search(order).is_ok()
+                && (!is_whole || self.masks.satisfy(order)))
     }
 }
 
@@ -265,7 +267,7 @@ pub(crate) async fn report(
 ) -> Result<()> {
     let deadline = Instant::now() + Duration::from_secs(timeout.into());
     loop {
-        let survey = Survey::poll(deployment).await?;
+        let survey = Survey::poll(deployment, plan.map(|(plan, _)| plan)).await?;
         let all = survey.confirmed_masks()?;
         let (holders, standing) = (holders(&survey, &survey.orders()), Standing::new(&all));
         let wanted = match plan {

@@ -66,7 +66,7 @@ pub async fn show(deployment: &impl Deployment, arguments: &OrderArguments) -> R
 
 async fn order(deployment: &impl Deployment, arguments: &OrderArguments, verb: Verb) -> Result<()> {
     let mut plan = PlanFile::read(&arguments.file)?;
-    let survey = Survey::poll(deployment).await?;
+    let survey = Survey::poll(deployment, Some(&plan)).await?;
     plan.check_chain(survey.epoch.chain)?;
     let protocol = survey.epoch.validators.protocol;
     ensure!(
@@ -145,7 +145,7 @@ async fn all_masks(deployment: &impl Deployment, plan: &PlanFile, timeout: u32) 
     let first = spans.map(|span| span.first.0).min().unwrap_or(0);
     let deadline = Instant::now() + Duration::from_secs(timeout.into());
     loop {
-        let survey = Survey::poll(deployment).await?;
+        let survey = Survey::poll(deployment, Some(plan)).await?;
         let (masks, components) = (survey.confirmed_masks()?, &survey.components);
         let holders = survey.validators().filter(|it| it.list.is_ok() && it.status.first <= first);
         if holders.count() >= survey.confirmations()

@@ -4,6 +4,7 @@
 use crate::{
     TIMEOUT,
     deployment::{Components, Deployment, Endpoint},
+    plan_file::PlanFile,
 };
 use anyhow::{Context, Result, ensure};
 use cretoai_client::{Server, api::NodeStatus};
@@ -17,7 +18,10 @@ use cretoai_erasure::{Masks, OrderList, PATH, RecordedOrder};
 use cretoai_roster::epoch::ProvenEpoch;
 use cretoai_types::{Genesis, Hash, PublicKey};
 use futures::future::join_all;
-use std::{collections::BTreeSet, net::SocketAddr};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::SocketAddr,
+};
 
 /// A node that responded.
 pub(crate) struct Node {
@@ -55,7 +59,11 @@ async fn poll_reader(reader: &Endpoint, chain_id: Hash) -> Result<OrderList> {
 }
 
 impl Survey {
-    pub(crate) async fn poll(deployment: &impl Deployment) -> Result<Self> {
+    /// With a plan, the lists keep only the orders that are related to it.
+    pub(crate) async fn poll(
+        deployment: &impl Deployment,
+        plan: Option<&PlanFile>,
+    ) -> Result<Self> {
         let (genesis, key) = deployment.credentials().await?;
         let (client, mut epoch) = (ControlClient::new(&key)?, ProvenEpoch::first(&genesis));
         let chain_id = epoch.chain.to_string();
@@ -101,7 +109,23 @@ impl Survey {
             status.sequence.filter(|_| status.chain_id == chain_id)
         }));
         let archived = archived.await.into_iter().flatten().max().unwrap_or(0);
-        Ok(Self { genesis, epoch, components, nodes, readers, archived })
+        let mut survey = Self { genesis, epoch, components, nodes, readers, archived };
+        if let Some(plan) = plan {
+            survey.keep_related(plan);
+        }
+        Ok(survey)
+    }
+
+    /// The relation is taken over all lists together, because each may lack a link.
+    fn keep_related(&mut self, plan: &PlanFile) {
+        let nodes = self.nodes.iter_mut().map(|node| &mut node.list);
+        let readers = self.readers.iter_mut().map(|(_, list)| list);
+        let lists: Vec<&mut OrderList> = nodes.chain(readers).flatten().collect();
+        let related = plan.related(lists.iter().flat_map(|list| &list.orders));
+        let related: BTreeSet<RecordedOrder> = related.into_iter().cloned().collect();
+        for list in lists {
+            list.orders.retain(|order| related.contains(order));
+        }
     }
 
     pub(crate) fn validators(&self) -> impl Iterator<Item = &Node> {
@@ -135,10 +159,16 @@ impl Survey {
     /// invent one.
     pub(crate) fn orders(&self) -> BTreeSet<RecordedOrder> {
         let needed = self.confirmations();
-        let lists = || self.validators().flat_map(|node| &node.list).map(|list| &list.orders);
-        let is_confirmed =
-            |order: &&RecordedOrder| lists().filter(|all| all.contains(order)).count() >= needed;
+        let mut counts = BTreeMap::<&RecordedOrder, usize>::new();
+        for list in self.validators().flat_map(|node| &node.list) {
+            // A validator counts once, however often it lists an order.
+            for order in BTreeSet::from_iter(&list.orders) {
+                *counts.entry(order).or_default() += 1;
+            }
+        }
+        let confirmed =
+            counts.into_iter().filter_map(|(it, count)| (count >= needed).then_some(it));
         let archived = self.readers.iter().flat_map(|(_, list)| list).flat_map(|list| &list.orders);
-        lists().flatten().filter(is_confirmed).chain(archived).cloned().collect()
+        confirmed.chain(archived).cloned().collect()
     }
 }

@@ -1,0 +1,82 @@
+"""What an erasure plan says it has missed, and which searches notice an order."""
+
+import base64
+import json
+import os
+from pathlib import Path
+
+from conftest import HOST, Lab, get
+from harness import request, wait_for
+
+NODE = f"http://{HOST}:8080"
+CONFIG = "--config=chain/node-0/node.toml"
+
+
+def start(lab: Lab) -> None:
+    lab.start_node(0)
+    wait_for("the node", lambda: bool(get(f"http://{HOST}:9090/ready")))
+
+
+def store(topic: str, event: dict[str, str]) -> None:
+    headers = {"Content-Type": "application/json"}
+    assert request("POST", f"{NODE}/v1/intake/{topic}", headers, json.dumps(event)).status == 200
+
+
+def plan(lab: Lab, *arguments: str) -> str:
+    """Returns the warnings of a plan that has one match."""
+    result = lab.attempt("cretoai-node", "erase", "plan", f"--server={NODE}", *arguments)
+    assert result.returncode == 0 and "matches 1," in result.stdout, result.stderr
+    return result.stderr
+
+
+def test_plan_names_what_it_could_not_match_and_other_topics_notice_no_order(lab: Lab) -> None:
+    lab.init()
+    start(lab)
+    lab.run("cretoai-node", "protocol", "3", "--dir=chain")
+    store("app", {"password": "hunter2"})
+    store("other", {"user": "ada"})
+    assert plan(lab, "contains:hunter2", "--topic=app", "--topic=other") == ""
+    for selection, misspelt in [
+        (("contains:hunter2", "--topic=audti", "--topic=app"), "audti"),
+        (("--all", "--topic=audti", "--topic=app"), "audti"),
+        (("contains:hunter2 AND topic:(audti OR app)",), "audti"),
+        (("password:hunter2 OR pasword:hunter2", "--topic=app"), "pasword"),
+    ]:
+        assert misspelt in plan(lab, *selection, "--dry-run"), selection
+    headers = {"Content-Type": "application/octet-stream"}
+    raw = request("POST", f"{NODE}/v1/payloads?wait=25000", headers, "pw hunter2").json()
+    assert plan(lab, "contains:hunter2", "--dry-run").split()[-1:] == [str(raw["sequence"])]
+
+    lab.run("cretoai-node", "erase", "hide", "--dir=chain", "--no-bucket", f"--server={NODE}")
+    for query, codes in [
+        ("topic:other", []),
+        ("NOT+topic:app", []),
+        ("topic:a*", ["hidden_entries"]),
+        ("topic:other+OR+ada", ["hidden_entries"]),
+    ]:
+        assert json.loads(get(f"{NODE}/v1/counts?q={query}")).get("warningCodes", []) == codes
+
+
+def test_lost_segment_keeps_no_intact_entry_from_being_hidden(lab: Lab) -> None:
+    lab.init()
+    file = Path("chain/node-0/node.toml")
+    sizes = "[storage]\nseal_records = 16\nsegment_mb = 1\n"
+    file.write_text(file.read_text().replace("[storage]\n", sizes))
+    start(lab)
+    lab.run("cretoai-node", "protocol", "3", "--dir=chain")
+    store("app", {"password": "early"})
+    # Segments end at multiples of 64 records, and small ones would be merged.
+    for _ in range(130):
+        store("app", {"noise": base64.b64encode(os.urandom(9_000)).decode()})
+    store("app", {"password": "late"})
+    wait_for("the index", lambda: b'"total":1' in get(f"{NODE}/v1/counts?q=late"))
+    lab.kill("node-0")
+    lab.run("cretoai-node", "db", "compact", CONFIG)
+    [lost] = Path("chain/node-0/db/segments").glob("*65-*128.segment")
+    lost.unlink()
+    start(lab)
+    for word in ("early", "late"):
+        assert "65 to 128" in plan(lab, f"password:{word}", f"--output={word}.json")
+    hide = "erase", "hide", "late.json", "--dir=chain", "--no-bucket", f"--server={NODE}"
+    lab.run("cretoai-node", *hide)
+    wait_for("the order", lambda: b'"total":0' in get(f"{NODE}/v1/counts?q=password:late"))
