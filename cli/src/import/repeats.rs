@@ -22,6 +22,7 @@ use cretoai_client::{EntryView, Query};
 use cretoai_entry::{Cursor, json};
 use futures::{StreamExt, TryStreamExt, stream};
 use std::{
+    cell::LazyCell,
     cmp::Ordering,
     collections::{HashMap, HashSet},
 };
@@ -91,12 +92,13 @@ struct Excerpt {
 fn excerpts(file: &File, settings: &Settings, hits: &[Hit]) -> Result<Vec<Excerpt>> {
     let mut excerpts: Vec<Excerpt> = hits.iter().map(|_| Excerpt::default()).collect();
     reread(file, settings, |number, event, digest| {
+        let is_timed = LazyCell::new(|| settings.fields(event).time_ms.is_some());
         for (hit, excerpt) in hits.iter().zip(&mut excerpts) {
             excerpt.count += usize::from(digest == hit.digest);
             if number < file.next || number.abs_diff(hit.number) > WINDOW as u64 {
                 continue;
             }
-            if number >= file.shared_start && settings.fields(event).time_ms.is_some() {
+            if number >= file.shared_start && *is_timed {
                 excerpt.timed.insert(digest.clone());
             }
             match number.cmp(&hit.number) {

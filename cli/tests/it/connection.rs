@@ -195,3 +195,20 @@ fn kql_fails_unless_the_server_confirms_it() {
         stderr(run(&ignoring));
     }
 }
+
+#[test]
+fn timeout_ends_the_wait_for_a_server_that_never_responds() {
+    let (home, silent) = (TempDir::new().unwrap(), TcpListener::bind("127.0.0.1:0").unwrap());
+    let server = format!("http://{}", silent.local_addr().unwrap());
+    thread::scope(|scope| {
+        for verb in ["search", "count"] {
+            let arguments = ["-s", &server, verb, "rare", "--timeout=1s"];
+            let home = &home;
+            // The message names the limit that has passed, and the flag that sets it.
+            scope.spawn(move || {
+                let error = stderr(cretoai(home, &[], &arguments));
+                assert!(error.contains(" 1.0 s") && error.contains("--timeout"), "{error}");
+            });
+        }
+    });
+}
