@@ -3,7 +3,7 @@
 use crate::{
     clock::Clock,
     cluster::{
-        reconcile::{checks::Checks, memory::Memories, rest::News},
+        reconcile::{checks::Checks, idle::News, memory::Memories},
         validate::Settings,
     },
     health::Health,

@@ -20,7 +20,7 @@ pub mod context;
 pub mod drift;
 pub mod health;
 mod job;
-pub mod lead;
+pub mod leader_election;
 pub mod metrics;
 pub mod names;
 pub mod nodes;

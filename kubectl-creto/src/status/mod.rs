@@ -3,14 +3,14 @@
 //! The rule: nothing old is told as if it were so now. What the operator wrote counts while the
 //! operator acts; else the nodes' own words do, and the account says since when what is not known.
 
+mod advice;
 mod facts;
 mod member;
-mod next;
 mod table;
 
+pub use advice::Step;
 pub use facts::keys_to_rotate;
 pub use member::{Member, Trouble};
-pub use next::Step;
 pub use table::{overview, page};
 
 use crate::seen::Seen;
@@ -192,7 +192,7 @@ pub fn account(seen: &Seen) -> Account {
         unknown,
         next: Vec::new(),
     };
-    account.next = next::steps(seen, &account, &word);
+    account.next = advice::steps(seen, &account, &word);
     account
 }
 

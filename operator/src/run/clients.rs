@@ -1,6 +1,6 @@
 //! Clients of the API server, with their timeouts and concurrency limit.
 
-use crate::lead::{LONGEST, Terms};
+use crate::leader_election::{LONGEST, Terms};
 use anyhow::{Context as _, Result};
 use kube::{Client, client::ClientBuilder};
 use std::time::Duration;

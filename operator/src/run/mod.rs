@@ -10,7 +10,7 @@ use crate::{
     cluster::validate::Settings,
     context::Context,
     health::Health,
-    lead::{Candidate, Terms},
+    leader_election::{Candidate, Terms},
     metrics::Metrics,
     names::MANAGER,
     nodes::Network,

@@ -5,14 +5,14 @@
 //! most one step of a plan disturbs a node, and only within the one
 //! [`Budget`] that all such steps share.
 
-mod birth;
+mod bootstrap;
 mod byzantine;
 mod ceremony;
 pub(crate) mod components;
-mod door;
 pub(super) mod downgrade;
 mod drain;
 mod external;
+mod gateway_access;
 mod membership;
 mod orders;
 mod owners;
@@ -26,7 +26,7 @@ pub(super) mod step;
 pub(super) mod volumes;
 mod window;
 
-pub(crate) use door::initial_key;
+pub(crate) use gateway_access::initial_key;
 pub use membership::Membership;
 pub(crate) use membership::validators;
 pub(crate) use orders::{policy_with, share_of};
@@ -44,7 +44,7 @@ use crate::{
     },
     resources::{self, Key, Kind, Owner, Unready},
 };
-use birth::{Unborn, attested, pushes};
+use bootstrap::{Unborn, attested, pushes};
 use cretoai_control::report::StorageStatus;
 use cretoai_crds::{GatewayStatus, OwnerStatus};
 use cretoai_roster::budget::{Budget, Denial};
@@ -62,9 +62,9 @@ pub enum Stage {
     /// A person has to decide.
     Refused(Refusal),
     /// No genesis yet; the sentence says what it waits for.
-    Unborn(String),
+    Bootstrapping(String),
     /// The chain exists.
-    Born,
+    Bootstrapped,
 }
 
 /// How a restore is doing.
@@ -206,7 +206,7 @@ pub fn plan(view: &View, settings: &Settings, now_ms: u64) -> Plan {
     let roll = members::roll_call(view, now_ms);
     let mut plan = Plan {
         steps: Vec::new(),
-        stage: Stage::Born,
+        stage: Stage::Bootstrapped,
         identity,
         roll,
         lacks_epochs: view.lacks_epochs(),
@@ -267,7 +267,7 @@ pub fn plan(view: &View, settings: &Settings, now_ms: u64) -> Plan {
     };
     match decision {
         Err(Blocker::NoAdminKey) => {
-            plan.stage = Stage::Unborn("the admin key is being generated".to_string());
+            plan.stage = Stage::Bootstrapping("the admin key is being generated".to_string());
             plan.steps.push(Step::CreateAdminKey);
             if view.control_key == Ok(None) {
                 plan.steps.push(Step::CreateControlKey);
@@ -292,7 +292,7 @@ pub fn plan(view: &View, settings: &Settings, now_ms: u64) -> Plan {
         Ok(identity) if identity.control.is_none() => {
             plan.steps.push(Step::CreateControlKey);
             if identity.born.is_none() {
-                plan.stage = Stage::Unborn("the control key is being generated".to_string());
+                plan.stage = Stage::Bootstrapping("the control key is being generated".to_string());
             }
         }
         Ok(identity) => with_identity(view, settings, &identity, now_ms, &mut plan),
@@ -390,10 +390,10 @@ fn with_identity(
     let others = plan.roll.members.iter().filter(|one| !one.is_ours() && one.votes()).count();
     let mut applied = repair::objects(view, settings, identity, others);
     applied.extend(repair::leftovers(view));
-    if door::is_still_needed(view) {
-        applied.retain(|step| !door::is_of_the_way(view, step));
+    if gateway_access::is_still_needed(view) {
+        applied.retain(|step| !gateway_access::is_of_the_way(view, step));
     }
-    applied.retain(|step| !door::is_unguarded(view, step));
+    applied.retain(|step| !gateway_access::is_unguarded(view, step));
     if view.cluster.hibernates() {
         // A paused operator stops no pod, so the cluster hibernates only if it already did.
         let is_stopped = view.stateful_set().and_then(|set| set.replicas()) == Some(0);
@@ -412,7 +412,7 @@ fn with_identity(
     });
     if let Some(epoch) = &view.epoch {
         plan.steps.extend(protocol::cancel(view, epoch));
-        plan.steps.extend(door::steps(view, epoch));
+        plan.steps.extend(gateway_access::steps(view, epoch));
     }
     if let Some(signed) = &identity.born {
         plan.steps.extend(ceremony::again(view, &signed.genesis));
@@ -496,7 +496,7 @@ fn with_identity(
             Ok((admin, members)) if view.cluster.spec.owners().is_some() => {
                 let (step, waits) = ceremony::next(view, admin, members, now_ms);
                 plan.steps.extend(step);
-                Stage::Unborn(waits)
+                Stage::Bootstrapping(waits)
             }
             Ok((admin, mut members)) => {
                 // Only pods restore a backup. The machines outside join the restored chain later.
@@ -506,11 +506,13 @@ fn with_identity(
                 let admins = AdminPolicy::one(admin);
                 let genesis = Genesis::new(view.cluster.chain(), admins, members, now_ms);
                 plan.steps.push(Step::CreateGenesis(Box::new(genesis)));
-                Stage::Unborn("all nodes are attested, the genesis is being created".to_string())
+                Stage::Bootstrapping(
+                    "all nodes are attested, the genesis is being created".to_string(),
+                )
             }
             Err(waits) => {
                 plan.is_standing_by = matches!(waits, Unborn::Standby(_));
-                Stage::Unborn(waits.to_string())
+                Stage::Bootstrapping(waits.to_string())
             }
         };
     }

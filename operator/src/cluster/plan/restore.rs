@@ -142,7 +142,7 @@ pub(crate) fn gate_genesis(plan: &mut Plan, result: Result<Complete, Pending>) {
                 | Pending::Job { .. } => Restore::Hindered,
                 _ => Restore::Failed,
             });
-            plan.stage = Stage::Unborn(format!("restores the old chain: {waits}"));
+            plan.stage = Stage::Bootstrapping(format!("restores the old chain: {waits}"));
         }
     }
 }

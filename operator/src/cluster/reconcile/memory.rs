@@ -3,7 +3,7 @@
 //! The rule that it keeps: it paces writes, retries and log lines, and nothing is decided from it.
 //! An operator that forgot all of it does the same, only less evenly.
 
-use super::rest::Rest;
+use super::idle::Rest;
 use crate::{
     cluster::{apply::StepError, observe::KnownEpoch, status},
     metrics::Metrics,

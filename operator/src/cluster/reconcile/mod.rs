@@ -3,12 +3,12 @@
 
 pub(crate) mod checks;
 pub(crate) mod components;
+pub(crate) mod idle;
 pub(crate) mod memory;
-pub(crate) mod rest;
 
 use self::{
+    idle::{Answers, Rest},
     memory::{Memory, without_times},
-    rest::{Answers, Rest},
 };
 use crate::{
     clock::to_ms,
@@ -329,7 +329,7 @@ impl Round {
     fn next(&self, timing: &Timing) -> Action {
         let is_changing = !self.applied.errors.is_empty()
             || !self.plan.steps.is_empty()
-            || (self.plan.stage != Stage::Born && !self.plan.is_standing_by);
+            || (self.plan.stage != Stage::Bootstrapped && !self.plan.is_standing_by);
         match &self.plan.stage {
             Stage::Refused(_) => Action::requeue(timing.reconcile),
             _ if !is_changing && self.plan.hibernation == Some(0) => Action::requeue(SLOW_REQUEUE),

@@ -108,12 +108,12 @@ pub(super) fn degraded(
     }
     let gateway = plan.unready.as_ref().filter(|gateway| gateway.stalls || gateway.is_closed);
     // Without a quorum the gateway has nothing to follow, and is not the cause.
-    let decides = plan.stage == Stage::Born && roll.participating() >= roll.quorum.q;
+    let decides = plan.stage == Stage::Bootstrapped && roll.participating() >= roll.quorum.q;
     if let Some(Unready { why, .. }) = gateway.filter(|_| decides) {
         return finding("True", Reason::GatewayNotReady, why.clone());
     }
     let absent = roll.absent();
-    if plan.stage == Stage::Born && !absent.is_empty() {
+    if plan.stage == Stage::Bootstrapped && !absent.is_empty() {
         return finding("True", Reason::MembersAbsent, takes_part(roll, &absent));
     }
     if let Some(low) = storage_low(plan) {
@@ -149,7 +149,7 @@ pub(super) fn degraded(
         return finding("True", Reason::ReconcileFailed, failures);
     }
     let message = match &plan.stage {
-        Stage::Born => "all members are participating, and every step succeeded",
+        Stage::Bootstrapped => "all members are participating, and every step succeeded",
         _ => "no step failed; the chain is not bootstrapped yet",
     };
     finding("False", Reason::AsExpected, message.to_string())

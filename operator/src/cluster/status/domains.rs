@@ -15,11 +15,11 @@ pub(super) fn failure_domains(cluster: &Cluster, plan: &Plan) -> Finding {
         message,
     };
     match &plan.stage {
-        Stage::Born => {}
+        Stage::Bootstrapped => {}
         Stage::Refused(refusal) => {
             return finding("Unknown", Reason::Refused(refusal.reason), refusal.message.clone());
         }
-        Stage::Departing(_) | Stage::Unborn(_) => {
+        Stage::Departing(_) | Stage::Bootstrapping(_) => {
             let message = "the chain is not bootstrapped yet".to_string();
             return finding("Unknown", Reason::NotBorn, message);
         }

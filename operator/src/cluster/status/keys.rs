@@ -23,14 +23,14 @@ pub(super) fn keys(cluster: &Cluster, plan: &Plan, errors: &[Arc<StepError>]) ->
         Stage::Departing(what) => {
             return finding("Unknown", Reason::WaitingForDeletion, what.clone());
         }
-        Stage::Unborn(waits) => {
+        Stage::Bootstrapping(waits) => {
             return finding(
                 "Unknown",
                 Reason::NotBorn,
                 format!("keys are being generated and attested: {waits}"),
             );
         }
-        Stage::Born => {}
+        Stage::Bootstrapped => {}
     }
     if let Some(lost) = plan.identity.as_ref().and_then(|identity| identity.admin_key_lost.as_ref())
     {

@@ -147,7 +147,7 @@ pub fn derive(
     status.selector = Some(label_selector(&cluster.names.selector()));
     // The image that all nodes run. A cluster that names no image keeps it.
     let all_take_part = roll.ours().all(|one| one.state == MemberState::Participating);
-    if plan.stage == Stage::Born
+    if plan.stage == Stage::Bootstrapped
         && all_take_part
         && plan.outdated.is_empty()
         && plan.returning.is_empty()

@@ -123,10 +123,10 @@ fn current_change(cluster: &Cluster, plan: &Plan, applied: &Applied) -> Finding 
             finding("False", Reason::Refused(refusal.reason), refusal.message.clone())
         }
         Stage::Departing(what) => finding("True", Reason::WaitingForDeletion, what.clone()),
-        Stage::Unborn(waits) if plan.is_standing_by => {
+        Stage::Bootstrapping(waits) if plan.is_standing_by => {
             finding("False", Reason::Standby, waits.clone())
         }
-        Stage::Unborn(waits) => {
+        Stage::Bootstrapping(waits) => {
             let earlier = cluster.earlier_ledger().filter(|found| found.status == "True");
             if let Some(found) =
                 earlier.filter(|_| cluster.awaits_destination() && !cluster.is_standby())
@@ -141,7 +141,7 @@ fn current_change(cluster: &Cluster, plan: &Plan, applied: &Applied) -> Finding 
                 None => finding("True", Reason::Attesting, waits.clone()),
             }
         }
-        Stage::Born => {
+        Stage::Bootstrapped => {
             if let Some(advice) = &plan.unbound_claim {
                 return finding("False", Reason::VolumeUnbound, advice.clone());
             }

@@ -18,17 +18,17 @@ pub(super) fn quorum(plan: &Plan) -> Finding {
         Stage::Departing(what) => {
             return finding("False", Reason::WaitingForDeletion, what.clone());
         }
-        Stage::Unborn(waits) if plan.is_standing_by => {
+        Stage::Bootstrapping(waits) if plan.is_standing_by => {
             return finding("False", Reason::Standby, waits.clone());
         }
-        Stage::Unborn(waits) => {
+        Stage::Bootstrapping(waits) => {
             return finding(
                 "False",
                 Reason::NotBorn,
                 format!("the chain is not bootstrapped yet: {waits}"),
             );
         }
-        Stage::Refused(_) | Stage::Born => {}
+        Stage::Refused(_) | Stage::Bootstrapped => {}
     }
     if let Some(sequence) = roll.agreement.divided_at {
         // In a chain of several owners, this operator only compares the nodes of its own owner.

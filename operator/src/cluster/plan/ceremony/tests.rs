@@ -33,7 +33,7 @@ fn spec() -> Value {
 
 fn waits(world: &World) -> String {
     match world.plan().stage {
-        Stage::Unborn(waits) => waits,
+        Stage::Bootstrapping(waits) => waits,
         other => panic!("{other:?}"),
     }
 }

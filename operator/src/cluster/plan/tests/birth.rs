@@ -16,7 +16,7 @@ fn a_cluster_is_born_step_by_step() {
     world.settle(60);
     assert_eq!((world.births, world.participating()), (1, 4));
     assert_eq!(world.plan().steps, vec![], "settled");
-    assert_eq!(world.plan().stage, Stage::Born);
+    assert_eq!(world.plan().stage, Stage::Bootstrapped);
 }
 
 #[test]
@@ -38,7 +38,7 @@ fn no_genesis_without_every_attestation_in_this_pass() {
     let mut view = full.clone();
     view.reports.remove(&2);
     assert!(!creates(&view), "one is missing");
-    let Stage::Unborn(waits) = plan(&view, &settings(), 1).stage else { panic!() };
+    let Stage::Bootstrapping(waits) = plan(&view, &settings(), 1).stage else { panic!() };
     assert!(waits.contains("3 of 4") && waits.contains("prod-2"), "{waits}");
     let mut view = full.clone();
     view.reports.insert(2, Report::Refused("its token is of another pod".into()));

@@ -42,7 +42,10 @@ fn a_name_that_another_cluster_needs_is_told_with_that_cluster() {
     ]);
     let metadata = json!({"name": "prod-api", "ownerReferences": owner});
     world.live.insert(key, json!({"metadata": metadata, "spec": {}}));
-    assert!(matches!(world.plan().stage, Stage::Unborn(_)), "without a gateway the names differ");
+    assert!(
+        matches!(world.plan().stage, Stage::Bootstrapping(_)),
+        "without a gateway the names differ"
+    );
     world.resource.spec.api = Some(serde_json::from_value(json!({})).unwrap());
     let Stage::Refused(refusal) = world.plan().stage else { panic!() };
     assert_eq!(refusal.reason, RefusalReason::NameTaken);
@@ -106,13 +109,17 @@ fn a_living_chain_only_does_not_grow_onto_the_volume_of_somebody_else() {
     let mut world = World::alive(4);
     let theirs = Disk { cluster_uid: None, ..world.disks[&0].clone() };
     world.disks.insert(5, theirs);
-    assert_eq!((world.plan().stage, world.plan().steps), (Stage::Born, vec![]), "no pod needs it");
+    assert_eq!(
+        (world.plan().stage, world.plan().steps),
+        (Stage::Bootstrapped, vec![]),
+        "no pod needs it"
+    );
     scale(&mut world, 7);
     change_template(&mut world, "1");
     world.settle(300);
     assert_eq!((world.participating(), world.pods.len()), (5, 5));
     let plan = world.plan();
-    assert_eq!((plan.stage, plan.steps, plan.outdated), (Stage::Born, vec![], vec![]));
+    assert_eq!((plan.stage, plan.steps, plan.outdated), (Stage::Bootstrapped, vec![], vec![]));
     let (told, label) =
         (plan.membership.progress, "kubectl label pvc data-prod-5 cretoai.io/cluster-uid=uid-1");
     assert!(plan.membership.blocked && told.contains(label), "{told}");

@@ -37,7 +37,7 @@ fn failed_restore_is_stalled_until_it_makes_progress() {
     let mut world = World::new(json!({ "replicas": 4, "bootstrap": recovery }));
     let mut stalled = |restore: Restore, minutes: u64| {
         world.now_ms += minutes * 60_000;
-        let stage = Stage::Unborn(format!("{restore:?}"));
+        let stage = Stage::Bootstrapping(format!("{restore:?}"));
         let plan = Plan { restore: Some(restore), stage, ..world.plan() };
         let status = derive(&world.view().cluster, &plan, &Applied::default(), world.now());
         let (truth, _, message) = is(&status, condition::STALLED);
