@@ -500,7 +500,8 @@ pub struct CretoBackupStatus {
     /// The columns of `kubectl get`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub summary: Option<BackupSummary>,
-    /// Conditions Ready, Reconciling and Stalled, for tools that wait.
+    /// Conditions Ready, Reconciling and Stalled, for tools that wait. Admitted is present only as
+    /// False, while the API server rejects a Job or a pod of the backup.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 8))]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["type".into()]))]

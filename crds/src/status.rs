@@ -84,6 +84,9 @@ pub struct CretoClusterStatus {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 31), inner(length(max = 63)))]
     pub outdated_claims: Vec<String>,
+    /// Nodes that have pods of the cluster and do not respond.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub lost_nodes: Vec<String>,
     /// The last valid affinity of each component in `spec.placement`. It stays in use while the
     /// spec has an invalid one.
     #[serde(default, skip_serializing_if = "Option::is_none")]

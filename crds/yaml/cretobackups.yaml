@@ -105,7 +105,9 @@ spec:
                 nullable: true
                 type: string
               conditions:
-                description: Conditions Ready, Reconciling and Stalled, for tools that wait.
+                description: |-
+                  Conditions Ready, Reconciling and Stalled, for tools that wait. Admitted is present only as
+                  False, while the API server rejects a Job or a pod of the backup.
                 items:
                   description: >-
                     Condition contains details for one aspect of the current state of this API

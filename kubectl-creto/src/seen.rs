@@ -27,6 +27,9 @@ use tokio::io::DuplexStream;
 
 /// The label on everything of a cluster.
 pub const CLUSTER: &str = "cretoai.io/cluster";
+/// The label that names a pod's program, and its value on the nodes.
+const NAME: &str = "app.kubernetes.io/name";
+const NODE: &str = "cretoai-node";
 /// The selector of operator pods.
 pub const OPERATOR: &str = "app.kubernetes.io/name=creto-operator";
 /// The name of the operator's lease.
@@ -65,6 +68,8 @@ pub struct Seen {
     pub operator: Known<Operator>,
     /// The nodes' pods, by name.
     pub pods: Known<BTreeMap<String, Pod>>,
+    /// The pods of the gateway, the archiver, the history reader and the Jobs.
+    pub other_pods: Vec<Pod>,
     /// The nodes' volume claims.
     pub claims: Known<Vec<PersistentVolumeClaim>>,
     /// The cluster's backups, oldest first.
@@ -90,6 +95,7 @@ impl Seen {
             operator: operator_of(operators, &namespace),
             cluster,
             pods: Err(unread()),
+            other_pods: Vec::new(),
             claims: Err(unread()),
             backups: Err(unread()),
             answers: BTreeMap::new(),
@@ -105,19 +111,23 @@ impl Seen {
     ) -> Self {
         let name = cluster.name_any();
         let mut seen = Self::alone(scope, cluster, operators, now);
-        let nodes = ListParams::default()
-            .labels(&format!("{CLUSTER}={name},app.kubernetes.io/name=cretoai-node"));
+        let of_cluster = ListParams::default().labels(&format!("{CLUSTER}={name}"));
+        let nodes = ListParams::default().labels(&format!("{CLUSTER}={name},{NAME}={NODE}"));
         let (pods, claims, backups) =
             (scope.api::<Pod>(), scope.api::<PersistentVolumeClaim>(), scope.api::<CretoBackup>());
         let everything = ListParams::default();
         let (pods, claims, backups) = tokio::join!(
-            limited("listing pods", pods.list(&nodes)),
+            limited("listing pods", pods.list(&of_cluster)),
             limited("listing volume claims", claims.list(&nodes)),
             limited("listing CretoBackups", backups.list(&everything)),
         );
         let text = |error: Error| error.to_string();
-        let pods = pods.map(|pods| pods.items.into_iter().map(|pod| (pod.name_any(), pod)));
-        seen.pods = pods.map(Iterator::collect).map_err(text);
+        seen.pods = pods.map_err(text).map(|pods| {
+            let is_node = |pod: &Pod| pod.labels().get(NAME).is_some_and(|name| name == NODE);
+            let (nodes, others): (Vec<_>, _) = pods.items.into_iter().partition(is_node);
+            seen.other_pods = others;
+            nodes.into_iter().map(|pod| (pod.name_any(), pod)).collect()
+        });
         seen.claims = claims.map(|claims| claims.items).map_err(text);
         seen.backups = backups.map_err(text).map(|backups| {
             let mut backups = backups.items;

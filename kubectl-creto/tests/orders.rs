@@ -885,11 +885,17 @@ async fn first_step_follows_the_cause() {
         (backup, failed, refused("exceeded quota: secrets"), "describe resourcequota"),
         (["Degraded", "True"], failed, refused("the label team"), "spec.inheritedMetadata"),
         (["Ready", "False"], "NotBorn", refused("User \"a\" cannot create"), "clusterroles"),
-        (["Progressing", "True"], "Attesting", "pod a does not start".into(), "nothing progresses"),
+        (["Progressing", "True"], "Attesting", "any wording".into(), "nothing progresses"),
         (["HostsAvailable", "False"], "HostLost", taint, "kubectl get nodes"),
     ] {
         let edit = |parts: &mut Value| {
             parts["pods"][0]["spec"]["nodeName"] = json!("host-a");
+            if reason == "Attesting" {
+                let pod = &mut parts["pods"][1];
+                pod["metadata"]["creationTimestamp"] = json!("2020-01-01T00:00:00Z");
+                let state = json!({ "waiting": { "reason": "ContainerCreating" } });
+                pod["status"]["containerStatuses"] = json!([{ "name": "node", "state": state }]);
+            }
             set_condition(parts, [kind, status, reason, &message]);
         };
         let output = World::new(None, edit).await.done(&["status", "prod", "-o", "json"]).await;

@@ -1,11 +1,11 @@
-//! Requests to the API server that both controllers make, and the meaning of its errors.
+//! Requests to the API server that both controllers make.
 
 use crate::{
     job::ObservedJob,
     names::{CLUSTER, MANAGER, Names},
     resources::{Key, Kind},
 };
-use cretoai_crds::{CretoBackup, conditions::REFUSAL};
+use cretoai_crds::CretoBackup;
 use k8s_openapi::api::{batch::v1::Job, core::v1::Pod};
 use kube::{
     Api, Client, Resource, ResourceExt,
@@ -13,34 +13,6 @@ use kube::{
     core::DeserializeGuard,
 };
 use serde_json::Value;
-
-/// Whether the API server would refuse the same request again: because of a quota, an admission
-/// policy or an invalid field.
-pub(crate) fn is_refusal(error: &kube::Error) -> bool {
-    matches!(error, kube::Error::Api(status) if matches!(status.code, 400 | 403 | 422))
-}
-
-/// The same for the error that a controller quotes in a FailedCreate Event or a ReplicaFailure
-/// condition. These also report a claim that is being deleted, or a webhook that timed out.
-pub(crate) fn is_lasting(why: &str) -> bool {
-    ["forbidden", "invalid", "denied"].iter().any(|word| why.contains(word))
-        && !why.contains("failed calling webhook")
-}
-
-/// Describes a controller's failure to create `what`, as a refusal only if it [`is_lasting`].
-pub(crate) fn creation_failure(what: &str, why: &str) -> String {
-    let prefix = if is_lasting(why) { REFUSAL } else { "Kubernetes cannot yet create" };
-    format!("{prefix} {what}: {why}")
-}
-
-/// The error in plain text. Its `Display` includes a dump of the response.
-pub(crate) fn message(error: &kube::Error) -> String {
-    match error {
-        kube::Error::Api(status) if is_refusal(error) => format!("{REFUSAL}: {}", status.message),
-        kube::Error::Api(status) => status.message.clone(),
-        other => other.to_string(),
-    }
-}
 
 /// Creates an object in its namespace. Says whether it was not there yet.
 pub(crate) async fn create<K>(client: &Client, object: &K) -> Result<bool, kube::Error>

@@ -1,11 +1,17 @@
 //! The wall clock, and times in Unix milliseconds, as nodes and the disruption budget count them.
 
 use k8s_openapi::{apimachinery::pkg::apis::meta::v1::Time, jiff::Timestamp};
-use std::sync::Arc;
+use std::{fmt, sync::Arc};
 
-/// The only source of wall-clock time for a reconcile. A test can replace it.
+/// The only source of wall-clock time in the operator. A test can replace it.
 #[derive(Clone)]
 pub struct Clock(Arc<dyn Fn() -> Timestamp + Send + Sync>);
+
+impl fmt::Debug for Clock {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Clock").field(&self.now()).finish()
+    }
+}
 
 impl Clock {
     /// A clock that asks `now`.

@@ -5,6 +5,7 @@
 //! person should see and which a restart does not repair.
 
 use crate::metrics::Metrics;
+use k8s_openapi::jiff::Timestamp;
 use std::{
     sync::{Arc, Mutex, PoisonError},
     time::{Duration, Instant},
@@ -117,11 +118,11 @@ impl Health {
         self.change(|state| state.clusters = count);
     }
 
-    /// A pass ended.
-    pub fn pass_ended(&self, end: PassEnd) {
+    /// A pass ended at `now`.
+    pub fn pass_ended(&self, end: PassEnd, now: Timestamp) {
         self.metrics.passes.with_label_values(&[end.as_str()]).inc();
         if end == PassEnd::Ok {
-            self.metrics.last_success.set(k8s_openapi::jiff::Timestamp::now().as_second());
+            self.metrics.last_success.set(now.as_second());
         }
         self.change(|state| state.last_pass = Some(Instant::now()));
     }
@@ -196,9 +197,17 @@ mod tests {
         let said = health.healthy(later()).unwrap_err().to_string();
         assert!(said.contains("3 CretoClusters") && said.contains("3000000000"), "{said}");
         // A pass that ends badly is an end: a restart repairs no API server.
-        health.pass_ended(PassEnd::Error);
+        health.pass_ended(PassEnd::Error, Timestamp::UNIX_EPOCH);
         assert_eq!(health.healthy(Instant::now()), Ok(()));
         assert!(health.healthy(later()).is_err());
+    }
+
+    #[test]
+    fn last_success_has_the_time_of_the_injected_clock() {
+        let health = leader(1);
+        health.pass_ended(PassEnd::Ok, Timestamp::constant(1000, 0));
+        health.pass_ended(PassEnd::Error, Timestamp::constant(2000, 0));
+        assert_eq!(health.metrics.last_success.get(), 1000);
     }
 
     #[test]

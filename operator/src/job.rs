@@ -3,6 +3,7 @@
 //! Work ends when its container does. An injected sidecar keeps such a pod running for ever, so the
 //! operator records the result on the Job and suspends it, which deletes the pod.
 
+use crate::failure::Failure;
 use k8s_openapi::{
     api::{
         batch::v1::Job,
@@ -49,7 +50,7 @@ pub(crate) struct ObservedJob {
     pub(crate) run: Run,
     pub(crate) finished_at: Option<Timestamp>,
     /// Why a pod is not created, does not start or does not terminate.
-    pub(crate) blocker: Option<String>,
+    pub(crate) blocker: Option<Failure>,
 }
 
 impl ObservedJob {
@@ -72,7 +73,7 @@ impl ObservedJob {
             .or_else(|| pods.iter().find_map(outcome_beside_sidecar))
             .unwrap_or((Run::Active, None));
         let stuck = pods.iter().find_map(|pod| stuck_terminating(&name, pod, now));
-        let blocker = stuck.or_else(|| pods.iter().find_map(start_failure));
+        let blocker = stuck.or_else(|| pods.iter().find_map(start_failure)).map(Failure::from);
         Self { job, pods, run, finished_at, blocker }
     }
 

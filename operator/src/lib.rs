@@ -18,6 +18,7 @@ pub mod clock;
 pub mod cluster;
 pub mod context;
 pub mod drift;
+pub mod failure;
 pub mod health;
 mod job;
 pub mod leader_election;

@@ -3103,6 +3103,11 @@ spec:
                 description: Leader of that view, by pod name.
                 nullable: true
                 type: string
+              lostNodes:
+                description: Nodes that have pods of the cluster and do not respond.
+                items:
+                  type: string
+                type: array
               members:
                 description: The validators, and the pods that are to become validators.
                 items:

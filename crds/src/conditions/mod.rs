@@ -5,17 +5,17 @@
 
 pub mod kind;
 mod reference;
+mod rejection;
+pub mod released;
 mod table;
 
 pub(crate) use reference::reference;
+pub use rejection::{Rejection, RejectionReason};
 pub use table::RULES;
 
+use crate::CretoClusterStatus;
 use k8s_openapi::{apimachinery::pkg::apis::meta::v1::Condition, jiff::Timestamp};
 use serde::Serialize;
-
-/// Introduces, in a message, a refusal that a retry will not overcome: a quota, an admission
-/// policy, a missing right or an invalid field.
-pub const REFUSAL: &str = "the API server refuses";
 
 /// How serious a condition is. The most serious one sorts first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -116,22 +116,21 @@ pub fn problems(conditions: &[Condition], now: Timestamp) -> Vec<Problem<'_>> {
     problems
 }
 
-/// The command that makes Kubernetes give up the pods of a Node. The message of `HostsAvailable`
-/// has one for each lost Node.
+/// The command that makes Kubernetes give up the pods of a Node.
 #[must_use]
 pub fn out_of_service_command(node: &str) -> String {
     format!("kubectl taint node {node} node.kubernetes.io/out-of-service=nodeshutdown:NoExecute")
 }
 
-/// The Nodes that the condition `HostsAvailable` reports as lost.
+/// The Nodes that do not respond, while the condition `HostsAvailable` is False.
 #[must_use]
-pub fn lost_nodes(conditions: &[Condition]) -> Vec<&str> {
-    let lost = conditions
-        .iter()
-        .filter(|condition| condition.type_ == kind::HOSTS && condition.status == "False");
-    let commands =
-        lost.flat_map(|condition| condition.message.split("kubectl taint node ").skip(1));
-    commands.filter_map(|rest| rest.split(' ').next()).collect()
+pub fn lost_nodes(status: &CretoClusterStatus) -> Vec<&str> {
+    let is_lost = |found: &&Condition| found.type_ == kind::HOSTS && found.status == "False";
+    match status.conditions.iter().find(is_lost) {
+        Some(hosts) if status.lost_nodes.is_empty() => released::lost_nodes(hosts),
+        Some(_) => status.lost_nodes.iter().map(String::as_str).collect(),
+        None => Vec::new(),
+    }
 }
 
 #[cfg(test)]
@@ -176,10 +175,13 @@ mod tests {
     }
 
     #[test]
-    fn lost_nodes_are_read_back_from_the_message() {
+    fn lost_nodes_are_read_from_the_message_only_without_the_field() {
         let [one, other] = ["host-a", "host-b"].map(out_of_service_command);
         let message = format!("run `{one}`; run `{other}`");
         let lost = [Condition { message, ..condition(kind::HOSTS, "False", "HostLost") }];
-        assert_eq!(lost_nodes(&lost), ["host-a", "host-b"]);
+        let mut status = CretoClusterStatus { conditions: lost.into(), ..Default::default() };
+        assert_eq!(lost_nodes(&status), ["host-a", "host-b"]);
+        status.lost_nodes = vec!["host-c".into()];
+        assert_eq!(lost_nodes(&status), ["host-c"]);
     }
 }

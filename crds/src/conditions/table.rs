@@ -302,6 +302,17 @@ pub const RULES: &[Rule] = &[
         advice: "check the disks, clocks or network; they are not measured again",
     },
     Rule {
+        kind: kind::ADMITTED,
+        meaning: "present only as False, while the API server rejects a request of the operator: \
+            `QuotaExceeded`, `Forbidden`, `MetadataRejected` or `SpecRejected`. `Stalled` follows",
+        healthy: "True",
+        severity: Notice,
+        deadline_minutes: 0,
+        exceptions: &[],
+        command: Some("kubectl describe creto NAME"),
+        advice: "raise the quota, restore the chart's roles, or correct the spec",
+    },
+    Rule {
         kind: kind::PAUSED,
         meaning: "`spec.paused` is in effect",
         healthy: "False",

@@ -89,9 +89,9 @@ pub async fn replace(scope: &Scope, wanted: &Replace) -> Result<(), Error> {
     let parameters = trial.delete(pod.uid());
     limited(&format!("deleting pod {name}"), pods.delete(&name, &parameters)).await?;
     let mut what = format!("persistentvolumeclaim/{claim} and pod/{name} deleted");
-    let conditions = seen.cluster.status.as_ref().map_or(&[][..], |status| &status.conditions);
+    let lost = seen.cluster.status.as_ref().map(lost_nodes).unwrap_or_default();
     let host = pod.spec.as_ref().and_then(|spec| spec.node_name.as_deref());
-    if let Some(host) = host.filter(|host| lost_nodes(conditions).contains(host)) {
+    if let Some(host) = host.filter(|host| lost.contains(host)) {
         what = format!(
             "persistentvolumeclaim/{claim} and pod/{name} stay Terminating, because Node {host} \
              does not respond; once it is surely powered off, run: {}{}",

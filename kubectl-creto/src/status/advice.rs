@@ -1,16 +1,19 @@
 //! The commands to type next, the most urgent first.
 
-use super::{Account, Member, Trouble, Wait, Word, condition};
+use super::{Account, Member, Trouble, Wait, Word, condition, member::stuck};
 use crate::seen::{OPERATOR, Seen};
 use cretoai_crds::{
     LostVolume,
-    conditions::{REFUSAL, Severity, kind, lost_nodes, out_of_service_command, rule},
+    conditions::{
+        Rejection, RejectionReason, Severity, kind, lost_nodes, out_of_service_command, released,
+        rule,
+    },
     ownership::is_restorer,
 };
 use cretoai_types::owner_of;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::ResourceExt;
 use serde::Serialize;
+use std::collections::BTreeMap;
 
 /// More steps than this help nobody at three in the morning.
 const MOST: usize = 4;
@@ -19,8 +22,8 @@ const MOST: usize = 4;
 const SYMPTOMS: [&str; 6] =
     ["HostLost", "Unconfirmed", "QuorumLost", "NotConnected", "MembersAbsent", "MemberSuspected"];
 
-/// The operator's words for a pod that is stuck.
-const BLOCKED: [&str; 3] = ["does not start", "cannot be scheduled", "its container is waiting"];
+/// Reasons that need no step of their own if there is one for a rejected request.
+const EFFECTS_OF_A_REJECTION: [&str; 2] = ["ReconcileFailed", "PodsRefused"];
 
 /// One thing to do.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -42,8 +45,9 @@ impl Step {
 }
 
 pub(super) fn steps(seen: &Seen, account: &Account, word: &Word) -> Vec<Step> {
-    let conditions = seen.cluster.status.as_ref().map_or(&[][..], |status| &status.conditions);
-    let mut lost = lost_nodes(conditions);
+    let status = seen.cluster.status.as_ref();
+    let conditions = status.map_or(&[][..], |status| &status.conditions);
+    let mut lost = status.map(lost_nodes).unwrap_or_default();
     // After an outage of the API server, a Node counts as lost until its kubelet reports.
     lost.retain(|node| {
         !account
@@ -51,25 +55,30 @@ pub(super) fn steps(seen: &Seen, account: &Account, word: &Word) -> Vec<Step> {
             .iter()
             .any(|member| member.takes_part && member.host.as_deref() == Some(node))
     });
-    let refusal = refusal(seen, conditions);
+    let rejection = Rejection::reported(conditions).or_else(|| released::rejection(conditions));
+    let is_rejected = rejection.is_some();
     // The pods of a hibernating cluster are absent on purpose, and those of a lost Node are silent.
     let members = account.members.iter().filter(|member| {
         !seen.cluster.spec.hibernate
             && member.host.as_deref().is_none_or(|host| !lost.contains(&host))
     });
-    // A refusal explains why a pod is missing or not attested.
-    let members = members.filter(|member| {
-        refusal.is_none()
-            || !(member.trouble == Some(Trouble::Absent) || member.note.contains(REFUSAL))
+    // A rejection explains why a pod is missing, or why one that runs is not attested.
+    let members = members.filter(|member| match member.trouble {
+        Some(Trouble::Absent) => !is_rejected,
+        None => !is_rejected || status.is_some_and(|status| status.bootstrapped),
+        Some(_) => true,
     });
     let mut causes: Vec<Step> = lost.iter().map(|node| about_lost_node(seen, node)).collect();
     causes.extend(members.filter_map(|member| about_member(seen, account, member)));
-    causes.splice(lost.len()..lost.len(), refusal.clone());
+    causes.splice(lost.len()..lost.len(), rejection.map(|it| about_rejection(seen, it)));
     let has_cause = !causes.is_empty();
     let about = |wanted: fn(Severity) -> bool| {
         let waits = account.waits.iter().filter(move |wait| wanted(wait.severity));
         let waits = waits.filter(move |wait| !(has_cause && SYMPTOMS.contains(&&*wait.reason)));
-        let waits = waits.filter(|wait| !is_refusal(&wait.reason, &wait.message));
+        let waits = waits.filter(move |wait| {
+            let is_effect = EFFECTS_OF_A_REJECTION.contains(&&*wait.reason);
+            !(is_rejected && (is_effect || wait.condition == kind::ADMITTED))
+        });
         waits.filter_map(move |wait| about_wait(seen, account, wait))
     };
     let mut steps = Vec::from_iter(operator(seen, word));
@@ -97,31 +106,22 @@ pub(super) fn steps(seen: &Seen, account: &Account, word: &Word) -> Vec<Step> {
     unique
 }
 
-/// Whether a condition reports a refusal that still stands. That of a failed backup may be gone.
-fn is_refusal(reason: &str, message: &str) -> bool {
-    message.contains(REFUSAL) && reason != "BackupFailed"
-}
-
-/// The step for a request that the API server refuses, whichever condition reports it.
-fn refusal(seen: &Seen, conditions: &[Condition]) -> Option<Step> {
-    let found = conditions.iter().filter(|found| is_refusal(&found.reason, &found.message));
-    // Of several refusals, the one that stalls the cluster comes first.
-    let quote = &found.min_by_key(|found| found.type_ != kind::STALLED)?.message;
+/// The step for a request that the API server rejects.
+fn about_rejection(seen: &Seen, Rejection { reason, message }: Rejection) -> Step {
     let (name, flags) = (seen.cluster.name_any(), &seen.flags);
-    let (command, fix) = if quote.contains("exceeded quota") {
-        (format!("kubectl describe resourcequota{flags}"), "raise the quota, or request less")
-    } else if quote.contains("\" cannot ") {
-        let roles = format!("kubectl get clusterroles,roles -A -l {OPERATOR}{}", seen.way);
-        (roles, "give the operator the rights that its chart defines")
-    } else if quote.contains("label") || quote.contains("annotation") {
-        (
-            format!("kubectl edit creto {name}{flags}"),
-            "check spec.inheritedMetadata and podTemplate",
-        )
-    } else {
-        (format!("kubectl edit creto {name}{flags}"), "correct the spec")
+    let edit = format!("kubectl edit creto {name}{flags}");
+    let (command, fix) = match reason {
+        RejectionReason::QuotaExceeded => {
+            (format!("kubectl describe resourcequota{flags}"), "raise the quota, or request less")
+        }
+        RejectionReason::Forbidden => (
+            format!("kubectl get clusterroles,roles -A -l {OPERATOR}{}", seen.way),
+            "give the operator the rights that its chart defines",
+        ),
+        RejectionReason::MetadataRejected => (edit, "check spec.inheritedMetadata and podTemplate"),
+        RejectionReason::SpecRejected => (edit, "correct the spec"),
     };
-    Some(Step::new(command, format!("{fix}: {quote}")))
+    Step::new(command, format!("{fix}: {message}"))
 }
 
 fn about_lost_node(seen: &Seen, node: &str) -> Step {
@@ -281,7 +281,7 @@ fn about_reason(seen: &Seen, account: &Account, reason: &str) -> Option<Step> {
             format!("kubectl edit creto {name}{flags}"),
             "correct spec.bootstrap.recovery as the message above says; the restore is retried",
         ),
-        "BootstrapLeft" => Step::new(
+        "BootstrapLeft" | "ShortRestore" => Step::new(
             format!(
                 "kubectl patch creto {name}{flags} --type merge -p \
                  '{{\"spec\":{{\"bootstrap\":null}}}}'"
@@ -424,12 +424,16 @@ fn in_progress(seen: &Seen, account: &Account) -> Option<Step> {
         return wait(format!("jsonpath='{{.status.observedGeneration}}'={}", generation?));
     }
     let passing = || account.waits.iter().filter(|wait| wait.severity == Severity::Progress);
-    let is_blocked = |wait: &&Wait| {
-        wait.reason == "ReconcileFailed" || BLOCKED.iter().any(|sign| wait.message.contains(sign))
-    };
-    if let Some(blocked) = passing().find(is_blocked) {
+    if let Some(failed) = passing().find(|wait| wait.reason == "ReconcileFailed") {
         let command = format!("kubectl describe creto {name}{flags}");
-        return Some(Step::new(command, format!("nothing progresses: {}", blocked.message)));
+        return Some(Step::new(command, format!("nothing progresses: {}", failed.message)));
+    }
+    let mut pods = seen.pods.iter().flat_map(BTreeMap::values).chain(&seen.other_pods);
+    if passing().next().is_some()
+        && let Some((pod, why)) = pods.find_map(|pod| Some((pod.name_any(), stuck(pod, seen.now)?)))
+    {
+        let command = format!("kubectl describe pod {pod}{flags}");
+        return Some(Step::new(command, format!("nothing progresses until {pod} starts: {why}")));
     }
     if passing().any(|wait| wait.condition == kind::PROGRESSING) {
         return wait(format!("condition={}=False", kind::RECONCILING));

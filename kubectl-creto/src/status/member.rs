@@ -7,10 +7,14 @@ use cretoai_types::owner_of;
 use k8s_openapi::{
     api::core::v1::{ContainerStateTerminated, ContainerStatus, Pod},
     apimachinery::pkg::apis::meta::v1::Time,
+    jiff::{SignedDuration, Timestamp},
 };
 use kube::ResourceExt;
 use serde::Serialize;
 use std::collections::BTreeSet;
+
+/// A pod that is still being created after this time probably lacks a Secret or a volume.
+const START_LIMIT: SignedDuration = SignedDuration::from_mins(1);
 
 /// One validator, or a pod that is to become one.
 #[derive(Clone, Debug, PartialEq, Serialize)]
@@ -127,6 +131,23 @@ fn trouble(pod: &Pod) -> Option<Trouble> {
             Trouble::Image(message)
         }
         _ => Trouble::Waits(reason, message),
+    })
+}
+
+/// Why any pod of the cluster does not start, in the words of Kubernetes.
+pub(super) fn stuck(pod: &Pod, now: Timestamp) -> Option<String> {
+    let status = pod.status.as_ref().filter(|_| pod.metadata.deletion_timestamp.is_none())?;
+    let mut conditions = status.conditions.iter().flatten();
+    let unscheduled = conditions.find(|it| it.type_ == "PodScheduled" && it.status == "False");
+    if let Some(unscheduled) = unscheduled {
+        return unscheduled.message.clone();
+    }
+    let is_late = pod.creation_timestamp().is_some_and(|at| now.duration_since(at.0) > START_LIMIT);
+    let containers = [&status.init_container_statuses, &status.container_statuses];
+    containers.into_iter().flatten().flatten().find_map(|container| {
+        let reason = container.state.as_ref()?.waiting.as_ref()?.reason.clone()?;
+        let is_starting = ["ContainerCreating", "PodInitializing"].contains(&&*reason);
+        (is_late || !is_starting).then_some(reason)
     })
 }
 

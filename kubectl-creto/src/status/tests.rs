@@ -59,6 +59,7 @@ fn whole() -> Seen {
             renewed: Some(at("2026-12-17T19:59:58Z")),
         }),
         pods: Ok((0..4).map(pod).collect()),
+        other_pods: Vec::new(),
         claims: Ok(Vec::new()),
         backups: Ok(Vec::new()),
         answers: (0..4).map(|at| (format!("prod-{at}"), answer(at, 1000, decided))).collect(),
@@ -413,7 +414,8 @@ fn lost_node_has_one_fix_and_then_its_local_volume_has_one() {
     let mut seen = whole();
     let taint = cretoai_crds::conditions::out_of_service_command("host-2");
     seen.cluster.status.as_mut().unwrap().members[2].role = "Silent".into();
-    add_condition(&mut seen, "HostsAvailable", "False", "HostLost", &format!("run `{taint}`"));
+    add_condition(&mut seen, "HostsAvailable", "False", "HostLost", "any wording");
+    seen.cluster.status.as_mut().unwrap().lost_nodes = vec!["host-2".into()];
     add_condition(&mut seen, "CredentialsApplied", "Unknown", "Unconfirmed", "a gateway is silent");
     set_condition(&mut seen, "Degraded", "True", "MembersAbsent", "prod-2 is absent");
     assert_eq!(commands(&account(&seen)), [taint]);
@@ -424,4 +426,48 @@ fn lost_node_has_one_fix_and_then_its_local_volume_has_one() {
     let unscheduled = json!({ "type": "PodScheduled", "status": "False", "message": message });
     edit(&mut seen, 2, "/status", json!({ "phase": "Pending", "conditions": [unscheduled] }));
     assert_eq!(commands(&account(&seen)), ["kubectl creto replace prod-2 -n team"]);
+}
+
+#[test]
+fn advice_for_a_rejection_follows_its_reason_and_not_its_wording() {
+    for (reason, command) in [
+        ("QuotaExceeded", "kubectl describe resourcequota"),
+        ("Forbidden", "kubectl get clusterroles"),
+        ("MetadataRejected", "kubectl edit creto"),
+        ("OfALaterOperator", "kubectl edit creto"),
+    ] {
+        let mut seen = whole();
+        seen.pods.as_mut().unwrap().remove("prod-3");
+        set_condition(&mut seen, "Stalled", "True", "PodsRefused", "any wording");
+        add_condition(&mut seen, "Admitted", "False", reason, "another wording");
+        let account = account(&seen);
+        assert_eq!(account.next.len(), 1, "{:?}", account.next);
+        assert!(commands(&account)[0].starts_with(command), "{reason}: {:?}", account.next);
+    }
+}
+
+#[test]
+fn rejection_that_an_operator_of_0_5_reports_gets_the_same_advice() {
+    let mut seen = whole();
+    let message = "the API server refuses pods: exceeded quota: compute";
+    set_condition(&mut seen, "Stalled", "True", "PodsRefused", message);
+    assert_eq!(commands(&account(&seen)), ["kubectl describe resourcequota -n team"]);
+}
+
+#[test]
+fn change_is_not_expected_to_pass_while_a_pod_does_not_start() {
+    for (reason, created, command) in [
+        ("ImagePullBackOff", "2026-12-17T19:59:50Z", "kubectl describe pod prod-restore"),
+        ("ContainerCreating", "2026-12-17T19:59:50Z", "kubectl wait"),
+        ("ContainerCreating", "2026-12-17T19:50:00Z", "kubectl describe pod prod-restore"),
+    ] {
+        let container = json!({ "name": "backup", "state": { "waiting": { "reason": reason } } });
+        let pod = json!({
+            "metadata": { "name": "prod-restore", "creationTimestamp": created },
+            "status": { "phase": "Pending", "containerStatuses": [container] },
+        });
+        let mut seen = Seen { other_pods: vec![serde_json::from_value(pod).unwrap()], ..whole() };
+        set_condition(&mut seen, "Progressing", "True", "Attesting", "any wording");
+        assert!(commands(&account(&seen))[0].starts_with(command), "{reason} since {created}");
+    }
 }

@@ -18,7 +18,8 @@ use crate::{
 };
 use cretoai_control::api::NodeStatus;
 use cretoai_crds::{
-    CretoBackup, CretoCluster, Destination, HOLD_ANNOTATION, conditions::kind::QUORUM,
+    CretoBackup, CretoCluster, Destination, HOLD_ANNOTATION,
+    conditions::{Rejection, kind::QUORUM},
 };
 use k8s_openapi::{
     api::{batch::v1::Job, core::v1::Pod},
@@ -74,6 +75,8 @@ pub(super) struct Plan {
     pub(super) lingering: Vec<ObservedJob>,
     pub(super) step: Option<Step>,
     pub(super) halt: Option<Halt>,
+    /// The API server's rejection of the pods of a Job.
+    pub(super) rejection: Option<Rejection>,
     /// The chain, once it is this backup's turn.
     pub(super) chain_id: Option<String>,
     /// The end of the previous backup or Job, from which [`MAX_WAIT`] counts.
@@ -184,7 +187,8 @@ pub(super) fn plan(backup: &CretoBackup, builder: &JobBuilder<'_>, snapshot: &Sn
                         plan.step = Some(delete(job));
                         Halt::Failed(format!("blocked for {} hours: {why}", MAX_WAIT.as_hours()))
                     } else {
-                        Halt::Blocked(why.clone())
+                        plan.rejection = why.rejection();
+                        Halt::Blocked(why.message.clone())
                     });
             }
         }

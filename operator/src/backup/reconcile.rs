@@ -3,7 +3,7 @@
 use super::{
     apply::{StepError, apply, delete_backups, upload},
     observe::{chain, list_jobs, observe, upload_progress},
-    plan::{self, Halt, Step},
+    plan::{self, Step},
     progress::Next,
     status::{self, Outcome},
 };
@@ -14,6 +14,7 @@ use crate::{
         validate::Cluster,
     },
     context::{Context, ReconcileError, contained},
+    failure::Failure,
     names::Names,
     resources::backup::jobs::{self, JobBuilder},
     subresource::apply_status,
@@ -79,13 +80,13 @@ async fn reconcile_backup(
             if let Err(error) = advance(context, &backup, &target, now, &mut outcome).await {
                 let completes = matches!(outcome.plan.step, Some(Step::DeleteBackups(_)));
                 // Other backups wait for this one, so it reports a refusal, and times out.
-                outcome.plan.halt = Some(Halt::Waiting(match error {
-                    StepError::Unavailable(why) => why,
-                    StepError::Api(error) if api::is_refusal(&error) && !completes => {
-                        api::message(&error)
-                    }
-                    StepError::Api(error) => return Err(error.into()),
-                }));
+                outcome.failure = Some(match error {
+                    StepError::Unavailable(why) => why.into(),
+                    StepError::Api(error) => match Failure::of_request(&error) {
+                        failure if failure.reason.is_some() && !completes => failure,
+                        _ => return Err(error.into()),
+                    },
+                });
             }
         }
     }

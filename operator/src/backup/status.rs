@@ -9,9 +9,12 @@ use crate::{
         backups::{COMPLETED, FAILED, PENDING, RUNNING, VERIFYING, created_at},
         status::{backups::reread_overdue, condition, since, truth},
     },
+    failure::Failure,
     text::{bytes, shorten, span},
 };
-use cretoai_crds::{BackupSummary, CretoBackup, CretoBackupStatus, Destination};
+use cretoai_crds::{
+    BackupSummary, CretoBackup, CretoBackupStatus, Destination, conditions::Rejection,
+};
 use k8s_openapi::{
     apimachinery::pkg::apis::meta::v1::{Condition, Time},
     jiff::Timestamp,
@@ -25,10 +28,13 @@ pub(super) struct Outcome {
     pub(super) started: Option<String>,
     /// How far a running upload is.
     pub(super) progress: Option<String>,
+    /// Why the step was not taken.
+    pub(super) failure: Option<Failure>,
 }
 
 pub(super) fn derive(backup: &CretoBackup, outcome: Outcome, now: Timestamp) -> CretoBackupStatus {
-    let Outcome { plan, started, progress } = outcome;
+    let Outcome { plan, started, progress, failure } = outcome;
+    let rejection = failure.as_ref().map_or(plan.rejection, Failure::rejection);
     let mut status = backup.status.clone().unwrap_or_default();
     (status.message, status.chain_id) = (progress, plan.chain_id.or(status.chain_id));
     if let Some(attempts) = plan.attempts {
@@ -43,7 +49,8 @@ pub(super) fn derive(backup: &CretoBackup, outcome: Outcome, now: Timestamp) -> 
     }
     let since = plan.waiting_since.max(created_at(backup));
     let has_timed_out = since.is_some_and(|since| now.duration_since(since) > MAX_WAIT);
-    let halt = plan.halt.map(|halt| match halt {
+    let halt = failure.map(|failure| Halt::Waiting(failure.message)).or(plan.halt);
+    let halt = halt.map(|halt| match halt {
         Halt::Waiting(why) | Halt::Queued(why) if has_timed_out => {
             Halt::Failed(format!("waited {} hours: {why}", MAX_WAIT.as_hours()))
         }
@@ -61,7 +68,7 @@ pub(super) fn derive(backup: &CretoBackup, outcome: Outcome, now: Timestamp) -> 
         }
         None => {}
     }
-    set_conditions(&mut status, backup.metadata.generation, now);
+    set_conditions(&mut status, rejection.filter(|_| is_blocked), backup.metadata.generation, now);
     status
 }
 
@@ -127,7 +134,12 @@ fn uploaded(
     });
 }
 
-fn set_conditions(status: &mut CretoBackupStatus, generation: Option<i64>, now: Timestamp) {
+fn set_conditions(
+    status: &mut CretoBackupStatus,
+    rejection: Option<Rejection>,
+    generation: Option<i64>,
+    now: Timestamp,
+) {
     let phase = status.phase.as_deref().unwrap_or(PENDING);
     let message = status.message.as_deref().unwrap_or(match phase {
         COMPLETED => "the backup is verified",
@@ -147,5 +159,14 @@ fn set_conditions(status: &mut CretoBackupStatus, generation: Option<i64>, now: 
         observed_generation: generation,
         last_transition_time: since(&status.conditions, kind, truth(holds), now),
     });
-    (status.observed_generation, status.conditions) = (generation, conditions.into());
+    let admitted = rejection.map(|rejection| Condition {
+        type_: condition::ADMITTED.into(),
+        status: "False".into(),
+        reason: rejection.reason.as_str().into(),
+        message: rejection.message,
+        observed_generation: generation,
+        last_transition_time: since(&status.conditions, condition::ADMITTED, "False", now),
+    });
+    status.conditions = conditions.into_iter().chain(admitted).collect();
+    status.observed_generation = generation;
 }

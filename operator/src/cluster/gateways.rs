@@ -1,7 +1,7 @@
 //! What the gateway's pods have loaded, and the conditions that follow from it.
 
 use super::{Finding, validate::Cluster};
-use anyhow::{Context, Result};
+use anyhow::Result;
 use cretoai_control::gateway::LoadedConfig;
 use k8s_openapi::{api::core::v1::Pod, jiff::Timestamp};
 use kube::ResourceExt;
@@ -30,6 +30,8 @@ pub(crate) struct Gateways {
     pub(crate) diagnostics: Vec<Diagnostics>,
     /// Why the reports are incomplete.
     missing: Option<String>,
+    /// Whether a pod has no such route, and so is older than 0.3.
+    is_outdated: bool,
     /// Silent pods that are terminating or on a lost Node. The Service sends them no new clients,
     /// so they delay no new token. They may still admit a revoked one over an open connection.
     unconfirmed: Vec<String>,
@@ -54,12 +56,14 @@ impl Gateways {
         let host = pod.spec.as_ref().and_then(|spec| spec.node_name.as_deref()).unwrap_or_default();
         let is_leaving = pod.metadata.deletion_timestamp.is_some() || lost_nodes.contains(&host);
         let name = pod.name_any();
-        match report.and_then(|report| report.context(OUTDATED)) {
-            Ok(report) => self.reports.push(report),
-            Err(error) if is_leaving && error.to_string() != OUTDATED => {
-                self.unconfirmed.push(format!("{name} on Node {host}"));
+        match report {
+            Ok(Some(report)) => self.reports.push(report),
+            Err(_) if is_leaving => self.unconfirmed.push(format!("{name} on Node {host}")),
+            _ if self.is_outdated => {}
+            Ok(None) => {
+                self.is_outdated = true;
+                self.missing = Some(format!("{name} does not report its files: {OUTDATED}"));
             }
-            Err(_) if self.is_outdated() => {}
             Err(error) => self.missing = Some(format!("{name} does not report its files: {error}")),
         }
     }
@@ -105,8 +109,8 @@ impl Gateways {
     }
 
     /// Whether a gateway is known to be older than 0.3.
-    pub(crate) fn is_outdated(&self) -> bool {
-        self.missing.as_ref().is_some_and(|why| why.ends_with(OUTDATED))
+    pub(crate) const fn is_outdated(&self) -> bool {
+        self.is_outdated
     }
 
     /// Whether a gateway is known to be older than 0.4.

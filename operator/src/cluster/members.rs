@@ -163,6 +163,7 @@ fn sighting(view: &View, ordinal: usize, name: &str) -> Sighting {
             Some(Answer::Account(Box::new(account)))
         }
         Some(Report::Silent(why)) => Some(Answer::Silent(why.clone())),
+        Some(Report::Unreviewed(failure)) => Some(Answer::Silent(failure.message.clone())),
         Some(Report::NotServing(why)) => Some(Answer::NotServing(why.clone())),
         Some(Report::Refused(why)) => Some(Answer::Refused(why.clone())),
         Some(Report::Attested(_)) | None => None,

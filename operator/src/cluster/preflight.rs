@@ -190,7 +190,9 @@ mod tests {
                 });
             }
             let plan = plan(&view, &settings(), 1);
-            let Stage::Bootstrapping(waits) = plan.stage else { panic!("{:?}", plan.stage) };
+            let Stage::Bootstrapping(waits) = plan.assessment.stage else {
+                panic!("{:?}", plan.assessment.stage)
+            };
             (plan.steps.iter().any(|step| matches!(step, Step::CreateGenesis(_))), waits)
         };
         assert!(begins(PreflightPolicy::Report, Some(180)).0);

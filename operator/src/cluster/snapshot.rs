@@ -5,10 +5,11 @@
 
 use super::gateways::Gateways;
 use crate::{
+    failure::Failure,
     job::ObservedJob,
     resources::{Key, Kind, backup::jobs::Source},
 };
-use anyhow::{Context, Result, anyhow};
+use anyhow::{Context, Result};
 use cretoai_control::archive::Restored;
 use cretoai_crds::{CretoBackup, Destination};
 use cretoai_types::Hash;
@@ -22,7 +23,7 @@ use serde_json::Value;
 use std::{collections::BTreeMap, net::IpAddr};
 
 /// The result of a read, with its error as a condition shows it.
-pub(crate) type Read<T> = Result<T, String>;
+pub(crate) type Read<T> = Result<T, Failure>;
 /// Settings of a cluster, by the action in `creto.admin` that records a change of them.
 pub(crate) type RecordedSettings = BTreeMap<&'static str, Value>;
 /// The names of the cluster's pods on each lost Node.
@@ -54,7 +55,7 @@ pub(crate) struct Snapshot {
     pub(crate) entropy: [u8; 32],
     pub(crate) secrets: BTreeMap<String, Read<Option<Secret>>>,
     /// The Secrets that this reconcile has failed to write, with the error.
-    pub(crate) unwritable: BTreeMap<String, String>,
+    pub(crate) unwritable: BTreeMap<String, Failure>,
     pub(crate) objects: BTreeMap<Key, Read<Option<Value>>>,
     pub(crate) pods: Option<Read<Vec<Pod>>>,
     pub(crate) backups: Option<Read<Vec<CretoBackup>>>,
@@ -79,7 +80,9 @@ pub(crate) struct ScheduleRuns {
 
 /// The value of a read that has to have succeeded.
 pub(crate) fn require<T>(read: Option<&Read<T>>) -> Result<&T> {
-    read.context("an object was not read; retrying")?.as_ref().map_err(|error| anyhow!("{error}"))
+    read.context("an object was not read; retrying")?
+        .as_ref()
+        .map_err(|failure| failure.clone().into())
 }
 
 impl Snapshot {

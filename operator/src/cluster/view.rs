@@ -2,6 +2,7 @@
 
 use crate::{
     cluster::validate::Cluster,
+    failure::Failure,
     names::{BASE_TEMPLATE, CONFIG_HASH, MANAGER, NODE_CONTAINER},
     resources::key::{Key, Kind},
 };
@@ -50,6 +51,8 @@ pub struct View {
     pub bootstrap_version: Option<String>,
     /// Whether a pod of the gateway is left, even a terminating one, while the cluster drains.
     pub gateway_remains: bool,
+    /// Whether no archiver has confirmed yet that the bucket has the current client list.
+    pub awaits_client_list: bool,
     /// The status of the CretoBackup that `spec.bootstrap` names, until the chain exists.
     pub recovery_backup: Option<CretoBackupStatus>,
     /// The files of the chain's owners, if there are several.
@@ -176,6 +179,8 @@ pub struct Volume {
     pub capacity: Option<String>,
     /// Whether there is no volume behind it yet. Often there is none until its pod has a host.
     pub pending: bool,
+    /// Why it gets no volume although its pod waits for one, in the words of its newest Event.
+    pub provisioning_failure: Option<String>,
     /// Whether it goes with this CretoCluster.
     pub owned: bool,
     /// Whether it is about to go.
@@ -183,9 +188,6 @@ pub struct Volume {
     /// Whether its validator left the chain.
     pub retired: bool,
 }
-
-/// In [`Pod::trouble`], this precedes the reason why provisioning fails.
-pub(crate) const NO_VOLUME: &str = "gets no volume";
 
 /// A pod of the live StatefulSet.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -246,6 +248,8 @@ pub enum Report {
     Newcomer(Box<Newcomer>),
     /// No answer in time, or none that can be judged yet; the sentence says what happened.
     Silent(String),
+    /// An answer that cannot be judged, because the review of the pod's token has failed.
+    Unreviewed(Failure),
     /// Its pod refused the connection; the sentence says how.
     NotServing(String),
     /// An answer that proves that it is not who it should be; the sentence says how.

@@ -4,11 +4,10 @@
 //! the lease of another counts by how long it has not changed here. The time that is written in it
 //! decides nothing, because the clock that wrote it may be wrong.
 
-use crate::names::MANAGER;
+use crate::{clock::Clock, names::MANAGER};
 use k8s_openapi::{
     api::coordination::v1::{Lease, LeaseSpec},
     apimachinery::pkg::apis::meta::v1::MicroTime,
-    jiff::Timestamp,
 };
 use kube::{
     Api,
@@ -75,13 +74,15 @@ pub struct Candidate {
     leases: Api<Lease>,
     identity: String,
     terms: Terms,
+    /// Dates the lease for its readers. The terms run on the monotonic clock.
+    clock: Clock,
 }
 
 impl Candidate {
     /// A candidate for the lease among `leases`, under the name `identity`.
     #[must_use]
-    pub const fn new(leases: Api<Lease>, identity: String, terms: Terms) -> Self {
-        Self { leases, identity, terms }
+    pub const fn new(leases: Api<Lease>, identity: String, terms: Terms, clock: Clock) -> Self {
+        Self { leases, identity, terms, clock }
     }
 
     /// Waits until the lease is ours, or until `stop`. Returns the moment from which it counts.
@@ -181,7 +182,7 @@ impl Candidate {
         if !self.free(&spec, seen, Instant::now()) {
             return Ok(false);
         }
-        let now = MicroTime(Timestamp::now());
+        let now = MicroTime(self.clock.now());
         let taken = json!({
             "holderIdentity": self.identity,
             "leaseDurationSeconds": self.terms.duration.as_secs().max(1),
@@ -193,7 +194,7 @@ impl Candidate {
     }
 
     async fn create(&self) -> Result<bool, kube::Error> {
-        let now = MicroTime(Timestamp::now());
+        let now = MicroTime(self.clock.now());
         let lease = Lease {
             metadata: ObjectMeta { name: Some(MANAGER.into()), ..ObjectMeta::default() },
             spec: Some(LeaseSpec {
@@ -223,7 +224,7 @@ impl Candidate {
         if holder != Some(self.identity.as_str()) {
             return Ok(Some(false));
         }
-        let renewed = json!({ "renewTime": MicroTime(Timestamp::now()) });
+        let renewed = json!({ "renewTime": MicroTime(self.clock.now()) });
         Ok(self.write(&lease, renewed).await?.then_some(true))
     }
 

@@ -3,6 +3,7 @@
 use super::*;
 use http::{Method, Request, Response, StatusCode};
 use http_body_util::BodyExt;
+use k8s_openapi::jiff::Timestamp;
 use kube::{Client, client::Body};
 use serde_json::Value;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -72,7 +73,20 @@ impl Server {
 }
 
 fn candidate(server: &Arc<Mutex<Server>>, identity: &str, terms: Terms) -> Candidate {
-    Candidate::new(Api::namespaced(serve(server), "creto-system"), identity.into(), terms)
+    let leases = Api::namespaced(serve(server), "creto-system");
+    Candidate::new(leases, identity.into(), terms, Clock::system())
+}
+
+#[tokio::test]
+async fn lease_is_dated_by_the_injected_clock() {
+    let (server, clock) = (Arc::default(), Clock::new(|| Timestamp::UNIX_EPOCH));
+    let candidate = Candidate { clock, ..candidate(&server, "one", Terms::OPERATOR) };
+    candidate.acquire().await;
+    candidate.renew().await.unwrap();
+    let lease = server.lock().unwrap().lease.clone().unwrap();
+    for field in ["acquireTime", "renewTime"] {
+        assert_eq!(lease["spec"][field], json!(MicroTime(Timestamp::UNIX_EPOCH)), "{field}");
+    }
 }
 
 /// Short enough for a test, and long enough that a slow machine keeps the order.

@@ -10,13 +10,14 @@ use super::{
     pod::{self, Workload},
 };
 use crate::{
-    api::{creation_failure, is_lasting},
     cluster::validate::Cluster,
+    failure::Failure,
     names::{API_PORT, CLUSTER, GATEWAY_KEY, GENESIS_KEY, METRICS_PORT, Names, SEED_KEY},
 };
 use cretoai_crds::{
     EnvKey, Gateway, GatewayEnv, GatewayStatus, ServiceType,
     client_list::{TOKENS_KEY, list_secret},
+    conditions::Rejection,
 };
 use cretoai_types::Hash;
 use k8s_openapi::{
@@ -51,6 +52,8 @@ pub struct Unready {
     pub stalls: bool,
     /// Whether clients are led to the gateway, and no pod of it is ready.
     pub is_closed: bool,
+    /// The API server's rejection of its pods.
+    pub rejection: Option<Rejection>,
 }
 
 /// The labels that select the gateway's pods.
@@ -216,9 +219,12 @@ pub fn unready(
     };
     let lacks_pods = find("Available", "False").and_then(lasts) == Some(true);
     let failure = find("ReplicaFailure", "True").and_then(|failure| failure["message"].as_str());
-    let is_refused = failure.is_some_and(is_lasting);
-    let failure = failure.map(|why| creation_failure("the pod", why));
-    let cause = trouble.or(failure.as_deref()).map(|why| format!(": {why}")).unwrap_or_default();
+    let failure = failure.map(|why| Failure::of_creation("the pod", why));
+    let rejection = failure.clone().and_then(|it| it.context("the gateway").rejection());
+    let cause = trouble
+        .or(failure.as_ref().map(|it| it.message.as_str()))
+        .map(|why| format!(": {why}"))
+        .unwrap_or_default();
     let what = if ready < replicas {
         format!("{ready} of {replicas} pods of the gateway are ready")
     } else {
@@ -226,8 +232,9 @@ pub fn unready(
     };
     Some(Unready {
         why: format!("{what}{cause}"),
-        stalls: lacks_pods || is_refused || find("Progressing", "False").is_some(),
+        stalls: lacks_pods || rejection.is_some() || find("Progressing", "False").is_some(),
         is_closed: ready == 0 && leads_to_it(cluster, live),
+        rejection,
     })
 }
 

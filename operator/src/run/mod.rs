@@ -129,7 +129,8 @@ async fn lead(
         .unwrap_or_else(|| format!("{MANAGER}-{:016x}", rand::random::<u64>()));
     let leases = Api::namespaced(clients.lease.clone(), &arguments.lease_namespace);
     let terms = Terms::lasting(Duration::from_secs(arguments.lease_seconds));
-    let candidate = Candidate::new(leases, identity.clone(), terms);
+    let context = context(arguments, &clients.requests, metrics, health.clone());
+    let candidate = Candidate::new(leases, identity.clone(), terms, context.clock.clone());
     info!(identity, "waiting for the lease");
     let Some(since) = candidate.acquire_unless(raised(stop.clone())).await else { return Ok(()) };
     info!(identity, "leads");
@@ -137,7 +138,6 @@ async fn lead(
     // A task of its own, so that no pass delays the renewal.
     let keeper = candidate.clone();
     let mut kept = tokio::spawn(async move { keeper.keep(since).await });
-    let context = context(arguments, &clients.requests, metrics, health.clone());
     // Each namespace has watches of its own, so that a failure in one does not delay the others.
     let controllers = join_all(arguments.scopes().into_iter().map(|scope| {
         let clusters = control(scope, &clients.watches, Arc::clone(&context), raised(stop.clone()));

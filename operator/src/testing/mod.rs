@@ -239,8 +239,12 @@ impl World {
         let view = self.view();
         let plan = plan(&view, &settings(), self.now_ms);
         let now = self.now();
-        self.resource.status =
-            Some(crate::cluster::status::derive(&view.cluster, &plan, &Default::default(), now));
+        self.resource.status = Some(crate::cluster::status::derive(
+            &view.cluster,
+            &plan.assessment,
+            &Default::default(),
+            now,
+        ));
     }
 
     pub(crate) fn now(&self) -> Timestamp {

@@ -146,7 +146,7 @@ async fn metrics_have_each_clusters_newest_backup_and_its_age_limit() {
     let (context, _server) = api_server();
     let health = health(&Fault::default(), SignedDuration::ZERO).await;
     context.checks.of("uid-1", |seen| {
-        (seen.cluster, seen.assessment.health) = (["apps".into(), "prod".into()], Some(health));
+        (seen.cluster, seen.results.health) = (["apps".into(), "prod".into()], Some(health));
     });
     context.checks.count(&context.metrics);
     let text = context.metrics.text().unwrap();

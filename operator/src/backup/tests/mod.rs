@@ -362,8 +362,7 @@ async fn what_failed_is_tried_again_although_the_cluster_has_no_backups() {
             components::reconcile(&context, &cluster, &mut status, Timestamp::now()).await;
             let past = Instant::now().checked_sub(Duration::from_secs(61));
             context.checks.of("uid-1", |seen| {
-                (seen.backups_at, seen.assessment.failed) =
-                    (past, seen.assessment.failed && failed);
+                (seen.backups_at, seen.results.failed) = (past, seen.results.failed && failed);
             });
             components::reconcile(&context, &cluster, &mut status, Timestamp::now()).await;
         };
@@ -384,7 +383,7 @@ async fn a_deleted_backup_is_no_last_one_although_the_cluster_has_backups_no_mor
     context.checks.of("uid-1", |seen| {
         seen.backups_at = Instant::now().checked_sub(Duration::from_secs(61));
         seen.generation = cluster.generation;
-        seen.assessment.health =
+        seen.results.health =
             Some(health::Health { last: Some(last), finding: None, deadline: None });
     });
     let answers = async {

@@ -77,7 +77,7 @@ async fn status_with(
                     (200, json!({ "apiVersion": "v1", "kind": "Status", "status": "Success" }))
                 }
                 "events" => {
-                    let message = "Error creating: exceeded quota: pods";
+                    let message = "Error creating: pods \"a\" is forbidden: exceeded quota: pods";
                     let event = json!({ "reason": "FailedCreate", "message": message });
                     (200, list(json!([event])))
                 }
@@ -128,8 +128,9 @@ async fn a_backup_tells_tools_whether_to_wait() {
     };
     let uploaded = || ended("tonight-upload-0", "new", CREATED);
     let verified = ended("tonight-verify-0", "new", "{}");
+    // This API server rejects the Job that would verify the upload.
     let goes_on = told(vec![uploaded()], true).await;
-    assert_eq!(goes_on, "Ready=False Reconciling=True Stalled=False");
+    assert_eq!(goes_on, "Ready=False Reconciling=True Stalled=False Admitted=False");
     let completed = told(vec![uploaded(), verified], true).await;
     assert_eq!(completed, "Ready=True Reconciling=False Stalled=False");
     let failed = told(Vec::new(), false).await;
@@ -141,6 +142,7 @@ async fn a_backup_whose_jobs_are_refused_says_so() {
     let status = status_after(vec![ended("tonight-upload-0", "new", CREATED)], &[]).await;
     assert_eq!(status["phase"], "Verifying");
     assert!(status["message"].as_str().unwrap().contains("exceeded quota"), "{status}");
+    assert_eq!(status["conditions"][3]["reason"], "QuotaExceeded");
 }
 
 /// A cluster that is restored from a backup, or was.
@@ -269,6 +271,7 @@ async fn a_backup_whose_pods_are_refused_says_so() {
     let status = status_after(vec![(job, pod_of_another)], &[]).await;
     assert_eq!(status["phase"], "Running");
     assert!(status["message"].as_str().unwrap().contains("exceeded quota: pods"), "{status}");
+    assert_eq!(status["conditions"][3]["reason"], "QuotaExceeded");
 }
 
 #[tokio::test]

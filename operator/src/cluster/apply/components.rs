@@ -7,10 +7,11 @@ use crate::{
     cluster::{
         notice::Notice,
         observe::read_key,
-        plan::components::{Component, Permanent, Plan, Write, secrets::SecretWrite},
+        plan::components::{Component, Errors, Write, secrets::SecretWrite},
         snapshot::{Snapshot, running_ip},
         validate::{Cluster, control_address},
     },
+    failure::Failure,
     nodes::ANSWER_LIMIT,
 };
 use anyhow::{Context, Result, anyhow, ensure};
@@ -38,9 +39,10 @@ const ADMIN_EVENT_TIMEOUT: Duration = Duration::from_secs(5);
 /// A client with the control key for each running node, by pod name.
 type Nodes = Vec<(String, ArchiveClient)>;
 
-/// The results of the writes that succeeded.
+/// What came of the writes.
 #[derive(Default)]
 pub(crate) struct Applied {
+    pub(crate) errors: Errors,
     pub(crate) notices: Vec<Notice>,
     /// The nodes' responses to the watermark.
     pub(crate) pruning: Vec<(String, PruningStatus)>,
@@ -49,12 +51,7 @@ pub(crate) struct Applied {
 }
 
 fn classify(error: StepError) -> anyhow::Error {
-    match &error {
-        StepError::Api { source, .. } if api::is_refusal(source) => {
-            anyhow!(Permanent(error.to_string()))
-        }
-        _ => anyhow!("{error}"),
-    }
+    Failure::from(&error).into()
 }
 
 fn failed(what: String) -> impl FnOnce(kube::Error) -> anyhow::Error {
@@ -74,7 +71,7 @@ pub(crate) async fn write_secrets(
             Ok(secret) => drop(snapshot.secrets.insert(name, Ok(secret))),
             Err(error) => {
                 warn!(namespace = cluster.names.namespace, %error, "cannot write a Secret");
-                snapshot.unwritable.insert(name, format!("{error:#}"));
+                snapshot.unwritable.insert(name, Failure::of_error(&error));
             }
         }
     }
@@ -116,16 +113,16 @@ async fn write_secret(
     written.map(Some).map_err(failed(format!("writing Secret {name}")))
 }
 
-/// Makes the other writes, and adds their errors to those of `plan`.
+/// Makes the other writes.
 pub(crate) async fn apply(
     client: &Client,
     clock: &Clock,
     cluster: &Cluster,
     snapshot: &Snapshot,
-    plan: &mut Plan,
+    writes: Vec<(Component, Write)>,
 ) -> Applied {
     let (mut applied, mut stopped) = (Applied::default(), Vec::new());
-    for (component, write) in std::mem::take(&mut plan.writes) {
+    for (component, write) in writes {
         if stopped.contains(&component) {
             continue;
         }
@@ -139,7 +136,7 @@ pub(crate) async fn apply(
                 // Otherwise a later write depends on the earlier ones.
                 let is_independent = is_schedule || component == Component::Metadata;
                 stopped.extend((!is_independent).then_some(component));
-                plan.errors.push((component, error));
+                applied.errors.push((component, error));
             }
         }
     }

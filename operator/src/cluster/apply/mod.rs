@@ -20,6 +20,7 @@ use crate::{
         observe::Observation,
         plan::{Removal, Step},
     },
+    failure::Failure,
     names::{BOOTSTRAP_PROTOCOL, IMAGE, MANAGER, RETRY},
     nodes::NodeError,
     resources::{Key, Kind},
@@ -77,7 +78,7 @@ impl Applied {
 #[derive(Debug, thiserror::Error)]
 pub enum StepError {
     /// The API server says no.
-    #[error("{what}: {}", crate::api::message(source))]
+    #[error("{what}: {}", Failure::of_request(source))]
     Api {
         /// The attempt.
         what: String,
@@ -158,6 +159,17 @@ pub enum StepError {
     /// An object has no JSON form.
     #[error("an object has no JSON form: {0}")]
     Json(#[from] serde_json::Error),
+}
+
+impl From<&StepError> for Failure {
+    fn from(error: &StepError) -> Self {
+        let reason = match error {
+            StepError::Api { source, .. } => Self::of_request(source).reason,
+            StepError::Signer { source: SignerError::Credentials(failure), .. } => failure.reason,
+            _ => None,
+        };
+        Self { message: error.to_string(), reason }
+    }
 }
 
 pub(crate) fn api_error(what: impl Into<String>) -> impl FnOnce(kube::Error) -> StepError {

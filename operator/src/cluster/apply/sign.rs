@@ -11,6 +11,7 @@ use crate::cluster::{
     validate::{Cluster, key_of},
     view::AdminKey,
 };
+use crate::failure::Failure;
 use cretoai_client::{Credentials, Options, Proxies, Server};
 use cretoai_control::keys::{MlDsa87, SecretKey};
 use cretoai_crds::AdminSigner;
@@ -34,7 +35,7 @@ const AUTHORITY: &str = "ca.crt";
 pub enum SignerError {
     /// Its token or its certificate authority cannot be read.
     #[error("{0}")]
-    Credentials(String),
+    Credentials(Failure),
     /// There was no answer, or a longer one than any signer has reason to give.
     #[error(transparent)]
     Unanswered(#[from] cretoai_client::Error),
@@ -169,20 +170,22 @@ async fn credentials(
     namespace: &str,
     signer: &AdminSigner,
 ) -> Result<Credentials, SignerError> {
-    let unread = |error: kube::Error| SignerError::Credentials(crate::api::message(&error));
+    let unread = |error: kube::Error| SignerError::Credentials(Failure::of_request(&error));
     let mut credentials = Credentials::default();
     if let Some(name) = &signer.token_secret {
         let secrets: Api<Secret> = Api::namespaced(client.clone(), namespace);
         let data = secrets.get(name).await.map_err(unread)?.data;
         let token = data.and_then(|mut data| String::from_utf8(data.remove(TOKEN)?.0).ok());
-        let lacks = || SignerError::Credentials(format!("Secret {name} has no text under {TOKEN}"));
+        let lacks =
+            || SignerError::Credentials(format!("Secret {name} has no text under {TOKEN}").into());
         credentials.token = Some(token.ok_or_else(lacks)?);
     }
     if let Some(name) = &signer.ca_config_map {
         let config_maps: Api<ConfigMap> = Api::namespaced(client.clone(), namespace);
         let data = config_maps.get(name).await.map_err(unread)?.data;
         let authority = data.and_then(|mut data| data.remove(AUTHORITY));
-        let lacks = || SignerError::Credentials(format!("ConfigMap {name} has no {AUTHORITY}"));
+        let lacks =
+            || SignerError::Credentials(format!("ConfigMap {name} has no {AUTHORITY}").into());
         credentials.authorities = Some(authority.ok_or_else(lacks)?.into_bytes());
     }
     Ok(credentials)

@@ -237,6 +237,7 @@ fn a_part_that_goes_does_not_stop_a_living_chain() {
         ungrown: false,
         capacity: None,
         pending: false,
+        provisioning_failure: None,
         owned: false,
         departing: true,
         retired: false,
@@ -253,7 +254,7 @@ fn a_lost_control_key_is_made_anew_and_the_pods_learn_it_when_a_person_accepts_t
     let old = world.control.take().unwrap();
     let plan = world.plan();
     assert_eq!(plan.steps, [Step::CreateControlKey]);
-    assert_eq!(plan.stage, Stage::Bootstrapped, "the chain keeps running");
+    assert_eq!(plan.assessment.stage, Stage::Bootstrapped, "the chain keeps running");
     world.settle(20);
     let new = world.control.as_ref().unwrap().public_key().fingerprint().to_string();
     assert_ne!(new, old.public_key().fingerprint().to_string());

@@ -8,6 +8,7 @@ use crate::{
         snapshot::{Due, Read, ScheduleRuns, Snapshot, running_ip, text},
         validate::{Cluster, Settings},
     },
+    failure::Failure,
     names::copy_of,
     nodes::Connector,
     resources::{
@@ -35,7 +36,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use tracing::warn;
 
 fn read<T>(what: &str, result: kube::Result<T>) -> Read<T> {
-    result.map_err(|error| format!("reading {what}: {}", api::message(&error)))
+    result.map_err(|error| Failure::of_request(&error).context(format!("reading {what}")))
 }
 
 /// The Secrets and other objects that the due checks depend on.
@@ -206,7 +207,7 @@ async fn poll_gateways(
     };
     let lost = match &snapshot.lost_hosts {
         Some(lost) => lost.keys().map(String::as_str).collect(),
-        None => lost_nodes(&cluster.status.conditions),
+        None => lost_nodes(&cluster.status),
     };
     let requests = Vec::from_iter(pods.into_iter().filter_map(|pod| {
         let status = pod.status.as_ref()?;
@@ -243,7 +244,10 @@ async fn poll_archive(connector: &dyn Connector, cluster: &Cluster, snapshot: &m
             let ip = running_ip(pod).filter(|_| pod.metadata.deletion_timestamp.is_none());
             let key = (pod.name_any(), path);
             requests.extend(ip.map(|ip| async move {
-                (key, connector.pod_status(ip, path).await.map_err(|error| error.to_string()))
+                (
+                    key,
+                    connector.pod_status(ip, path).await.map_err(|error| error.to_string().into()),
+                )
             }));
         }
     }

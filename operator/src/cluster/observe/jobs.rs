@@ -2,8 +2,8 @@
 
 use super::events::{hindrances, pods_refused};
 use crate::{
-    api::creation_failure,
     cluster::snapshot::ScheduleRuns,
+    failure::Failure,
     job::{JOB_NAME, ObservedJob, Run},
     names::{CLUSTER, Names},
 };
@@ -26,12 +26,12 @@ pub(crate) async fn inspect(
         return observed;
     }
     if let Some((pod, why)) = hindrances(client, namespace, &observed.pods, now).await.pop_first() {
-        observed.blocker = Some(format!("pod {pod} does not start: {why}"));
+        observed.blocker = Some(format!("pod {pod} does not start: {why}").into());
     } else if let Some(uid) = observed.job.uid().filter(|_| observed.pods.is_empty()) {
         let (name, refusal) =
             (observed.job.name_any(), pods_refused(client, namespace, &uid).await);
         observed.blocker =
-            refusal.map(|why| creation_failure(&format!("the pods of Job {name}"), &why));
+            refusal.map(|why| Failure::of_creation(&format!("the pods of Job {name}"), &why));
     }
     observed
 }

@@ -22,6 +22,7 @@ use crate::{
         validate::Cluster,
         view::{AdminKey, Ceremony, GenesisFound, View, Volume},
     },
+    failure::Failure,
     names::{
         BOOTSTRAP_PROTOCOL, BOOTSTRAP_VERSION, CLUSTER_UID, RESTORED_FROM, ZONE, label_selector,
     },
@@ -159,6 +160,7 @@ pub async fn observe(
         gateway_is_outdated: None,
         missing_class: missing_class(client, &cluster).await?,
         unordered: false,
+        awaits_client_list: false,
         reports: BTreeMap::new(),
         storage: BTreeMap::new(),
         histories: BTreeMap::new(),
@@ -188,10 +190,11 @@ pub async fn observe(
         let mut told = unprovisioned(client, &view.cluster.names.namespace, &view.volumes).await;
         for (ordinal, pod) in &mut view.pods {
             // Events of a claim that has its volume by now say nothing about the pod, which may vote.
-            let volume = view.volumes.get(ordinal).filter(|volume| volume.pending);
+            let volume = view.volumes.get_mut(ordinal).filter(|volume| volume.pending);
             let Some(volume) = volume else { continue };
             let Some(why) = told.remove(&volume.uid) else { continue };
-            let why = format!("its volume claim {} {}: {why}", volume.name, super::view::NO_VOLUME);
+            volume.provisioning_failure = Some(why.clone());
+            let why = format!("its volume claim {} gets no volume: {why}", volume.name);
             let all: Vec<String> = pod.trouble.take().into_iter().chain([why]).collect();
             pod.trouble = Some(all.join("; "));
         }
@@ -252,7 +255,7 @@ async fn missing_class(client: &Client, cluster: &Cluster) -> Result<Option<Stri
     match Api::<StorageClass>::all(client.clone()).get_metadata_opt(class).await {
         Ok(found) => Ok(found.is_none().then(|| class.clone())),
         // A name that no object can have is refused too.
-        Err(error) if crate::api::is_refusal(&error) => Ok(None),
+        Err(error) if Failure::of_request(&error).reason.is_some() => Ok(None),
         Err(error) => Err(error),
     }
 }

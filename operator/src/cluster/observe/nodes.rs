@@ -6,6 +6,7 @@ use crate::{
         validate::{Cluster, control_address},
         view::{Attested, GenesisFound, Measured, Newcomer, Pod, Report, View},
     },
+    failure::Failure,
     names::{PEER_PORT, token_audience},
     nodes::{Contact, NodeClient, NodeError},
 };
@@ -186,7 +187,7 @@ enum Unattested {
     #[error(transparent)]
     Node(#[from] NodeError),
     /// The API server did not judge the token.
-    #[error("the TokenReview of its token failed: {}", crate::api::message(.0))]
+    #[error("the TokenReview of its token failed: {}", Failure::of_request(.0))]
     Review(#[source] kube::Error),
     /// The answer is not that of the pod at the address.
     #[error(transparent)]
@@ -200,7 +201,10 @@ impl From<Unattested> for Report {
     fn from(error: Unattested) -> Self {
         match error {
             Unattested::Node(error) => error.into(),
-            Unattested::Review(_) => Self::Silent(error.to_string()),
+            Unattested::Review(ref source) => Self::Unreviewed(Failure {
+                message: error.to_string(),
+                ..Failure::of_request(source)
+            }),
             Unattested::Unproven(_) | Unattested::Possession(_) => Self::Refused(error.to_string()),
         }
     }

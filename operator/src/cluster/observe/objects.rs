@@ -187,6 +187,7 @@ pub(super) fn read_volume(
         capacity,
         pending: claim.status.as_ref().and_then(|status| status.phase.as_deref())
             == Some("Pending"),
+        provisioning_failure: None,
         owned,
         departing: departing || of_an_earlier_set,
         retired: claim.labels().contains_key(RETIRED),

@@ -18,6 +18,11 @@ pub(super) fn is_done(view: &View) -> bool {
     if has_diverged || !cluster.drains() || !has_waited || view.gateway_remains {
         return false;
     }
+    // A revocation reaches the bucket only through a new archiver pod. If the old one sufficed, a
+    // client that was revoked just before a switchover would be admitted again after it.
+    if view.awaits_client_list {
+        return false;
+    }
     let nodes = view.reports.values().filter_map(|report| match report {
         Report::Status(status) => Some(status),
         _ => None,

@@ -6,14 +6,14 @@
 //! of its own, so that it is never taken for the old one, should that be alive. What the nodes have
 //! counts only once the Job for the backup and the point in the spec has succeeded.
 
-use super::{Plan, Restore, Stage, Step};
+use super::{Plan, Restore, RestoreWarning, Stage, Step};
 use crate::{
-    api,
     cluster::{
         snapshot::RestoreSnapshot,
         validate::{Cluster, Settings},
         view::View,
     },
+    failure::Failure,
     job::{ObservedJob, Run},
     quantity::thousandths,
     resources::backup::jobs::{JobBuilder, RESTORES, restore_name},
@@ -33,8 +33,8 @@ use std::time::Duration;
 /// How long a finished Job stays before it is retried.
 const RETRY_DELAY: Duration = Duration::from_secs(60);
 
-/// The end of the old chain, and a warning if restoring it is a rollback.
-pub(crate) type Complete = (Origin, Option<String>);
+/// The end of the old chain, and a warning if the restore leaves something out.
+pub(crate) type Complete = (Origin, Option<RestoreWarning>);
 
 pub(crate) enum RestoreStep {
     CreateKey(Box<Secret>),
@@ -60,7 +60,7 @@ pub(crate) struct Target {
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Pending {
     /// The API server did not do what was asked.
-    #[error("{}", api::message(.0))]
+    #[error("{}", Failure::of_request(.0))]
     Api(#[from] kube::Error),
     #[error("Secret {0} with the control key is not usable")]
     ControlKey(String),
@@ -79,7 +79,7 @@ pub(crate) enum Pending {
     Records { sequence: u64, job: String },
     /// The Job cannot, or its pod does not begin. It is tried again.
     #[error("Job {job}: {why}")]
-    Job { job: String, why: String },
+    Job { job: String, why: Failure },
     /// The Job failed. Another one is created after a delay.
     #[error("Job {job} failed: {why}")]
     Failed { job: String, why: String },
@@ -118,12 +118,13 @@ pub(crate) fn pending<'a>(cluster: &'a Cluster, plan: &Plan) -> Option<&'a Recov
     Some(&cluster.spec.bootstrap.as_ref()?.recovery)
 }
 
-/// Makes the genesis in `plan` continue the old chain, or withholds it.
-pub(crate) fn gate_genesis(plan: &mut Plan, result: Result<Complete, Pending>) {
+/// Returns a plan whose genesis continues the old chain, or one that withholds the genesis.
+pub(crate) fn gate_genesis(plan: Plan, result: Result<Complete, Pending>) -> Plan {
+    let Plan { mut assessment, mut steps } = plan;
     match result {
-        Ok((origin, rollback)) => {
-            plan.rollback = rollback;
-            for step in &mut plan.steps {
+        Ok((origin, warning)) => {
+            assessment.restore_warning = warning;
+            for step in &mut steps {
                 let Step::CreateGenesis(genesis) = step else { continue };
                 // The genesis was planned before its nodes were asked.
                 genesis.created_ms = genesis.created_ms.max(origin.time_ms);
@@ -131,8 +132,8 @@ pub(crate) fn gate_genesis(plan: &mut Plan, result: Result<Complete, Pending>) {
             }
         }
         Err(waits) => {
-            plan.steps.retain(|step| !matches!(step, Step::CreateGenesis(_)));
-            plan.restore = Some(match waits {
+            steps.retain(|step| !matches!(step, Step::CreateGenesis(_)));
+            assessment.restore = Some(match waits {
                 Pending::Records { sequence: 0, .. } => Restore::Starting,
                 Pending::Records { .. } | Pending::Payloads(_) => Restore::Running,
                 Pending::Api(_)
@@ -142,9 +143,17 @@ pub(crate) fn gate_genesis(plan: &mut Plan, result: Result<Complete, Pending>) {
                 | Pending::Job { .. } => Restore::Hindered,
                 _ => Restore::Failed,
             });
-            plan.stage = Stage::Bootstrapping(format!("restores the old chain: {waits}"));
+            let message = format!("restores the old chain: {waits}");
+            let reason = match &waits {
+                Pending::Api(error) => Failure::of_request(error).reason,
+                Pending::Job { why, .. } => why.reason,
+                _ => None,
+            };
+            assessment.stage = Stage::Bootstrapping(message.clone());
+            assessment.bootstrap_rejection = Failure { message, reason }.rejection();
         }
     }
+    Plan { assessment, steps }
 }
 
 /// The next steps, and the state of the restore if they succeed.
@@ -175,7 +184,7 @@ fn advance(
     if let Some(live) = live {
         let Some(restores) = live.annotation(RESTORES) else {
             let why = "it exists but does not belong to this CretoCluster; delete or rename it";
-            return Err(Pending::Job { job, why: why.to_owned() });
+            return Err(Pending::Job { job, why: why.to_owned().into() });
         };
         if without_settings(restores) != builder.restores(&target.what)
             || live.is_outdated(&builder.revision())
@@ -190,14 +199,14 @@ fn advance(
     let run = live.map(|live| &live.run);
     if let Some(origin) = agreed(run, &snapshot.responses, target.chain_id) {
         return match origin.time_ms.saturating_sub(now.as_millisecond().unsigned_abs()) {
-            0 => Ok((origin, rollback(run))),
+            0 => Ok((origin, warning(run))),
             left => Err(Pending::Payloads(left.div_ceil(1000))),
         };
     }
     let Some(seed) = snapshot.key.as_ref().map_or(Some(snapshot.entropy), |key| builder.seed(key))
     else {
         let why = format!("Secret {job} is not of this CretoCluster; delete it, if it stays");
-        return Err(Pending::Job { job, why });
+        return Err(Pending::Job { job, why: why.into() });
     };
     if snapshot.key.is_none() {
         steps.push(RestoreStep::CreateKey(Box::new(builder.key(&job, &seed))));
@@ -212,11 +221,13 @@ fn advance(
     if live.finished_at.is_some_and(|at| now.duration_since(at).unsigned_abs() > RETRY_DELAY) {
         steps.push(RestoreStep::DeleteJob(Box::new(live.job.clone())));
     }
-    Err(match (&live.run, live.blocker.clone().or_else(|| live.last_failure())) {
-        (Run::Failed(why), _) => Pending::Failed { job, why: why.clone() },
-        (_, Some(why)) => Pending::Job { job, why },
-        (_, None) => Pending::Records { sequence, job },
-    })
+    Err(
+        match (&live.run, live.blocker.clone().or_else(|| live.last_failure().map(Failure::from))) {
+            (Run::Failed(why), _) => Pending::Failed { job, why: why.clone() },
+            (_, Some(why)) => Pending::Job { job, why },
+            (_, None) => Pending::Records { sequence, job },
+        },
+    )
 }
 
 /// Operators up to 0.4 added a hash of the pod's settings. An upgrade must not restart their Job.
@@ -229,7 +240,7 @@ fn without_settings(restores: &str) -> String {
 
 /// A warning if the Job found a newer backup of this cluster than the one that it restored, or had
 /// to leave records out.
-fn rollback(ran: Option<&Run>) -> Option<String> {
+fn warning(ran: Option<&Run>) -> Option<RestoreWarning> {
     let Some(Run::Succeeded(result)) = ran else { return None };
     let result: serde_json::Value = serde_json::from_str(result).ok()?;
     let newer = result["newerBackup"].as_str().map(|newer| {
@@ -239,7 +250,9 @@ fn rollback(ran: Option<&Run>) -> Option<String> {
         )
     });
     let omitted = result["warning"].as_str().map(str::to_owned);
-    newer.into_iter().chain(omitted).reduce(|newer, omitted| format!("{newer}; {omitted}"))
+    let omits_newer_backup = newer.is_some();
+    let message = newer.into_iter().chain(omitted).reduce(|all, next| format!("{all}; {next}"))?;
+    Some(RestoreWarning { message, omits_newer_backup })
 }
 
 /// The end of the old chain, if the Job for it ended well, every node has it and all have the same.
@@ -373,7 +386,9 @@ mod tests {
             "id": "latest", "chainId": chain, "end": end, "newestMb": 256, "startAfterHidden": true,
         });
         let destination = json!({ "s3": { "bucket": "replica" } });
-        let backup = json!({ "destination": destination, "continuous": { "history": {} } });
+        let backup = json!({
+            "destination": destination, "continuous": { "history": {} }, "abandonedChains": [chain],
+        });
         let bootstrap = json!({ "recovery": recovery });
         let spec = json!({ "replicas": 4, "api": {}, "backup": backup, "bootstrap": bootstrap });
         let (view, settings) = (testing::World::new(spec).view(), testing::settings());
@@ -381,8 +396,12 @@ mod tests {
         let job = json!(testing::builder(&view.cluster, &settings).restore(&target.what, &[]));
         let container = &job["spec"]["template"]["spec"]["containers"][0];
         assert!(container["args"].as_array().unwrap().contains(&json!(format!("--end={end}"))));
-        for (name, value) in [("NEWEST", "256"), ("START_AFTER_HIDDEN", "true")] {
-            let variable = json!({ "name": format!("CRETO_RESTORE_{name}"), "value": value });
+        for (name, value) in [
+            ("RESTORE_NEWEST", "256"),
+            ("RESTORE_START_AFTER_HIDDEN", "true"),
+            ("ABANDONED_CHAINS", &chain),
+        ] {
+            let variable = json!({ "name": format!("CRETO_{name}"), "value": value });
             assert!(container["env"].as_array().unwrap().contains(&variable), "{name}");
         }
     }
@@ -438,9 +457,11 @@ mod tests {
 
     #[test]
     fn newer_backup_in_the_result_of_the_job_is_a_warning() {
-        let warning = |result: &str| rollback(Some(&Run::Succeeded(result.into())));
-        assert!(warning(r#"{"newerBackup":"backup friday"}"#).unwrap().contains("backup friday"));
-        assert_eq!(warning(r#"{"warning":"it starts late"}"#).unwrap(), "it starts late");
+        let warning = |result: &str| warning(Some(&Run::Succeeded(result.into())));
+        let newer = warning(r#"{"newerBackup":"backup friday"}"#).unwrap();
+        assert!(newer.omits_newer_backup && newer.message.contains("backup friday"));
+        let late = warning(r#"{"warning":"it starts late"}"#).unwrap();
+        assert_eq!((&*late.message, late.omits_newer_backup), ("it starts late", false));
         assert_eq!((warning(r#"{"newerBackup":null}"#), warning("{}")), (None, None));
     }
 

@@ -4,7 +4,7 @@ use super::step::{Part, Step};
 use crate::{
     cluster::{
         identity::ChainIdentity,
-        view::{AdminKey, GenesisFound, NO_VOLUME, View, Volume},
+        view::{AdminKey, GenesisFound, View, Volume},
     },
     names::CLUSTER_UID,
     quantity,
@@ -95,8 +95,8 @@ enum FailingClass {
     Missing,
 }
 
-fn failing_class(view: &View, ordinal: usize, claim: &Volume) -> Option<FailingClass> {
-    let (_, failure) = view.pods.get(&ordinal)?.trouble.as_ref()?.split_once(NO_VOLUME)?;
+fn failing_class(view: &View, claim: &Volume) -> Option<FailingClass> {
+    let failure = claim.provisioning_failure.as_ref()?;
     // Kubernetes reports a missing class only in the text of an Event.
     let not_found = |class: &String| format!("storage.k8s.io {class:?} not found");
     let is_missing = claim.class.as_ref().is_some_and(|class| failure.contains(&not_found(class)));
@@ -115,7 +115,7 @@ pub(super) fn unbound(view: &View) -> Option<String> {
     }
     view.validators().into_iter().find_map(|ordinal| {
         let claim = view.volumes.get(&ordinal).filter(|claim| claim.pending && !claim.departing)?;
-        let first_step = match failing_class(view, ordinal, claim)? {
+        let first_step = match failing_class(view, claim)? {
             FailingClass::Outdated => "unless you are restoring its volume by hand,",
             FailingClass::Missing => {
                 "create that class, or correct spec.storage.storageClassName and"
@@ -153,7 +153,7 @@ pub(super) fn deleted(view: &View) -> Option<String> {
 pub(super) fn failed_claims(view: &View, identity: &ChainIdentity) -> Vec<Step> {
     let validators = view.validators();
     let steps = view.volumes.iter().filter_map(|(ordinal, claim)| {
-        let is_outdated = failing_class(view, *ordinal, claim)? == FailingClass::Outdated;
+        let is_outdated = failing_class(view, claim)? == FailingClass::Outdated;
         let is_unused = claim.pending && (identity.born.is_none() || !validators.contains(ordinal));
         let is_ours = claim.cluster_uid.as_ref() == Some(&identity.cluster_uid);
         (is_outdated && is_unused && is_ours && !claim.departing).then(|| Step::Remove {

@@ -6,7 +6,7 @@ use crate::{
     cluster::{
         plan::components::{admin_record, ledger_search, schedule::is_first_backup_due},
         snapshot::{Due, RecordedSettings},
-        status::{awaits_credentials, backups::Health, components::Assessment, credentials},
+        status::{awaits_credentials, backups::Health, components::CheckResults, credentials},
         validate::Cluster,
     },
     metrics::Metrics,
@@ -43,7 +43,7 @@ pub(crate) struct LastChecks {
     pub(crate) backups_at: Option<Instant>,
     metadata_at: Option<Instant>,
     was_first_backup_due: bool,
-    pub(crate) assessment: Assessment,
+    pub(crate) results: CheckResults,
     /// The settings that `creto.admin` has, while the access record is on.
     pub(crate) recorded: RecordedSettings,
 }
@@ -56,7 +56,7 @@ impl LastChecks {
         chain: &CretoClusterStatus,
         timing: &Timing,
     ) -> Due {
-        let (spec, Assessment { health, failed, lag, .. }) = (&cluster.spec, &self.assessment);
+        let (spec, CheckResults { health, failed, lag, .. }) = (&cluster.spec, &self.results);
         let is_edited =
             std::mem::replace(&mut self.generation, cluster.generation) != cluster.generation;
         let start = |last: &mut Option<Instant>, interval: Duration, is_urgent: bool| {
@@ -87,7 +87,7 @@ impl LastChecks {
             || spec.bootstrap.is_some()
             || health.as_ref().is_some_and(|health| health.last.is_some())
             || *failed
-            || self.assessment.metadata_error.is_some()
+            || self.results.metadata_error.is_some()
             || inherits
             || cluster.requires_archived()
             || admin_record::is_enabled(cluster)
@@ -98,7 +98,7 @@ impl LastChecks {
         self.cluster = [cluster.names.namespace.clone(), cluster.names.cluster.clone()];
         let backups = start(&mut self.backups_at, interval, is_urgent);
         let interval = if inherits { METADATA_INTERVAL } else { Duration::MAX };
-        let has_failed = self.assessment.metadata_error.is_some();
+        let has_failed = self.results.metadata_error.is_some();
         let metadata =
             backups && !spec.paused && start(&mut self.metadata_at, interval, has_failed);
         Due {
@@ -133,7 +133,7 @@ impl Checks {
         all.retain(|_, last| last.used_at.is_some_and(|at| at.elapsed() < EXPIRY));
         let ill = all
             .values()
-            .filter(|last| last.assessment.health.as_ref().is_some_and(Health::is_unhealthy));
+            .filter(|last| last.results.health.as_ref().is_some_and(Health::is_unhealthy));
         metrics.backups_unhealthy.set(i64::try_from(ill.count()).unwrap_or(i64::MAX));
         metrics.backup_verified.reset();
         metrics.backup_max_age.reset();
@@ -148,8 +148,8 @@ impl Checks {
         metrics.superseded.reset();
         metrics.standby_archived.reset();
         metrics.standby_max_age.reset();
-        for LastChecks { cluster, assessment, .. } in clusters {
-            let Assessment { health, lag, is_superseded, replica, .. } = assessment;
+        for LastChecks { cluster, results, .. } in clusters {
+            let CheckResults { health, lag, is_superseded, replica, .. } = results;
             if lag.is_some() {
                 metrics.superseded.with_label_values(cluster).set((*is_superseded).into());
             }

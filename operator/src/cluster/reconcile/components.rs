@@ -5,8 +5,8 @@ use crate::{
         apply::components::{apply, write_secrets},
         notice::Notice,
         observe::components::observe,
-        plan::components::{Component, plan},
-        status::{components::derive, credentials},
+        plan::components::{Component, Plan, plan},
+        status::{components::derive, credentials, outcome::Outcome},
         validate::Cluster,
     },
     context::Context,
@@ -39,22 +39,17 @@ pub(crate) async fn reconcile(
         write_secrets(client, cluster, &mut snapshot, planned.secrets).await;
         planned = plan(cluster, settings, status, &snapshot);
     }
-    let applied = apply(client, clock, cluster, &snapshot, &mut planned).await;
+    let Plan { assessment, writes, .. } = planned;
+    let applied = apply(client, clock, cluster, &snapshot, writes).await;
 
+    let outcome = Outcome { assessment: &assessment, applied: &applied };
     checks.of(&cluster.uid, |last| {
-        notices.extend(derive(
-            cluster,
-            &snapshot,
-            &planned,
-            &applied,
-            &mut last.assessment,
-            status,
-        ));
+        notices.extend(derive(cluster, &snapshot, &outcome, &mut last.results, status));
         last.credentials_inputs = credentials::inputs(cluster, status);
-        if planned.error(Component::AdminRecord).is_none()
-            && let Some(recorded) = planned.recorded
+        if outcome.error(Component::AdminRecord).is_none()
+            && let Some(recorded) = &assessment.recorded
         {
-            last.recorded = recorded;
+            last.recorded.clone_from(recorded);
         }
     });
     if applied.changed_schedule {

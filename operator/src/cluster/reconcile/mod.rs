@@ -16,11 +16,12 @@ use crate::{
         apply::{self, Applied, Notice, StepError},
         identity::RefusalReason,
         observe::{self, Observation, observe},
-        plan::{Plan, Stage, Step, plan, restore},
+        plan::{Assessment, Plan, Stage, Step, plan, restore},
         status::{self, Reason, condition},
         validate::Cluster,
     },
     context::{Context, ReconcileError, contained},
+    failure::Failure,
     health::PassEnd,
     subresource::apply_status,
     timing::Timing,
@@ -82,11 +83,12 @@ where
     };
     let result = contained(look).await;
     timer.observe_duration();
-    context.health.pass_ended(match &result {
+    let end = match &result {
         Ok(done) if done.is_complete => PassEnd::Ok,
         Ok(_) => PassEnd::Incomplete,
         Err(_) => PassEnd::Error,
-    });
+    };
+    context.health.pass_ended(end, context.clock.now());
     result.map(|done| done.action)
 }
 
@@ -237,20 +239,20 @@ async fn reconcile_cluster(place: &Place, context: &Context) -> Result<Done, Rec
     let now = context.clock.now();
     let (mut status, done) = match &outcome {
         Ok(round) => (
-            status::derive(&round.cluster, &round.plan, &round.applied, now),
+            status::derive(&round.cluster, &round.plan.assessment, &round.applied, now),
             Done {
                 action: round.next(&context.settings.timing),
                 is_complete: round.applied.errors.is_empty(),
             },
         ),
         Err(error) => {
-            let error = crate::api::message(error);
+            let Failure { message, reason } = Failure::of_request(error);
             let message = format!(
-                "the operator cannot read its objects from the API server: {error}; retrying"
+                "the operator cannot read its objects from the API server: {message}; retrying"
             );
             let mut known = previous.clone();
             context.memories.of(&place.uid, |memory| memory.recall(&mut known));
-            let status = status::without_look(&known, &message, now);
+            let status = status::without_look(&known, &Failure { message, reason }, now);
             (
                 status,
                 Done {
@@ -268,9 +270,9 @@ async fn reconcile_cluster(place: &Place, context: &Context) -> Result<Done, Rec
         }
         Err(_) => Vec::new(),
     };
-    let plan = outcome.as_ref().ok().map(|round| &round.plan);
+    let assessment = outcome.as_ref().ok().map(|round| &round.plan.assessment);
     let told = context.memories.of(&place.uid, |memory| memory.told(&previous));
-    let changes = status::transitions(&place.uid, &told, &status, plan);
+    let changes = status::transitions(&place.uid, &told, &status, assessment);
     for notice in notices.into_iter().chain(changes) {
         publish(context, place, notice).await;
     }
@@ -327,14 +329,15 @@ struct Round {
 impl Round {
     /// When to requeue.
     fn next(&self, timing: &Timing) -> Action {
+        let Plan { assessment, steps } = &self.plan;
         let is_changing = !self.applied.errors.is_empty()
-            || !self.plan.steps.is_empty()
-            || (self.plan.stage != Stage::Bootstrapped && !self.plan.is_standing_by);
-        match &self.plan.stage {
+            || !steps.is_empty()
+            || (assessment.stage != Stage::Bootstrapped && !assessment.is_standing_by);
+        match &assessment.stage {
             Stage::Refused(_) => Action::requeue(timing.reconcile),
-            _ if !is_changing && self.plan.hibernation == Some(0) => Action::requeue(SLOW_REQUEUE),
-            _ if !is_changing && self.plan.is_standing_by => Action::requeue(timing.reconcile),
-            _ if is_changing || self.plan.roll.participating() < self.plan.roll.quorum.n => {
+            _ if !is_changing && assessment.hibernation == Some(0) => Action::requeue(SLOW_REQUEUE),
+            _ if !is_changing && assessment.is_standing_by => Action::requeue(timing.reconcile),
+            _ if is_changing || assessment.roll.participating() < assessment.roll.quorum.n => {
                 Action::requeue(timing.reconcile_changing)
             }
             _ => Action::requeue(timing.reconcile),
@@ -358,11 +361,13 @@ async fn reconcile_chain(
         let mut seen = observe(&context.client, connector, clock, cluster, &known).await?;
         seen.view.unordered =
             context.memories.of(&place.uid, |memory| memory.unordered(Instant::now()));
+        seen.view.awaits_client_list = seen.view.cluster.backs_up_clients()
+            && !context.checks.of(&place.uid, |last| last.results.has_current_archiver);
         let plan = plan_round(context, &seen, earlier.take()).await;
         let applied = apply_steps(context, place, &seen, &plan).await?;
         let opens_the_way = plan.steps.iter().any(|step| !step.ends_the_pass())
             && !plan.steps.iter().any(|step| matches!(step, Step::Reconfigure(_)));
-        let idle = round == 1 && plan.steps.is_empty() && plan.unavailable.is_empty();
+        let idle = round == 1 && plan.steps.is_empty() && plan.assessment.unavailable.is_empty();
         let answers = if idle { Answers::of(&seen) } else { None };
         cluster = seen.view.cluster;
         if opens_the_way
@@ -370,7 +375,7 @@ async fn reconcile_chain(
             && round < MAX_ROUNDS
             && let Some(newest) = newest(context, place).await?
         {
-            (cluster, earlier) = (newest, Some(plan));
+            (cluster, earlier) = (newest, Some(plan.assessment));
             continue;
         }
         return Ok(Round { cluster, plan, applied, answers });
@@ -378,18 +383,20 @@ async fn reconcile_chain(
 }
 
 /// Plans one round, after the `earlier` one of the same reconcile. The plan is final.
-async fn plan_round(context: &Context, seen: &Observation, earlier: Option<Plan>) -> Plan {
+async fn plan_round(context: &Context, seen: &Observation, earlier: Option<Assessment>) -> Plan {
     // The nodes may take seconds to respond, and no report may be newer than the plan.
     let now = context.clock.now();
-    let mut plan = plan(&seen.view, &context.settings, to_ms(now));
-    if let Some(recovery) = restore::pending(&seen.view.cluster, &plan) {
-        restore::gate_genesis(&mut plan, reconcile_restore(context, seen, recovery, now).await);
+    let plan = plan(&seen.view, &context.settings, to_ms(now));
+    let plan = match restore::pending(&seen.view.cluster, &plan) {
+        Some(recovery) => {
+            restore::gate_genesis(plan, reconcile_restore(context, seen, recovery, now).await)
+        }
+        None => plan,
+    };
+    match earlier {
+        Some(earlier) => Plan { assessment: plan.assessment.after(earlier), steps: plan.steps },
+        None => plan,
     }
-    // The round after the bootstrap sees neither the measurements nor the restore any more.
-    let Some(earlier) = earlier else { return plan };
-    let preflight = plan.preflight.take().or(earlier.preflight);
-    let rollback = plan.rollback.take().or(earlier.rollback);
-    Plan { preflight, rollback, ..plan }
 }
 
 /// Advances the restore that has to precede the genesis. Returns its result once it is complete.

@@ -53,6 +53,8 @@ struct Server {
     admission: Option<fn(&str, &mut Value)>,
     /// A label without which no object is created.
     required_label: Option<&'static str>,
+    /// Whether a list of the gateway's pods is empty. Otherwise lists ignore their selector.
+    has_no_gateway: bool,
     version: u64,
     /// Kills the operator after one of its writes.
     fuse: Arc<Fuse>,
@@ -281,7 +283,14 @@ fn serve(server: &Shared) -> Client {
             let bytes = body.collect().await.unwrap().to_bytes();
             let body = serde_json::from_slice(&bytes).unwrap_or(Value::Null);
             let (method, path) = (parts.method, parts.uri.path());
-            let response = server.lock().unwrap().handle(&method, path, &body);
+            let lists_gateways = path.ends_with("/pods")
+                && parts.uri.query().is_some_and(|selector| selector.contains("cretoai-api"));
+            let response = match &mut *server.lock().unwrap() {
+                server if lists_gateways && server.has_no_gateway => {
+                    answer(StatusCode::OK, &json!({ "metadata": {}, "items": [] }))
+                }
+                server => server.handle(&method, path, &body),
+            };
             if method != Method::GET && !path.ends_with("/tokenreviews") && fuse.wrote() {
                 unheard.push(send);
             } else {

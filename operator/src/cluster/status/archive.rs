@@ -3,15 +3,16 @@
 use super::{
     anchors, condition,
     lag::{Lag, Observed, Report},
+    outcome::Outcome,
 };
 use crate::{
-    api::creation_failure,
     cluster::{
         Finding, destinations,
-        plan::components::{Component, Plan},
+        plan::components::Component,
         snapshot::{Snapshot, running_ip},
         validate::Cluster,
     },
+    failure::Failure,
     job::start_failure,
     resources::{
         Key, Kind,
@@ -32,12 +33,12 @@ use kube::ResourceExt;
 pub(super) fn assess(
     cluster: &Cluster,
     snapshot: &Snapshot,
-    plan: &Plan,
+    outcome: &Outcome<'_>,
     before: Option<&Lag>,
 ) -> Option<Lag> {
     let (backup, spec) = cluster.spec.backup.as_ref().zip(cluster.continuous())?;
     let observed =
-        cluster.status.chain_id.as_ref().map(|_| archivers(cluster, backup, snapshot, plan));
+        cluster.status.chain_id.as_ref().map(|_| archivers(cluster, backup, snapshot, outcome));
     let observed = observed.unwrap_or_default();
     let (has_history, place) = (observed.has_history, backup.destination.place());
     let mut lag = Lag::new(cluster, (spec, place), before, observed, snapshot.now);
@@ -51,30 +52,36 @@ pub(super) fn assess(
 }
 
 /// Why the Deployment `name` gets no pod, such as a quota.
-fn replica_failure(snapshot: &Snapshot, name: String) -> Option<String> {
+pub(super) fn replica_failure(snapshot: &Snapshot, name: String) -> Option<Failure> {
     let deployment = snapshot.object(&Key { kind: Kind::Deployment, name }).ok()??;
     let mut conditions = deployment.pointer("/status/conditions")?.as_array()?.iter();
     let failure =
         conditions.find(|found| found["type"] == "ReplicaFailure" && found["status"] == "True")?;
-    Some(creation_failure("the pod", failure["message"].as_str()?))
+    Some(Failure::of_creation("the pod", failure["message"].as_str()?))
 }
 
-fn archivers(cluster: &Cluster, backup: &Backup, snapshot: &Snapshot, plan: &Plan) -> Observed {
+fn archivers(
+    cluster: &Cluster,
+    backup: &Backup,
+    snapshot: &Snapshot,
+    outcome: &Outcome<'_>,
+) -> Observed {
     // The plan has the error if the pods are unknown.
     let mut pods = snapshot.pods(&selector(&cluster.names, "archiver")).unwrap_or_default();
     // A pod with outdated Secrets must not hide that its successor fails.
-    let inputs = plan.archiver_inputs.as_ref().filter(|_| !cluster.spec.paused);
+    let inputs = outcome.assessment.archiver_inputs.as_ref().filter(|_| !cluster.spec.paused);
     pods.retain(|pod| {
         pod.metadata.deletion_timestamp.is_none()
             && (inputs.is_none() || pod.annotations().get(INPUTS) == inputs)
             && pod.annotations().get(PLACE) == Some(&backup.destination.place())
     });
-    let cause = plan
+    let cause = outcome
         .error(Component::Archiver)
-        .or_else(|| plan.error(Component::ArchiverKey))
-        .or_else(|| replica_failure(snapshot, cluster.names.archiver()))
+        .or_else(|| outcome.error(Component::ArchiverKey))
+        .or_else(|| replica_failure(snapshot, cluster.names.archiver()).map(|it| it.message))
         .or_else(|| pods.iter().copied().find_map(start_failure));
-    let (note, history) = (plan.expiry_note.clone(), history(cluster, snapshot, plan));
+    let (note, history) =
+        (outcome.assessment.expiry_note.clone(), history(cluster, snapshot, outcome));
     let mut observed = Observed { cause, note, history, ..Observed::default() };
     let known = &snapshot.due.destinations;
     let source = destinations::source(known, backup).map(Destination::place);
@@ -101,13 +108,13 @@ fn archivers(cluster: &Cluster, backup: &Backup, snapshot: &Snapshot, plan: &Pla
 }
 
 /// The condition HistoryAvailable. It stays until a reader that was switched off is gone.
-fn history(cluster: &Cluster, snapshot: &Snapshot, plan: &Plan) -> Option<Finding> {
+fn history(cluster: &Cluster, snapshot: &Snapshot, outcome: &Outcome<'_>) -> Option<Finding> {
     let is_wanted = cluster.continuous()?.history.is_some();
     if !is_wanted {
         cluster.condition(condition::HISTORY)?;
     }
     let pods = snapshot.pods(&selector(&cluster.names, "history"));
-    Some(match (plan.error(Component::History), pods) {
+    Some(match (outcome.error(Component::History), pods) {
         (Some(error), _) => judge(&[], Some(error)),
         _ if !is_wanted && cluster.spec.paused => {
             ("Unknown", "Paused", "the reader stays while spec.paused is set".into())
@@ -122,10 +129,12 @@ fn history(cluster: &Cluster, snapshot: &Snapshot, plan: &Plan) -> Option<Findin
         _ if cluster.hibernates() => ("Unknown", "NotRunning", "the cluster hibernates".into()),
         (_, Err(error)) => judge(&[], Some(error.to_string())),
         (_, Ok(mut pods)) => {
-            pods.retain(|pod| pod.annotations().get(INPUTS) == plan.history_inputs.as_ref());
+            pods.retain(|pod| {
+                pod.annotations().get(INPUTS) == outcome.assessment.history_inputs.as_ref()
+            });
             let reports =
                 pods.iter().filter_map(|pod| snapshot.report(pod, HISTORY_STATUS_PATH).ok()?);
-            let cause = replica_failure(snapshot, cluster.names.history());
+            let cause = replica_failure(snapshot, cluster.names.history()).map(|it| it.message);
             let cause = cause.or_else(|| pods.iter().copied().find_map(start_failure));
             judge(&Vec::from_iter(reports), cause)
         }

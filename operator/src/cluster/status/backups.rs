@@ -10,7 +10,7 @@ use crate::{
     },
     text::bytes,
 };
-use cretoai_crds::{Backup, CretoBackup, CretoBackupStatus, LastBackup, conditions::REFUSAL};
+use cretoai_crds::{Backup, CretoBackup, CretoBackupStatus, LastBackup, conditions::Rejection};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
 /// How long after its scheduled time a backup may be missing. It covers a change to winter time.
@@ -94,9 +94,10 @@ fn lateness(due: &Due, unfinished: Option<&CretoBackup>) -> (Timestamp, String) 
 }
 
 /// Why the API server refuses an object of this backup, while the backup waits for that.
-pub(super) fn refusal(backup: &CretoBackup) -> Option<String> {
-    let (name, why) = (backup.metadata.name.as_ref()?, backup.status.as_ref()?.message.as_ref()?);
-    (is_unfinished(backup) && why.contains(REFUSAL)).then(|| format!("backup {name}: {why}"))
+pub(super) fn rejection(backup: &CretoBackup) -> Option<Rejection> {
+    let Rejection { reason, message } = Rejection::reported(&backup.status.as_ref()?.conditions)?;
+    let message = format!("backup {}: {message}", backup.metadata.name.as_ref()?);
+    is_unfinished(backup).then_some(Rejection { reason, message })
 }
 
 /// A message if the byte limit kept a verification from re-reading all that was due.
@@ -215,9 +216,13 @@ mod tests {
     fn refusal_counts_only_while_its_backup_is_unfinished() {
         for (phase, counts) in [("Pending", true), ("Running", true), ("Failed", false)] {
             let mut backup = backup(2, phase);
-            assert_eq!(refusal(&backup), None);
-            backup.status.as_mut().unwrap().message = Some(format!("{REFUSAL}: exceeded quota"));
-            assert_eq!(refusal(&backup).is_some(), counts, "{phase}");
+            assert_eq!(rejection(&backup), None);
+            let admitted = serde_json::json!([{
+                "type": "Admitted", "status": "False", "reason": "QuotaExceeded", "message": "",
+                "lastTransitionTime": Time(at(2)),
+            }]);
+            backup.status.as_mut().unwrap().conditions = serde_json::from_value(admitted).unwrap();
+            assert_eq!(rejection(&backup).is_some(), counts, "{phase}");
         }
     }
 

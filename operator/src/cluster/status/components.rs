@@ -1,25 +1,27 @@
 //! The part of the status that is about the components.
 
 use super::{
+    admission::{self, Rejections},
     archive,
-    backups::{Health, refusal},
+    backups::{Health, rejection},
     condition, credentials, find,
     lag::Lag,
-    missed_backup, pruning, set, successors,
+    missed_backup,
+    outcome::Outcome,
+    pruning, set, successors,
 };
 use crate::{
     cluster::{
-        Finding,
-        apply::components::Applied,
-        destinations,
+        Finding, destinations,
         notice::Notice,
         plan::components::{
-            Component, Permanent, Plan,
+            Component, Permanent,
             ledger_search::{self, Phase},
         },
         snapshot::Snapshot,
         validate::{Cluster, never_comes},
     },
+    failure::Failure,
     resources::backup::schedule,
     text::shorten,
     version,
@@ -35,7 +37,7 @@ const OUTDATED: &str = "the key ring needs a node image of 0.3.0 or later: until
 
 /// The results of the last checks, which stand until the next ones are due.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Assessment {
+pub(crate) struct CheckResults {
     pub(crate) health: Option<Health>,
     /// Whether the check of the backups has to be retried.
     pub(crate) failed: bool,
@@ -43,6 +45,11 @@ pub(crate) struct Assessment {
     pub(crate) lag: Option<Lag>,
     /// Why existing objects lack inherited metadata.
     pub(crate) metadata_error: Option<String>,
+    rejections: Rejections,
+    /// The digest of the Secrets of the last archiver that has reported a sequence.
+    archiver_inputs: Option<String>,
+    /// Whether that digest is current, so that the bucket has the current client list.
+    pub(crate) has_current_archiver: bool,
     /// Whether all gateways that report refuse writes.
     is_fenced: bool,
     /// Why the fence would not notice a successor.
@@ -58,20 +65,25 @@ pub(crate) struct Assessment {
 pub(crate) fn derive(
     cluster: &Cluster,
     snapshot: &Snapshot,
-    plan: &Plan,
-    applied: &Applied,
-    last: &mut Assessment,
+    outcome: &Outcome<'_>,
+    last: &mut CheckResults,
     status: &mut CretoClusterStatus,
 ) -> Option<Notice> {
     let (due, now, mut notice) = (&snapshot.due, snapshot.now, None);
-    earlier_ledger(cluster, plan, status, now);
-    standby(cluster, plan, last, status);
+    earlier_ledger(cluster, outcome, status, now);
+    standby(cluster, outcome, last, status);
     superseded(cluster, snapshot, last, status);
     if due.credentials {
-        credentials::derive(cluster, snapshot, plan, status);
+        credentials::derive(cluster, snapshot, outcome, status);
     }
     if due.archive || cluster.continuous().is_none() {
-        last.lag = archive::assess(cluster, snapshot, plan, last.lag.as_ref());
+        last.lag = archive::assess(cluster, snapshot, outcome, last.lag.as_ref());
+        // Only pods with these inputs count, and an archiver stores the list before any record.
+        let inputs = &outcome.assessment.archiver_inputs;
+        if last.lag.as_ref().is_some_and(|lag| lag.is_reported) {
+            last.archiver_inputs.clone_from(inputs);
+        }
+        last.has_current_archiver = inputs.is_none() || last.archiver_inputs == *inputs;
     }
     let findings = last.lag.as_ref().map(Lag::findings).unwrap_or_default();
     for (kind, finding) in
@@ -82,19 +94,22 @@ pub(crate) fn derive(
     if let Some(lag) = &last.lag {
         status.archive = Some(lag.status.clone());
     } else if due.archive
-        && plan.error(Component::Archiver).or(plan.error(Component::History)).is_none()
+        && outcome.error(Component::Archiver).or(outcome.error(Component::History)).is_none()
     {
         // The place stays until the archiver is gone, so that a failure is retried.
         status.archive = status.archive.take().and_then(destinations::remembered);
     }
     if due.backups {
-        match backup_health(cluster, snapshot, plan) {
+        match backup_health(cluster, snapshot, outcome) {
             Ok(mut health) => {
                 if let Some((_, _, message)) = &mut health.finding {
-                    notice = check_image(cluster, plan.key_ids.len(), message);
+                    notice = check_image(cluster, outcome.assessment.key_ids.len(), message);
                 }
-                last.pruning =
-                    pruning::finding(cluster, plan.error(Component::Watermark), &applied.pruning);
+                last.pruning = pruning::finding(
+                    cluster,
+                    outcome.error(Component::Watermark),
+                    &outcome.applied.pruning,
+                );
                 (last.failed, last.health) = (health.is_unhealthy(), Some(health));
             }
             Err(error) => {
@@ -109,22 +124,29 @@ pub(crate) fn derive(
         status.last_backup = health.last;
     }
     if due.metadata {
-        last.metadata_error = plan.error(Component::Metadata);
+        last.metadata_error = outcome.error(Component::Metadata);
     }
-    super::escalation::stall_on_refusal(cluster, status, last.metadata_error.as_ref(), now);
+    last.rejections.update(cluster, snapshot, outcome);
+    if let Some(rejection) = last.rejections.first() {
+        super::escalation::stall(cluster, status, &rejection.message, now);
+        if find(&status.conditions, condition::ADMITTED).is_none() {
+            admission::report(status, &cluster.status.conditions, Some(rejection.clone()), now);
+        }
+    }
     notice
 }
 
 /// Fails after a transient error, which says nothing about the backups.
-fn backup_health(cluster: &Cluster, snapshot: &Snapshot, plan: &Plan) -> Result<Health> {
+fn backup_health(cluster: &Cluster, snapshot: &Snapshot, outcome: &Outcome<'_>) -> Result<Health> {
     let mut refusals = Vec::new();
-    for (_, error) in plan.errors.iter().filter(|(of, _)| *of == Component::Schedule) {
+    for error in outcome.errors(Component::Schedule) {
         // After a refused Role, its RoleBinding fails with NotFound.
-        ensure!(error.is::<Permanent>() || !refusals.is_empty(), "{error:#}");
+        let is_lasting = error.is::<Permanent>() || Failure::of_error(error).reason.is_some();
+        ensure!(is_lasting || !refusals.is_empty(), "{error:#}");
         refusals.push(error.to_string());
     }
-    refusals.extend(plan.error(Component::KeyRing));
-    refusals.extend(snapshot.backups()?.iter().filter_map(refusal));
+    refusals.extend(outcome.error(Component::KeyRing));
+    refusals.extend(snapshot.backups()?.iter().filter_map(rejection).map(|it| it.message));
     let spec = cluster.spec.backup.as_ref();
     let text = spec.and_then(|spec| spec.schedule.as_deref());
     // The API server accepts such a schedule.
@@ -147,7 +169,12 @@ fn backup_health(cluster: &Cluster, snapshot: &Snapshot, plan: &Plan) -> Result<
     Ok(if refusals.is_empty() { health } else { health.without(&refusals) })
 }
 
-fn earlier_ledger(cluster: &Cluster, plan: &Plan, status: &mut CretoClusterStatus, now: Timestamp) {
+fn earlier_ledger(
+    cluster: &Cluster,
+    outcome: &Outcome<'_>,
+    status: &mut CretoClusterStatus,
+    now: Timestamp,
+) {
     let finding = match (ledger_search::phase(cluster, status), &cluster.spec.backup) {
         (Phase::Suspended, _) => return,
         (Phase::NotNeeded, _) | (_, None) => None,
@@ -157,9 +184,10 @@ fn earlier_ledger(cluster: &Cluster, plan: &Plan, status: &mut CretoClusterStatu
             Some(("Unknown", "WaitingForImage", why.to_owned()))
         }
         (phase, Some(backup)) => {
-            let error = plan.error(Component::LedgerSearch);
-            let result =
-                error.map(|why| ledger_search::failed(backup, &why)).or(plan.search_result.clone());
+            let error = outcome.error(Component::LedgerSearch);
+            let result = error
+                .map(|why| ledger_search::failed(backup, &why))
+                .or(outcome.assessment.search_result.clone());
             let has_last =
                 cluster.earlier_ledger().is_some_and(|last| last.reason != "WaitingForImage");
             if result.is_none() && has_last && phase == Phase::Searching {
@@ -174,10 +202,15 @@ fn earlier_ledger(cluster: &Cluster, plan: &Plan, status: &mut CretoClusterStatu
 }
 
 /// Updates `status.standby`. The last result stands while a search runs or fails.
-fn standby(cluster: &Cluster, plan: &Plan, last: &mut Assessment, status: &mut CretoClusterStatus) {
+fn standby(
+    cluster: &Cluster,
+    outcome: &Outcome<'_>,
+    last: &mut CheckResults,
+    status: &mut CretoClusterStatus,
+) {
     let spec = cluster.spec.backup.as_ref().and_then(|backup| backup.standby.as_ref());
     let spec = spec.filter(|_| cluster.is_standby() && !status.bootstrapped);
-    let replica = plan.replica.clone().or(status.standby.take()).unwrap_or_default();
+    let replica = outcome.assessment.replica.clone().or(status.standby.take()).unwrap_or_default();
     let archived_at = replica.archived_at.as_ref().map_or(0, |time| time.0.as_second());
     last.replica = spec.map(|spec| (archived_at, spec.max_age_seconds.into()));
     status.standby = spec.map(|_| replica);
@@ -187,7 +220,7 @@ fn standby(cluster: &Cluster, plan: &Plan, last: &mut Assessment, status: &mut C
 fn superseded(
     cluster: &Cluster,
     snapshot: &Snapshot,
-    last: &mut Assessment,
+    last: &mut CheckResults,
     status: &mut CretoClusterStatus,
 ) {
     if cluster.continuous().is_none() {

@@ -11,7 +11,7 @@ use k8s_openapi::{
 };
 
 /// No message is longer: `kubectl describe` should stay readable.
-const MAX_MESSAGE: usize = 2000;
+pub(super) const MAX_MESSAGE: usize = 2000;
 
 pub(super) fn conditions(
     before: &[Condition],

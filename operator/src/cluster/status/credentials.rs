@@ -2,10 +2,10 @@
 //!
 //! One about the gateway is True only if every running gateway pod confirms it.
 
-use super::{Reason, condition, find, recovery_file, set};
+use super::{Reason, condition, find, outcome::Outcome, recovery_file, set};
 use crate::cluster::{
     Finding,
-    plan::components::{Component, Plan, TokenFiles},
+    plan::components::{Component, TokenFiles},
     snapshot::{LostHosts, Snapshot},
     validate::Cluster,
 };
@@ -36,22 +36,23 @@ pub(crate) fn inputs(cluster: &Cluster, status: &CretoClusterStatus) -> Value {
 pub(super) fn derive(
     cluster: &Cluster,
     snapshot: &Snapshot,
-    plan: &Plan,
+    outcome: &Outcome<'_>,
     status: &mut CretoClusterStatus,
 ) {
     let (gateways, now) = (&snapshot.gateways, snapshot.now);
     if let Some(lost) = &snapshot.lost_hosts {
         set(status, condition::HOSTS, hosts(lost), now);
+        status.lost_nodes = lost.keys().cloned().collect();
     }
     if cluster.awaits_destination() {
         return;
     }
-    let failure = |component| Some(("False", "ReconcileFailed", plan.error(component)?));
+    let failure = |component| Some(("False", "ReconcileFailed", outcome.error(component)?));
     let certificate = failure(Component::Certificate).or_else(|| {
         let tls = cluster.spec.api.as_ref()?.tls.as_ref()?;
         Some(gateways.certificate(&tls.secret(&cluster.names.cluster), now))
     });
-    let TokenFiles { sources, hashes, withholds_prefixes } = &plan.token_files;
+    let TokenFiles { sources, hashes, withholds_prefixes } = &outcome.assessment.token_files;
     let loaded = match gateways.credentials(sources, hashes) {
         ("True", ..) if *withholds_prefixes => {
             let why = "topicPrefixes needs a gateway image of 0.4.0 or later; until then those \
@@ -61,7 +62,7 @@ pub(super) fn derive(
         finding => check_deadline(finding, status, now),
     };
     let credentials = failure(Component::Clients).or(cluster.authenticates().then_some(loaded));
-    let recovery = recovery_file::check(cluster, snapshot, plan).unwrap_or_else(|error| {
+    let recovery = recovery_file::check(cluster, snapshot, outcome).unwrap_or_else(|error| {
         let reason = if cluster.has_unsaved_key() { "KeyNotSaved" } else { "ReconcileFailed" };
         Some(("Unknown", reason, format!("{error:#}")))
     });

@@ -7,11 +7,10 @@ use super::{
     reason::{Finding, Reason, condition},
 };
 use crate::{
-    api::creation_failure,
     cluster::{
         apply::Applied,
         identity::RefusalReason,
-        plan::{Plan, Stage},
+        plan::{Assessment, Stage},
     },
     names::CLUSTER,
     resources::Unready,
@@ -20,10 +19,10 @@ use crate::{
 /// The lead of chain time from which payloads begin to expire early.
 const TIME_AHEAD_MS: u64 = 15_000;
 
-pub(super) fn suspicion(plan: &Plan, suspected: &[String]) -> Finding {
+pub(super) fn suspicion(assessment: &Assessment, suspected: &[String]) -> Finding {
     let finding =
         |status, reason, message| Finding { kind: condition::BYZANTINE, status, reason, message };
-    let quorum = plan.roll.quorum;
+    let quorum = assessment.roll.quorum;
     if suspected.is_empty() {
         return finding(
             "False",
@@ -46,15 +45,15 @@ pub(super) fn suspicion(plan: &Plan, suspected: &[String]) -> Finding {
 }
 
 pub(super) fn degraded(
-    plan: &Plan,
+    assessment: &Assessment,
     applied: &Applied,
     suspicion: &Finding,
     progressing: &Finding,
 ) -> Finding {
     let finding =
         |status, reason, message| Finding { kind: condition::DEGRADED, status, reason, message };
-    let roll = &plan.roll;
-    if let Stage::Refused(refusal) = &plan.stage {
+    let roll = &assessment.roll;
+    if let Stage::Refused(refusal) = &assessment.stage {
         return finding("True", Reason::Refused(refusal.reason), refusal.message.clone());
     }
     if let Some(sequence) = roll.agreement.divided_at {
@@ -72,65 +71,68 @@ pub(super) fn degraded(
         );
         return finding("True", Reason::MemberDissents, message);
     }
-    if let Some(why) = stalled(plan) {
+    if let Some(why) = stalled(assessment) {
         return finding("True", Reason::ConsensusStalled, why);
     }
-    if plan.time_ahead_ms > TIME_AHEAD_MS {
+    if assessment.time_ahead_ms > TIME_AHEAD_MS {
         let message = format!(
             "chain time is up to {} min ahead of the validators' clocks, so new records are \
              misdated; see docs/runbooks/ChainTimeAhead.md",
-            plan.time_ahead_ms.div_ceil(60_000)
+            assessment.time_ahead_ms.div_ceil(60_000)
         );
         return finding("True", Reason::ChainTimeAhead, message);
     }
-    if let Some(lost) = plan.identity.as_ref().and_then(|identity| identity.admin_key_lost.as_ref())
+    if let Some(lost) =
+        assessment.identity.as_ref().and_then(|identity| identity.admin_key_lost.as_ref())
     {
         return finding("True", Reason::Refused(lost.reason), lost.message.clone());
     }
-    if let Some(taken) = &plan.taken {
+    if let Some(taken) = &assessment.taken {
         return finding("True", Reason::Refused(taken.reason), taken.message.clone());
     }
-    if let Some(advice) = &plan.deleted_claims {
+    if let Some(advice) = &assessment.deleted_claims {
         return finding("True", Reason::VolumeDeleted, advice.clone());
     }
-    if let Some(advice) = &plan.unbound_claim {
+    if let Some(advice) = &assessment.unbound_claim {
         return finding("True", Reason::VolumeUnbound, advice.clone());
     }
-    if let Some((_, reason, message)) = changes(plan, applied).filter(|_| plan.membership.blocked) {
+    if let Some((_, reason, message)) =
+        changes(assessment, applied).filter(|_| assessment.membership.blocked)
+    {
         return finding("True", reason, message);
     }
-    if plan.rollout_waits.as_ref().is_some_and(|denial| denial.stalls() || denial.blocks()) {
-        let (_, reason, message) = rollout(plan, applied);
+    if assessment.rollout_waits.as_ref().is_some_and(|denial| denial.stalls() || denial.blocks()) {
+        let (_, reason, message) = rollout(assessment, applied);
         return finding("True", reason, message);
     }
-    if let Some(why) = &plan.pods_refused {
-        return finding("True", Reason::PodsRefused, creation_failure("pods", why));
+    if let Some(failure) = &assessment.pods_refused {
+        return finding("True", Reason::PodsRefused, failure.message.clone());
     }
-    let gateway = plan.unready.as_ref().filter(|gateway| gateway.stalls || gateway.is_closed);
+    let gateway = assessment.unready.as_ref().filter(|gateway| gateway.stalls || gateway.is_closed);
     // Without a quorum the gateway has nothing to follow, and is not the cause.
-    let decides = plan.stage == Stage::Bootstrapped && roll.participating() >= roll.quorum.q;
+    let decides = assessment.stage == Stage::Bootstrapped && roll.participating() >= roll.quorum.q;
     if let Some(Unready { why, .. }) = gateway.filter(|_| decides) {
         return finding("True", Reason::GatewayNotReady, why.clone());
     }
     let absent = roll.absent();
-    if plan.stage == Stage::Bootstrapped && !absent.is_empty() {
+    if assessment.stage == Stage::Bootstrapped && !absent.is_empty() {
         return finding("True", Reason::MembersAbsent, takes_part(roll, &absent));
     }
-    if let Some(low) = storage_low(plan) {
+    if let Some(low) = storage_low(assessment) {
         return finding("True", Reason::StorageLow, low);
     }
     if suspicion.status == "True" {
         return finding("True", suspicion.reason, suspicion.message.clone());
     }
-    if !plan.foreign_pods.is_empty() {
+    if !assessment.foreign_pods.is_empty() {
         let message = format!(
             "these pods have the nodes' labels but are not nodes of this cluster: {}; delete them, \
              or remove their label {CLUSTER}",
-            plan.foreign_pods.join(", ")
+            assessment.foreign_pods.join(", ")
         );
         return finding("True", Reason::ForeignPods, message);
     }
-    if let Some(fault) = &plan.clock_fault {
+    if let Some(fault) = &assessment.clock_fault {
         return finding("True", Reason::OperatorClockOff, fault.clone());
     }
     let may_stall = matches!(
@@ -148,7 +150,7 @@ pub(super) fn degraded(
     if let Some(failures) = applied.failures() {
         return finding("True", Reason::ReconcileFailed, failures);
     }
-    let message = match &plan.stage {
+    let message = match &assessment.stage {
         Stage::Bootstrapped => "all members are participating, and every step succeeded",
         _ => "no step failed; the chain is not bootstrapped yet",
     };

@@ -2,19 +2,19 @@
 
 use super::reason::{Finding, Reason, condition};
 use crate::cluster::{
-    plan::{Plan, Stage},
+    plan::{Assessment, Stage},
     validate::Cluster,
 };
 
 /// Whether one host, zone or owner has more members than the chain can lose.
-pub(super) fn failure_domains(cluster: &Cluster, plan: &Plan) -> Finding {
+pub(super) fn failure_domains(cluster: &Cluster, assessment: &Assessment) -> Finding {
     let finding = |status, reason, message| Finding {
         kind: condition::FAILURE_DOMAINS,
         status,
         reason,
         message,
     };
-    match &plan.stage {
+    match &assessment.stage {
         Stage::Bootstrapped => {}
         Stage::Refused(refusal) => {
             return finding("Unknown", Reason::Refused(refusal.reason), refusal.message.clone());
@@ -24,28 +24,28 @@ pub(super) fn failure_domains(cluster: &Cluster, plan: &Plan) -> Finding {
             return finding("Unknown", Reason::NotBorn, message);
         }
     }
-    let dominant = plan.roll.dominant();
+    let dominant = assessment.roll.dominant();
     if cluster.spec.owners().is_some() && !dominant.is_empty() {
         let message = format!(
             "the chain tolerates {} faulty validators, and these owners have more, so that each of \
              them alone can stop it: {}; it takes at least four owners, none with more than that",
-            plan.roll.quorum.f,
+            assessment.roll.quorum.f,
             dominant.join(", ")
         );
         return finding("False", Reason::OwnerDominates, message);
     }
-    if plan.shared_hosts.is_empty() && !plan.shared_zones.is_empty() {
+    if assessment.shared_hosts.is_empty() && !assessment.shared_zones.is_empty() {
         let message = format!(
             "{}: the loss of one zone takes the quorum; tolerating it takes at least four zones, \
              none with more validators than the chain tolerates as faulty",
-            plan.shared_zones.join("; ")
+            assessment.shared_zones.join("; ")
         );
         return finding("False", Reason::ZonesShared, message);
     }
-    if plan.shared_hosts.is_empty() {
-        let message = match plan.roll.quorum.f {
+    if assessment.shared_hosts.is_empty() {
+        let message = match assessment.roll.quorum.f {
             0 => "no two members run on one host, but this chain tolerates no absent member anyway",
-            _ if plan.zones_known => "the loss of any one host or zone leaves a quorum",
+            _ if assessment.zones_known => "the loss of any one host or zone leaves a quorum",
             _ => {
                 "the loss of any one host leaves a quorum; zones are unknown, because the hosts \
                  have no zone label or the operator may not get nodes"
@@ -56,7 +56,7 @@ pub(super) fn failure_domains(cluster: &Cluster, plan: &Plan) -> Finding {
     let message = format!(
         "{}: the loss of one host takes the quorum; add hosts, or set \
         spec.topologySpreadConstraints with whenUnsatisfiable: DoNotSchedule",
-        plan.shared_hosts.join("; ")
+        assessment.shared_hosts.join("; ")
     );
     finding("False", Reason::HostsShared, message)
 }

@@ -1,11 +1,15 @@
 //! Repeats specific conditions in Ready, Degraded and ConfigWarning, which people and tools watch.
 //! Their severities are in [`cretoai_crds::conditions::RULES`].
 
-use super::{Reason, condition, conditions::sentence, find, since};
+use super::{
+    Reason, condition,
+    conditions::{MAX_MESSAGE, sentence},
+    find, since,
+};
 use crate::cluster::validate::Cluster;
 use cretoai_crds::{
     CretoClusterStatus,
-    conditions::{REFUSAL, Severity, problems, rule},
+    conditions::{Severity, problems, rule},
 };
 use k8s_openapi::{
     apimachinery::pkg::apis::meta::v1::{Condition, Time},
@@ -59,32 +63,19 @@ fn restart_deadlines(status: &mut CretoClusterStatus, before: &[Condition], now:
     }
 }
 
-/// Sets Stalled if the API server refuses an object of a component: the spec cannot be applied.
-/// `other` is an error that no condition reports.
-pub(super) fn stall_on_refusal(
+/// Sets Stalled for a rejected request of a component: the spec cannot be applied.
+pub(super) fn stall(
     cluster: &Cluster,
     status: &mut CretoClusterStatus,
-    other: Option<&String>,
+    message: &str,
     now: Timestamp,
 ) {
-    let kinds = [
-        condition::EARLIER_LEDGER,
-        condition::CERTIFICATE,
-        condition::CREDENTIALS,
-        condition::BACKUP,
-        condition::ARCHIVING,
-        condition::HISTORY,
-    ];
-    let causes = kinds.iter().filter_map(|kind| find(&status.conditions, kind));
-    // These describe an earlier backup, whose cause may be gone.
-    let causes = causes.filter(|cause| !["BackupFailed", "BackupLate"].contains(&&*cause.reason));
-    let refusal = causes.map(|cause| &cause.message).chain(other).find(|why| why.contains(REFUSAL));
-    let is_reported =
-        cluster.spec.paused || super::has(&status.conditions, condition::STALLED, "True");
-    let Some(message) = refusal.filter(|_| !is_reported).cloned() else { return };
+    if cluster.spec.paused || super::has(&status.conditions, condition::STALLED, "True") {
+        return;
+    }
     for general in &mut status.conditions {
         if let Some((kind, value)) = STALL.iter().find(|(kind, _)| *kind == general.type_) {
-            (general.status, general.message) = ((*value).into(), message.clone());
+            (general.status, general.message) = ((*value).into(), super::cut(message, MAX_MESSAGE));
             general.reason = Reason::ReconcileFailed.as_str().into();
             general.last_transition_time = since(&cluster.status.conditions, kind, value, now);
         }

@@ -13,7 +13,7 @@ use super::{
     spec,
 };
 use crate::{
-    cluster::{apply::Applied, plan::Plan, preflight::Preflight, validate::Cluster},
+    cluster::{apply::Applied, plan::Assessment, preflight::Preflight, validate::Cluster},
     resources::{self, GATEWAY_API, MONITORING_API},
 };
 use cretoai_crds::CretoClusterStatus;
@@ -22,13 +22,13 @@ use k8s_openapi::jiff::Timestamp;
 /// The findings of a pass. `after` is its status without its conditions.
 pub(super) fn findings(
     cluster: &Cluster,
-    plan: &Plan,
+    assessment: &Assessment,
     applied: &Applied,
     after: &CretoClusterStatus,
     now: Timestamp,
 ) -> Vec<Finding> {
-    let quorum = steady(quorum(plan), &cluster.status, now);
-    let ready = ready(plan, &quorum);
+    let quorum = steady(quorum(assessment), &cluster.status, now);
+    let ready = ready(assessment, &quorum);
     let paused = Finding {
         kind: condition::PAUSED,
         status: truth(cluster.spec.paused),
@@ -40,11 +40,11 @@ pub(super) fn findings(
             "reconciliation is active".to_string()
         },
     };
-    let suspicion = suspicion(plan, &after.suspected);
-    let progressing = progressing(cluster, plan, applied, after, now);
-    let degraded = degraded(plan, applied, &suspicion, &progressing);
+    let suspicion = suspicion(assessment, &after.suspected);
+    let progressing = progressing(cluster, assessment, applied, after, now);
+    let degraded = degraded(assessment, applied, &suspicion, &progressing);
     let [reconciling, stalled] = for_tools(&progressing);
-    let preflight = plan.preflight.as_ref().map(|found| Finding {
+    let preflight = assessment.preflight.as_ref().map(|found| Finding {
         kind: condition::PREFLIGHT,
         status: truth(found.passed()),
         reason: match found {
@@ -61,18 +61,18 @@ pub(super) fn findings(
         quorum,
         progressing,
         degraded,
-        keys(cluster, plan, &applied.errors),
+        keys(cluster, assessment, &applied.errors),
         suspicion,
         paused,
         reconciling,
         stalled,
-        failure_domains(cluster, plan),
-        hibernation::finding(cluster, plan),
-        spec::warning(cluster, plan, applied, after),
+        failure_domains(cluster, assessment),
+        hibernation::finding(cluster, assessment),
+        spec::warning(cluster, assessment, applied, after),
     ];
-    let findings = findings.into_iter().chain(optional(cluster, plan)).chain(preflight);
+    let findings = findings.into_iter().chain(optional(cluster, assessment)).chain(preflight);
     findings
-        .filter_map(|finding| hibernation::adjust(cluster, plan, &applied.errors, finding))
+        .filter_map(|finding| hibernation::adjust(cluster, assessment, &applied.errors, finding))
         .collect()
 }
 
@@ -89,14 +89,14 @@ const OPTIONAL: [(&str, &str, Reason, &str); 2] = [
 ];
 
 /// Whether the optional objects that the spec asks for do their work. A chain is well without them.
-fn optional(cluster: &Cluster, plan: &Plan) -> [Finding; 2] {
+fn optional(cluster: &Cluster, assessment: &Assessment) -> [Finding; 2] {
     OPTIONAL.map(|(kind, api, unavailable, unasked)| {
         let objects = resources::optional(cluster).into_iter();
         let asked: Vec<String> = objects
             .filter(|(key, asked)| *asked && key.kind.optional_api() == Some(api))
             .map(|(key, _)| key.to_string())
             .collect();
-        let (status, reason, message) = match plan.unavailable.get(api) {
+        let (status, reason, message) = match assessment.unavailable.get(api) {
             _ if asked.is_empty() => ("False", Reason::NotAsked, unasked.to_string()),
             Some(why) => ("False", unavailable, why.clone()),
             None => ("True", Reason::AsExpected, asked.join(" and ")),

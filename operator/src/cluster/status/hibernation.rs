@@ -1,14 +1,14 @@
 //! The conditions of a hibernating cluster: it is not ready, and nothing is wrong with it.
 
 use super::reason::{Finding, Reason, condition, truth};
-use crate::cluster::{apply::StepError, plan::Plan, validate::Cluster};
+use crate::cluster::{apply::StepError, plan::Assessment, validate::Cluster};
 use std::sync::Arc;
 
 /// The value of `status.chainEnd`. There is one only if the chain has stopped for good, and the
 /// archive has every record that the validators reported.
-pub(super) fn chain_end(cluster: &Cluster, plan: &Plan) -> Option<String> {
+pub(super) fn chain_end(cluster: &Cluster, assessment: &Assessment) -> Option<String> {
     let (spec, status) = (&cluster.spec, &cluster.status);
-    let is_stopped = plan.hibernation == Some(0) && spec.members.is_none();
+    let is_stopped = assessment.hibernation == Some(0) && spec.members.is_none();
     let backup = spec.backup.as_ref().filter(|backup| is_stopped && backup.continuous.is_some())?;
     let archive = status.archive.as_ref().filter(|it| it.place == backup.destination.place())?;
     let sequence = archive.sequence.filter(|archived| Some(*archived) >= status.sequence)?;
@@ -16,26 +16,28 @@ pub(super) fn chain_end(cluster: &Cluster, plan: &Plan) -> Option<String> {
 }
 
 /// The condition Hibernated.
-pub(super) fn finding(cluster: &Cluster, plan: &Plan) -> Finding {
-    let (reason, message) = match plan.hibernation {
+pub(super) fn finding(cluster: &Cluster, assessment: &Assessment) -> Finding {
+    let (reason, message) = match assessment.hibernation {
         Some(0) => {
             let stopped = "hibernated: all pods are stopped and the volumes are kept; set \
                            spec.hibernate to false to resume";
-            let end = chain_end(cluster, plan).map(|end| format!(", or restore with --end {end}"));
+            let end = chain_end(cluster, assessment);
+            let end = end.map(|end| format!(", or restore with --end {end}"));
             (Reason::Hibernated, format!("{stopped}{}", end.unwrap_or_default()))
         }
         Some(pods) => {
             (Reason::Hibernating, format!("hibernating: waiting for {pods} pods to stop"))
         }
         // This reason makes the next pass stop the nodes.
-        None if plan.is_drained => {
+        None if assessment.is_drained => {
             (Reason::Hibernating, "hibernating: the archive has all records".to_owned())
         }
         None if cluster.drains() => (
             Reason::WaitingForArchive,
-            "clients are refused, and the nodes stop once the archive has all records; see \
-             ContinuousArchiving, or remove spec.backup.continuous to stop them now"
-                .to_owned(),
+            "clients are refused, and the nodes stop once the archive has all records and the \
+             client list; see ContinuousArchiving, or remove spec.backup.continuous to stop them \
+             now"
+            .to_owned(),
         ),
         None if cluster.spec.hibernate => (
             Reason::Running,
@@ -51,7 +53,7 @@ pub(super) fn finding(cluster: &Cluster, plan: &Plan) -> Finding {
 /// running nodes can change it.
 pub(super) fn adjust(
     cluster: &Cluster,
-    plan: &Plan,
+    assessment: &Assessment,
     errors: &[Arc<StepError>],
     found: Finding,
 ) -> Option<Finding> {
@@ -62,9 +64,9 @@ pub(super) fn adjust(
             condition::PROGRESSING | condition::RECONCILING => "True",
             _ => return Some(found),
         };
-        return Some(Finding { kind: found.kind, status, ..finding(cluster, plan) });
+        return Some(Finding { kind: found.kind, status, ..finding(cluster, assessment) });
     }
-    let Some(pods) = plan.hibernation else { return Some(found) };
+    let Some(pods) = assessment.hibernation else { return Some(found) };
     let status = match found.kind {
         condition::BYZANTINE | condition::FAILURE_DOMAINS => return None,
         condition::KEYS if found.status != "False" => return None,
@@ -74,5 +76,5 @@ pub(super) fn adjust(
         condition::PROGRESSING | condition::RECONCILING => truth(pods > 0),
         _ => return Some(found),
     };
-    Some(Finding { kind: found.kind, status, ..finding(cluster, plan) })
+    Some(Finding { kind: found.kind, status, ..finding(cluster, assessment) })
 }

@@ -5,15 +5,19 @@ use crate::cluster::{
     apply::StepError,
     identity::RefusalReason,
     members::MemberState,
-    plan::{Plan, Stage},
+    plan::{Assessment, Stage},
     validate::Cluster,
 };
 use std::sync::Arc;
 
-pub(super) fn keys(cluster: &Cluster, plan: &Plan, errors: &[Arc<StepError>]) -> Finding {
+pub(super) fn keys(
+    cluster: &Cluster,
+    assessment: &Assessment,
+    errors: &[Arc<StepError>],
+) -> Finding {
     let finding =
         |status, reason, message| Finding { kind: condition::KEYS, status, reason, message };
-    match &plan.stage {
+    match &assessment.stage {
         Stage::Refused(refusal) if refusal.reason.concerns_keys() => {
             return finding("False", Reason::Refused(refusal.reason), refusal.message.clone());
         }
@@ -32,7 +36,8 @@ pub(super) fn keys(cluster: &Cluster, plan: &Plan, errors: &[Arc<StepError>]) ->
         }
         Stage::Bootstrapped => {}
     }
-    if let Some(lost) = plan.identity.as_ref().and_then(|identity| identity.admin_key_lost.as_ref())
+    if let Some(lost) =
+        assessment.identity.as_ref().and_then(|identity| identity.admin_key_lost.as_ref())
     {
         return finding("False", Reason::Refused(lost.reason), lost.message.clone());
     }
@@ -43,7 +48,8 @@ pub(super) fn keys(cluster: &Cluster, plan: &Plan, errors: &[Arc<StepError>]) ->
         return finding("False", reason, error.to_string());
     }
     let is_listed = |name: &str| cluster.external.iter().any(|one| one.name == name);
-    let strangers = plan.roll.members.iter().filter(|one| !one.is_ours() && !is_listed(&one.name));
+    let strangers =
+        assessment.roll.members.iter().filter(|one| !one.is_ours() && !is_listed(&one.name));
     let strangers: Vec<&str> = strangers.map(|member| member.name.as_str()).collect();
     if cluster.spec.owners().is_none() && !strangers.is_empty() {
         let message = format!(
@@ -54,7 +60,7 @@ pub(super) fn keys(cluster: &Cluster, plan: &Plan, errors: &[Arc<StepError>]) ->
         );
         return finding("False", Reason::MemberUnknown, message);
     }
-    let foreign: Vec<String> = plan
+    let foreign: Vec<String> = assessment
         .roll
         .members
         .iter()
@@ -71,12 +77,12 @@ pub(super) fn keys(cluster: &Cluster, plan: &Plan, errors: &[Arc<StepError>]) ->
         );
         return finding("False", Reason::MemberForeign, message);
     }
-    if plan.identity.as_ref().is_some_and(|identity| identity.admins_unproven) {
+    if assessment.identity.as_ref().is_some_and(|identity| identity.admins_unproven) {
         let message = "whether the admin key is the chain's is known once a node responds that has \
             reached the chain's newest epoch";
         return finding("Unknown", Reason::NodesUnreachable, message.to_string());
     }
-    if let Some(next) = plan.identity.as_ref().and_then(|identity| identity.next_admin) {
+    if let Some(next) = assessment.identity.as_ref().and_then(|identity| identity.next_admin) {
         let message = format!(
             "admin key {next} is to replace the chain's present one, which stays valid until the \
             chain has decided the change"

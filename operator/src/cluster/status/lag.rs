@@ -63,6 +63,8 @@ pub(crate) struct Observed {
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Lag {
     pub(crate) status: ArchiveStatus,
+    /// Whether an archiver has reported a sequence in this check.
+    pub(crate) is_reported: bool,
     /// A final sequence that the archive lacked, and when the operator first saw it.
     pending: Option<(i64, Timestamp)>,
     /// The permitted lag in seconds, unless no archiver is meant to run.
@@ -135,6 +137,7 @@ impl Lag {
             spec.anchoring.as_ref().map(|_| anchors::judge(&observed.anchors, is_stopped, now));
         Self {
             status,
+            is_reported: reports.iter().any(|report| report.sequence.is_some()),
             pending,
             history: observed.history,
             witnessed,

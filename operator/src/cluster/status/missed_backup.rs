@@ -5,8 +5,8 @@ use super::{
     condition,
 };
 use crate::{
-    api::creation_failure,
     cluster::{backups::newest_verified, snapshot::ScheduleRuns, validate::Cluster},
+    failure::Failure,
     job::{ObservedJob, Run},
     resources::backup::schedule,
 };
@@ -49,10 +49,10 @@ fn cause(cluster: &Cluster, runs: &ScheduleRuns, since: Option<Timestamp>) -> Op
     let mut jobs = runs.jobs.iter().filter(is_later).peekable();
     if jobs.peek().is_none() {
         let (key, why) = (schedule::key(cluster), runs.refusal.as_ref()?);
-        return Some(creation_failure(&format!("the Jobs of {key}"), why));
+        return Some(Failure::of_creation(&format!("the Jobs of {key}"), why).message);
     }
     jobs.find_map(|job| {
-        let (name, blocker) = (job.job.name_any(), job.blocker.as_ref());
+        let (name, blocker) = (job.job.name_any(), job.blocker.as_ref().map(|it| &it.message));
         match (&job.run, job.last_restart()) {
             (Run::Succeeded(_), _) => None,
             (Run::Failed(why), _) => Some(format!("Job {name} failed: {}", blocker.unwrap_or(why))),

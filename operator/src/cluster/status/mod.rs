@@ -1,10 +1,11 @@
-//! `CretoCluster.status`, derived purely from what a pass saw and planned.
+//! `CretoCluster.status`, derived purely from what a reconcile has found and done.
 //!
 //! Facts about the chain come from [`cretoai_roster::agree`] alone; with too few reports the last
 //! agreed ones stay, and `agreedAt` shows their age. Every condition has a reason from [`Reason`]
 //! and a message that names the pods and the next step. The sentence that people read first is
 //! derived from the conditions alone.
 
+mod admission;
 mod anchors;
 mod archive;
 pub(crate) mod backups;
@@ -20,6 +21,7 @@ mod hibernation;
 mod keys;
 mod lag;
 pub(crate) mod missed_backup;
+pub(crate) mod outcome;
 mod progressing;
 mod pruning;
 mod quorum;
@@ -42,9 +44,10 @@ use crate::{
         apply::Applied,
         members::MemberState,
         placement,
-        plan::{Plan, Stage},
+        plan::{Assessment, Stage},
         validate::Cluster,
     },
+    failure::Failure,
     names::label_selector,
 };
 use conditions::{conditions, sentence};
@@ -69,7 +72,8 @@ const IMAGE_HISTORY: usize = 8;
 /// for example, that the gateways have dropped a client that the same edit removed. The conditions
 /// that record a past event, such as the preflight check or a proven violation, stay as they are.
 /// So does RecoveryFileCurrent, whose reason holds back pruning until a new backup key is saved.
-const EVALUATED_FROM_SPEC: [&str; 15] = [
+const EVALUATED_FROM_SPEC: [&str; 16] = [
+    condition::ADMITTED,
     condition::QUERIES,
     condition::WITNESSED,
     condition::HISTORY,
@@ -91,18 +95,19 @@ const EVALUATED_FROM_SPEC: [&str; 15] = [
 #[must_use]
 pub fn derive(
     cluster: &Cluster,
-    plan: &Plan,
+    assessment: &Assessment,
     applied: &Applied,
     now: Timestamp,
 ) -> CretoClusterStatus {
     let previous = &cluster.status;
-    let roll = &plan.roll;
-    let born = plan.identity.as_ref().and_then(|identity| identity.born.as_deref());
+    let roll = &assessment.roll;
+    let born = assessment.identity.as_ref().and_then(|identity| identity.born.as_deref());
     let mut status = previous.clone();
     status.observed_generation = Some(cluster.generation);
     if let Some(genesis) = born {
         status.bootstrapped = true;
-        status.bootstrap_version = plan.bootstrap_version.clone().or(status.bootstrap_version);
+        status.bootstrap_version =
+            assessment.bootstrap_version.clone().or(status.bootstrap_version);
         status.chain_id = Some(genesis.genesis.chain_id().to_string());
         status.restored = genesis.genesis.origin.as_ref().and_then(restored);
     }
@@ -115,7 +120,7 @@ pub fn derive(
         fault_tolerance: count(roll.quorum.f),
     };
     // An operator that was started again and hears no node knows the first validators alone.
-    let known = previous.quorum.as_ref().filter(|_| plan.lacks_epochs);
+    let known = previous.quorum.as_ref().filter(|_| assessment.lacks_epochs);
     if let Some(known) = known {
         quorum = QuorumStatus { participating: quorum.participating, ..known.clone() };
     }
@@ -126,7 +131,7 @@ pub fn derive(
         .collect();
     // The API server takes no longer list. The validators of all owners may fill it.
     let room = MAX_MEMBERS.saturating_sub(status.members.len());
-    let candidates = plan.membership.candidates.iter().take(room);
+    let candidates = assessment.membership.candidates.iter().take(room);
     status
         .members
         .extend(candidates.map(|one| candidate_status(one, previous, status.sequence, now)));
@@ -136,58 +141,66 @@ pub fn derive(
     } else {
         status.replicas = Some(count(roll.ours().count()));
     }
-    if plan.hibernation.is_some() {
+    if assessment.hibernation.is_some() {
         status.suspected.clone_from(&previous.suspected);
         // Otherwise the members would count as long absent when they resume.
         for member in &mut status.members {
             (member.absent_since, member.message) = (None, None);
         }
     }
-    status.owners.clone_from(&plan.owners);
+    status.owners.clone_from(&assessment.owners);
     status.selector = Some(label_selector(&cluster.names.selector()));
     // The image that all nodes run. A cluster that names no image keeps it.
     let all_take_part = roll.ours().all(|one| one.state == MemberState::Participating);
-    if plan.stage == Stage::Bootstrapped
+    if assessment.stage == Stage::Bootstrapped
         && all_take_part
-        && plan.outdated.is_empty()
-        && plan.returning.is_empty()
-        && let Some(image) = &plan.settled_image
+        && assessment.outdated.is_empty()
+        && assessment.returning.is_empty()
+        && let Some(image) = &assessment.settled_image
     {
         status.image = Some(image.clone());
         status.image_version = facts::image_version(roll);
     }
-    if let Some((image, protocol)) = plan.settled_image.as_ref().zip(plan.supported_protocol) {
+    if let Some((image, protocol)) =
+        assessment.settled_image.as_ref().zip(assessment.supported_protocol)
+    {
         let history = &mut status.image_history;
         history.retain(|seen| seen.image != *image);
         history.push(ImageStatus { image: image.clone(), protocol_version: protocol.into() });
         history.drain(..history.len().saturating_sub(IMAGE_HISTORY));
     }
-    status.protocol_version = plan.protocol.map(i64::from);
-    status.storage = storage::summarise(&plan.storage, previous.storage.as_ref());
-    status.updated_replicas = Some(count(plan.updated));
-    if !plan.unseen {
-        status.unproven_since = plan.unproven_since.and_then(time);
+    status.protocol_version = assessment.protocol.map(i64::from);
+    status.storage = storage::summarise(&assessment.storage, previous.storage.as_ref());
+    status.updated_replicas = Some(count(assessment.updated));
+    if !assessment.unseen {
+        status.unproven_since = assessment.unproven_since.and_then(time);
     }
-    status.storage_size.clone_from(&plan.volume_size);
-    status.outdated_claims.clone_from(&plan.outdated_claims);
+    status.storage_size.clone_from(&assessment.volume_size);
+    status.outdated_claims.clone_from(&assessment.outdated_claims);
     status.accepted_affinities = placement::accepted(&cluster.spec);
-    status.ungrown_since = (!plan.ungrown.is_empty()).then(|| {
+    status.ungrown_since = (!assessment.ungrown.is_empty()).then(|| {
         // The next generation of the spec waits anew.
         let is_known = previous.observed_generation == Some(cluster.generation);
         previous.ungrown_since.clone().filter(|_| is_known).unwrap_or(Time(now))
     });
-    status.api.clone_from(&plan.gateway);
-    status.chain_end = hibernation::chain_end(cluster, plan);
-    let findings = findings(cluster, plan, applied, &status, now);
+    status.api.clone_from(&assessment.gateway);
+    status.chain_end = hibernation::chain_end(cluster, assessment);
+    let findings = findings(cluster, assessment, applied, &status, now);
     status.conditions = conditions(&previous.conditions, findings, cluster.generation, now);
-    if plan.is_standing_by {
+    if assessment.is_standing_by {
         // Flux takes a resource for unfinished unless Ready is True or absent.
         set(&mut status, condition::READY, None, now);
     }
+    admission::report(
+        &mut status,
+        &previous.conditions,
+        admission::of_chain(assessment, applied),
+        now,
+    );
     let history = storage::history(&status.members);
     set(&mut status, condition::HISTORY_COMPLETE, history, now);
-    set(&mut status, condition::SEARCH, storage::search(&plan.storage), now);
-    set(&mut status, condition::FILLING, storage::filling(cluster, &plan.storage), now);
+    set(&mut status, condition::SEARCH, storage::search(&assessment.storage), now);
+    set(&mut status, condition::FILLING, storage::filling(cluster, &assessment.storage), now);
     // A suspected validator may stop at any moment.
     let suspected = roll
         .members
@@ -255,7 +268,7 @@ pub fn without_view(
 #[must_use]
 pub fn without_look(
     previous: &CretoClusterStatus,
-    message: &str,
+    failure: &Failure,
     now: Timestamp,
 ) -> CretoClusterStatus {
     let mut status = previous.clone();
@@ -263,7 +276,7 @@ pub fn without_look(
         kind,
         status,
         reason: Reason::ReconcileFailed,
-        message: message.to_string(),
+        message: failure.message.clone(),
     };
     let progresses = has(&previous.conditions, condition::PROGRESSING, "True");
     let mut findings = vec![finding(condition::PROGRESSING, truth(progresses))];
@@ -275,6 +288,9 @@ pub fn without_look(
     // Nothing was done for a newer generation.
     let generation = previous.observed_generation.unwrap_or_default();
     status.conditions = conditions(&previous.conditions, findings, generation, now);
+    if failure.reason.is_some() {
+        admission::report(&mut status, &previous.conditions, failure.rejection(), now);
+    }
     let mut summary = previous.summary.clone().unwrap_or_default();
     if let Some(quorum) = &status.quorum {
         summary.quorum = quorum_column(&status.conditions, quorum.required);

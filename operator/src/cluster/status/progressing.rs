@@ -1,22 +1,22 @@
 //! The condition Progressing, and Reconciling and Stalled, which repeat it for kstatus.
 
 use super::{
+    admission,
     conditions::find,
     ready::ungrown,
     reason::{Finding, Reason, condition, truth},
     spec, time,
 };
 use crate::{
-    api::{creation_failure, is_lasting},
     cluster::{
         apply::Applied,
         identity::RefusalReason,
-        plan::{Plan, Restore, Stage},
+        plan::{Assessment, Restore, Stage},
         validate::Cluster,
     },
     resources::Unready,
 };
-use cretoai_crds::{CretoClusterStatus, conditions::REFUSAL};
+use cretoai_crds::CretoClusterStatus;
 use cretoai_roster::budget::Denial;
 use k8s_openapi::{
     apimachinery::pkg::apis::meta::v1::Time,
@@ -38,14 +38,14 @@ fn lasts(since: &Time, limit: SignedDuration, now: Timestamp) -> bool {
 
 /// Whether a birth has waited for its nodes for too long. It waits anew for the next generation of
 /// the spec, and for new pods, which a corrected template or a raised quota brings.
-fn is_birth_late(cluster: &Cluster, plan: &Plan, now: Timestamp) -> bool {
+fn is_birth_late(cluster: &Cluster, assessment: &Assessment, now: Timestamp) -> bool {
     // A restore that runs may take days, and so may the other owners.
-    if matches!(plan.restore, Some(Restore::Starting | Restore::Running))
+    if matches!(assessment.restore, Some(Restore::Starting | Restore::Running))
         || cluster.spec.owners().is_some()
     {
         return false;
     }
-    let pods = plan.roll.members.iter().filter_map(|member| member.pod.as_ref()?.made_ms);
+    let pods = assessment.roll.members.iter().filter_map(|member| member.pod.as_ref()?.made_ms);
     let newest = pods.max().and_then(time);
     let before = find(&cluster.status.conditions, condition::PROGRESSING).filter(|before| {
         before.reason == Reason::Attesting.as_str()
@@ -81,23 +81,23 @@ pub(super) fn for_tools(progressing: &Finding) -> [Finding; 2] {
 /// The condition Progressing. `after` is the new status without its conditions.
 pub(super) fn progressing(
     cluster: &Cluster,
-    plan: &Plan,
+    assessment: &Assessment,
     applied: &Applied,
     after: &CretoClusterStatus,
     now: Timestamp,
 ) -> Finding {
-    let progressing = current_change(cluster, plan, applied);
+    let progressing = current_change(cluster, assessment, applied);
     let stalls = match progressing.reason {
         Reason::VolumesTooSmall => {
             after.ungrown_since.as_ref().is_some_and(|since| lasts(since, VOLUMES_GROW, now))
         }
-        Reason::Attesting => is_birth_late(cluster, plan, now),
+        Reason::Attesting => is_birth_late(cluster, assessment, now),
         _ => false,
     };
     if stalls { Finding { status: "False", ..progressing } } else { progressing }
 }
 
-fn current_change(cluster: &Cluster, plan: &Plan, applied: &Applied) -> Finding {
+fn current_change(cluster: &Cluster, assessment: &Assessment, applied: &Applied) -> Finding {
     let finding =
         |status, reason, message| Finding { kind: condition::PROGRESSING, status, reason, message };
     if cluster.spec.paused {
@@ -111,19 +111,15 @@ fn current_change(cluster: &Cluster, plan: &Plan, applied: &Applied) -> Finding 
         let message = format!("retrying: {failures}");
         return finding(truth(applied.retries), Reason::ReconcileFailed, message);
     }
-    if let Some(why) = plan.pods_refused.as_ref().filter(|why| is_lasting(why))
-        && plan.refusal().is_none()
-        && !plan.unseen
-        && plan.hibernation.is_none()
-    {
-        return finding("False", Reason::PodsRefused, creation_failure("pods", why));
+    if let Some(rejection) = admission::of_pods(assessment) {
+        return finding("False", Reason::PodsRefused, rejection.message);
     }
-    match &plan.stage {
+    match &assessment.stage {
         Stage::Refused(refusal) => {
             finding("False", Reason::Refused(refusal.reason), refusal.message.clone())
         }
         Stage::Departing(what) => finding("True", Reason::WaitingForDeletion, what.clone()),
-        Stage::Bootstrapping(waits) if plan.is_standing_by => {
+        Stage::Bootstrapping(waits) if assessment.is_standing_by => {
             finding("False", Reason::Standby, waits.clone())
         }
         Stage::Bootstrapping(waits) => {
@@ -133,20 +129,20 @@ fn current_change(cluster: &Cluster, plan: &Plan, applied: &Applied) -> Finding 
             {
                 return finding("False", Reason::WaitingForRestore, found.message.clone());
             }
-            match restore_failure(cluster, plan, waits) {
+            match restore_failure(cluster, assessment, waits) {
                 Some(why) => finding("False", Reason::RestoreFailed, why),
-                None if waits.contains(REFUSAL) => {
+                None if assessment.bootstrap_rejection.is_some() => {
                     finding("False", Reason::ReconcileFailed, waits.clone())
                 }
                 None => finding("True", Reason::Attesting, waits.clone()),
             }
         }
         Stage::Bootstrapped => {
-            if let Some(advice) = &plan.unbound_claim {
+            if let Some(advice) = &assessment.unbound_claim {
                 return finding("False", Reason::VolumeUnbound, advice.clone());
             }
             let (status, reason, message) =
-                changes(plan, applied).unwrap_or_else(|| rollout(plan, applied));
+                changes(assessment, applied).unwrap_or_else(|| rollout(assessment, applied));
             let is_idle = matches!(reason, Reason::Settled | Reason::WaitingForWindow);
             // A rollout goes on beside a bad affinity, but must not hide it.
             let fault = cluster.placement_fault.clone().filter(|_| is_idle || status == "True");
@@ -154,7 +150,7 @@ fn current_change(cluster: &Cluster, plan: &Plan, applied: &Applied) -> Finding 
             if let Some(fault) = fault {
                 return finding("False", Reason::Refused(RefusalReason::InvalidSpec), fault);
             }
-            match (&plan.membership.asked, &plan.membership.protocol) {
+            match (&assessment.membership.asked, &assessment.membership.protocol) {
                 (Some(asked), _) if is_idle => {
                     finding("True", Reason::SignatureAsked, asked.clone())
                 }
@@ -169,8 +165,8 @@ fn current_change(cluster: &Cluster, plan: &Plan, applied: &Applied) -> Finding 
 
 /// Why the restore failed. A failure stands while the Job is retried, until a node has records or
 /// the spec changes.
-fn restore_failure(cluster: &Cluster, plan: &Plan, waits: &str) -> Option<String> {
-    match plan.restore? {
+fn restore_failure(cluster: &Cluster, assessment: &Assessment, waits: &str) -> Option<String> {
+    match assessment.restore? {
         Restore::Failed => Some(format!("{waits}; check spec.bootstrap.recovery")),
         Restore::Running => None,
         Restore::Starting | Restore::Hindered => {
@@ -183,16 +179,19 @@ fn restore_failure(cluster: &Cluster, plan: &Plan, waits: &str) -> Option<String
 }
 
 /// The progress of a change of the validators and of a rollout, if there is one.
-pub(super) fn changes(plan: &Plan, applied: &Applied) -> Option<(&'static str, Reason, String)> {
-    let told = &plan.membership.progress;
+pub(super) fn changes(
+    assessment: &Assessment,
+    applied: &Applied,
+) -> Option<(&'static str, Reason, String)> {
+    let told = &assessment.membership.progress;
     if told.is_empty() {
         return None;
     }
-    let pods = match rollout(plan, applied) {
+    let pods = match rollout(assessment, applied) {
         (_, Reason::Settled, _) => String::new(),
         (_, _, pods) => format!("; {pods}"),
     };
-    let (status, reason) = if plan.membership.blocked {
+    let (status, reason) = if assessment.membership.blocked {
         ("False", Reason::ValidatorsBlocked)
     } else {
         ("True", Reason::ValidatorsChanging)
@@ -201,22 +200,25 @@ pub(super) fn changes(plan: &Plan, applied: &Applied) -> Option<(&'static str, R
 }
 
 /// How far the pods of a living chain are.
-pub(super) fn rollout(plan: &Plan, applied: &Applied) -> (&'static str, Reason, String) {
-    if let Some(waits) = &plan.control_key_waits {
+pub(super) fn rollout(
+    assessment: &Assessment,
+    applied: &Applied,
+) -> (&'static str, Reason, String) {
+    if let Some(waits) = &assessment.control_key_waits {
         return ("True", Reason::WaitingForDeletion, waits.clone());
     }
-    if let Some(taken) = &plan.taken {
+    if let Some(taken) = &assessment.taken {
         return ("False", Reason::Refused(taken.reason), taken.message.clone());
     }
-    if let Some(held) = &plan.image_held {
+    if let Some(held) = &assessment.image_held {
         return ("False", Reason::ImageTooOld, held.clone());
     }
-    if plan.unseen {
+    if assessment.unseen {
         let message = "waiting until the StatefulSet controller has seen the newest template";
         return ("True", Reason::RollingOut, message.to_string());
     }
-    let older = || format!("{} still run an older template", plan.outdated.join(", "));
-    let waits = plan.rollout_waits.as_ref();
+    let older = || format!("{} still run an older template", assessment.outdated.join(", "));
+    let waits = assessment.rollout_waits.as_ref();
     match waits {
         Some(denial) if denial.stalls() => {
             return ("False", Reason::RolloutStalled, format!("{}; {denial}", older()));
@@ -229,30 +231,30 @@ pub(super) fn rollout(plan: &Plan, applied: &Applied) -> (&'static str, Reason, 
         }
         _ => {}
     }
-    if !plan.outdated.is_empty() && plan.window_waits.is_none() {
+    if !assessment.outdated.is_empty() && assessment.window_waits.is_none() {
         let denial = waits.map(ToString::to_string).or_else(|| applied.eviction_waits.clone());
         let waits = denial.map(|denial| format!("; {denial}")).unwrap_or_default();
         return ("True", Reason::RollingOut, format!("{}{waits}", older()));
     }
-    if !plan.returning.is_empty() {
-        let names = plan.returning.join(", ");
-        let seconds = plan.min_ready_ms / 1000;
+    if !assessment.returning.is_empty() {
+        let names = assessment.returning.join(", ");
+        let seconds = assessment.min_ready_ms / 1000;
         let mut message = format!("waiting for {names} to participate for at least {seconds} s");
-        if plan.returning_restarted {
+        if assessment.returning_restarted {
             let minutes = cretoai_roster::budget::LEAST_AFTER_RESTART_MS / 60_000;
             message += &format!(", or {minutes} min after a restart of the container");
         }
         return ("True", Reason::RollingOut, message);
     }
-    if !plan.behind.is_empty() {
+    if !assessment.behind.is_empty() {
         let message = format!(
             "{} still run older settings; nodes reload a change within two minutes, and their logs \
             say why if they do not",
-            plan.behind.join(", ")
+            assessment.behind.join(", ")
         );
         return ("True", Reason::RollingOut, message);
     }
-    let (service, gateway) = (plan.service_waits.as_deref(), plan.unready.as_ref());
+    let (service, gateway) = (assessment.service_waits.as_deref(), assessment.unready.as_ref());
     let waits = [service, gateway.map(|gateway| gateway.why.as_str())];
     let waits: Vec<&str> = waits.into_iter().flatten().collect();
     if !waits.is_empty() {
@@ -262,21 +264,21 @@ pub(super) fn rollout(plan: &Plan, applied: &Applied) -> (&'static str, Reason, 
         };
         return (status, reason, waits.join("; "));
     }
-    if !plan.going.is_empty() {
+    if !assessment.going.is_empty() {
         let message = format!(
             "waiting until {} is deleted, to recreate it; if it stays, whoever set its finalizers \
             has to remove them",
-            plan.going.join(", ")
+            assessment.going.join(", ")
         );
         return ("True", Reason::WaitingForDeletion, message);
     }
-    if let Some(waits) = ungrown(plan) {
+    if let Some(waits) = ungrown(assessment) {
         return ("True", Reason::VolumesTooSmall, waits);
     }
-    if let Some(window) = &plan.window_waits {
+    if let Some(window) = &assessment.window_waits {
         return ("False", Reason::WaitingForWindow, format!("{}; {window}", older()));
     }
-    let absent = plan.roll.absent();
+    let absent = assessment.roll.absent();
     let message = if absent.is_empty() {
         "all pods run the newest template and are participating".to_string()
     } else {

@@ -3,14 +3,14 @@
 use super::reason::{Finding, Reason, condition};
 use crate::cluster::{
     members::{MemberState, RollCall},
-    plan::{Plan, Stage},
+    plan::{Assessment, Stage},
 };
 
-pub(super) fn quorum(plan: &Plan) -> Finding {
+pub(super) fn quorum(assessment: &Assessment) -> Finding {
     let finding =
         |status, reason, message| Finding { kind: condition::QUORUM, status, reason, message };
-    let roll = &plan.roll;
-    match &plan.stage {
+    let roll = &assessment.roll;
+    match &assessment.stage {
         // A chain that decides is told as it is, whatever a person has to decide.
         Stage::Refused(refusal) if roll.participating() < roll.quorum.q => {
             return finding("Unknown", Reason::Refused(refusal.reason), refusal.message.clone());
@@ -18,7 +18,7 @@ pub(super) fn quorum(plan: &Plan) -> Finding {
         Stage::Departing(what) => {
             return finding("False", Reason::WaitingForDeletion, what.clone());
         }
-        Stage::Bootstrapping(waits) if plan.is_standing_by => {
+        Stage::Bootstrapping(waits) if assessment.is_standing_by => {
             return finding("False", Reason::Standby, waits.clone());
         }
         Stage::Bootstrapping(waits) => {
@@ -66,8 +66,8 @@ pub(super) fn quorum(plan: &Plan) -> Finding {
             format!("{}{}", takes_part(roll, &absent), tolerance(roll)),
         );
     }
-    let progress = &plan.membership.progress;
-    if plan.membership.lost {
+    let progress = &assessment.membership.progress;
+    if assessment.membership.lost {
         let size = roll.quorum.n;
         let message = format!(
             "{progress}; {participating} of {size} validators are participating, {needed} are \
@@ -84,14 +84,14 @@ pub(super) fn quorum(plan: &Plan) -> Finding {
         );
         return finding("Unknown", Reason::NodesUnreachable, message);
     }
-    if plan.lacks_epochs {
+    if assessment.lacks_epochs {
         let message = format!(
             "no node has proven to this operator yet who the validators are now; of those that it \
              knows are missing: {}",
             absent.join(", ")
         );
         // Validators of a later epoch are among the candidates.
-        let candidates = plan.membership.candidates.iter().map(|one| one.state);
+        let candidates = assessment.membership.candidates.iter().map(|one| one.state);
         let mut states = roll.members.iter().map(|member| member.state).chain(candidates);
         if states.all(MemberState::cannot_vote) {
             return finding("False", Reason::QuorumLost, message);

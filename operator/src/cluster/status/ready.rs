@@ -4,7 +4,7 @@ use super::{
     conditions::has,
     reason::{Finding, Reason, condition},
 };
-use crate::cluster::{members::RollCall, plan::Plan};
+use crate::cluster::{members::RollCall, plan::Assessment};
 use cretoai_crds::CretoClusterStatus;
 use k8s_openapi::{
     apimachinery::pkg::apis::meta::v1::Time,
@@ -20,15 +20,15 @@ const STALLED_MS: u64 = 60_000;
 
 /// Whether the chain takes payloads: it decides, not all disks are nearly full, and clients have a
 /// way in.
-pub(super) fn ready(plan: &Plan, quorum: &Finding) -> Finding {
-    let roll = &plan.roll;
+pub(super) fn ready(assessment: &Assessment, quorum: &Finding) -> Finding {
+    let roll = &assessment.roll;
     let decides = quorum.status == "True";
-    if let Some(message) = stalled(plan).filter(|_| decides) {
+    if let Some(message) = stalled(assessment).filter(|_| decides) {
         let (kind, reason) = (condition::READY, Reason::ConsensusStalled);
         return Finding { kind, status: "False", reason, message };
     }
-    let closed = plan.unready.as_ref().filter(|it| it.is_closed && decides);
-    let (status, reason, message) = match (storage_low(plan), closed) {
+    let closed = assessment.unready.as_ref().filter(|it| it.is_closed && decides);
+    let (status, reason, message) = match (storage_low(assessment), closed) {
         (Some(low), _) if roll.participating() >= roll.quorum.q && !takes_payloads(roll) => {
             ("False", Reason::StorageLow, low)
         }
@@ -39,15 +39,15 @@ pub(super) fn ready(plan: &Plan, quorum: &Finding) -> Finding {
 }
 
 /// How long payloads have waited although the validators hear each other, if that is too long.
-pub(super) fn stalled(plan: &Plan) -> Option<String> {
-    let roll = &plan.roll;
+pub(super) fn stalled(assessment: &Assessment) -> Option<String> {
+    let roll = &assessment.roll;
     let is_connected = roll.participating() >= roll.quorum.q && roll.ready() >= roll.quorum.w;
-    (is_connected && plan.waiting_ms >= STALLED_MS).then(|| {
+    (is_connected && assessment.waiting_ms >= STALLED_MS).then(|| {
         format!(
             "a quorum is available, but payloads have waited for {} min, and nothing is finalized; \
             save the logs with `kubectl creto report`, then restart one pod after the other with \
             `kubectl creto restart`",
-            plan.waiting_ms / 60_000
+            assessment.waiting_ms / 60_000
         )
     })
 }
@@ -58,14 +58,14 @@ fn takes_payloads(roll: &RollCall) -> bool {
 }
 
 /// The nodes whose disks are nearly full, if there are any, with the fix.
-pub(super) fn storage_low(plan: &Plan) -> Option<String> {
-    let low = plan.roll.members.iter().filter(|member| {
+pub(super) fn storage_low(assessment: &Assessment) -> Option<String> {
+    let low = assessment.roll.members.iter().filter(|member| {
         let account = member.account.as_ref();
         account.is_some_and(|account| account.storage_low)
     });
     let names: Vec<&str> = low.map(|member| member.name.as_str()).collect();
     // They may have been asked to grow already.
-    let fix = ungrown(plan).unwrap_or_else(|| "raise spec.storage.size".to_string());
+    let fix = ungrown(assessment).unwrap_or_else(|| "raise spec.storage.size".to_string());
     (!names.is_empty()).then(|| {
         format!(
             "little space is left on the disks of {}: they reject payloads, and stop once they are \
@@ -76,12 +76,12 @@ pub(super) fn storage_low(plan: &Plan) -> Option<String> {
 }
 
 /// The volumes that are smaller than they should be, if there are any.
-pub(super) fn ungrown(plan: &Plan) -> Option<String> {
-    let first = plan.ungrown.first()?;
+pub(super) fn ungrown(assessment: &Assessment) -> Option<String> {
+    let first = assessment.ungrown.first()?;
     Some(format!(
         "the volumes of {} have not been expanded to the requested size yet, and `kubectl describe \
          pvc {first}` says why",
-        plan.ungrown.join(", ")
+        assessment.ungrown.join(", ")
     ))
 }
 

@@ -124,6 +124,8 @@ pub enum Reason {
     GatewayOutdated,
     /// The restore left out a newer backup of this cluster, or records that it could not read.
     RolledBack,
+    /// The restore gave the nodes only the newest records, as its request asked.
+    ShortRestore,
     /// A Node with pods of the cluster does not respond.
     HostLost,
     /// The backup destination holds another ledger of this cluster.
@@ -208,6 +210,7 @@ impl Reason {
             Self::GatewayOutdated => "GatewayOutdated",
             Self::SharedIssuer => "SharedIssuer",
             Self::RolledBack => "RolledBack",
+            Self::ShortRestore => "ShortRestore",
             Self::HostLost => "HostLost",
             Self::LedgerFound => "LedgerFound",
             Self::WaitingForRestore => "WaitingForRestore",

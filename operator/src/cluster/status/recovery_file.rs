@@ -1,12 +1,8 @@
 //! The condition RecoveryFileCurrent.
 
+use super::outcome::Outcome;
 use crate::{
-    cluster::{
-        Finding,
-        plan::components::{Component, Plan},
-        snapshot::Snapshot,
-        validate::Cluster,
-    },
+    cluster::{Finding, plan::components::Component, snapshot::Snapshot, validate::Cluster},
     resources::{Key, Kind},
     version,
 };
@@ -18,13 +14,13 @@ use kube::ResourceExt;
 pub(crate) fn check(
     cluster: &Cluster,
     snapshot: &Snapshot,
-    plan: &Plan,
+    outcome: &Outcome<'_>,
 ) -> Result<Option<Finding>> {
     let is_needed = cluster.generates_backup_key()
         || cluster.backs_up_clients()
         || cluster.recovery_file.is_some();
     let Some(backup) = cluster.spec.backup.as_ref().filter(|_| is_needed) else { return Ok(None) };
-    if let Some(error) = plan.error(Component::KeyRing) {
+    if let Some(error) = outcome.error(Component::KeyRing) {
         bail!(error);
     }
     let (name, mut secrets) = (&cluster.names.cluster, Vec::new());

@@ -5,7 +5,7 @@ use super::{
     reason::{Finding, Reason, condition},
 };
 use crate::{
-    cluster::{apply::Applied, plan::Plan, validate::Cluster},
+    cluster::{apply::Applied, plan::Assessment, validate::Cluster},
     resources, schedule,
 };
 use cretoai_crds::CretoClusterStatus;
@@ -19,25 +19,37 @@ pub(super) fn schedule_fault(cluster: &Cluster) -> Option<String> {
     backup.chain(windows).find_map(|(field, text)| schedule::fault(field, text))
 }
 
+/// What the restore has left out. Only its Job can tell, so the warning is kept until
+/// `spec.bootstrap` is removed.
+fn restore_warning(cluster: &Cluster, assessment: &Assessment) -> Option<(Reason, String)> {
+    let recovery = &cluster.spec.bootstrap.as_ref()?.recovery;
+    let Some(warning) = &assessment.restore_warning else {
+        let before = cluster.condition(condition::CONFIG_WARNING)?;
+        let mut reasons = [Reason::RolledBack, Reason::ShortRestore].into_iter();
+        return Some((reasons.find(|it| it.as_str() == before.reason)?, before.message.clone()));
+    };
+    let is_short = recovery.newest_mb.is_some() && !warning.omits_newer_backup;
+    Some((
+        if is_short { Reason::ShortRestore } else { Reason::RolledBack },
+        warning.message.clone(),
+    ))
+}
+
 /// The condition ConfigWarning. `status` is the new status without its conditions.
 pub(super) fn warning(
     cluster: &Cluster,
-    plan: &Plan,
+    assessment: &Assessment,
     applied: &Applied,
     status: &CretoClusterStatus,
 ) -> Finding {
     let mut warnings = Vec::new();
     let before = find(&cluster.status.conditions, condition::CONFIG_WARNING);
-    // Only the restore's Job can tell, so this stands alone until spec.bootstrap is removed.
-    let known = before.filter(|before| before.reason == Reason::RolledBack.as_str());
-    let rollback = plan.rollback.clone().or(known.map(|before| before.message.clone()));
-    if let Some(message) = rollback.filter(|_| cluster.spec.bootstrap.is_some()) {
-        let kind = condition::CONFIG_WARNING;
-        return Finding { kind, status: "True", reason: Reason::RolledBack, message };
+    if let Some((reason, message)) = restore_warning(cluster, assessment) {
+        return Finding { kind: condition::CONFIG_WARNING, status: "True", reason, message };
     }
     warnings.extend(applied.operator_conflict.clone().map(|note| (Reason::OperatorConflict, note)));
     warnings.extend(cluster.ownership_fault.clone().map(|fault| (Reason::SpecNotOwned, fault)));
-    warnings.extend(plan.missing_class.as_ref().map(|class| {
+    warnings.extend(assessment.missing_class.as_ref().map(|class| {
         let message = format!(
             "StorageClass {class:?} does not exist, so no volume is provisioned for a new or \
              replaced validator; create it, or correct spec.storage.storageClassName"
@@ -45,7 +57,7 @@ pub(super) fn warning(
         (Reason::StorageClassMissing, message)
     }));
     let was_shared = before.is_some_and(|before| before.reason == Reason::SharedIssuer.as_str());
-    if plan.gateway_warnings.map_or(was_shared, |count| count > 0) {
+    if assessment.gateway_warnings.map_or(was_shared, |count| count > 0) {
         let message = "an [[oidc]] entry in spec.api.tokens admits every customer of a shared \
                        issuer; the gateway's log names it; require a claim that identifies you, or \
                        set allow_any_subject = true";
@@ -54,7 +66,10 @@ pub(super) fn warning(
     let outdated = "upgrade the gateway to 0.3.0 or later: until then it serves no archived \
                     history or anchors, and ignores senders and a topic's events, actor, action, \
                     outcome and time in spec.api.intake";
-    if plan.gateway_is_outdated.unwrap_or(before.is_some_and(|it| it.message.contains(outdated))) {
+    if assessment
+        .gateway_is_outdated
+        .unwrap_or(before.is_some_and(|it| it.message.contains(outdated)))
+    {
         warnings.push((Reason::GatewayOutdated, outdated.to_owned()));
     }
     if cluster.spec.api.iter().any(|api| resources::lacks_load_balancer_class(&api.service)) {

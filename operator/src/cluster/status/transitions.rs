@@ -1,7 +1,7 @@
 //! Events about changes of the status that people want to read about.
 
 use super::{Reason, condition, find};
-use crate::cluster::{apply::Notice, plan::Plan};
+use crate::cluster::{apply::Notice, plan::Assessment};
 use cretoai_crds::CretoClusterStatus;
 
 /// The changes between two statuses that people want to read about.
@@ -10,7 +10,7 @@ pub fn transitions(
     uid: &str,
     before: &CretoClusterStatus,
     after: &CretoClusterStatus,
-    plan: Option<&Plan>,
+    assessment: Option<&Assessment>,
 ) -> Vec<Notice> {
     let of = |status: &CretoClusterStatus, kind: &str| {
         find(&status.conditions, kind).map(|condition| {
@@ -55,6 +55,7 @@ pub fn transitions(
         (condition::CONFIG_WARNING, Reason::LoadBalancerClassMissing, true),
         (condition::CONFIG_WARNING, Reason::SharedIssuer, true),
         (condition::CONFIG_WARNING, Reason::RolledBack, true),
+        (condition::CONFIG_WARNING, Reason::ShortRestore, true),
         (condition::HIBERNATED, Reason::Hibernated, false),
     ] {
         let with = |status| of(status, kind).filter(|(_, found, _)| found == reason.as_str());
@@ -66,7 +67,7 @@ pub fn transitions(
     if let (None, Some((_, _, note))) = (superseded(before), superseded(after)) {
         notices.push(observed(condition::SUPERSEDED, note, true));
     }
-    if let Some(refusal) = plan.and_then(Plan::refusal) {
+    if let Some(refusal) = assessment.and_then(Assessment::refusal) {
         let tells = |status: &CretoClusterStatus| {
             of(status, condition::DEGRADED)
                 .is_some_and(|(_, reason, _)| reason == refusal.reason.as_str())
@@ -81,9 +82,10 @@ pub fn transitions(
             });
         }
     }
-    let adopted = plan.and_then(|plan| plan.identity.as_ref()).filter(|identity| {
-        !before.bootstrapped && after.bootstrapped && identity.cluster_uid != uid
-    });
+    let adopted =
+        assessment.and_then(|assessment| assessment.identity.as_ref()).filter(|identity| {
+            !before.bootstrapped && after.bootstrapped && identity.cluster_uid != uid
+        });
     if let Some((identity, genesis)) = adopted.and_then(|it| Some((it, it.born.as_ref()?))) {
         let note = format!(
             "the cluster runs chain {}, bootstrapped by CretoCluster {}",

@@ -32,7 +32,7 @@ fn spec() -> Value {
 }
 
 fn waits(world: &World) -> String {
-    match world.plan().stage {
+    match world.plan().assessment.stage {
         Stage::Bootstrapping(waits) => waits,
         other => panic!("{other:?}"),
     }
@@ -76,7 +76,7 @@ fn alive_with(validators: u8) -> World {
 
 fn status(world: &World) -> CretoClusterStatus {
     let view = world.view();
-    derive(&view.cluster, &world.plan(), &Default::default(), world.now())
+    derive(&view.cluster, &world.plan().assessment, &Default::default(), world.now())
 }
 
 fn condition(world: &World, kind: &str) -> (String, String, String) {
@@ -603,7 +603,7 @@ fn an_owner_joins_a_living_chain_and_gets_a_validator_there() {
     // Its node gets the newest template, although nobody tells this owner who the validators are.
     world.resource.spec.pod_template.labels.insert("change".into(), "1".into());
     world.settle(20);
-    assert!(world.plan().outdated.is_empty());
+    assert!(world.plan().assessment.outdated.is_empty());
     let admin = world.admin.as_ref().unwrap().0.public_key().clone();
     let (told, fingerprint) = (condition(&world, "Ready").2, admin.fingerprint().to_string());
     for words in ["prod-0 becomes a validator", fingerprint.as_str()] {
@@ -636,7 +636,7 @@ fn an_owner_joins_a_living_chain_and_gets_a_validator_there() {
     unheard.pods.get_mut(&0).unwrap().reachable = false;
     unheard.resource.spec.pod_template.labels.insert("change".into(), "2".into());
     unheard.settle(10);
-    assert_eq!(unheard.plan().outdated, ["prod-0"], "it is ready, and so it votes");
+    assert_eq!(unheard.plan().assessment.outdated, ["prod-0"], "it is ready, and so it votes");
 
     // The next CretoCluster of the name exchanges files, too.
     world.recreate();
@@ -667,7 +667,9 @@ fn a_retained_chain_of_several_owners_is_not_taken_for_one_of_this_owner_alone()
     let mut world = alive();
     world.recreate();
     let members = world.resource.spec.members.take();
-    let Stage::Refused(refusal) = world.plan().stage else { panic!("{:?}", world.plan()) };
+    let Stage::Refused(refusal) = world.plan().assessment.stage else {
+        panic!("{:?}", world.plan())
+    };
     assert!(refusal.message.contains("chain: trade"), "{}", refusal.message);
     assert_eq!(world.plan().steps, []);
     world.resource.spec.members = members;

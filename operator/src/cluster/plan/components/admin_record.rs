@@ -88,7 +88,8 @@ pub(super) fn plan(planner: &mut Planner<'_>) -> Result<()> {
     let events = events(cluster, &snapshot.due.recorded, &current, snapshot.now);
     if !events.is_empty() && cluster.status.bootstrapped && !cluster.spec.hibernate {
         planner.write(Component::AdminRecord, Write::LogAdminEvents(events));
-        planner.plan.recorded = Some(if is_enabled(cluster) { current } else { Settings::new() });
+        planner.plan.assessment.recorded =
+            Some(if is_enabled(cluster) { current } else { Settings::new() });
     }
     Ok(())
 }

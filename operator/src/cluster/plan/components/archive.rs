@@ -30,7 +30,7 @@ pub(super) fn plan_archiver(planner: &mut Planner<'_>) -> Result<()> {
     let seed = seed(planner, &builder, &cluster.names.archiver())?;
     let inputs = inputs(planner, &builder, &seed)?;
     let reader = SecretKey::from_seed(&seed)?.public_key().fingerprint();
-    planner.plan.archiver_inputs = Some(inputs.to_string());
+    planner.plan.assessment.archiver_inputs = Some(inputs.to_string());
     planner.write(Component::ArchiverKey, Write::AuthorizeArchiver(Some(reader)));
     let expiry = match expiry::max_age_days(cluster) {
         Some(days) => expiry::setting(cluster, days, snapshot.backups()?),
@@ -38,7 +38,8 @@ pub(super) fn plan_archiver(planner: &mut Planner<'_>) -> Result<()> {
     };
     let variables = expiry.clone().unwrap_or_default();
     if variables.is_empty() {
-        planner.plan.expiry_note = pods.iter().find_map(expiry::still_enabled).or(expiry.err());
+        planner.plan.assessment.expiry_note =
+            pods.iter().find_map(expiry::still_enabled).or(expiry.err());
     }
     let (mut spec, known) = (spec.clone(), &snapshot.due.destinations);
     spec.anchoring.take_if(|_| destinations::has_later_source(known, backup));
@@ -60,7 +61,7 @@ pub(super) fn plan_history(planner: &mut Planner<'_>) -> Result<()> {
     let builder = JobBuilder::new(cluster, settings, &destination, chain_id);
     let seed = seed(planner, &builder, &cluster.names.history())?;
     let inputs = inputs(planner, &builder, &seed)?;
-    planner.plan.history_inputs = Some(inputs.to_string());
+    planner.plan.assessment.history_inputs = Some(inputs.to_string());
     let objects = deployments::history(&builder, spec, inputs);
     objects.into_iter().try_for_each(|object| planner.converge(Component::History, object))
 }
@@ -99,8 +100,8 @@ fn seed(planner: &mut Planner<'_>, builder: &JobBuilder<'_>, name: &str) -> Resu
 fn inputs(planner: &Planner<'_>, builder: &JobBuilder<'_>, salt: &[u8]) -> Result<Hash> {
     let Planner { cluster, snapshot, plan, .. } = planner;
     // No pod may encrypt with a key that the ring lacks.
-    if let Some(error) = plan.error(Component::KeyRing) {
-        bail!(error);
+    if let Some(failure) = plan.assessment.failure(Component::KeyRing) {
+        bail!(failure);
     }
     let mut values = Vec::new();
     for source in deployments::secret_inputs(cluster, builder.destination) {

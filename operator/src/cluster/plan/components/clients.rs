@@ -249,7 +249,8 @@ pub(super) fn plan(planner: &mut Planner<'_>) -> Result<()> {
         list.revision = now.as_millisecond().max(before.revision.saturating_add(1));
     }
     secrets.put(&name, &[(LIST_KEY, &list.encode(&seed)), (TOKENS_KEY, &file)])?;
-    plan.token_files = TokenFiles { sources: sources.join(" and "), hashes, withholds_prefixes };
+    plan.assessment.token_files =
+        TokenFiles { sources: sources.join(" and "), hashes, withholds_prefixes };
     result
 }
 

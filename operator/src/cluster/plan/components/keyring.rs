@@ -52,7 +52,8 @@ pub(super) fn plan(Planner { cluster, secrets, plan, .. }: &mut Planner<'_>) -> 
         }
     }
     if cluster.spec.backup.iter().any(|backup| backup.destination.encryption_secret.is_some()) {
-        plan.key_ids = ring.iter().map(|key| format!("{:016x}", backup_key_id(&key.0))).collect();
+        plan.assessment.key_ids =
+            ring.iter().map(|key| format!("{:016x}", backup_key_id(&key.0))).collect();
     }
     Ok(())
 }

@@ -213,14 +213,15 @@ pub(super) fn plan(planner: &mut Planner<'_>, chain: &CretoClusterStatus) -> Res
     }
     let finding = match (&live.run, &live.blocker) {
         (Run::Succeeded(result), _) if cluster.is_standby() => {
-            planner.plan.replica = replica(result);
-            match &planner.plan.replica {
+            planner.plan.assessment.replica = replica(result);
+            match &planner.plan.assessment.replica {
                 Some(replica) => judge_replica(backup, replica),
                 None => failed(backup, RESULT_GONE),
             }
         }
         (Run::Succeeded(result), _) => judge(cluster, backup, chain, result),
-        (Run::Failed(why), _) | (Run::Active, Some(why)) => failed(backup, why),
+        (Run::Failed(why), _) => failed(backup, why),
+        (Run::Active, Some(blocker)) => failed(backup, &blocker.message),
         (Run::Active, None) => return Ok(()),
     };
     let interval = match (chain.bootstrapped, finding.1 == FAILED) {
@@ -234,6 +235,6 @@ pub(super) fn plan(planner: &mut Planner<'_>, chain: &CretoClusterStatus) -> Res
     } else if let Some(patch) = live.stop_sidecars() {
         planner.write(Component::Cleanup, Write::Patch(Key { kind: Kind::Job, name }, patch));
     }
-    planner.plan.search_result = Some(finding);
+    planner.plan.assessment.search_result = Some(finding);
     Ok(())
 }

@@ -21,6 +21,7 @@ use crate::{
         snapshot::{RecordedSettings, Snapshot},
         validate::{Cluster, Settings},
     },
+    failure::Failure,
     resources::{self, Key, Kind, Owner, Wanted, backup::Desired},
 };
 use anyhow::{Result, anyhow};
@@ -76,14 +77,23 @@ pub(crate) enum Write {
 #[error("{0}")]
 pub(crate) struct Permanent(pub(crate) String);
 
-/// The writes, and the facts that the status needs besides their results.
+/// The errors of the components, in the order in which they arose.
+pub(crate) type Errors = Vec<(Component, anyhow::Error)>;
+
+/// The result of planning. Nothing changes it afterwards.
 #[derive(Default)]
 pub(crate) struct Plan {
     /// If there are any, the rest is provisional: the plan is made again once they are written.
     pub(crate) secrets: Vec<(String, SecretWrite)>,
     pub(crate) writes: Vec<(Component, Write)>,
-    pub(crate) errors: Vec<(Component, anyhow::Error)>,
     pub(crate) notices: Vec<Notice>,
+    pub(crate) assessment: Assessment,
+}
+
+/// What planning has found out about the components.
+#[derive(Default)]
+pub(crate) struct Assessment {
+    pub(crate) errors: Errors,
     pub(crate) token_files: TokenFiles,
     /// The IDs of the backup keys that a new Job gets.
     pub(crate) key_ids: Vec<String>,
@@ -143,18 +153,18 @@ pub(crate) fn plan(
     Plan { secrets: planner.secrets.writes, notices: planner.secrets.notices, ..planner.plan }
 }
 
-impl Plan {
+impl Assessment {
     /// The first error of a component.
-    pub(crate) fn error(&self, component: Component) -> Option<String> {
+    pub(crate) fn failure(&self, component: Component) -> Option<Failure> {
         let (_, error) = self.errors.iter().find(|(of, _)| *of == component)?;
-        Some(format!("{error:#}"))
+        Some(Failure::of_error(error))
     }
 }
 
 impl Planner<'_> {
     fn run(&mut self, component: Component, plan: impl FnOnce(&mut Self) -> Result<()>) {
         if let Err(error) = plan(self) {
-            self.plan.errors.push((component, error));
+            self.plan.assessment.errors.push((component, error));
         }
     }
 

@@ -39,7 +39,7 @@ pub(super) fn plan(planner: &mut Planner<'_>) -> Result<()> {
         match planner.converge(Component::Schedule, desired) {
             Err(error) if error.is::<Permanent>() => {
                 has_foreign_rights |= kind != Kind::NetworkPolicy;
-                planner.plan.errors.push((Component::Schedule, error));
+                planner.plan.assessment.errors.push((Component::Schedule, error));
             }
             result => result?,
         }

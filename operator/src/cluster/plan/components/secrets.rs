@@ -170,8 +170,8 @@ impl<'a> Secrets<'a> {
         if self.cluster.spec.paused {
             return Ok(());
         }
-        if let Some(error) = self.snapshot.unwritable.get(name) {
-            bail!("{error}");
+        if let Some(failure) = self.snapshot.unwritable.get(name) {
+            bail!(failure.clone());
         }
         self.writes.push((name.into(), write));
         bail!("Secret {name} is not written yet; retrying")

@@ -58,7 +58,7 @@ pub(super) fn plan(planner: &mut Planner<'_>) -> Result<()> {
         let watermark = select(
             cluster,
             planner.snapshot.backups()?,
-            &planner.plan.key_ids,
+            &planner.plan.assessment.key_ids,
             planner.snapshot.now,
         );
         planner.write(Component::Watermark, Write::SetWatermark(watermark));

@@ -16,7 +16,7 @@ fn a_cluster_is_born_step_by_step() {
     world.settle(60);
     assert_eq!((world.births, world.participating()), (1, 4));
     assert_eq!(world.plan().steps, vec![], "settled");
-    assert_eq!(world.plan().stage, Stage::Bootstrapped);
+    assert_eq!(world.plan().assessment.stage, Stage::Bootstrapped);
 }
 
 #[test]
@@ -38,7 +38,9 @@ fn no_genesis_without_every_attestation_in_this_pass() {
     let mut view = full.clone();
     view.reports.remove(&2);
     assert!(!creates(&view), "one is missing");
-    let Stage::Bootstrapping(waits) = plan(&view, &settings(), 1).stage else { panic!() };
+    let Stage::Bootstrapping(waits) = plan(&view, &settings(), 1).assessment.stage else {
+        panic!()
+    };
     assert!(waits.contains("3 of 4") && waits.contains("prod-2"), "{waits}");
     let mut view = full.clone();
     view.reports.insert(2, Report::Refused("its token is of another pod".into()));
@@ -59,7 +61,7 @@ fn no_genesis_without_every_attestation_in_this_pass() {
     let refused = plan(&view, &settings(), 1);
     assert!(refused.steps.is_empty());
     assert!(matches!(
-        refused.stage,
+        refused.assessment.stage,
         Stage::Refused(Refusal { reason: RefusalReason::VolumesHoldChain, .. })
     ));
     let mut view = full;
@@ -90,7 +92,7 @@ fn objects_of_an_earlier_cluster_are_waited_for() {
     world.live = objects;
     let plan = world.plan();
     assert!(plan.steps.is_empty());
-    assert!(matches!(plan.stage, Stage::Departing(_)), "{:?}", plan.stage);
+    assert!(matches!(plan.assessment.stage, Stage::Departing(_)), "{:?}", plan.assessment.stage);
 }
 
 #[test]

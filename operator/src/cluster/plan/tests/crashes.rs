@@ -54,9 +54,9 @@ fn live_on(mut world: World, fatal: Option<usize>) -> (usize, (u32, Epoch, Vec<S
     for _ in 0..400 {
         let plan = world.plan();
         let rests = plan.steps.is_empty()
-            && plan.outdated.is_empty()
-            && plan.returning.is_empty()
-            && plan.membership.progress.is_empty()
+            && plan.assessment.outdated.is_empty()
+            && plan.assessment.returning.is_empty()
+            && plan.assessment.membership.progress.is_empty()
             && world.participating() == replicas;
         calm = if rests { calm + 1 } else { 0 };
         if calm > 3 {

@@ -35,7 +35,8 @@ fn fingerprint(seed: u8) -> Hash {
 /// The reason and the message of a condition.
 fn told(world: &World, kind: &str) -> (String, String) {
     let view = world.view();
-    let status = status::derive(&view.cluster, &world.plan(), &Default::default(), world.now());
+    let status =
+        status::derive(&view.cluster, &world.plan().assessment, &Default::default(), world.now());
     let found = status::find(&status.conditions, kind).unwrap();
     (found.reason.clone(), found.message.clone())
 }
@@ -55,11 +56,13 @@ fn a_chain_begins_with_a_machine_outside_and_names_it_until_it_is_heard() {
     // While the machine is away, no pod may go.
     change_template(&mut world, "a");
     world.settle(40);
-    assert!(world.plan().rollout_waits.is_some_and(|why| why.to_string().contains("vm-1")));
+    assert!(
+        world.plan().assessment.rollout_waits.is_some_and(|why| why.to_string().contains("vm-1"))
+    );
     world.others.insert("vm-1".into());
     world.settle(200);
     assert_eq!(told(&world, condition::DEGRADED).0, "AsExpected");
-    assert_eq!(world.plan().outdated, Vec::<String>::new());
+    assert_eq!(world.plan().assessment.outdated, Vec::<String>::new());
 }
 
 #[test]
@@ -72,14 +75,14 @@ fn a_machine_joins_a_living_chain_gets_another_key_and_leaves() {
     let (reason, message) = told(&world, condition::PROGRESSING);
     assert_eq!(reason, "ValidatorsBlocked");
     assert!(message.starts_with("before vm-1 becomes a validator: no local node"), "{message}");
-    assert!(world.plan().membership.candidates.iter().any(|one| one.name == "vm-1"));
+    assert!(world.plan().assessment.membership.candidates.iter().any(|one| one.name == "vm-1"));
 
     world.guests.insert(fingerprint(200));
     world.settle(5);
     world.others.insert("vm-1".into());
     assert_eq!(members(&world), ["prod-0", "prod-1", "prod-2", "prod-3", "vm-1"]);
     world.settle(5);
-    assert_eq!(world.plan().membership.progress, "");
+    assert_eq!(world.plan().assessment.membership.progress, "");
 
     let id = |world: &World| {
         let validators = &world.epoch().unwrap().validators;
@@ -96,7 +99,7 @@ fn a_machine_joins_a_living_chain_gets_another_key_and_leaves() {
     list(&mut world, &[("vm-1", 200)]);
     world.settle(5);
     assert!(id(&world).is_some());
-    let progress = world.plan().membership.progress;
+    let progress = world.plan().assessment.membership.progress;
     assert!(progress.contains("never votes again; restart its node"), "{progress}");
 
     list(&mut world, &[]);
@@ -133,7 +136,7 @@ fn a_machine_joins_only_once_the_one_before_takes_part() {
     world.settle(40);
     // Of six, five would have to take part, and four do.
     assert_eq!(members(&world).len(), 5);
-    let progress = world.plan().membership.progress;
+    let progress = world.plan().assessment.membership.progress;
     assert!(progress.contains("vm-1, which joined last, is not participating yet"), "{progress}");
     world.others.insert("vm-1".into());
     world.settle(5);
@@ -148,7 +151,7 @@ fn a_machine_that_is_gone_leaves_although_other_changes_wait_for_it() {
     world.tick();
     world.resource.spec.keys.rotation.requested_at = Some(Time(world.now()));
     world.tick();
-    let progress = world.plan().membership.progress;
+    let progress = world.plan().assessment.membership.progress;
     assert!(progress.starts_with("3 of 3 keys are to be rotated; "), "{progress}");
     list(&mut world, &[]);
     world.settle(1);
@@ -162,6 +165,6 @@ fn one_pod_alone_is_believed_only_where_the_pods_are_no_quorum() {
         let spec = json!({ "replicas": 3, "members": listed(&machines[..count]) });
         let mut world = World::new(spec);
         world.settle(60);
-        assert_eq!(world.plan().roll.quorum.w, believed, "{count} machines");
+        assert_eq!(world.plan().assessment.roll.quorum.w, believed, "{count} machines");
     }
 }

@@ -94,7 +94,9 @@ fn live_through(seed: u64, mut replicas: usize) {
     }
     let at_rest = |world: &World| {
         let plan = world.plan();
-        plan.steps.is_empty() && plan.outdated.is_empty() && world.participating() == replicas
+        plan.steps.is_empty()
+            && plan.assessment.outdated.is_empty()
+            && world.participating() == replicas
     };
     for _ in 0..600 {
         if at_rest(&world) {

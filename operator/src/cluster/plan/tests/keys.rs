@@ -53,7 +53,7 @@ fn all_keys_are_rotated_once_one_at_a_time_while_a_quorum_stays() {
     assert!(before.iter().all(|key| !after.contains(key)), "{before:?} {after:?}");
     assert_eq!((world.participating(), world.epoch().unwrap().validators.epoch), (4, Epoch(4)));
     assert!(world.disks.values().all(|disk| disk.next.is_none()), "the old keys are gone");
-    assert_eq!(world.plan().membership.progress, "");
+    assert_eq!(world.plan().assessment.membership.progress, "");
 }
 
 #[test]
@@ -82,7 +82,7 @@ fn a_node_starts_with_its_next_key_before_any_order_that_needs_its_vote() {
         world.settle(300);
         let plan = world.plan();
         assert_eq!((world.participating(), members(&world).len()), (after, after), "{plan:?}");
-        assert_eq!(plan.membership.progress, "");
+        assert_eq!(plan.assessment.membership.progress, "");
     }
 }
 
@@ -91,7 +91,7 @@ fn a_rotation_for_a_pod_that_there_never_was_is_told() {
     let mut world = World::alive(4);
     let told = |world: &mut World, pod: &str| {
         world.resource.spec.keys.rotation.pods = vec!["prod-1".into(), pod.into()];
-        world.plan().membership
+        world.plan().assessment.membership
     };
     assert_eq!(told(&mut world, "prod-3").progress, "");
     for wrong in ["prod-4", "prod-03", "bob-0"] {
@@ -167,6 +167,6 @@ fn a_key_is_rotated_again_only_after_its_node_has_left_the_epoch_before() {
         world.pods.get_mut(&1).unwrap().isolated = false;
         (0..50).for_each(|_| pass(&mut world));
         assert_eq!((epoch(&world), world.participating()), (Epoch(2), 4));
-        assert_eq!(world.plan().membership.progress, "");
+        assert_eq!(world.plan().assessment.membership.progress, "");
     }
 }

@@ -29,7 +29,7 @@ fn a_living_chain_grows_and_shrinks_one_validator_at_a_time_and_restarts_nobody(
         }
         assert_eq!((world.participating(), world.pods.len()), (count, count));
         assert_eq!(uids(&world), before, "nobody else is restarted");
-        assert_eq!(world.plan().membership.progress, "");
+        assert_eq!(world.plan().assessment.membership.progress, "");
     }
     // The volumes of those that left are kept and marked, and the fifth came back as another.
     let retired: Vec<usize> =
@@ -46,8 +46,8 @@ fn a_change_that_would_stop_the_chain_is_told_and_not_begun() {
     for _ in 0..20 {
         let plan = world.plan();
         assert!(!plan.steps.iter().any(|step| matches!(step, Step::Reconfigure(_))));
-        assert!(plan.membership.blocked);
-        let told = &plan.membership.progress;
+        assert!(plan.assessment.membership.blocked);
+        let told = &plan.assessment.membership.progress;
         assert!(
             told.starts_with("scaling from 4 to 3 ") && told.contains("prod-1 (Down"),
             "{told}"
@@ -80,8 +80,8 @@ fn a_validator_without_its_volume_comes_back_with_a_new_key_where_that_is_allowe
         } else {
             assert_eq!((world.participating(), epoch.validators.epoch), (3, Epoch(0)));
             let plan = world.plan();
-            assert!(plan.membership.blocked);
-            let told = plan.membership.progress;
+            assert!(plan.assessment.membership.blocked);
+            let told = plan.assessment.membership.progress;
             assert!(told.contains("spec.remediation.lostVolume"), "{told}");
         }
     }
@@ -104,7 +104,7 @@ fn no_order_is_given_once_a_quorum_of_keys_is_lost_until_an_original_volume_is_b
             }
             world.tick();
         }
-        let change = world.plan().membership;
+        let change = world.plan().assessment.membership;
         assert!(change.lost && change.blocked, "{change:?}");
         let backup = if lost < replicas { "what the others have" } else { "restore a backup" };
         for words in ["restore the original volumes", backup] {
@@ -115,7 +115,7 @@ fn no_order_is_given_once_a_quorum_of_keys_is_lost_until_an_original_volume_is_b
         world.disks.insert(0, volumes[0].clone());
         world.settle(200);
         assert_eq!(world.participating(), replicas, "{:?}", world.plan());
-        assert_eq!(world.plan().membership, Membership::default());
+        assert_eq!(world.plan().assessment.membership, Membership::default());
     }
 }
 
@@ -153,7 +153,11 @@ fn a_validator_that_broke_the_protocol_is_replaced_where_that_is_allowed_and_a_q
         let plan = world.plan();
         assert_eq!(plan.steps, []);
         let blocked = policy == Byzantine::Replace && !goes;
-        assert_eq!(plan.membership.blocked, blocked, "{}", plan.membership.progress);
+        assert_eq!(
+            plan.assessment.membership.blocked, blocked,
+            "{}",
+            plan.assessment.membership.progress
+        );
     }
 }
 
@@ -173,7 +177,7 @@ fn a_pod_that_finds_no_host_holds_up_neither_new_keys_nor_the_replacement_of_an_
             world.remember();
         }
         assert_eq!(world.participating(), 4);
-        let told = world.plan().membership.progress;
+        let told = world.plan().assessment.membership.progress;
         assert!(
             told.starts_with("scaling from 4 to 5 validators; before prod-4 becomes"),
             "{told}"
@@ -219,7 +223,7 @@ fn an_operator_that_hears_no_node_takes_no_validator_for_a_learner() {
         world.take(&step);
     }
     let plan = world.plan();
-    assert_eq!((plan.outdated.len(), replaced(&plan)), (7, vec![]));
+    assert_eq!((plan.assessment.outdated.len(), replaced(&plan)), (7, vec![]));
     let key = crate::resources::Key { kind: Kind::PodDisruptionBudget, name: "prod".into() };
     assert_eq!(world.live[&key]["spec"]["minAvailable"], 5, "a drain leaves a quorum, too");
 }

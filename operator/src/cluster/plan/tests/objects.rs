@@ -27,7 +27,7 @@ fn an_object_of_somebody_else_is_never_touched() {
     world.live.insert(key, json!({"metadata": {"name": "prod-api"}, "spec": {}}));
     let plan = world.plan();
     assert!(plan.steps.is_empty());
-    let Stage::Refused(refusal) = plan.stage else { panic!() };
+    let Stage::Refused(refusal) = plan.assessment.stage else { panic!() };
     assert_eq!(refusal.reason, RefusalReason::NameTaken);
     assert!(refusal.message.contains("Service prod-api"), "{}", refusal.message);
 }
@@ -43,11 +43,11 @@ fn a_name_that_another_cluster_needs_is_told_with_that_cluster() {
     let metadata = json!({"name": "prod-api", "ownerReferences": owner});
     world.live.insert(key, json!({"metadata": metadata, "spec": {}}));
     assert!(
-        matches!(world.plan().stage, Stage::Bootstrapping(_)),
+        matches!(world.plan().assessment.stage, Stage::Bootstrapping(_)),
         "without a gateway the names differ"
     );
     world.resource.spec.api = Some(serde_json::from_value(json!({})).unwrap());
-    let Stage::Refused(refusal) = world.plan().stage else { panic!() };
+    let Stage::Refused(refusal) = world.plan().assessment.stage else { panic!() };
     assert_eq!(refusal.reason, RefusalReason::NameTaken);
     let told = "PodDisruptionBudget prod-api of CretoCluster prod-api exists";
     assert!(refusal.message.starts_with(told), "{}", refusal.message);
@@ -67,9 +67,13 @@ fn a_living_chain_is_looked_after_although_a_name_is_taken() {
         change_template(&mut world, "1");
         world.settle(300);
         let plan = world.plan();
-        assert_eq!(plan.refusal().unwrap().reason, RefusalReason::NameTaken);
+        assert_eq!(plan.assessment.refusal().unwrap().reason, RefusalReason::NameTaken);
         assert_eq!((world.participating(), &world.live[&key]), (5, &theirs));
-        assert_eq!(plan.outdated.is_empty(), restarts, "no pod goes that nothing guards");
+        assert_eq!(
+            plan.assessment.outdated.is_empty(),
+            restarts,
+            "no pod goes that nothing guards"
+        );
     }
 }
 
@@ -84,8 +88,8 @@ fn a_gateway_whose_name_is_taken_takes_no_clients_from_a_living_chain() {
     change_template(&mut world, "1");
     world.settle(300);
     let plan = world.plan();
-    assert!(plan.outdated.is_empty());
-    let told = &plan.refusal().unwrap().message;
+    assert!(plan.assessment.outdated.is_empty());
+    let told = &plan.assessment.refusal().unwrap().message;
     assert!(told.contains("Deployment prod-api") && told.contains("remove spec.api"), "{told}");
     let selector = &world.live[&key(Kind::Service)]["spec"]["selector"];
     assert_ne!(selector["app.kubernetes.io/name"], "cretoai-api");
@@ -98,7 +102,9 @@ fn no_pod_gets_the_volume_of_somebody_else() {
     world.disks.insert(2, theirs);
     let plan = world.plan();
     assert_eq!(plan.steps, vec![]);
-    let Stage::Refused(refusal) = plan.stage else { panic!("{:?}", plan.stage) };
+    let Stage::Refused(refusal) = plan.assessment.stage else {
+        panic!("{:?}", plan.assessment.stage)
+    };
     assert_eq!(refusal.reason, RefusalReason::NameTaken);
     let (told, label) = (refusal.message, "kubectl label pvc data-prod-2 cretoai.io/cluster-uid=");
     assert!(told.contains(label) && told.contains("metadata.name"), "{told}");
@@ -110,7 +116,7 @@ fn a_living_chain_only_does_not_grow_onto_the_volume_of_somebody_else() {
     let theirs = Disk { cluster_uid: None, ..world.disks[&0].clone() };
     world.disks.insert(5, theirs);
     assert_eq!(
-        (world.plan().stage, world.plan().steps),
+        (world.plan().assessment.stage, world.plan().steps),
         (Stage::Bootstrapped, vec![]),
         "no pod needs it"
     );
@@ -119,10 +125,15 @@ fn a_living_chain_only_does_not_grow_onto_the_volume_of_somebody_else() {
     world.settle(300);
     assert_eq!((world.participating(), world.pods.len()), (5, 5));
     let plan = world.plan();
-    assert_eq!((plan.stage, plan.steps, plan.outdated), (Stage::Bootstrapped, vec![], vec![]));
-    let (told, label) =
-        (plan.membership.progress, "kubectl label pvc data-prod-5 cretoai.io/cluster-uid=uid-1");
-    assert!(plan.membership.blocked && told.contains(label), "{told}");
+    assert_eq!(
+        (plan.assessment.stage, plan.steps, plan.assessment.outdated),
+        (Stage::Bootstrapped, vec![], vec![])
+    );
+    let (told, label) = (
+        plan.assessment.membership.progress,
+        "kubectl label pvc data-prod-5 cretoai.io/cluster-uid=uid-1",
+    );
+    assert!(plan.assessment.membership.blocked && told.contains(label), "{told}");
     assert!(told.contains("spec.replicas"), "{told}");
     world.disks.remove(&5);
     world.settle(300);

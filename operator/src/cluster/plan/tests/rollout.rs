@@ -23,10 +23,10 @@ fn a_setting_that_running_nodes_take_up_restarts_nobody() {
     assert_eq!(wanted.key.kind, Kind::ConfigMap);
     let toml = wanted.object["data"]["node.toml"].as_str().unwrap();
     assert!(toml.contains("\nretention_hours = 720\nretention_mb = 50000\n\n[crypto]"), "{toml}");
-    assert_eq!(plan.behind.len(), 4, "none has it yet");
+    assert_eq!(plan.assessment.behind.len(), 4, "none has it yet");
     world.take(&plan.steps[0]);
     let plan = world.plan();
-    assert_eq!((plan.steps, plan.behind), (vec![], vec![]));
+    assert_eq!((plan.steps, plan.assessment.behind), (vec![], vec![]));
 }
 
 /// Earlier nodes say nothing about their settings. They are restarted for each change, and the
@@ -44,9 +44,9 @@ fn nodes_that_take_up_nothing_are_restarted_for_every_setting() {
         assert_eq!(steps.len(), silent + 1, "one may lie: {steps:?}");
     }
     steps.iter().for_each(|step| world.take(step));
-    assert_eq!(world.plan().outdated.len(), 4);
+    assert_eq!(world.plan().assessment.outdated.len(), 4);
     world.settle(100);
-    assert_eq!((world.plan().steps, world.plan().outdated), (vec![], vec![]));
+    assert_eq!((world.plan().steps, world.plan().assessment.outdated), (vec![], vec![]));
 }
 
 #[test]
@@ -65,7 +65,7 @@ fn a_change_rolls_one_pod_at_a_time_the_leader_last() {
         world.tick();
     }
     assert_eq!(order, vec![3, 2, 1, 0]);
-    assert!(world.plan().outdated.is_empty());
+    assert!(world.plan().assessment.outdated.is_empty());
 }
 
 #[test]
@@ -76,9 +76,9 @@ fn a_lost_admin_key_holds_no_rollout_up() {
     change_template(&mut world, "1");
     world.settle(150);
     assert_eq!(members(&world).len(), 5, "nobody signs that the fifth one leaves");
-    let change = world.plan().membership;
+    let change = world.plan().assessment.membership;
     assert!(change.blocked && change.progress.contains("Secret prod-admin-key"), "{change:?}");
-    assert_eq!(world.plan().outdated, Vec::<String>::new());
+    assert_eq!(world.plan().assessment.outdated, Vec::<String>::new());
     assert_eq!(world.participating(), 5);
 }
 
@@ -91,8 +91,8 @@ fn a_rotation_whose_time_never_comes_is_told_and_holds_no_rollout_up() {
         change_template(&mut world, "1");
         world.settle(150);
         let plan = world.plan();
-        assert_eq!((plan.outdated, world.participating()), (Vec::new(), 4));
-        let change = plan.membership;
+        assert_eq!((plan.assessment.outdated, world.participating()), (Vec::new(), 4));
+        let change = plan.assessment.membership;
         assert!(change.blocked && change.progress.contains(why), "{change:?}");
     }
 }
@@ -120,7 +120,7 @@ fn a_node_that_we_only_cannot_reach_is_never_taken_away() {
     }
     let plan = world.plan();
     assert_eq!(replaced(&plan), Vec::<usize>::new());
-    assert!(plan.rollout_waits.unwrap().to_string().contains("Unreachable"));
+    assert!(plan.assessment.rollout_waits.unwrap().to_string().contains("Unreachable"));
 }
 
 #[test]
@@ -132,7 +132,7 @@ fn a_bad_template_costs_one_pod_and_its_correction_is_free() {
             world.take(&step);
         }
         world.tick();
-        let newest = world.plan().outdated;
+        let newest = world.plan().assessment.outdated;
         for (ordinal, pod) in &mut world.pods {
             if !newest.contains(&format!("prod-{ordinal}")) {
                 pod.up = false;
@@ -144,7 +144,7 @@ fn a_bad_template_costs_one_pod_and_its_correction_is_free() {
     change_template(&mut world, "good");
     world.settle(100);
     assert_eq!(world.participating(), 4);
-    assert!(world.plan().outdated.is_empty());
+    assert!(world.plan().assessment.outdated.is_empty());
 }
 
 /// Changes the template, with the note of the API server when that was.
@@ -168,7 +168,7 @@ fn a_wrong_correction_of_a_bad_template_costs_no_second_pod() {
                 world.take(&step);
             }
             world.tick();
-            let outdated = world.plan().outdated;
+            let outdated = world.plan().assessment.outdated;
             for (ordinal, pod) in &mut world.pods {
                 if !outdated.contains(&format!("prod-{ordinal}")) {
                     (pod.up, pod.starting) = (false, 0);
@@ -176,11 +176,11 @@ fn a_wrong_correction_of_a_bad_template_costs_no_second_pod() {
             }
             world.remember();
         }
-        assert_eq!((world.participating(), world.plan().updated), (6, 1), "{template}");
+        assert_eq!((world.participating(), world.plan().assessment.updated), (6, 1), "{template}");
     }
     apply_template(&mut world, "good");
     world.settle(200);
-    assert_eq!((world.participating(), world.plan().updated), (7, 7));
+    assert_eq!((world.participating(), world.plan().assessment.updated), (7, 7));
     world.remember();
     assert_eq!(world.resource.status.unwrap().unproven_since, None);
 }
@@ -207,7 +207,7 @@ fn a_correction_arrives_by_itself_although_a_host_is_lost_during_the_bad_rollout
         }
         world.remember();
     }
-    assert_eq!((world.participating(), world.plan().outdated), (6, Vec::new()));
+    assert_eq!((world.participating(), world.plan().assessment.outdated), (6, Vec::new()));
 }
 
 #[test]
@@ -222,7 +222,7 @@ fn a_bad_template_costs_no_second_pod_although_somebody_deletes_the_first() {
     world.now_ms += 900_000;
     let plan = world.plan();
     assert_eq!(replaced(&plan), Vec::<usize>::new());
-    assert!(plan.rollout_waits.unwrap().stalls());
+    assert!(plan.assessment.rollout_waits.unwrap().stalls());
 }
 
 #[test]
@@ -240,7 +240,7 @@ fn without_tolerance_a_rollout_waits_until_all_take_part() {
         }
         world.tick();
     }
-    assert!(world.plan().outdated.is_empty());
+    assert!(world.plan().assessment.outdated.is_empty());
     assert_eq!(world.participating(), 3);
 }
 
@@ -301,7 +301,7 @@ fn a_person_may_accept_for_one_generation_that_the_chain_pauses() {
     world.pods.get_mut(&0).unwrap().revision = world.view().revision().unwrap().to_string();
     world.pods.get_mut(&0).unwrap().made_ms = 0;
     assert_eq!(replaced(&world.plan()), Vec::<usize>::new());
-    let denial = world.plan().rollout_waits.unwrap().to_string();
+    let denial = world.plan().assessment.rollout_waits.unwrap().to_string();
     assert!(denial.contains("cretoai.io/accept-disruption"), "{denial}");
     let accept = |world: &mut World, generation: &str| {
         let annotations = world.resource.metadata.annotations.get_or_insert_default();
@@ -322,11 +322,11 @@ fn a_learner_on_a_lost_host_holds_no_rollout_up() {
     (pod.starting, pod.up, pod.leaving) = (0, false, Some(u32::MAX));
     change_template(&mut world, "1");
     world.settle(100);
-    assert_eq!(world.plan().outdated, ["prod-4"]);
+    assert_eq!(world.plan().assessment.outdated, ["prod-4"]);
 
     let mut view = world.view();
     view.pods.get_mut(&4).unwrap().leaving_ms = Some(world.now_ms - 90_000);
     let plan = super::plan(&view, &settings(), world.now_ms);
-    let told = plan.membership.candidates[0].message.as_ref().unwrap();
+    let told = plan.assessment.membership.candidates[0].message.as_ref().unwrap();
     assert!(told.contains("kubectl delete pod prod-4 --force"), "{told}");
 }

@@ -13,8 +13,8 @@ fn no_pod_goes_whose_volume_would_be_gone_with_it() {
     // Without one of these volumes the chain of three would stop for good.
     view.volumes.values_mut().for_each(|volume| volume.departing = true);
     let told = plan(&view, &settings(), world.now_ms);
-    assert_eq!((replaced(&told), told.outdated.len()), (vec![], 3));
-    let why = told.rollout_waits.unwrap();
+    assert_eq!((replaced(&told), told.assessment.outdated.len()), (vec![], 3));
+    let why = told.assessment.rollout_waits.unwrap();
     assert!(why.blocks() && why.to_string().contains("volume claim is being deleted"), "{why}");
     view.volumes.get_mut(&1).unwrap().departing = false;
     assert_eq!(replaced(&plan(&view, &settings(), world.now_ms)), [1]);
@@ -105,11 +105,14 @@ fn mistyped_size_is_lowered_as_far_as_kubernetes_allows() {
         plan(&view, &settings(), world.now_ms)
     };
     let mistyped = planned("100Ti");
-    assert_eq!((mistyped.volume_size.as_deref(), mistyped.steps.len()), (Some("50Gi"), 0));
+    assert_eq!(
+        (mistyped.assessment.volume_size.as_deref(), mistyped.steps.len()),
+        (Some("50Gi"), 0)
+    );
     let lowered = Step::ExpandVolume { claim: "data-prod-0".into(), size: "100Gi".into() };
     assert!(planned("100Gi").steps.contains(&lowered));
     let abandoned = planned("50Gi");
-    assert_eq!((abandoned.steps.len(), abandoned.ungrown.len()), (0, 0));
+    assert_eq!((abandoned.steps.len(), abandoned.assessment.ungrown.len()), (0, 0));
 }
 
 #[test]
@@ -193,7 +196,7 @@ fn claims_of_an_earlier_class_grow_only_under_auto_expansion() {
         view.volumes.get_mut(&0).unwrap().class = Some("new".into());
         let plan = plan(&view, &settings(), world.now_ms);
         let expansions = plan.steps.iter().filter(|step| matches!(step, Step::ExpandVolume { .. }));
-        assert_eq!((expansions.count(), plan.ungrown.len()), (expected, expected));
+        assert_eq!((expansions.count(), plan.assessment.ungrown.len()), (expected, expected));
     }
 }
 
@@ -220,7 +223,7 @@ fn deletes_unbound_claim(world: &World, ordinal: usize, edit: fn(&mut View)) -> 
         (view.volumes.get_mut(&ordinal).unwrap(), view.pods.get_mut(&ordinal).unwrap());
     (claim.pending, claim.class) = (true, Some("typo".into()));
     (pod.running, pod.ready, pod.host) = (false, false, None);
-    pod.trouble = Some("gets no volume: storageclass.storage.k8s.io \"typo\" not found".into());
+    claim.provisioning_failure = Some("storageclass.storage.k8s.io \"typo\" not found".into());
     let key = Key { kind: Kind::PersistentVolumeClaim, name: claim.name.clone() };
     let deletion = Step::Remove { key, uid: claim.uid.clone() };
     view.reports.remove(&ordinal);
@@ -255,7 +258,7 @@ fn unbound_claim_of_a_running_chain_is_deleted_only_for_a_new_pod() {
     let exceptions: [fn(&mut View); 4] = [
         |view| view.volumes.get_mut(&4).unwrap().pending = false,
         |view| view.volumes.get_mut(&4).unwrap().cluster_uid = None,
-        |view| view.pods.get_mut(&4).unwrap().trouble = None,
+        |view| view.volumes.get_mut(&4).unwrap().provisioning_failure = None,
         |view| view.cluster.spec.storage.storage_class_name = Some("not-applied-yet".into()),
     ];
     for (index, edit) in exceptions.into_iter().enumerate() {

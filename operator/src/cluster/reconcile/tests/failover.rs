@@ -6,11 +6,14 @@ use super::{
     *,
 };
 use crate::{clock::Clock, resources::backup::deployments::SUCCESSORS_PATH};
-use cretoai_control::gateway::CONFIG_PATH;
+use cretoai_control::{archiver::ARCHIVER_STATUS_PATH, gateway::CONFIG_PATH};
 use cretoai_crds::conditions::{Severity, problems};
 use k8s_openapi::jiff::SignedDuration;
 
 const GATEWAY: &str = "/apis/apps/v1/namespaces/apps/deployments/prod-api";
+const ARCHIVER: &str = "/apis/apps/v1/namespaces/apps/deployments/prod-archiver";
+const READER: &str = "/apis/apps/v1/namespaces/apps/deployments/prod-history";
+const PODS: &str = "/api/v1/namespaces/apps/pods";
 const CRON_JOB: &str = "/apis/batch/v1/namespaces/apps/cronjobs/prod-backup";
 const RESTORE: &str = "/apis/batch/v1/namespaces/apps/jobs/prod-restore";
 
@@ -145,6 +148,74 @@ async fn successor_is_reported_until_it_is_abandoned() {
             env.as_array().unwrap().contains(&json!({ "name": name, "value": value })),
             "{env}"
         );
+    }
+}
+
+/// Starts an archiver from the Deployment's current template, in place of the earlier one.
+fn start_archiver(setup: &Setup) {
+    let mut pod = setup.get(ARCHIVER).unwrap()["spec"]["template"].take();
+    pod["metadata"]["name"] = json!("archiver");
+    pod["status"] = json!({ "phase": "Running", "podIP": "127.0.0.1" });
+    setup.put(&format!("{PODS}/archiver"), pod);
+}
+
+async fn check_archiver(setup: &Setup) {
+    setup.context.checks.of("uid-1", |last| last.archive_at = None);
+    setup.reconcile().await;
+}
+
+#[tokio::test]
+async fn failing_search_for_successors_makes_the_fence_unknown() {
+    let mut production = Production::new();
+    production.install().await;
+    let setup = &production.setup;
+    setup.edit_spec(&json!({ "backup": { "continuous": { "fence": true } } }));
+    start_archiver(setup);
+    for (error, expected) in [(Some("403"), Some("SearchFailed")), (None, None)] {
+        let chain_id = status_of(setup).chain_id;
+        let report = json!({ "chainId": chain_id, "successors": [], "error": error });
+        production.nodes.pod_reports.lock().unwrap().insert(SUCCESSORS_PATH, report);
+        check_archiver(setup).await;
+        assert_eq!(reason(setup, condition::SUPERSEDED).as_deref(), expected);
+    }
+}
+
+#[tokio::test]
+async fn hibernation_waits_for_the_archiver_that_stores_a_revocation() {
+    let mut production = Production::new();
+    production.install().await;
+    production.nodes.are_closed = true;
+    production.setup.context = context(&production.setup.server, &production.nodes);
+    let setup = &production.setup;
+    let chain_id = status_of(setup).chain_id;
+    let report = json!({ "chainId": chain_id, "sequence": 1_000_000, "lagSeconds": 0 });
+    production.nodes.pod_reports.lock().unwrap().insert(ARCHIVER_STATUS_PATH, report);
+    start_archiver(setup);
+    check_archiver(setup).await;
+
+    let clients = json!([{ "name": "auditor", "roles": ["read"] }]);
+    setup.edit_spec(&json!({ "hibernate": true, "api": { "clients": clients } }));
+    setup.server.lock().unwrap().has_no_gateway = true;
+    check_archiver(setup).await;
+    check_archiver(setup).await;
+    assert_eq!(setup.condition(condition::HIBERNATED)[1], "WaitingForArchive");
+    start_archiver(setup);
+    check_archiver(setup).await;
+    assert_eq!(setup.condition(condition::HIBERNATED)[1], "Hibernating");
+}
+
+#[tokio::test]
+async fn abandoned_chains_reach_only_a_reader_that_knows_them() {
+    let (mut production, chain) = (Production::new(), "5a".repeat(32));
+    production.install().await;
+    production.setup.edit_spec(&json!({ "backup": { "abandonedChains": [chain] } }));
+    for (version, is_told) in [("0.5.0", false), ("0.6.0", true)] {
+        production.nodes.version = version;
+        production.reconcile(2).await;
+        let pod = production.setup.get(READER).unwrap()["spec"]["template"]["spec"].take();
+        let variable = json!({ "name": "CRETO_ABANDONED_CHAINS", "value": chain });
+        let has_list = pod["containers"][0]["env"].as_array().unwrap().contains(&variable);
+        assert_eq!(has_list, is_told, "{version}");
     }
 }
 

@@ -52,6 +52,8 @@ pub(super) struct Nodes {
     pub(super) deaf: Option<usize>,
     /// Whether no node has the time to prove an epoch.
     pub(super) busy: bool,
+    /// Whether they say that they refuse all clients but a gateway.
+    pub(super) are_closed: bool,
     /// How far all clocks are ahead of the operator's.
     pub(super) clock_ahead_ms: i64,
     /// Kills the operator after one of its calls.
@@ -81,6 +83,7 @@ impl Nodes {
             posing_as: None,
             deaf: None,
             busy: false,
+            are_closed: false,
             clock_ahead_ms: 0,
             fuse: Arc::default(),
             pod_reports: Arc::default(),
@@ -263,6 +266,7 @@ impl NodeClient for Nodes {
         status.clock_ms = Some(u64::try_from(clock_ms).unwrap());
         status.suspected.clone_from(&self.suspected.lock().unwrap());
         status.protocol = Some(self.speaks(ordinal)).filter(|newest| *newest > 1);
+        status.gateway = self.are_closed.then(|| Hash::ZERO.to_string());
         // Other members of the chain are nodes of other owners.
         let others = ["bob-0", "carol-0", "dave-0"];
         status.peers.extend(others.map(|name| crate::testing::peer(name, 5)));

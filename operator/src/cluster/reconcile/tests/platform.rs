@@ -254,10 +254,44 @@ async fn refused_object_stalls_and_is_quoted_in_plain_text() {
         let [status, _, message] = setup.condition(condition::STALLED);
         assert!(status == "True" && message.contains("denied by a webhook"), "{kind}: {message}");
         assert!(!setup.get(CLUSTER).unwrap().to_string().contains("Some("));
+        assert_eq!(setup.condition(condition::ADMITTED)[..2], ["False", "SpecRejected"], "{kind}");
         setup.server.lock().unwrap().refuse = None;
         setup.change(&json!({})).await;
         assert_eq!(setup.condition(condition::STALLED)[0], "False", "{kind}");
+        assert!(!setup.get(CLUSTER).unwrap().to_string().contains(condition::ADMITTED), "{kind}");
     }
+}
+
+#[tokio::test]
+async fn message_that_only_quotes_the_words_of_a_rejection_does_not_stall() {
+    let setup = Setup::new(Some(true), "0.4.0").await;
+    setup.finish_search(1, "the API server refuses: said the bucket").await;
+    assert_eq!(setup.condition(condition::EARLIER_LEDGER)[1], "CheckFailed");
+    assert_eq!(setup.condition(condition::STALLED)[0], "False");
+}
+
+#[tokio::test]
+async fn rejected_token_review_or_pod_of_a_job_stalls_the_bootstrap() {
+    let mut run = Production::new();
+    run.setup.server.lock().unwrap().refuse = Some("/tokenreviews".into());
+    run.install().await;
+    assert_eq!(run.setup.condition(condition::STALLED)[..2], ["True", "ReconcileFailed"]);
+    assert_eq!(run.setup.condition(condition::ADMITTED)[..2], ["False", "SpecRejected"]);
+
+    let setup = Setup::new(Some(true), "0.4.0").await;
+    let event = json!({
+        "metadata": { "name": "quota" }, "reason": "FailedCreate",
+        "involvedObject": { "uid": setup.get(JOB).unwrap()["metadata"]["uid"] },
+        "message": "pods \"a\" is forbidden: exceeded quota: pods",
+    });
+    setup.put("/api/v1/namespaces/apps/events/quota", event);
+    setup.reconcile().await;
+    assert_eq!(setup.condition(condition::STALLED)[..2], ["True", "ReconcileFailed"]);
+    assert_eq!(setup.condition(condition::ADMITTED)[..2], ["False", "QuotaExceeded"]);
+    // The condition keeps its place and its time, so an unchanged status is not written again.
+    let before = setup.get(CLUSTER).unwrap()["status"]["conditions"].take();
+    setup.reconcile().await;
+    assert_eq!(setup.get(CLUSTER).unwrap()["status"]["conditions"], before);
 }
 
 #[tokio::test]

@@ -171,6 +171,7 @@ async fn lost_node_is_named_with_its_fix_until_it_returns() {
     assert_eq!([status, reason], ["True", "HostLost"]);
     assert!(message.contains("kubectl taint node host-2") && message.contains("prod-2"));
     assert_ne!(setup.condition(condition::PROGRESSING)[1], "RollingOut");
+    assert_eq!(setup.get(CLUSTER).unwrap()["status"]["lostNodes"], json!(["host-2"]));
 
     setup.edit(node, &json!({ "status": ready("True") }));
     setup.reconcile().await;

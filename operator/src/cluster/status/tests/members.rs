@@ -179,8 +179,11 @@ fn a_status_has_no_more_members_than_the_api_server_takes() {
         sequence: None,
         version: None,
     };
-    plan.membership.candidates = vec![candidate; 28];
-    assert_eq!(derive(&view.cluster, &plan, &Applied::default(), world.now()).members.len(), 31);
+    plan.assessment.membership.candidates = vec![candidate; 28];
+    assert_eq!(
+        derive(&view.cluster, &plan.assessment, &Applied::default(), world.now()).members.len(),
+        31
+    );
 }
 
 #[test]
@@ -197,7 +200,9 @@ fn transient_failure_to_create_a_pod_is_no_refusal() {
         let status = status_of(&view, &[], world.now());
         let message = is(&status, condition::DEGRADED).2;
         assert!(message.contains(why), "{message}");
-        assert_eq!(message.contains(cretoai_crds::conditions::REFUSAL), is_refusal, "{why}");
+        assert_eq!(has(&status.conditions, condition::ADMITTED, "False"), is_refusal, "{why}");
+        let for_old_plugins = cretoai_crds::conditions::released::rejection(&status.conditions);
+        assert_eq!(for_old_plugins.is_some(), is_refusal, "{why}");
         assert_eq!(is(&status, condition::STALLED).0 == "True", is_refusal, "{why}");
     }
 }

@@ -1,7 +1,7 @@
 //! Mistakes and risks that must not leave the status green.
 
 use super::*;
-use crate::cluster::plan::Restore;
+use crate::cluster::plan::{Restore, RestoreWarning};
 
 #[test]
 fn zone_whose_loss_takes_the_quorum_is_named() {
@@ -38,8 +38,8 @@ fn failed_restore_is_stalled_until_it_makes_progress() {
     let mut stalled = |restore: Restore, minutes: u64| {
         world.now_ms += minutes * 60_000;
         let stage = Stage::Bootstrapping(format!("{restore:?}"));
-        let plan = Plan { restore: Some(restore), stage, ..world.plan() };
-        let status = derive(&world.view().cluster, &plan, &Applied::default(), world.now());
+        let assessment = Assessment { restore: Some(restore), stage, ..world.plan().assessment };
+        let status = derive(&world.view().cluster, &assessment, &Applied::default(), world.now());
         let (truth, _, message) = is(&status, condition::STALLED);
         let why = (truth == "True").then(|| message.to_owned());
         world.resource.status = Some(status);
@@ -61,13 +61,24 @@ fn bootstrap_left_in_the_spec_is_a_warning_and_its_removal_changes_no_object() {
     let restored = json!({ "chainId": "old", "sequence": 128, "time": "2026-01-01T00:00:00Z" });
     let mut status = status_now(&world);
     status.restored = serde_json::from_value(restored).unwrap();
-    let warning = spec::warning(&world.view().cluster, &world.plan(), &Applied::default(), &status);
+    let warning = spec::warning(
+        &world.view().cluster,
+        &world.plan().assessment,
+        &Applied::default(),
+        &status,
+    );
     assert_eq!((warning.status, warning.reason), ("True", Reason::BootstrapLeft));
     assert!(warning.message.contains("sequence 128"), "{}", warning.message);
     world.settle(2);
     world.resource.spec.bootstrap = None;
     assert_eq!(
-        spec::warning(&world.view().cluster, &world.plan(), &Applied::default(), &status).status,
+        spec::warning(
+            &world.view().cluster,
+            &world.plan().assessment,
+            &Applied::default(),
+            &status
+        )
+        .status,
         "False"
     );
     assert_eq!(world.plan().steps, []);
@@ -78,9 +89,10 @@ fn rollback_is_a_warning_until_bootstrap_is_removed() {
     let mut world = World::alive(4);
     let recovery = json!({ "recovery": { "backup": "monday" } });
     world.resource.spec.bootstrap = serde_json::from_value(recovery).unwrap();
-    let plan = Plan { rollback: Some("newer backup".into()), ..world.plan() };
+    let warning = RestoreWarning { message: "newer backup".into(), omits_newer_backup: true };
+    let assessment = Assessment { restore_warning: Some(warning), ..world.plan().assessment };
     world.resource.status =
-        Some(derive(&world.view().cluster, &plan, &Applied::default(), world.now()));
+        Some(derive(&world.view().cluster, &assessment, &Applied::default(), world.now()));
     let status = status_now(&world);
     assert_eq!(is(&status, condition::CONFIG_WARNING), ("True", "RolledBack", "newer backup"));
     world.resource.spec.bootstrap = None;
@@ -94,5 +106,19 @@ fn backups_without_a_decision_about_waiting_for_a_restore_get_a_warning() {
         let backup = json!({ "destination": { "s3": { "bucket": "b" } }, "waitForRestore": waits });
         world.resource.spec.backup = serde_json::from_value(backup).unwrap();
         assert_eq!(is(&status_now(&world), condition::CONFIG_WARNING).1, expected);
+    }
+}
+
+#[test]
+fn short_restore_is_called_a_rollback_only_if_it_omits_a_newer_backup() {
+    for (omits_newer_backup, reason) in [(false, "ShortRestore"), (true, "RolledBack")] {
+        let mut world = World::alive(4);
+        let recovery = json!({ "recovery": { "backup": "monday", "newestMb": 256 } });
+        world.resource.spec.bootstrap = serde_json::from_value(recovery).unwrap();
+        let restore_warning = Some(RestoreWarning { message: "why".into(), omits_newer_backup });
+        let assessment = Assessment { restore_warning, ..world.plan().assessment };
+        world.resource.status =
+            Some(derive(&world.view().cluster, &assessment, &Applied::default(), world.now()));
+        assert_eq!(is(&status_now(&world), condition::CONFIG_WARNING), ("True", reason, "why"));
     }
 }

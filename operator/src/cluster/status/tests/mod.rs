@@ -29,7 +29,12 @@ fn at(seconds: i64) -> Timestamp {
 fn status_of(view: &View, errors: &[Arc<StepError>], now: Timestamp) -> CretoClusterStatus {
     let now_ms = u64::try_from(now.as_millisecond()).unwrap();
     let applied = Applied { errors: errors.to_vec(), ..Applied::default() };
-    derive(&view.cluster, &crate::cluster::plan::plan(view, &settings(), now_ms), &applied, now)
+    derive(
+        &view.cluster,
+        &crate::cluster::plan::plan(view, &settings(), now_ms).assessment,
+        &applied,
+        now,
+    )
 }
 
 fn status(world: &World) -> CretoClusterStatus {

@@ -123,10 +123,11 @@ fn a_change_that_is_blocked_hides_no_rollout() {
     let world = World::alive(4);
     let view = world.view();
     let mut plan = crate::cluster::plan::plan(&view, &settings(), world.now_ms);
-    plan.membership.progress = "prod-4 becomes a validator; waiting for signatures".into();
-    plan.membership.blocked = true;
-    plan.outdated = vec!["prod-1".into()];
-    let told = derive(&view.cluster, &plan, &Applied::default(), world.now());
+    plan.assessment.membership.progress =
+        "prod-4 becomes a validator; waiting for signatures".into();
+    plan.assessment.membership.blocked = true;
+    plan.assessment.outdated = vec!["prod-1".into()];
+    let told = derive(&view.cluster, &plan.assessment, &Applied::default(), world.now());
     for kind in [condition::PROGRESSING, condition::DEGRADED] {
         let (_, reason, message) = is(&told, kind);
         assert_eq!(reason, "ValidatorsBlocked");
@@ -194,7 +195,7 @@ fn a_rollout_that_stalls_is_told_with_the_pod_and_the_way_out() {
             world.take(&step);
         }
         world.tick();
-        let outdated = world.plan().outdated;
+        let outdated = world.plan().assessment.outdated;
         for (ordinal, pod) in &mut world.pods {
             if !outdated.contains(&format!("prod-{ordinal}")) {
                 pod.restarts = 1;
@@ -267,7 +268,7 @@ fn validator_claim_that_its_class_never_binds_stalls_and_names_the_command() {
         let (claim, pod) = (view.volumes.get_mut(&3).unwrap(), view.pods.get_mut(&3).unwrap());
         (claim.pending, claim.class) = (true, Some("typo".into()));
         (pod.running, pod.ready) = (false, false);
-        pod.trouble = Some(format!("gets no volume: {failure}"));
+        claim.provisioning_failure = Some(failure.into());
         let status = status_of(&view, &[], world.now());
         let stalled = find(&status.conditions, condition::STALLED).unwrap();
         assert_eq!((stalled.status == "True", stalled.reason == "VolumeUnbound"), (stalls, stalls));

@@ -1,0 +1,84 @@
+//! The reasons of the condition `Admitted`: why the API server rejects a request for good.
+
+use super::kind::ADMITTED;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
+
+/// The cause of a rejection that a retry will not overcome.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RejectionReason {
+    /// A ResourceQuota is used up.
+    QuotaExceeded,
+    /// The operator lacks a permission.
+    Forbidden,
+    /// An admission policy objects to a label or an annotation.
+    MetadataRejected,
+    /// An admission policy or the validation objects to anything else.
+    SpecRejected,
+}
+
+impl RejectionReason {
+    /// Classifies the API server's own words. It gives a quota, RBAC and an admission policy the
+    /// same status code, and a controller passes on nothing but the text.
+    #[must_use]
+    pub fn classify(response: &str) -> Self {
+        if response.contains("exceeded quota") {
+            Self::QuotaExceeded
+        } else if response.contains("\" cannot ") {
+            Self::Forbidden
+        } else if response.contains("label") || response.contains("annotation") {
+            Self::MetadataRejected
+        } else {
+            Self::SpecRejected
+        }
+    }
+
+    /// The reason as the condition has it.
+    #[must_use]
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::QuotaExceeded => "QuotaExceeded",
+            Self::Forbidden => "Forbidden",
+            Self::MetadataRejected => "MetadataRejected",
+            Self::SpecRejected => "SpecRejected",
+        }
+    }
+}
+
+/// A request that the API server rejects.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Rejection {
+    /// The cause, for programs.
+    pub reason: RejectionReason,
+    /// The request and the response, for people.
+    pub message: String,
+}
+
+impl Rejection {
+    /// The rejection that the conditions of a CretoCluster or a CretoBackup report.
+    #[must_use]
+    pub fn reported(conditions: &[Condition]) -> Option<Self> {
+        use RejectionReason::{Forbidden, MetadataRejected, QuotaExceeded, SpecRejected};
+        let found = conditions.iter().find(|it| it.type_ == ADMITTED && it.status == "False")?;
+        let mut reasons = [QuotaExceeded, Forbidden, MetadataRejected].into_iter();
+        // A later operator may know more reasons. All of them mean at least this one.
+        let reason = reasons.find(|it| it.as_str() == found.reason).unwrap_or(SpecRejected);
+        Some(Self { reason, message: found.message.clone() })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::RejectionReason::{self, *};
+
+    #[test]
+    fn responses_of_the_api_server_are_classified() {
+        for (response, reason) in [
+            ("pods \"a\" is forbidden: exceeded quota: labels, requested: pods=1", QuotaExceeded),
+            ("secrets is forbidden: User \"operator\" cannot create resource", Forbidden),
+            ("ValidatingAdmissionPolicy denied request: needs the label team", MetadataRejected),
+            ("pods \"a\" is forbidden: violates PodSecurity \"restricted:latest\"", SpecRejected),
+        ] {
+            assert_eq!(RejectionReason::classify(response), reason, "{response}");
+        }
+    }
+}

@@ -1,0 +1,96 @@
+//! The condition Admitted: the first request that the API server rejects for good.
+
+use super::{archive::replica_failure, backups, condition, outcome::Outcome, set, since};
+use crate::{
+    cluster::{
+        apply::Applied,
+        plan::{Assessment, components::Component},
+        snapshot::Snapshot,
+        validate::Cluster,
+    },
+    failure::Failure,
+    job::Run,
+};
+use cretoai_crds::{CretoClusterStatus, conditions::Rejection};
+use k8s_openapi::{apimachinery::pkg::apis::meta::v1::Condition, jiff::Timestamp};
+
+/// Sets the condition, or removes it. `before` are the conditions of the last reconcile.
+pub(super) fn report(
+    status: &mut CretoClusterStatus,
+    before: &[Condition],
+    rejection: Option<Rejection>,
+    now: Timestamp,
+) {
+    // The chain's part of a reconcile removes the condition, and a component may set it again.
+    let start = since(before, condition::ADMITTED, "False", now).0;
+    let finding =
+        rejection.map(|rejection| ("False", rejection.reason.as_str(), rejection.message));
+    set(status, condition::ADMITTED, finding, start);
+}
+
+/// The rejection of the validators' pods, unless it is of an earlier template or no pod is wanted.
+pub(super) fn of_pods(assessment: &Assessment) -> Option<Rejection> {
+    let is_current =
+        assessment.refusal().is_none() && !assessment.unseen && assessment.hibernation.is_none();
+    assessment.pods_refused.as_ref().filter(|_| is_current)?.rejection()
+}
+
+/// The first rejection that concerns the validators or the gateway.
+pub(super) fn of_chain(assessment: &Assessment, applied: &Applied) -> Option<Rejection> {
+    let mut steps = applied.errors.iter().map(|error| Failure::from(error.as_ref()));
+    steps
+        .find_map(|failure| failure.rejection())
+        .or_else(|| of_pods(assessment))
+        .or_else(|| assessment.bootstrap_rejection.clone())
+        .or_else(|| assessment.unready.as_ref()?.rejection.clone())
+}
+
+/// The rejection that each check of the components has found. It stands until that check is due.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Rejections {
+    search: Option<Rejection>,
+    credentials: Option<Rejection>,
+    backups: Option<Rejection>,
+    archive: Option<Rejection>,
+    metadata: Option<Rejection>,
+}
+
+impl Rejections {
+    /// Takes the results of the checks that were due.
+    pub(super) fn update(&mut self, cluster: &Cluster, snapshot: &Snapshot, outcome: &Outcome<'_>) {
+        let of = |components: &[Component]| {
+            let mut failures = components.iter().flat_map(|component| outcome.errors(*component));
+            failures.find_map(|error| Failure::of_error(error).rejection())
+        };
+        self.search = of(&[Component::LedgerSearch]).or_else(|| {
+            let job = snapshot.search.as_ref()?.as_ref().ok()?.as_ref()?;
+            job.blocker.as_ref().filter(|_| job.run == Run::Active)?.rejection()
+        });
+        if snapshot.due.credentials {
+            self.credentials = of(&[Component::Certificate, Component::Clients]);
+        }
+        if snapshot.due.backups {
+            self.backups = of(&[Component::Schedule, Component::KeyRing])
+                .or_else(|| snapshot.backups().ok()?.iter().find_map(backups::rejection));
+        }
+        if cluster.continuous().is_none() {
+            self.archive = None;
+        } else if snapshot.due.archive {
+            let mut deployments = [cluster.names.archiver(), cluster.names.history()].into_iter();
+            self.archive = of(&[Component::Archiver, Component::History]).or_else(|| {
+                deployments.find_map(|name| {
+                    let failure = replica_failure(snapshot, name.clone())?;
+                    failure.context(format!("Deployment {name}")).rejection()
+                })
+            });
+        }
+        if snapshot.due.metadata {
+            self.metadata = of(&[Component::Metadata]);
+        }
+    }
+
+    pub(super) fn first(&self) -> Option<&Rejection> {
+        let all = [&self.search, &self.credentials, &self.backups, &self.archive, &self.metadata];
+        all.into_iter().flatten().next()
+    }
+}
