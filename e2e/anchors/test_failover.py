@@ -66,13 +66,15 @@ class Region:
         flags += (f"--chain-id={chain_id}", f"--dir={self.name}")
         return self.attempt("cretoai-backup", "restore", "latest", *flags)
 
-    def start_services(self) -> None:
-        chain = f"--chain-id={self.chain_id}"
+    def start_archiver(self) -> None:
         flags = [f"--node={self.host}:9000", f"--reader={self.name}/control/control.key"]
         flags += [f"--listen={self.host}:8002", "--cluster=ledger/prod", "--max-lag=1s"]
-        self.spawn("archiver", "cretoai-backup", "archive", chain, *flags)
+        self.spawn("archiver", "cretoai-backup", "archive", f"--chain-id={self.chain_id}", *flags)
+
+    def start_services(self) -> None:
+        self.start_archiver()
         flags = [f"--listen={self.host}:8003", "--history-key=history.key"]
-        self.spawn("reader", "cretoai-backup", "serve", chain, *flags)
+        self.spawn("reader", "cretoai-backup", "serve", f"--chain-id={self.chain_id}", *flags)
         self.start_gateway()
 
     def start_gateway(self, *more: str) -> None:
@@ -118,29 +120,43 @@ class Region:
         return [entry["id"] for entry in pages[-1]["entries"]]
 
 
-def check_plugin(bucket: list[str], replica: Path, first_chain: str, end: str) -> None:
-    """A recovery file of the first chain, whose own bucket is lost, finds its successor."""
-    prefix = f"replica-{time.time_ns()}"
-    shutil.copytree(replica, f"upload/{prefix}")
-    upload(bucket, Path("upload"))
-    programs, file = Programs(BINARIES, Path("plugin")), "--recovery-file=prod.age"
+def publish(bucket: list[str], directory: Path, prefix: str = "") -> str:
+    """Uploads the chains of a directory below a prefix, by default a new one, and returns it."""
+    prefix, staged = prefix or f"replica-{time.time_ns()}", Path(f"upload-{time.time_ns()}")
+    shutil.copytree(directory, staged / prefix, ignore=shutil.ignore_patterns("*#*"))
+    upload(bucket, staged)
+    return prefix
 
-    def cluster(prefix: str) -> dict:
-        s3 = {"bucket": bucket[1], "endpoint": bucket[3], "credentialsSecret": "bucket"}
+
+class Plugin:
+    """`kubectl creto` with a mock of Kubernetes, and a recovery file of the chain in `prefix`."""
+
+    def __init__(self, bucket: list[str], prefix: str, chain_id: str) -> None:
+        self.bucket, self.programs = bucket, Programs(BINARIES, Path("plugin"))
+        self.file = f"{prefix}.age"
+        objects = recovery_file.secrets() | {
+            "configmaps/prod-genesis": {"metadata": {"name": "prod-genesis"}},
+            "cretoclusters/prod": self.cluster(prefix) | {"status": {"chainId": chain_id}},
+        }
+        command = "recovery-file", "prod", f"--file={self.file}"
+        recovery_file.run_plugin(self.programs, objects, *command)
+
+    def cluster(self, prefix: str, **more: object) -> dict:
+        s3 = {"bucket": self.bucket[1], "endpoint": self.bucket[3], "credentialsSecret": "bucket"}
         destination = {"s3": s3 | {"prefix": prefix}, "encryptionSecret": "backup-key"}
-        backup = {"destination": destination, "continuous": {"history": {}}}
+        backup = {"destination": destination, "continuous": {"history": {}}} | more
         return {"metadata": {"name": "prod"}, "spec": {"replicas": 4, "api": {}, "backup": backup}}
 
-    def restore(objects: dict, *flags: str) -> subprocess.CompletedProcess[str]:
-        return recovery_file.attempt_plugin(programs, objects, "restore", file, *flags)
+    def restore(self, objects: dict, *flags: str) -> subprocess.CompletedProcess[str]:
+        command = "restore", f"--recovery-file={self.file}", *flags
+        return recovery_file.attempt_plugin(self.programs, objects, *command)
 
-    lost = recovery_file.secrets() | {
-        "configmaps/prod-genesis": {"metadata": {"name": "prod-genesis"}},
-        "cretoclusters/prod": cluster("lost") | {"status": {"chainId": first_chain}},
-    }
-    recovery_file.run_plugin(programs, lost, "recovery-file", "prod", "--file=prod.age")
+
+def check_plugin(bucket: list[str], replica: Path, first_chain: str, end: str) -> None:
+    """A recovery file of the first chain, whose own bucket is lost, finds its successor."""
+    prefix, plugin = publish(bucket, replica), Plugin(bucket, "lost", first_chain)
     created: dict = {}
-    result = restore(created, f"--bucket=s3://{bucket[1]}/{prefix}", "--newest=1")
+    result = plugin.restore(created, f"--bucket=s3://{bucket[1]}/{prefix}", "--newest=1")
     assert result.returncode == 0, result.stderr
     spec = created["cretoclusters/prod"]["spec"]
     recovery = spec["bootstrap"]["recovery"]
@@ -148,10 +164,52 @@ def check_plugin(bucket: list[str], replica: Path, first_chain: str, end: str) -
     assert recovery["destination"] == spec["backup"]["destination"]
     assert recovery["destination"]["s3"]["prefix"] == prefix
 
-    standby = {"cretoclusters/prod": cluster(prefix)}
-    assert restore(standby, f"--end={end}0").returncode == 1
+    standby = {"cretoclusters/prod": plugin.cluster(prefix)}
+    assert plugin.restore(standby, f"--end={end}0").returncode == 1
     assert list(standby) == ["cretoclusters/prod"], "a refused restore creates nothing"
-    result = restore(standby, f"--end={end}")
+    result = plugin.restore(standby, f"--end={end}")
+    assert result.returncode == 0 and "are lost" not in result.stderr, result.stderr
+
+
+def test_plugin_drills_an_empty_ledger_and_stops_at_a_hole_or_at_unreadable_orders(
+    lab: Lab, bucket: list[str], tmp_path: Path
+) -> None:
+    preloadable("clock.c", tmp_path)
+    own, other = Region(lab, "own", "127.0.80.43", 400), Region(lab, "other", "127.0.80.44", 0)
+    other.env["CRETO_BACKUP_KEY"] = "7c" * 32
+    for region in (own, other):
+        region.init()
+        region.run("cretoai-node", "protocol", "3", f"--dir={region.name}")
+        region.start_archiver()
+        region.await_archive()
+    other.stop()
+    prefix = publish(bucket, own.bucket)
+    plugin = Plugin(bucket, prefix, own.chain_id)
+    # The mock never makes the copy ready, which is the last finding.
+    findings = plugin.restore({}, "--drill", "--timeout=1s").stdout.splitlines()[-3:]
+    assert [line.split()[0] for line in findings] == ["ok", "ok", "FAILED"], findings
+
+    # In a failback, the standby's replica is the file's own destination.
+    for event in ("first", "second", "third"):
+        url = f"http://{own.host}:8080/v1/intake/audit"
+        assert request("POST", url, {"Content-Type": "text/plain"}, event).status == 200
+        own.await_archive()
+    own.stop()
+    sorted(own.bucket.glob("*/continuous/*"))[-2].unlink()
+    publish(bucket, own.bucket, prefix)
+    standby = {"cretoclusters/prod": plugin.cluster(prefix, standby={})}
+    assert plugin.restore(standby).returncode == 1, "nobody has confirmed the hole"
+    assert list(standby) == ["cretoclusters/prod"]
+
+    # Only the name of an order can be read without its key.
+    orders = other.bucket / other.chain_id / "erasures"
+    orders.mkdir()
+    (orders / other.chain_id).write_bytes(b"encrypted")
+    publish(bucket, other.bucket, prefix)
+    result = plugin.restore(standby, "--yes", "--roll-back")
+    assert result.returncode == 1 and list(standby) == ["cretoclusters/prod"], result.stderr
+    giving_up = plugin.cluster(prefix, standby={}, abandonedChains=[other.chain_id])
+    result = plugin.restore({"cretoclusters/prod": giving_up}, "--yes")
     assert result.returncode == 0, result.stderr
 
 

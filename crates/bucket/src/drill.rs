@@ -17,7 +17,7 @@ use std::path::Path;
 pub struct Drilled {
     /// The inventory after all its objects were replayed.
     pub checked: Checked,
-    /// What the extract proves, if it verified.
+    /// What the extract proves, if it verified. A ledger without events has no extract.
     pub extract: Option<String>,
     /// What is missing or damaged, apart from accepted losses.
     pub problems: Vec<String>,
@@ -35,12 +35,18 @@ pub async fn drill(
 ) -> Result<Drilled, BackupError> {
     let inventory = Inventory::open(repository).await?.replay_all().await?;
     let mut problems = inventory.problems().await?;
+    let checked = inventory.report();
     let extracted = async {
+        let timeline = Timeline::open(repository, LATEST).await?;
+        // An extract ends with the proof of a payload, so it cannot be made without any.
+        if timeline.manifest.payloads() == 0 && timeline.manifest.first() <= checked.first {
+            return Ok(None);
+        }
         let scope = Scope { topic, since_ms: inventory.provable_since().await?, until_ms: None };
-        extract(repository, &Timeline::open(repository, LATEST).await?, scope, path).await
+        extract(repository, &timeline, scope, path).await.map(Some)
     };
     let extracted = extracted.await;
     problems.extend(extracted.as_ref().err().map(|error| format!("the extract: {error}")));
-    let extract = extracted.ok().map(|extracted| extracted.summary);
-    Ok(Drilled { checked: inventory.report(), extract, problems })
+    let extract = extracted.ok().flatten().map(|extracted| extracted.summary);
+    Ok(Drilled { checked, extract, problems })
 }

@@ -75,6 +75,9 @@ fn of_bucket(Drilled { checked, extract, problems }: Drilled) -> Vec<Finding> {
             checked.objects,
             String::from_iter(losses)
         )));
+        if extract.is_none() {
+            findings.push(Ok("the ledger has no events, so there is no extract to verify".into()));
+        }
     }
     findings.extend(extract.map(|summary| Ok(format!("an extract verifies:\n{summary}"))));
     findings

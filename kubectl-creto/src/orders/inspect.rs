@@ -6,14 +6,14 @@ use cretoai_bucket::{
     history::LATEST,
     point::Point,
     repository::Repository,
-    restore::{Request, open, preflight},
+    restore::{Preflight, Request, open, preflight},
     rollback::Relatives,
-    timeline::Retained,
+    timeline::{Retained, Timeline},
 };
 use cretoai_crds::{CretoClusterSpec, Recovery};
 use cretoai_types::Hash;
 use k8s_openapi::jiff::SignedDuration;
-use std::time::Duration;
+use std::{cell::Cell, time::Duration};
 
 /// What the bucket has for a restore.
 pub(super) struct Inspection {
@@ -84,31 +84,33 @@ pub(super) async fn inspect(
     };
     reader.repository(chain).map_err(|error| unchecked(error.to_string()))?;
     let request = request(recovery, spec, wait)?;
-    let open = async || {
-        let repository = reader.repository(chain)?;
-        if let Err(error) = relatives(&repository, chain, spec).apply_orders().await {
-            eprintln!("warning: the erasure orders of later chains are left to the Job: {error}");
-        }
-        Ok(repository)
-    };
-    let check = || Box::pin(preflight(&open, &request, |lack| eprintln!("waiting: {lack}")));
     let is_strict = is_replica || request.needs_whole_history() || !wait.is_zero();
-    let early = if is_strict { Some(check().await?) } else { None };
-    let bytes = measure(reader, chain, &request).await?;
-    // The Job would fail for ever. Any other error may be this machine's alone.
-    let mut others = relatives(&reader.repository(chain)?, chain, spec);
-    if let Ok(Some(other)) = Box::pin(others.find_unreadable()).await {
-        return Err(BackupError::Settings(format!(
-            "chain {other} has the same name and erasure orders that no known key reads, so this \
-             restore may publish what it has hidden. Use a recovery file that has its key. Or list \
-             it in spec.backup.abandonedChains of a CretoCluster, and restore into that one with \
-             --recovery-file (without --drill), or beside it with --like"
-        )));
-    }
-    let found = match early {
-        Some(found) => Ok(found),
-        None => check().await,
+    let is_refused = Cell::new(false);
+    let open_with_orders = async || {
+        let repository = reader.repository(chain)?;
+        let mut others = relatives(&repository, chain, spec);
+        let Err(error) = Box::pin(others.apply_orders()).await else { return Ok(repository) };
+        match Box::pin(others.find_unreadable()).await {
+            // The Job would fail for ever. Any other error may be this machine's alone.
+            Ok(Some(other)) => {
+                is_refused.set(true);
+                Err(unreadable_orders(other))
+            }
+            Err(error) if !is_strict => Err(error),
+            _ => {
+                eprintln!(
+                    "warning: the erasure orders of later chains are left to the Job: {error}"
+                );
+                Ok(repository)
+            }
+        }
     };
+    let on_wait = |lack: &str| eprintln!("waiting: {lack}");
+    let found = match Box::pin(preflight(&open_with_orders, &request, on_wait)).await {
+        Err(error) if is_strict || is_refused.get() => return Err(error),
+        found => found,
+    };
+    let bytes = measure(reader, chain, &request, found.as_ref().ok()).await?;
     let found = match found {
         Ok(found) => found,
         Err(error) => {
@@ -126,16 +128,61 @@ pub(super) async fn inspect(
     Ok(Inspection { bytes, missing })
 }
 
-/// Prints the range of the backup. Returns the bytes that each volume needs for it.
-async fn measure(reader: &Reader, chain: Hash, request: &Request) -> Result<u64, BackupError> {
+fn unreadable_orders(chain: Hash) -> BackupError {
+    BackupError::Settings(format!(
+        "chain {chain} has the same name and erasure orders that no known key reads, so this \
+         restore may publish what it has hidden. Use a recovery file that has its key. Or list \
+         it in spec.backup.abandonedChains of a CretoCluster, and restore into that one with \
+         --recovery-file (without --drill), or beside it with --like"
+    ))
+}
+
+/// Returns the bytes that each volume needs. It opens the timeline only if `found` will not do.
+async fn measure(
+    reader: &Reader,
+    chain: Hash,
+    request: &Request,
+    found: Option<&Preflight>,
+) -> Result<u64, BackupError> {
+    if let Some(Preflight { repository, timeline, .. }) = found {
+        match measure_timeline(repository, timeline.clone(), request).await {
+            // This timeline loads its pages on demand. If one is lost, `latest` is another backup.
+            Err(error)
+                if error.is_unreadable()
+                    || matches!(
+                        error,
+                        BackupError::Unreadable { .. } | BackupError::Gap { .. }
+                    ) => {}
+            measured => return measured,
+        }
+    }
     let repository = reader.repository(chain)?;
-    let mut timeline = open(&repository, &request.id, request.chain_hash).await?;
+    let timeline = open(&repository, &request.id, request.chain_hash).await?;
+    measure_timeline(&repository, timeline, request).await
+}
+
+/// Prints the range of the backup. Returns the bytes that each volume needs for it.
+async fn measure_timeline(
+    repository: &Repository,
+    mut timeline: Timeline,
+    request: &Request,
+) -> Result<u64, BackupError> {
     if request.point.is_none() {
         timeline.check_complete()?;
     }
     let (sequence, time) = (timeline.manifest.sequence, timeline.manifest.made_at);
     let first = timeline.manifest.first();
-    match timeline.end_time(&repository).await {
+    let is_later = request.point.is_some_and(|point| match point {
+        Point::Sequence(wanted) => wanted > sequence,
+        Point::Time(wanted) => wanted > time,
+    });
+    if is_later {
+        let why = format!("it ends at sequence {sequence} and {time}; name an earlier point");
+        return Err(BackupError::Settings(why));
+    }
+    // This also loads the page of the last record.
+    timeline.retain(repository, request.limits(), sequence).await?;
+    match timeline.end_time(repository).await {
         Ok(end) => eprintln!("the backup has records {first} to {sequence}, as of {end}"),
         // An earlier point or another copy may do. If not, the Job names the sequence to pass.
         Err(error)
@@ -145,14 +192,5 @@ async fn measure(reader: &Reader, chain: Hash, request: &Request) -> Result<u64,
         }
         Err(error) => return Err(error),
     }
-    let is_later = request.point.is_some_and(|point| match point {
-        Point::Sequence(wanted) => wanted > sequence,
-        Point::Time(wanted) => wanted > time,
-    });
-    if is_later {
-        let why = format!("it ends at sequence {sequence} and {time}; name an earlier point");
-        return Err(BackupError::Settings(why));
-    }
-    timeline.retain(&repository, request.limits(), sequence).await?;
     Ok(timeline.manifest.restore_size())
 }

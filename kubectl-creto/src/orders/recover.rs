@@ -477,10 +477,13 @@ async fn recover_with(
         verb = establish(scope, trial, &request).await?;
     }
     if !wanted.drill {
+        // With --end, the restore was refused unless the bucket has every record of the chain.
+        if wanted.end.is_none() {
+            eprintln!("Entries after the last restored record are lost, even acknowledged ones.");
+        }
         eprintln!(
-            "Entries after the last restored record are lost, even acknowledged ones.\n\
-         Tell the auditor that a new chain continues chain {chain} from status.restored on, and \
-         hand over the new genesis from ConfigMap {name}-genesis."
+            "Tell the auditor that a new chain continues chain {chain} from status.restored on, \
+             and hand over the new genesis from ConfigMap {name}-genesis."
         );
     }
     trial.done(&format!("cretocluster/{name} {verb}"), &status_of(scope, &name))?;
