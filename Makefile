@@ -1,7 +1,7 @@
 # Each target runs a script that documents itself, installs what it needs, and may be run again.
 .DEFAULT_GOAL := help
 .PHONY: $(shell sed -n 's/^\([a-z0-9-]*\):.*\#\#.*/\1/p' $(lastword $(MAKEFILE_LIST)))
-quickstart demo demo-shell demo-down docker-demo e2e hosts platform clients compatibility robustness: export CRETO_PROFILE ?= dev
+quickstart demo demo-shell demo-down docker-demo e2e hosts platform failover failover-time clients compatibility robustness: export CRETO_PROFILE ?= dev
 TEST_BINARIES := CRETO_ROCKSDB=$${CRETO_ROCKSDB:-prebuilt} scripts/build/binaries
 TESTS := env -u CRETO_IMAGE_REPOSITORY -u COSIGN_KEY -u COSIGN_PRIVATE_KEY -u COSIGN_PASSWORD scripts/check/tests
 .NOTPARALLEL:
@@ -177,6 +177,12 @@ hosts: ## four Nodes with NetworkPolicies: a drain, lost hosts, full volumes, re
 platform: ## a namespace with strict policies, a new storage class, each kill of the operator; needs root (15 min)
 	@scripts/cargo test -p cretoai-operator --lib -- --ignored no_single_kill
 	@scripts/long/platform
+
+failover: ## two regions under load: a failover, the fence, a switchover and a failback; VALIDATORS=1; needs root (15 min)
+	@VALIDATORS=$(or $(VALIDATORS),1) scripts/long/failover
+
+failover-time: ## the time from a restore with --newest to the first write, for ledgers of MIB=16 and ten times that (5 min)
+	@$(TEST_BINARIES) && MIB=$(or $(MIB),16) scripts/check/anchors -s e2e/anchors/test_failover_time.py
 
 owners-nat: ## four owners in two clusters, one behind a NAT; needs root (3 min)
 	@scripts/long/owners-nat

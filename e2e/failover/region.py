@@ -1,0 +1,129 @@
+"""A Kubernetes cluster with its bucket and the CretoCluster `prod`, as an administrator uses it."""
+
+import json
+import os
+import subprocess
+import time
+from base64 import b64decode
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+import yaml  # type: ignore[import-untyped]
+from replication import ACCESS_KEY, PORT, SECRET_KEY, Bucket
+
+ROOT = Path(__file__).resolve().parents[2]
+NAMESPACE = "ledger"
+DNS_NAME = "ledger.example.com"
+MAX_LAG_SECONDS = 10
+CREDENTIALS = {"AWS_ACCESS_KEY_ID": ACCESS_KEY, "AWS_SECRET_ACCESS_KEY": SECRET_KEY}
+
+
+def run(*command: object, stdin: str = "") -> str:
+    words = list(map(str, command))
+    result = subprocess.run(words, input=stdin, capture_output=True, text=True, timeout=900)
+    if result.returncode:
+        raise RuntimeError(f"{' '.join(words)}: {result.stdout}{result.stderr}")
+    return result.stdout
+
+
+class Region:
+    def __init__(self, name: str, address: str) -> None:
+        self.name, self.address = name, address
+        self.bucket = Bucket(address, f"chains-{name}")
+        self.endpoint = f"http://{address}:{PORT}"
+
+    def write_kubeconfig(self, path: Path) -> None:
+        """Turns the cluster's own kubeconfig into a context that works from outside."""
+        config = yaml.safe_load(path.read_text())
+        server = {"server": f"https://{self.address}:6443", "tls-server-name": "kubernetes"}
+        config["clusters"][0]["cluster"] |= server
+        context = {"cluster": self.name, "user": self.name, "namespace": NAMESPACE}
+        config["contexts"][0]["context"] = context
+        for section in ("clusters", "users", "contexts"):
+            config[section][0]["name"] = self.name
+        del config["current-context"]
+        path.write_text(json.dumps(config))
+
+    def set_reachable(self, is_reachable: bool) -> None:
+        """An unreachable region keeps running, which is the worst case for a fork."""
+        run("ip", "link", "set", f"to-{self.name}", "up" if is_reachable else "down")
+
+    def kubectl(self, *arguments: object, stdin: str = "") -> str:
+        return run("kubectl", *arguments, f"--context={self.name}", stdin=stdin)
+
+    def get(self, *arguments: str) -> Any:
+        return json.loads(self.kubectl("get", *arguments, "--output=json"))
+
+    def secret(self, name: str, key: str) -> str:
+        return b64decode(self.get("secret", name)["data"][key]).decode()
+
+    def patch(self, **spec: object) -> None:
+        self.kubectl("patch", "creto", "prod", "--type=merge", "-p", json.dumps({"spec": spec}))
+
+    def status(self) -> Any:
+        return self.get("creto", "prod")["status"]
+
+    def conditions(self) -> dict[str, tuple[str, str]]:
+        """The status and the reason of each condition."""
+        conditions = self.status().get("conditions", [])
+        return {it["type"]: (it["status"], it["reason"]) for it in conditions}
+
+    def until(self, what: str, is_done: Callable[[], object], seconds: float = 480) -> None:
+        deadline = time.monotonic() + seconds
+        while not is_done():
+            if time.monotonic() > deadline:
+                state = self.kubectl("creto", "status", "prod") + self.kubectl("get", "pods")
+                raise TimeoutError(f"{self.name} had no {what} within {seconds:.0f} s:\n{state}")
+            time.sleep(3)
+
+    def await_conditions(self, **wanted: str) -> None:
+        def have_their_status() -> bool:
+            found = {kind: status for kind, (status, _) in self.conditions().items()}
+            return wanted.items() <= found.items()
+
+        self.until(f"conditions {wanted}", have_their_status)
+
+    def gateway(self) -> tuple[str, int]:
+        """The operator exposes the Service only once a gateway runs, and asks for tokens."""
+
+        def node_port() -> Any:
+            return self.get("service", "prod-api")["spec"]["ports"][0].get("nodePort")
+
+        self.until("address for clients", node_port)
+        return self.address, node_port()
+
+    def install_operator(self) -> None:
+        flags = [f"--kube-context={self.name}", "--namespace=creto-system", "--create-namespace"]
+        flags += ["--wait", "--set=crds.install=true,extraArgs={--test-timing}"]
+        images = {"image": "OPERATOR", "nodeImage": "NODE", "gatewayImage": "API"}
+        for value, image in images.items():
+            repository, tag = os.environ[f"CRETO_{image}_IMAGE"].rsplit(":", 1)
+            flags.append(f"--set-string={value}.repository={repository},{value}.tag={tag}")
+        run("helm", "upgrade", "--install", "creto", ROOT / "charts/creto-operator", *flags)
+        self.apply(
+            {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": NAMESPACE}},
+            {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "bucket"}}
+            | {"stringData": CREDENTIALS},
+        )
+
+    def apply(self, *resources: object) -> None:
+        self.kubectl("apply", "--filename=-", stdin="\n".join(map(json.dumps, resources)))
+
+    def manifest(self, writers: list[str], is_standby: bool = False) -> Any:
+        """The production sample, scaled to a small host, with these further clients."""
+        resource = yaml.safe_load((ROOT / "config/samples/production.yaml").read_text())
+        spec, small = resource["spec"], {"requests": {"cpu": "20m", "memory": "64Mi"}}
+        spec["replicas"] = int(os.environ.get("VALIDATORS") or 1)
+        spec["tuning"] = {"cacheSizeMb": 16, "writeBufferMb": 8}
+        spec["api"] |= {"replicas": 1, "service": {"type": "NodePort"}}
+        spec["api"]["clients"] += [{"name": name, "roles": ["submit"]} for name in writers]
+        backup = spec["backup"]
+        backup["destination"]["s3"] |= {"bucket": self.bucket.name, "endpoint": self.endpoint}
+        backup["continuous"] = {"maxLagSeconds": MAX_LAG_SECONDS, "fence": True}
+        backup["continuous"]["history"] = {"replicas": 1}
+        if is_standby:
+            backup["standby"] = {"maxAgeSeconds": 900}
+        for part in (spec, spec["api"], backup):
+            part["resources"] = small
+        return resource
