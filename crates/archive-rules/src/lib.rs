@@ -9,13 +9,15 @@
 //! |---|---|
 //! | [`backup`] | Does a backup count? |
 //! | [`copies`] | What follows from a failed read of something that is stored twice? |
+//! | [`create`] | Which objects does a new backup keep? |
 //! | [`descent`] | Which of several restored chains continues the ledger? |
 //! | [`evidence`] | May an object be deleted? |
-//! | [`expiry`] | Up to which record does the archive expire? |
+//! | [`expiry`] | Up to which record does the archive expire, and in which steps? |
 //! | [`map`] | Which object supplies a record, and where are the holes? |
+//! | [`prune`] | Which backups, increments and objects may go? |
 //! | [`ranges`] | Do some ranges of records cover another one? |
 //! | [`repair`] | What can be repaired, and what does a person have to decide? |
-//! | [`restore`] | Which backup stands in for `latest`? |
+//! | [`restore`] | Which backup does a restore read, and which records do the nodes get? |
 //! | [`retention`] | Which backups are outdated? |
 //! | [`retirement`] | Can an earlier destination be retired? |
 //! | [`reuse`] | Does a new backup read back the objects that it shares? |
@@ -28,10 +30,12 @@ extern crate alloc;
 
 pub mod backup;
 pub mod copies;
+pub mod create;
 pub mod descent;
 pub mod evidence;
 pub mod expiry;
 pub mod map;
+pub mod prune;
 pub mod ranges;
 pub mod repair;
 pub mod restore;

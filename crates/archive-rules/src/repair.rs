@@ -36,7 +36,7 @@ pub struct Findings {
     pub holes: Vec<OpenHole>,
     /// The sequences of the erasure orders that can be neither read nor derived again.
     pub lost_orders: Vec<u64>,
-    /// The backups whose manifests cannot be read.
+    /// The backups whose manifests cannot be read, and the later ones that lack their certificates.
     pub unreadable_backups: Vec<String>,
 }
 
@@ -60,7 +60,7 @@ pub enum Decision {
     AcceptLoss(Records),
     /// Issue the erasure order of this record again, and give the lost one up.
     ForgetOrder(u64),
-    /// Recover the manifest of this backup, or delete the backup.
+    /// Recover the manifest or the certificates of this backup, or delete the backup.
     DeleteBackup(String),
 }
 
