@@ -10,39 +10,22 @@
 use anyhow::{Result, ensure};
 use axum::http::{Method, StatusCode};
 use cretoai_client::{Credentials, Server};
+use cretoai_control::archiver::{SUCCESSORS_PATH, SuccessorReport};
 use cretoai_http_api::ApiError;
 use cretoai_types::Hash;
 use prometheus::IntGauge;
-use serde::Deserialize;
+
 use std::{sync::Arc, time::Duration};
 use tokio::{
     sync::watch,
     time::{Instant, sleep},
 };
 
-/// The archiver's route with the [`Report`].
-const PATH: &str = "/status/successors";
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a starting gateway waits for its first report, and how often it asks meanwhile.
 const START_TIMEOUT: Duration = Duration::from_secs(30);
 const START_INTERVAL: Duration = Duration::from_millis(250);
 const RETRY_AFTER_MS: u64 = 10_000;
-
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct Report {
-    chain_id: String,
-    /// `None` until the archiver has searched the bucket.
-    successors: Option<Vec<Successor>>,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct Successor {
-    chain_id: String,
-    /// Whether a holder of the backup key wrote it.
-    authentic: bool,
-}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum State {
@@ -52,19 +35,19 @@ enum State {
     Closed(Hash),
 }
 
-impl Report {
-    fn state(self, chain_id: Hash, abandoned: &[Hash]) -> Result<State> {
-        ensure!(self.chain_id == chain_id.to_string(), "it archives chain {}", self.chain_id);
-        let Some(successors) = self.successors else {
+impl State {
+    fn of(report: SuccessorReport, chain_id: Hash, abandoned: &[Hash]) -> Result<Self> {
+        ensure!(report.chain_id == chain_id.to_string(), "it archives chain {}", report.chain_id);
+        let Some(successors) = report.successors else {
             anyhow::bail!("it has not searched the bucket yet");
         };
         for successor in successors.into_iter().filter(|successor| successor.authentic) {
             let successor = successor.chain_id.parse()?;
             if !abandoned.contains(&successor) {
-                return Ok(State::Closed(successor));
+                return Ok(Self::Closed(successor));
             }
         }
-        Ok(State::Open)
+        Ok(Self::Open)
     }
 }
 
@@ -109,9 +92,9 @@ impl Fence {
     }
 
     async fn ask(&self) -> Result<State> {
-        let response = self.archiver.get_json(PATH, REQUEST_TIMEOUT).await?;
+        let response = self.archiver.get_json(SUCCESSORS_PATH, REQUEST_TIMEOUT).await?;
         ensure!(response.status == StatusCode::OK, "it responds with {}", response.status);
-        response.json::<Report>()?.state(self.chain_id, &self.abandoned)
+        State::of(response.json()?, self.chain_id, &self.abandoned)
     }
 
     /// Follows the archiver's reports until the task is dropped. The last one stands while there is
@@ -158,7 +141,7 @@ mod tests {
         let [own, next, abandoned] = [1, 2, 3].map(|byte| Hash([byte; 32]));
         let state = |chain: Hash, successors: Value| {
             let report = json!({ "chainId": chain.to_string(), "successors": successors });
-            serde_json::from_value::<Report>(report).unwrap().state(own, &[abandoned]).ok()
+            State::of(serde_json::from_value(report).unwrap(), own, &[abandoned]).ok()
         };
         let found =
             |id: Hash, authentic| json!({ "chainId": id.to_string(), "authentic": authentic });

@@ -6,6 +6,31 @@ use std::collections::BTreeSet;
 /// The path of [`ArchiverStatus`].
 pub const ARCHIVER_STATUS_PATH: &str = "/status";
 
+/// The path of [`SuccessorReport`].
+pub const SUCCESSORS_PATH: &str = "/status/successors";
+
+/// The result of an archiver's search for chains that continue its own.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct SuccessorReport<S = FoundSuccessor> {
+    /// The archived chain.
+    pub chain_id: String,
+    /// `None` until a search has succeeded.
+    pub successors: Option<Vec<S>>,
+    /// The reason why the last search has failed, if it has.
+    pub error: Option<String>,
+}
+
+/// A chain that continues the archived one, or may do so.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct FoundSuccessor {
+    /// Its ID.
+    pub chain_id: String,
+    /// Whether a holder of the backup key wrote it.
+    pub authentic: bool,
+}
+
 /// The progress of continuous archiving.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]

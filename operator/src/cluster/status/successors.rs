@@ -8,18 +8,9 @@ use crate::{
     resources::backup::deployments::{SUCCESSORS_PATH, selector},
 };
 use cretoai_crds::{MAX_SUCCESSORS, Successor};
-use serde::Deserialize;
 
 /// The archiver's response at [`SUCCESSORS_PATH`].
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct Report {
-    chain_id: String,
-    /// `None` until it has searched the bucket.
-    successors: Option<Vec<Successor>>,
-    /// Why its last search failed.
-    error: Option<String>,
-}
+type Report = cretoai_control::archiver::SuccessorReport<Successor>;
 
 /// The reports of the archivers of the cluster's chain.
 fn reports(cluster: &Cluster, snapshot: &Snapshot) -> Vec<Report> {

@@ -41,8 +41,7 @@ pub(crate) const INPUTS: &str = "cretoai.io/inputs";
 pub(crate) const HISTORY_STATUS_PATH: &str = "/status";
 /// The archiver's route with the state of its anchors.
 pub(crate) const ANCHORS_STATUS_PATH: &str = "/status/anchors";
-/// The archiver's route with the chains that continue its own.
-pub(crate) const SUCCESSORS_PATH: &str = "/status/successors";
+pub(crate) use cretoai_control::archiver::SUCCESSORS_PATH;
 
 type Labels = BTreeMap<String, String>;
 
