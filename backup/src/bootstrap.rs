@@ -19,6 +19,7 @@ use cretoai_control::{
     upgrade::raise_up_to,
 };
 use cretoai_types::{Genesis, Hash, PROTOCOL, REMEMBERED_MS, SignedGenesis, decode};
+use serde_json::Value;
 use std::{
     fs,
     io::{ErrorKind, Write},
@@ -28,6 +29,8 @@ use std::{
 };
 use tokio::time::{Instant, sleep};
 
+/// Has the request and the result of the restore that the genesis continues.
+const RESULT_FILE: &str = "restored.json";
 /// How long the nodes may take to start, and to form a quorum.
 const START_TIMEOUT: Duration = Duration::from_secs(120);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -170,19 +173,47 @@ impl NewChain {
         let genesis = Genesis { created_ms, origin: Some(origin), ..self.draft.clone() };
         let signed = SignedGenesis::sign(genesis, &[&self.admin]);
         signed.verify(&MlDsa87).context("the new genesis does not verify")?;
-        let path = self.directory.join(GENESIS_FILE);
+        self.save(GENESIS_FILE, &signed.encode(), false)?;
+        Ok(signed)
+    }
+
+    /// Saves what a restore was asked for and what it has done. That must precede [`Self::sign`],
+    /// so that a run which finds the genesis can tell whether it repeats the same request.
+    ///
+    /// # Errors
+    /// If it cannot be written.
+    pub fn save_result(&self, result: &Value) -> Result<()> {
+        self.save(RESULT_FILE, format!("{result:#}\n").as_bytes(), true)
+    }
+
+    /// Returns what [`Self::save_result`] has saved. Releases before 0.6 saved nothing.
+    ///
+    /// # Errors
+    /// If it cannot be read.
+    pub fn saved_result(&self) -> Result<Option<Value>> {
+        let path = self.directory.join(RESULT_FILE);
+        let json = match fs::read(&path) {
+            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
+            json => json.with_context(|| path.display().to_string())?,
+        };
+        let result = serde_json::from_slice(&json);
+        result.map(Some).with_context(|| format!("{} is malformed", path.display()))
+    }
+
+    /// Writes a file of the directory atomically.
+    fn save(&self, name: &str, content: &[u8], may_replace: bool) -> Result<()> {
+        let path = self.directory.join(name);
         let save = || -> std::io::Result<()> {
             let mut file = tempfile::NamedTempFile::new_in(&self.directory)?;
-            file.write_all(&signed.encode())?;
-            // The genesis is public, and a gateway reads it.
+            file.write_all(content)?;
+            // Neither file is secret, and a gateway reads the genesis.
             #[cfg(unix)]
             file.as_file().set_permissions(std::os::unix::fs::PermissionsExt::from_mode(0o644))?;
             file.as_file().sync_all()?;
-            file.persist_noclobber(&path)?;
+            if may_replace { file.persist(&path) } else { file.persist_noclobber(&path) }?;
             sync_directory(&self.directory)
         };
-        save().with_context(|| format!("writing {}", path.display()))?;
-        Ok(signed)
+        save().with_context(|| format!("writing {}", path.display()))
     }
 
     /// Gives every node the genesis, and raises the new chain to the newest protocol version.

@@ -5,8 +5,7 @@ use crate::{
     anchors::{self, LogReport},
     archiver::{Nodes, watermark},
     create::{ArchiveSource, Created, Subject},
-    inventory::{Checked, Copied, Inventory},
-    manifest::Manifest,
+    inventory::{Checked, Copied, Hole, Inventory, Tail},
     prune::{Retention, Tracked, prune_tracked},
     repository::{BadCopy, Repository, Rewrite},
     verify::{Reread, verify_with},
@@ -62,14 +61,14 @@ pub async fn verify<N: Nodes>(
 ) -> Result<Value> {
     let mut result = json!(verify_with(repository, id, chain_hash, reread, base).await?);
     let identity = Box::pin(add_to_verification(repository, reread, &mut result)).await;
-    let manifest = repository.sparse_manifest(id).await?;
+    let manifest = repository.view(id).await?;
     let identity = match identity {
         Some(identity) => identity,
-        None => repository.identity(&manifest, false).await?,
+        None => repository.identity_for(&manifest, false).await?,
     };
     // The inventory, or another program, may have met damage since the verification.
-    if repository.has_new_damage(&manifest).await? {
-        repository.check_present(&manifest).await?;
+    if repository.has_met_damage(&manifest).await? {
+        repository.check_listed(&manifest).await?;
     }
     result["archive"] = json!(identity);
     if let Some(nodes) = connect()? {
@@ -160,6 +159,10 @@ pub struct Audit {
     pub bad_copies: Vec<BadCopy>,
     /// The paths of the objects whose reads keep failing.
     pub failing_objects: Vec<String>,
+    /// The last sequence that can be read, in the newest backup or in an increment.
+    pub archived_to: u64,
+    /// The holes after the newest backup.
+    pub later_holes: Vec<Hole>,
     /// The inventory that the report describes.
     pub inventory: Inventory,
 }
@@ -182,14 +185,18 @@ pub async fn audit(
         inventory = inventory.replay_all().await?;
     }
     let anchor_logs = anchors::check(repository, &inventory.chain_ids()).await?;
-    let ((mut problems, timeline), mut warning) = (inventory.problems_and_timeline().await?, None);
-    if let Some(timeline) = timeline {
+    let ((mut problems, tail), mut warning) = (inventory.problems_and_tail().await?, None);
+    let archived_to =
+        tail.as_ref().map_or(inventory.last(), |tail| tail.timeline.manifest.sequence);
+    let later_holes = tail.as_ref().map(|tail| tail.holes.clone()).unwrap_or_default();
+    if let Some(Tail { timeline, .. }) = tail.filter(|tail| tail.check().is_ok()) {
         if inventory.is_outdated_by(&timeline) {
             let problem = "a backup that could not be read was replaced meanwhile; check again";
             problems.push(problem.to_owned());
         }
         // The archiver anchors only what it has stored.
-        let Manifest { chain_id, sequence: end, .. } = timeline.manifest;
+        let chain_id = timeline.manifest.chain_id;
+        let end = later_holes.iter().map(|hole| hole.last).fold(archived_to, u64::max);
         let anchors = anchor_logs.iter().filter_map(|log| log.newest);
         let anchored =
             anchors.filter(|anchor| anchor.chain_id == chain_id).map(|anchor| anchor.sequence.0);
@@ -206,7 +213,7 @@ pub async fn audit(
     problems.extend(current.filter_map(|log| log.problem.clone()));
     let report = Report { checked: inventory.report(), anchor_logs, problems, warning };
     let failing_objects = repository.failing_objects().await?;
-    Ok(Audit { report, bad_copies, failing_objects, inventory })
+    Ok(Audit { report, bad_copies, failing_objects, archived_to, later_holes, inventory })
 }
 
 /// Copies the ledger to a new destination.

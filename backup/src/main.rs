@@ -133,7 +133,8 @@ enum Command {
         #[arg(long, value_name = "ID")]
         chain_id: Option<Hash>,
     },
-    /// List the chains that have backups of one cluster, newest first. Needs no backup key.
+    /// List the chains that have backups of one cluster, newest first. Needs no backup key, but
+    /// with one, the chains that another one continues come last.
     Ledgers(commands::ledgers::Arguments),
     /// Write a backup into one file, FILE.tar.zst or FILE.tar.gz. The file is not encrypted, even
     /// if the backup is.
@@ -195,6 +196,11 @@ struct Place {
     #[arg(long = "unrelated-chain", env = "CRETO_UNRELATED_CHAINS", value_name = "ID")]
     #[arg(value_delimiter = ',', help_heading = "Trust")]
     unrelated: Vec<Hash>,
+    /// For credentials that cannot list the prefix: a chain that continues this one or an ancestor,
+    /// and whose erasure orders apply. Name this chain itself if there is none.
+    #[arg(long = "related-chain", env = "CRETO_RELATED_CHAINS", value_name = "ID")]
+    #[arg(value_delimiter = ',', help_heading = "Trust")]
+    related: Vec<Hash>,
     /// A chain of the same cluster that was given up. If no key reads it, its erasure orders are
     /// left out; otherwise they still apply.
     #[arg(long = "abandoned-chain", env = "CRETO_ABANDONED_CHAINS", value_name = "ID")]
@@ -216,7 +222,9 @@ impl Place {
     }
 
     fn relatives(&self, repository: &Repository) -> Relatives {
-        Relatives::new(repository, self.chain_id, &self.unrelated).with_abandoned(&self.abandoned)
+        Relatives::new(repository, self.chain_id, &self.unrelated)
+            .with_abandoned(&self.abandoned)
+            .with_related(&self.related)
     }
 
     /// Opens the repository for a command that hands out the content of entries. It then also obeys
@@ -476,13 +484,19 @@ async fn run(command: Command) -> Result<Value> {
         Command::Ledgers(arguments) => commands::ledgers::run(arguments).await?,
         Command::Export { place, id, file, include_hidden } => {
             let (repository, id) = place.find(&id).await?;
+            let (mut has_hidden, mut warning) = (false, None);
+            if !include_hidden {
+                let repository = place.open_for_content().await?;
+                has_hidden = file::has_hidden(&repository, &id).await?;
+                warning = repository.unseen_orders_warning();
+            }
             anyhow::ensure!(
-                include_hidden || !file::has_hidden(&place.open_for_content().await?, &id).await?,
+                !has_hidden,
                 "backup {id} has hidden entries, and whoever has the file could read them; pass \
                  --include-hidden, or use `extract`, which leaves them out"
             );
             let bytes = file::export(&repository, &id, &file).await?;
-            json!({ "id": id, "file": file, "bytes": bytes })
+            json!({ "id": id, "file": file, "bytes": bytes, "warning": warning })
         }
         Command::Import { bucket, file } => {
             let (_, manifest) = file::inspect(&file)?;

@@ -6,7 +6,7 @@ use crate::{
     inventory::{Cause, Hole, Inventory, NeededKey, Rebuild},
     jobs::{Audit, audit},
     key::OLD_KEYS,
-    repository::{Repository, Rewrite},
+    repository::{Listed, Repository, Rewrite},
     verify::verify,
 };
 use anyhow::Result;
@@ -70,7 +70,7 @@ pub enum DecisionCode {
     AcceptLoss,
     /// An erasure order is lost.
     ForgetOrder,
-    /// A backup has no readable manifest.
+    /// A backup has no readable manifest, or no readable certificates.
     DeleteBackup,
 }
 
@@ -135,14 +135,25 @@ impl Observation {
         let mut wanted = Vec::new();
         match &audit {
             Err(_) => wanted.push(0..=u64::MAX),
-            Ok(Audit { report, bad_copies, inventory, .. }) => {
-                let holes = &report.checked.holes;
+            Ok(audit @ Audit { report, bad_copies, inventory, .. }) => {
+                let holes = &all_holes(audit);
                 wanted.extend(holes.iter().map(|hole| hole.first..=hole.last));
                 if !report.problems.is_empty() || report.warning.is_some() {
                     wanted.push(inventory.last().saturating_add(1)..=u64::MAX);
                 }
                 findings.bad_copies = bad_copies.iter().map(|copy| copy.object.clone()).collect();
                 findings.holes = holes.iter().filter(|hole| !hole.accepted).map(open).collect();
+                let later = backups.iter().filter(|backup| {
+                    backup
+                        .manifest
+                        .as_ref()
+                        .is_ok_and(|summary| summary.sequence > inventory.last())
+                });
+                for backup in later {
+                    if lacks_certificates(repository, backup).await? {
+                        findings.unreadable_backups.push(backup.id.clone());
+                    }
+                }
                 findings.lost_orders = inventory.lost_orders().await?;
                 let head =
                     backups.iter().find(|backup| Some(&*backup.id) == inventory.intact_backup());
@@ -190,14 +201,29 @@ impl Observation {
         match self.audit {
             // Without a ledger, the unreadable manifests may be all that leads to the records.
             Err(problem) => repaired.problems.push(problem),
-            Ok(Audit { report, failing_objects, inventory, .. }) => {
-                let decide = |decision| explain(decision, &report.checked.holes, &failing_objects);
+            Ok(audit) => {
+                let holes = all_holes(&audit);
+                let Audit { report, failing_objects, inventory, .. } = audit;
+                let decide = |decision| explain(decision, &holes, &failing_objects);
                 repaired.decisions = decisions.iter().map(decide).collect();
                 (repaired.problems, repaired.failing_objects) = (report.problems, failing_objects);
                 repaired.needed_keys = inventory.needed_keys();
             }
         }
         repaired
+    }
+}
+
+fn all_holes(audit: &Audit) -> Vec<Hole> {
+    [&audit.report.checked.holes[..], &audit.later_holes].concat()
+}
+
+/// Whether both copies of a backup's certificates are unreadable, so that it proves no record.
+async fn lacks_certificates(repository: &Repository, backup: &Listed) -> Result<bool, BackupError> {
+    let Ok(summary) = &backup.manifest else { return Ok(false) };
+    match repository.get(&summary.lineage).await {
+        Err(error) if error.is_outage() => Err(error),
+        read => Ok(read.is_err_and(|error| error.is_unreadable())),
     }
 }
 
@@ -267,8 +293,9 @@ fn explain(decision: &rules::Decision, holes: &[Hole], failing: &[String]) -> De
         rules::Decision::DeleteBackup(id) => (
             DecisionCode::DeleteBackup,
             format!(
-                "the manifest of backup {id} cannot be read, which keeps unused objects from being \
-                 removed; unless a later release has written it or you can recover it, delete it"
+                "the manifest or the certificates of backup {id} cannot be read; unless a later \
+                 release has written them or you can recover them, delete the backup, which keeps \
+                 its objects, and repair again"
             ),
             format!("delete {id}"),
         ),

@@ -237,6 +237,9 @@ def test_failover_fences_the_old_region_and_a_switchover_loses_nothing(
         assert restored.returncode == 0, restored.stderr
         result = json.loads(restored.stdout)
         assert result["first"] > 1 and result["warning"]
+        repeated = west.restore(east.chain_id, "--newest=1")
+        assert json.loads(repeated.stdout) == result | {"genesisExisted": True}
+        assert west.restore(east.chain_id).returncode == 1, "the nodes keep what they got"
         west.start_services()
         kept.append(west.write(b"after the failover"))
         assert west.ids() == kept
@@ -267,6 +270,8 @@ def test_failover_fences_the_old_region_and_a_switchover_loses_nothing(
         check_plugin(bucket, home.bucket, east.chain_id, end)
         restored = home.restore(west.chain_id, f"--end={end}", "--wait=1m")
         assert restored.returncode == 0, restored.stderr
+        [abandoned] = json.loads(restored.stdout)["abandoned"]
+        assert (abandoned["chainId"], abandoned["first"]) == (east.chain_id, result["sequence"] + 1)
         home.start_services()
         kept.append(home.write(b"after the switchover"))
         assert home.ids() == kept

@@ -24,6 +24,8 @@ CHAIN_KINDS = """backups clients continuous cutoffs damaged expiry filters held 
 objects rereads summaries superseded unfinished unreadable verified verifying""".split()
 KINDS = [f"*/*/{kind}/*" for kind in CHAIN_KINDS]
 KINDS += [f"*/anchors/*/{kind}" for kind in ("key", "leaves/*", "cosignatures/*")]
+# A new recording has these too. The releases before 0.6 wrote none of them.
+LATER_KINDS = ["*/*/scrub/*"]
 # A filter needs 16 objects before the last, and a backup reuses an object from 1 MiB on.
 OBJECTS, PAYLOADS_PER_OBJECT, PAYLOAD_BYTES = 18, 9, 128 << 10
 CHECKPOINT_INTERVAL = 128
@@ -33,8 +35,8 @@ COMMANDS = ["list", "check", f"verify latest {REREAD}", "prune --keep=1", "check
 OCTETS = {"Content-Type": "application/octet-stream"}
 
 
-def missing_kinds(bucket: Path) -> list[str]:
-    return [kind for kind in KINDS if not any(bucket.glob(kind))]
+def missing_kinds(bucket: Path, kinds: list[str] = KINDS) -> list[str]:
+    return [kind for kind in kinds if not any(bucket.glob(kind))]
 
 
 def place(bucket: Path, prefix: str, chain_id: str) -> list[str]:
@@ -113,6 +115,9 @@ def record_successor(programs: Programs, bucket: Path, ancestor: str, scratch: P
         audit_trail.log([json.dumps({"subject": "after the restore"})])
         chain_id: str = status()["chainId"]
         where = place(bucket, "plain", chain_id)
+        # Until the first scheduled backup, the archiver reads the ancestor's objects again.
+        with audit_trail.archiver(programs, [*where, f"--cluster={CLUSTER}"], chain, size=1):
+            wait_for("the scrub", lambda: any(bucket.glob("plain/*/scrub/*")))
         with patch.dict(os.environ, CRETO_BACKUP_CLIENT_LIST=str(clients)):
             backup = create(programs, where, chain)
         programs.run("cretoai-backup", "verify", *where, backup, REREAD)
@@ -153,7 +158,7 @@ def record(programs: Programs, directory: Path, history: Path, scratch: Path) ->
     ancestor, held = record_ancestor(programs, bucket, scratch)
     successor = record_successor(programs, bucket, ancestor, scratch)
     damage(programs, bucket, held, ancestor, successor)
-    if missing := missing_kinds(bucket):
+    if missing := missing_kinds(bucket, KINDS + LATER_KINDS):
         raise RuntimeError(f"the bucket lacks {missing}")
     [pruned] = (path.parent.name for path in bucket.glob("history/*/cutoffs"))
     chains = {

@@ -91,7 +91,8 @@ class Oracle:
     def alarm(self) -> str | None:
         """Returns what keeps the conditions of archive and history from being True."""
         archiver, reader = status_of(f"{ARCHIVER}/status"), status_of(f"{READER}/status")
-        if (archiver.get("error") or "").startswith("degraded"):
+        # Releases before 0.6 have no codes, and only start their message with this word.
+        if archiver.get("problems", (archiver.get("error") or "").startswith("degraded")):
             return str(archiver["error"])
         if archiver.get("lagSeconds") is None or archiver["lagSeconds"] > 10:
             return f"the archive lags: {archiver}"

@@ -2,7 +2,7 @@
 //! anchoring, which can hide a rollback, would look like a quiet hour.
 
 use super::Archiver;
-use crate::{anchors::Anchorer, timeline::Timeline, verify::Check};
+use crate::{anchors::Anchorer, timeline::TimelineView, verify::Check};
 use anyhow::{Context, Result, anyhow, ensure};
 use cretoai_types::{Hash, Outcome, Proposal};
 use cretoai_verify::anchor::Anchor;
@@ -62,34 +62,29 @@ impl Archiver {
     }
 
     /// The newest record that executed a payload. Only such a record can end an extract.
-    async fn newest_anchor(&self, mut timeline: Timeline) -> Result<Anchor> {
+    async fn newest_anchor(&self, mut timeline: TimelineView) -> Result<Anchor> {
         let mut sequence = timeline.manifest.sequence;
         while sequence > timeline.opening() && sequence >= timeline.manifest.first() {
-            self.repository.load_range(&mut timeline.manifest, sequence..=sequence).await?;
-            let Timeline { id, manifest, lineage, .. } = &timeline;
-            let index = manifest.segments.partition_point(|segment| segment.last < sequence);
+            self.repository.load_records(&mut timeline.manifest, sequence..=sequence).await?;
+            let TimelineView { id, manifest, lineage, .. } = &timeline;
+            let index = manifest.index_of(sequence);
             sequence =
-                manifest.segments[..index].last().map_or(0, |before| before.last.min(sequence - 1));
+                manifest.parts[..index].last().map_or(0, |before| before.last().min(sequence - 1));
             let mut contents = pin!(timeline.contents(&self.repository, index));
             let (segment, content) = contents.try_next().await?.context("a segment is missing")?;
             let (mut newest, mut has_executed) = (None, false);
-            Check::begin(id, manifest, lineage)?.skip(index).visit(
-                &segment,
-                &content,
-                |taken| {
-                    has_executed |=
-                        taken.vertex.is_some_and(|it| it.outcomes.contains(&Outcome::Executed))
-                            || taken
-                                .unsigned
-                                .is_some_and(|it| it.outcomes.contains(&Outcome::Executed));
-                    if let Some(it) = taken.finished.filter(|_| std::mem::take(&mut has_executed)) {
-                        let Proposal { sequence, time_ms, .. } = it.record.proposal;
-                        let (chain_id, chain_hash) =
-                            (it.domain.chain_id, it.record.chain_hash(&it.domain));
-                        newest = Some(Anchor::new(chain_id, sequence, chain_hash, time_ms));
-                    }
-                },
-            )?;
+            Check::of(id, manifest, lineage)?.skip(index).visit(&segment, &content, |taken| {
+                has_executed |= taken
+                    .vertex
+                    .is_some_and(|it| it.outcomes.contains(&Outcome::Executed))
+                    || taken.unsigned.is_some_and(|it| it.outcomes.contains(&Outcome::Executed));
+                if let Some(it) = taken.finished.filter(|_| std::mem::take(&mut has_executed)) {
+                    let Proposal { sequence, time_ms, .. } = it.record.proposal;
+                    let (chain_id, chain_hash) =
+                        (it.domain.chain_id, it.record.chain_hash(&it.domain));
+                    newest = Some(Anchor::new(chain_id, sequence, chain_hash, time_ms));
+                }
+            })?;
             if let Some(anchor) = newest.filter(|it| it.chain_id == self.chain_id) {
                 return Ok(anchor);
             }

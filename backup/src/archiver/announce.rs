@@ -1,7 +1,7 @@
 //! Logs cutoffs and accepted losses in the chain, where an auditor sees them.
 
 use super::{Archiver, LiveSource};
-use crate::{timeline::Timeline, verify::Check};
+use crate::{timeline::TimelineView, verify::Check};
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use cretoai_control::archiver::{CUTOFF_TOPIC, Cutoff, LOSS_TOPIC, Loss};
 use cretoai_types::{Outcome, Payload};
@@ -38,7 +38,7 @@ impl Announcement<'_> {
 }
 
 impl Archiver {
-    pub(super) async fn current_timeline(&self) -> Result<Timeline> {
+    pub(super) async fn current_timeline(&self) -> Result<TimelineView> {
         ensure!(self.round().await?, "the archive is not up to date");
         self.state().timeline.clone().context("a merge is under way")
     }
@@ -68,15 +68,15 @@ impl Archiver {
 
     async fn is_logged(&self, entry: Announcement<'_>, after: u64) -> Result<bool> {
         let (mut timeline, (name, data)) = (self.current_timeline().await?, entry.topic_and_data());
-        self.repository.load_range(&mut timeline.manifest, after..=u64::MAX).await?;
+        self.repository.load_records(&mut timeline.manifest, after..=u64::MAX).await?;
         let is_entry = |(payload, outcome): (&Payload, &Outcome)| {
             *outcome == Outcome::Executed
                 && payload.topic.as_ref().is_some_and(|topic| topic.as_str() == name)
                 && payload.data == data
         };
-        let Timeline { id, manifest, lineage, .. } = &timeline;
-        let index = manifest.segments.partition_point(|segment| segment.last <= after);
-        let mut check = Check::begin(id, manifest, lineage)?.skip(index);
+        let TimelineView { id, manifest, lineage, .. } = &timeline;
+        let index = manifest.count_through(after);
+        let mut check = Check::of(id, manifest, lineage)?.skip(index);
         let (mut contents, mut found) = (pin!(timeline.contents(&self.repository, index)), false);
         while !found && let Some((segment, content)) = contents.try_next().await? {
             check.visit(&segment, &content, |taken| {

@@ -6,9 +6,9 @@
 //! chains that this one continues expire only on request.
 
 use super::{Archiver, Inventory, announce::Announcement};
-use crate::{manifest::owner, timeline::Timeline};
+use crate::{manifest::owner, timeline::TimelineView, view::Part};
 use anyhow::{Context, Result, bail};
-use cretoai_archive_rules::expiry;
+use cretoai_archive_rules::expiry::{self, Candidate, Step};
 use cretoai_control::archiver::Cutoff;
 use cretoai_types::Hash;
 use jiff::Timestamp;
@@ -95,17 +95,13 @@ impl Archiver {
         let includes_ancestors = self.expires_ancestors && timeline.lineage.0.len() > 1;
         let before_ms = self.expiry_time(&timeline, max_age, now).await?;
         let mut last = self.last_expired(&mut timeline, before_ms).await?;
+        let mut older = None;
         if last.is_none() && includes_ancestors {
-            let inventory = Inventory::open(&self.repository).await?;
+            let inventory = older.insert(Inventory::open(&self.repository).await?);
             last = inventory.older_cutoff(before_ms).await?;
-            if last.is_some() {
-                inventory.check_ancestors_unused().await.context(ANCESTORS_STAY)?;
-            }
         }
-        // Only a later cutoff replaces the stored one, even if that is of another history.
         let stored = self.repository.cutoff(&self.cluster).await?.map_or(0, |old| old.sequence);
-        let later = last.filter(|(sequence, _)| *sequence > stored);
-        let cutoff = later.map(|(sequence, chain_hash)| Cutoff {
+        let cutoff = last.map(|(sequence, chain_hash)| Cutoff {
             chain_id: self.chain_id.to_string(),
             cluster: owner(&self.cluster).to_owned(),
             sequence,
@@ -113,23 +109,34 @@ impl Archiver {
             before_ms,
             max_age_seconds: max_age.as_secs(),
         });
-        if let Some(cutoff) = &cutoff {
-            self.check_holds().await?;
-            self.check_exclusive().await?;
-            self.announce(Announcement::Cutoff(cutoff), timeline.manifest.sequence).await?;
-            self.check_holds().await?;
-            self.repository.put_cutoff(cutoff).await?;
-            info!(sequence = cutoff.sequence, "records expired");
-            self.state().has_expired_segments = true;
+        let (is_older, mut moved) = (older.is_some(), None);
+        let candidate =
+            cutoff.as_ref().map(|cutoff| Candidate { cutoff, sequence: cutoff.sequence, is_older });
+        for step in expiry::plan(candidate, stored, includes_ancestors) {
+            match step {
+                Step::CheckAncestors => {
+                    let inventory = older.take().context("the inventory was not taken")?;
+                    inventory.check_ancestors_unused().await.context(ANCESTORS_STAY)?;
+                }
+                Step::CheckHolds => self.check_holds().await?,
+                Step::CheckOwners => self.check_exclusive().await?,
+                Step::Announce(cutoff) => {
+                    self.announce(Announcement::Cutoff(cutoff), timeline.manifest.sequence).await?;
+                }
+                Step::Store(cutoff) => {
+                    self.repository.put_cutoff(cutoff).await?;
+                    info!(sequence = cutoff.sequence, "records expired");
+                    (self.state().has_expired_segments, moved) = (true, Some(cutoff.clone()));
+                }
+                Step::RemoveAncestors => {
+                    let inventory = Inventory::open(&self.repository).await?;
+                    let removed = inventory.remove_expired_ancestors(before_ms).await;
+                    let objects = removed.context(ANCESTORS_STAY)?;
+                    info!(objects, "removed the expired objects of earlier chains");
+                }
+            }
         }
-        if includes_ancestors {
-            self.check_holds().await?;
-            let inventory = Inventory::open(&self.repository).await?;
-            let objects =
-                inventory.remove_expired_ancestors(before_ms).await.context(ANCESTORS_STAY)?;
-            info!(objects, "removed the expired objects of earlier chains");
-        }
-        Ok(cutoff)
+        Ok(moved)
     }
 
     async fn check_holds(&self) -> Result<()> {
@@ -159,7 +166,7 @@ impl Archiver {
     /// Returns the time from which all records stay, in Unix milliseconds.
     async fn expiry_time(
         &self,
-        timeline: &Timeline,
+        timeline: &TimelineView,
         max_age: Duration,
         now: Timestamp,
     ) -> Result<u64> {
@@ -173,24 +180,23 @@ impl Archiver {
     /// Returns the last sequence of the timeline that may expire, and the chain hash after it.
     async fn last_expired(
         &self,
-        timeline: &mut Timeline,
+        timeline: &mut TimelineView,
         before_ms: u64,
     ) -> Result<Option<(u64, Hash)>> {
         // The pages on both sides of that time may have the cutoff.
         let old = loop {
             let old = timeline.count_before(&self.repository, before_ms).await?;
-            let end_of = |index: usize| {
-                timeline.manifest.segments.get(index).map_or(u64::MAX, |segment| segment.last)
-            };
+            let end_of =
+                |index: usize| timeline.manifest.parts.get(index).map_or(u64::MAX, Part::last);
             let around = end_of(old.saturating_sub(1))..=end_of(old);
-            if !self.repository.load_range(&mut timeline.manifest, around).await? {
+            if !self.repository.load_records(&mut timeline.manifest, around).await? {
                 break old;
             }
         };
-        let segments = &timeline.manifest.segments;
-        let merged = segments.len() - timeline.increments.len();
+        let parts = &timeline.manifest.parts;
+        let merged = parts.len() - timeline.increments.len();
         let old = if cretoai_bucket::guard!(ExpiryNeedsAge, old < merged) { old } else { merged };
-        let last = expiry::last_expired(old, merged).and_then(|index| segments.get(index));
-        Ok(last.map(|segment| (segment.last, segment.chain_hash)))
+        let last = expiry::last_expired(old, merged).and_then(|index| parts.get(index));
+        Ok(last.map(Part::end).map(|end| (end.sequence, end.chain_hash)))
     }
 }

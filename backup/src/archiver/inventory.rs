@@ -84,9 +84,8 @@ impl Archiver {
     async fn check_base(&self) {
         let id = self.state().timeline.as_ref().map(|timeline| timeline.id.clone());
         let Some(id) = id else { return };
-        let checked = async {
-            self.repository.check_present(&self.repository.sparse_manifest(&id).await?).await
-        };
+        let checked =
+            async { self.repository.check_listed(&self.repository.view(&id).await?).await };
         if let Err(error) = checked.await {
             info!(%error, "opening the newest backup again");
             self.state().base = None;

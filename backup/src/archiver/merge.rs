@@ -114,10 +114,7 @@ impl Archiver {
             let prune_warning = self.prune(&id).await;
             // Only the first merge of a day extends the locks by itself.
             if lock_warning.is_none() && self.state().lock_warning.is_some() {
-                lock_warning = repository
-                    .extend_locks(&id, &repository.sparse_manifest(&id).await?)
-                    .await
-                    .err();
+                lock_warning = repository.extend_locks_of(&id).await.err();
             }
             let mut state = self.state();
             (state.timeline, state.needs_merge, state.is_stuck) = (None, false, false);

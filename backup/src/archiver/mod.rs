@@ -22,8 +22,8 @@ use crate::{
     cutoff::expired_segments,
     history::{LATEST, claimed_hash},
     manifest::{MERGED, Summary},
-    repository::Repository,
-    timeline::Timeline,
+    repository::{Paging, Repository},
+    timeline::TimelineView,
 };
 use cretoai_archive_rules::status::{self, DEGRADED_PREFIX};
 use cretoai_bucket::{inventory::Inventory, watermark::Permit};
@@ -120,7 +120,7 @@ struct State {
     /// The client list, until it is in the bucket.
     client_list: Option<String>,
     /// The timeline as of the last round.
-    timeline: Option<Timeline>,
+    timeline: Option<TimelineView>,
     /// The chains that have taken this one's place, once the bucket was searched.
     successors: Option<Vec<crate::rollback::Successor>>,
     /// Why the last search for them failed.
@@ -386,7 +386,7 @@ impl Archiver {
     }
 
     /// The timeline in the bucket. The cached one counts only while all its parts are there.
-    async fn timeline(&self) -> Result<Option<Timeline>, BackupError> {
+    async fn timeline(&self) -> Result<Option<TimelineView>, BackupError> {
         let (repository, cached) = (&self.repository, self.state().timeline.clone());
         self.state().rounds_cached += 1;
         // A process that was stopped has counted no rounds meanwhile.
@@ -422,29 +422,28 @@ impl Archiver {
     /// Checks that no lifecycle rule or person has removed an object of a backup. Consecutive calls
     /// cover all objects, one page of the listing each.
     async fn audit(&self, id: &str) -> Result<(), BackupError> {
-        let (base, after) =
-            (self.repository.sparse_manifest(id).await?, self.state().audited.clone());
-        let audited = self.repository.check_page(&base, &after).await?;
+        let (base, after) = (self.repository.view(id).await?, self.state().audited.clone());
+        let audited = self.repository.check_listed_after(&base, &after).await?;
         let mut state = self.state();
         (state.audited, state.rounds_cached) = (audited, 0);
         state.audited_at = Some(Instant::now());
         Ok(())
     }
 
-    async fn open(&self) -> Result<Timeline, BackupError> {
-        let timeline = Timeline::open_sparse(&self.repository, LATEST).await?;
-        let mut manifest = self.repository.sparse_manifest(&timeline.id).await?;
+    async fn open(&self) -> Result<TimelineView, BackupError> {
+        let timeline = TimelineView::load(&self.repository, LATEST, Paging::Sparse).await?;
+        let mut manifest = self.repository.view(&timeline.id).await?;
         self.state().recorded_end = manifest.sequence;
         self.repository.check_encryption(&self.cluster, &timeline.lineage).await?;
         self.repository.store_orders().await?;
         let permit = Box::pin(Permit::of_backup(&self.repository, &timeline.id, &manifest)).await?;
-        self.state().identity = Some(self.repository.identity(&manifest, false).await?);
+        self.state().identity = Some(self.repository.identity_for(&manifest, false).await?);
         let (base, cutoff) = (manifest.summary(), self.repository.cutoff(&self.cluster).await?);
-        let expired = self.repository.expired_in(cutoff.as_ref(), &mut manifest).await?;
+        let expired = self.repository.expired_up_to(cutoff.as_ref(), &mut manifest).await?;
         let has_expired_segments = expired_segments(&manifest, expired) > 0;
         let lacks_marker = self.repository.reread_cursor(&timeline.id).await?.is_none();
         let inventory =
-            Inventory::of_backup_sparse(&self.repository, manifest, timeline.lineage.clone());
+            Inventory::up_to(&self.repository, manifest, timeline.lineage.clone(), Paging::Sparse);
         self.take_inventory_briefly(Box::pin(inventory)).await;
         let mut state = self.state();
         (state.base, state.rounds_cached) = (Some(base), 0);
@@ -481,7 +480,7 @@ impl Archiver {
 
     async fn catch_up(
         &self,
-        timeline: &mut Timeline,
+        timeline: &mut TimelineView,
         time: Timestamp,
     ) -> Result<bool, BackupError> {
         let (heads, count, mut error) = self.heads(timeline.lineage.next_epoch().0).await;
@@ -567,7 +566,7 @@ impl Archiver {
     /// to the next certificate are too large for an increment.
     async fn copy(
         &self,
-        timeline: &mut Timeline,
+        timeline: &mut TimelineView,
         (name, node): (&str, &dyn LiveSource),
         sequence: u64,
         time: Timestamp,
@@ -598,7 +597,7 @@ impl Archiver {
     }
 }
 
-fn needs_merge(timeline: &Timeline) -> bool {
+fn needs_merge(timeline: &TimelineView) -> bool {
     let bytes: u64 = timeline.increments.iter().map(|name| name.object.bytes).sum();
     timeline.increments.len() >= MERGE_COUNT || bytes >= MERGE_BYTES
 }

@@ -5,7 +5,7 @@
 
 use super::Archiver;
 use crate::{
-    inventory::{Inventory, copy_settled_anchor_logs, receive},
+    inventory::{Inventory, copy_settled_anchor_logs, receive_history},
     repository::Repository,
 };
 use anyhow::{Result, anyhow};
@@ -72,6 +72,6 @@ impl Archiver {
         while self.state().complete_at.is_none() {
             sleep(POLL_INTERVAL).await;
         }
-        Ok(receive(source, &self.repository, &self.current_timeline().await?).await?)
+        Ok(receive_history(source, &self.repository, &self.current_timeline().await?).await?)
     }
 }

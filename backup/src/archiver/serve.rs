@@ -1,9 +1,9 @@
 //! Serves an archiver's status: JSON for the operator, and Prometheus metrics.
 
-use super::{Archiver, successors};
+use super::Archiver;
 use crate::anchors::Anchorer;
 use bytes::Bytes;
-use cretoai_control::archiver::ARCHIVER_STATUS_PATH;
+use cretoai_control::archiver::{ARCHIVER_STATUS_PATH, SUCCESSORS_PATH};
 use cretoai_serve::{Arriving, Listener, Watch};
 use http::{HeaderValue, Request, Response, StatusCode, header::CONTENT_TYPE};
 use http_body_util::Full;
@@ -23,9 +23,11 @@ fn respond(archiver: &Archiver, anchorer: Option<&Anchorer>, path: &str) -> Resp
             body["problems"] = problems.into();
             (StatusCode::OK, "application/json", body.to_string())
         }
-        successors::PATH => {
-            (StatusCode::OK, "application/json", archiver.successor_report().to_string())
-        }
+        SUCCESSORS_PATH => (
+            StatusCode::OK,
+            "application/json",
+            serde_json::json!(archiver.successor_report()).to_string(),
+        ),
         "/metrics" => {
             let lag = status.lag_seconds.map_or_else(|| "+Inf".to_owned(), |lag| lag.to_string());
             let text = format!(

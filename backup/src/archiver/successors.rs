@@ -9,12 +9,10 @@ use crate::{
     manifest::owner,
     rollback::{Relatives, Successor},
 };
-use serde_json::{Value, json};
+use cretoai_control::archiver::{FoundSuccessor, SuccessorReport};
 use std::time::Duration;
 use tracing::warn;
 
-/// The path of the report.
-pub(super) const PATH: &str = "/status/successors";
 /// The longest interval between two searches.
 const MAX_INTERVAL: Duration = Duration::from_secs(60);
 /// The first backoff after a failure. It is short, because a starting gateway waits for a result.
@@ -51,17 +49,15 @@ impl Archiver {
         }
     }
 
-    /// Returns the report. Its `successors` are null until a search has succeeded, and its `error`
-    /// is null unless the last one has failed.
-    pub(super) fn successor_report(&self) -> Value {
-        let describe = |next: Successor| {
-            let chain_id = next.chain_id.to_string();
-            json!({ "chainId": chain_id, "authentic": next.is_authentic })
+    pub(super) fn successor_report(&self) -> SuccessorReport {
+        let describe = |next: Successor| FoundSuccessor {
+            chain_id: next.chain_id.to_string(),
+            authentic: next.is_authentic,
         };
         let found = self.state().successors.clone();
         let successors = found.map(|found| Vec::from_iter(found.into_iter().map(describe)));
         let error = self.state().search_error.clone();
-        json!({ "chainId": self.chain_id.to_string(), "successors": successors, "error": error })
+        SuccessorReport { chain_id: self.chain_id.to_string(), successors, error }
     }
 
     /// Returns the metric in the text format of Prometheus, once a search has succeeded.

@@ -4,8 +4,11 @@ use super::{orders::order_proofs, witnesses::optional_anchor_key};
 use crate::Place;
 use anyhow::{Context, Result, ensure};
 use cretoai_backup::{
-    anchors, extract::extract_with_margin, history::LATEST, repository::Repository,
-    timeline::Timeline,
+    anchors,
+    extract::extract_view,
+    history::LATEST,
+    repository::{Paging, Repository},
+    timeline::TimelineView,
 };
 use cretoai_control::clock::unix_ms;
 use cretoai_types::Topic;
@@ -64,7 +67,7 @@ impl Arguments {
     async fn write_anchors(
         &self,
         repository: &Repository,
-        timeline: &Timeline,
+        timeline: &TimelineView,
         file: &Path,
     ) -> Result<Vec<String>> {
         let chains = timeline.lineage.0.iter().map(|chain| chain.genesis.genesis.chain_id());
@@ -82,7 +85,7 @@ impl Arguments {
         ensure!(until <= unix_ms(), "the period has not ended; repeat after --until");
         ensure!(!file.exists(), "{} exists; choose another --file", file.display());
         let repository = self.place.open_for_content().await?;
-        let timeline = Timeline::open_across_gaps(&repository, &self.id).await?;
+        let timeline = TimelineView::load_across_gaps(&repository, &self.id, Paging::Eager).await?;
         let beside = Path::new(".").join(file).with_file_name(".");
         let work = tempfile::Builder::new().prefix(".cretoai-").tempdir_in(beside);
         let work = work.with_context(|| format!("writing {}", file.display()))?;
@@ -103,7 +106,7 @@ impl Arguments {
         for topic in BTreeSet::from_iter(&self.topics) {
             tracing::info!(topic = topic.as_str(), "extracting");
             let scope = Scope { topic: topic.clone(), since_ms, until_ms: Some(until) };
-            let made = extract_with_margin(&repository, &timeline, (scope, margin_ms), &member);
+            let made = extract_view(&repository, &timeline, (scope, margin_ms), &member);
             let made = made.await.with_context(|| format!("topic {:?}", topic.as_str()))?;
             let mut geneses = timeline.lineage.0.iter().map(|chain| &chain.genesis.genesis);
             let genesis = geneses.find(|genesis| genesis.chain_id() == made.chain_id);
@@ -147,7 +150,7 @@ impl Arguments {
         part.persist_noclobber(file).with_context(|| format!("writing {}", file.display()))?;
         Ok(json!({
             "id": timeline.id, "file": file, "origins": origins, "topics": topics,
-            "unprovedOrders": unproved,
+            "unprovedOrders": unproved, "warning": repository.unseen_orders_warning(),
         }))
     }
 }

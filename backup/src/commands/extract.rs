@@ -3,7 +3,9 @@
 use crate::Place;
 use anyhow::{Result, ensure};
 use clap::Args;
-use cretoai_backup::{extract::extract_with_margin, history::LATEST, timeline::Timeline};
+use cretoai_backup::{
+    extract::extract_view, history::LATEST, repository::Paging, timeline::TimelineView,
+};
 use cretoai_types::Topic;
 use cretoai_verify::extract::{Scope, parse_time};
 use serde_json::{Value, json};
@@ -45,12 +47,13 @@ pub async fn run(arguments: Arguments) -> Result<Value> {
     ensure!(until.is_none_or(|until| until > scope.since_ms), "--until must be after --since");
     let margin_ms = margin.unsigned_abs().as_millis().try_into()?;
     let repository = place.open_for_content().await?;
-    let timeline = Timeline::open_across_gaps(&repository, &id).await?;
-    let extracted = extract_with_margin(&repository, &timeline, (scope, margin_ms), &file).await?;
+    let timeline = TimelineView::load_across_gaps(&repository, &id, Paging::Eager).await?;
+    let extracted = extract_view(&repository, &timeline, (scope, margin_ms), &file).await?;
     Ok(json!({
         "id": timeline.id,
         "file": file,
         "chainId": extracted.chain_id.to_string(),
         "summary": extracted.summary,
+        "warning": repository.unseen_orders_warning(),
     }))
 }

@@ -160,10 +160,12 @@ pub async fn run(command: Command) -> Result<Value> {
 
 async fn check(repository: &Repository, is_quick: bool) -> Result<Value> {
     let copies = (!is_quick).then_some(Rewrite::Existing);
-    let Audit { report, bad_copies, failing_objects, inventory, .. } =
+    let Audit { report, bad_copies, failing_objects, archived_to, later_holes, inventory, .. } =
         jobs::audit(repository, is_quick, copies).await?;
-    let Report { checked, anchor_logs, problems, warning } = report;
+    let Report { mut checked, anchor_logs, problems, warning } = report;
+    checked.holes.extend(later_holes);
     let mut report = json!(checked);
+    report["archivedTo"] = json!(archived_to);
     report["anchorLogs"] = json!(anchor_logs);
     report["neededKeys"] = json!(inventory.needed_keys());
     report["badCopies"] = json!(bad_copies);

@@ -4,8 +4,11 @@ use crate::repository;
 use anyhow::Result;
 use clap::Args;
 use cretoai_backup::{
-    bucket::Bucket, environment::Environment, manifest::owner, repository::Repository,
-    rollback::archived_end,
+    bucket::Bucket,
+    environment::Environment,
+    manifest::owner,
+    repository::Repository,
+    rollback::{ancestors, archived_end},
 };
 use cretoai_types::Hash;
 use serde_json::{Value, json};
@@ -48,17 +51,30 @@ pub async fn run(Arguments { bucket, cluster, except }: Arguments) -> Result<Val
             found.push((Reverse(newest), chain, archived));
         }
     }
-    found.sort();
+    let mut continued = Vec::new();
+    if found.len() > 1 {
+        let chains = found.iter().map(|(_, chain, _)| Ok((*chain, repository(&bucket, *chain)?)));
+        match ancestors(&chains.collect::<Result<Vec<_>>>()?).await {
+            Ok(ancestors) => continued = ancestors,
+            Err(error) => tracing::warn!(%error, "cannot tell which chains are continued"),
+        }
+    }
+    // An old chain that has returned may have the newest backup.
+    found.sort_by_key(|(newest, chain, _)| (continued.contains(chain), *newest, *chain));
     let ledgers = found.iter().take(MAX_LISTED).map(|(Reverse(newest), chain, archived)| {
         let (made_at, sequence) = newest.unzip();
         let (archived_to, archived_at) = archived.unzip();
-        json!({
+        let mut ledger = json!({
             "chainId": chain.to_string(),
             "sequence": sequence,
             "madeAt": made_at,
             "archivedTo": archived_to,
             "archivedAt": archived_at,
-        })
+        });
+        if continued.contains(chain) {
+            ledger["continued"] = true.into();
+        }
+        ledger
     });
     let omitted = found.len().saturating_sub(MAX_LISTED);
     Ok(json!({ "ledgers": ledgers.collect::<Vec<_>>(), "omitted": omitted }))

@@ -3,7 +3,11 @@
 use anyhow::{Context, Result};
 use cretoai_archive::{Lineage, Taken};
 use cretoai_backup::{
-    BackupError, history::LATEST, inventory::Inventory, repository::Repository, timeline::Timeline,
+    BackupError,
+    history::LATEST,
+    inventory::Inventory,
+    repository::{Paging, Repository},
+    timeline::TimelineView,
     verify::Check,
 };
 use cretoai_erasure::TOPIC;
@@ -24,7 +28,7 @@ pub async fn order_proofs(
     // The inventory has all verified backups, but not the increments after the newest one.
     let mut timeline = None;
     if cited.last().is_some_and(|newest| newest.0 > inventory.last()) {
-        timeline = Some(Timeline::open_across_gaps(repository, LATEST).await?);
+        timeline = Some(TimelineView::load_across_gaps(repository, LATEST, Paging::Eager).await?);
     }
     let lineage = timeline.as_ref().map_or(inventory.lineage(), |timeline| &timeline.lineage);
     let (mut proofs, mut unproved) = (Vec::new(), Vec::new());
@@ -136,13 +140,13 @@ impl Collector {
 /// As [`Inventory::replay_from`], for a record after the newest backup.
 async fn replay_increments(
     repository: &Repository,
-    timeline: &Timeline,
+    timeline: &TimelineView,
     sequence: u64,
     mut visit: impl FnMut(Taken) -> bool,
 ) -> Result<(), BackupError> {
-    let Timeline { id, manifest, lineage, .. } = timeline;
-    let index = manifest.segments.partition_point(|segment| segment.last < sequence);
-    let mut check = Check::begin(id, manifest, lineage)?.skip(index);
+    let TimelineView { id, manifest, lineage, .. } = timeline;
+    let index = manifest.index_of(sequence);
+    let mut check = Check::of(id, manifest, lineage)?.skip(index);
     let (mut contents, mut is_done) = (pin!(timeline.contents(repository, index)), false);
     while !is_done && let Some((segment, content)) = contents.try_next().await? {
         check.visit(&segment, &content, |taken| is_done |= visit(taken))?;

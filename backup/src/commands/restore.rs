@@ -1,7 +1,7 @@
 //! `cretoai-backup restore`.
 
 use crate::{Place, key, repository};
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use clap::Args;
 use cretoai_backup::{
     BackupError,
@@ -9,9 +9,9 @@ use cretoai_backup::{
     environment::Environment,
     point::{Point, parse_timestamp},
     repository::Repository,
-    restore::{End, Preflight, Request, preflight, restore_timeline},
-    rollback::{descend, later_chains, newer_backup},
-    timeline::{Retained, Timeline},
+    restore::{End, Request, preflight},
+    rollback::{Abandoned, descend, later_chains, newer_backup},
+    timeline::{Retained, TimelineView},
     verify::Verified,
 };
 use cretoai_control::archive::ArchiveClient;
@@ -39,8 +39,8 @@ pub struct Arguments {
     sequence: Option<u64>,
     /// Restore up to the last checkpoint that is not after this time, such as
     /// 2026-12-17T16:45:00Z or 2h. A time without a zone is in UTC.
-    #[arg(long, value_name = "TIME", value_parser = parse_timestamp, allow_hyphen_values = true)]
-    time: Option<Timestamp>,
+    #[arg(long, value_name = "TIME", value_parser = time, allow_hyphen_values = true)]
+    time: Option<(String, Timestamp)>,
     /// For a switchover: refuse unless the bucket ends exactly with this record, and lacks none.
     #[arg(long, value_name = "CHAIN:SEQUENCE")]
     #[arg(conflicts_with_all = ["sequence", "time", "chain_hash"])]
@@ -94,18 +94,42 @@ fn node(text: &str) -> Result<(SocketAddr, Hash), String> {
     parsed.ok_or_else(|| "a node is ADDRESS:PORT=FINGERPRINT".to_owned())
 }
 
+/// Also returns the text, because `2h` is another time whenever the command is repeated.
+fn time(text: &str) -> Result<(String, Timestamp), String> {
+    Ok((text.to_owned(), parse_timestamp(text)?))
+}
+
 fn duration(text: &str) -> Result<Duration, &'static str> {
     let parsed = text.parse::<SignedDuration>().ok().and_then(|parsed| parsed.try_into().ok());
     parsed.ok_or("use a duration such as 90s or 5m")
 }
 
 impl Arguments {
+    /// Returns the arguments that select the records, as they would be typed.
+    fn selection(&self) -> String {
+        let flags = [
+            ("chain-hash", self.chain_hash.map(|hash| hash.to_string())),
+            ("sequence", self.sequence.map(|sequence| sequence.to_string())),
+            ("time", self.time.as_ref().map(|(text, _)| text.clone())),
+            ("newest", self.newest.map(|mib| mib.to_string())),
+            ("max-age", self.max_age.map(|age| format!("{age:#}"))),
+            ("max-size", self.max_size.map(|mib| mib.to_string())),
+            ("end", self.end.map(|end| end.to_string())),
+        ];
+        let given =
+            flags.into_iter().filter_map(|(name, value)| Some(format!(" --{name}={}", value?)));
+        given.fold(self.id.clone(), |all, flag| all + &flag)
+    }
+
     fn request(&self) -> Request {
         let bytes = |mib: u64| mib.saturating_mul(1 << 20);
         Request {
             id: self.id.clone(),
             chain_hash: self.chain_hash,
-            point: self.sequence.map(Point::Sequence).or(self.time.map(Point::Time)),
+            point: self
+                .sequence
+                .map(Point::Sequence)
+                .or(self.time.as_ref().map(|(_, time)| Point::Time(*time))),
             retained: Retained { max_age: self.max_age, max_size: self.max_size.map(bytes) },
             newest: self.newest.map(bytes),
             end: self.end,
@@ -126,46 +150,77 @@ pub async fn run(arguments: Arguments) -> Result<Value> {
         futures::future::join_all(nodes.iter().map(super::network::await_policies)).await;
         Ok(nodes)
     };
-    let (restored, newer) = copy(&arguments, nodes).await?;
-    let mut result = json!(restored);
-    result["newerBackup"] = json!(newer);
+    let (restored, mut result) = copy(&arguments, nodes).await?;
+    extend(&mut result, json!(restored));
     Ok(result)
+}
+
+/// Adds the fields of one JSON object to another.
+fn extend(object: &mut Value, more: Value) {
+    if let (Value::Object(object), Value::Object(more)) = (object, more) {
+        object.extend(more);
+    }
 }
 
 /// Restores into the nodes of `directory`, unless an earlier run has, and starts their chain.
 async fn bootstrap(arguments: &Arguments, directory: &Path) -> Result<Value> {
-    let (chain, place) = (NewChain::open(directory)?, &arguments.place);
-    let (old, mut newer, mut first, mut warning) = (place.chain_id, None, None, None);
+    let (chain, old) = (NewChain::open(directory)?, arguments.place.chain_id);
     let saved = chain.saved_genesis(old)?;
     let is_resumed = saved.is_some();
-    let signed = match saved {
-        Some(signed) => signed,
+    let (mut result, signed) = match saved {
+        Some(signed) => {
+            let sequence = signed.genesis.opening().0;
+            (repeated(chain.saved_result()?, &arguments.selection(), sequence)?, signed)
+        }
         None => {
             if !arguments.roll_back {
-                check_not_continued(place).await?;
+                check_not_continued(&arguments.place).await?;
             }
             let mut nodes = Vec::new();
             let open = async || {
                 nodes = chain.open_restore(old).await?;
                 Ok(nodes.clone())
             };
-            let restored;
-            (restored, newer) = copy(arguments, open).await?;
-            (first, warning) = (restored.first, restored.warning.clone());
-            chain.sign(&nodes, (old, &restored)).await?
+            let (restored, mut result) = copy(arguments, open).await?;
+            let (first, warning) = (restored.first, &restored.warning);
+            let requested = arguments.selection();
+            extend(
+                &mut result,
+                json!({ "requested": requested, "first": first, "warning": warning }),
+            );
+            chain.save_result(&result)?;
+            (result, chain.sign(&nodes, (old, &restored)).await?)
         }
     };
     chain.start(&signed).await?;
-    Ok(json!({
+    let started = json!({
         "chainId": signed.genesis.chain_id().to_string(),
         "continues": old.to_string(),
         "sequence": signed.genesis.opening().0,
         "genesis": directory.join(cretoai_control::bootstrap::GENESIS_FILE),
         "genesisExisted": is_resumed,
-        "newerBackup": newer,
-        "first": first,
-        "warning": warning,
-    }))
+    });
+    extend(&mut result, started);
+    Ok(result)
+}
+
+/// Returns the result of the earlier run whose genesis continues `sequence`. Fails if that run had
+/// another request, because a genesis is never replaced.
+fn repeated(saved: Option<Value>, requested: &str, sequence: u64) -> Result<Value> {
+    let Some(saved) = saved else {
+        let warning = format!(
+            "an earlier run has restored this directory up to sequence {sequence}, so this one has \
+             copied no record, whatever its arguments select"
+        );
+        return Ok(json!({ "newerBackup": null, "first": null, "warning": warning }));
+    };
+    let earlier = saved["requested"].as_str().unwrap_or_default();
+    ensure!(
+        earlier == requested,
+        "`restore {earlier}` has already restored this directory up to sequence {sequence}; repeat \
+         that command, or restore into new nodes from `cretoai-node init --restore`"
+    );
+    Ok(saved)
 }
 
 /// Refuses a chain ID that an earlier restore has superseded.
@@ -192,11 +247,12 @@ async fn check_not_continued(place: &Place) -> Result<()> {
     Ok(())
 }
 
-/// Checks the backup, and then copies it into `nodes`. Also returns a backup that is newer.
+/// Checks the backup, and then copies it into `nodes`. Also returns the fields of the result that
+/// name what the restore leaves out.
 async fn copy(
     arguments: &Arguments,
     nodes: impl AsyncFnOnce() -> Result<Vec<ArchiveClient>>,
-) -> Result<(Verified, Option<String>)> {
+) -> Result<(Verified, Value)> {
     let (Arguments { place, id, cluster, .. }, request) = (arguments, arguments.request());
     let on_wait = |lack: &str| tracing::info!(lack, "waiting for the bucket");
     let found = preflight(async || place.open_for_content().await, &request, on_wait).await?;
@@ -209,21 +265,20 @@ async fn copy(
     }
     found.check(&request)?;
     let missing = found.missing_warning().inspect(|missing| tracing::warn!("{missing}"));
-    let Preflight { repository, timeline, .. } = found;
-    for abandoned in abandoned_records(place, &timeline).await? {
-        tracing::warn!("{abandoned}");
-    }
-    let (point, limits) = (request.point, request.limits());
-    let mut restored =
-        restore_timeline(&repository, timeline, point, limits, nodes().await?).await?;
+    let abandoned = abandoned_records(place, &found.timeline).await?;
+    abandoned.iter().for_each(|abandoned| tracing::warn!("{abandoned}"));
+    let mut restored = Box::pin(found.restore(nodes().await?)).await?;
     let only_copy = request.only_copy_warning(restored.first.unwrap_or(1));
     let warnings = [missing, restored.warning.take(), only_copy].into_iter().flatten();
     restored.warning = warnings.reduce(|all, next| format!("{all}; {next}"));
-    Ok((restored, newer))
+    let abandoned = abandoned.iter().map(|Abandoned { chain_id, records, .. }| {
+        json!({ "chainId": chain_id.to_string(), "first": records.start(), "last": records.end() })
+    });
+    Ok((restored, json!({ "newerBackup": newer, "abandoned": Vec::from_iter(abandoned) })))
 }
 
-/// Describes the records that the chain's parent has in the bucket after the restore point.
-async fn abandoned_records(place: &Place, timeline: &Timeline) -> Result<Vec<String>> {
+/// Returns the records that the chain's parent has in the bucket after the restore point.
+async fn abandoned_records(place: &Place, timeline: &TimelineView) -> Result<Vec<Abandoned>> {
     let origin = timeline.lineage.0.last().and_then(|chain| chain.genesis.genesis.origin.as_ref());
     let Some(parent) = origin.map(|origin| origin.chain_id) else { return Ok(Vec::new()) };
     let chains = [(parent, repository(&place.bucket, parent)?), (place.chain_id, place.open()?)];
@@ -232,7 +287,7 @@ async fn abandoned_records(place: &Place, timeline: &Timeline) -> Result<Vec<Str
         tracing::warn!(%error, "cannot tell whether the parent chain has later records");
         None
     });
-    Ok(descent.iter().flat_map(|descent| &descent.abandoned).map(ToString::to_string).collect())
+    Ok(descent.map(|descent| descent.abandoned).unwrap_or_default())
 }
 
 /// Refuses to discard a chain that `cluster` had after the restore was requested. Returns a backup
@@ -282,5 +337,38 @@ async fn check_rollback(
     match newer {
         None => Ok(newer_backup(&successors, cluster, Timestamp::MIN).await?),
         newer => Ok(newer),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use super::*;
+    use clap::Parser;
+
+    fn selection(flags: &str) -> String {
+        #[derive(Parser)]
+        struct Command {
+            #[command(flatten)]
+            arguments: Arguments,
+        }
+        let line = format!("restore {flags} --dir=d --bucket=b --chain-id={}", Hash::ZERO);
+        Command::try_parse_from(line.split(' ')).unwrap().arguments.selection()
+    }
+
+    #[test]
+    fn run_that_finds_a_genesis_succeeds_only_for_the_same_records() {
+        let requests =
+            ["latest", "other", "latest --sequence=2", "latest --time=2h", "latest --newest=1"];
+        for earlier in requests {
+            let saved = json!({ "requested": selection(earlier), "first": 3 });
+            for later in requests {
+                let later_flags = format!("{later} --wait=1m --roll-back");
+                let result = repeated(Some(saved.clone()), &selection(&later_flags), 2);
+                assert_eq!(result.ok(), (later == earlier).then(|| saved.clone()), "{later}");
+            }
+        }
+        assert!(repeated(None, "latest", 2).unwrap()["warning"].is_string());
     }
 }

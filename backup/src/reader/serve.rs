@@ -18,6 +18,7 @@ use cretoai_http_api::{
 };
 use cretoai_serve::{Arriving, Listener};
 use cretoai_types::PublicKey;
+use serde_json::{Value, json};
 use std::sync::{Arc, atomic::Ordering};
 use tokio::sync::watch;
 
@@ -73,16 +74,20 @@ async fn respond(reader: Arc<Reader>, api: Layered, mut request: Request) -> Res
 /// Serves `/status`, `/ready`, `/metrics` and the erasure orders until `closing` turns true.
 pub async fn serve_probes(listener: Listener, reader: Arc<Reader>, closing: watch::Receiver<bool>) {
     let routes = Router::new()
-        .route(
-            "/status",
-            get(async |State(reader): State<Arc<Reader>>| {
-                Json(BucketBackend::new(reader).status())
-            }),
-        )
+        .route("/status", get(status))
         .route("/ready", get(async |State(reader): State<Arc<Reader>>| reader.catalog().map(drop)))
         .route(cretoai_erasure::PATH, get(erasures))
         .route("/metrics", get(metrics));
     listen(listener, routes.with_state(reader).into(), closing).await;
+}
+
+async fn status(State(reader): State<Arc<Reader>>) -> Json<Value> {
+    let warning = reader.archive.repository().unseen_orders_warning();
+    let mut status = json!(BucketBackend::new(reader).status());
+    if let Some(warning) = warning {
+        status["warning"] = warning.into();
+    }
+    Json(status)
 }
 
 async fn erasures(State(reader): State<Arc<Reader>>) -> Result<Json<OrderList>, ApiError> {

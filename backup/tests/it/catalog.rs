@@ -1,5 +1,6 @@
 //! The parts of the catalog that the simulator lacks: read-only credentials, several epochs, files,
 //! and the commands' own output.
+#![allow(deprecated, reason = "the functions of earlier releases must keep working")]
 
 use crate::{
     KEEP_ONE, bucket,
@@ -286,15 +287,22 @@ async fn lazy_restore_equals_an_eager_one_and_needs_only_its_own_pages() {
 
 #[tokio::test]
 async fn backup_that_stands_in_for_the_end_does_not_shorten_the_start() {
-    let mut chain = Chain::raised();
-    let repository = in_memory(&chain);
-    chain.grow(2, 0).grow(2, 0).grow(1, 0).drop_certificate().first = 3;
-    chain.verified_backup(&repository, "prod").await;
-    chain.grow(1, 0).first = 1;
-    let whole = chain.verified_backup(&repository, "prod").await;
-    let lost = repository.manifest(&whole).await.unwrap().segments.pop().unwrap();
-    repository.remove_object(&lost.object.name()).await.unwrap();
-    let restored =
-        restore(&repository, "latest", None, Some(Point::Sequence(5)), Vec::new()).await.unwrap();
-    assert_eq!((restored.first, restored.sequence, restored.payloads), (None, 5, 5));
+    for cluster in ["prod", "renamed"] {
+        let mut chain = Chain::raised();
+        let repository = in_memory(&chain);
+        chain.grow(2, 0).grow(2, 0).grow(1, 0).drop_certificate().first = 3;
+        chain.verified_backup(&repository, cluster).await;
+        chain.grow(1, 0).first = 1;
+        let whole = chain.verified_backup(&repository, "prod").await;
+        let lost = repository.manifest(&whole).await.unwrap().segments.pop().unwrap();
+        repository.remove_object(&lost.object.name()).await.unwrap();
+        let restored = restore(&repository, "latest", None, Some(Point::Sequence(5)), Vec::new())
+            .await
+            .unwrap();
+        assert_eq!(
+            (restored.first, restored.sequence, restored.payloads),
+            (None, 5, 5),
+            "{cluster}"
+        );
+    }
 }

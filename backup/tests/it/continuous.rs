@@ -1,4 +1,5 @@
 //! Continuous archiving from nodes that lag, fail or serve a fork.
+#![allow(deprecated, reason = "the functions of earlier releases must keep working")]
 
 use crate::{KEEP_ONE, bucket, chain::Chain, ids, in_memory, mock::Mock};
 use async_trait::async_trait;

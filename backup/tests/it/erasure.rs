@@ -1,4 +1,5 @@
 //! Hidden entries in the parts that the simulator lacks: searches, lookups, files and commands.
+#![allow(deprecated, reason = "the functions of earlier releases must keep working")]
 
 use crate::{
     bucket,

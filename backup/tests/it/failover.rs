@@ -11,7 +11,7 @@ use cretoai_backup::{
     point::Point,
     reader::Reader,
     repository::Repository,
-    restore::{End, Preflight, Request, preflight, restore_timeline},
+    restore::{End, Preflight, Request, preflight},
     rollback::{Relatives, archived_end},
 };
 use cretoai_erasure::Verb;
@@ -64,12 +64,11 @@ async fn demanded_end_is_restored_whole_or_not_at_all_whichever_object_is_late()
     for late in complete.keys() {
         mock.state().objects = complete.clone();
         mock.state().objects.remove(late);
-        let Ok(Preflight { repository, timeline, .. }) = check(&mock, &chain, &end(7)).await else {
+        let Ok(found) = check(&mock, &chain, &end(7)).await else {
             refused += 1;
             continue;
         };
-        let restored = restore_timeline(&repository, timeline, None, <_>::default(), Vec::new());
-        let restored = restored.await.unwrap();
+        let restored = found.restore(Vec::new()).await.unwrap();
         assert_eq!((restored.first, restored.sequence, restored.payloads), (None, 7, 7), "{late}");
     }
     assert!(refused >= 5, "each object with records is needed");
@@ -284,6 +283,35 @@ async fn forbidden_directory_fails_the_search_for_successors_but_no_reader() {
 }
 
 #[tokio::test]
+async fn credentials_that_cannot_list_the_prefix_get_a_warning_or_name_the_successor() {
+    let (mock, old) = (Mock::start("access-key").await, chain_of(3));
+    let mut new = old.restored();
+    old.verified_backup(&open(&mock, &old), "prod").await;
+    order(new.raise(), Verb::Hide, 2);
+    new.verified_backup(&open(&mock, &new), "prod").await;
+    let directory = tempfile::tempdir().unwrap();
+    // Returns whether the extract has the hidden event, and whether the result has a warning.
+    let extract = async |flags: &[&str]| {
+        let file = directory.path().join("audit.extract");
+        let arguments = ["extract", "--topic=audit", "--file", file.to_str().unwrap()];
+        let result = command(&mock, &old, &[&arguments[..], flags].concat()).await.ok()?;
+        let content = String::from_utf8_lossy(&std::fs::read(&file).unwrap()).into_owned();
+        std::fs::remove_file(file).unwrap();
+        let result: serde_json::Value = serde_json::from_str(&result).unwrap();
+        Some((content.contains("event 2"), result["warning"].is_string()))
+    };
+    let related = format!("--related-chain={}", new.id);
+    assert_eq!(extract(&[]).await, Some((false, false)));
+    mock.state().unlistable = Some("delimiter".into());
+    assert_eq!(extract(&[]).await, Some((true, true)));
+    assert_eq!(extract(&[&related]).await, Some((false, false)));
+    let found = check(&mock, &old, &latest()).await.unwrap();
+    assert!(found.restore(Vec::new()).await.unwrap().warning.is_some());
+    mock.state().unlistable = Some(new.id.to_string());
+    assert_eq!((extract(&[]).await, extract(&[&related]).await), (Some((true, true)), None));
+}
+
+#[tokio::test]
 async fn unencrypted_neighbour_is_read_only_once() {
     let (mock, own) = (Mock::start("access-key").await, chain_of(1));
     let (mut neighbour, repository) = (Chain::bootstrap(999), open_with_key(&mock, &own, "1"));
@@ -320,7 +348,9 @@ async fn restore_waits_for_the_record_of_an_order_that_arrived_first() {
     let complete = mock.state().objects.clone();
     mock.state().objects.retain(|path, _| !path.ends_with(&name));
     let short = Request { newest: Some(1 << 20), ..latest() };
-    assert_eq!(check(&mock, &chain, &short).await.unwrap().missing, [6..=6]);
+    assert!(matches!(check(&mock, &chain, &short).await, Err(BackupError::Settings(_))));
+    let willing = Request { starts_after_hidden: true, ..short };
+    assert_eq!(check(&mock, &chain, &willing).await.unwrap().missing, [6..=6]);
 
     let patient = Request { wait: Duration::from_secs(1), ..latest() };
     let deliver = |_: &str| mock.state().objects.clone_from(&complete);

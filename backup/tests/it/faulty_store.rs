@@ -3,7 +3,10 @@
 use crate::chain::Chain;
 use async_trait::async_trait;
 use cretoai_backup::repository::Repository;
-use futures::{TryStreamExt, stream::BoxStream};
+use futures::{
+    StreamExt, TryStreamExt,
+    stream::{self, BoxStream},
+};
 use object_store::{
     CopyOptions, Error, GetOptions, GetResult, ListResult, MultipartUpload, ObjectMeta,
     ObjectStore, ObjectStoreExt, PutMultipartOptions, PutOptions, PutPayload, PutResult, Result,
@@ -28,6 +31,10 @@ pub struct Faults {
     pub changes_with: Option<(Path, InMemory)>,
     /// An object whose reads take a minute.
     pub slow: Option<Path>,
+    /// A directory whose listings take two minutes.
+    pub slow_listing: Option<Path>,
+    /// A directory whose listings fail.
+    pub unlistable: Option<Path>,
     /// The objects that were read and the directories that were listed.
     pub requests: Vec<Path>,
 }
@@ -135,8 +142,21 @@ impl ObjectStore for FaultyStore {
     }
 
     fn list(&self, prefix: Option<&Path>) -> BoxStream<'static, Result<ObjectMeta>> {
-        self.faults().requests.extend(prefix.cloned());
-        self.intact.list(prefix)
+        let mut faults = self.faults();
+        faults.requests.extend(prefix.cloned());
+        let is_named = |directory: &Option<Path>| prefix.is_some() && directory.as_ref() == prefix;
+        if is_named(&faults.unlistable) {
+            return stream::iter([Err(Error::Generic { store: "test", source: "timeout".into() })])
+                .boxed();
+        }
+        let (listed, is_slow) = (self.intact.list(prefix), is_named(&faults.slow_listing));
+        let delayed = async move {
+            if is_slow {
+                tokio::time::sleep(Duration::from_secs(120)).await;
+            }
+            listed
+        };
+        stream::once(delayed).flatten().boxed()
     }
 
     async fn list_with_delimiter(&self, prefix: Option<&Path>) -> Result<ListResult> {

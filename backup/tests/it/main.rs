@@ -32,6 +32,7 @@ mod rollback;
 mod segments;
 #[cfg(feature = "external-tools")]
 mod servers;
+mod slow_bucket;
 mod slow_nodes;
 mod sparse;
 

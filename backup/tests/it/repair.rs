@@ -1,19 +1,26 @@
 //! `repair`, and what `check` and `copy` tell before somebody gives up a key or a destination.
 
 use crate::{
-    bucket, chain::Chain, continuous::restored, faulty_store::FaultyStore, in_memory, mock::Mock,
-    reader::chain_of, retention::command,
+    bucket,
+    chain::Chain,
+    continuous::{Cluster, restored},
+    faulty_store::FaultyStore,
+    in_memory,
+    mock::Mock,
+    reader::chain_of,
+    retention::command,
 };
 use cretoai_backup::{
     BackupError,
+    bucket::Bucket,
     inventory::{Inventory, accept_loss, copy},
-    jobs::{self, Verification, check},
+    jobs::{self, Verification, audit, check},
     key::BackupKey,
     repair::{DecisionCode, Options, Repaired, StepCode, repair},
     repository::Repository,
     verify::verify,
 };
-use object_store::{ObjectStoreExt, memory::InMemory};
+use object_store::{ObjectStoreExt, memory::InMemory, path::Path};
 use serde_json::{Value, json};
 use std::sync::Arc;
 
@@ -103,6 +110,102 @@ async fn lost_object_is_left_to_a_person_and_its_backup_is_verified_once_it_retu
     assert!(store.process(&chain).backups().await.unwrap()[0].verified);
 }
 
+/// A backup with records 1 and 2, and the paths of an increment for each of 3, 4 and 5.
+async fn with_increments() -> (Arc<FaultyStore>, Chain, Vec<Path>) {
+    let (store, mut chain) = (Arc::<FaultyStore>::default(), chain_of(2));
+    let repository = store.process(&chain);
+    chain.verified_backup(&repository, "prod").await;
+    Cluster::of(chain.grow(1, 0).grow(1, 0).grow(1, 0))
+        .archiver(&repository)
+        .round()
+        .await
+        .unwrap();
+    let increments = store.paths(&chain, "continuous").await;
+    (store, chain, increments)
+}
+
+#[tokio::test]
+async fn loss_of_an_increment_is_a_decision_whose_acceptance_ends_if_it_returns() {
+    let (store, chain, increments) = with_increments().await;
+    let commands = async || {
+        let result = repaired(&store.process(&chain), &chain, false).await;
+        assert_eq!(result.problems.is_empty(), result.decisions.is_empty(), "{result:?}");
+        Vec::from_iter(result.decisions.into_iter().map(|decision| decision.command))
+    };
+    for (record, is_deleted) in [(3, false), (4, true), (5, false)] {
+        let path = &increments[record as usize - 3];
+        let intact = store.get(path).await.unwrap().bytes().await.unwrap();
+        let damage = async || match is_deleted {
+            true => store.delete(path).await.unwrap(),
+            false => drop(store.put(path, "damaged".into()).await.unwrap()),
+        };
+        let accept = [format!("cretoai-backup accept-loss {record}-{record}")];
+        damage().await;
+        assert_eq!(commands().await, accept);
+        accept_loss(&store.process(&chain), record..=record + 1).await.unwrap_err();
+        accept_loss(&store.process(&chain), record..=record).await.unwrap();
+        assert!(commands().await.is_empty());
+        copy(&store.process(&chain), &in_memory(&chain)).await.unwrap();
+
+        store.put(path, intact.clone().into()).await.unwrap();
+        assert!(commands().await.is_empty());
+        damage().await;
+        assert_eq!(commands().await, accept, "the second loss was not accepted");
+        store.put(path, intact.into()).await.unwrap();
+    }
+}
+
+#[tokio::test]
+async fn copy_that_lacks_an_increment_fails_and_check_shows_where_it_ends() {
+    let (store, chain, increments) = with_increments().await;
+    let archived_to = async |it: &Repository| audit(it, false, None).await.unwrap().archived_to;
+    let (source, empty, ahead) = (store.process(&chain), in_memory(&chain), in_memory(&chain));
+    assert_eq!(archived_to(&source).await, 5);
+    // This destination has a backup that ends among the source's increments.
+    chain_of(2).grow(1, 0).verified_backup(&ahead, "prod").await;
+    store.faults().failing.insert(increments[2].clone());
+    for destination in [&empty, &ahead] {
+        jobs::copy(&source, destination).await.unwrap_err();
+        assert_eq!(archived_to(destination).await, 4);
+    }
+}
+
+#[tokio::test]
+async fn backup_that_has_lost_its_certificates_is_left_to_a_person() {
+    let (store, mut chain) = (Arc::<FaultyStore>::default(), chain_of(2));
+    let repository = store.process(&chain);
+    chain.verified_backup(&repository, "prod").await;
+    let id = chain.grow(1, 0).verified_backup(&repository, "prod").await;
+    let name = repository.manifest(&id).await.unwrap().lineage.name();
+    for directory in ["objects", "replicas"] {
+        store.delete(&format!("{}/{directory}/{name}", chain.id).into()).await.unwrap();
+    }
+    let result = repaired(&store.process(&chain), &chain, false).await;
+    assert_eq!(result.decisions[0].command, format!("cretoai-backup delete {id}"));
+    repository.withdraw(&id).await.unwrap();
+    assert_eq!(repaired(&store.process(&chain), &chain, false).await.problems, [""; 0]);
+    assert_eq!(restored(&store.process(&chain)).await, (3, 3));
+}
+
+#[tokio::test]
+async fn copy_refuses_a_directory_that_shares_its_objects_with_the_source() {
+    let (chain, root) = (chain_of(1), tempfile::tempdir().unwrap());
+    let [from, to] = ["from", "to"].map(|name| root.path().join(name));
+    let open = |path: &std::path::Path| {
+        std::fs::create_dir_all(path.join(chain.id.to_string())).unwrap();
+        let (name, prefix) = (format!("file://{}", path.display()), String::new());
+        let directory = Bucket { endpoint: None, prefix, ..bucket(&name, "") };
+        directory.repository(chain.id).unwrap()
+    };
+    let (source, destination) = (open(&from), open(&to));
+    chain.verified_backup(&source, "prod").await;
+    let objects = format!("{}/objects", chain.id);
+    std::os::unix::fs::symlink(from.join(&objects), to.join(&objects)).unwrap();
+    assert!(matches!(copy(&source, &destination).await, Err(BackupError::Settings(_))));
+    std::fs::remove_file(to.join(&objects)).unwrap();
+    copy(&source, &destination).await.unwrap();
+}
+
 #[tokio::test]
 async fn repair_does_not_bring_back_a_fork_that_was_deleted() {
     let (mut real, mut fork) = (chain_of(2), chain_of(2));
@@ -127,7 +230,7 @@ async fn check_and_verify_list_the_old_key_that_records_before_a_hole_need() {
     chain.grow(1, 0).first = 4;
     let id = chain.backup(&new, "prod").await.unwrap().id;
 
-    let no_nodes = || Ok(None::<crate::continuous::Cluster>);
+    let no_nodes = || Ok(None::<Cluster>);
     let verified = jobs::verify(&new, &id, Verification::default(), no_nodes).await.unwrap();
     assert_eq!(verified["neededKeys"], json!([old.key_id(), new.key_id()]));
     let needed = repaired(&new, &chain, true).await.needed_keys;

@@ -91,4 +91,10 @@ async fn newer_backup_of_the_restored_cluster_is_found_in_any_chain() {
     assert_eq!(newer_backup(&both, "apps/prod", made_at).await.unwrap(), None);
     let new = chain.grow(2, 0).verified_backup(&both[1], "apps/prod").await;
     assert!(newer_backup(&both, "apps/prod", made_at).await.unwrap().unwrap().contains(&new));
+
+    let lost = both[1].manifest(&new).await.unwrap().segments.pop().unwrap();
+    both[1].remove_object(&lost.object.name()).await.unwrap();
+    cretoai_backup::verify::verify(&both[1], &new, None).await.unwrap_err();
+    let damaged = newer_backup(&both, "apps/prod", made_at).await.unwrap();
+    assert!(damaged.unwrap().contains(&new), "a damaged backup still counts");
 }

@@ -105,6 +105,12 @@ async fn successor_wins_although_the_old_chain_has_returned_and_made_a_backup() 
     // These records are older than the restore, which did not find them in the bucket.
     old.start_ms = 0;
     old.grow(2, 0).verified_backup(&chains[0].1, "apps/prod").await;
+    let listed = command(&mock, &old, &["ledgers", "--cluster=apps/prod"]).await.unwrap();
+    let listed = &serde_json::from_str::<serde_json::Value>(&listed).unwrap()["ledgers"];
+    assert_eq!(
+        (&listed[0]["chainId"], &listed[1]["continued"]),
+        (&serde_json::json!(new.id.to_string()), &serde_json::json!(true))
+    );
     let later = later_chains(&chains, old.id).await.unwrap();
     assert_eq!(Vec::from_iter(later.successors.iter().map(|next| next.chain_id)), [new.id]);
     let descent = descend(&chains).await.unwrap().unwrap();

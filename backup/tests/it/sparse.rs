@@ -1,5 +1,6 @@
 //! Large archives, whose routine work leaves intact pages unloaded. It must give the results that
 //! loading them all gives.
+#![allow(deprecated, reason = "the functions of earlier releases must keep working")]
 
 use crate::{
     KEEP_ONE,

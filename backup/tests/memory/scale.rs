@@ -8,8 +8,8 @@ use cretoai_backup::{
     manifest::{Object, Segment},
     point::Point,
     prune::{Retention, Tracked},
-    repository::Repository,
-    restore::{open_lazily, restore_timeline},
+    repository::{Paging, Repository},
+    restore::{open_view, restore_view},
     timeline::Retained,
     verify::Reread,
 };
@@ -235,7 +235,7 @@ async fn costs(count: u64) -> Vec<Cost> {
     let upload = async { chain.backup(&process(), "prod").await.unwrap().id };
     let id = store.measure("daily backup: upload", upload).await;
     let verifier = process();
-    store.measure(LISTING, verifier.sparse_manifest(&id)).await.unwrap();
+    store.measure(LISTING, verifier.view(&id)).await.unwrap();
     let daily = async {
         let reread = Reread { period: SignedDuration::from_hours(168), limit: Some(0) };
         let prune = Some((Retention { count: Some(1), max_age: None }, Tracked::default()));
@@ -250,9 +250,9 @@ async fn costs(count: u64) -> Vec<Cost> {
     store.measure("reader's start", async { Catalog::open(&process()).await.unwrap() }).await;
     let restore = async {
         let (repository, point) = (process(), Some(Point::Sequence(count + 2)));
-        let timeline = open_lazily(&repository, "latest", None).await.unwrap();
+        let timeline = open_view(&repository, "latest", None, Paging::Lazy).await.unwrap();
         let newest = Retained { max_age: None, max_size: Some(1) };
-        restore_timeline(&repository, timeline, point, newest, Vec::new()).await.unwrap()
+        restore_view(&repository, timeline, point, newest, Vec::new()).await.unwrap()
     };
     store.measure("restore point", restore).await;
 

@@ -77,6 +77,8 @@ pub enum Fault {
     FinalCopy,
     /// No fault: the programs have the thresholds of production, unless the seed needs pages.
     ProductionSizes,
+    /// No fault: the validator gets a new key, and so a new epoch, every few records.
+    Epochs,
     /// No fault: the history is short. A search for a mutant that shows in the ending can ask for
     /// that.
     Brief,
@@ -111,7 +113,7 @@ impl Fault {
     ];
 
     /// Those that are drawn apart from the others, and happen between steps or in the ending.
-    pub const OCCASIONAL: [(Self, u64); 13] = [
+    pub const OCCASIONAL: [(Self, u64); 14] = [
         (Self::BadWrite, 20),
         (Self::PartialListing, 20),
         (Self::Rollback, 12),
@@ -125,6 +127,7 @@ impl Fault {
         (Self::FinalCopy, 15),
         (Self::ProductionSizes, 30),
         (Self::LongPause, 20),
+        (Self::Epochs, 30),
     ];
 
     pub fn named(name: &str) -> Self {
@@ -317,6 +320,7 @@ impl Simulation {
             | Fault::KeyRetirement
             | Fault::FinalCopy
             | Fault::ProductionSizes
+            | Fault::Epochs
             | Fault::Brief
             | Fault::ArchiverOnly
             | Fault::WithOperator

@@ -8,16 +8,21 @@ use cretoai_archive::{BlockEncoder, BlockVersion, ChainProof, Frame, Lineage};
 use cretoai_erasure::{Order, SignedOrder};
 use cretoai_mldsa::{ExpandedKey, SECRET_KEY};
 use cretoai_types::{
-    AdminPolicy, CheckedVertex, CheckpointCertificate, CheckpointState, Domain, Epoch, Genesis,
-    GenesisMember, Hash, NodeId, Origin, Outcome, Payload, Proposal, PublicKey, Record, Sequence,
-    Signature, SignedGenesis, Signer, Tip, View, outcome_leaves, outcomes_root,
+    AdminPolicy, CheckedVertex, CheckpointCertificate, CheckpointState, Domain, Epoch, EpochStep,
+    Genesis, GenesisMember, Hash, NodeId, Origin, Outcome, Payload, Proposal, PublicKey, Record,
+    Sequence, Signature, SignedGenesis, Signer, Tip, View, outcome_leaves, outcomes_root,
 };
 use std::{collections::BTreeMap, sync::LazyLock};
 
 /// The content of every event.
 pub const EVENT: &[u8] = b"an event";
 
+/// An epoch ends at each checkpoint whose sequence is a multiple of this.
+const EPOCH_RECORDS: u64 = 5;
+
 static VALIDATOR: LazyLock<Key> = LazyLock::new(|| Key::new(1));
+/// The key of the validator in odd epochs.
+static SUCCESSOR: LazyLock<Key> = LazyLock::new(|| Key::new(3));
 static ADMIN: LazyLock<Key> = LazyLock::new(|| Key::new(2));
 
 /// Signs deterministically. Objects are named by their hash, so hedged signatures would change the
@@ -50,6 +55,10 @@ impl Signer for Key {
     }
 }
 
+fn validator_key(epoch: Epoch) -> &'static Key {
+    if epoch.0.is_multiple_of(2) { &VALIDATOR } else { &SUCCESSOR }
+}
+
 #[derive(Clone)]
 pub struct Entry {
     pub record: Record,
@@ -63,7 +72,9 @@ pub struct Entry {
 #[derive(Clone)]
 pub struct Ledger {
     pub chain_id: Hash,
+    pub has_epochs: bool,
     genesis: SignedGenesis,
+    epochs: Vec<EpochStep>,
     ancestors: Vec<ChainProof>,
     tip: Tip,
     entries: Vec<Entry>,
@@ -80,6 +91,8 @@ impl Ledger {
         Self {
             chain_id: genesis.chain_id(),
             genesis: SignedGenesis::sign(genesis, &[&*ADMIN]),
+            has_epochs: false,
+            epochs: Vec::new(),
             ancestors: Vec::new(),
             tip: Tip::default(),
             entries: Vec::new(),
@@ -124,10 +137,12 @@ impl Ledger {
 
     /// Appends `count` records with one payload each, and certifies the last.
     pub fn append(&mut self, count: u64, topic: &str, data: &[u8], now_ms: u64) {
-        let domain = Domain { chain_id: self.chain_id, epoch: Epoch(0) };
+        let epoch = Epoch(self.epochs.len() as u64);
+        let (domain, signer) = (Domain { chain_id: self.chain_id, epoch }, validator_key(epoch));
         for _ in 0..count {
             let sequence = Sequence(self.end() + 1);
-            let previous = self.entries.last().filter(|entry| entry.domain == domain);
+            let previous =
+                self.entries.last().filter(|entry| entry.domain.chain_id == self.chain_id);
             let time_ms = self.next_time_ms(now_ms);
             let prev = previous.map_or(self.chain_id, |entry| entry.chain_hash);
             let payloads = vec![Payload {
@@ -136,7 +151,7 @@ impl Ledger {
                 topic: Some(topic.parse().unwrap()),
                 data: data.to_vec(),
             }];
-            let (signer, lane, tip) = (&*VALIDATOR, NodeId(0), self.tip);
+            let (lane, tip) = (NodeId(0), self.tip);
             let sealed =
                 CheckedVertex::seal(&domain, signer, lane, tip, vec![], time_ms, payloads, vec![]);
             self.tip = sealed.tip();
@@ -162,6 +177,12 @@ impl Ledger {
                 vertex,
             });
         }
+        let next = (self.has_epochs && self.end().is_multiple_of(EPOCH_RECORDS)).then(|| {
+            let mut next = self.genesis.genesis.validators();
+            next.epoch = Epoch(epoch.0 + 1);
+            next.members[0].key = validator_key(next.epoch).public.clone();
+            next
+        });
         let last = self.entries.last_mut().unwrap();
         let state = CheckpointState {
             epoch: domain.epoch,
@@ -169,10 +190,12 @@ impl Ledger {
             chain_hash: last.chain_hash,
             tips: Vec::new(),
             root: Hash::ZERO,
-            successor: None,
+            successor: next.as_ref().map(|next| next.hash()),
         };
-        let signatures = vec![(NodeId(0), VALIDATOR.sign(&state.signing_message(self.chain_id)))];
-        last.certificate = Some(CheckpointCertificate { state, signatures });
+        let signatures = vec![(NodeId(0), signer.sign(&state.signing_message(self.chain_id)))];
+        let certificate =
+            last.certificate.insert(CheckpointCertificate { state, signatures }).clone();
+        self.epochs.extend(next.map(|validators| EpochStep { certificate, validators }));
     }
 
     pub fn encode_order(&self, order: Order, is_signed: bool) -> Vec<u8> {
@@ -186,9 +209,11 @@ impl Ledger {
         Lineage(self.ancestors.iter().cloned().chain([self.proof(end)]).collect())
     }
 
-    fn proof(&self, end: u64) -> ChainProof {
+    /// The certificates of the running chain up to the checkpoint `end`.
+    pub fn proof(&self, end: u64) -> ChainProof {
         let checkpoint = self.get(end).unwrap().certificate.clone();
-        ChainProof { genesis: self.genesis.clone(), epochs: Vec::new(), checkpoint }
+        let ended = self.epochs.iter().filter(|step| step.certificate.state.sequence.0 < end);
+        ChainProof { genesis: self.genesis.clone(), epochs: ended.cloned().collect(), checkpoint }
     }
 
     /// Returns the blocks from `first` to the next certificate, and the sequence of that.
@@ -225,5 +250,6 @@ impl Ledger {
         self.genesis = SignedGenesis::sign(genesis, &[&*ADMIN]);
         self.entries.truncate(end as usize);
         self.encoded.clear();
+        self.epochs.clear();
     }
 }

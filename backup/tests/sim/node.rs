@@ -5,7 +5,7 @@
 use crate::{checker::Checked, contents, scheduler::Process, world::World};
 use async_trait::async_trait;
 use bytes::Bytes;
-use cretoai_archive::Increment;
+use cretoai_archive::{ChainProof, Increment};
 use cretoai_backup::{
     archiver::{LiveSource, Nodes},
     create::ArchiveSource,
@@ -268,14 +268,15 @@ impl LiveSource for Client {
         .await
     }
 
-    async fn increment(&self, after: u64, _: u64) -> Result<Bytes, ControlError> {
+    async fn increment(&self, after: u64, epoch: u64) -> Result<Bytes, ControlError> {
         self.request("increment", |world| {
             let end = world.node_end(self.node);
+            let ChainProof { epochs, checkpoint, .. } = world.ledger.proof(end);
             let increment = Increment {
                 chain_id: world.ledger.chain_id,
                 first: Sequence(world.nodes[self.node].first),
-                epochs: Vec::new(),
-                checkpoint: world.ledger.get(end).unwrap().certificate.clone(),
+                epochs: epochs.into_iter().skip(epoch as usize).collect(),
+                checkpoint,
                 blocks: world.segment(self.node, after + 1, end)?,
             };
             Ok(encode(&increment).into())

@@ -23,8 +23,8 @@ use cretoai_backup::{
     prune::{Retention, Tracked, prune_tracked},
     reader::Reader,
     repair::{Options, repair},
-    repository::Repository,
-    restore::{open_lazily, restore_into},
+    repository::{Paging, Repository},
+    restore::{open_view, restore_view},
     timeline::Retained,
 };
 use cretoai_http_api::ReadBackend;
@@ -230,6 +230,15 @@ impl Simulation {
             let repaired =
                 repair(&repository, chain_id, Options::new(Some(CLUSTER), false)).await?;
             process.log(format_args!("{:?}, {:?}", repaired.steps, repaired.problems));
+            let mut world = process.shared.lock();
+            // Without nodes nothing heals by itself, so each problem needs a person's decision.
+            if world.nodes.is_empty()
+                && repaired.decisions.is_empty()
+                && !repaired.problems.is_empty()
+            {
+                let kind = (Invariant::Heals, Actor::Repair, Cause::NoDecision);
+                world.violate(kind, &repaired.problems[0]);
+            }
             Ok(())
         })
     }
@@ -304,11 +313,11 @@ impl Simulation {
             self.job((Actor::Restore, &command), launch, async move |process, repository| {
                 let node = EmptyNode { process: process.clone(), records: Arc::default() };
                 let (timeline, nodes) = (
-                    open_lazily(&repository, LATEST, None).await?,
+                    open_view(&repository, LATEST, None, Paging::Lazy).await?,
                     vec![Box::new(node.clone()) as _],
                 );
                 let retained = Retained { max_age: None, max_size };
-                let result = restore_into(&repository, timeline, named, retained, nodes).await?;
+                let result = restore_view(&repository, timeline, named, retained, nodes).await?;
                 let (stated, held) =
                     (result.first.unwrap_or(1)..=result.sequence, node.records.lock().unwrap());
                 process.log(format_args!("restored {stated:?}"));

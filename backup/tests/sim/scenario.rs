@@ -171,6 +171,7 @@ impl Simulation {
         };
         let occasional = Vec::from_iter(Fault::OCCASIONAL.iter().filter(is_drawn).map(|it| it.0));
         world.is_scaled_down = has_pages || !occasional.contains(&Fault::ProductionSizes);
+        world.ledger.has_epochs = occasional.contains(&Fault::Epochs);
         world.has_directories = faults.contains(&Fault::Unmount);
         let (nodes, retention, max_age) = (world.nodes.len(), world.node_retention, world.max_age);
         world.log(format_args!("{config:?}"));

@@ -98,6 +98,8 @@ pub enum Cause {
     KeepsFailing,
     /// A hole stays although a node has its records.
     NotRepaired,
+    /// A repair leaves a problem, and names no command for it.
+    NoDecision,
     /// It wrote records without a key.
     Plaintext,
     /// It delivered an event that an archived order hides.

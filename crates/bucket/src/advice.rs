@@ -1,7 +1,8 @@
 //! Turns the errors of object stores into messages with a fix.
 
-use crate::BackupError;
+use crate::{BackupError, http::ListingDenied};
 use object_store::Error;
+use std::error::Error as _;
 
 /// Fragments of error messages, and the advice for each. `object_store` has no variants for most.
 const ADVICE: [(&[&str], &str); 11] = [
@@ -54,7 +55,7 @@ const ADVICE: [(&[&str], &str); 11] = [
 /// An error with its causes.
 pub(crate) fn reason(error: &Error) -> String {
     let mut why = error.to_string();
-    let mut source = std::error::Error::source(error);
+    let mut source = error.source();
     while let Some(cause) = source {
         let text = cause.to_string();
         if !why.contains(&text) {
@@ -72,12 +73,26 @@ pub(crate) fn failed(action: &'static str, object: String, error: &Error) -> Bac
     if let Some((_, advice)) = ADVICE.iter().find(fits) {
         why = format!("{advice} ({why})");
     }
+    let mut causes = std::iter::successors(error.source(), |cause| (*cause).source());
+    if matches!(error, Error::PermissionDenied { .. }) || causes.any(|it| it.is::<ListingDenied>())
+    {
+        return BackupError::denied(action, object, why);
+    }
     BackupError::Bucket { action, object, why }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn type_of_an_error_says_whether_it_is_forbidden_whatever_its_text() {
+        let is_forbidden = |error| failed("listing", "chains".into(), &error).is_forbidden();
+        let generic = |source| Error::Generic { store: "S3", source };
+        assert!(is_forbidden(Error::PermissionDenied { path: "a".into(), source: "no".into() }));
+        assert!(is_forbidden(generic(Box::new(ListingDenied(String::new())))));
+        assert!(!is_forbidden(generic("no space for /mnt/403 Forbidden".into())));
+    }
 
     #[test]
     fn a_name_that_leads_to_no_server_is_told_with_what_an_endpoint_is() {

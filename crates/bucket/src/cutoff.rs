@@ -6,16 +6,17 @@
 
 use crate::{
     BackupError,
-    manifest::{Manifest, Object, Position, Segment, owner},
+    manifest::{Object, Position, owner},
     repository::Repository,
+    view::{ManifestView, Part},
 };
 use cretoai_control::archiver::Cutoff;
 
 const DIRECTORY: &str = "cutoffs";
 
-/// The cutoff's sequence if a backup with this start and these segments has its chain hash, or 0.
-pub fn expired(cutoff: Option<&Cutoff>, start: Option<Position>, segments: &[Segment]) -> u64 {
-    let mut positions = start.into_iter().chain(segments.iter().map(Segment::end));
+/// The cutoff's sequence if a backup with this start and these parts has its chain hash, or 0.
+pub fn expired(cutoff: Option<&Cutoff>, start: Option<Position>, parts: &[Part]) -> u64 {
+    let mut positions = start.into_iter().chain(parts.iter().map(Part::end));
     let matches = |cutoff: &&Cutoff| {
         positions.any(|it| {
             it.sequence == cutoff.sequence && it.chain_hash.to_string() == cutoff.chain_hash
@@ -24,27 +25,27 @@ pub fn expired(cutoff: Option<&Cutoff>, start: Option<Position>, segments: &[Seg
     cutoff.filter(matches).map_or(0, |cutoff| cutoff.sequence)
 }
 
-/// The number of a backup's segments that end at or before the sequence `cutoff`. The last one
+/// The number of a backup's parts that end at or before the sequence `cutoff`. The last one
 /// never counts, because it ties the backup to its certificate.
-pub fn expired_segments(manifest: &Manifest, cutoff: u64) -> usize {
-    let count = manifest.segments.partition_point(|segment| segment.last <= cutoff);
-    count.min(manifest.segments.len().saturating_sub(1))
+pub fn expired_segments(manifest: &ManifestView, cutoff: u64) -> usize {
+    manifest.count_through(cutoff).min(manifest.parts.len().saturating_sub(1))
 }
 
 impl Repository {
-    /// As [`expired`], for a manifest that may be sparse. It loads the page with the cutoff.
+    /// Returns the cutoff's sequence if a backup has its chain hash, or 0. It loads the page with
+    /// the cutoff.
     ///
     /// # Errors
-    /// Those of [`Self::load_range`].
-    pub async fn expired_in(
+    /// Those of [`Self::load_records`].
+    pub async fn expired_up_to(
         &self,
         cutoff: Option<&Cutoff>,
-        manifest: &mut Manifest,
+        manifest: &mut ManifestView,
     ) -> Result<u64, BackupError> {
         if let Some(cutoff) = cutoff.filter(|cutoff| cutoff.sequence >= manifest.first()) {
-            self.load_range(manifest, cutoff.sequence..=cutoff.sequence).await?;
+            self.load_records(manifest, cutoff.sequence..=cutoff.sequence).await?;
         }
-        Ok(expired(cutoff, manifest.start, &manifest.segments))
+        Ok(expired(cutoff, manifest.start, &manifest.parts))
     }
 
     /// The newest cutoff of the cluster that a manifest names.

@@ -2,11 +2,11 @@
 
 use crate::{
     BackupError,
-    extract::extract,
+    extract::extract_view,
     history::LATEST,
     inventory::{Checked, Inventory},
-    repository::Repository,
-    timeline::Timeline,
+    repository::{Paging, Repository},
+    timeline::{BUFFERED, TimelineView},
 };
 use cretoai_types::Topic;
 use cretoai_verify::extract::Scope;
@@ -37,13 +37,14 @@ pub async fn drill(
     let mut problems = inventory.problems().await?;
     let checked = inventory.report();
     let extracted = async {
-        let timeline = Timeline::open(repository, LATEST).await?;
+        let timeline =
+            TimelineView::load_with(repository, LATEST, BUFFERED, false, Paging::Eager).await?;
         // An extract ends with the proof of a payload, so it cannot be made without any.
         if timeline.manifest.payloads() == 0 && timeline.manifest.first() <= checked.first {
             return Ok(None);
         }
         let scope = Scope { topic, since_ms: inventory.provable_since().await?, until_ms: None };
-        extract(repository, &timeline, scope, path).await.map(Some)
+        extract_view(repository, &timeline, (scope, 0), path).await.map(Some)
     };
     let extracted = extracted.await;
     problems.extend(extracted.as_ref().err().map(|error| format!("the extract: {error}")));

@@ -16,6 +16,15 @@ use cretoai_types::EpochPin;
 /// succeed. It is no variant of its own, because programs match this enum exhaustively.
 const REPEATED_READ: &str = "repeatedly reading";
 
+/// The actions of a [`BackupError::Bucket`] that the credentials do not allow, likewise.
+const DENIED: [&str; 5] = [
+    "access denied while listing",
+    "access denied while reading",
+    "access denied while looking for",
+    "access denied while writing",
+    "access denied while removing",
+];
+
 /// An error of a backup.
 #[derive(Debug, thiserror::Error)]
 pub enum BackupError {
@@ -224,11 +233,16 @@ impl BackupError {
         Self::Bucket { action: REPEATED_READ, object, why }
     }
 
+    /// Returns the error for an `action` that the credentials do not allow.
+    pub(crate) fn denied(action: &'static str, object: String, why: String) -> Self {
+        let action = DENIED.into_iter().find(|denied| denied.ends_with(action)).unwrap_or(action);
+        Self::Bucket { action, object, why }
+    }
+
     /// Whether the credentials do not allow the request.
     #[must_use]
     pub fn is_forbidden(&self) -> bool {
-        // `object_store` reports a refused listing as a generic error.
-        matches!(self, Self::Bucket { why, .. } if why.contains("403 Forbidden"))
+        matches!(self, Self::Bucket { action, .. } if DENIED.contains(action))
     }
 
     /// Whether an object is missing, archived or damaged, so that only a new upload helps.

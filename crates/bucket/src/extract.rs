@@ -5,9 +5,9 @@ use crate::{
     erasure::Orders,
     inventory::{Inventory, timeline_orders},
     readahead::read_ahead,
-    repository::Repository,
-    timeline::Timeline,
-    verify::{self, Check},
+    repository::{Paging, Repository},
+    timeline::{Timeline, TimelineView},
+    verify::{Check, read_lineage},
 };
 use cretoai_archive::Taken;
 use cretoai_erasure::Masks;
@@ -54,9 +54,9 @@ impl Feed<'_> {
         id: &str,
         since_ms: u64,
     ) -> Result<(), BackupError> {
-        let manifest = repository.manifest(id).await?;
-        let lineage = verify::lineage(repository, id, &manifest).await?;
-        let inventory = &Inventory::of_backup(repository, manifest, lineage).await?;
+        let manifest = repository.view_with(id, Paging::Eager).await?;
+        let lineage = read_lineage(repository, id, &manifest.lineage).await?;
+        let inventory = &Inventory::up_to(repository, manifest, lineage, Paging::Eager).await?;
         let spans = inventory.spans_since(since_ms).await?;
         let reads = (0..spans.len()).map(|index| async move {
             let span = &spans[index];
@@ -115,11 +115,11 @@ impl Feed<'_> {
 /// Returns the last readable segment with a record before `since_ms`, with which a proof begins.
 async fn segment_before(
     repository: &Repository,
-    timeline: &Timeline,
+    timeline: &TimelineView,
     since_ms: u64,
 ) -> Result<Option<usize>, BackupError> {
     let before = timeline.count_before(repository, since_ms).await?;
-    for index in before..timeline.manifest.segments.len() {
+    for index in before..timeline.manifest.parts.len() {
         match timeline.start_ms(repository, index).await {
             Ok(Some(start_ms)) if start_ms < since_ms => return Ok(Some(index)),
             Ok(_) => break,
@@ -130,11 +130,7 @@ async fn segment_before(
     Ok(before.checked_sub(1))
 }
 
-/// Writes the payloads of `scope` with their proof into a file that must not exist. Only the
-/// objects around the period are read. Records before the timeline come from the inventory.
-///
-/// # Errors
-/// [`BackupError`]; then there is no file.
+/// As [`extract_view`], without a margin.
 pub async fn extract(
     repository: &Repository,
     timeline: &Timeline,
@@ -144,13 +140,25 @@ pub async fn extract(
     extract_with_margin(repository, timeline, (scope, 0), path).await
 }
 
-/// As [`extract()`], with the records of so many milliseconds after the period.
-///
-/// # Errors
-/// As [`extract()`].
+/// As [`extract_view`], for a [`Timeline`].
 pub async fn extract_with_margin(
     repository: &Repository,
     timeline: &Timeline,
+    period: (Scope, u64),
+    path: &Path,
+) -> Result<Extracted, BackupError> {
+    extract_view(repository, &timeline.to_view(), period, path).await
+}
+
+/// Writes the payloads of `scope` with their proof into a file that must not exist. The records
+/// reach `margin_ms` past the period, and only the objects around it are read. Records before the
+/// timeline come from the inventory. All pages of the timeline must be loaded.
+///
+/// # Errors
+/// [`BackupError`]; then there is no file.
+pub async fn extract_view(
+    repository: &Repository,
+    timeline: &TimelineView,
     (mut scope, margin_ms): (Scope, u64),
     path: &Path,
 ) -> Result<Extracted, BackupError> {
@@ -161,7 +169,7 @@ pub async fn extract_with_margin(
     if path.exists() {
         return Err(failed(io::ErrorKind::AlreadyExists.into()));
     }
-    let Timeline { id, manifest, lineage, .. } = timeline;
+    let TimelineView { id, manifest, lineage, .. } = timeline;
     let since_ms = scope.since_ms;
     let start = segment_before(repository, timeline, since_ms).await?;
     let index = start.unwrap_or(0);
@@ -177,10 +185,10 @@ pub async fn extract_with_margin(
         payloads: Vec::new(),
         written: Ok(()),
     };
-    if start.is_none() && manifest.start.is_some() && !manifest.segments.is_empty() {
+    if start.is_none() && manifest.start.is_some() && !manifest.parts.is_empty() {
         feed.take_older(repository, id, since_ms).await?;
     }
-    let mut check = Check::begin(id, manifest, lineage)?.skip(index);
+    let mut check = Check::of(id, manifest, lineage)?.skip(index);
     let mut contents = pin!(timeline.contents(repository, index));
     while feed.needs_records()
         && let Some((segment, content)) = contents.try_next().await?

@@ -8,8 +8,9 @@ use crate::{
     history::Trust,
     inventory::backup_orders,
     manifest::{MAX_OBJECT, Manifest, Object},
-    repository::Repository,
-    verify::{Check, Verified, check_snapshot, decode_lineage},
+    repository::{Paging, Repository},
+    verify::{Check, Verified, check_snapshot, decode_lineage, read_lineage},
+    view::ManifestView,
 };
 use bytes::Bytes;
 use cretoai_types::{EpochPin, Hash, decode, encode};
@@ -145,8 +146,8 @@ fn of_file(path: &Path) -> impl Fn(io::Error) -> BackupError + '_ {
 /// # Errors
 /// The backup or its orders cannot be read.
 pub async fn has_hidden(repository: &Repository, id: &str) -> Result<bool, BackupError> {
-    let manifest = repository.manifest(id).await?;
-    let lineage = crate::verify::lineage(repository, id, &manifest).await?;
+    let manifest = repository.view_with(id, Paging::Eager).await?;
+    let lineage = read_lineage(repository, id, &manifest.lineage).await?;
     let orders = backup_orders(repository, &manifest, &lineage).await?;
     orders.check(manifest.first())?;
     Ok(orders.masks().last_hidden(manifest.first()..=manifest.sequence).is_some())
@@ -163,8 +164,8 @@ pub async fn export(repository: &Repository, id: &str, path: &Path) -> Result<u6
     if path.exists() {
         return Err(wrong(io::ErrorKind::AlreadyExists.into()));
     }
-    let mut manifest = repository.manifest(id).await?;
-    let lineage = crate::verify::lineage(repository, id, &manifest).await?;
+    let mut manifest = repository.view_with(id, Paging::Eager).await?;
+    let lineage = read_lineage(repository, id, &manifest.lineage).await?;
     if repository.trust().pin.is_some() {
         repository.trust().check_pin(&format!("backup {id}"), &lineage)?;
     }
@@ -173,6 +174,7 @@ pub async fn export(repository: &Repository, id: &str, path: &Path) -> Result<u6
     let orders = orders.readable;
     // A file has no pages. An import makes the same ones again, and so restores the ID.
     let has_pages = !std::mem::take(&mut manifest.pages).is_empty();
+    let manifest = manifest.to_stored();
     let id = &if has_pages { manifest.id() } else { id.to_owned() };
     // The file gets its name when it is whole. Before that it goes with this value.
     let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty());
@@ -211,7 +213,7 @@ async fn write<W: Write>(
     };
     add(ID, id.as_bytes())?;
     add(MANIFEST, &manifest.encode())?;
-    for object in manifest.objects() {
+    for object in manifest.named_objects() {
         let content = repository.get(object).await?;
         add(&format!("objects/{}", object.hash), &content)?;
     }
@@ -307,7 +309,7 @@ pub async fn import(repository: &Repository, path: &Path) -> Result<String, Back
     let key = repository.key_id();
     if key.is_none() {
         // Encrypted records never go out unencrypted.
-        for object in manifest.objects() {
+        for object in manifest.named_objects() {
             repository.key_of(object)?;
         }
     }
@@ -318,7 +320,7 @@ pub async fn import(repository: &Repository, path: &Path) -> Result<String, Back
     for segment in &mut manifest.segments {
         segment.object.key = key;
     }
-    let mut wanted: Vec<Object> = manifest.objects().copied().collect();
+    let mut wanted: Vec<Object> = manifest.named_objects().copied().collect();
     let mut orders = Vec::new();
     while let Some((name, content)) = next(path, &mut entries)? {
         if let Some(order) = decode_order(&name, &content) {
@@ -343,7 +345,7 @@ pub async fn import(repository: &Repository, path: &Path) -> Result<String, Back
     repository.remember_orders(orders);
     repository.store_orders().await?;
     // The file of an earlier release has an id of another form.
-    repository.publish(&manifest).await
+    repository.publish_view(&ManifestView::of_stored(&manifest)).await
 }
 
 /// Verifies the backup of a file: recomputes every hash, and replays the chain `chain` up to the
@@ -380,9 +382,10 @@ pub fn verify_pinned(
         }
         Ok(content)
     };
-    let lineage = decode_lineage(&id, &manifest, &content(&manifest.lineage)?)?;
+    let lineage = decode_lineage(&id, &manifest.lineage, &content(&manifest.lineage)?)?;
     Trust { pin, confirmed: None }.check_pin(&format!("backup {id}"), &lineage)?;
-    let mut check = Check::begin(&id, &manifest, &lineage)?;
+    let view = ManifestView::of_stored(&manifest);
+    let mut check = Check::of(&id, &view, &lineage)?;
     if let Some(object) = &manifest.snapshot {
         check_snapshot(&lineage, chain, &content(object)?).map_err(|why| damaged(path, why))?;
     }

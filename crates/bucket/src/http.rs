@@ -50,6 +50,12 @@ const MAX_ANSWER: u64 = 16 << 20;
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Most(pub(crate) u64);
 
+/// The body of a 403 to a listing. `object_store` has a type for that status only if the request is
+/// for one object.
+#[derive(Debug, thiserror::Error)]
+#[error("the server responded with 403 Forbidden: {0}")]
+pub(crate) struct ListingDenied(pub(crate) String);
+
 /// An HTTP client.
 pub type Https = Client<cretoai_client::Connector, HttpRequestBody>;
 
@@ -204,6 +210,10 @@ impl HttpService for Connector {
         let is_upload = request.method() == Method::PUT;
         if !is_upload || !self.needs_md5.load(Ordering::Relaxed) {
             let response = self.exchange(request.clone()).await?;
+            if response.status() == StatusCode::FORBIDDEN && is_listing(request.uri()) {
+                let body = String::from_utf8_lossy(response.body()).into_owned();
+                return Err(HttpError::new(HttpErrorKind::Unknown, ListingDenied(body)));
+            }
             if !is_upload || !asks_for_checksum(&response) {
                 return Ok(response.map(HttpResponseBody::from));
             }
@@ -216,6 +226,12 @@ impl HttpService for Connector {
         self.sign_again(&mut request).await.map_err(|error| HttpError::new(REPEATED, error))?;
         Ok(self.exchange(request).await?.map(HttpResponseBody::from))
     }
+}
+
+/// Whether this is a listing of S3 or Google, or of Azure.
+fn is_listing(uri: &Uri) -> bool {
+    let mut parameters = uri.query().unwrap_or_default().split('&');
+    parameters.any(|parameter| ["list-type=2", "comp=list"].contains(&parameter))
 }
 
 fn asks_for_checksum(response: &Response<Bytes>) -> bool {

@@ -7,6 +7,7 @@
 //! | [`history`] | detects forks among backups, and resolves `latest` |
 //! | [`key`] | the key that encrypts backups, if one does |
 //! | [`repository`] | what is there: objects named by their content, and manifests |
+//! | [`view`] | a manifest in memory, whose pages are loaded when they are needed |
 //! | [`create`] | reads a node's archive and uploads what the bucket lacks |
 //! | [`verify`] | downloads a backup and replays it up to the certificate of a quorum |
 //! | [`increment`] | the small objects that the archiver writes between backups |
@@ -53,6 +54,7 @@ mod pack;
 pub mod point;
 pub mod prune;
 mod readahead;
+mod released;
 pub mod repository;
 pub mod restore;
 mod reuse;
@@ -63,6 +65,7 @@ mod span;
 pub mod timeline;
 mod trust;
 pub mod verify;
+pub mod view;
 pub mod watermark;
 
 pub use error::BackupError;

@@ -16,10 +16,6 @@ pub const VERSION: u32 = 1;
 pub const VERSION_2: u32 = 2;
 /// The version for a chain at protocol 3. Its older segments are listed in [`Page`]s.
 pub const VERSION_3: u32 = 3;
-/// The bytes that a node's indexes need for each payload, at least.
-const INDEX_BYTES: u64 = 56;
-/// The bytes of a vertex's signature, which a node drops when it writes segments.
-const SIGNATURE_BYTES: u64 = 4627;
 /// The largest unpacked size of one object, in bytes. Objects are unpacked in memory.
 pub(crate) const MAX_OBJECT: u64 = 1 << 30;
 /// The most segments in the pages of one manifest: 256 TiB in objects of full size.
@@ -169,7 +165,19 @@ pub struct Page {
     pub blocks: bool,
 }
 
-/// The parts of a backup.
+impl Page {
+    /// Returns the object that holds the list itself.
+    pub(crate) const fn object(&self) -> Object {
+        Object { hash: self.hash, bytes: self.bytes, stored: self.stored, key: None }
+    }
+
+    /// Returns the number of segments in `pages`.
+    pub(crate) fn count_segments(pages: &[Self]) -> usize {
+        pages.iter().map(|page| page.segments).fold(0, usize::saturating_add)
+    }
+}
+
+/// The stored description of a backup. A program works on its [view](crate::view).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct Manifest {
@@ -203,8 +211,7 @@ pub struct Manifest {
     /// The pages that list the oldest segments of a stored manifest.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub pages: Vec<Page>,
-    /// The records. A stored manifest has only those after its pages; a repository adds the others
-    /// when it reads one.
+    /// The records. A stored manifest has only those after its pages; an exported one has all.
     pub segments: Vec<Segment>,
 }
 
@@ -232,22 +239,6 @@ pub struct Summary {
 }
 
 impl Manifest {
-    /// The facts that a list shows.
-    #[must_use]
-    pub fn summary(&self) -> Summary {
-        Summary {
-            cluster: self.cluster.clone(),
-            made_at: self.made_at,
-            first: self.first(),
-            sequence: self.sequence,
-            chain_hash: self.chain_hash,
-            payloads: self.payloads(),
-            stored: self.stored(),
-            key: self.lineage.key,
-            lineage: self.lineage,
-        }
-    }
-
     /// The bytes in the bucket.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
@@ -255,10 +246,9 @@ impl Manifest {
         if self.pages.is_empty() {
             return serde_json::to_vec_pretty(self).unwrap_or_default();
         }
-        serde_json::to_vec_pretty(
-            &self.with_segments(self.segments[self.first_unpaged()..].to_vec()),
-        )
-        .unwrap_or_default()
+        let paged = self.pages.last().map_or(0, |page| page.last);
+        let unpaged = &self.segments[self.segments.partition_point(|it| it.last <= paged)..];
+        serde_json::to_vec_pretty(&self.with_segments(unpaged.to_vec())).unwrap_or_default()
     }
 
     /// Returns a copy with other segments.
@@ -282,79 +272,6 @@ impl Manifest {
         format!("{}-{digits}", self.made_at.strftime(TIME))
     }
 
-    /// The number of payloads.
-    #[must_use]
-    pub fn payloads(&self) -> u64 {
-        let end = self.segments.last().map_or(0, |segment| segment.payloads);
-        end.saturating_sub(self.start.map_or(0, |start| start.payloads))
-    }
-
-    /// The first sequence.
-    #[must_use]
-    pub fn first(&self) -> u64 {
-        self.start.map_or(1, |start| start.sequence.saturating_add(1))
-    }
-
-    /// The position before the segment `index`. `None` is the start of the chain.
-    pub(crate) fn before(&self, index: usize) -> Option<Position> {
-        let previous = index.checked_sub(1).and_then(|index| self.segments.get(index));
-        previous.map(Segment::end).or(self.start)
-    }
-
-    /// Drops the first `count` segments.
-    pub(crate) fn skip(&mut self, count: usize) {
-        let count = count.min(self.segments.len());
-        self.start = self.before(count);
-        self.segments.drain(..count);
-    }
-
-    /// Puts segments that begin after `start` before its own, whose running count of payloads then
-    /// continues theirs. The pages of its own segments must be loaded.
-    pub(crate) fn prepend(&mut self, start: Option<Position>, earlier: &[Segment]) {
-        let old = self.start.map_or(0, |start| start.payloads);
-        let new = earlier.last().map(Segment::end).or(start).map_or(0, |joint| joint.payloads);
-        for segment in &mut self.segments {
-            segment.payloads = segment.payloads.saturating_sub(old).saturating_add(new);
-        }
-        self.segments.splice(..0, earlier.iter().copied());
-        self.start = start;
-    }
-
-    /// Whether a node stores these records as segments when it restores them.
-    pub(crate) fn has_blocks(&self) -> bool {
-        self.segments.iter().any(|segment| segment.blocks)
-    }
-
-    /// The bytes that a node needs at least for the records from the segment `index` on.
-    pub(crate) fn restore_size_from(&self, index: usize) -> u64 {
-        let (bytes, payloads) = self.volume(index..self.segments.len());
-        bytes.saturating_add(payloads.saturating_mul(INDEX_BYTES))
-    }
-
-    /// The bytes that a node needs at least to restore the backup.
-    #[must_use]
-    pub fn restore_size(&self) -> u64 {
-        self.restore_size_from(0)
-    }
-
-    /// The bytes that a node stores at least for a range of segments, and their payloads.
-    pub(crate) fn volume(&self, range: std::ops::Range<usize>) -> (u64, u64) {
-        let payloads = |index| self.before(index).map_or(0, |position| position.payloads);
-        let count = payloads(range.end).saturating_sub(payloads(range.start));
-        let is_sealed = self.has_blocks();
-        let segments = self.segments.get(range.clone()).unwrap_or_default();
-        let sizes = segments.iter().zip(range).map(|(segment, index)| {
-            let stored = segment.object.stored;
-            if segment.blocks || !is_sealed {
-                return stored;
-            }
-            let before = self.before(index).map_or(0, |position| position.sequence);
-            let signatures = segment.last.saturating_sub(before).saturating_mul(SIGNATURE_BYTES);
-            stored.saturating_sub(signatures).max(stored / 16)
-        });
-        (sizes.fold(0, u64::saturating_add), count)
-    }
-
     /// Returns the least version for a new backup with these certificates. Until its chain or an
     /// ancestor has been raised, release 0.4 may have to read it.
     pub(crate) fn least_version(lineage: &Lineage) -> u32 {
@@ -367,32 +284,10 @@ impl Manifest {
         if protocols.max() >= Some(PROTOCOL_3) { VERSION_3 } else { VERSION }
     }
 
-    /// Raises the version to the lowest one that describes the content.
-    pub(crate) fn set_version(&mut self) {
-        let is_new = self.has_blocks() || self.start.is_some() || self.snapshot.is_some();
-        self.version = self.version.max(if is_new { VERSION_2 } else { VERSION });
-        if !self.erasures.is_empty() {
-            self.version = VERSION_3;
-        }
-    }
-
-    /// The certificates and the snapshot, which are stored twice.
-    pub(crate) fn certificates(&self) -> Vec<Object> {
-        [self.lineage].into_iter().chain(self.snapshot).collect()
-    }
-
-    /// The objects that it names, apart from those behind placeholders.
-    pub fn objects(&self) -> impl Iterator<Item = &Object> {
-        let loaded = self.segments.iter().filter(|segment| self.page_behind(segment).is_none());
-        let segments = loaded.map(|segment| &segment.object);
-        std::iter::once(&self.lineage).chain(&self.snapshot).chain(segments)
-    }
-
-    /// The bytes that it takes in the bucket, shared with others or not.
-    #[must_use]
-    pub fn stored(&self) -> u64 {
-        let segments = self.segments.iter().map(|segment| segment.object);
-        segments.chain(self.certificates()).map(|object| object.stored).fold(0, u64::saturating_add)
+    /// Yields the certificates, the snapshot and the objects of its segments.
+    pub(crate) fn named_objects(&self) -> impl Iterator<Item = &Object> {
+        let records = self.segments.iter().map(|segment| &segment.object);
+        std::iter::once(&self.lineage).chain(&self.snapshot).chain(records)
     }
 
     /// Checks that `id` names these bytes, and returns the time in it.
@@ -422,7 +317,7 @@ impl Manifest {
         if [TIME, SECONDS].iter().all(|form| manifest.made_at.strftime(form).to_string() != time) {
             return Err(format!("it was made at {}, and its id says {time:?}", manifest.made_at));
         }
-        if manifest.paged_segments() > MAX_PAGED
+        if Page::count_segments(&manifest.pages) > MAX_PAGED
             || !manifest.pages.is_sorted_by(|one, next| one.last < next.last)
         {
             return Err(format!("its pages are out of order, or name over {MAX_PAGED} objects"));
@@ -434,7 +329,7 @@ impl Manifest {
         {
             return Err("its segments overlap its pages".to_owned());
         }
-        if let Some(object) = manifest.objects().find(|object| object.bytes > MAX_OBJECT) {
+        if let Some(object) = manifest.named_objects().find(|object| object.bytes > MAX_OBJECT) {
             return Err(format!("it names an object of {} bytes; none is so large", object.bytes));
         }
         Ok(manifest)
@@ -479,12 +374,12 @@ mod tests {
         assert!(id.starts_with("20261217t164500007z-") && id.len() == 20 + DIGITS, "{id}");
         assert_eq!(Manifest::read(&id, &manifest.encode()), Ok(manifest.clone()));
         assert_eq!((manifest.payloads(), manifest.stored()), (4, 6));
-        assert_eq!(manifest.volume(0..1), (3, 4), "stored bytes, not unpacked ones");
+        assert_eq!(manifest.to_view().volume(0..1), (3, 4), "stored bytes, not unpacked ones");
         let mut raised = manifest.clone();
         raised.segments.push(Segment { last: 10, blocks: true, ..manifest.segments[0] });
-        for (stored, kept) in [(50_000, 50_000 - 9 * SIGNATURE_BYTES), (32_000, 2_000)] {
+        for (stored, kept) in [(50_000, 50_000 - 9 * 4627), (32_000, 2_000)] {
             raised.segments[0].object.stored = stored;
-            assert_eq!(raised.volume(0..2), (kept + 3, 4), "without signatures");
+            assert_eq!(raised.to_view().volume(0..2), (kept + 3, 4), "without signatures");
         }
         let (_, digits) = id.split_once('-').unwrap();
         let under = |time: &str| Manifest::read(&format!("{time}-{digits}"), &manifest.encode());

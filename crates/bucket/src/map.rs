@@ -6,7 +6,7 @@ use crate::{
     BackupError,
     content::Content,
     history::claimed_hash,
-    span::{Cause, Span},
+    span::{Cause, Place, Span},
 };
 use cretoai_archive_rules::{
     map::{Extent, Health, Kind, Ledger, Step, Walk},
@@ -22,7 +22,7 @@ pub(crate) struct Candidate {
 }
 
 /// Consecutive records of the map.
-pub(crate) enum Part {
+pub(crate) enum Mapped {
     /// The span is cut to the records that it supplies. They are a hole if it has a fault.
     Supplied(Box<Candidate>),
     /// No candidate has these records.
@@ -57,11 +57,11 @@ impl<'a> RecordMap<'a> {
     ///
     /// # Errors
     /// The bucket failed, or a page is unreadable. A further call goes on without that page.
-    pub(crate) async fn next(&mut self) -> Result<Option<Part>, BackupError> {
+    pub(crate) async fn next(&mut self) -> Result<Option<Mapped>, BackupError> {
         while let Some(step) = self.walk.step() {
             match step {
-                Step::Supply(extent) => return Ok(Some(Part::Supplied(supplied(extent).into()))),
-                Step::Gap(records) => return Ok(Some(Part::Gap(records))),
+                Step::Supply(extent) => return Ok(Some(Mapped::Supplied(supplied(extent).into()))),
+                Step::Gap(records) => return Ok(Some(Mapped::Gap(records))),
                 Step::LoadPage(page) => self.add_objects(&page.place, page.rank).await?,
                 Step::ReadIncrement(mut extent, sequence) => {
                     match (increment_hashes(&extent.place, sequence).await?, &mut extent.kind) {
@@ -86,12 +86,12 @@ impl<'a> RecordMap<'a> {
     pub(crate) async fn next_object(&mut self) -> Result<Option<Span>, BackupError> {
         loop {
             let result = match self.next().await {
-                Ok(Some(Part::Supplied(page))) if page.span.page.is_some() => {
+                Ok(Some(Mapped::Supplied(page))) if page.span.page().is_some() => {
                     self.reject();
                     self.add_objects(&page.span, page.rank).await
                 }
-                Ok(Some(Part::Supplied(object))) => return Ok(Some(object.span)),
-                Ok(Some(Part::Gap(_)) | None) => return Ok(None),
+                Ok(Some(Mapped::Supplied(object))) => return Ok(Some(object.span)),
+                Ok(Some(Mapped::Gap(_)) | None) => return Ok(None),
                 Err(error) => Err(error),
             };
             match result {
@@ -116,16 +116,16 @@ impl<'a> RecordMap<'a> {
 /// Describes a span to the map of the chain `chain_id`.
 fn extent(span: Span, rank: usize, chain_id: &str) -> Extent<Span, Hash> {
     Extent {
-        kind: match (&span.page, &span.increment) {
-            (Some(_), _) => Kind::Page,
-            (_, Some(_)) => Kind::Increment(Vec::new()),
-            _ => Kind::Object,
+        kind: match span.place {
+            Place::Page(..) => Kind::Page,
+            Place::Increment(_) => Kind::Increment(Vec::new()),
+            Place::Object(_) | Place::Nowhere => Kind::Object,
         },
         first: span.first,
-        last: span.segment.last,
+        last: span.last,
         before: span.previous,
         // Only a manifest states the chain hash at the end of an object.
-        after: span.payloads.map(|_| span.segment.chain_hash),
+        after: span.payloads.map(|_| span.chain_hash),
         health: match span.fault {
             None => Health::Readable,
             Some(Cause::Missing) => Health::Missing,
@@ -140,17 +140,17 @@ fn extent(span: Span, rank: usize, chain_id: &str) -> Extent<Span, Hash> {
 /// Returns the part of a span that the map has chosen.
 fn supplied(extent: Extent<Span, Hash>) -> Candidate {
     let Extent { place: mut span, first, last, before, after, rank, .. } = extent;
-    let is_whole = (first, last) == (span.first, span.segment.last);
+    let is_whole = (first, last) == (span.first, span.last);
     (span.first, span.previous, span.payloads) =
         (first, before, span.payloads.filter(|_| is_whole));
-    (span.segment.last, span.segment.chain_hash) = (last, after.unwrap_or(span.segment.chain_hash));
+    (span.last, span.chain_hash) = (last, after.unwrap_or(span.chain_hash));
     Candidate { span, rank }
 }
 
 /// Returns the chain hashes that an increment claims before its first record and after `last`, or
 /// `None` if it is damaged. No manifest states them, so they are cached.
 async fn increment_hashes(span: &Span, last: u64) -> Result<Option<(Hash, Hash)>, BackupError> {
-    let Some(name) = &span.increment else { return Ok(None) };
+    let Place::Increment(name) = &span.place else { return Ok(None) };
     let (cache, key) =
         (&span.source.caches.increments, (name.object.hash, name.object.stored, last));
     if let Some(hashes) = cache.get(&key) {

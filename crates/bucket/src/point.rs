@@ -4,7 +4,7 @@
 //! checkpoint belongs to the backup's history. `docs/internals/decisions/restore.md` has the
 //! reasons.
 
-use crate::{BackupError, manifest::Manifest};
+use crate::{BackupError, view::ManifestView};
 use cretoai_archive::Lineage;
 use cretoai_types::{CheckpointCertificate, Sequence};
 use cretoai_verify::extract::parse_time;
@@ -80,7 +80,7 @@ impl Search {
     /// Begins, unless the backup ends before the point.
     pub(crate) fn begin(
         id: &str,
-        manifest: &Manifest,
+        manifest: &ManifestView,
         lineage: &Lineage,
         point: Point,
     ) -> Result<Self, BackupError> {

@@ -6,6 +6,8 @@
 //! and held ones always stay, as does a backup whose manifest cannot be read. An object is removed
 //! once no backup names it and its records are elsewhere, and an increment once a verified backup
 //! has its records. Containment is decided by chain hashes, and is not required of expired records.
+//!
+//! [`cretoai_archive_rules::prune`] makes the plan, and this module sends the requests for it.
 
 pub use crate::gc::LAST_COPY_WARNING;
 
@@ -13,10 +15,14 @@ use crate::{
     BackupError,
     gc::{Collector, Kept},
     history::{self, Records},
+    key::KeyId,
     manifest::is_merged,
     repository::{Listed, Paging, Repository, age},
 };
-use cretoai_archive_rules::retention::{self, Plan};
+use cretoai_archive_rules::{
+    prune::{self as rules, Comparison, Verdict},
+    retention,
+};
 use jiff::{SignedDuration, Timestamp};
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
@@ -66,35 +72,30 @@ impl Pruned {
     }
 }
 
-/// The cluster that a backup is of, if its manifest can be read.
-fn cluster(backup: &Listed) -> Option<&str> {
-    backup.manifest.as_ref().ok().map(|manifest| manifest.cluster.as_str())
-}
+type Plan<'a> = rules::Plan<'a, Option<KeyId>>;
 
-/// One plan for each cluster, or only for that of the backup that was `verified` just now.
-fn plans<'a>(
+/// Plans for each cluster, or only for that of the backup that was `verified` just now.
+fn plan<'a>(
     backups: &'a [Listed],
+    held: &BTreeSet<String>,
     retention: Retention,
     verified: Option<&str>,
     now: Timestamp,
-) -> Vec<Plan<'a>> {
-    let selected = backups.iter().filter(|backup| verified.is_none_or(|id| backup.id == id));
-    let clusters: BTreeSet<&str> = selected.filter_map(cluster).collect();
-    let plan = |name: &str| {
-        let own = backups.iter().filter(|backup| cluster(backup) == Some(name));
-        let facts = |backup: &'a Listed| {
-            let summary = backup.manifest.as_ref().ok()?;
-            let age = now.duration_since(summary.made_at);
-            Some(retention::Backup {
-                id: &backup.id,
-                is_verified: backup.verified,
-                sequence: summary.sequence,
-                is_too_old: retention.max_age.is_some_and(|max_age| age > max_age),
-            })
-        };
-        retention::plan(&Vec::from_iter(own.filter_map(facts)), retention.count, verified)
-    };
-    clusters.into_iter().filter_map(plan).collect()
+) -> Plan<'a> {
+    let facts = backups.iter().map(|backup| rules::Backup {
+        id: &backup.id,
+        is_verified: backup.verified,
+        is_held: crate::guard!(PruneKeepsHeld, held.contains(&backup.id)),
+        summary: backup.manifest.as_ref().ok().map(|summary| rules::Summary {
+            cluster: &summary.cluster,
+            records: summary.first..=summary.sequence,
+            key: summary.key,
+            is_too_old: retention
+                .max_age
+                .is_some_and(|age| now.duration_since(summary.made_at) > age),
+        }),
+    });
+    Plan::new(facts.collect(), retention.count, verified)
 }
 
 /// The IDs of the backups that `retention` does not keep. `backups` are ordered oldest first. With
@@ -106,22 +107,23 @@ pub fn outdated(
     verified: Option<&str>,
     now: Timestamp,
 ) -> Vec<String> {
-    let plans = plans(backups, retention, verified, now);
-    let ids: BTreeSet<&str> = plans.into_iter().flat_map(|plan| plan.outdated).collect();
+    let clusters = plan(backups, &BTreeSet::new(), retention, verified, now).clusters;
+    let ids: BTreeSet<&str> = clusters.into_iter().flat_map(|cluster| cluster.outdated).collect();
     ids.into_iter().take(AT_A_TIME).map(str::to_owned).collect()
 }
 
-/// The outdated backups of a plan whose records remain in a backup that stays, each with that
+/// The outdated backups of a cluster whose records remain in a backup that stays, each with that
 /// backup.
 async fn contained<'a>(
     repository: &Repository,
     plan: &Plan<'a>,
+    cluster: &retention::Plan<'a>,
     backups: &[Listed],
     pruned: &mut Pruned,
 ) -> Result<Vec<(&'a str, &'a str)>, BackupError> {
-    let anchor = repository.sparse_manifest(plan.anchor).await?;
+    let anchor = repository.view(cluster.anchor).await?;
     let trust = repository.trust();
-    match history::check(repository, plan.anchor, &anchor, backups).await {
+    match history::check(repository, cluster.anchor, &anchor, backups).await {
         // The chain hashes in the manifests are still compared.
         Err(BackupError::Key { .. }) if trust.pin.is_none() => {
             pruned.warn("histories were not compared: the backups' encryption key is not set");
@@ -129,51 +131,44 @@ async fn contained<'a>(
         checked => checked?,
     }
     let is_trusted = trust.supports(&anchor);
-    let witness_id = if is_trusted { plan.anchor } else { plan.longest };
-    let mut witness = (plan.anchor, anchor);
-    if witness_id != plan.anchor {
-        let longest = repository.sparse_manifest(witness_id).await?;
+    let witness_id = if is_trusted { cluster.anchor } else { cluster.longest };
+    let mut witness = (cluster.anchor, anchor);
+    if witness_id != cluster.anchor {
+        let longest = repository.view(witness_id).await?;
         if repository.key_of(&longest.lineage).is_ok() {
             witness = (witness_id, longest);
         }
     }
-    repository.check_present(&witness.1).await?;
+    repository.check_listed(&witness.1).await?;
     let cutoff = repository.cutoff(&witness.1.cluster).await?;
-    let expired = repository.expired_in(cutoff.as_ref(), &mut witness.1).await?;
+    let expired = repository.expired_up_to(cutoff.as_ref(), &mut witness.1).await?;
     let (witness, mut records) = (witness.0, Records::new(repository, &witness.1));
     (records.expired, records.expired_before_ms) =
         (expired, cutoff.map_or(0, |cutoff| cutoff.before_ms));
-    records.check(witness, plan.anchor).await?;
+    records.check(witness, cluster.anchor).await?;
     let mut contained = Vec::new();
-    for id in &plan.outdated {
-        match records.check(witness, id).await {
+    for &id in &cluster.outdated {
+        let compared = records.check(witness, id).await;
+        let (found, why) = match &compared {
             Ok(false) if crate::guard!(PruneNeedsContainment) => {
-                pruned.warn(&format!("kept backup {id}: backup {witness} does not contain it"));
+                (Comparison::NotContained, format!("backup {witness} does not contain it"))
             }
-            Ok(_) => contained.push((*id, witness)),
-            Err(BackupError::Key { .. }) if was_compared(backups, id, witness) => {
-                contained.push((*id, witness))
-            }
+            Ok(_) => (Comparison::Contained, String::new()),
             Err(BackupError::Key { needed, .. }) => {
-                pruned.warn(&format!("kept backup {id}: comparing it needs key {needed}"));
+                (Comparison::NeedsKey, format!("comparing it needs key {needed}"))
             }
-            Err(error) if !is_trusted || !matches!(error, BackupError::Conflict { .. }) => {
-                return Err(error);
+            Err(BackupError::Conflict { .. }) => {
+                (Comparison::Conflict, format!("it conflicts with backup {witness}"))
             }
-            Err(_) => pruned.warn(&format!("kept backup {id}: it conflicts with backup {witness}")),
+            Err(_) => return compared.and(Ok(Vec::new())),
+        };
+        match plan.judge((id, witness), found, is_trusted) {
+            Verdict::Remove => contained.push((id, witness)),
+            Verdict::Keep => pruned.warn(&format!("kept backup {id}: {why}")),
+            Verdict::Fail => return compared.and(Ok(Vec::new())),
         }
     }
     Ok(contained)
-}
-
-/// Whether `new` spans the records of `old`, and its verification has compared their chain hashes.
-fn was_compared(backups: &[Listed], old: &str, new: &str) -> bool {
-    let verified =
-        |id: &str| backups.iter().find(|it| it.id == id && it.verified)?.manifest.as_ref().ok();
-    old < new
-        && verified(old).zip(verified(new)).is_some_and(|(old, new)| {
-            old.key == new.key && new.first <= old.first && old.sequence <= new.sequence
-        })
 }
 
 /// The backups that the caller tracks.
@@ -265,7 +260,7 @@ async fn remove(
             }
             continue;
         }
-        match repository.noted(&name).await {
+        match repository.noted_view(&name, Paging::Sparse).await {
             Ok(unfinished) => collector.retain(&unfinished, false),
             Err(BackupError::Missing(_)) => {}
             Err(error) if error.is_unreadable() => all_known = false,
@@ -276,21 +271,16 @@ async fn remove(
     let backups = repository.visit_manifests(Paging::Sparse, look).await?;
     let is_there = |id: &String| backups.iter().any(|backup| backup.id == *id);
     for id in tracked.listed.iter().filter(|id| !is_there(id)).take(AT_A_TIME) {
-        if matches!(repository.sparse_manifest(id).await, Err(BackupError::Missing(_))) {
+        if matches!(repository.view(id).await, Err(BackupError::Missing(_))) {
             pruned.backups.push(id.clone());
         }
     }
     let mut held = repository.held().await?;
     held.extend(tracked.held.iter().cloned());
-    let counts = |backup: &&Listed| {
-        let is_held = crate::guard!(PruneKeepsHeld, held.contains(&backup.id));
-        !is_held || Some(&*backup.id) == verified
-    };
-    let counted: Vec<Listed> = backups.iter().filter(counts).cloned().collect();
-    let mut gone = BTreeMap::new();
-    for plan in plans(&counted, retention, verified, now) {
-        if !plan.outdated.is_empty() {
-            match contained(repository, &plan, &backups, pruned).await {
+    let (mut plan, mut gone) = (plan(&backups, &held, retention, verified, now), BTreeMap::new());
+    for cluster in &plan.clusters {
+        if !cluster.outdated.is_empty() {
+            match contained(repository, &plan, cluster, &backups, pruned).await {
                 Ok(ids) => gone.extend(ids),
                 Err(error) => pruned.fail(&error),
             }
@@ -298,7 +288,7 @@ async fn remove(
     }
     let has_conflict = pruned.failure.is_some();
     for (id, successor) in gone {
-        let manifest = match repository.sparse_manifest(id).await {
+        let manifest = match repository.view(id).await {
             // Another run has removed it.
             Err(BackupError::Missing(_)) => continue,
             manifest => manifest?,
@@ -307,7 +297,7 @@ async fn remove(
         if !is_merged(&manifest.cluster) && pruned.backups.len() >= AT_A_TIME {
             continue;
         }
-        let successor = repository.sparse_manifest(successor).await?;
+        let successor = repository.view(successor).await?;
         let replaced = collector.check_replaced(&manifest, &successor).await?;
         if let Err(error) = repository.withdraw(id).await {
             pruned.fail(&error);
@@ -318,32 +308,35 @@ async fn remove(
             continue;
         }
         pruned.backups.push(id.to_owned());
+        plan.note_removed(id);
         collector.release(&manifest, replaced);
     }
     if let Err(error) = repository.remove_stale_marks(&backups).await {
         pruned.fail(&error);
     }
     if !has_conflict
-        && let Err(error) = remove_increments(repository, &backups, collector, pruned).await
+        && let Err(error) = remove_increments(repository, &plan, collector, pruned).await
     {
         pruned.fail(&error);
     }
-    if let Some(Listed { id, .. }) = backups.iter().find(|backup| backup.manifest.is_err()) {
-        pruned.warn(&format!(
-            "unused objects were kept: the manifest of backup {id} cannot be read; run \
+    let witnesses = match plan.witnesses() {
+        Ok(witnesses) => witnesses,
+        Err(id) => {
+            pruned.warn(&format!(
+                "unused objects were kept: the manifest of backup {id} cannot be read; run \
              `cretoai-backup repair`, or upgrade if a later release has written it"
-        ));
-        return Ok(());
-    }
+            ));
+            return Ok(());
+        }
+    };
     if !all_known || !repository.hidden().await?.is_empty() {
         return Ok(());
     }
-    let stays = |backup: &&Listed| backup.verified && !pruned.backups.contains(&backup.id);
-    let verified: Vec<&Listed> = backups.iter().filter(stays).collect();
+    let verified = Vec::from_iter(backups.iter().filter(|it| witnesses.contains(&it.id.as_str())));
     // The inventory uses the other objects of a backup that was verified, and then found damaged.
     for (backup, state) in repository.counted(&backups).await? {
         if !backup.verified && state.justifies_deletes() && !pruned.backups.contains(&backup.id) {
-            collector.add_copies(&repository.sparse_manifest(&backup.id).await?);
+            collector.add_copies(&repository.view(&backup.id).await?);
         }
     }
     let (garbage, kept) = collector.garbage(&verified, now).await?;
@@ -363,24 +356,15 @@ async fn remove(
 /// Removes the increments whose records are in a verified backup that stays.
 async fn remove_increments(
     repository: &Repository,
-    backups: &[Listed],
+    plan: &Plan<'_>,
     collector: &mut Collector<'_>,
     pruned: &mut Pruned,
 ) -> Result<(), BackupError> {
-    let mut names = repository.readable_increments().await?;
-    for backup in backups.iter().rev().filter(|backup| backup.verified) {
-        let Ok(summary) = &backup.manifest else { continue };
-        if pruned.backups.contains(&backup.id) || summary.key != repository.key_id() {
-            continue;
-        }
-        let within =
-            names.extract_if(.., |it| summary.first <= it.first && it.last <= summary.sequence);
-        let within: Vec<_> = within.collect();
-        if within.is_empty() {
-            continue;
-        }
-        let manifest = repository.sparse_manifest(&backup.id).await?;
-        repository.check_present(&manifest).await?;
+    let names = repository.readable_increments().await?.into_iter();
+    let names = names.map(|name| (name, name.first..=name.last)).collect();
+    for (id, within) in plan.merged(names, &repository.key_id()) {
+        let manifest = repository.view(id).await?;
+        repository.check_listed(&manifest).await?;
         let mut records = Records::new(repository, &manifest);
         for name in within {
             let agrees = match repository.increment(&name).await {
@@ -393,7 +377,7 @@ async fn remove_increments(
                 continue;
             }
             let relation = if agrees.is_some() { "conflicts" } else { "cannot be compared" };
-            let (first, last, id) = (name.first, name.last, &backup.id);
+            let (first, last) = (name.first, name.last);
             pruned.warn(&format!("kept increment {first}-{last}: it {relation} with backup {id}"));
         }
     }
@@ -405,8 +389,7 @@ mod tests {
     #![allow(clippy::unwrap_used)]
 
     use super::*;
-    use crate::manifest::Manifest;
-    use crate::manifest::{Object, Segment, Summary, VERSION};
+    use crate::manifest::{Manifest, Object, Segment, Summary, VERSION};
     use cretoai_types::Hash;
     use object_store::memory::InMemory;
     use std::sync::Arc;

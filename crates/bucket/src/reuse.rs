@@ -2,13 +2,14 @@
 
 use crate::{
     BackupError,
-    manifest::{Manifest, Object, Page, Position, Segment, VERSION, is_merged},
+    manifest::{Object, Position, VERSION, is_merged},
     repository::{Listed, Paging, Repository, age},
     verify::{progress, segments},
+    view::{ManifestView, Part},
 };
 use cretoai_archive::Lineage;
 use cretoai_archive_rules::{
-    map::{Extent, furthest},
+    create::{self, Prefix},
     reuse,
 };
 use cretoai_control::archive::SEGMENT;
@@ -39,17 +40,15 @@ pub(crate) struct Writer {
 
 /// The content of the bucket before a new backup.
 pub(crate) struct Known {
-    /// The segments of the backup on which the new one builds. The key ring decrypts them.
-    pub(crate) segments: Vec<Segment>,
-    /// The pages for which some of them are placeholders.
-    pub(crate) pages: Vec<Page>,
+    /// The parts of the backup on which the new one builds. The key ring decrypts them.
+    pub(crate) parts: Vec<Part>,
     /// The position before them, if that backup lacks the start of the chain.
     pub(crate) start: Option<Position>,
     /// The newest backup without its segments up to the last lost one.
-    pub(crate) remainder: Option<Manifest>,
+    pub(crate) remainder: Option<ManifestView>,
     /// The last one, if it is small. It is read again with the records that came since, as long as
     /// the node has all of it. So many small backups do not make many small segments.
-    pub(crate) rest: Option<Segment>,
+    pub(crate) rest: Option<Part>,
     /// The last sequence without that one. A whole backup notes nothing before it has more,
     /// because it may be of a node that lies.
     pub(crate) last: u64,
@@ -65,9 +64,9 @@ pub(crate) struct Known {
 
 /// The backups on which a new one may build.
 struct Bases {
-    newest: Option<Manifest>,
+    newest: Option<ManifestView>,
     /// The verified one with the most records.
-    verified: Option<Manifest>,
+    verified: Option<ManifestView>,
     all: Vec<Listed>,
 }
 
@@ -79,8 +78,8 @@ async fn bases(
 ) -> Result<Bases, BackupError> {
     let mut forks = Vec::new();
     loop {
-        let (mut newest, mut verified) = (None, None::<Manifest>);
-        let look = |manifest: Manifest, is_verified: bool| {
+        let (mut newest, mut verified) = (None, None::<ManifestView>);
+        let look = |manifest: ManifestView, is_verified: bool| {
             // The owners of a chain may share a bucket, and each may have a key of its own.
             if !repository.decrypts(manifest.lineage.key) || forks.contains(&manifest.lineage) {
                 return;
@@ -89,7 +88,7 @@ async fn bases(
                 return;
             }
             // A newer one may be from a lagging node, and lack records that are pruned by now.
-            let is_further = |other: &Manifest| manifest.sequence >= other.sequence;
+            let is_further = |other: &ManifestView| manifest.sequence >= other.sequence;
             if is_verified && verified.as_ref().is_none_or(is_further) {
                 verified = Some(manifest.clone());
             }
@@ -104,7 +103,8 @@ async fn bases(
             };
             let chains = lineage.0.last().zip(theirs.as_ref().and_then(|it| it.0.last()));
             if let Some(epoch) = chains.and_then(|(ours, theirs)| ours.conflict(theirs)) {
-                warn!(id = manifest.id(), %epoch, "this backup conflicts with the node's chain");
+                let id = manifest.to_stored().id();
+                warn!(id, %epoch, "this backup conflicts with the node's chain");
                 forks.push(manifest.lineage);
             }
         }
@@ -144,7 +144,7 @@ pub(crate) async fn known(
         listing.load_suspects(manifest).await?;
         // The new backup may start or end within a page.
         for sequence in writer.cutoff.into_iter().chain(end) {
-            repository.load_range(manifest, sequence..=sequence).await?;
+            repository.load_records(manifest, sequence..=sequence).await?;
         }
         for object in listing.suspects(manifest) {
             let fault = listing.fault(&object).await?;
@@ -155,72 +155,66 @@ pub(crate) async fn known(
         for manifest in newest.iter_mut().chain(&mut unfinished) {
             match &mut verified {
                 Some(verified) => repository.align(manifest, verified).await?,
-                None => drop(repository.load_range(manifest, 0..=u64::MAX).await?),
+                None => drop(repository.load_records(manifest, 0..=u64::MAX).await?),
             }
         }
     }
-    let intact = verified.as_ref().filter(|_| is_intact).map(|it| it.segments.clone());
+    let intact = verified.as_ref().filter(|_| is_intact).map(|it| it.parts.clone());
     let intact = intact.unwrap_or_default();
     faults.retain(|_, _| crate::guard!(BackupReplacesBadObjects));
-    let is_there = |segment: &Segment| {
-        repository.decrypts(segment.object.key) && !faults.contains_key(&segment.object.name())
-    };
-    let reach = |segments: &[Segment]| segments.last().map_or(0, |last| last.last);
+    let fault = |part: &Part| faults.get(&part.segment()?.object.name());
+    let is_there = |part: &Part| repository.decrypts(part.key()) && fault(part).is_none();
+    let reach = |parts: &[Part]| parts.last().map_or(0, Part::last);
     let lineages = [&newest, &verified].into_iter().flatten().map(|it| it.lineage).collect();
-    let (mut prefixes, mut lost) = (Vec::<Manifest>::new(), Vec::new());
+    let (mut prefixes, mut lost) = (Vec::<ManifestView>::new(), Vec::new());
     let mut remainder = newest.clone();
     // The ends of two backups are different objects. If that of the newest one is damaged, the
     // other may hold records that the node has deleted.
     for mut manifest in [newest, verified].into_iter().flatten().chain(unfinished) {
         let replayed =
             if is_intact { progress::load(repository, &manifest, 0).await? } else { None };
-        let segments = &manifest.segments;
-        let mut usable = segments.iter().take_while(|segment| is_there(segment)).count();
-        let absent = segments.get(usable).filter(|segment| repository.decrypts(segment.object.key));
-        let mut error = absent.and_then(|segment| faults.get(&segment.object.name())).cloned();
+        let parts = &manifest.parts;
+        let mut usable = parts.iter().take_while(|part| is_there(part)).count();
+        let absent = parts.get(usable).filter(|part| repository.decrypts(part.key()));
+        let mut error = absent.and_then(fault).cloned();
         if doubt {
-            let present = segments.get(..usable).unwrap_or_default();
-            let read = prefixes.iter().map(|prefix| common_prefix(present, &prefix.segments));
+            let present = parts.get(..usable).unwrap_or_default();
+            let read = prefixes.iter().map(|prefix| common_prefix(present, &prefix.parts));
             let skipped = read.fold(common_prefix(present, &intact), usize::max);
             let skipped =
                 replayed.map_or(skipped, |replayed| replayed.index.clamp(skipped, usable));
-            let (sound, damage) = sound(repository, present, &manifest.pages, skipped).await?;
+            let (sound, damage) = sound(repository, present, skipped).await?;
             (usable, error) = (sound, damage.map(|damage| damage.to_string()).or(error));
         }
-        lost.extend(segments.get(usable).map(|segment| segment.last).zip(error));
-        manifest.segments.truncate(usable);
+        lost.push(parts.get(usable).map(Part::last).zip(error));
+        manifest.parts.truncate(usable);
         prefixes.push(manifest);
     }
-    let extents = prefixes.iter().enumerate().map(|(rank, prefix)| {
-        Extent::object(rank, &(prefix.first()..=reach(&prefix.segments)), rank)
+    let facts = prefixes.iter().zip(&lost).map(|(prefix, lost)| Prefix {
+        records: prefix.first()..=reach(&prefix.parts),
+        lost: lost.as_ref().map(|(last, _)| *last),
     });
-    let base = furthest(extents.collect()).map(|rank| prefixes.swap_remove(rank));
+    let base = create::base(&Vec::from_iter(facts));
+    let lost = base.lost.and_then(|index| lost.swap_remove(index)).map(|(_, error)| error);
+    let base = base.prefix.map(|index| prefixes.swap_remove(index));
     drop(prefixes);
-    let (mut known, start, pages) =
-        base.map(|base| (base.segments, base.start, base.pages)).unwrap_or_default();
-    let lost = lost.into_iter().find(|(last, _)| *last > reach(&known));
-    let lost = lost.map(|(_, error)| error);
+    let (mut known, start) = base.map(|base| (base.parts, base.start)).unwrap_or_default();
     remainder = remainder.filter(|_| lost.is_some() && writer.blocks);
     if let Some(manifest) = &mut remainder {
-        manifest
-            .skip(manifest.segments.iter().rposition(|it| !is_there(it)).map_or(0, |at| at + 1));
-        while doubt
-            && let (sound, Some(_)) =
-                sound(repository, &manifest.segments, &manifest.pages, 0).await?
-        {
+        manifest.skip(manifest.parts.iter().rposition(|it| !is_there(it)).map_or(0, |at| at + 1));
+        while doubt && let (sound, Some(_)) = sound(repository, &manifest.parts, 0).await? {
             manifest.skip(sound + 1);
         }
     }
     let min_reused = if writer.is_archiver { SEGMENT } else { MIN_REUSED };
-    let rest = known
-        .pop_if(|last| last.object.bytes < min_reused as u64 && last.page_in(&pages).is_none());
+    let rest =
+        known.pop_if(|last| last.segment().is_some_and(|it| it.object.bytes < min_reused as u64));
     let summaries = backups.iter().filter(|it| it.verified).flat_map(|it| &it.manifest);
     let merged_at = summaries.filter(|it| is_merged(&it.cluster)).map(|it| it.made_at).max();
     Ok(Known {
         last: reach(&known),
         merged_at,
-        segments: known,
-        pages,
+        parts: known,
         start,
         remainder,
         rest,
@@ -231,13 +225,13 @@ pub(crate) async fn known(
 }
 
 /// The unfinished backups with which a new one can still go on.
-async fn unfinished(repository: &Repository) -> Result<Vec<Manifest>, BackupError> {
+async fn unfinished(repository: &Repository) -> Result<Vec<ManifestView>, BackupError> {
     let mut unfinished = Vec::new();
     for (name, found) in repository.notes().await? {
         if age(&found, repository.now()) >= RESUMED {
             continue;
         }
-        match repository.noted(&name).await {
+        match repository.noted_view(&name, Paging::Sparse).await {
             Ok(manifest) => unfinished.push(manifest),
             Err(error) if error.is_unreadable() => {
                 warn!(%error, "cannot resume an unfinished backup");
@@ -248,22 +242,21 @@ async fn unfinished(repository: &Repository) -> Result<Vec<Manifest>, BackupErro
     Ok(unfinished)
 }
 
-fn common_prefix(one: &[Segment], other: &[Segment]) -> usize {
+fn common_prefix(one: &[Part], other: &[Part]) -> usize {
     one.iter().zip(other).take_while(|(one, other)| one == other).count()
 }
 
-/// The number of segments before the first lost one, and its error. It skips the first `intact`,
-/// and the placeholders of `pages`: reading a large archive back would take days, so the re-reads
+/// The number of parts before the first lost one, and its error. It skips the first `intact`, and
+/// the pages that are not loaded: reading a large archive back would take days, so the re-reads
 /// cover those.
 async fn sound(
     repository: &Repository,
-    all: &[Segment],
-    pages: &[Page],
+    all: &[Part],
     intact: usize,
 ) -> Result<(usize, Option<BackupError>), BackupError> {
     let loaded = all.iter().copied().enumerate().skip(intact);
     let (indexes, due): (Vec<_>, Vec<_>) =
-        loaded.filter(|(_, segment)| segment.page_in(pages).is_none()).unzip();
+        loaded.filter(|(_, part)| part.segment().is_some()).unzip();
     let mut reads = pin!(segments(repository, &due));
     for index in indexes {
         match reads.try_next().await {

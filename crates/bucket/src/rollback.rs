@@ -13,15 +13,18 @@ use crate::{
     increment::IncrementName,
     manifest::{Summary, owner},
     repository::{INCREMENTS, Paging, Repository},
-    timeline::Timeline,
+    timeline::TimelineView,
     verify::decode_lineage,
 };
-use cretoai_archive_rules::descent::{self, Restore};
+use cretoai_archive_rules::{
+    descent::{self, Restore},
+    map::tail::reach,
+};
 use cretoai_types::Hash;
 use jiff::Timestamp;
 use std::{fmt, ops::RangeInclusive};
 
-/// Describes the newest verified backup of `cluster` in `repositories` that was made after
+/// Describes the newest backup of `cluster` in `repositories` that counts, and was made after
 /// `restored_at`. The bucket is not trusted, so a person can overrule this.
 ///
 /// # Errors
@@ -33,12 +36,8 @@ pub async fn newer_backup(
 ) -> Result<Option<String>, BackupError> {
     let mut newer = Vec::new();
     for repository in repositories {
-        for backup in repository
-            .backups_with(Paging::Lazy)
-            .await?
-            .into_iter()
-            .filter(|backup| backup.verified)
-        {
+        let backups = repository.backups_with(Paging::Lazy).await?;
+        for (backup, _) in repository.counted(&backups).await? {
             let Ok(summary) = backup.manifest else { continue };
             if owner(&summary.cluster) == cluster && summary.made_at > restored_at {
                 newer.push((summary.made_at, summary.sequence, backup.id, repository.location()));
@@ -66,10 +65,9 @@ pub async fn archived_end(
     });
     let mut increments = Vec::from_iter(listed);
     increments.sort_unstable();
-    let end = (backup.sequence, backup.made_at);
-    Ok(increments.into_iter().fold(end, |end, (first, last, time)| {
-        if first <= end.0.saturating_add(1) && last > end.0 { (last, time) } else { end }
-    }))
+    let end = reach(backup.sequence, increments.iter().map(|(first, last, _)| *first..=*last));
+    let newest = increments.iter().find(|(_, last, _)| *last == end && end > backup.sequence);
+    Ok((end, newest.map_or(backup.made_at, |(.., time)| *time)))
 }
 
 /// A chain that continues another one.
@@ -232,7 +230,8 @@ impl<'a> BackedUp<'a> {
         let mut end =
             ChainEnd { chain_id, sequence: self.summary.sequence, time: self.summary.made_at };
         let read = async {
-            let timeline = Timeline::open_with(repository, LATEST, 0, true, Paging::Lazy).await?;
+            let timeline =
+                TimelineView::load_with(repository, LATEST, 0, true, Paging::Lazy).await?;
             (end.sequence, end.time) = (timeline.manifest.sequence, timeline.manifest.made_at);
             end.time = timeline.end_time(repository).await?;
             Ok::<_, BackupError>(())
@@ -254,10 +253,10 @@ impl Origins {
         id: &str,
     ) -> Result<Option<Self>, BackupError> {
         let read = async {
-            let manifest = repository.manifest_with(id, Paging::Lazy).await?;
+            let manifest = repository.view_with(id, Paging::Lazy).await?;
             // The manifest of another chain may be forged, so a failed read marks nothing.
             let encoded = repository.get_unmarked(&manifest.lineage).await?;
-            let lineage = decode_lineage(id, &manifest, &encoded)?;
+            let lineage = decode_lineage(id, &manifest.lineage, &encoded)?;
             Ok::<_, BackupError>((lineage, manifest.lineage.key.is_some()))
         };
         let (lineage, is_encrypted) = match read.await {
@@ -336,6 +335,15 @@ async fn descent_of(chains: Vec<&BackedUp<'_>>) -> Result<Option<Descent>, Backu
 pub async fn descend(repositories: &[(Hash, Repository)]) -> Result<Option<Descent>, BackupError> {
     let chains = backed_up(repositories).await?;
     descent_of(chains.iter().collect()).await
+}
+
+/// Returns the chains that any of these continues, as far as the key ring reads their geneses.
+///
+/// # Errors
+/// [`BackupError::Bucket`].
+pub async fn ancestors(repositories: &[(Hash, Repository)]) -> Result<Vec<Hash>, BackupError> {
+    let chains = backed_up(repositories).await?;
+    Ok(chains.iter().flat_map(BackedUp::restores).map(|restore| restore.parent).collect())
 }
 
 /// The [`LaterChains::successors`] of `chain` among `repositories`.

@@ -5,8 +5,9 @@ use crate::{
     content::{Content, Fault},
     increment::IncrementName,
     key::{BackupKey, KeyId},
-    manifest::{Manifest, Object, Page, Position, Segment},
+    manifest::{Object, Page, Position, Segment},
     repository::Repository,
+    view::{ManifestView, Part},
 };
 use cretoai_archive::{ArchiveError, Era, Replay, Taken};
 use cretoai_control::keys::MlDsa87;
@@ -29,19 +30,34 @@ pub enum Cause {
     Encrypted(KeyId),
 }
 
-/// The records that are read from one object. The object may hold more.
+/// The place in a directory that has some records.
+#[derive(Clone)]
+pub(crate) enum Place {
+    /// An object of a backup.
+    Object(Object),
+    /// An increment.
+    Increment(Box<IncrementName>),
+    /// The objects of an intact page that is not loaded, which have this key.
+    Page(Box<Page>, Option<KeyId>),
+    /// No manifest and no increment names an object for them.
+    Nowhere,
+}
+
+/// Consecutive records in one place, which may hold more.
 #[derive(Clone)]
 pub(crate) struct Span {
-    /// The directory of the object, which may be that of an ancestor chain.
+    /// The directory of the place, which may be that of an ancestor chain.
     pub(crate) source: Arc<Repository>,
-    pub(crate) increment: Option<Box<IncrementName>>,
-    /// Set if the span stands for all objects of an intact page, as in a sparse manifest.
-    pub(crate) page: Option<Box<Page>>,
+    pub(crate) place: Place,
     pub(crate) first: u64,
+    pub(crate) last: u64,
     /// The chain hash before the first record, if that has one and it is known.
     pub(crate) previous: Option<Hash>,
-    pub(crate) segment: Segment,
-    /// The number of payloads, if the span is a whole segment of a manifest.
+    /// The chain hash after the last record.
+    pub(crate) chain_hash: Hash,
+    /// Whether the records are segment blocks instead of frames.
+    pub(crate) blocks: bool,
+    /// The number of payloads, if the span is a whole part of a manifest.
     pub(crate) payloads: Option<u64>,
     pub(crate) fault: Option<Cause>,
     /// Whether an administrator has accepted the loss of a span with a fault.
@@ -52,117 +68,146 @@ pub(crate) struct Span {
 
 impl fmt::Display for Span {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (first, Segment { object, last, .. }) = (self.first, self.segment);
-        if !self.has_object() {
-            return write!(f, "the backup of records {first} to {last}");
+        let Self { first, last, .. } = *self;
+        match (self.object(), self.page()) {
+            (Some(object), _) => write!(f, "object {} (records {first} to {last})", object.name()),
+            (_, Some(page)) => write!(f, "page {} (records {first} to {last})", page.hash),
+            _ => write!(f, "the backup of records {first} to {last}"),
         }
-        let kind = if self.page.is_some() { "page" } else { "object" };
-        write!(f, "{kind} {} (records {first} to {last})", object.name())
     }
 }
 
 impl Span {
-    /// Returns a span of which only the object and the sequences are known.
-    pub(crate) fn new(source: &Arc<Repository>, object: Object, first: u64, last: u64) -> Self {
+    /// Returns a span of which only the place and the sequences are known.
+    pub(crate) fn new(source: &Arc<Repository>, place: Place, first: u64, last: u64) -> Self {
         Self {
             source: Arc::clone(source),
-            increment: None,
-            page: None,
+            fault: matches!(place, Place::Nowhere).then_some(Cause::NoBackup),
+            place,
             first,
+            last,
             previous: None,
-            segment: Segment { object, last, chain_hash: Hash::ZERO, payloads: 0, blocks: true },
+            chain_hash: Hash::ZERO,
+            blocks: true,
             payloads: None,
-            fault: None,
             is_accepted: false,
             masked: None,
         }
     }
 
-    /// Returns one span for each segment of a manifest.
+    /// Returns one span for each part of a manifest.
     pub(crate) fn of_manifest(
         source: &Arc<Repository>,
-        manifest: &Manifest,
+        manifest: &ManifestView,
     ) -> impl DoubleEndedIterator<Item = Self> {
-        manifest.segments.iter().enumerate().map(|(index, segment)| Self {
-            page: manifest.page_behind(segment).map(Box::new),
-            ..Self::after(source, manifest.before(index), segment)
-        })
+        let parts = manifest.parts.iter().enumerate();
+        parts.map(|(index, part)| Self::after(source, manifest.before(index), part))
     }
 
-    fn after(source: &Arc<Repository>, before: Option<Position>, segment: &Segment) -> Self {
+    fn after(source: &Arc<Repository>, before: Option<Position>, part: &Part) -> Self {
         let (before, previous, payloads) =
             before.map_or((0, None, 0), |at| (at.sequence, Some(at.chain_hash), at.payloads));
+        let place = match *part {
+            Part::Object(segment) => Place::Object(segment.object),
+            Part::Page(page, key) => Place::Page(Box::new(page), key),
+            Part::Gap(_) => Place::Nowhere,
+        };
         Self {
             previous,
-            segment: *segment,
-            payloads: segment.payloads.checked_sub(payloads),
-            ..Self::new(source, segment.object, before.saturating_add(1), segment.last)
+            chain_hash: part.end().chain_hash,
+            blocks: part.has_blocks(),
+            payloads: part.end().payloads.checked_sub(payloads),
+            ..Self::new(source, place, before.saturating_add(1), part.last())
         }
     }
 
     /// Returns the spans that a page's span stands for, given the `segments` of that page.
     pub(crate) fn parts(&self, segments: &[Segment]) -> impl Iterator<Item = Self> {
-        let payloads = self.payloads.map_or(u64::MAX, |count| self.segment.payloads - count);
+        let counts = segments.last().zip(self.payloads);
+        let payloads = counts.map_or(u64::MAX, |(last, count)| last.payloads - count);
         let mut before = self.previous.map(|chain_hash| Position {
             sequence: self.first - 1,
             chain_hash,
             payloads,
         });
-        segments
-            .iter()
-            .map(move |segment| Self::after(&self.source, before.replace(segment.end()), segment))
+        segments.iter().map(move |segment| {
+            Self::after(&self.source, before.replace(segment.end()), &Part::Object(*segment))
+        })
     }
 
     /// Returns the spans of single objects that this one stands for.
     pub(crate) async fn load(&self) -> Result<Vec<Self>, BackupError> {
-        let Some(page) = self.page.as_deref() else { return Ok(vec![self.clone()]) };
+        let Some(page) = self.page() else { return Ok(vec![self.clone()]) };
         Ok(self.parts(&Box::pin(self.source.page(*page)).await?).collect())
     }
 
     /// Returns the number of objects that it stands for.
     pub(crate) fn objects(&self) -> usize {
-        self.page.as_ref().map_or(1, |page| page.segments)
+        self.page().map_or(1, |page| page.segments)
     }
 
-    /// Whether a manifest or an increment names an object for these records.
-    pub(crate) fn has_object(&self) -> bool {
-        self.fault != Some(Cause::NoBackup)
+    /// Returns the object or the increment that has its records, if a single one does.
+    pub(crate) fn object(&self) -> Option<Object> {
+        match &self.place {
+            Place::Object(object) => Some(*object),
+            Place::Increment(name) => Some(name.object),
+            Place::Page(..) | Place::Nowhere => None,
+        }
+    }
+
+    pub(crate) fn page(&self) -> Option<&Page> {
+        if let Place::Page(page, _) = &self.place { Some(page) } else { None }
+    }
+
+    /// Returns the ID of the key that encrypts its records.
+    pub(crate) fn key_id(&self) -> Option<KeyId> {
+        if let Place::Page(_, key) = self.place { key } else { self.object()?.key }
+    }
+
+    /// Describes its records in `object` to a manifest, with this running count of payloads.
+    pub(crate) const fn segment(&self, object: Object, payloads: u64) -> Segment {
+        let Self { last, chain_hash, blocks, .. } = *self;
+        Segment { object, last, chain_hash, payloads, blocks }
     }
 
     /// Identifies the content, its place in one history, and what is hidden of it.
     pub(crate) fn id(&self) -> Hash {
-        let Segment { object, last, chain_hash, .. } = self.segment;
+        let content = self.object().map(|object| object.hash).or(self.page().map(|page| page.hash));
         // The names of stored summaries depend on this encoding.
-        let previous = self.previous.unwrap_or(Hash::ZERO);
-        let id = Hash::of_bytes(&encode(&(object.hash, self.first, last, previous, chain_hash)));
+        let [content, previous] = [content, self.previous].map(|hash| hash.unwrap_or(Hash::ZERO));
+        let id =
+            Hash::of_bytes(&encode(&(content, self.first, self.last, previous, self.chain_hash)));
         self.masked.as_deref().map_or(id, |digest| Hash::of_bytes(&encode(&(id, digest))))
     }
 
     /// The key of its summary. Manifests are not authenticated, so calling an object unencrypted
     /// must not make an unencrypted summary acceptable.
     pub(crate) fn key(&self) -> Result<Option<&BackupKey>, BackupError> {
-        let object = self.segment.object;
-        self.source.key_of(&Object { key: object.key.or(self.source.key_id()), ..object })
+        self.source.key_with(self.key_id().or(self.source.key_id()))
     }
 
-    /// Returns the path of the object.
-    pub(crate) fn path(&self) -> Path {
-        match &self.increment {
-            Some(name) => self.source.increment_path(&name.to_string()),
-            None => self.source.object(&self.segment.object.name()),
+    /// Returns the path of its object, its increment or its page.
+    pub(crate) fn path(&self) -> Option<Path> {
+        match &self.place {
+            Place::Object(object) => Some(self.source.object(&object.name())),
+            Place::Increment(name) => Some(self.source.increment_path(&name.to_string())),
+            Place::Page(page, _) => self.source.page_paths(page).into_iter().next(),
+            Place::Nowhere => None,
         }
     }
 
     /// Downloads the whole object, and checks its hash.
     pub(crate) async fn download(&self) -> Result<Content, BackupError> {
-        Ok(match &self.increment {
-            _ if !self.has_object() => return Err(BackupError::Missing(self.to_string())),
-            _ if self.page.is_some() => {
-                return Err(BackupError::Settings(format!("{self} is not loaded")));
+        match &self.place {
+            Place::Object(object) => {
+                Ok(Content { bytes: self.source.get(object).await?, blocks: self.blocks })
             }
-            Some(name) => Content::of_blocks(self.source.increment(name).await?.1.blocks.into()),
-            None => Content::of(&self.segment, self.source.get(&self.segment.object).await?),
-        })
+            Place::Increment(name) => {
+                Ok(Content::of_blocks(self.source.increment(name).await?.1.blocks.into()))
+            }
+            Place::Page(..) => Err(BackupError::Settings(format!("{self} is not loaded"))),
+            Place::Nowhere => Err(BackupError::Missing(self.to_string())),
+        }
     }
 
     /// Checks that the span's part of `content` leads from its first chain hash to its last.
@@ -173,7 +218,7 @@ impl Span {
         content: &Content,
         visit: impl FnMut(Taken),
     ) -> Result<(Content, Replay), Fault> {
-        let last = Sequence(self.segment.last);
+        let last = Sequence(self.last);
         let content = content.clip(self.first..=last.0)?;
         let eras = eras_from(eras, self.first).iter().take_while(|era| era.opening < last);
         let mut replay = Replay::of_eras(eras.cloned().collect(), Arc::new(MlDsa87));
@@ -181,7 +226,7 @@ impl Span {
             replay = replay.after(Sequence(self.first - 1), previous, 0);
         }
         content.replay(&mut replay, visit)?;
-        if (replay.sequence(), replay.chain_hash()) != (last, self.segment.chain_hash) {
+        if (replay.sequence(), replay.chain_hash()) != (last, self.chain_hash) {
             return Err(ArchiveError::OtherHistory(last).into());
         }
         Ok((content, replay))

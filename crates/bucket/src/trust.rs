@@ -1,6 +1,6 @@
 //! Evidence from outside the bucket, which tells a backup of the real chain from a fork.
 
-use crate::{BackupError, manifest::Manifest};
+use crate::{BackupError, view::ManifestView};
 use cretoai_archive::Lineage;
 use cretoai_types::{EpochPin, Hash};
 
@@ -37,7 +37,7 @@ impl Trust {
     }
 
     /// Whether this evidence supports a backup that satisfies the pin.
-    pub(crate) fn supports(&self, manifest: &Manifest) -> bool {
+    pub(crate) fn supports(&self, manifest: &ManifestView) -> bool {
         self.pin.is_some() || self.confirmed == Some(manifest.chain_hash)
     }
 }

@@ -6,12 +6,15 @@
 
 use crate::{
     BackupError,
-    manifest::Manifest,
     repository::{Paging, Repository},
+    view::ManifestView,
 };
 use cretoai_archive_rules::watermark::{MAX_MARKS_AGE, first_sequence};
 use cretoai_control::archiver::{ArchiveIdentity, Watermark};
 use tokio::time::Instant;
+
+/// The checks of a backup's objects after which a slow bucket counts as unavailable.
+const MAX_CHECKS: usize = 3;
 
 /// The evidence that a backup is verified, and that a listing has shown all its objects.
 #[derive(Clone, Debug)]
@@ -29,43 +32,40 @@ impl Permit {
     pub async fn of_backup(
         repository: &Repository,
         id: &str,
-        manifest: &Manifest,
+        manifest: &ManifestView,
     ) -> Result<Self, BackupError> {
-        let damaged =
-            |why: &str| BackupError::Damaged { object: format!("backup {id}"), why: why.into() };
-        let marks_listed_at = Instant::now();
-        repository.check_present(manifest).await?;
-        // The catalog may stand in for a lost marker.
-        if repository.reread_cursor(id).await?.is_none() {
-            let backups = repository.backups_with(Paging::Lazy).await?;
-            if !backups.iter().any(|backup| backup.id == id && backup.verified) {
-                return Err(damaged("its last verification failed"));
-            }
-        }
         let (first, sequence) = (manifest.first(), manifest.sequence);
         let chain_hash = manifest.chain_hash.to_string();
         let watermark = Watermark { first, sequence, chain_hash, archive: None };
-        let permit = Self { watermark, marks_listed_at };
-        if permit.is_valid() {
-            return Ok(permit);
+        for _ in 0..MAX_CHECKS {
+            let permit = Self { watermark: watermark.clone(), marks_listed_at: Instant::now() };
+            repository.check_listed(manifest).await?;
+            check_verified(repository, id).await?;
+            if permit.is_valid() {
+                return Ok(permit);
+            }
+            // The listing of a large archive takes minutes, and the next check reuses it. Only
+            // that check can tell whether a suspicion is right.
+            if let Some(renewed) = permit.renewed(repository, manifest).await? {
+                return Ok(renewed);
+            }
         }
-        // The listing of a large archive takes minutes.
-        let renewed = permit.renewed(repository, manifest).await?;
-        renewed.ok_or_else(|| damaged("one of its objects has just failed a read"))
+        let why = "each listing has taken so long that its result was in doubt".to_owned();
+        Err(BackupError::Bucket { action: "listing", object: format!("backup {id}"), why })
     }
 
-    /// Lists the marks again. Returns `None` if any program has found an object of `manifest`
-    /// unreadable meanwhile. That is the backup's manifest, and may also name later increments.
+    /// Lists the marks again. Returns `None` if an object of `manifest` may have become unreadable
+    /// meanwhile. That is the backup's manifest, and may also name later increments.
     ///
     /// # Errors
     /// [`BackupError::Bucket`].
     pub async fn renewed(
         self,
         repository: &Repository,
-        manifest: &Manifest,
+        manifest: &ManifestView,
     ) -> Result<Option<Self>, BackupError> {
         let marks_listed_at = Instant::now();
-        let has_damage = repository.has_new_damage(manifest).await?;
+        let has_damage = repository.has_met_damage(manifest).await?;
         Ok((!has_damage).then_some(Self { marks_listed_at, ..self }))
     }
 
@@ -86,4 +86,16 @@ impl Permit {
         let archive = archive.filter(|_| crate::guard!(WatermarkNamesArchive));
         self.is_valid().then(|| Watermark { archive, ..self.watermark.clone() })
     }
+}
+
+async fn check_verified(repository: &Repository, id: &str) -> Result<(), BackupError> {
+    // The catalog may stand in for a lost marker.
+    if repository.reread_cursor(id).await?.is_none() {
+        let backups = repository.backups_with(Paging::Lazy).await?;
+        if !backups.iter().any(|backup| backup.id == id && backup.verified) {
+            let why = "its last verification failed".to_owned();
+            return Err(BackupError::Damaged { object: format!("backup {id}"), why });
+        }
+    }
+    Ok(())
 }

@@ -5,10 +5,10 @@ use cretoai_bucket::{
     BackupError,
     history::LATEST,
     point::Point,
-    repository::Repository,
-    restore::{Preflight, Request, open, preflight},
+    repository::{Paging, Repository},
+    restore::{Preflight, Request, open_view, preflight},
     rollback::Relatives,
-    timeline::{Retained, Timeline},
+    timeline::{Retained, TimelineView},
 };
 use cretoai_crds::{CretoClusterSpec, Recovery};
 use cretoai_types::Hash;
@@ -157,14 +157,14 @@ async fn measure(
         }
     }
     let repository = reader.repository(chain)?;
-    let timeline = open(&repository, &request.id, request.chain_hash).await?;
+    let timeline = open_view(&repository, &request.id, request.chain_hash, Paging::Eager).await?;
     measure_timeline(&repository, timeline, request).await
 }
 
 /// Prints the range of the backup. Returns the bytes that each volume needs for it.
 async fn measure_timeline(
     repository: &Repository,
-    mut timeline: Timeline,
+    mut timeline: TimelineView,
     request: &Request,
 ) -> Result<u64, BackupError> {
     if request.point.is_none() {

@@ -15,10 +15,11 @@ use crate::{
     BackupError,
     cutoff::{self, expired_segments},
     inventory::{attach_orders, prepend_older_records},
-    manifest::{Manifest, Object, Segment, VERSION_3, is_merged},
+    manifest::{Manifest, Object, VERSION_3, is_merged},
     repository::{Repository, note_of},
     reuse::{Writer, known},
     verify::check_snapshot,
+    view::{ManifestView, Part},
 };
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -202,7 +203,7 @@ async fn attempt(
     let writer =
         Writer { blocks, is_archiver, cutoff: cutoff.as_ref().map(|cutoff| cutoff.sequence) };
     let mut known = awake(node, AWAKE, Box::pin(known(repository, &lineage, writer))).await?;
-    let expired = cutoff::expired(cutoff.as_ref(), known.start, &known.segments);
+    let expired = cutoff::expired(cutoff.as_ref(), known.start, &known.parts);
     // A node may still have records that have expired in the bucket.
     let first = first.max(expired.saturating_add(1));
     let lineage = completed(repository, &known.lineages, lineage).await?;
@@ -211,7 +212,7 @@ async fn attempt(
     if let Some(snapshot) = &snapshot {
         check_snapshot(&lineage, subject.chain_id, snapshot).map_err(BackupError::Archive)?;
     }
-    let empty = Manifest {
+    let empty = ManifestView {
         version: Manifest::least_version(&lineage),
         chain_id: subject.chain_id,
         cluster: subject.cluster,
@@ -224,14 +225,14 @@ async fn attempt(
         erasures: Vec::new(),
         pages: Vec::new(),
         start: None,
-        segments: Vec::new(),
+        parts: Vec::new(),
     };
     let pace = Pace::new(&empty.node, node.grace());
     let upload = Upload { node, pace, blocks, first, repository, lineage: &lineage, empty };
     let Made { mut manifest, mut new_data } = upload.run(&mut known).await?;
     // The cutoff may have moved during the upload.
     let cutoff = if blocks { repository.reencrypt_cutoff(&manifest.cluster).await? } else { None };
-    let expired = repository.expired_in(cutoff.as_ref(), &mut manifest).await?;
+    let expired = repository.expired_up_to(cutoff.as_ref(), &mut manifest).await?;
     manifest.skip(expired_segments(&manifest, expired));
     new_data += awake(node, AWAKE, reencrypt(repository, &mut manifest, known.doubt)).await?;
     if manifest.start.is_some_and(|start| start.sequence > expired) {
@@ -261,7 +262,7 @@ async fn attempt(
         // The marks of the objects that were rewritten are obsolete.
         repository.recheck_unreadable().await?;
     }
-    let id = repository.publish(&manifest).await?;
+    let id = repository.publish_view(&manifest).await?;
     info!(id, sequence = manifest.sequence, "backup created");
     let lost = known.lost.map(|lost| match manifest.start {
         None => format!("replaced a lost object: {lost}"),
@@ -274,8 +275,7 @@ async fn attempt(
     // That takes a request per object, and an archiver may merge every few minutes.
     let day = |time: Timestamp| time.as_second() / 86_400;
     let is_locked = writer.is_archiver && known.merged_at.map(day) == Some(day(manifest.made_at));
-    let lock_warning =
-        if is_locked { None } else { repository.extend_locks(&id, &manifest).await.err() };
+    let lock_warning = if is_locked { None } else { repository.extend_locks_of(&id).await.err() };
     warnings.extend(lock_warning.clone());
     warnings.iter().for_each(|warning| warn!("{warning}"));
     if let Err(error) = repository.remove_note(&note_of(&manifest.cluster)).await {
@@ -303,17 +303,18 @@ async fn attempt(
 /// A copy's name is known beforehand, so an interrupted run skips what the bucket has.
 async fn reencrypt(
     repository: &Repository,
-    manifest: &mut Manifest,
+    manifest: &mut ManifestView,
     doubt: bool,
 ) -> Result<u64, BackupError> {
     let key = repository.key_id();
-    if manifest.segments.iter().all(|segment| segment.object.key == key) {
+    if manifest.parts.iter().all(|part| part.key() == key) {
         return Ok(0);
     }
-    repository.load_range(manifest, 0..=u64::MAX).await?;
+    repository.load_records(manifest, 0..=u64::MAX).await?;
     let repository = &repository.assuming_verified(false);
     let listing = &repository.listing().await?;
-    let copies = stream::iter(manifest.segments.clone()).map(|Segment { object, .. }| async move {
+    let objects = Vec::from_iter(manifest.segments().map(|segment| segment.object));
+    let copies = stream::iter(objects).map(|object| async move {
         if let Some(copy) =
             listing.unrecorded(&Object { key, ..object }).filter(|_| object.key != key)
         {
@@ -329,7 +330,8 @@ async fn reencrypt(
     });
     let copies: Vec<Result<_, BackupError>> = copies.buffered(UPLOADS).try_collect().await?;
     let mut written = 0;
-    for (segment, copy) in manifest.segments.iter_mut().zip(copies) {
+    let segments = manifest.parts.iter_mut().filter_map(Part::segment_mut);
+    for (segment, copy) in segments.zip(copies) {
         let (object, is_new) = copy?;
         segment.object = object;
         written += if is_new { object.stored } else { 0 };
@@ -403,7 +405,7 @@ mod tests {
     #![allow(clippy::unwrap_used)]
 
     use super::*;
-    use crate::{key::BackupKey, reuse::Known};
+    use crate::{key::BackupKey, manifest::Segment, reuse::Known};
     use cretoai_control::keys::SecretKey;
     use object_store::{ObjectStoreExt, memory::InMemory, path::Path};
     use std::sync::Arc;
@@ -463,9 +465,9 @@ mod tests {
         let (id, _) = backup(&bucket, 1, b"until monday").await;
         bucket.mark_verified(&id).await.unwrap();
         let (_, lost) = backup(&bucket, 2, b"until tuesday").await;
-        assert_eq!(known(&bucket).await.unwrap().rest.unwrap().last, 2);
+        assert_eq!(known(&bucket).await.unwrap().rest.unwrap().last(), 2);
         bucket.remove_object(&lost.name()).await.unwrap();
-        assert_eq!(known(&bucket).await.unwrap().rest.unwrap().last, 1);
+        assert_eq!(known(&bucket).await.unwrap().rest.unwrap().last(), 1);
     }
 
     #[tokio::test]
@@ -476,10 +478,7 @@ mod tests {
         for is_archiver in [false, true] {
             let writer = Writer { blocks: true, is_archiver, cutoff: None };
             let known = super::known(&bucket, &Lineage(Vec::new()), writer).await.unwrap();
-            assert_eq!(
-                (known.rest.is_some(), known.segments.is_empty()),
-                (is_archiver, is_archiver)
-            );
+            assert_eq!((known.rest.is_some(), known.parts.is_empty()), (is_archiver, is_archiver));
         }
     }
 
@@ -490,12 +489,12 @@ mod tests {
         backup(&bucket, 1, b"until monday").await;
         let (object, _) = bucket.put("until tuesday".into(), false).await.unwrap();
         bucket.note(&manifest(2, object)).await.unwrap();
-        assert_eq!(known(&bucket).await.unwrap().rest.unwrap().last, 2);
+        assert_eq!(known(&bucket).await.unwrap().rest.unwrap().last(), 2);
         let place = format!("{}/unfinished/{}", Hash::ZERO, note_of(""));
         let note = store.get(&Path::from(place.as_str())).await.unwrap().bytes().await.unwrap();
         let other = String::from_utf8(note.into()).unwrap().replace("\"last\": 2", "\"last\": 3");
         store.put(&Path::from(place), other.into()).await.unwrap();
-        assert_eq!(known(&bucket).await.unwrap().rest.unwrap().last, 1);
+        assert_eq!(known(&bucket).await.unwrap().rest.unwrap().last(), 1);
     }
 
     #[tokio::test]
@@ -507,7 +506,7 @@ mod tests {
         (behind.sequence, behind.segments[0].last) = (1, 1);
         let id = bucket.publish(&behind).await.unwrap();
         bucket.mark_verified(&id).await.unwrap();
-        assert_eq!(known(&bucket).await.unwrap().rest.unwrap().last, 3);
+        assert_eq!(known(&bucket).await.unwrap().rest.unwrap().last(), 3);
     }
 
     #[tokio::test]
@@ -523,7 +522,7 @@ mod tests {
         }
         for owner in &owners {
             let rest = known(owner).await.unwrap().rest.unwrap();
-            assert_eq!(rest.object.key, owner.key_id());
+            assert_eq!(rest.key(), owner.key_id());
         }
     }
 

@@ -5,14 +5,16 @@ use crate::{
     BackupError,
     content::{Content, Fault},
     erasure::OrderFinder,
-    manifest::{Manifest, Object, Position, Segment},
+    manifest::{Position, Segment},
     repository::Repository,
     reuse::Known,
+    view::{ManifestView, Part},
 };
 use cretoai_archive::{Lineage, Replay};
+use cretoai_archive_rules::create::{Attempt, Observation, plan};
 use cretoai_control::{client::ControlError, keys::MlDsa87};
 use cretoai_types::{Hash, Sequence};
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio::{
     task::{JoinSet, spawn_blocking},
     time::Instant,
@@ -25,12 +27,34 @@ const NOTES: Duration = Duration::from_secs(60);
 /// Room for a day's new segments, so that they do not double the memory of a long list.
 const SPARE_SEGMENTS: usize = 1024;
 
-/// Uploads, each with the place of its segment, the object and whether that was new.
-type Uploads = JoinSet<(usize, Result<(Object, bool), BackupError>)>;
+/// The uploads of one attempt.
+#[derive(Default)]
+struct Uploads {
+    /// Each yields its index among the parts, its segment, and whether the object was new.
+    running: JoinSet<Result<(usize, Segment, bool), BackupError>>,
+    /// The segments whose uploads have overtaken an earlier one, by their index.
+    early: BTreeMap<usize, Segment>,
+    new_data: u64,
+}
+
+impl Uploads {
+    /// Waits for an upload, and appends the segments that now continue `parts`.
+    async fn land(&mut self, parts: &mut Vec<Part>) -> Result<(), BackupError> {
+        let Some(upload) = self.running.join_next().await else { return Ok(()) };
+        let (index, segment, is_new) =
+            upload.map_err(|error| wrong(format!("an upload: {error}")))??;
+        self.new_data += if is_new { segment.object.stored } else { 0 };
+        self.early.insert(index, segment);
+        while let Some(segment) = self.early.remove(&parts.len()) {
+            parts.push(Part::Object(segment));
+        }
+        Ok(())
+    }
+}
 
 /// A backup that lacks only its certificates.
 pub(super) struct Made {
-    pub(super) manifest: Manifest,
+    pub(super) manifest: ManifestView,
     pub(super) new_data: u64,
 }
 
@@ -44,18 +68,16 @@ struct Note {
 impl Note {
     /// Notes the segments that are uploaded. Only the first ones that are `certified` count: a
     /// checkpoint came after them, so that every honest node continues them.
-    async fn write(&mut self, repository: &Repository, manifest: &Manifest, certified: usize) {
-        let certified = manifest.segments.iter().take(certified);
-        let segments = certified.take_while(|segment| segment.object.bytes > 0).count();
+    async fn write(&mut self, repository: &Repository, manifest: &ManifestView, certified: usize) {
+        let parts = &manifest.parts[..certified.min(manifest.parts.len())];
         let is_recent = self.written.is_some_and(|written| written.elapsed() < NOTES);
-        let last = manifest.segments[..segments].last().map_or(0, |segment| segment.last);
+        let last = parts.last().map_or(0, Part::last);
         if last <= self.last || is_recent {
             return;
         }
-        let mut unfinished = manifest.clone();
-        unfinished.segments.truncate(segments);
+        let mut unfinished = manifest.with_parts(parts.to_vec());
         unfinished.set_version();
-        match repository.note(&unfinished).await {
+        match repository.note_view(&unfinished).await {
             Ok(()) => self.last = last,
             Err(error) => warn!(%error, "cannot write the resume marker"),
         }
@@ -74,7 +96,7 @@ pub(super) struct Upload<'a> {
     pub(super) repository: &'a Repository,
     pub(super) lineage: &'a Lineage,
     /// The manifest without records.
-    pub(super) empty: Manifest,
+    pub(super) empty: ManifestView,
 }
 
 fn wrong(why: impl ToString) -> BackupError {
@@ -84,40 +106,29 @@ fn wrong(why: impl ToString) -> BackupError {
 impl Upload<'_> {
     /// Continues the longest history that the bucket and the node have between them.
     pub(super) async fn run(&self, known: &mut Known) -> Result<Made, BackupError> {
-        if known.start.is_some_and(|start| self.first <= start.sequence) {
-            info!(first = self.first, "the node has older records than the newest backup");
-            return self.whole(known).await;
-        }
-        let mut made = self.records(known).await;
-        if is_pruned(&made)
-            && let Some(rest) = known.rest.take()
-        {
-            info!(sequence = rest.last, "the node pruned records of the last segment; reusing it");
-            known.segments.push(rest);
-            made = self.records(known).await;
-        }
-        if is_pruned(&made)
-            && let Some(remainder) = known.remainder.take()
-        {
-            // The node may have the end of the lost object, and prune it before the next backup.
-            if self.first < remainder.first() {
-                made = self.whole(known).await;
+        let attempts = plan(Observation {
+            node_first: self.first,
+            may_start_late: self.blocks,
+            base_first: known.start.map_or(1, |start| start.sequence.saturating_add(1)),
+            has_rest: known.rest.is_some(),
+            remainder_first: known.remainder.as_ref().map(ManifestView::first),
+        });
+        let mut made = Err(BackupError::Pruned(self.first));
+        for attempt in attempts {
+            made = self.attempt(attempt, known).await;
+            if !is_pruned(&made) {
+                break;
             }
-            if is_pruned(&made) {
-                (known.start, known.segments, known.pages) =
-                    (remainder.start, remainder.segments, remainder.pages);
-                made = self.records(known).await;
-            }
+            info!(?attempt, "the node has pruned records that this attempt needs");
         }
         match made {
-            made if is_pruned(&made) && self.blocks => self.whole(known).await,
             made if is_pruned(&made) => match known.lost.take() {
                 Some(lost) => Err(BackupError::Irreplaceable(lost)),
                 None if self.first > 1 => Err(BackupError::Pruned(self.first)),
                 None => made,
             },
             // The newest backup is of a history that this node does not know.
-            Err(BackupError::Archive(why)) if !known.segments.is_empty() => {
+            Err(BackupError::Archive(why)) if !known.parts.is_empty() => {
                 warn!(why, "the node does not continue the newest backup; making a whole one");
                 self.whole(known).await
             }
@@ -125,9 +136,22 @@ impl Upload<'_> {
         }
     }
 
+    async fn attempt(&self, attempt: Attempt, known: &mut Known) -> Result<Made, BackupError> {
+        match attempt {
+            Attempt::Base => {}
+            Attempt::BaseWithRest => known.parts.extend(known.rest.take()),
+            Attempt::Remainder => {
+                let remainder = known.remainder.take().map(|it| (it.start, it.parts));
+                (known.start, known.parts) = remainder.unwrap_or_default();
+            }
+            Attempt::Whole => return self.whole(known).await,
+        }
+        self.records(known).await
+    }
+
     /// Uploads all that the node has. The next certificate confirms the chain hash before that.
     async fn whole(&self, known: &mut Known) -> Result<Made, BackupError> {
-        (known.start, known.segments, known.rest) = (None, Vec::new(), None);
+        (known.start, known.parts, known.rest) = (None, Vec::new(), None);
         if self.blocks && self.first > 1 {
             let (end, end_hash) = self.replay()?.end();
             let sequence = Sequence(self.first - 1);
@@ -149,19 +173,20 @@ impl Upload<'_> {
         let mut replay = self.replay()?;
         let (end, chain_hash) = replay.end();
         let mut manifest =
-            Manifest { sequence: end.0, chain_hash, start: known.start, ..self.empty.clone() };
-        manifest.pages.clone_from(&known.pages);
-        manifest.segments.reserve_exact(known.segments.len() + SPARE_SEGMENTS);
+            ManifestView { sequence: end.0, chain_hash, start: known.start, ..self.empty.clone() };
+
+        manifest.parts.reserve_exact(known.parts.len() + SPARE_SEGMENTS);
         // Another owner of the chain may have a newer backup already, of a node that was further.
-        manifest.segments.extend(known.segments.iter().filter(|segment| segment.last <= end.0));
-        if let Some(position) = manifest.before(manifest.segments.len()) {
+        manifest.parts.extend(known.parts.iter().filter(|part| part.last() <= end.0));
+        if let Some(position) = manifest.before(manifest.parts.len()) {
             replay = position.resume(replay);
             info!(sequence = position.sequence, "resuming after the existing segments");
         }
         if replay.sequence() == end && replay.chain_hash() != chain_hash {
             return Err(wrong(format!("the newest backup has another record {end}")));
         }
-        let (mut uploads, mut new_data, mut orders) = (Uploads::new(), 0, Vec::new());
+        let (mut uploads, mut index, mut orders) =
+            (Uploads::default(), manifest.parts.len(), Vec::new());
         let (mut note, mut certified) = (Note { last: known.last, written: None }, 0);
         let mut next = self.segment_after(replay.sequence(), end).await?;
         while let Some(content) = next {
@@ -184,32 +209,29 @@ impl Upload<'_> {
             orders.extend(finder.orders(self.lineage));
             next = read?;
             info!(sequence = %replay.sequence(), of = %end, "read");
-            if uploads.len() >= UPLOADS {
-                let landed = landed(&mut uploads, &mut manifest.segments);
-                new_data += awake(node, AWAKE, landed).await?;
+            if uploads.running.len() >= UPLOADS {
+                awake(node, AWAKE, uploads.land(&mut manifest.parts)).await?;
                 awake(node, AWAKE, note.write(repository, &manifest, certified)).await;
             }
-            let place = manifest.segments.len();
             if has_checkpoint {
-                certified = place;
+                certified = index;
             }
-            manifest.segments.push(Segment {
-                object: Object { hash: Hash::ZERO, bytes: 0, stored: 0, key: None },
-                last: replay.sequence().0,
-                chain_hash: replay.chain_hash(),
-                payloads: replay.payloads(),
-                blocks: self.blocks,
+            let (last, chain_hash, payloads) =
+                (replay.sequence().0, replay.chain_hash(), replay.payloads());
+            let (repository, blocks) = (repository.clone(), self.blocks);
+            uploads.running.spawn(async move {
+                let (object, is_new) = repository.put(bytes, doubt).await?;
+                Ok((index, Segment { object, last, chain_hash, payloads, blocks }, is_new))
             });
-            let repository = repository.clone();
-            uploads.spawn(async move { (place, repository.put(bytes, doubt).await) });
+            index += 1;
         }
-        while !uploads.is_empty() {
-            new_data += landed(&mut uploads, &mut manifest.segments).await?;
+        while !uploads.running.is_empty() {
+            uploads.land(&mut manifest.parts).await?;
             note.write(repository, &manifest, certified).await;
         }
         replay.finish().map_err(wrong)?;
         repository.remember_orders(orders);
-        Ok(Made { manifest, new_data })
+        Ok(Made { manifest, new_data: uploads.new_data })
     }
 
     /// Reads the segment after the record `last`, if that is not the archive's `end`.
@@ -234,16 +256,4 @@ fn is_pruned(made: &Result<Made, BackupError>) -> bool {
         made,
         Err(BackupError::Node(ControlError::Refused { code, .. })) if code == "pruned"
     )
-}
-
-/// Waits for an upload and notes its object. Returns how many bytes were new.
-async fn landed(uploads: &mut Uploads, segments: &mut [Segment]) -> Result<u64, BackupError> {
-    let Some(upload) = uploads.join_next().await else { return Ok(0) };
-    let (place, put) =
-        upload.map_err(|error| BackupError::Archive(format!("an upload: {error}")))?;
-    let (object, new) = put?;
-    if let Some(segment) = segments.get_mut(place) {
-        segment.object = object;
-    }
-    Ok(if new { object.stored } else { 0 })
 }

@@ -12,8 +12,9 @@ use crate::{
     BackupError,
     content::Content,
     increment::IncrementName,
-    manifest::{Manifest, Object, owner},
+    manifest::{Object, owner},
     repository::{COPY, CheckedListing, Listed, PAGES, REPLICAS, Repository, Stored, age},
+    view::ManifestView,
 };
 use bytes::Bytes;
 use cretoai_archive::Lineage;
@@ -77,7 +78,7 @@ impl<'a> Collector<'a> {
     }
 
     /// Keeps the objects of a backup.
-    pub(crate) fn retain(&mut self, manifest: &Manifest, is_verified: bool) {
+    pub(crate) fn retain(&mut self, manifest: &ManifestView, is_verified: bool) {
         self.references.retain(manifest);
         if is_verified {
             self.add_copies(manifest);
@@ -85,7 +86,7 @@ impl<'a> Collector<'a> {
     }
 
     /// Lets the intact objects of a backup stand in for orphans.
-    pub(crate) fn add_copies(&mut self, manifest: &Manifest) {
+    pub(crate) fn add_copies(&mut self, manifest: &ManifestView) {
         self.references.add_copies(manifest);
     }
 
@@ -117,7 +118,7 @@ impl<'a> Collector<'a> {
     /// delete another copy. The caller has checked that any before `successor` have expired.
     async fn read_back_in(
         &mut self,
-        successor: &Manifest,
+        successor: &ManifestView,
         records: RangeInclusive<u64>,
     ) -> Result<Option<Permit>, BackupError> {
         let records = successor.first().max(*records.start())..=*records.end();
@@ -137,8 +138,8 @@ impl<'a> Collector<'a> {
     /// Those for which the key ring cannot do that get no permit.
     pub(crate) async fn check_replaced(
         &mut self,
-        manifest: &Manifest,
-        successor: &Manifest,
+        manifest: &ManifestView,
+        successor: &ManifestView,
     ) -> Result<Replaced, BackupError> {
         let mut replaced = Replaced::new();
         for (records, object) in self.references.exclusive(self.repository, manifest).await? {
@@ -162,7 +163,7 @@ impl<'a> Collector<'a> {
     }
 
     /// Releases the objects of a removed backup. Those without a permit become orphans.
-    pub(crate) fn release(&mut self, manifest: &Manifest, replaced: Replaced) {
+    pub(crate) fn release(&mut self, manifest: &ManifestView, replaced: Replaced) {
         self.references.release(manifest);
         for (object, permit) in replaced {
             self.released.extend(permit.map(|permit| (object.name(), permit)));
@@ -173,7 +174,7 @@ impl<'a> Collector<'a> {
     pub(crate) async fn remove_increment(
         &mut self,
         name: &IncrementName,
-        successor: &Manifest,
+        successor: &ManifestView,
     ) -> Result<(), BackupError> {
         if self.read_back_in(successor, name.first..=name.last).await?.is_some() {
             self.repository.remove(&self.repository.increment_path(&name.to_string())).await?;
@@ -277,7 +278,7 @@ impl<'a> Collector<'a> {
         for (name, _) in self.repository.list("backups").await? {
             let new = name.strip_suffix(".json").filter(|id| known.iter().all(|old| old.id != *id));
             if let Some(id) = new {
-                self.retain(&self.repository.sparse_manifest(id).await?, false);
+                self.retain(&self.repository.view(id).await?, false);
             }
         }
         self.references.load(self.repository, |named| !judged.contains(&named.page.hash)).await?;
@@ -425,8 +426,8 @@ async fn cutoff(repository: &Repository, verified: &[&Listed]) -> Result<u64, Ba
     let mut sequences = Vec::new();
     for (cluster, id) in newest {
         let Some(cutoff) = repository.cutoff(cluster).await? else { return Ok(0) };
-        let mut manifest = repository.sparse_manifest(id).await?;
-        sequences.push(repository.expired_in(Some(&cutoff), &mut manifest).await?);
+        let mut manifest = repository.view(id).await?;
+        sequences.push(repository.expired_up_to(Some(&cutoff), &mut manifest).await?);
     }
     Ok(sequences.into_iter().min().unwrap_or(0))
 }

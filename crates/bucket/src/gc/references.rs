@@ -6,8 +6,9 @@
 use crate::{
     BackupError,
     key::KeyId,
-    manifest::{Manifest, Object, Page, Segment},
+    manifest::{Object, Page, Segment},
     repository::Repository,
+    view::ManifestView,
 };
 use cretoai_archive_rules::ranges::overlap;
 use cretoai_types::Hash;
@@ -22,8 +23,11 @@ const fn id_of(object: &Object) -> ObjectId {
     (object.hash, object.key)
 }
 
-fn locate(mut first: u64, segments: &[Segment]) -> impl Iterator<Item = Located> {
-    segments.iter().map(move |segment| {
+fn locate<'a>(
+    mut first: u64,
+    segments: impl Iterator<Item = &'a Segment>,
+) -> impl Iterator<Item = Located> {
+    segments.map(move |segment| {
         (
             std::mem::replace(&mut first, segment.last.saturating_add(1))..=segment.last,
             segment.object,
@@ -32,13 +36,13 @@ fn locate(mut first: u64, segments: &[Segment]) -> impl Iterator<Item = Located>
 }
 
 /// Returns the segments that a manifest names without a page.
-fn unpaged(manifest: &Manifest) -> impl Iterator<Item = Located> {
+fn unpaged(manifest: &ManifestView) -> impl Iterator<Item = Located> {
     let first = manifest.pages.last().map_or(manifest.first(), |page| page.last.saturating_add(1));
-    locate(first, &manifest.segments[manifest.first_unpaged()..])
+    locate(first, manifest.unpaged())
 }
 
 /// Returns the objects that a manifest names without a page.
-fn named(manifest: &Manifest) -> impl Iterator<Item = Object> {
+fn named(manifest: &ManifestView) -> impl Iterator<Item = Object> {
     unpaged(manifest).map(|(_, object)| object).chain(manifest.certificates())
 }
 
@@ -67,7 +71,7 @@ pub(super) struct References {
 }
 
 /// Returns the pages of a manifest, each with its key in [`References::pages`].
-fn pages_of(manifest: &Manifest) -> impl Iterator<Item = ((Hash, u64, u64), Page)> {
+fn pages_of(manifest: &ManifestView) -> impl Iterator<Item = ((Hash, u64, u64), Page)> {
     let mut first = manifest.first();
     manifest.pages.iter().map(move |page| {
         ((page.hash, std::mem::replace(&mut first, page.last.saturating_add(1)), page.last), *page)
@@ -76,7 +80,7 @@ fn pages_of(manifest: &Manifest) -> impl Iterator<Item = ((Hash, u64, u64), Page
 
 impl References {
     /// Adds the references of a stored manifest, which may be sparse.
-    pub(super) fn retain(&mut self, manifest: &Manifest) {
+    pub(super) fn retain(&mut self, manifest: &ManifestView) {
         for object in named(manifest) {
             *self.counts.entry(id_of(&object)).or_default() += 1;
         }
@@ -88,7 +92,7 @@ impl References {
     }
 
     /// Lets the objects of a retained backup stand in for orphans.
-    pub(super) fn add_copies(&mut self, manifest: &Manifest) {
+    pub(super) fn add_copies(&mut self, manifest: &ManifestView) {
         for copy in unpaged(manifest) {
             self.copies.entry(id_of(&copy.1)).or_insert(copy);
         }
@@ -112,7 +116,7 @@ impl References {
         let loaded = repository.pages(wanted.iter().map(|named| named.page).collect()).await?;
         for (page, segments) in wanted.into_iter().zip(&loaded) {
             for (_, object) in
-                page.objects.insert(locate(*page.records.start(), segments).collect())
+                page.objects.insert(locate(*page.records.start(), segments.iter()).collect())
             {
                 *self.counts.entry(id_of(object)).or_default() += 1;
             }
@@ -125,7 +129,7 @@ impl References {
     pub(super) async fn exclusive(
         &mut self,
         repository: &Repository,
-        manifest: &Manifest,
+        manifest: &ManifestView,
     ) -> Result<Vec<Located>, BackupError> {
         let ids = pages_of(manifest).map(|(id, _)| id);
         let own: Vec<_> =
@@ -145,7 +149,7 @@ impl References {
     }
 
     /// Drops the references of a removed backup.
-    pub(super) fn release(&mut self, manifest: &Manifest) {
+    pub(super) fn release(&mut self, manifest: &ManifestView) {
         let mut released: Vec<_> = named(manifest).collect();
         for (id, _) in pages_of(manifest) {
             self.pages.entry(id).and_modify(|page| page.count = page.count.saturating_sub(1));

@@ -9,10 +9,12 @@ use crate::{
     BackupError,
     content::Content,
     gc::remove_expired,
-    manifest::{Manifest, Object, owner},
+    manifest::{Object, owner},
     source::filter,
-    verify::lineage,
+    verify::read_lineage,
+    view::ManifestView,
 };
+use cretoai_archive_rules::expiry::Expired;
 use jiff::SignedDuration;
 use object_store::path::Path;
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,24 +22,8 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The time after its newest backup for which a chain counts as running. It covers a weekly one.
 const RUNNING: SignedDuration = SignedDuration::from_hours(8 * 24);
 
-/// The records of one ancestor that have expired.
-#[derive(Clone, Copy)]
-struct Expired {
-    /// The last such sequence that belongs to the ledger.
-    sequence: u64,
-    /// Once all of those have expired, the time before which discarded records have too.
-    discarded_before_ms: Option<u64>,
-}
-
-impl Expired {
-    /// Whether this includes records that end at `last`, and no later than `time_ms`.
-    fn includes(self, last: u64, time_ms: u64) -> bool {
-        last <= self.sequence || self.discarded_before_ms.is_some_and(|before| time_ms < before)
-    }
-
-    fn includes_content(self, content: &Content) -> bool {
-        content.last().is_some_and(|(last, time_ms)| self.includes(last.0, time_ms))
-    }
+fn has_expired(expired: Expired, content: &Content) -> bool {
+    content.last().is_some_and(|(last, time_ms)| expired.includes(last.0, time_ms))
 }
 
 impl Inventory {
@@ -76,8 +62,8 @@ impl Inventory {
             }
             let mut recent =
                 readable.filter(|(_, summary)| now.duration_since(summary.made_at) < RUNNING);
-            let Some((id, _)) = recent.next_back() else { continue };
-            let theirs = lineage(&directory, id, &directory.manifest(id).await?).await?;
+            let Some((id, summary)) = recent.next_back() else { continue };
+            let theirs = read_lineage(&directory, id, &summary.lineage).await?;
             let mut theirs = theirs.0.iter().map(|proof| proof.genesis.genesis.chain_id());
             if is_ancestor || theirs.any(|chain| ancestors.contains(&chain)) {
                 return refuse(format!(
@@ -98,14 +84,11 @@ impl Inventory {
         let cutoff = self.repository().cutoff(&self.head.cluster).await?;
         let Some(cutoff) = cutoff.filter(|_| self.is_expired) else { return Ok(0) };
         let sequence = cutoff.sequence.min(self.first() - 1);
-        let used: BTreeSet<Path> = self.spans.iter().map(Span::path).collect();
+        let used: BTreeSet<Path> = self.spans.iter().filter_map(Span::path).collect();
         let mut due = Vec::new();
         for chain in &self.chains[1..] {
-            let expired = Expired {
-                sequence: sequence.min(chain.end),
-                discarded_before_ms: (chain.end <= sequence)
-                    .then_some(cutoff.before_ms.min(before_ms)),
-            };
+            let expired =
+                Expired::of_ancestor(chain.end, sequence, cutoff.before_ms.min(before_ms));
             due.extend(chain.expired_paths(expired, &used).await?);
         }
         if !due.is_empty() {
@@ -124,9 +107,9 @@ impl Chain {
         used: &BTreeSet<Path>,
     ) -> Result<Vec<Path>, BackupError> {
         let (directory, mut is_due) = (&self.directory, BTreeMap::<String, bool>::new());
-        let look = |manifest: Manifest, is_verified: bool| {
+        let look = |manifest: ManifestView, is_verified: bool| {
             let made_ms = manifest.made_at.as_millisecond().unsigned_abs();
-            for segment in manifest.segments.iter().filter(|_| is_verified) {
+            for segment in manifest.segments().filter(|_| is_verified) {
                 *is_due.entry(segment.object.name()).or_default() |=
                     expired.includes(segment.last, made_ms);
             }
@@ -141,7 +124,7 @@ impl Chain {
                 None => match directory.get_unsized(&object).await {
                     Err(error) if error.is_unreadable() => false,
                     bytes => Content::detect(&bytes?)
-                        .is_some_and(|(content, ..)| expired.includes_content(&content)),
+                        .is_some_and(|(content, ..)| has_expired(expired, &content)),
                 },
             };
             if is_expired {
@@ -153,9 +136,7 @@ impl Chain {
                 || (expired.discarded_before_ms.is_some()
                     && match directory.increment(&name).await {
                         Err(error) if error.is_unreadable() => false,
-                        read => {
-                            expired.includes_content(&Content::of_blocks(read?.1.blocks.into()))
-                        }
+                        read => has_expired(expired, &Content::of_blocks(read?.1.blocks.into())),
                     });
             if is_expired {
                 due.insert(directory.increment_path(&name.to_string()), name.object.name());

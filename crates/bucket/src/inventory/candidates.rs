@@ -3,9 +3,11 @@
 use super::{Cause, Chain, Span};
 use crate::{
     BackupError,
-    manifest::{Manifest, owner},
+    manifest::owner,
     map::Candidate,
     repository::{Listed, Listing, Paging, Repository},
+    span::Place,
+    view::ManifestView,
 };
 use cretoai_control::archiver::Cutoff;
 use object_store::path::Path;
@@ -45,18 +47,15 @@ pub(super) struct Candidates {
     /// The last sequence that the newest backup cannot supply.
     pub(super) lacking: u64,
     /// The first sequence and the path of each span, to skip those that backups share.
-    seen: BTreeSet<(u64, Path)>,
+    seen: BTreeSet<(u64, Option<Path>)>,
 }
 
 /// Returns the reason why a span cannot be read, as far as the listing of its directory shows.
 async fn fault(listing: &Listing<'_>, span: &Span) -> Result<Option<Cause>, BackupError> {
-    if span.page.is_some() {
-        return Ok(None);
-    }
-    let object = span.segment.object;
-    let is_unreadable = match span.increment {
-        Some(_) => listing.unreadable.contains_key(&span.path()),
-        None => match listing.fault(&object).await? {
+    let Some((object, path)) = span.object().zip(span.path()) else { return Ok(span.fault) };
+    let is_unreadable = match span.place {
+        Place::Increment(_) => listing.unreadable.contains_key(&path),
+        _ => match listing.fault(&object).await? {
             Some(BackupError::Missing(_)) => {
                 return Ok(crate::guard!(InventoryNamesMissing).then_some(Cause::Missing));
             }
@@ -71,7 +70,7 @@ impl Candidates {
     /// Reads other manifests only if `head` lacks a record.
     pub(super) async fn gather(
         chains: &[Chain],
-        head: &mut Manifest,
+        head: &mut ManifestView,
         paging: Paging,
     ) -> Result<Self, BackupError> {
         let own = &chains[0].directory;
@@ -84,8 +83,8 @@ impl Candidates {
         let mut faults = BTreeMap::new();
         for span in Span::of_manifest(own, head) {
             if let Some(fault) = fault(&listing, &span).await? {
-                candidates.lacking = span.segment.last;
-                candidates.damaged.push(span.path().to_string());
+                candidates.lacking = span.last;
+                candidates.damaged.extend(span.path().map(String::from));
                 faults.insert(span.first, fault);
             }
         }
@@ -94,9 +93,7 @@ impl Candidates {
         {
             tracing::debug!(%error, "cannot mark the backup as incomplete");
         }
-        for span in
-            Span::of_manifest(own, head).filter(|span| span.segment.last <= candidates.lacking)
-        {
+        for span in Span::of_manifest(own, head).filter(|span| span.last <= candidates.lacking) {
             let fault = faults.remove(&span.first);
             candidates.all.push(Candidate { span: Span { fault, ..span }, rank: 0 });
         }
@@ -127,11 +124,11 @@ impl Candidates {
     async fn note_cutoff(
         &mut self,
         directory: &Repository,
-        manifest: &mut Manifest,
+        manifest: &mut ManifestView,
         ancestor_end: Option<u64>,
     ) -> Result<(), BackupError> {
         let cutoff = directory.cutoff(&manifest.cluster).await?;
-        let sequence = directory.expired_in(cutoff.as_ref(), manifest).await?;
+        let sequence = directory.expired_up_to(cutoff.as_ref(), manifest).await?;
         let limit = ancestor_end.map_or(u64::MAX, |end| end.min(self.before_head));
         if ancestor_end.is_some() && self.cutoff < sequence && sequence <= limit {
             self.inherited = cutoff;
@@ -167,13 +164,13 @@ impl Candidates {
             if is_useless || !(is_own || directory.decrypts(summary.key)) {
                 continue;
             }
-            let mut manifest = match directory.manifest_with(id, paging).await {
+            let mut manifest = match directory.view_with(id, paging).await {
                 // Pruning has removed it since the listing, because another backup contains it.
                 Err(BackupError::Missing(_)) => continue,
                 manifest => manifest?,
             };
             listing.load_suspects(&mut manifest).await?;
-            directory.load_range(&mut manifest, chain.end..=chain.end).await?;
+            directory.load_records(&mut manifest, chain.end..=chain.end).await?;
             if is_own && clusters.insert((owner(&summary.cluster), summary.first)) {
                 self.note_cutoff(directory, &mut manifest, cluster.is_none().then_some(chain.end))
                     .await?;
@@ -191,9 +188,8 @@ impl Candidates {
         listing: &Listing<'_>,
     ) -> Result<(), BackupError> {
         let names = chain.directory.readable_increments().await?;
-        let spans = names.into_iter().filter(|name| name.first > 0).map(|name| Span {
-            increment: Some(Box::new(name)),
-            ..Span::new(&chain.directory, name.object, name.first, name.last)
+        let spans = names.into_iter().filter(|name| name.first > 0).map(|name| {
+            Span::new(&chain.directory, Place::Increment(Box::new(name)), name.first, name.last)
         });
         self.add(spans.collect(), chain.end, listing, None).await
     }
@@ -211,9 +207,9 @@ impl Candidates {
             if span.first > self.lacking.min(end) || !self.seen.insert((span.first, span.path())) {
                 continue;
             }
-            if span.segment.last > end {
+            if span.last > end {
                 // The chain hash there is that of the genesis which continues this chain.
-                (span.segment.last, span.payloads) = (end, None);
+                (span.last, span.payloads) = (end, None);
             }
             span.fault = fault(listing, &span).await?;
             self.all.push(Candidate { span, rank });

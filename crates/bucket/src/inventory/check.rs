@@ -1,13 +1,12 @@
 //! Re-reads the objects of an inventory, and records what is owed and what is damaged.
 
-use super::{Cause, Hole, Inventory, Span, candidates::SourceBackup, duty::MARKERS};
+use super::{Cause, Hole, Inventory, Span, Tail, candidates::SourceBackup, duty::MARKERS};
 use crate::{
     BackupError,
-    history::LATEST,
     key::KeyId,
     readahead::AHEAD,
     repository::{BadCopy, IDENTITY, Rewrite},
-    timeline::Timeline,
+    timeline::TimelineView,
     verify::Reread,
 };
 use cretoai_archive::Era;
@@ -63,7 +62,7 @@ impl Inventory {
     pub fn needed_keys(&self) -> Vec<NeededKey> {
         let mut keys = Vec::<NeededKey>::new();
         for span in self.spans.iter().filter(|span| !span.is_accepted) {
-            let (Some(key), last) = (span.segment.object.key, span.segment.last) else { continue };
+            let (Some(key), last) = (span.key_id(), span.last) else { continue };
             match keys.iter_mut().find(|needed| needed.key == key) {
                 Some(needed) => needed.last = last,
                 None => keys.push(NeededKey { key, first: span.first, last }),
@@ -75,7 +74,7 @@ impl Inventory {
     /// Whether it ends early because a later backup could not be read, and `latest` has since
     /// become another one. Neither of them then accounts for the records in between.
     #[must_use]
-    pub fn is_outdated_by(&self, latest: &Timeline) -> bool {
+    pub fn is_outdated_by(&self, latest: &TimelineView) -> bool {
         self.is_fallback && self.id.as_ref() != Some(&latest.id)
     }
 
@@ -158,7 +157,7 @@ impl Inventory {
         self.repository().replicate_metadata([MARKERS, IDENTITY]).await?;
         self.repository().store_pages(&self.head, true).await?;
         for SourceBackup { directory, id } in &self.older {
-            match directory.manifest_with(id, self.paging).await {
+            match directory.view_with(id, self.paging).await {
                 // Pruning has removed it, because a newer backup contains it.
                 Err(BackupError::Missing(_)) => {}
                 Err(error) => return Err(error),
@@ -197,7 +196,7 @@ impl Inventory {
         for span in &mut self.spans {
             if span.fault.is_none() && unreadable.contains(&span.path()) {
                 span.fault = Some(Cause::Unreadable);
-                span.is_accepted = self.duty.accepts(span.first, span.segment.last);
+                span.is_accepted = self.duty.accepts(span.first, span.last);
             }
         }
         self.holes = Hole::among(&self.spans);
@@ -214,21 +213,19 @@ impl Inventory {
     /// # Errors
     /// [`BackupError::Bucket`].
     pub async fn problems(&self) -> Result<Vec<String>, BackupError> {
-        Ok(self.problems_and_timeline().await?.0)
+        Ok(self.problems_and_tail().await?.0)
     }
 
-    /// As [`Self::problems`]. Also returns the timeline of `latest`, if that is complete.
+    /// As [`Self::problems`]. Also returns what follows the newest backup, if that can be opened.
     ///
     /// # Errors
     /// [`BackupError::Bucket`].
-    pub async fn problems_and_timeline(
-        &self,
-    ) -> Result<(Vec<String>, Option<Timeline>), BackupError> {
-        let (mut problems, mut complete) = (Vec::from_iter(self.problem()), None);
+    pub async fn problems_and_tail(&self) -> Result<(Vec<String>, Option<Tail>), BackupError> {
+        let (mut problems, mut tail) = (Vec::from_iter(self.problem()), None);
         for (part, result) in [
             ("the client list", self.repository().client_list().await.map(drop)),
             ("hidden entries", self.orders().await.and_then(|orders| orders.check(self.first()))),
-            ("the end of the ledger", self.latest().await.map(|latest| complete = Some(latest))),
+            ("the end of the ledger", self.tail().await.and_then(|it| tail.insert(it).check())),
         ] {
             match result {
                 Err(error) if error.is_outage() => return Err(error),
@@ -236,17 +233,7 @@ impl Inventory {
                 Ok(()) => {}
             }
         }
-        Ok((problems, complete))
-    }
-
-    /// Replays the increments after the newest backup. Fails if the bucket shows later records that
-    /// cannot be read.
-    async fn latest(&self) -> Result<Timeline, BackupError> {
-        let timeline = Timeline::open_buffered(self.repository(), LATEST, 0).await?;
-        if crate::guard!(CheckReadsIncrements) {
-            timeline.check_complete()?;
-        }
-        Ok(timeline)
+        Ok((problems, tail))
     }
 
     /// Replays the share of the objects before the newest backup that is due. Verifications of that

@@ -10,7 +10,7 @@ use crate::{
     client_list::parse_revision,
     manifest::Object,
     readahead::AHEAD,
-    repository::{COPY, REPLICAS, Repository, or_replica},
+    repository::{COPY, Paging, REPLICAS, Repository, or_replica},
 };
 use bytes::Bytes;
 use cretoai_archive_rules::ranges::covers;
@@ -157,7 +157,7 @@ impl Transfer<'_> {
         SourceBackup { directory: from, id }: &SourceBackup,
         copied: &BTreeSet<Path>,
     ) -> Result<usize, BackupError> {
-        let manifest = from.manifest(id).await?;
+        let manifest = from.view_with(id, Paging::Eager).await?;
         let (to, path) =
             (self.to.of_chain(manifest.chain_id), |it: &Object| from.object(&it.name()));
         let certificates = manifest.certificates().into_iter().map(|it| (path(&it), Some(it)));
@@ -175,7 +175,7 @@ impl Transfer<'_> {
         to.recheck_unreadable().await?;
         let listing = to.current_listing().await?;
         let is_whole = has_certificates
-            && manifest.segments.iter().all(|segment| copied.contains(&path(&segment.object)))
+            && manifest.segments().all(|segment| copied.contains(&path(&segment.object)))
             && listing.first_fault(listing.suspects(&manifest)).await?.is_none();
         let is_verified = from.backups().await?.iter().any(|it| it.id == *id && it.verified);
         let is_partial = crate::guard!(CopyMarksOnlyWholeBackups, !is_whole);
@@ -204,7 +204,7 @@ impl Inventory {
     /// Whether it has a readable copy of each of these records.
     fn supplies(&self, records: RangeInclusive<u64>) -> bool {
         let readable = self.spans.iter().filter(|span| span.fault.is_none());
-        covers(readable.map(|span| span.first..=span.segment.last), &records)
+        covers(readable.map(|span| span.first..=span.last), &records)
     }
 
     /// Copies the erasure orders. They must arrive before the records that they hide.
@@ -306,9 +306,9 @@ pub(super) async fn copy_with(
 
     let readable = inventory.spans.iter().filter(|span| span.fault.is_none());
     let mut records: Vec<_> =
-        readable.map(|span| (span.path(), Some(span.segment.object))).collect();
+        readable.filter_map(|span| Some((span.path()?, span.object()))).collect();
     // These may have expired, or have a copy on the nodes.
-    let expired = head.segments.iter().take_while(|segment| segment.last < inventory.first());
+    let expired = head.segments().take_while(|segment| segment.last < inventory.first());
     let expired: Vec<_> =
         expired.map(|it| (from.object(&it.object.name()), Some(it.object))).collect();
     let increments = from.readable_increments().await?;

@@ -7,8 +7,9 @@
 use super::{Chain, Inventory, candidates::Candidates};
 use crate::{
     BackupError,
-    manifest::{Manifest, owner, owner_tag},
+    manifest::{owner, owner_tag},
     repository::Repository,
+    view::ManifestView,
 };
 use cretoai_archive_rules::ranges::covers;
 use cretoai_control::archiver::{Cutoff, Loss};
@@ -79,7 +80,7 @@ fn parse_marker(name: &str, tag: &str) -> Option<u64> {
 impl Duty {
     pub(super) async fn load(
         chains: &[Chain],
-        head: &Manifest,
+        head: &ManifestView,
         candidates: &Candidates,
     ) -> Result<Self, BackupError> {
         let (directory, tag) = (Arc::clone(&chains[0].directory), owner_tag(&head.cluster));
@@ -93,11 +94,12 @@ impl Duty {
             for (name, object) in chain.directory.document_names(LOSSES).await? {
                 let loss = chain.directory.document::<Loss>(LOSSES, &name, &object).await?;
                 // After a restore to an earlier point, the sequences name other records.
-                if let Some(loss) = loss.filter(|loss| loss.first <= chain.end)
+                let end = if depth == 0 { u64::MAX } else { chain.end };
+                if let Some(loss) = loss.filter(|loss| loss.first <= end)
                     && chain.directory.is_of_chain(&loss.chain_id)
                 {
                     let is_current = depth == 0 && object.key == directory.key_id();
-                    losses.push((Loss { last: loss.last.min(chain.end), ..loss }, is_current));
+                    losses.push((Loss { last: loss.last.min(end), ..loss }, is_current));
                 }
             }
         }
@@ -182,8 +184,12 @@ impl Inventory {
     pub(super) async fn record_returned(&self) -> Result<(), BackupError> {
         let runs = self.spans.chunk_by(|one, next| one.fault == next.fault);
         let intact = runs.filter(|run| crate::guard!(AcceptanceEnds, run[0].fault.is_none()));
-        let intact: Vec<_> =
-            intact.map(|run| (run[0].first, run[run.len() - 1].segment.last)).collect();
+        let intact = intact.map(|run| (run[0].first, run[run.len() - 1].last)).collect();
+        self.end_acceptance(intact).await
+    }
+
+    /// Does that for these ranges, each given by its first and its last record.
+    pub(super) async fn end_acceptance(&self, intact: Vec<(u64, u64)>) -> Result<(), BackupError> {
         for (first, last) in intact {
             for loss in &self.duty.outstanding {
                 let (first, last) = (first.max(loss.first), last.min(loss.last));
@@ -242,7 +248,10 @@ pub async fn accept_loss(
     records: RangeInclusive<u64>,
 ) -> Result<Loss, BackupError> {
     let (inventory, (first, last)) = (Inventory::open(repository).await?, records.into_inner());
-    let holes = inventory.holes();
+    let mut holes = inventory.holes();
+    if last > inventory.last() {
+        holes.extend(inventory.tail().await?.holes);
+    }
     let mut run = holes.iter().skip_while(|hole| hole.first != first).peekable();
     while let Some(hole) = run.next() {
         if hole.last == last {

@@ -5,9 +5,9 @@ use crate::{
     BackupError,
     erasure::{OrderFinder, OrderName, Orders},
     history::LATEST,
-    manifest::Manifest,
     repository::{Paging, Repository},
-    timeline::Timeline,
+    timeline::TimelineView,
+    view::ManifestView,
 };
 use cretoai_archive::Lineage;
 use cretoai_types::Hash;
@@ -52,7 +52,7 @@ async fn gather(
 async fn derive(directory: &Repository, sequences: &BTreeSet<u64>) -> Result<(), BackupError> {
     let inventory = Inventory::open(directory).await?;
     for span in &inventory.spans {
-        if sequences.range(span.first..).next().is_none_or(|next| *next > span.segment.last) {
+        if sequences.range(span.first..).next().is_none_or(|next| *next > span.last) {
             continue;
         }
         let content = match span.download().await {
@@ -67,7 +67,7 @@ async fn derive(directory: &Repository, sequences: &BTreeSet<u64>) -> Result<(),
         directory.remember_orders(finder.orders(&inventory.lineage));
     }
     if sequences.last() > Some(&inventory.last()) {
-        Timeline::open_across_gaps(directory, LATEST).await?;
+        TimelineView::load_across_gaps(directory, LATEST, Paging::Eager).await?;
     }
     Ok(())
 }
@@ -81,7 +81,7 @@ async fn lineage_orders(
 ) -> Result<Orders, BackupError> {
     let (mut named, mut listed) = (BTreeSet::new(), Vec::new());
     for chain_id in directories(lineage) {
-        let look = |manifest: Manifest, _| named.extend(manifest.erasures);
+        let look = |manifest: ManifestView, _| named.extend(manifest.erasures);
         let directory = repository.of_chain(chain_id);
         match directory.visit_manifests(Paging::Lazy, look).await {
             Ok(_) => listed.push(chain_id),
@@ -100,7 +100,7 @@ async fn lineage_orders(
 /// Stores the orders of a new backup's lineage, and names them in its manifest.
 pub(crate) async fn attach_orders(
     repository: &Repository,
-    manifest: &mut Manifest,
+    manifest: &mut ManifestView,
     lineage: &Lineage,
 ) -> Result<(), BackupError> {
     let orders = Box::pin(lineage_orders(repository, lineage, manifest.first())).await?;
@@ -111,7 +111,7 @@ pub(crate) async fn attach_orders(
 /// As [`lineage_orders`], which includes the orders after the timeline's end.
 pub(crate) async fn timeline_orders(
     repository: &Repository,
-    timeline: &Timeline,
+    timeline: &TimelineView,
     first: u64,
 ) -> Result<Orders, BackupError> {
     if timeline.is_listed {
@@ -123,7 +123,7 @@ pub(crate) async fn timeline_orders(
 /// As [`timeline_orders`], for the records of one backup.
 pub(crate) async fn backup_orders(
     repository: &Repository,
-    manifest: &Manifest,
+    manifest: &ManifestView,
     lineage: &Lineage,
 ) -> Result<Orders, BackupError> {
     match Box::pin(lineage_orders(repository, lineage, manifest.first())).await {
@@ -135,7 +135,7 @@ pub(crate) async fn backup_orders(
 /// Returns the orders that a manifest names, unless a marker says that there may be others.
 async fn unlisted_orders(
     repository: &Repository,
-    manifest: &Manifest,
+    manifest: &ManifestView,
     lineage: &Lineage,
 ) -> Result<Orders, BackupError> {
     for chain_id in directories(lineage) {

@@ -32,9 +32,9 @@ impl Hole {
             let (oldest, newest) = (run.first()?, run.last()?);
             Some(Self {
                 first: oldest.first,
-                last: newest.segment.last,
+                last: newest.last,
                 cause: oldest.fault?,
-                object: oldest.has_object().then(|| oldest.path().to_string()),
+                object: oldest.path().map(String::from),
                 accepted: oldest.is_accepted,
             })
         });

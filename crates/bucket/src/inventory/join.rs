@@ -3,8 +3,9 @@
 use super::{Inventory, Span};
 use crate::{
     BackupError,
-    manifest::{Manifest, Object, Position, Segment},
-    repository::{Listing, Repository},
+    manifest::{Object, Position},
+    repository::{Listing, Paging, Repository},
+    view::ManifestView,
 };
 use cretoai_archive::Lineage;
 use cretoai_types::Hash;
@@ -15,12 +16,11 @@ impl Inventory {
     ///
     /// An ancestor's objects stay where they are, and are copied only to move them to a new key.
     pub(super) fn adjoining(&self) -> &[Span] {
-        let end = self.spans.partition_point(|span| span.segment.last < self.head.first());
+        let end = self.spans.partition_point(|span| span.last < self.head.first());
         let start = self.spans[..end].iter().rposition(|span| span.fault.is_some());
         let readable = &self.spans[start.map_or(0, |hole| hole + 1)..end];
-        let is_wanted = |span: &Span| {
-            self.is_own(span) || span.segment.object.key != self.repository().key_id()
-        };
+        let is_wanted =
+            |span: &Span| self.is_own(span) || span.key_id() != self.repository().key_id();
         &readable[readable.iter().position(is_wanted).unwrap_or(readable.len())..]
     }
 
@@ -33,8 +33,7 @@ impl Inventory {
     #[must_use]
     pub fn repair(&self, nodes_first: u64) -> Option<Hash> {
         let is_mended = |span: &&Span| {
-            span.fault.is_some()
-                && (span.segment.last >= self.head.first() || span.segment.last >= nodes_first)
+            span.fault.is_some() && (span.last >= self.head.first() || span.last >= nodes_first)
         };
         self.spans.iter().rfind(is_mended).or(self.adjoining().last()).map(Span::id)
     }
@@ -47,9 +46,10 @@ impl Inventory {
         listing: &Listing<'_>,
     ) -> Result<(Object, u64), BackupError> {
         let repository = self.repository();
-        let object = Object { key: repository.key_id(), ..span.segment.object };
+        let object = span.object().map(|object| Object { key: repository.key_id(), ..object });
         let plausible = span.payloads.filter(|payloads| *payloads <= u32::MAX.into());
-        if let Some(adopted) = listing.unrecorded(&object).zip(plausible) {
+        if let Some(adopted) = object.and_then(|object| listing.unrecorded(&object)).zip(plausible)
+        {
             return Ok(adopted);
         }
         let whole = span.download().await?;
@@ -69,7 +69,7 @@ impl Inventory {
     }
 
     /// Puts the adjoining spans before the segments of `manifest`, as far as they can be read.
-    pub(super) async fn prepend_to(&self, manifest: &mut Manifest) -> Result<(), BackupError> {
+    pub(super) async fn prepend_to(&self, manifest: &mut ManifestView) -> Result<(), BackupError> {
         if self.adjoining().is_empty() {
             return Ok(());
         }
@@ -95,7 +95,7 @@ impl Inventory {
         for (span, object, payloads) in adopted.into_iter().rev() {
             // The counts come from manifests, and the verification checks them.
             total = payloads.saturating_add(total);
-            segments.push(Segment { object, payloads: total, ..span.segment });
+            segments.push(span.segment(object, total));
         }
         manifest.prepend(start.filter(|_| sequence > 0), &segments);
         Ok(())
@@ -105,16 +105,18 @@ impl Inventory {
 /// Extends an unpublished backup by the readable records before its start.
 pub(crate) async fn prepend_older_records(
     repository: &Repository,
-    manifest: &mut Manifest,
+    manifest: &mut ManifestView,
     lineage: &Lineage,
 ) -> Result<(), BackupError> {
-    let sparse = Inventory::of_backup_sparse(repository, manifest.clone(), lineage.clone()).await?;
+    let sparse =
+        Inventory::up_to(repository, manifest.clone(), lineage.clone(), Paging::Sparse).await?;
     if sparse.adjoining().is_empty() {
         return Ok(());
     }
     // The running count of payloads changes in every segment.
-    repository.load_range(manifest, 0..=u64::MAX).await?;
+    repository.load_records(manifest, 0..=u64::MAX).await?;
     let repository = &repository.assuming_verified(false);
-    let inventory = Inventory::of_backup(repository, manifest.clone(), lineage.clone()).await?;
+    let inventory =
+        Inventory::up_to(repository, manifest.clone(), lineage.clone(), Paging::Eager).await?;
     inventory.prepend_to(manifest).await
 }

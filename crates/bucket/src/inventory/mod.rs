@@ -18,6 +18,7 @@ mod rebuild;
 mod receive;
 mod replay;
 mod scrub;
+mod tail;
 mod walk;
 
 pub use crate::span::Cause;
@@ -30,16 +31,18 @@ pub(crate) use erasures::{attach_orders, backup_orders, timeline_orders};
 pub use hole::Hole;
 pub(crate) use join::prepend_older_records;
 pub use rebuild::{Rebuild, rebuild};
-pub use receive::receive;
+pub use receive::{receive, receive_history};
+pub use tail::Tail;
 
 use crate::{
     BackupError,
     content::Content,
     history::select,
-    manifest::{Manifest, Object, Segment, owner},
+    manifest::{Object, Position, Segment, owner},
     repository::{DOCUMENTS, ERASURES, IDENTITY, Paging, REPLICAS, Repository},
-    timeline::Timeline,
+    timeline::TimelineView,
     verify::Check,
+    view::{ManifestView, Part},
 };
 use candidates::{Candidates, SourceBackup};
 use cretoai_archive::{Era, Lineage};
@@ -65,7 +68,7 @@ pub struct Inventory {
     /// The ID of that backup, if [`Self::open`] has chosen it.
     id: Option<String>,
     /// The manifest of that backup.
-    pub(crate) head: Manifest,
+    pub(crate) head: ManifestView,
     /// The verified certificates of the chain and its ancestors.
     pub(crate) lineage: Lineage,
     pub(crate) eras: Vec<Era>,
@@ -82,7 +85,7 @@ pub struct Inventory {
     older: Vec<SourceBackup>,
     /// The paths of the objects of `head` that are not intact.
     damaged: Vec<String>,
-    /// Whether a verified backup that may have more records than `head` could not be read.
+    /// Whether a backup that counts and may have more records than `head` could not be read.
     is_fallback: bool,
     /// The times of the cluster's verified backups that no archiver wrote, in Unix milliseconds.
     scheduled_ms: Vec<i64>,
@@ -136,7 +139,7 @@ impl Inventory {
     async fn open_once(repository: &Repository, paging: Paging) -> Result<Self, BackupError> {
         let backups = repository.backups_with(paging).await?;
         let (id, chosen) = select(repository, &backups).await?;
-        let is_fallback = backups.iter().filter(|backup| backup.verified).any(|backup| {
+        let is_fallback = repository.counted(&backups).await?.iter().any(|(backup, _)| {
             backup
                 .manifest
                 .as_ref()
@@ -146,10 +149,10 @@ impl Inventory {
         let scheduled = verified.filter(|summary| summary.cluster == owner(&chosen.cluster));
         let scheduled_ms = scheduled.map(|summary| summary.made_at.as_millisecond()).collect();
         drop(backups);
-        let Timeline { manifest, lineage, .. } =
-            Timeline::open_with(repository, &id, 0, false, paging).await?;
+        let TimelineView { manifest, lineage, .. } =
+            TimelineView::load(repository, &id, paging).await?;
         // The gateway vouches for the end in the manifest, so the certificates must lead there.
-        Check::begin(&id, &manifest, &lineage)?;
+        Check::of(&id, &manifest, &lineage)?;
         Ok(Self {
             id: Some(id),
             is_fallback,
@@ -158,34 +161,24 @@ impl Inventory {
         })
     }
 
-    /// Takes the inventory up to a backup, which need not be published yet.
+    /// Takes the inventory up to a backup, which need not be published yet. Unless `paging` is
+    /// eager, it has the limits of [`Self::open_sparse`].
     ///
     /// # Errors
     /// The bucket failed, or the certificates are invalid.
-    pub async fn of_backup(
+    pub async fn up_to(
         repository: &Repository,
-        head: Manifest,
+        head: ManifestView,
         lineage: Lineage,
+        paging: Paging,
     ) -> Result<Self, BackupError> {
-        Self::with_spans(repository, head, lineage, Vec::new(), Paging::Eager).await
+        Self::with_spans(repository, head, lineage, Vec::new(), paging).await
     }
 
-    /// As [`Self::of_backup`], with the limits of [`Self::open_sparse`].
-    ///
-    /// # Errors
-    /// Those of [`Self::of_backup`].
-    pub async fn of_backup_sparse(
-        repository: &Repository,
-        head: Manifest,
-        lineage: Lineage,
-    ) -> Result<Self, BackupError> {
-        Self::with_spans(repository, head, lineage, Vec::new(), Paging::Sparse).await
-    }
-
-    /// As [`Self::of_backup`]. The spans in `unnamed` serve for records that no backup has.
+    /// As [`Self::up_to`]. The spans in `unnamed` serve for records that no backup has.
     async fn with_spans(
         repository: &Repository,
-        mut head: Manifest,
+        mut head: ManifestView,
         lineage: Lineage,
         unnamed: Vec<Span>,
         paging: Paging,
@@ -281,7 +274,7 @@ impl Inventory {
     /// [`BackupError::Bucket`].
     pub async fn identity(&self) -> Result<ArchiveIdentity, BackupError> {
         let is_complete = self.problem().is_none() && (self.first() == 1 || self.is_expired);
-        self.repository().identity(&self.head, is_complete).await
+        self.repository().identity_for(&self.head, is_complete).await
     }
 
     /// Describes the records that no new backup can take over, and that still need an old key.
@@ -290,9 +283,8 @@ impl Inventory {
         let hole = self.spans.iter().rposition(|span| span.fault.is_some())?;
         let current = self.repository().key_id();
         let mut readable = self.spans[..hole].iter().filter(|span| span.fault.is_none());
-        let span =
-            readable.rfind(|span| span.segment.object.key.is_some_and(|id| Some(id) != current))?;
-        let (last, key) = (span.segment.last, span.segment.object.key?);
+        let span = readable.rfind(|span| span.key_id().is_some_and(|id| Some(id) != current))?;
+        let (last, key) = (span.last, span.key_id()?);
         Some(format!("records up to {last} lie before a hole, and still need key {key}"))
     }
 
@@ -300,13 +292,14 @@ impl Inventory {
     /// the backups that name them, cutoffs, client lists, erasure orders and accepted losses.
     pub(crate) async fn other_paths(&self) -> Result<Vec<Path>, BackupError> {
         let mut paths = self.metadata_paths().await?;
-        paths.extend(self.older_spans().map(Span::path));
+        paths.extend(self.older_spans().filter_map(Span::path));
         for directory in [IDENTITY, ERASURES] {
             let listed = self.repository().list(directory).await?;
             paths.extend(listed.into_iter().map(|(_, found)| found.location));
         }
         for SourceBackup { directory, id } in &self.older {
-            let (mut names, manifest) = (vec![id.clone()], directory.manifest(id).await?);
+            let (mut names, manifest) =
+                (vec![id.clone()], directory.view_with(id, Paging::Eager).await?);
             paths.extend(manifest.pages.iter().flat_map(|page| directory.page_paths(page)));
             names.extend(manifest.certificates().iter().map(Object::name));
             for object in manifest.certificates() {
@@ -343,32 +336,36 @@ impl Inventory {
         self.older.iter().cloned().chain(head).collect()
     }
 
-    /// Reads the records from `first` to the end of `segment`, in its format, from whichever
+    /// Reads the records from `first` to the end of `part`, in its format, from whichever
     /// objects have them. Returns `None` if some have no such copy. The content is not verified
     /// yet.
     pub(crate) async fn read(
         &self,
         first: u64,
-        segment: &Segment,
-    ) -> Result<Option<Content>, BackupError> {
-        let rest = &self.spans[self.spans.partition_point(|span| span.segment.last < first)..];
-        let spans = &rest[..rest.partition_point(|span| span.first <= segment.last)];
-        let is_usable = |span: &Span| span.fault.is_none() && span.segment.blocks == segment.blocks;
-        if first < self.first() || segment.last > self.last() || !spans.iter().all(is_usable) {
+        part: &Part,
+    ) -> Result<Option<(Segment, Content)>, BackupError> {
+        let (end, blocks) = (part.end(), part.has_blocks());
+        let rest = &self.spans[self.spans.partition_point(|span| span.last < first)..];
+        let spans = &rest[..rest.partition_point(|span| span.first <= end.sequence)];
+        let is_usable = |span: &Span| span.fault.is_none() && span.blocks == blocks;
+        if first < self.first() || end.sequence > self.last() || !spans.iter().all(is_usable) {
             return Ok(None);
         }
         let mut bytes = Vec::new();
         for span in spans {
-            let records = span.first.max(first)..=span.segment.last.min(segment.last);
+            let records = span.first.max(first)..=span.last.min(end.sequence);
             let part = span.download().await?.clip(records).map_err(|why| span.error(why))?;
             bytes.extend_from_slice(&part.bytes);
         }
-        Ok(Some(Content::of(segment, bytes.into())))
+        let Some(object) = spans.last().and_then(Span::object) else { return Ok(None) };
+        let Position { sequence: last, chain_hash, payloads } = end;
+        let segment = Segment { object, last, chain_hash, payloads, blocks };
+        Ok(Some((segment, Content::of(&segment, bytes.into()))))
     }
 
     /// Returns the readable spans before the start of the newest backup.
     fn older_spans(&self) -> impl Iterator<Item = &Span> {
-        let older = self.spans.iter().take_while(|span| span.segment.last < self.head.first());
+        let older = self.spans.iter().take_while(|span| span.last < self.head.first());
         older.filter(|span| span.fault.is_none())
     }
 }

@@ -9,7 +9,7 @@ use jiff::Timestamp;
 impl Span {
     /// Returns the unverified times of its first and its last record, in Unix milliseconds.
     async fn times(&self) -> Result<(u64, u64), BackupError> {
-        let content = self.download().await?.clip(self.first..=self.segment.last);
+        let content = self.download().await?.clip(self.first..=self.last);
         let content = content.map_err(|why| self.error(why))?;
         let times = content.proposals().next().zip(content.last());
         times.map(|(first, (_, last_ms))| (first.time_ms, last_ms)).ok_or_else(|| {
@@ -38,7 +38,7 @@ impl Inventory {
     pub(crate) async fn spans_since(&self, since_ms: u64) -> Result<&[Span], BackupError> {
         let readable: Vec<&Span> = self.older_spans().collect();
         let next = readable.get(count_before(&readable, since_ms).await?);
-        let position = |first: u64| self.spans.partition_point(|span| span.segment.last < first);
+        let position = |first: u64| self.spans.partition_point(|span| span.last < first);
         let end = position(self.head.first());
         let start = next.map_or(end, |span| position(span.first));
         let previous = self.spans[..start].last();
@@ -89,6 +89,6 @@ impl Inventory {
     pub async fn older_cutoff(&self, before_ms: u64) -> Result<Option<(u64, Hash)>, BackupError> {
         let readable: Vec<&Span> = self.older_spans().collect();
         let last = last_expired(count_before(&readable, before_ms).await?, readable.len());
-        Ok(last.map(|index| (readable[index].segment.last, readable[index].segment.chain_hash)))
+        Ok(last.map(|index| (readable[index].last, readable[index].chain_hash)))
     }
 }

@@ -4,9 +4,11 @@ use super::{Inventory, Span, erasures::attach_orders};
 use crate::{
     BackupError,
     content::Content,
-    manifest::{MERGED, Manifest, Object, Position, Segment, owner},
+    manifest::{MERGED, Manifest, Object, Position, owner},
     repository::{Paging, Repository},
+    span::Place,
     verify::{Verified, check_snapshot, verify},
+    view::ManifestView,
 };
 use bytes::Bytes;
 use cretoai_archive::{Lineage, Replay};
@@ -31,8 +33,8 @@ struct Orphans {
 impl Orphans {
     async fn read(repository: &Repository, chain_id: Hash) -> Result<Self, BackupError> {
         let mut named = BTreeSet::new();
-        let look = |manifest: Manifest, is_verified: bool| {
-            let segments = manifest.segments.iter().filter(|_| is_verified);
+        let look = |manifest: ManifestView, is_verified: bool| {
+            let segments = manifest.segments().filter(|_| is_verified);
             named.extend(segments.map(|segment| segment.object.name()));
         };
         repository.look_through(look).await?;
@@ -75,7 +77,7 @@ impl Orphans {
         let Some((_, longest)) = longest.cloned() else { return Ok(()) };
         let starts: BTreeSet<u64> = self.spans.iter().map(|span| span.first).collect();
         for span in self.spans.clone() {
-            if !starts.contains(&(span.segment.last + 1))
+            if !starts.contains(&(span.last + 1))
                 && let Some(checkpoint) = span.download().await?.last_checkpoint()
             {
                 self.add_lineage(chain_id, longest.clone().up_to(checkpoint));
@@ -86,9 +88,8 @@ impl Orphans {
 
     fn add(&mut self, source: &Arc<Repository>, chain_id: Hash, object: Object, bytes: Bytes) {
         if let Some((content, first, last)) = Content::detect(&bytes) {
-            let span = Span::new(source, object, first.sequence.0, last);
-            let segment = Segment { blocks: content.blocks, ..span.segment };
-            self.spans.push(Span { previous: Some(first.prev), segment, ..span });
+            let span = Span::new(source, Place::Object(object), first.sequence.0, last);
+            self.spans.push(Span { previous: Some(first.prev), blocks: content.blocks, ..span });
         } else if let Ok(lineage) = decode::<Lineage>(&bytes) {
             self.add_lineage(chain_id, lineage);
         } else if let Ok(snapshot) = decode::<Snapshot>(&bytes) {
@@ -102,7 +103,7 @@ pub struct Rebuild {
     /// The records that only those objects have.
     records: Records,
     /// The manifest, still without segments.
-    manifest: Manifest,
+    manifest: ManifestView,
     inventory: Inventory,
     snapshot: Option<Bytes>,
 }
@@ -123,10 +124,10 @@ impl Rebuild {
             Orphans::read(repository, chain_id).await?;
         // Such a backup is replaced by the first merge that contains it.
         let cluster = format!("{}{MERGED}", cluster.unwrap_or(&newest));
-        let orphans: BTreeSet<_> = spans.iter().map(Span::path).collect();
+        let orphans: BTreeSet<_> = spans.iter().filter_map(Span::path).collect();
         lineages.sort_by_key(|(end, ..)| end.sequence);
         for (end, lineage) in lineages.into_iter().rev() {
-            let manifest = Manifest {
+            let manifest = ManifestView {
                 version: Manifest::least_version(&lineage),
                 chain_id,
                 cluster: cluster.clone(),
@@ -139,7 +140,7 @@ impl Rebuild {
                 erasures: Vec::new(),
                 pages: Vec::new(),
                 start: Some(end),
-                segments: Vec::new(),
+                parts: Vec::new(),
             };
             let inventory = Inventory::with_spans(
                 repository,
@@ -179,7 +180,7 @@ impl Rebuild {
         let Self { mut manifest, inventory, snapshot, .. } = self;
         let repository = inventory.repository();
         inventory.prepend_to(&mut manifest).await?;
-        if manifest.segments.is_empty() {
+        if manifest.parts.is_empty() {
             let why = "an object was lost during the rebuild; run the command again";
             return Err(BackupError::Settings(why.to_owned()));
         }
@@ -189,7 +190,7 @@ impl Rebuild {
         }
         attach_orders(repository, &mut manifest, &inventory.lineage).await?;
         manifest.set_version();
-        let id = repository.publish(&manifest).await?;
+        let id = repository.publish_view(&manifest).await?;
         let verified = verify(repository, &id, None).await;
         if matches!(verified, Err(BackupError::Conflict { .. } | BackupError::Diverged(_))) {
             repository.withdraw(&id).await?;
@@ -205,11 +206,12 @@ fn regained(
     wanted: &[Records],
 ) -> Option<Records> {
     let mut spans = inventory.adjoining().iter().filter(|span| {
-        let records = span.first..=span.segment.last;
-        orphans.contains(&span.path()) && wanted.iter().any(|wanted| overlap(wanted, &records))
+        let records = span.first..=span.last;
+        span.path().is_some_and(|path| orphans.contains(&path))
+            && wanted.iter().any(|wanted| overlap(wanted, &records))
     });
     let oldest = spans.next()?;
-    Some(oldest.first..=spans.next_back().unwrap_or(oldest).segment.last)
+    Some(oldest.first..=spans.next_back().unwrap_or(oldest).last)
 }
 
 /// Publishes and verifies a backup with the newest records that only orphans hold. It reaches back

@@ -8,9 +8,22 @@ use super::{
     copy::{Plaintext, copy_with},
 };
 use crate::{
-    BackupError, history::LATEST, manifest::Manifest, repository::Repository, timeline::Timeline,
+    BackupError,
+    history::LATEST,
+    repository::{Paging, Repository},
+    timeline::{Timeline, TimelineView},
+    view::ManifestView,
 };
 use cretoai_archive_rules::retirement::{Permit, State, Target, judge};
+
+/// As [`receive_history`], for a [`Timeline`].
+pub async fn receive(
+    from: &Repository,
+    to: &Repository,
+    current: &Timeline,
+) -> Result<(), BackupError> {
+    receive_history(from, to, &current.to_view()).await
+}
 
 /// Copies what `to` lacks of the ledger in `from`. `current` is the timeline of `to`, which must
 /// have reached the nodes: whatever they have pruned before its start is then in `from`.
@@ -18,15 +31,15 @@ use cretoai_archive_rules::retirement::{Permit, State, Target, judge};
 /// # Errors
 /// A bucket failed, `from` has another history or a hole that `to` has too, or only `to` is
 /// encrypted. The same call continues the copy.
-pub async fn receive(
+pub async fn receive_history(
     from: &Repository,
     to: &Repository,
-    current: &Timeline,
+    current: &TimelineView,
 ) -> Result<(), BackupError> {
     let source = Inventory::open(from).await?;
     to.check_differs_from(from).await?;
-    let Manifest { sequence, chain_hash, .. } =
-        Timeline::open_buffered(from, LATEST, 0).await?.manifest;
+    let ManifestView { sequence, chain_hash, .. } =
+        TimelineView::load(from, LATEST, Paging::Eager).await?.manifest;
     if sequence > current.manifest.sequence
         || current.chain_hash(to, sequence).await?.is_some_and(|own| own != chain_hash)
     {
@@ -61,11 +74,14 @@ impl Inventory {
                 ),
             })
         })?;
+        let increments = source.repository().readable_increments().await?;
         let lacks_later = self.last() <= source.last()
+            || increments.iter().any(|name| name.last > self.last())
             || self.holes.iter().any(|hole| !hole.accepted && hole.last > source.last());
         if lacks_later {
-            // The source may have them in a backup that lacks its manifest or its key.
-            Timeline::open_buffered(source.repository(), LATEST, 0).await?.check_complete()?;
+            // The source may have them in a damaged increment, or in a backup that lacks its
+            // manifest or its key.
+            source.tail().await?.check()?;
         }
         source.copy_orders_to(self.repository()).await?;
         self.orders().await?.check(self.first())?;
@@ -85,7 +101,7 @@ impl Inventory {
         };
         let parts = source.spans.iter().map(|span| {
             let state = span.fault.map_or(State::Readable, |_| of_hole(span.is_accepted));
-            (span, span.first..=span.segment.last, state)
+            (span, span.first..=span.last, state)
         });
         judge(parts, &target)
     }

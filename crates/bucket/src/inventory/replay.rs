@@ -25,12 +25,12 @@ impl Inventory {
         if sequence < self.first() {
             return Ok(());
         }
-        let first = self.spans.partition_point(|span| span.segment.last < sequence);
+        let first = self.spans.partition_point(|span| span.last < sequence);
         for part in self.spans[first..].iter().take_while(|span| !span.is_accepted) {
             if part.fault.is_some() {
                 return Err(BackupError::Settings(self.describe_hole(part)));
             }
-            for span in part.load().await?.iter().filter(|span| span.segment.last >= sequence) {
+            for span in part.load().await?.iter().filter(|span| span.last >= sequence) {
                 let (content, mut is_done) = (span.download().await?, false);
                 let replayed = span.replay(&self.eras, &content, |taken| is_done |= visit(taken));
                 replayed.map_err(|why| span.error(why))?;

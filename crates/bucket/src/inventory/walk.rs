@@ -1,27 +1,25 @@
 //! Turns the map of a ledger into the spans of its inventory.
 
 use super::{
-    Cause, Span,
+    Span,
     candidates::{Candidates, SourceBackup},
     duty::Duty,
 };
 use crate::{
     BackupError,
-    manifest::{Manifest, Object},
-    map::{Part, RecordMap},
+    map::{Mapped, RecordMap},
+    span::Place,
+    view::ManifestView,
 };
 use cretoai_archive::Era;
 use cretoai_archive_rules::map::Ledger;
-use cretoai_types::Hash;
-use std::collections::BTreeSet;
 
-/// The object of a span that no backup names.
-const NO_OBJECT: Object = Object { hash: Hash::ZERO, bytes: 0, stored: 0, key: None };
+use std::collections::BTreeSet;
 
 /// Returns consecutive spans, oldest first, and the older backups that name them.
 pub(super) async fn select(
     candidates: Candidates,
-    head: &Manifest,
+    head: &ManifestView,
     eras: &[Era],
     duty: &Duty,
 ) -> Result<(Vec<Span>, Vec<SourceBackup>), BackupError> {
@@ -36,23 +34,21 @@ pub(super) async fn select(
         accepted: duty.accepted().collect(),
     };
     let (mut spans, mut ranks) =
-        (Vec::with_capacity(all.len().max(head.segments.len())), BTreeSet::new());
-    let unrivalled = Span::of_manifest(&duty.directory, head)
-        .rev()
-        .take_while(move |span| span.segment.last > lacking);
+        (Vec::with_capacity(all.len().max(head.parts.len())), BTreeSet::new());
+    let unrivalled =
+        Span::of_manifest(&duty.directory, head).rev().take_while(move |span| span.last > lacking);
     let mut map = RecordMap::new(head.chain_id, ledger, unrivalled, all);
     while let Some(part) = map.next().await? {
         let span = match part {
-            Part::Supplied(supplied) => {
+            Mapped::Supplied(supplied) => {
                 ranks.insert(supplied.rank);
                 supplied.span
             }
-            Part::Gap(records) => {
-                let span = Span::new(&duty.directory, NO_OBJECT, *records.start(), *records.end());
-                Span { fault: Some(Cause::NoBackup), ..span }
+            Mapped::Gap(records) => {
+                Span::new(&duty.directory, Place::Nowhere, *records.start(), *records.end())
             }
         };
-        let is_accepted = span.fault.is_some() && duty.accepts(span.first, span.segment.last);
+        let is_accepted = span.fault.is_some() && duty.accepts(span.first, span.last);
         spans.push(Span { is_accepted, ..span });
     }
     spans.reverse();

@@ -4,10 +4,7 @@
 //! reaches, so the end of the ledger is known even if neither copy can be read.
 
 use super::Repository;
-use crate::{
-    BackupError,
-    manifest::{Manifest, owner_tag},
-};
+use crate::{BackupError, manifest::owner_tag, view::ManifestView};
 use object_store::path::Path;
 
 const DIRECTORY: &str = "catalog";
@@ -22,7 +19,7 @@ pub(crate) struct CatalogEntry {
 }
 
 impl Repository {
-    pub(super) fn entry_path(&self, id: &str, manifest: &Manifest) -> Path {
+    pub(super) fn entry_path(&self, id: &str, manifest: &ManifestView) -> Path {
         let name = format!("{:020}-{}-{id}", manifest.sequence, owner_tag(&manifest.cluster));
         self.path_in(DIRECTORY, &name)
     }

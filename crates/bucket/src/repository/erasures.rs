@@ -37,6 +37,31 @@ pub(super) struct KnownOrder {
     is_stored: bool,
 }
 
+/// A place whose erasure orders may apply, and that the credentials cannot list.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum BlindSpot {
+    /// The prefix, or the directory of another chain below it.
+    LaterChains,
+    /// The directory of this chain or of an ancestor.
+    Lineage,
+}
+
+impl BlindSpot {
+    const fn warning(self) -> &'static str {
+        match self {
+            Self::LaterChains => {
+                "the credentials cannot list all chains below the prefix, so entries that a later \
+                 chain has hidden may be revealed; allow that, or name the chains with \
+                 --related-chain"
+            }
+            Self::Lineage => {
+                "the credentials cannot list the directory of this chain or of an ancestor, so any \
+                 erasure orders there go unnoticed"
+            }
+        }
+    }
+}
+
 /// An object of an order.
 struct StoredCopy {
     path: Path,
@@ -61,6 +86,27 @@ impl Repository {
     /// Sets the orders of other chains that apply to the running chain's records too.
     pub(crate) fn set_orders_of_relatives(&self, orders: Orders) {
         *self.orders_of_relatives() = orders;
+    }
+
+    fn blind_spots(&self) -> MutexGuard<'_, BTreeSet<BlindSpot>> {
+        self.caches.blind_spots.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Notes the refusal that hides a place, or with `None` that the place can be listed again.
+    pub(crate) fn set_blind_spot(&self, spot: BlindSpot, refusal: Option<&BackupError>) {
+        match refusal {
+            Some(error) if self.blind_spots().insert(spot) => warn!(%error, "{}", spot.warning()),
+            Some(_) => {}
+            None => _ = self.blind_spots().remove(&spot),
+        }
+    }
+
+    /// Returns a warning if this process may have missed erasure orders for want of a permission.
+    /// A command that hands out the content of entries puts it into its result.
+    #[must_use]
+    pub fn unseen_orders_warning(&self) -> Option<String> {
+        let warnings = Vec::from_iter(self.blind_spots().iter().map(|spot| spot.warning()));
+        (!warnings.is_empty()).then(|| warnings.join("; "))
     }
 
     /// Notes orders that a replay has found, for [`Self::store_orders`].
@@ -148,7 +194,7 @@ impl Repository {
             ))),
             // Without the permission to list, S3 responds with 403 for a missing object.
             Err(error) if error.is_forbidden() => {
-                warn!(%error, "any erasure orders in this directory go unnoticed");
+                self.set_blind_spot(BlindSpot::Lineage, Some(&error));
                 Ok(())
             }
             marker => marker.map(drop),

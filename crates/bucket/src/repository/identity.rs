@@ -1,7 +1,7 @@
 //! The IDs by which nodes recognize the archive that they prune against.
 
-use super::Repository;
-use crate::{BackupError, manifest::Manifest};
+use super::{INCREMENTS, Repository};
+use crate::{BackupError, view::ManifestView};
 use cretoai_archive_rules::retirement::Permit;
 use cretoai_control::archiver::ArchiveIdentity;
 use cretoai_types::Hash;
@@ -38,18 +38,17 @@ impl Repository {
     ///
     /// # Errors
     /// [`BackupError::Bucket`].
-    pub async fn identity(
+    pub async fn identity_for(
         &self,
-        backup: &Manifest,
+        backup: &ManifestView,
         is_complete: bool,
     ) -> Result<ArchiveIdentity, BackupError> {
         let mut ids = self.archive_ids().await?;
         if ids.is_empty() {
-            ids = self.adopt([self.new_archive_id(&backup.id())].into()).await?;
+            ids = self.adopt([self.new_archive_id(&backup.to_stored().id())].into()).await?;
         }
         // An empty mount point becomes complete if a node has not pruned yet.
-        let is_directory =
-            crate::guard!(DirectoryReplacesNoArchive, self.bucket.starts_with("file://"));
+        let is_directory = crate::guard!(DirectoryReplacesNoArchive, self.is_directory());
         Ok(ArchiveIdentity {
             ids,
             replaces_others: self.replaces_others || (is_complete && !is_directory),
@@ -72,21 +71,40 @@ impl Repository {
     /// the endpoint. The IDs cannot tell, because a copy by another tool has the same ones.
     pub(crate) async fn check_differs_from(&self, source: &Self) -> Result<(), BackupError> {
         let name = self.new_archive_id(&self.now().to_string());
-        let probe = self.path_in(PROBES, &name);
-        self.mark(&probe).await?;
-        let listed = source.names(PROBES).await;
-        if let Err(error) = self.remove(&probe).await {
-            tracing::debug!(%error, "a probe stays in the bucket");
+        let mut is_shared = self.has_in_common(source, PROBES, &name).await?;
+        // In a file system, a link or a mount can also share a single directory.
+        for directory in ["objects", INCREMENTS].into_iter().filter(|_| self.is_directory()) {
+            is_shared |= self.has_in_common(source, directory, &format!("probe-{name}")).await?;
         }
-        if listed?.contains(&name) {
+        if is_shared {
             return Err(BackupError::Settings(format!(
-                "the source {} is this destination itself under another name, so do not retire it; \
-                 name another source or none, in Kubernetes by listing it in \
-                 spec.backup.abandonedDestinations",
+                "the source {} is this destination itself under another name, or shares its \
+                 objects, so do not retire it; name another source or none, in Kubernetes by \
+                 listing it in spec.backup.abandonedDestinations",
                 source.location()
             )));
         }
         Ok(())
+    }
+
+    /// Whether a probe that is written into one of this archive's directories shows in `source`.
+    async fn has_in_common(
+        &self,
+        source: &Self,
+        directory: &str,
+        name: &str,
+    ) -> Result<bool, BackupError> {
+        let probe = self.path_in(directory, name);
+        self.mark(&probe).await?;
+        let listed = source.list_after(directory, name.get(..name.len() - 1).map(Into::into)).await;
+        if let Err(error) = self.remove(&probe).await {
+            tracing::debug!(%error, "a probe stays in the bucket");
+        }
+        Ok(listed?.iter().any(|(listed, _)| listed == name))
+    }
+
+    fn is_directory(&self) -> bool {
+        self.bucket.starts_with("file://")
     }
 
     /// Takes the place of `source`, whose history has arrived. One more ID keeps the two apart.

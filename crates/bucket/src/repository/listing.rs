@@ -4,7 +4,8 @@ use super::{Repository, Stored, object_index::ObjectIndex, unreadable::Marks};
 use crate::{
     BackupError,
     key::KeyId,
-    manifest::{Manifest, Object, Page},
+    manifest::{Object, Page},
+    view::{ManifestView, Part},
 };
 use cretoai_archive_rules::copies::Failure;
 use std::{
@@ -38,7 +39,7 @@ impl<'a> Deref for CheckedListing<'a> {
 
 impl CheckedListing<'_> {
     /// Fails unless every object of a backup is intact.
-    async fn check(&self, manifest: &Manifest) -> Result<(), BackupError> {
+    async fn check(&self, manifest: &ManifestView) -> Result<(), BackupError> {
         let mut manifest = manifest.clone();
         self.load_suspects(&mut manifest).await?;
         loop {
@@ -99,9 +100,12 @@ impl Listing<'_> {
         self.repository.decrypts(key) && self.index.objects().paged.is_intact(page, key)
     }
 
-    /// Loads the pages that are not intact, so that the remaining placeholders need no check.
+    /// Loads the pages that are not intact, so that the remaining ones need no check.
     /// Returns whether it loaded any.
-    pub(crate) async fn load_suspects(&self, manifest: &mut Manifest) -> Result<bool, BackupError> {
+    pub(crate) async fn load_suspects(
+        &self,
+        manifest: &mut ManifestView,
+    ) -> Result<bool, BackupError> {
         self.apply_marks();
         if self.index.objects().is_refuted {
             let _lock = self.repository.lock_listing().await;
@@ -193,7 +197,7 @@ impl Listing<'_> {
 
     /// Returns the objects of a backup that [`Self::fault`] has to look at. A sparse manifest
     /// must have passed [`Self::load_suspects`].
-    pub(crate) fn suspects(&self, manifest: &Manifest) -> Vec<Object> {
+    pub(crate) fn suspects(&self, manifest: &ManifestView) -> Vec<Object> {
         let is_suspect = |object: &&Object| self.unrecorded(object) != Some(**object);
         manifest.objects().filter(is_suspect).copied().collect()
     }
@@ -233,11 +237,10 @@ impl Repository {
         Ok(listing)
     }
 
-    /// Returns the pages behind a manifest's placeholders that are no longer known to be intact,
+    /// Returns the unloaded pages of a manifest that are no longer known to be intact,
     /// given these marks. It uses even an expired listing, and sends no request.
-    pub(super) fn suspect_pages(&self, manifest: &Manifest, unreadable: Marks) -> Vec<Page> {
-        let mut pages: Vec<_> =
-            manifest.segments.iter().filter_map(|segment| manifest.page_behind(segment)).collect();
+    pub(super) fn suspect_pages(&self, manifest: &ManifestView, unreadable: Marks) -> Vec<Page> {
+        let mut pages: Vec<_> = manifest.parts.iter().filter_map(Part::page).copied().collect();
         if let Some(index) = self.cached_index() {
             let listing = Listing { repository: self, index, lookups_left: 0.into(), unreadable };
             listing.apply_marks();
@@ -262,15 +265,15 @@ impl Repository {
     }
 
     /// Fails unless every object of a backup is intact, as far as a listing shows.
-    pub async fn check_present(&self, manifest: &Manifest) -> Result<(), BackupError> {
+    pub async fn check_listed(&self, manifest: &ManifestView) -> Result<(), BackupError> {
         self.checked_listing().await?.check(manifest).await
     }
 
-    /// Like [`Self::check_present`], for the one page of the listing after the name `after`.
+    /// Like [`Self::check_listed`], for the one page of the listing after the name `after`.
     /// Returns the value for the next call.
-    pub async fn check_page(
+    pub async fn check_listed_after(
         &self,
-        manifest: &Manifest,
+        manifest: &ManifestView,
         after: &str,
     ) -> Result<String, BackupError> {
         let unreadable = self.unreadable().await?;

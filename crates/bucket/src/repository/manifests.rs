@@ -5,9 +5,9 @@ use super::{
     io::{or_replica, whole},
     superseded,
 };
-use crate::{BackupError, advice::reason, manifest::Manifest};
+use crate::{BackupError, advice::reason, manifest::Manifest, view::ManifestView};
 use bytes::Bytes;
-use cretoai_archive_rules::backup::{BackupState, Markers};
+
 use jiff::Timestamp;
 use object_store::{
     Error, GetOptions, ObjectStore, ObjectStoreExt, PutMode, PutOptions, path::Path,
@@ -26,7 +26,10 @@ impl Repository {
     ///
     /// # Errors
     /// [`BackupError::Bucket`], and those of [`Self::manifest`].
-    pub async fn publish(&self, manifest: &Manifest) -> Result<String, BackupError> {
+    pub(crate) async fn publish_view(
+        &self,
+        manifest: &ManifestView,
+    ) -> Result<String, BackupError> {
         let manifest = Box::pin(self.paginate(manifest)).await?;
         let (id, encoded) = (manifest.id(), Bytes::from(manifest.encode()));
         if encoded.len() as u64 > MAX_MANIFEST {
@@ -43,7 +46,7 @@ impl Repository {
             // An answer was lost, and the write was tried again. Or the server refused this write
             // because of another one that may yet fail.
             Err(Error::AlreadyExists { .. }) => {
-                self.sparse_manifest(&id).await?;
+                self.view(&id).await?;
                 Ok(id)
             }
             // Not every server knows conditions. The id names the content, so there is no other.
@@ -67,28 +70,28 @@ impl Repository {
         Ok(Timestamp::from_second(found.last_modified.timestamp()).unwrap_or_default())
     }
 
-    /// The manifest of a backup.
+    /// The manifest of a backup, with the segments of its pages before its own.
     ///
     /// # Errors
     /// [`BackupError::Missing`], [`BackupError::Damaged`] or [`BackupError::Bucket`].
     pub async fn manifest(&self, id: &str) -> Result<Manifest, BackupError> {
-        self.manifest_with(id, Paging::Eager).await
+        let view = self.view_with(id, Paging::Eager).await?;
+        Ok(view.to_manifest(view.segments().copied().collect()))
     }
 
-    /// As [`Self::manifest`]. In a large backup, each page that the last listing showed to be intact
-    /// is one placeholder segment until [`Self::load_range`] loads it.
+    /// Returns the [sparse](Paging::Sparse) view of a backup's manifest.
     ///
     /// # Errors
     /// Those of [`Self::manifest`].
-    pub async fn sparse_manifest(&self, id: &str) -> Result<Manifest, BackupError> {
-        self.manifest_with(id, Paging::Sparse).await
+    pub async fn view(&self, id: &str) -> Result<ManifestView, BackupError> {
+        self.view_with(id, Paging::Sparse).await
     }
 
-    pub(crate) async fn manifest_with(
+    pub(crate) async fn view_with(
         &self,
         id: &str,
         paging: Paging,
-    ) -> Result<Manifest, BackupError> {
+    ) -> Result<ManifestView, BackupError> {
         let read = |path| async move { whole(|| self.manifest_once(Path::clone(&path), id)).await };
         let entry = async { read(self.find_entry(id).await?).await };
         self.load_pages(or_replica(read(self.manifest_path(id)).await, entry).await?, paging).await
@@ -125,13 +128,13 @@ impl Repository {
         Ok(manifest)
     }
 
-    /// As [`Self::manifest`], without a request if the listing's ETag is that of the cached one.
+    /// As [`Self::view_with`], without a request if the listing's ETag is that of the cached one.
     async fn listed_manifest(
         &self,
         id: &str,
         e_tag: Option<&str>,
         paging: Paging,
-    ) -> Result<Manifest, BackupError> {
+    ) -> Result<ManifestView, BackupError> {
         match self.caches.manifests.get(&self.manifest_path(id)).zip(e_tag) {
             // Azure quotes ETags only in headers.
             Some(((known, manifest), listed))
@@ -141,7 +144,7 @@ impl Repository {
                 tokio::task::yield_now().await;
                 self.load_pages(manifest, paging).await
             }
-            _ => self.manifest_with(id, paging).await,
+            _ => self.view_with(id, paging).await,
         }
     }
 
@@ -178,7 +181,7 @@ impl Repository {
     pub(crate) async fn check_none_failing(&self, backups: &[Listed]) -> Result<(), BackupError> {
         for backup in backups {
             if backup.manifest.is_err()
-                && let Err(error) = self.manifest_with(&backup.id, Paging::Lazy).await
+                && let Err(error) = self.view_with(&backup.id, Paging::Lazy).await
                 && !error.is_lost()
             {
                 return Err(error);
@@ -209,7 +212,7 @@ impl Repository {
     /// verified. There is one in memory at a time, unless `look` keeps it.
     pub(crate) async fn look_through(
         &self,
-        look: impl FnMut(Manifest, bool),
+        look: impl FnMut(ManifestView, bool),
     ) -> Result<Vec<Listed>, BackupError> {
         self.visit_manifests(Paging::Eager, look).await
     }
@@ -217,21 +220,12 @@ impl Repository {
     pub(crate) async fn visit_manifests(
         &self,
         paging: Paging,
-        mut look: impl FnMut(Manifest, bool),
+        mut look: impl FnMut(ManifestView, bool),
     ) -> Result<Vec<Listed>, BackupError> {
         let mut marks: BTreeSet<String> =
             self.list("verified").await?.into_iter().map(|(id, _)| id).collect();
         let (catalog, listed) = (self.catalog().await?, self.list("backups").await?);
-        if catalog.iter().any(|entry| !marks.contains(&entry.id)) {
-            let damaged = self.damaged().await?;
-            for entry in &catalog {
-                let (verified, damaged) = (marks.contains(&entry.id), damaged.contains(&entry.id));
-                let state = BackupState::of(Markers { verified, cataloged: true, damaged });
-                if state == BackupState::Verified {
-                    marks.insert(entry.id.clone());
-                }
-            }
-        }
+        self.add_cataloged(&mut marks, &catalog).await?;
         // An id begins with the time.
         let e_tags = listed.iter().filter_map(|(name, found)| {
             Some((name.strip_suffix(".json")?, found.e_tag.as_deref()))

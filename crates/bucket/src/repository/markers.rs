@@ -1,7 +1,7 @@
 //! The markers of verified, damaged and held backups.
 
-use super::{Listed, Repository, io::is_immutable};
-use crate::{BackupError, manifest::Manifest};
+use super::{Listed, Paging, Repository, catalog::CatalogEntry, io::is_immutable};
+use crate::{BackupError, view::ManifestView};
 use cretoai_archive_rules::backup::{BackupState, Markers};
 use jiff::Timestamp;
 use object_store::{ObjectStoreExt, path::Path};
@@ -35,7 +35,7 @@ impl Repository {
 
     /// Marks a backup as verified, with all re-reads done that were due up to `cursor`.
     pub(crate) async fn mark_reread(&self, id: &str, cursor: Timestamp) -> Result<(), BackupError> {
-        Box::pin(self.replicate_backup(id, &self.sparse_manifest(id).await?)).await?;
+        Box::pin(self.replicate_backup(id, &self.view(id).await?)).await?;
         let path = self.verified_path(id);
         let written = self.store.put(&path, cursor.to_string().into_bytes().into()).await;
         match written.map_err(|error| self.failed("writing", &path, &error)) {
@@ -65,7 +65,7 @@ impl Repository {
     }
 
     /// Whether an inventory has found a bad object in this backup, or in a later one.
-    pub(super) async fn is_incomplete(&self, manifest: &Manifest) -> Result<bool, BackupError> {
+    pub(super) async fn is_incomplete(&self, manifest: &ManifestView) -> Result<bool, BackupError> {
         let time: Option<Timestamp> = match self.read(&self.incomplete_path(), 64).await {
             Err(BackupError::Missing(_)) => return Ok(false),
             Err(error) if error.is_unreadable() => None,
@@ -81,11 +81,29 @@ impl Repository {
 
     /// Keeps other programs from assuming that a large backup is intact. A missing object has no
     /// mark of its own. Without this one, the next verification fails, and the backup after it lists.
-    pub(crate) async fn mark_incomplete(&self, manifest: &Manifest) -> Result<(), BackupError> {
+    pub(crate) async fn mark_incomplete(&self, manifest: &ManifestView) -> Result<(), BackupError> {
         if manifest.paged_segments() >= self.thresholds.sparse_segments
             && !self.is_incomplete(manifest).await?
         {
             self.overwrite(&self.incomplete_path(), manifest.made_at.to_string().into()).await?;
+        }
+        Ok(())
+    }
+
+    /// Adds the backups whose catalog entries stand in for a lost marker to the `verified` ones.
+    pub(super) async fn add_cataloged(
+        &self,
+        verified: &mut BTreeSet<String>,
+        catalog: &[CatalogEntry],
+    ) -> Result<(), BackupError> {
+        let unmarked = Vec::from_iter(catalog.iter().filter(|entry| !verified.contains(&entry.id)));
+        let damaged = if unmarked.is_empty() { BTreeSet::new() } else { self.damaged().await? };
+        for CatalogEntry { id, .. } in unmarked {
+            let markers =
+                Markers { verified: false, cataloged: true, damaged: damaged.contains(id) };
+            if BackupState::of(markers) == BackupState::Verified {
+                verified.insert(id.clone());
+            }
         }
         Ok(())
     }
@@ -120,7 +138,7 @@ impl Repository {
     }
 
     /// The IDs of the backups that a verification has ever found damaged.
-    pub(super) async fn damaged(&self) -> Result<BTreeSet<String>, BackupError> {
+    async fn damaged(&self) -> Result<BTreeSet<String>, BackupError> {
         Ok(self.list("damaged").await?.into_iter().map(|(id, _)| id).collect())
     }
 
@@ -146,7 +164,7 @@ impl Repository {
     /// # Errors
     /// Those of [`Self::manifest`].
     pub async fn hold(&self, id: &str) -> Result<(), BackupError> {
-        self.manifest(id).await?;
+        self.view_with(id, Paging::Eager).await?;
         self.mark(&self.hold_path(id)).await
     }
 

@@ -59,12 +59,13 @@ mod unreadable;
 mod versioning;
 
 pub use anchors::PACK_LEAVES;
-pub(crate) use erasures::ERASURES;
+pub(crate) use erasures::{BlindSpot, ERASURES};
 pub(crate) use identity::{ABANDON_EARLIER, IDENTITY};
 pub(crate) use io::or_replica;
 pub(crate) use listing::{CheckedListing, Listing};
 pub(crate) use objects::Stored;
-pub(crate) use pages::{PAGES, Paging};
+pub(crate) use pages::PAGES;
+pub use pages::Paging;
 pub use replicas::{BadCopy, CopyFault, Rewrite};
 pub(crate) use replicas::{COPY, DOCUMENTS};
 pub(crate) use unfinished::note_of;
@@ -88,7 +89,7 @@ use manifest_cache::ManifestCache;
 use object_index::ObjectIndex;
 use object_store::{ObjectMeta, ObjectStore, path::Path};
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     sync::{
         Arc, Mutex, MutexGuard, PoisonError,
         atomic::{AtomicU64, Ordering},
@@ -116,7 +117,7 @@ struct Thresholds {
     page_segments: usize,
     /// The number of objects from which a listing is reused.
     reused_objects: usize,
-    /// The number of paged segments from which a sparse manifest has placeholders.
+    /// The number of paged segments from which a sparse view leaves pages unloaded.
     sparse_segments: usize,
     /// The age up to which a verified backup of any size may stand in for a listing.
     assumed_age: Duration,
@@ -153,6 +154,8 @@ pub(crate) struct Caches {
     resized: Cache<(Path, u64), ()>,
     orders: Mutex<BTreeMap<OrderName, erasures::KnownOrder>>,
     orders_of_relatives: Mutex<Orders>,
+    /// The refusals that may keep erasure orders from this process.
+    blind_spots: Mutex<BTreeSet<erasures::BlindSpot>>,
     damage: Mutex<unreadable::Damage>,
     /// By the directory of their chain.
     indexes: Mutex<BTreeMap<Path, ObjectIndex>>,
@@ -226,6 +229,7 @@ impl Repository {
                 resized: Cache::new(RESIZED_CACHE_BYTES),
                 orders: Mutex::default(),
                 orders_of_relatives: Mutex::default(),
+                blind_spots: Mutex::default(),
                 damage: Mutex::default(),
                 indexes: Mutex::default(),
                 listing_locks: Mutex::default(),
@@ -375,7 +379,12 @@ impl Repository {
     /// # Errors
     /// [`BackupError::Key`], if there is none or another one.
     pub(crate) fn key_of(&self, object: &Object) -> Result<Option<&BackupKey>, BackupError> {
-        let Some(needed) = object.key else { return Ok(None) };
+        self.key_with(object.key)
+    }
+
+    /// As [`Self::key_of`], for the ID of a key.
+    pub(crate) fn key_with(&self, id: Option<KeyId>) -> Result<Option<&BackupKey>, BackupError> {
+        let Some(needed) = id else { return Ok(None) };
         let key = self.find_key(needed);
         let wrong = || BackupError::Key { needed, given: self.key_id() };
         key.ok_or_else(wrong).map(Some)

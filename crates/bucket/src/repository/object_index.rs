@@ -8,11 +8,7 @@
 //! recently verified backup are intact, and list only once they meet damage.
 
 use super::{Paging, Repository, Stored, page_index::PageIndex};
-use crate::{
-    BackupError,
-    key::KeyId,
-    manifest::{Manifest, Object},
-};
+use crate::{BackupError, key::KeyId, manifest::Object, view::ManifestView};
 use cretoai_types::Hash;
 use futures::{FutureExt, StreamExt, TryStreamExt, future::BoxFuture};
 use object_store::{GetOptions, ObjectStore};
@@ -224,7 +220,7 @@ impl Repository {
     /// Returns the objects of the newest verified backup, unless it is old or any backup is damaged.
     async fn verified_objects(&self) -> Result<Option<Objects>, BackupError> {
         let (mut newest, mut pages) = (None, BTreeSet::new());
-        let look = |manifest: Manifest, is_verified: bool| {
+        let look = |manifest: ManifestView, is_verified: bool| {
             pages.extend(manifest.pages.iter().map(|page| page.hash));
             if is_verified && manifest.lineage.key == self.key_id() {
                 newest = Some(manifest);

@@ -7,7 +7,8 @@ use super::{Paging, Repository, Stored, pages::CONCURRENCY};
 use crate::{
     BackupError,
     key::KeyId,
-    manifest::{MAX_PAGED, Manifest, Object, Page, Segment},
+    manifest::{MAX_PAGED, Object, Page, Segment},
+    view::ManifestView,
 };
 use cretoai_types::Hash;
 use futures::{StreamExt, stream};
@@ -53,7 +54,7 @@ fn saturated(size: u64) -> u32 {
 
 impl PageIndex {
     /// Takes the pages of a verified backup for intact, without knowing their objects.
-    pub(super) fn of_verified(manifest: &Manifest) -> Self {
+    pub(super) fn of_verified(manifest: &ManifestView) -> Self {
         let intact = manifest.pages.iter().map(|page| (page.hash, (*page, manifest.lineage.key)));
         Self { intact: intact.collect(), ..Self::default() }
     }
@@ -62,7 +63,7 @@ impl PageIndex {
     /// caller passes each listed object to [`Self::set`], and then calls [`Self::finish`].
     pub(super) async fn read(repository: &Repository) -> Result<Self, BackupError> {
         let mut pages = BTreeMap::new();
-        let look = |manifest: Manifest, _| {
+        let look = |manifest: ManifestView, _| {
             pages.extend(manifest.pages.iter().map(|page| (page.hash, *page)))
         };
         repository.visit_manifests(Paging::Lazy, look).await?;

@@ -3,16 +3,13 @@
 //!
 //! The chain hashes decide where a page ends. Writers thus agree on the pages without coordination,
 //! and expiry changes only the first ones.
-//!
-//! In memory, a page that is not loaded is one placeholder segment with that page's end and size.
-//! Such a manifest can be compared, extended and published; reading records needs their page.
 
 use super::{Repository, io::or_replica};
 use crate::{
     BackupError,
-    key::KeyId,
-    manifest::{MAX_OBJECT, Manifest, Object, Page, Segment, VERSION_3},
+    manifest::{MAX_OBJECT, Manifest, Page, Segment, VERSION_3},
     pack::pack,
+    view::{ManifestView, Part},
 };
 use cretoai_types::Hash;
 use futures::{StreamExt, TryStreamExt, stream};
@@ -25,10 +22,6 @@ const MAX_PAGE_BYTES: u64 = 4 << 20;
 pub(super) const CONCURRENCY: usize = 8;
 
 impl Page {
-    pub(super) const fn object(&self) -> Object {
-        Object { hash: self.hash, bytes: self.bytes, stored: self.stored, key: None }
-    }
-
     /// Describes the segments whose encoding has this hash and size, unless there is none.
     fn of(hash: Hash, bytes: u64, segments: &[Segment]) -> Option<Self> {
         let Segment { last, chain_hash, payloads, .. } = *segments.last()?;
@@ -46,55 +39,17 @@ impl Page {
             blocks,
         })
     }
-
-    const fn placeholder(&self, key: Option<KeyId>) -> Segment {
-        let Self { last, chain_hash, payloads, blocks, .. } = *self;
-        Segment { object: Object { key, ..self.object() }, last, chain_hash, payloads, blocks }
-    }
 }
 
 /// When the pages of a manifest are read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Paging {
+pub enum Paging {
     /// At once, so that the manifest counts as lost if one of them is.
     Eager,
     /// At once, apart from those of a large backup that the last listing showed to be intact.
     Sparse,
-    /// By [`Repository::load_range`].
+    /// By [`Repository::load_records`].
     Lazy,
-}
-
-impl Segment {
-    /// Returns the one of `pages` for which this is the placeholder.
-    pub(crate) fn page_in(&self, pages: &[Page]) -> Option<Page> {
-        let index = pages.binary_search_by_key(&self.last, |page| page.last).ok()?;
-        Some(pages[index]).filter(|page| page.placeholder(self.object.key) == *self)
-    }
-}
-
-impl Manifest {
-    /// Returns the page for which `segment` is the placeholder.
-    pub(crate) fn page_behind(&self, segment: &Segment) -> Option<Page> {
-        segment.page_in(&self.pages)
-    }
-
-    /// Whether it has the placeholder of this page.
-    pub(crate) fn has_placeholder(&self, page: &Page) -> bool {
-        let index = self.segments.partition_point(|segment| segment.last < page.last);
-        self.segments.get(index).is_some_and(|segment| self.page_behind(segment) == Some(*page))
-    }
-
-    /// The number of segments in its pages.
-    pub(crate) fn paged_segments(&self) -> usize {
-        self.pages.iter().map(|page| page.segments).fold(0, usize::saturating_add)
-    }
-
-    /// The index of the first segment after its pages.
-    pub(crate) fn first_unpaged(&self) -> usize {
-        self.pages
-            .last()
-            .map_or(0, |page| self.segments.partition_point(|segment| segment.last <= page.last))
-    }
 }
 
 fn encode(segments: &[Segment]) -> Vec<u8> {
@@ -102,31 +57,27 @@ fn encode(segments: &[Segment]) -> Vec<u8> {
     serde_json::to_vec(segments).unwrap_or_default()
 }
 
-/// Returns the full pages at the start of `segments`. The last segment is never in one, because the
-/// next backup may replace it. Fails with the first of the `unloaded` pages that has to be loaded,
-/// because it does not start at a boundary or ends the backup.
-fn split(segments: &[Segment], unloaded: &[Page], min: usize) -> Result<Vec<Page>, Page> {
-    let (mut pages, mut start) = (Vec::new(), 0);
-    for (end, segment) in (1..segments.len()).zip(segments) {
-        if let Some(page) = segment.page_in(unloaded) {
-            if end - start > 1 {
-                return Err(page);
-            }
-            pages.push(page);
-            start = end;
-            continue;
+/// Returns the full pages at the start of `parts`. The last segment is never in one, because the
+/// next backup may replace it. Fails with the first page that has to be loaded, because it does not
+/// start at a boundary or ends the backup.
+fn split(parts: &[Part], min: usize) -> Result<Vec<Page>, Page> {
+    let (mut pages, mut open) = (Vec::new(), Vec::new());
+    let Some((last, earlier)) = parts.split_last() else { return Ok(pages) };
+    for part in earlier {
+        match *part {
+            Part::Page(page, _) if open.is_empty() => pages.push(page),
+            Part::Page(page, _) => return Err(page),
+            _ => open.extend(part.segment()),
         }
-        let [low, high, ..] = segment.chain_hash.0;
+        let [low, high, ..] = part.end().chain_hash.0;
         let is_boundary = usize::from(u16::from_le_bytes([low, high])).is_multiple_of(min);
-        let count = end - start;
-        if (count >= min && is_boundary) || count >= 8 * min {
-            let content = encode(&segments[start..end]);
-            let (hash, bytes) = (Hash::of_bytes(&content), content.len() as u64);
-            pages.extend(Page::of(hash, bytes, &segments[start..end]));
-            start = end;
+        if (open.len() >= min && is_boundary) || open.len() >= 8 * min {
+            let content = encode(&open);
+            pages.extend(Page::of(Hash::of_bytes(&content), content.len() as u64, &open));
+            open.clear();
         }
     }
-    segments.last().and_then(|last| last.page_in(unloaded)).map_or(Ok(pages), Err)
+    last.page().map_or(Ok(pages), |page| Err(*page))
 }
 
 impl Repository {
@@ -135,21 +86,21 @@ impl Repository {
     }
 
     /// Stores the pages of a new manifest, and returns it in the form that names them.
-    pub(super) async fn paginate(&self, manifest: &Manifest) -> Result<Manifest, BackupError> {
+    pub(super) async fn paginate(&self, manifest: &ManifestView) -> Result<Manifest, BackupError> {
         let mut manifest = manifest.clone();
+        manifest.pages.clear();
         if manifest.version < VERSION_3 {
-            self.load_range(&mut manifest, 0..=u64::MAX).await?;
-            return Ok(Manifest { pages: Vec::new(), ..manifest });
+            self.load_if(&mut manifest, |_| true).await?;
+            return Ok(manifest.to_stored());
         }
         manifest.pages = loop {
-            match split(&manifest.segments, &manifest.pages, self.thresholds.page_segments) {
+            match split(&manifest.parts, self.thresholds.page_segments) {
                 Ok(pages) => break pages,
                 Err(needed) => self.load_if(&mut manifest, |page| *page == needed).await?,
             };
         };
         self.store_pages(&manifest, false).await?;
-        manifest.segments.drain(..manifest.first_unpaged());
-        Ok(manifest)
+        Ok(manifest.to_stored())
     }
 
     /// Writes the copies of a manifest's pages that the bucket lacks. Listed ones are read if their
@@ -157,7 +108,7 @@ impl Repository {
     /// `rereads`; the listing of the objects reads the others.
     pub(crate) async fn store_pages(
         &self,
-        manifest: &Manifest,
+        manifest: &ManifestView,
         rereads: bool,
     ) -> Result<(), BackupError> {
         if manifest.pages.is_empty() {
@@ -165,19 +116,22 @@ impl Repository {
         }
         let listed = self.list(PAGES).await?.into_iter();
         let sizes: BTreeMap<_, _> = listed.map(|(_, found)| (found.location, found.size)).collect();
-        let mut segments = &manifest.segments[..];
+        let mut parts = &manifest.parts[..];
         for page in &manifest.pages {
-            let (is_loaded, own) = (!manifest.has_placeholder(page), segments);
-            let count = if is_loaded { page.segments.min(segments.len()) } else { 1 };
-            segments = segments.get(count..).unwrap_or_default();
+            let (is_loaded, own) = (!manifest.has_unloaded(page), parts);
+            let count = if is_loaded { page.segments.min(parts.len()) } else { 1 };
+            parts = parts.get(count..).unwrap_or_default();
             let paths = self.page_paths(page);
             let [first, second] = paths.each_ref().map(|path| sizes.get(path).copied());
             let is_due = is_loaded && (rereads || self.caches.pages.get(&paths[0]).is_none());
             if first > Some(0) && first == second && !is_due {
                 continue;
             }
-            let content =
-                if is_loaded { encode(&own[..count]) } else { encode(&self.page(*page).await?) };
+            let content = if is_loaded {
+                encode(&Vec::from_iter(own[..count].iter().filter_map(Part::segment).copied()))
+            } else {
+                encode(&self.page(*page).await?)
+            };
             for path in paths {
                 if sizes.contains_key(&path) {
                     match self.get_at(path.clone(), &page.object()).await {
@@ -194,14 +148,14 @@ impl Repository {
         Ok(())
     }
 
-    /// Puts the segments of a stored manifest's pages, or their placeholders, before its own.
+    /// Returns the view of a stored manifest.
     pub(super) async fn load_pages(
         &self,
-        mut manifest: Manifest,
+        stored: Manifest,
         paging: Paging,
-    ) -> Result<Manifest, BackupError> {
-        let key = manifest.lineage.key;
-        manifest.segments.splice(..0, manifest.pages.iter().map(|page| page.placeholder(key)));
+    ) -> Result<ManifestView, BackupError> {
+        let (key, mut manifest) = (stored.lineage.key, ManifestView::of_stored(&stored));
+        drop(stored);
         if paging == Paging::Sparse && manifest.paged_segments() >= self.thresholds.sparse_segments
         {
             let index = self.index_for_pages().await?;
@@ -212,86 +166,80 @@ impl Repository {
         Ok(manifest)
     }
 
-    /// Replaces the placeholders that have any of these records, which shifts the indexes of later
-    /// segments. Returns whether there was one.
+    /// Loads the pages that have any of these records, which shifts the indexes of later parts.
+    /// Returns whether there was one.
     ///
     /// # Errors
     /// The bucket failed, or both copies of a page are lost.
-    pub async fn load_range(
+    pub async fn load_records(
         &self,
-        manifest: &mut Manifest,
+        manifest: &mut ManifestView,
         records: RangeInclusive<u64>,
     ) -> Result<bool, BackupError> {
-        let end = manifest.segments.partition_point(|segment| segment.last < *records.end());
-        let ends = *records.start()..=manifest.segments.get(end).map_or(u64::MAX, |end| end.last);
-        // A search asks for one record after another, so it must not scan all segments each time.
-        let pages =
-            &manifest.pages[manifest.pages.partition_point(|page| page.last < *ends.start())..];
-        let mut pages = pages.iter().take_while(|page| page.last <= *ends.end());
-        if !pages.any(|page| manifest.has_placeholder(page)) {
+        let (first, last) =
+            (manifest.index_of(*records.start()), manifest.index_of(*records.end()));
+        let ends = *records.start()..=manifest.parts.get(last).map_or(u64::MAX, Part::last);
+        // A search asks for one record after another, so it must not scan all parts each time.
+        if manifest.parts.iter().take(last + 1).skip(first).all(|part| part.page().is_none()) {
             return Ok(false);
         }
         self.load_if(manifest, |page| ends.contains(&page.last)).await
     }
 
-    /// Loads the pages for which only one of two backups has a placeholder, so that their segments
-    /// can be compared one by one.
+    /// Loads the pages that only one of two backups has as a part, so that their parts can
+    /// be compared one by one.
     pub(crate) async fn align(
         &self,
-        one: &mut Manifest,
-        other: &mut Manifest,
+        one: &mut ManifestView,
+        other: &mut ManifestView,
     ) -> Result<(), BackupError> {
-        self.load_if(one, |page| !other.has_placeholder(page)).await?;
-        self.load_if(other, |page| page.last >= one.first() && !one.has_placeholder(page)).await?;
+        self.load_if(one, |page| !other.has_unloaded(page)).await?;
+        self.load_if(other, |page| page.last >= one.first() && !one.has_unloaded(page)).await?;
         Ok(())
     }
 
-    /// As [`Self::load_range`], for the pages that `is_wanted` accepts.
+    /// As [`Self::load_records`], for the pages that `is_wanted` accepts.
     pub(crate) async fn load_if(
         &self,
-        manifest: &mut Manifest,
+        manifest: &mut ManifestView,
         is_wanted: impl Fn(&Page) -> bool,
     ) -> Result<bool, BackupError> {
-        let wanted: Vec<_> = (0..)
-            .zip(&manifest.segments)
-            .filter_map(|(index, segment)| {
-                Some((index, manifest.page_behind(segment).filter(&is_wanted)?))
-            })
+        let wanted: Vec<(usize, Page)> = (0..)
+            .zip(&manifest.parts)
+            .filter_map(|(index, part)| Some((index, part.page().copied().filter(&is_wanted)?)))
             .collect();
         if wanted.is_empty() {
             return Ok(false);
         }
         let pages = self.pages(wanted.iter().map(|(_, page)| *page).collect()).await?;
-        let (mut parts, mut next) = (Vec::new(), 0);
+        let added: usize = pages.iter().map(|page| page.len()).sum();
+        let (mut parts, mut next) = (Vec::with_capacity(manifest.parts.len() + added), 0);
         for ((index, named), page) in wanted.into_iter().zip(&pages) {
-            // Otherwise a forged page could name others, and expand without bound.
-            let before = manifest.pages
-                [..manifest.pages.partition_point(|other| other.last < named.last)]
-                .last();
-            if page.first().zip(before).is_some_and(|(first, before)| first.last <= before.last) {
+            let ends = page.first().zip(manifest.parts[..index].last());
+            if ends.is_some_and(|(first, before)| first.last <= before.last()) {
                 return Err(self.mismatch(&named));
             }
-            parts.extend([&manifest.segments[next..index], &page[..]]);
+            parts.extend_from_slice(&manifest.parts[next..index]);
+            parts.extend(page.iter().copied().map(Part::Object));
             next = index + 1;
         }
-        parts.push(&manifest.segments[next..]);
-        manifest.segments = parts.concat();
+        parts.extend_from_slice(&manifest.parts[next..]);
+        manifest.parts = parts;
         Ok(true)
     }
 
-    /// Returns the first segment that ends at or after `sequence`, also from behind a placeholder.
+    /// Returns the segment that holds `sequence`, also from a page that is not loaded.
     pub(crate) async fn segment_at(
         &self,
-        manifest: &Manifest,
+        manifest: &ManifestView,
         sequence: u64,
     ) -> Result<Option<Segment>, BackupError> {
-        let find = |segments: &[Segment]| {
-            segments.get(segments.partition_point(|segment| segment.last < sequence)).copied()
-        };
-        let found = find(&manifest.segments);
-        match found.and_then(|segment| manifest.page_behind(&segment)) {
-            Some(page) => Ok(find(&Box::pin(self.page(page)).await?)),
-            None => Ok(found),
+        match manifest.parts.get(manifest.index_of(sequence)) {
+            Some(Part::Page(page, _)) => {
+                let segments = Box::pin(self.page(*page)).await?;
+                Ok(segments.get(segments.partition_point(|it| it.last < sequence)).copied())
+            }
+            part => Ok(part.and_then(Part::segment).copied()),
         }
     }
 
@@ -363,16 +311,17 @@ mod tests {
     #![allow(clippy::unwrap_used)]
 
     use super::*;
+    use crate::manifest::Object;
 
     #[test]
     fn new_and_expired_segments_leave_the_pages_between_them_unchanged() {
         let segment = |last: u64| {
             let hash = Hash::of_bytes(&last.to_le_bytes());
             let object = Object { hash, bytes: 1, stored: 1, key: None };
-            Segment { object, last, chain_hash: hash, payloads: last, blocks: true }
+            Part::Object(Segment { object, last, chain_hash: hash, payloads: last, blocks: true })
         };
         let segments: Vec<_> = (1..=1_000).map(segment).collect();
-        let split = |segments, min| split(segments, &[], min).unwrap();
+        let split = |segments, min| split(segments, min).unwrap();
         let all = split(&segments, 8);
         assert!(all.len() > 40 && all.iter().all(|page| (8..=64).contains(&page.segments)));
         for cut in (1..300).step_by(17) {

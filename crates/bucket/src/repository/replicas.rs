@@ -3,11 +3,7 @@
 //! A copy is only ever overwritten after it has failed a read, and with bytes that have passed one.
 
 use super::{ERASURES, IDENTITY, Paging, REPLICAS, Repository, io::whole};
-use crate::{
-    BackupError,
-    erasure::OrderName,
-    manifest::{Manifest, Object},
-};
+use crate::{BackupError, erasure::OrderName, manifest::Object, view::ManifestView};
 use bytes::Bytes;
 use cretoai_archive_rules::copies::{Action, Side, action};
 use object_store::path::Path;
@@ -155,7 +151,7 @@ impl Repository {
     async fn backup_pairs(&self) -> Result<Pairs, BackupError> {
         let mut pairs = Pairs::new();
         for (backup, state) in self.counted(&self.backups_with(Paging::Lazy).await?).await? {
-            let manifest = match self.manifest_with(&backup.id, Paging::Lazy).await {
+            let manifest = match self.view_with(&backup.id, Paging::Lazy).await {
                 Err(error) if error.is_unreadable() => continue,
                 manifest => manifest?,
             };
@@ -243,7 +239,7 @@ impl Repository {
     pub(crate) async fn replicate_backup(
         &self,
         id: &str,
-        manifest: &Manifest,
+        manifest: &ManifestView,
     ) -> Result<(), BackupError> {
         for object in manifest.certificates() {
             let name = object.name();

@@ -1,7 +1,7 @@
 //! The progress of unfinished backups, from which the next attempt resumes.
 
 use super::{Paging, Repository, io::whole, manifests::MAX_MANIFEST};
-use crate::{BackupError, manifest::Manifest};
+use crate::{BackupError, manifest::Manifest, view::ManifestView};
 use cretoai_types::Hash;
 use object_store::{ObjectMeta, ObjectStoreExt, path::Path};
 
@@ -15,7 +15,7 @@ impl Repository {
     ///
     /// # Errors
     /// [`BackupError::Bucket`].
-    pub async fn note(&self, unfinished: &Manifest) -> Result<(), BackupError> {
+    pub(crate) async fn note_view(&self, unfinished: &ManifestView) -> Result<(), BackupError> {
         let path = self.note_path(&note_of(&unfinished.cluster));
         let unfinished = Box::pin(self.paginate(unfinished)).await?;
         let content = [unfinished.id().as_bytes(), b"\n".as_slice(), &unfinished.encode()].concat();
@@ -32,12 +32,16 @@ impl Repository {
         self.list("unfinished").await
     }
 
-    /// The note of an unfinished backup under this name, as a sparse manifest.
+    /// The note of an unfinished backup under this name.
     ///
     /// # Errors
     /// Those of [`Self::manifest`].
-    pub async fn noted(&self, name: &str) -> Result<Manifest, BackupError> {
-        self.load_pages(whole(|| self.noted_once(name)).await?, Paging::Sparse).await
+    pub(crate) async fn noted_view(
+        &self,
+        name: &str,
+        paging: Paging,
+    ) -> Result<ManifestView, BackupError> {
+        self.load_pages(whole(|| self.noted_once(name)).await?, paging).await
     }
 
     async fn noted_once(&self, name: &str) -> Result<Manifest, BackupError> {

@@ -8,10 +8,7 @@
 //! intact, and release 0.5, which would take it for damaged, ignores a mark with that name.
 
 use super::{Repository, io::whole};
-use crate::{
-    BackupError,
-    manifest::{Manifest, Object},
-};
+use crate::{BackupError, manifest::Object, view::ManifestView};
 use bytes::Bytes;
 use cretoai_archive_rules::copies::Failure;
 use object_store::{ObjectMeta, path::Path};
@@ -32,7 +29,7 @@ pub(super) struct Damage {
     unmarked: Marks,
     /// The objects that were read intact, but whose mark could not be removed.
     repaired: BTreeSet<Path>,
-    /// The names of the objects that looked lost since [`Repository::has_new_damage`] last ran.
+    /// The names of the objects that looked lost since [`Repository::has_met_damage`] last ran.
     pub(super) suspects: BTreeSet<String>,
 }
 
@@ -124,11 +121,11 @@ impl Repository {
     }
 
     /// Whether an object of `manifest` is marked, or has looked lost to this process since the last
-    /// call, or is behind the placeholder of a page that is no longer intact. It lists only the marks.
+    /// call, or is in an unloaded page that is no longer intact. It lists only the marks.
     ///
     /// # Errors
     /// [`BackupError::Bucket`].
-    pub async fn has_new_damage(&self, manifest: &Manifest) -> Result<bool, BackupError> {
+    pub async fn has_met_damage(&self, manifest: &ManifestView) -> Result<bool, BackupError> {
         let is_marked = self.has_marked_object(manifest).await?;
         let suspects = std::mem::take(&mut self.caches.damage().suspects);
         let is_suspect = |object: &Object| suspects.contains(&object.name());
@@ -136,7 +133,10 @@ impl Repository {
     }
 
     /// Whether an object of `manifest` is marked, or may be because its page is no longer intact.
-    pub(crate) async fn has_marked_object(&self, manifest: &Manifest) -> Result<bool, BackupError> {
+    pub(crate) async fn has_marked_object(
+        &self,
+        manifest: &ManifestView,
+    ) -> Result<bool, BackupError> {
         let marked = self.unreadable().await?;
         let own = marked.keys().filter(|path| path.prefix_matches(&self.root));
         let names: BTreeSet<&str> = own.map(object_name).collect();

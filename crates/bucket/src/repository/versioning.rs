@@ -1,7 +1,7 @@
 //! Object Lock and undeletion in versioned S3 buckets. Both cover the whole inventory.
 
-use super::Repository;
-use crate::{BackupError, inventory::Inventory, manifest::Manifest, verify::lineage};
+use super::{Paging, Repository};
+use crate::{BackupError, inventory::Inventory, verify::read_lineage, view::ManifestView};
 use cretoai_types::Hash;
 use jiff::Timestamp;
 use object_store::path::Path;
@@ -13,7 +13,7 @@ pub const LOCK_WARNING: &str = "Object Lock was not extended";
 impl Repository {
     /// Under S3 Object Lock, locks all that the ledger needs for as long as a backup's manifest:
     /// its objects, the older records, the cutoff, the client lists and the anchor logs.
-    pub async fn extend_locks(&self, id: &str, manifest: &Manifest) -> Result<(), String> {
+    pub async fn extend_locks_of(&self, id: &str) -> Result<(), String> {
         let Some(s3) = &self.s3 else { return Ok(()) };
         let refused = |why| {
             format!(
@@ -24,19 +24,23 @@ impl Repository {
         let Some(retention) = s3.retention(&self.manifest_path(id)).await.map_err(refused)? else {
             return Ok(());
         };
-        // The caller's manifest may be sparse, or name no pages yet.
-        let stored = self.manifest(id).await.map_err(|error| format!("{LOCK_WARNING}: {error}"))?;
+        let stored = self.view_with(id, Paging::Eager).await;
+        let stored = stored.map_err(|error| format!("{LOCK_WARNING}: {error}"))?;
         let mut own: Vec<_> = stored.objects().map(|object| self.object(&object.name())).collect();
         own.extend(stored.pages.iter().flat_map(|page| self.page_paths(page)));
         s3.extend(own, &retention).await.map_err(refused)?;
-        let others = self.other_paths(id, manifest).await;
+        let others = self.other_paths(id, stored).await;
         let others = others.map_err(|error| format!("{LOCK_WARNING} on older objects: {error}"))?;
         s3.extend(others, &retention).await.map_err(refused)
     }
 
-    async fn other_paths(&self, id: &str, manifest: &Manifest) -> Result<Vec<Path>, BackupError> {
-        let lineage = lineage(self, id, manifest).await?;
-        let inventory = Inventory::of_backup(self, manifest.clone(), lineage).await?;
+    async fn other_paths(
+        &self,
+        id: &str,
+        manifest: ManifestView,
+    ) -> Result<Vec<Path>, BackupError> {
+        let lineage = read_lineage(self, id, &manifest.lineage).await?;
+        let inventory = Inventory::up_to(self, manifest, lineage, Paging::Eager).await?;
         let mut paths = inventory.other_paths().await?;
         for chain in inventory.chain_ids() {
             paths.extend(self.of_chain(chain).anchor_paths().await?);
@@ -74,8 +78,9 @@ impl Repository {
 
     /// Returns the chains that this one continues, by the newest certificates that can be read.
     async fn ancestors(&self) -> Result<Vec<Hash>, BackupError> {
-        for backup in self.backups().await?.iter().rev().filter(|backup| backup.manifest.is_ok()) {
-            match lineage(self, &backup.id, &self.manifest(&backup.id).await?).await {
+        for backup in self.backups().await?.iter().rev() {
+            let Ok(summary) = &backup.manifest else { continue };
+            match read_lineage(self, &backup.id, &summary.lineage).await {
                 Ok(lineage) => {
                     let geneses = lineage.0.iter().map(|chain| &chain.genesis.genesis);
                     let origins = geneses.filter_map(|genesis| genesis.origin.as_ref());

@@ -2,12 +2,13 @@
 
 use crate::{
     BackupError,
-    manifest::{Manifest, Position, Segment, Summary, owner},
+    manifest::{Position, Summary, owner},
     map::{Candidate, RecordMap},
     repository::{Paging, Repository},
     span::Span,
-    timeline::Timeline,
+    timeline::TimelineView,
     verify::Check,
+    view::ManifestView,
 };
 use cretoai_archive_rules::{map::Ledger, restore::stand_in};
 use std::{collections::BTreeSet, iter::empty, sync::Arc};
@@ -16,7 +17,7 @@ use tracing::info;
 /// Returns the backups of the timeline's cluster that count, the preferred one last.
 async fn usable_backups(
     repository: &Repository,
-    timeline: &Timeline,
+    timeline: &TimelineView,
 ) -> Result<Vec<(String, Summary)>, BackupError> {
     let backups = repository.counted(&repository.backups_with(Paging::Lazy).await?).await?;
     let cluster = owner(&timeline.manifest.cluster);
@@ -32,7 +33,7 @@ async fn usable_backups(
 /// Returns the sequence of the cutoff of the timeline's cluster, or 0.
 pub(super) async fn last_expired(
     repository: &Repository,
-    timeline: &Timeline,
+    timeline: &TimelineView,
 ) -> Result<u64, BackupError> {
     Ok(repository.cutoff(&timeline.manifest.cluster).await?.map_or(0, |cutoff| cutoff.sequence))
 }
@@ -41,13 +42,13 @@ pub(super) async fn last_expired(
 /// earlier records have expired.
 pub(super) async fn open_earlier(
     repository: &Repository,
-    timeline: &Timeline,
-) -> Result<Option<Timeline>, BackupError> {
+    timeline: &TimelineView,
+) -> Result<Option<TimelineView>, BackupError> {
     let expired = last_expired(repository, timeline).await?;
     let usable = usable_backups(repository, timeline).await?;
     let backups = usable.iter().map(|(id, summary)| (id, summary.first..=summary.sequence));
     let Some(id) = stand_in(backups, timeline.manifest.first(), expired) else { return Ok(None) };
-    let mut earlier = Timeline::open_paged(repository, id, Paging::Lazy).await?;
+    let mut earlier = TimelineView::load_across_gaps(repository, id, Paging::Lazy).await?;
     earlier.is_latest = true;
     prepend_earlier(repository, &mut earlier).await?;
     Ok(Some(earlier))
@@ -57,7 +58,7 @@ pub(super) async fn open_earlier(
 /// unless they have expired.
 pub(super) async fn prepend_earlier(
     repository: &Repository,
-    timeline: &mut Timeline,
+    timeline: &mut TimelineView,
 ) -> Result<(), BackupError> {
     if !crate::guard!(RestoreJoinsBackups) {
         return Ok(());
@@ -71,7 +72,9 @@ pub(super) async fn prepend_earlier(
     let mut map = RecordMap::new(timeline.manifest.chain_id, ledger, empty(), candidates);
     // Until they are reversed, the segments are newest first, and count only their own payloads.
     let (mut segments, mut start) = (Vec::new(), None);
-    while let Some(span) = map.next_object().await? {
+    while let Some(span) = map.next_object().await?
+        && let Some(object) = span.object()
+    {
         // The newest object is read in any case, because the caller may just have found it lost.
         let payloads = match span.payloads.filter(|_| !segments.is_empty()) {
             Some(payloads) => payloads,
@@ -84,8 +87,8 @@ pub(super) async fn prepend_earlier(
                 payloads => payloads?,
             },
         };
-        timeline.joints.extend(span.payloads.is_none().then_some(span.segment.last));
-        segments.push(Segment { payloads, ..span.segment });
+        timeline.joints.extend(span.payloads.is_none().then_some(span.last));
+        segments.push(span.segment(object, payloads));
         start = position_before(&span);
     }
     if segments.is_empty() {
@@ -97,7 +100,7 @@ pub(super) async fn prepend_earlier(
         total = total.saturating_add(segment.payloads);
         segment.payloads = total;
     }
-    repository.load_range(&mut timeline.manifest, 0..=u64::MAX).await?;
+    repository.load_records(&mut timeline.manifest, 0..=u64::MAX).await?;
     timeline.manifest.prepend(start, &segments);
     info!(first = timeline.manifest.first(), "taking earlier records from other backups");
     Ok(())
@@ -107,20 +110,20 @@ pub(super) async fn prepend_earlier(
 /// no listing about them, because the restore reads each one anyway.
 async fn candidates(
     repository: &Repository,
-    timeline: &Timeline,
+    timeline: &TimelineView,
     last: u64,
 ) -> Result<Vec<Candidate>, BackupError> {
     let (source, mut seen, mut all) = (Arc::new(repository.clone()), BTreeSet::new(), Vec::new());
     let mut usable = usable_backups(repository, timeline).await?;
     usable.retain(|(_, summary)| summary.first <= last);
     for (rank, (id, _)) in (1..).zip(usable.into_iter().rev()) {
-        let manifest = match repository.manifest_with(&id, Paging::Lazy).await {
+        let manifest = match repository.view_with(&id, Paging::Lazy).await {
             // Pruning may have removed it since the listing.
             Err(error) if error.is_unreadable() => continue,
             manifest => manifest?,
         };
         for span in Span::of_manifest(&source, &manifest) {
-            if span.first <= last && seen.insert((span.first, span.segment.object.name())) {
+            if span.first <= last && seen.insert((span.first, span.path())) {
                 all.push(Candidate { span, rank });
             }
         }
@@ -135,17 +138,16 @@ fn position_before(span: &Span) -> Option<Position> {
 }
 
 /// Replays the records of a span, whose object may have more, and returns their number of payloads.
-async fn count_payloads(timeline: &Timeline, span: &Span) -> Result<u64, BackupError> {
+async fn count_payloads(timeline: &TimelineView, span: &Span) -> Result<u64, BackupError> {
     let damaged = |why: String| BackupError::Damaged { object: span.to_string(), why };
     let content = span.download().await?;
     // The timeline's certificates also prove these records, even if the backup has lost its own.
     let from_span =
-        Manifest { start: position_before(span), ..timeline.manifest.with_segments(Vec::new()) };
-    let check = Check::begin(&timeline.id, &from_span, &timeline.lineage)?;
-    let replayed =
-        content.clip(0..=span.segment.last).and_then(|records| check.position_after(&records));
+        ManifestView { start: position_before(span), ..timeline.manifest.with_parts(Vec::new()) };
+    let check = Check::of(&timeline.id, &from_span, &timeline.lineage)?;
+    let replayed = content.clip(0..=span.last).and_then(|records| check.position_after(&records));
     let end = replayed.map_err(|why| damaged(why.to_string()))?;
-    if (end.sequence, end.chain_hash) != (span.segment.last, span.segment.chain_hash) {
+    if (end.sequence, end.chain_hash) != (span.last, span.chain_hash) {
         return Err(damaged("it has another chain hash".to_owned()));
     }
     Ok(end.payloads)

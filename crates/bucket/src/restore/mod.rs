@@ -4,7 +4,8 @@
 //! bucket, this program or another node. An interrupted restore continues at the progress of each
 //! node. `latest` starts after the newest records that have no intact copy, and says so. Any
 //! restore starts after the entries that only the erasure orders which it leaves out hide.
-//! [`preflight()`] tells a person about both beforehand.
+//! [`preflight()`] tells a person about both beforehand. [`cretoai_archive_rules::restore`] has
+//! the rules.
 
 mod earlier;
 mod preflight;
@@ -20,12 +21,13 @@ use crate::{
     inventory::timeline_orders,
     point::{Mark, Point},
     repository::{Paging, Repository},
-    timeline::{Retained, Timeline},
+    timeline::{Retained, Timeline, TimelineView},
     verify::{Check, Verified, expect},
 };
 use async_trait::async_trait;
 use bytes::Bytes;
 use cretoai_archive::{Blocks, Lineage};
+use cretoai_archive_rules::restore::Start;
 use cretoai_control::{
     archive::{ArchiveClient, RestorePlan, Restored, SEGMENT},
     client::ControlError,
@@ -86,53 +88,55 @@ pub async fn restore(
     point: Option<Point>,
     nodes: Vec<ArchiveClient>,
 ) -> Result<Verified, BackupError> {
-    let timeline = open_lazily(repository, id, expected).await?;
-    restore_timeline(repository, timeline, point, Retained::default(), nodes).await
+    let timeline = open_view(repository, id, expected, Paging::Lazy).await?;
+    restore_view(repository, timeline, point, Retained::default(), sinks(nodes)).await
 }
 
-/// The timeline that a restore of `id` reads. With `expected`, it must end at that chain hash.
-///
-/// # Errors
-/// Those of [`Timeline::open`].
+fn sinks(nodes: Vec<ArchiveClient>) -> Vec<Box<dyn RestoreSink>> {
+    nodes.into_iter().map(|node| Box::new(node) as Box<dyn RestoreSink>).collect()
+}
+
+/// As [`open_view`], with all pages loaded and a placeholder for each gap.
+#[deprecated(note = "placeholders pose as segments; use `open_view`")]
 pub async fn open(
     repository: &Repository,
     id: &str,
     expected: Option<Hash>,
 ) -> Result<Timeline, BackupError> {
-    open_paged(repository, id, expected, Paging::Eager).await
+    open_view(repository, id, expected, Paging::Eager).await.map(Timeline::of)
 }
 
-/// As [`open`], for a timeline that is only passed to [`restore_timeline`] or [`restore_into`].
-/// They load those pages of its manifest that they need.
-///
-/// # Errors
-/// Those of [`Timeline::open`].
+/// As [`open_view`], with a placeholder for each page and each gap.
+#[deprecated(note = "placeholders pose as segments; use `open_view`")]
 pub async fn open_lazily(
     repository: &Repository,
     id: &str,
     expected: Option<Hash>,
 ) -> Result<Timeline, BackupError> {
-    open_paged(repository, id, expected, Paging::Lazy).await
+    open_view(repository, id, expected, Paging::Lazy).await.map(Timeline::of)
 }
 
-async fn open_paged(
+/// Returns the timeline that a restore of `id` reads. With `expected`, it must end at that chain
+/// hash. A restore loads the pages that it needs.
+///
+/// # Errors
+/// Those of [`TimelineView::load`].
+pub async fn open_view(
     repository: &Repository,
     id: &str,
     expected: Option<Hash>,
     paging: Paging,
-) -> Result<Timeline, BackupError> {
+) -> Result<TimelineView, BackupError> {
     // Naming the chain hash selects one history.
     let trust = repository.trust();
     let trust = Trust { confirmed: expected.or(trust.confirmed), ..trust };
-    let timeline = Timeline::open_paged(&repository.clone().with_trust(trust), id, paging).await?;
+    let timeline =
+        TimelineView::load_across_gaps(&repository.clone().with_trust(trust), id, paging).await?;
     expect(&timeline.id, &timeline.manifest, expected)?;
     Ok(timeline)
 }
 
-/// Like [`restore`], but starts at the records that `retained` keeps.
-///
-/// # Errors
-/// [`BackupError`]. The same call continues the restore.
+/// As [`restore_view`], for a [`Timeline`] and the clients of nodes.
 pub async fn restore_timeline(
     repository: &Repository,
     timeline: Timeline,
@@ -140,14 +144,10 @@ pub async fn restore_timeline(
     retained: Retained,
     nodes: Vec<ArchiveClient>,
 ) -> Result<Verified, BackupError> {
-    let nodes = nodes.into_iter().map(|node| Box::new(node) as Box<dyn RestoreSink>).collect();
-    restore_into(repository, timeline, point, retained, nodes).await
+    restore_into(repository, timeline, point, retained, sinks(nodes)).await
 }
 
-/// Like [`restore_timeline`], for any kind of node.
-///
-/// # Errors
-/// [`BackupError`]. The same call continues the restore.
+/// As [`restore_view`], for a [`Timeline`].
 pub async fn restore_into(
     repository: &Repository,
     timeline: Timeline,
@@ -155,9 +155,30 @@ pub async fn restore_into(
     retained: Retained,
     nodes: Vec<Box<dyn RestoreSink>>,
 ) -> Result<Verified, BackupError> {
-    let own_first = timeline.manifest.first();
-    let Selection { mut source, mark, checkpoint, first } =
-        Selection::select(repository, timeline, point, retained).await?;
+    restore_view(repository, timeline.to_view(), point, retained, nodes).await
+}
+
+/// As [`restore`], for any kind of node. It starts at the records that `retained` keeps.
+///
+/// # Errors
+/// [`BackupError`]. The same call continues the restore.
+pub async fn restore_view(
+    repository: &Repository,
+    timeline: TimelineView,
+    point: Option<Point>,
+    retained: Retained,
+    nodes: Vec<Box<dyn RestoreSink>>,
+) -> Result<Verified, BackupError> {
+    execute(Selection::select(repository, timeline, point, retained).await?, nodes).await
+}
+
+/// Sends the selected records to the nodes.
+async fn execute(
+    selection: Selection,
+    nodes: Vec<Box<dyn RestoreSink>>,
+) -> Result<Verified, BackupError> {
+    let Selection { mut source, mark, checkpoint, first, own_first, retained } = selection;
+    let repository = &source.repository.clone();
     let end = checkpoint.state.sequence.0;
     let mut orders = timeline_orders(repository, &source.timeline, first).await?;
     orders.ends.insert(source.timeline.manifest.chain_id, end);
@@ -165,22 +186,15 @@ pub async fn restore_into(
     last_hidden(&orders, first, end)?;
     let lineage = source.timeline.lineage.clone().up_to(checkpoint);
     let mut targets = try_join_all(nodes.into_iter().map(|node| begin(node, &lineage))).await?;
-    // The start that retention selects moves as `latest` grows. A node that has records from an
-    // earlier attempt keeps its start, so it needs everything after them.
-    let resumed = targets.iter().map(|target| target.sequence).filter(|it| *it > 0).min();
-    let first = resumed.map_or(first, |sequence| first.min(sequence + 1));
-    // A node does not say where its records start, so it may have any of the backup's.
-    if resumed.is_some()
-        && let Some(hidden) =
-            last_hidden(&orders, first.min(source.timeline.manifest.first()), end)?
-    {
-        return Err(BackupError::Settings(format!(
+    let progress = targets.iter().map(|target| target.sequence);
+    let start = Start::new(source.timeline.manifest.first(), first, progress);
+    let hidden = last_hidden(&orders, start.exposed, end)?;
+    let first = start.after(hidden).map_err(|hidden| {
+        BackupError::Settings(format!(
             "the restore cannot be resumed, because a node may already have record {hidden}, of \
              which a later order hides an entry; give the nodes empty volumes"
-        )));
-    }
-    let hidden = last_hidden(&orders, first, end)?;
-    let first = hidden.map_or(first, |hidden| hidden + 1);
+        ))
+    })?;
     let scope = PlanScope { retained, end, hides_entries: orders.has_kept_hide(first) };
     source.load(first..=end).await?;
     let skipped = source.index_of(first);
@@ -189,7 +203,7 @@ pub async fn restore_into(
     let mut warnings = Vec::new();
     if crate::guard!(RestoreSkipsHoles, source.timeline.is_latest) {
         // A volume that is too small is refused before anything is read.
-        if resumed.is_none() {
+        if !start.is_resumed {
             plan_all(&mut targets, &source.timeline, scope).await?;
         }
         warnings.extend(skip_holes(&mut source, own_first, first..=end).await?);
@@ -215,9 +229,10 @@ pub async fn restore_into(
              tells whether the bucket has the older records"
         ));
     }
-    if source.timeline.is_latest && point.is_none() {
+    if source.timeline.is_latest && mark.is_none() {
         warnings.extend(source.timeline.unverified_notice(repository).await?);
     }
+    warnings.extend(repository.unseen_orders_warning());
     let warning = (!warnings.is_empty()).then(|| warnings.join("; "));
     plan_all(&mut targets, &source.timeline, scope).await?;
     let check = send(&source, end, targets).await?;
@@ -239,20 +254,23 @@ pub async fn restore_into(
 }
 
 /// The records that a restore is to send.
-struct Selection<'a> {
-    source: Source<'a>,
+struct Selection {
+    source: Source,
     /// The point that was found, unless the whole timeline is restored.
     mark: Option<Mark>,
     /// The certificate of the last record.
     checkpoint: CheckpointCertificate,
     /// The first record that retention keeps.
     first: u64,
+    /// The first record of the backup that was opened. Earlier ones are from other backups.
+    own_first: u64,
+    retained: Retained,
 }
 
-impl<'a> Selection<'a> {
+impl Selection {
     async fn select(
-        repository: &'a Repository,
-        timeline: Timeline,
+        repository: &Repository,
+        timeline: TimelineView,
         point: Option<Point>,
         retained: Retained,
     ) -> Result<Self, BackupError> {
@@ -269,15 +287,16 @@ impl<'a> Selection<'a> {
                             BackupError::Unreadable { .. } | BackupError::Gap { .. }
                         )) =>
             {
-                select(Box::pin(open(repository, LATEST, expected)).await?).await
+                select(Box::pin(open_view(repository, LATEST, expected, Paging::Eager)).await?)
+                    .await
             }
             selection => selection,
         }
     }
 
     async fn new(
-        repository: &'a Repository,
-        mut timeline: Timeline,
+        repository: &Repository,
+        mut timeline: TimelineView,
         point: Option<Point>,
         retained: Retained,
     ) -> Result<Self, BackupError> {
@@ -321,6 +340,8 @@ impl<'a> Selection<'a> {
             source,
             mark,
             checkpoint,
+            own_first,
+            retained,
         })
     }
 }
@@ -342,7 +363,7 @@ fn last_hidden(orders: &Orders, first: u64, end: u64) -> Result<Option<u64>, Bac
 /// that. A node cannot skip records once it has some, so this reads them all before any is sent.
 /// The records before `own_first` are from other backups.
 async fn skip_holes(
-    source: &mut Source<'_>,
+    source: &mut Source,
     mut own_first: u64,
     records: RangeInclusive<u64>,
 ) -> Result<Option<String>, BackupError> {
@@ -381,7 +402,7 @@ struct PlanScope {
 
 async fn plan_all(
     targets: &mut [Target],
-    timeline: &Timeline,
+    timeline: &TimelineView,
     scope: PlanScope,
 ) -> Result<(), BackupError> {
     try_join_all(targets.iter_mut().map(|target| plan(target, timeline, scope))).await?;
@@ -408,19 +429,19 @@ fn last_checkpoint(id: &str, lineage: &Lineage) -> Result<CheckpointCertificate,
 
 /// Sends each node the records up to `end` that it lacks. Returns the replay of those records.
 async fn send<'a>(
-    source: &'a Source<'_>,
+    source: &'a Source,
     end: u64,
     mut targets: Vec<Target>,
 ) -> Result<Check<'a>, BackupError> {
     let manifest = &source.timeline.manifest;
     let done = targets.iter().map(|target| target.sequence).min().unwrap_or_default();
     // The segment with the end is always read, because the result names its time.
-    let skipped = manifest.segments.partition_point(|it| it.last <= done && it.last < end);
+    let skipped = manifest.count_through(done).min(manifest.index_of(end));
     let (mut check, mut batch) = (source.check_from(skipped)?, Vec::new());
-    let mut contents = pin!(source.read_all(skipped..manifest.segments.len()));
+    let mut contents = pin!(source.read_all(skipped..manifest.parts.len()));
     let mut batched = 0;
-    while let Some((index, content)) = contents.next().await {
-        let (segment, content) = (manifest.segments[index], content?);
+    while let Some((_, read)) = contents.next().await {
+        let (segment, content) = read?;
         check.take(&segment, &content, drop)?;
         let last = segment.last.min(end);
         if content.blocks {
@@ -457,11 +478,11 @@ async fn begin(client: Box<dyn RestoreSink>, lineage: &Lineage) -> Result<Target
 /// Sends a node the plan. It refuses one that does not fit its volume or its records.
 async fn plan(
     target: &mut Target,
-    timeline: &Timeline,
+    timeline: &TimelineView,
     PlanScope { retained, end, hides_entries }: PlanScope,
 ) -> Result<(), BackupError> {
     let manifest = &timeline.manifest;
-    let count = |sequence: u64| manifest.segments.partition_point(|it| it.last <= sequence);
+    let count = |sequence| manifest.count_through(sequence);
     let (bytes, payloads) = manifest.volume(count(target.sequence.min(end))..count(end));
     let (mut first, sealed) = (manifest.first(), manifest.has_blocks());
     if retained != Retained::default() {

@@ -4,14 +4,17 @@
 //! [`preflight`] therefore repeats its checks for a while. The restore command and the kubectl
 //! plugin both call it, so that they announce and refuse the same things.
 
-use super::{Selection, last_hidden, open_lazily};
+use super::{Selection, execute, last_hidden, open_view, sinks};
 use crate::{
     BackupError,
     inventory::{Inventory, timeline_orders},
     point::Point,
-    repository::Repository,
-    timeline::{Retained, Timeline},
+    repository::{Paging, Repository},
+    timeline::{Retained, TimelineView},
+    verify::Verified,
 };
+use cretoai_archive_rules::restore::{Observation, Plan, plan};
+use cretoai_control::archive::ArchiveClient;
 use cretoai_types::Hash;
 use std::{fmt, ops::RangeInclusive, str::FromStr, time::Duration};
 use tokio::time::{Instant, sleep};
@@ -98,8 +101,8 @@ impl Request {
 pub struct Preflight {
     /// The directory of the chain.
     pub repository: Repository,
-    /// The timeline to pass to [`super::restore_timeline`].
-    pub timeline: Timeline,
+    /// The timeline of the requested backup.
+    pub timeline: TimelineView,
     /// The records that the nodes would get.
     pub records: RangeInclusive<u64>,
     /// The records that the restore needs and the bucket lacks, oldest first.
@@ -107,15 +110,18 @@ pub struct Preflight {
     /// The last record with an entry that the nodes would not know to hide, unless an earlier
     /// restore has already left out the order. The restore only warns of that.
     hidden: Option<u64>,
+    selection: Selection,
 }
 
 impl Preflight {
     async fn run(repository: Repository, request: &Request) -> Result<Self, BackupError> {
-        let timeline = open_lazily(&repository, &request.id, request.chain_hash).await?;
-        let Selection { source, checkpoint, first, .. } =
+        let timeline =
+            open_view(&repository, &request.id, request.chain_hash, Paging::Lazy).await?;
+        let selection =
             Selection::select(&repository, timeline.clone(), request.point, request.limits())
                 .await?;
-        let (selected, last) = (source.timeline, checkpoint.state.sequence.0);
+        let selected = &selection.source.timeline;
+        let (first, last) = (selection.first, selection.checkpoint.state.sequence.0);
         let chain_id = selected.manifest.chain_id;
         if let Some(end) = request.end.filter(|end| end.chain_id == chain_id && end.sequence > last)
         {
@@ -126,14 +132,14 @@ impl Preflight {
             )));
         }
         let needed = if request.needs_whole_history() { 1 } else { first };
-        let mut orders = timeline_orders(&repository, &selected, needed).await?;
+        let mut orders = timeline_orders(&repository, selected, needed).await?;
         orders.ends.insert(chain_id, last);
         if request.needs_whole_history() {
             // A history reader serves nothing while one order is lost.
             orders.check(needed)?;
         }
         let hidden = last_hidden(&orders, first, last)?;
-        let mut holes = match Box::pin(holes(&repository, &timeline)).await {
+        let holes = match Box::pin(holes(&repository, &timeline)).await {
             // Credentials for a restore may allow reading alone.
             Err(error) if !request.needs_whole_history() => {
                 warn!(%error, "cannot list the history, so only the restore can find a hole");
@@ -141,21 +147,28 @@ impl Preflight {
             }
             holes => holes?,
         };
-        holes.retain(|(hole, _)| *hole.end() >= needed && *hole.start() <= last);
-        let skipped = holes.iter().filter(|_| timeline.is_latest).map(|(hole, _)| *hole.end());
-        let first = skipped.chain(hidden).map(|skipped| skipped + 1).fold(first, u64::max);
-        let missing = holes.into_iter().filter(|(_, is_accepted)| !is_accepted);
-        let missing = missing.map(|(hole, _)| hole);
-        // An order can reach a replica before its record does.
         let wants_all =
             timeline.is_latest && request.point.is_none() && request.chain_hash.is_none();
-        let ahead = orders.last_recorded_by(chain_id).filter(|order| wants_all && *order > last);
-        let missing = missing.chain(ahead.map(|order| last + 1..=order)).collect();
         let origins = selected.lineage.0.iter().filter_map(|it| it.genesis.genesis.origin.as_ref());
         let ancestors = Vec::from_iter(origins.map(|origin| origin.chain_id));
-        let inherited = orders.kept_or_recorded_by(&ancestors).last_hidden_by_discarded(1)?;
-        let hidden = hidden.filter(|hidden| Some(*hidden) > inherited);
-        Ok(Self { repository, timeline, records: first..=last, missing, hidden })
+        let Plan { records, missing, unaccepted } = plan(Observation {
+            records: first..=last,
+            needed,
+            is_latest: timeline.is_latest,
+            holes,
+            hidden,
+            hidden_earlier: orders.kept_or_recorded_by(&ancestors).last_hidden_by_discarded(1)?,
+            last_order: orders.last_recorded_by(chain_id).filter(|_| wants_all),
+        });
+        Ok(Self { repository, timeline, records, missing, hidden: unaccepted, selection })
+    }
+
+    /// Sends the records that were selected to the nodes.
+    ///
+    /// # Errors
+    /// [`BackupError`]. The same request continues the restore.
+    pub async fn restore(self, nodes: Vec<ArchiveClient>) -> Result<Verified, BackupError> {
+        execute(self.selection, sinks(nodes)).await
     }
 
     /// Names the missing records, and the last sequence before them.
@@ -197,18 +210,15 @@ impl Preflight {
             }
         }
         match self.hidden {
-            // A short restore has asked for nodes without the older records.
-            Some(hidden) if !request.starts_after_hidden && request.newest.is_none() => {
-                refuse(format!(
-                    "this restore leaves out the erasure order for an entry of record {hidden}, so \
+            Some(hidden) if !request.starts_after_hidden => refuse(format!(
+                "this restore leaves out the erasure order for an entry of record {hidden}, so \
                      the nodes would publish it again. Restore a chain and a point that have the \
                      order, or a point before the hidden entries. Or pass --start-after-hidden \
                      (spec.bootstrap.recovery.startAfterHidden): the nodes then get only records \
                      {} to {}, and only a history reader serves the older ones",
-                    self.records.start(),
-                    self.records.end()
-                ))
-            }
+                self.records.start(),
+                self.records.end()
+            )),
             _ => Ok(()),
         }
     }
@@ -217,19 +227,11 @@ impl Preflight {
 /// Lists the ledger's holes up to the timeline's end, each with whether its loss was accepted.
 async fn holes(
     repository: &Repository,
-    timeline: &Timeline,
+    timeline: &TimelineView,
 ) -> Result<Vec<(RangeInclusive<u64>, bool)>, BackupError> {
     let inventory = Inventory::open_sparse(repository).await?;
-    let holes = inventory.holes().into_iter();
-    let mut holes = Vec::from_iter(holes.map(|hole| (hole.first..=hole.last, hole.accepted)));
-    let mut reached = inventory.last();
-    for increment in &timeline.increments {
-        if increment.first > reached + 1 {
-            holes.push((reached + 1..=increment.first - 1, false));
-        }
-        reached = reached.max(increment.last);
-    }
-    Ok(holes)
+    let holes = inventory.holes().into_iter().chain(inventory.gaps_of(timeline));
+    Ok(holes.map(|hole| (hole.first..=hole.last, hole.accepted)).collect())
 }
 
 /// Whether an object that has yet to reach a replica can cause this error.

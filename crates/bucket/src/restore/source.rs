@@ -5,10 +5,11 @@ use crate::{
     BackupError,
     content::{Content, Fault},
     inventory::Inventory,
+    manifest::Segment,
     point::{Mark, Point, Search},
     readahead::read_ahead,
     repository::{Paging, Repository},
-    timeline::Timeline,
+    timeline::TimelineView,
     verify::Check,
 };
 use cretoai_archive_rules::restore::closer_ends;
@@ -26,39 +27,43 @@ use tracing::warn;
 /// The copies of a segment's records that are tried after its own object.
 const MAX_COPIES: usize = 3;
 
+/// A segment, and its records. They are not verified yet.
+type Read = (Segment, Content);
+
 /// A timeline. For `latest`, other copies in the bucket stand in for its lost objects.
-pub(super) struct Source<'a> {
-    repository: &'a Repository,
-    pub(super) timeline: Timeline,
+pub(super) struct Source {
+    pub(super) repository: Repository,
+    pub(super) timeline: TimelineView,
     inventory: Mutex<Option<Inventory>>,
     /// The kept records of the segments whose start was cut off, by their last sequence.
-    clipped: BTreeMap<u64, Content>,
+    clipped: BTreeMap<u64, Read>,
 }
 
-impl<'a> Source<'a> {
-    pub(super) fn new(repository: &'a Repository, timeline: Timeline) -> Self {
+impl Source {
+    pub(super) fn new(repository: &Repository, timeline: TimelineView) -> Self {
+        let repository = repository.clone();
         Self { repository, timeline, inventory: Mutex::default(), clipped: BTreeMap::new() }
     }
 
     /// Returns the index of the segment that holds `sequence`.
     pub(super) fn index_of(&self, sequence: u64) -> usize {
-        self.timeline.manifest.segments.partition_point(|segment| segment.last < sequence)
+        self.timeline.manifest.index_of(sequence)
     }
 
     /// Returns the last sequence before the segment `index`.
     pub(super) fn sequence_before(&self, index: usize) -> u64 {
-        self.timeline.manifest.before(index).map_or(0, |position| position.sequence)
+        self.timeline.manifest.sequence_before(index)
     }
 
     /// Loads the pages with these records, which shifts indexes. Returns whether it loaded any.
     pub(super) async fn load(&mut self, records: RangeInclusive<u64>) -> Result<bool, BackupError> {
-        self.repository.load_range(&mut self.timeline.manifest, records).await
+        self.repository.load_records(&mut self.timeline.manifest, records).await
     }
 
     /// Starts a replay at the segment `index`.
     pub(super) fn check_from(&self, index: usize) -> Result<Check<'_>, BackupError> {
-        let Timeline { id, manifest, lineage, .. } = &self.timeline;
-        Ok(Check::begin(id, manifest, lineage)?.skip(index))
+        let TimelineView { id, manifest, lineage, .. } = &self.timeline;
+        Ok(Check::of(id, manifest, lineage)?.skip(index))
     }
 
     /// Drops the records of the first segment up to `sequence`.
@@ -70,23 +75,21 @@ impl<'a> Source<'a> {
             object: format!("the object with record {sequence}"),
             why: why.to_string(),
         };
-        let content = self.read(0).await?;
+        let (segment, content) = self.read(0).await?;
         let start =
             self.check_from(0)?.position_after(&content.clip(0..=sequence).map_err(invalid)?);
         self.timeline.manifest.start = Some(start.map_err(invalid)?);
-        self.clipped.insert(
-            self.sequence_before(1),
-            content.clip(sequence + 1..=u64::MAX).map_err(invalid)?,
-        );
+        let kept = content.clip(sequence + 1..=u64::MAX).map_err(invalid)?;
+        self.clipped.insert(segment.last, (segment, kept));
         Ok(())
     }
 
-    async fn read(&self, index: usize) -> Result<Content, BackupError> {
-        if let Some(content) = self.clipped.get(&self.sequence_before(index + 1)) {
-            return Ok(content.clone());
+    async fn read(&self, index: usize) -> Result<Read, BackupError> {
+        if let Some(read) = self.clipped.get(&self.sequence_before(index + 1)) {
+            return Ok(read.clone());
         }
-        let segment = &self.timeline.manifest.segments[index];
-        match self.timeline.content(self.repository, index, segment).await {
+        let part = &self.timeline.manifest.parts[index];
+        match self.timeline.content(&self.repository, index, part).await {
             Err(error) if error.is_unreadable() && self.timeline.is_latest => {
                 Box::pin(self.other_copy(index)).await?.ok_or(error)
             }
@@ -94,25 +97,24 @@ impl<'a> Source<'a> {
         }
     }
 
-    /// Reads segments in the given order. Their content is not verified yet.
+    /// Reads segments in the given order.
     pub(super) fn read_all(
         &self,
         indexes: impl Iterator<Item = usize>,
-    ) -> impl Stream<Item = (usize, Result<Content, BackupError>)> {
+    ) -> impl Stream<Item = (usize, Result<Read, BackupError>)> {
         let reads = indexes.map(move |at| async move { (at, self.read(at).await) });
         read_ahead(reads, |(_, read)| read.as_ref().is_err_and(BackupError::is_unreadable))
     }
 
-    async fn other_copy(&self, index: usize) -> Result<Option<Content>, BackupError> {
-        let manifest = &self.timeline.manifest;
-        let first = manifest.before(index).map_or(0, |position| position.sequence) + 1;
+    async fn other_copy(&self, index: usize) -> Result<Option<Read>, BackupError> {
+        let (first, part) = (self.sequence_before(index) + 1, &self.timeline.manifest.parts[index]);
         let mut cached = self.inventory.lock().await;
         for _ in 0..MAX_COPIES {
             let inventory = match cached.take() {
                 Some(inventory) => inventory,
-                None => Inventory::open(self.repository).await?,
+                None => Inventory::open(&self.repository).await?,
             };
-            match inventory.read(first, &manifest.segments[index]).await {
+            match inventory.read(first, part).await {
                 // The object is marked now, so the next inventory avoids it.
                 Err(error) if error.is_unreadable() => {}
                 read => {
@@ -148,7 +150,7 @@ impl<'a> Source<'a> {
     ) -> Result<(), BackupError> {
         self.timeline.manifest.skip(index + 1);
         self.clipped = self.clipped.split_off(&self.timeline.manifest.first());
-        Box::pin(prepend_earlier(self.repository, &mut self.timeline)).await?;
+        Box::pin(prepend_earlier(&self.repository, &mut self.timeline)).await?;
         let unwanted = self.index_of(first);
         self.timeline.manifest.skip(unwanted);
         Ok(())
@@ -159,12 +161,13 @@ impl<'a> Source<'a> {
     pub(super) async fn locate_across_holes(&mut self, point: Point) -> Result<Mark, BackupError> {
         let found = self.locate(point).await;
         while matches!(found, Err(BackupError::Outside { .. }))
-            && let Timeline { id, manifest, lineage, is_latest: true, is_confirmed: false, .. } =
-                &self.timeline
+            && let TimelineView {
+                id, manifest, lineage, is_latest: true, is_confirmed: false, ..
+            } = &self.timeline
             && Search::begin(id, manifest, lineage, point).is_ok()
-            && let Some(earlier) = Box::pin(open_earlier(self.repository, &self.timeline)).await?
+            && let Some(earlier) = Box::pin(open_earlier(&self.repository, &self.timeline)).await?
         {
-            *self = Self::new(self.repository, earlier);
+            *self = Self::new(&self.repository, earlier);
             match Box::pin(self.locate(point)).await {
                 Err(BackupError::Outside { .. }) => {}
                 located => return located,
@@ -215,11 +218,14 @@ impl<'a> Source<'a> {
 
     /// Opens the backup `id` in the place of `latest`, and reads its last checkpoint.
     async fn end_of(&self, id: &str) -> Result<(Self, Mark), BackupError> {
-        let mut older = Self::new(self.repository, Timeline::open(self.repository, id).await?);
+        let mut older = Self::new(
+            &self.repository,
+            TimelineView::load(&self.repository, id, Paging::Eager).await?,
+        );
         older.timeline.is_latest = true;
         // The earlier records are those of this ledger, even if the backup has another name.
         older.timeline.manifest.cluster.clone_from(&self.timeline.manifest.cluster);
-        Box::pin(prepend_earlier(self.repository, &mut older.timeline)).await?;
+        Box::pin(prepend_earlier(&self.repository, &mut older.timeline)).await?;
         let mark = older.find(Point::Sequence(older.timeline.manifest.sequence)).await?;
         Ok((older, mark))
     }
@@ -229,9 +235,9 @@ impl<'a> Source<'a> {
     async fn sequence_after(&mut self, time: Timestamp) -> Result<u64, BackupError> {
         let after_ms = u64::try_from(time.as_millisecond() + 1).unwrap_or(0);
         loop {
-            let (timeline, count) = (&self.timeline, self.timeline.manifest.segments.len());
-            let before = timeline.count_before(self.repository, after_ms).await?;
-            let found = timeline.first_time(self.repository, before..count).await?;
+            let (timeline, count) = (&self.timeline, self.timeline.manifest.parts.len());
+            let before = timeline.count_before(&self.repository, after_ms).await?;
+            let found = timeline.first_time(&self.repository, before..count).await?;
             let last = self.sequence_before(found.map_or(count, |(index, _)| index + 1));
             if !self.load(self.sequence_before(before).saturating_add(1)..=last).await? {
                 return Ok(last);
@@ -241,13 +247,13 @@ impl<'a> Source<'a> {
 
     /// Like [`Self::locate`], within this timeline.
     async fn find(&mut self, point: Point) -> Result<Mark, BackupError> {
-        let Timeline { id, manifest, lineage, .. } = &self.timeline;
+        let TimelineView { id, manifest, lineage, .. } = &self.timeline;
         let (id, last) = (&id.clone(), &super::last_checkpoint(id, lineage)?);
         let search = Search::begin(id, manifest, lineage, point);
         let mut search =
             search.or_else(|outside| self.timeline.check_complete().and(Err(outside)))?;
         let before_own = self.timeline.opening().max(self.sequence_before(0));
-        let end = self.sequence_before(manifest.segments.len());
+        let end = self.sequence_before(manifest.parts.len());
         let start = match point {
             Point::Sequence(sequence) => sequence,
             Point::Time(time) => self.sequence_after(time).await?,
@@ -257,7 +263,7 @@ impl<'a> Source<'a> {
             let index = self.load_segment(sequence).await?;
             match self.read(index).await {
                 Err(error) if error.is_unreadable() => lost = lost.or(Some(error)),
-                content => self.search_in(index, &content?, last, &mut search)?,
+                read => self.search_in(index, &read?, last, &mut search)?,
             }
             searched = searched.max(self.sequence_before(index + 1));
             sequence = self.sequence_before(index);
@@ -293,13 +299,13 @@ impl<'a> Source<'a> {
     fn search_in(
         &self,
         index: usize,
-        content: &Content,
+        (segment, content): &Read,
         last: &CheckpointCertificate,
         search: &mut Search,
     ) -> Result<(), BackupError> {
-        let (segments, mut check) = (&self.timeline.manifest.segments, self.check_from(index)?);
-        check.take(&segments[index], content, |mark| search.pass(mark))?;
-        if index + 1 == segments.len() {
+        let mut check = self.check_from(index)?;
+        check.take(segment, content, |mark| search.pass(mark))?;
+        if index + 1 == self.timeline.manifest.parts.len() {
             let whole = check.finish()?;
             search.pass(Mark {
                 checkpoint: last.clone(),
@@ -316,7 +322,7 @@ impl<'a> Source<'a> {
         &mut self,
         checkpoint: &CheckpointCertificate,
     ) -> Result<(), BackupError> {
-        let Timeline { manifest, lineage, is_confirmed, .. } = &self.timeline;
+        let TimelineView { manifest, lineage, is_confirmed, .. } = &self.timeline;
         let (state, pin) = (&checkpoint.state, self.repository.trust().pin);
         let epoch = lineage.0.last().and_then(|chain| chain.epochs.get(state.epoch.0 as usize));
         let epoch_end = epoch.map(|end| end.certificate.state.sequence.0);
@@ -328,17 +334,17 @@ impl<'a> Source<'a> {
         let manifest = &self.timeline.manifest;
         let (first, last) = (self.index_of(state.sequence.0), self.index_of(end));
         let mut check = self.check_from(first)?;
-        let mut reads = pin!(self.read_all(first..(last + 1).min(manifest.segments.len())));
-        while let Some((index, read)) = reads.next().await {
+        let mut reads = pin!(self.read_all(first..(last + 1).min(manifest.parts.len())));
+        while let Some((_, read)) = reads.next().await {
             match read {
                 Err(error) if error.is_unreadable() && !is_required => {
                     warn!(%error, "only the signatures of its own epoch prove the restore point");
                     return Ok(());
                 }
-                content => check.take(&manifest.segments[index], &content?, drop)?,
+                read => read.and_then(|(segment, content)| check.take(&segment, &content, drop))?,
             }
         }
         // A manifest may claim more than its segments have.
-        if last + 1 >= manifest.segments.len() { check.finish().map(drop) } else { Ok(()) }
+        if last + 1 >= manifest.parts.len() { check.finish().map(drop) } else { Ok(()) }
     }
 }

@@ -9,6 +9,8 @@
 //!    has another cluster name or none, and a chain that ran at its start has recorded more since.
 //! 3. A chain of the same cluster that has orders, but whose genesis cannot be read, is an error,
 //!    unless a person has abandoned it.
+//! 4. If the credentials cannot list the prefix or a chain, results carry a warning. A person may
+//!    name the chains instead, and a refusal to read one of those is an error.
 //!
 //! For example, B continues record 100 of A, and hides an entry of record 7. A later restore C
 //! rolls back to record 90 of A. The readers of both A and C withhold that entry.
@@ -20,8 +22,8 @@ use crate::{
     history::LATEST,
     inventory::timeline_orders,
     key::OLD_KEYS,
-    repository::{ERASURES, Paging, Repository},
-    timeline::Timeline,
+    repository::{BlindSpot, ERASURES, Paging, Repository},
+    timeline::TimelineView,
 };
 use cretoai_archive_rules::descent::Restore;
 use cretoai_types::Hash;
@@ -91,7 +93,8 @@ pub struct Relatives {
     abandoned: Vec<Hash>,
     /// The orders of each relative, with the names of the objects that they were read from.
     orders: BTreeMap<Hash, (Vec<String>, Orders)>,
-    has_warned: bool,
+    /// The chains that a person has named, for credentials that cannot list the prefix.
+    related: Vec<Hash>,
 }
 
 impl Relatives {
@@ -105,7 +108,7 @@ impl Relatives {
             unrelated: unrelated.to_vec(),
             abandoned: Vec::new(),
             orders: BTreeMap::new(),
-            has_warned: false,
+            related: Vec::new(),
         }
     }
 
@@ -114,6 +117,12 @@ impl Relatives {
     #[must_use]
     pub fn with_abandoned(self, abandoned: &[Hash]) -> Self {
         Self { abandoned: abandoned.to_vec(), ..self }
+    }
+
+    /// Follows these chains if the prefix cannot be listed. Their orders must be readable.
+    #[must_use]
+    pub fn with_related(self, related: &[Hash]) -> Self {
+        Self { related: related.to_vec(), ..self }
     }
 
     fn own_origins(&self) -> Option<&Origins> {
@@ -159,7 +168,12 @@ impl Relatives {
 
     /// Reads the chains that are not settled, and returns those that failed.
     async fn scan(&mut self) -> Result<Vec<(Hash, BackupError)>, BackupError> {
-        let mut listed = self.repository.all_chains().await?;
+        let mut listed = match self.repository.all_chains().await {
+            Err(error) if error.is_forbidden() && !self.related.is_empty() => {
+                Vec::from_iter(self.related.iter().copied().chain([self.chain_id]))
+            }
+            listed => listed?,
+        };
         listed.retain(|chain_id| !self.unrelated.contains(chain_id));
         self.chains.retain(|chain_id, _| listed.contains(chain_id));
         if listed.iter().all(|chain_id| *chain_id == self.chain_id) {
@@ -220,14 +234,18 @@ impl Relatives {
     pub async fn apply_orders(&mut self) -> Result<Vec<String>, BackupError> {
         let failed = match self.scan().await {
             Err(error) if error.is_forbidden() => {
-                self.warn_of_refusal(&error);
+                self.repository.set_blind_spot(BlindSpot::LaterChains, Some(&error));
                 return Ok(Vec::new());
             }
             failed => failed?,
         };
+        let mut refusal = None;
         for (chain_id, error) in failed {
-            if error.is_forbidden() {
-                self.warn_of_refusal(&error);
+            if error.is_forbidden() && self.related.contains(&chain_id) {
+                return Err(error);
+            } else if error.is_forbidden() {
+                // Credentials may be limited to the chain's own directory, so this is no error.
+                refusal = Some(error);
             } else if self.chains.contains_key(&chain_id) {
                 // What an earlier scan has read still stands.
                 warn!(%error, %chain_id, "cannot read a chain again");
@@ -237,6 +255,7 @@ impl Relatives {
                 return Err(error);
             }
         }
+        self.repository.set_blind_spot(BlindSpot::LaterChains, refusal.as_ref());
         if let Some(chain_id) = self.first_unreadable().await? {
             return Err(BackupError::Bucket {
                 action: "reading",
@@ -267,13 +286,6 @@ impl Relatives {
         }
         self.repository.set_orders_of_relatives(all);
         Ok(all_names)
-    }
-
-    /// Credentials may be limited to the chain's own directory, so a refusal is no error.
-    fn warn_of_refusal(&mut self, error: &BackupError) {
-        if !std::mem::replace(&mut self.has_warned, true) {
-            warn!(%error, "the erasure orders of a later chain may go unnoticed");
-        }
     }
 
     /// Returns a chain that makes [`Self::apply_orders`] fail until a person adds its key or
@@ -338,7 +350,7 @@ impl Relatives {
     /// Reads a branch's orders. They count as discarded by a restore to the last shared record.
     async fn read_orders(&self, chain_id: Hash, branch: &Branch) -> Result<Orders, BackupError> {
         let directory = self.repository.of_chain(chain_id);
-        let timeline = Timeline::open_with(&directory, LATEST, 0, true, Paging::Lazy).await?;
+        let timeline = TimelineView::load_with(&directory, LATEST, 0, true, Paging::Lazy).await?;
         let mut orders = timeline_orders(&directory, &timeline, 1).await?;
         orders.readable.retain(|(chain, _)| branch.chains.contains(chain));
         orders.lost.retain(|name| branch.chains.contains(&name.chain_id));

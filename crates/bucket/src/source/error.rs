@@ -44,7 +44,7 @@ pub enum ReadError {
 impl ReadError {
     pub(super) fn of(span: &Span, source: BackupError) -> Self {
         if span.is_accepted && !source.is_outage() {
-            return Self::Lost { first: span.first, last: span.segment.last };
+            return Self::Lost { first: span.first, last: span.last };
         }
         let is_new_damage = span.fault.is_none() && source.is_unreadable();
         Self::Object { object: span.to_string(), is_new_damage, source: Box::new(source) }

@@ -63,7 +63,7 @@ impl Filter {
         // The name of a summary covers its format, its records and its key.
         let digest = Hash::of_bytes(&encode(&Vec::from_iter(own.iter().map(summary::name))));
         let key = first.key().ok()?.map(|key| format!(".{}", key.id())).unwrap_or_default();
-        let name = format!("{}-{}-{pages}-{digest}{key}", first.first, last.segment.last);
+        let name = format!("{}-{}-{pages}-{digest}{key}", first.first, last.last);
         Some(Self { name, spans, pages })
     }
 

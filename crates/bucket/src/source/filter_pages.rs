@@ -98,7 +98,7 @@ impl<'a> Pages<'a> {
                 && self.runtime.block_on(listed.matches(self.spans))?
             {
                 self.recent.set(filter);
-                let extent = Extent::new(span.first..span.segment.last + 1, summary::SEED);
+                let extent = Extent::new(span.first..span.last + 1, summary::SEED);
                 return Ok(Some(Filtered { pages: self, filter, extent }));
             }
         }

@@ -74,7 +74,7 @@ impl EntryIndex for Scan<'_> {
         let visit = |span: &Span, result| {
             self.is_before_hole
                 .set(following.next().is_some_and(|next| self.catalog.spans.has_fault(next)));
-            let records = span.first.max(first)..=span.segment.last.min(last);
+            let records = span.first.max(first)..=span.last.min(last);
             Ok(visit(Coverage { records, holes: Vec::new() }, result)?.break_value())
         };
         self.find_map(positions, |summary| query(summary, &records), visit).map(drop)

@@ -152,9 +152,8 @@ impl<'a> Scan<'a> {
     }
 
     fn load(&self, sequence: u64) -> Result<Arc<Replayed>, ReadError> {
-        let has_it = |object: &Arc<Replayed>| {
-            (object.span.first..=object.span.segment.last).contains(&sequence)
-        };
+        let has_it =
+            |object: &Arc<Replayed>| (object.span.first..=object.span.last).contains(&sequence);
         if let Some(current) = self.object.borrow().clone().filter(has_it) {
             return Ok(current);
         }
@@ -178,13 +177,13 @@ impl<'a> Scan<'a> {
         let object = self.load(sequence)?;
         self.object.replace(Some(Arc::clone(&object)));
         if !self.certified.borrow().contains(&sequence) {
-            let (mut certified, mut last) = (object.certified, object.span.segment.last);
+            let (mut certified, mut last) = (object.certified, object.span.last);
             while certified < sequence {
                 if last >= self.catalog.range.last || last - sequence > MAX_FOLLOWING as u64 {
                     return Err(ReadError::Uncertified(sequence));
                 }
                 let next = self.load(last + 1)?;
-                (certified, last) = (next.certified, next.span.segment.last);
+                (certified, last) = (next.certified, next.span.last);
             }
             self.certified.replace(object.span.first..certified + 1);
         }
@@ -321,7 +320,7 @@ impl<'a> Scan<'a> {
         if self.unsummarized.get() > MAX_UNSUMMARIZED {
             return Err(ReadError::Unsummarized(span.to_string()));
         }
-        let object = self.object(span.segment.last)?;
+        let object = self.object(span.last)?;
         let built = bytes::Bytes::from(index::build(self.catalog, &object)?);
         self.archive.pages.insert((span.id(), BUILT), built.clone(), built.len());
         Ok(Storage::Built(built))

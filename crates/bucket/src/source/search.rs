@@ -52,7 +52,7 @@ impl Scan<'_> {
             self.find_map(
                 self.overlapping(from.0, last)?,
                 |summary| records_with_key(summary, &key, &(from.0..=last)),
-                |span, sequences| Ok(add(sequences, span.segment.last)?.then_some(())),
+                |span, sequences| Ok(add(sequences, span.last)?.then_some(())),
             )?;
         } else {
             add((from.0..=last).take(limit).collect(), last)?;
@@ -76,8 +76,7 @@ impl Scan<'_> {
         let progress_key =
             Hash::of_bytes(&encode(&(key, records.start(), records.end(), newest.id())));
         // All records from this one on are known not to have the key.
-        let mut searched =
-            self.archive.searched.get(&progress_key).unwrap_or(newest.segment.last + 1);
+        let mut searched = self.archive.searched.get(&progress_key).unwrap_or(newest.last + 1);
         let remaining = overlapping.start..self.at_least(0, searched - 1)?.end;
         let mut recent = Vec::new();
         for object in self.archive.objects.recent(RECENT) {
@@ -104,7 +103,7 @@ impl Scan<'_> {
                 match lookup {
                     Ok(Lookup::Found(result)) => return Ok(Some(result)),
                     Ok(Lookup::Seen) => {}
-                    Ok(Lookup::Absent) => drop(without_key.insert(span.segment.last, span.first)),
+                    Ok(Lookup::Absent) => drop(without_key.insert(span.last, span.first)),
                     Err(ReadError::Lost { .. }) => {}
                     Err(error) if error.is_local() => drop(failure.get_or_insert(error)),
                     Err(error) => return Err(error),
@@ -132,7 +131,7 @@ impl Scan<'_> {
             let span = |at| (at < self.catalog.spans.len()).then(|| self.span_or_page(at));
             let Some(first) = span(first).transpose()? else { return Ok(None) };
             let last = span(last).transpose()?;
-            records = first.first..=last.map_or(u64::MAX, |span| span.segment.last);
+            records = first.first..=last.map_or(u64::MAX, |span| span.last);
         }
         let mut newest = None;
         let executed = self.find_key(&payload_key(id), records, |record| {
@@ -198,7 +197,7 @@ impl Scan<'_> {
         if earlier == 0 && first < last {
             // The time may lie in the unreadable span, whose error names it.
             let unreadable = self.span(last - 1)?;
-            self.object(unreadable.segment.last)?;
+            self.object(unreadable.last)?;
             return Err(ReadError::Internal(format!("{unreadable} has no readable summary")));
         }
         Ok(Sequence(match next {

@@ -27,7 +27,7 @@ pub(super) struct Spans {
 
 /// Renames a span's summary and filters, so that those with hidden content are not read.
 fn masked(span: Span, masks: &Masks) -> Span {
-    Span { masked: masks.digest(span.first..=span.segment.last).map(Box::new), ..span }
+    Span { masked: masks.digest(span.first..=span.last).map(Box::new), ..span }
 }
 
 impl Spans {
@@ -51,7 +51,7 @@ impl Spans {
     }
 
     async fn parts<'a>(&self, entry: &'a Entry) -> Result<&'a [Span], BackupError> {
-        if entry.span.page.is_none() {
+        if entry.span.page().is_none() {
             return Ok(std::slice::from_ref(&entry.span));
         }
         let load = || async {
@@ -65,7 +65,7 @@ impl Spans {
     async fn parts_at(&self, index: usize) -> Result<&[Span], BackupError> {
         let (earlier, entry, later) =
             (&self.entries[..index], &self.entries[index], &self.entries[index + 1..]);
-        if entry.span.page.is_some() && !entry.parts.initialized() {
+        if entry.span.page().is_some() && !entry.parts.initialized() {
             let are_loaded = |pair: &[Entry; 2]| pair.iter().all(|entry| entry.parts.initialized());
             let ahead = |pair: Option<&[Entry; 2]>| {
                 if pair.is_some_and(are_loaded) { READAHEAD } else { 0 }
@@ -99,7 +99,7 @@ impl Spans {
     /// It reads nothing.
     pub(super) fn enclosing_range(&self, first: u64, last: u64) -> Range<usize> {
         let position = |index| self.entries.get(index).map_or(self.len, |it: &Entry| it.position);
-        let start = self.entries.partition_point(|entry| entry.span.segment.last < first);
+        let start = self.entries.partition_point(|entry| entry.span.last < first);
         position(start)..position(self.entries.partition_point(|entry| entry.span.first <= last))
     }
 
@@ -119,13 +119,13 @@ impl Spans {
 
     /// Returns the number of spans that end before `sequence`.
     async fn count_before(&self, sequence: u64) -> Result<usize, BackupError> {
-        let index = self.entries.partition_point(|entry| entry.span.segment.last < sequence);
+        let index = self.entries.partition_point(|entry| entry.span.last < sequence);
         let Some(entry) = self.entries.get(index) else { return Ok(self.len) };
         if sequence <= entry.span.first {
             return Ok(entry.position);
         }
         Ok(entry.position
-            + self.parts_at(index).await?.partition_point(|span| span.segment.last < sequence))
+            + self.parts_at(index).await?.partition_point(|span| span.last < sequence))
     }
 
     /// Returns the positions of the spans that have records from `first` to `last`.

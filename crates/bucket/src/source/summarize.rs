@@ -108,7 +108,7 @@ impl Summarizer {
         let (sample, written) = (RandomState::new().hash_one(()) as usize, AtomicUsize::new(0));
         let job = Job { repository, catalog, spans, is_full: last.is_none(), sample, written };
         let has_summary = match last {
-            Some(last) => job.write_after(last.settled.segment.last).await?,
+            Some(last) => job.write_after(last.settled.last).await?,
             None => job.write_missing().await?,
         };
         let open_from = job.merge_filters(&has_summary).await?.unwrap_or(from);

@@ -37,22 +37,27 @@ pub(super) fn name(span: &Span) -> String {
 }
 
 fn name_in(format: &[u8], span: &Span) -> String {
-    name_under(format, span, span.key().ok().flatten(), span.segment.object)
+    name_under(format, span, span.key().ok().flatten(), span.object())
 }
 
-fn name_under(format: &[u8], span: &Span, key: Option<&BackupKey>, object: Object) -> String {
+fn name_under(
+    format: &[u8],
+    span: &Span,
+    key: Option<&BackupKey>,
+    object: Option<Object>,
+) -> String {
     let key = key.map(|key| key.id().to_string());
     format!(
         "{}.{LAYOUT}.{:.16}-{}",
         format.escape_ascii(),
         Hash::of_bytes(&encode(&(span.id(), key))).to_string(),
-        object.name()
+        object.map(|object| object.name()).unwrap_or_default()
     )
 }
 
 /// Returns the name that the summary had while its object was encrypted with another key.
 pub(super) fn earlier_name(span: &Span, key: &BackupKey) -> String {
-    let object = Object { key: Some(key.id()), ..span.segment.object };
+    let object = span.object().map(|object| Object { key: Some(key.id()), ..object });
     name_under(SUMMARY_FORMAT, span, Some(key), object)
 }
 
@@ -119,7 +124,8 @@ pub(super) async fn read(
     span: &Span,
     (name, key): (&str, Option<&BackupKey>),
 ) -> Result<Option<Bytes>, BackupError> {
-    let max_bytes = span.segment.object.bytes.saturating_mul(16).saturating_add(1 << 20);
+    let bytes = span.object().map_or(0, |object| object.bytes);
+    let max_bytes = bytes.saturating_mul(16).saturating_add(1 << 20);
     let path = repository.path_in(DIRECTORY, name);
     let sealed = match repository.read_optional(&path, max_bytes).await {
         Err(error) if error.is_unreadable() => None,

@@ -5,8 +5,9 @@ use crate::{
     content::Content,
     increment::IncrementName,
     key::OLD_KEYS,
-    manifest::{Manifest, Object, Summary, owner, owner_tag},
+    manifest::{Object, Summary, owner, owner_tag},
     repository::{Listed, Paging, Repository},
+    view::ManifestView,
 };
 use cretoai_archive::Lineage;
 use cretoai_types::decode;
@@ -24,7 +25,10 @@ pub(crate) async fn unreadable_after(
     backups: &[Listed],
     encrypted: &[IncrementName],
 ) -> Result<Option<String>, BackupError> {
-    if let Some(why) = encrypted_after(repository, end, backups, encrypted) {
+    let counted = repository.counted(backups).await?;
+    let mut backups = Vec::from_iter(counted.into_iter().map(|(backup, _)| backup));
+    backups.sort_by(|one, other| one.id.cmp(&other.id));
+    if let Some(why) = encrypted_after(repository, end, &backups, encrypted) {
         return Ok(Some(why));
     }
     if !crate::guard!(EndCountsLostBackups) {
@@ -38,7 +42,6 @@ pub(crate) async fn unreadable_after(
     for backup in backups.iter().rev() {
         let entry = catalog.iter().find(|entry| entry.id == backup.id);
         match (&backup.manifest, entry) {
-            (_, None) if !backup.verified => {}
             (Err(why), None) => unrecorded.push((backup.id.clone(), why.clone())),
             (Err(why), Some(entry)) if entry.owner == tag && entry.sequence > end.sequence => {
                 return Ok(Some(lost(entry.sequence, why)));
@@ -78,9 +81,9 @@ fn encrypted_after(
     backups: &[Listed],
     encrypted: &[IncrementName],
 ) -> Option<String> {
-    let verified = backups.iter().filter(|backup| backup.verified).flat_map(|it| &it.manifest);
+    let summaries = backups.iter().flat_map(|backup| &backup.manifest);
     let (own, foreign): (Vec<_>, Vec<_>) =
-        verified.partition(|it| owner(&it.cluster) == owner(&end.cluster));
+        summaries.partition(|it| owner(&it.cluster) == owner(&end.cluster));
     let is_own = |key| own.iter().any(|it| it.key == key) || foreign.iter().all(|it| it.key != key);
     let increments = encrypted.iter().map(|name| (name.last, name.object.key));
     let later =
@@ -96,7 +99,7 @@ fn encrypted_after(
 pub(crate) async fn unverified_end(repository: &Repository) -> Result<u64, BackupError> {
     let repository = &repository.assuming_verified(false);
     let (mut named, mut end) = (BTreeSet::new(), 0);
-    let look = |manifest: Manifest, is_verified: bool| {
+    let look = |manifest: ManifestView, is_verified: bool| {
         named.extend(manifest.objects().map(|object| object.hash));
         if !is_verified && repository.decrypts(manifest.lineage.key) {
             end = end.max(manifest.sequence);

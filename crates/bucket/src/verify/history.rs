@@ -9,9 +9,10 @@ use crate::{
     BackupError,
     content::Content,
     increment::extend_lineage,
-    manifest::{Manifest, Summary},
+    manifest::Summary,
     repository::{Listed, Paging, Repository},
-    verify::{end::unreadable_after, lineage},
+    verify::{end::unreadable_after, read_lineage},
+    view::ManifestView,
 };
 use cretoai_archive::{Increment, Lineage, Replay};
 use cretoai_control::keys::MlDsa87;
@@ -107,11 +108,11 @@ fn readable(backups: &[Listed]) -> impl Iterator<Item = (&Listed, &Summary)> {
 pub(crate) async fn check(
     repository: &Repository,
     id: &str,
-    manifest: &Manifest,
+    manifest: &ManifestView,
     backups: &[Listed],
 ) -> Result<(), BackupError> {
     let trust = repository.trust();
-    let own = lineage(repository, id, manifest).await?;
+    let own = read_lineage(repository, id, &manifest.lineage).await?;
     trust.check_pin(&format!("backup {id}"), &own)?;
     if trust.confirmed == Some(manifest.chain_hash) {
         return Ok(());
@@ -164,7 +165,7 @@ pub(crate) async fn check(
 pub(crate) async fn check_increments(
     repository: &Repository,
     id: &str,
-    manifest: &Manifest,
+    manifest: &ManifestView,
     backups: &[Listed],
 ) -> Result<(), BackupError> {
     let verified = readable(backups)
@@ -181,7 +182,7 @@ pub(crate) async fn check_increments(
         if records.agrees(&increment, sequence).await? != Some(false) {
             continue;
         }
-        let ours = lineage(repository, id, manifest).await?;
+        let ours = read_lineage(repository, id, &manifest.lineage).await?;
         let Some(theirs) = extend_lineage(&ours, &increment) else { continue };
         let is_overruled = trust.check_pin(id, &theirs).is_err()
             || (trust.confirmed == Some(manifest.chain_hash)
@@ -214,10 +215,10 @@ fn conflict(one: &str, other: &str, why: String) -> BackupError {
 async fn unchecked(
     repository: &Repository,
     id: &str,
-) -> Result<Option<(Manifest, Lineage)>, BackupError> {
+) -> Result<Option<(ManifestView, Lineage)>, BackupError> {
     let read = async {
-        let manifest = repository.manifest_with(id, Paging::Lazy).await?;
-        let lineage = lineage(repository, id, &manifest).await?;
+        let manifest = repository.view_with(id, Paging::Lazy).await?;
+        let lineage = read_lineage(repository, id, &manifest.lineage).await?;
         Ok::<_, BackupError>((manifest, lineage))
     };
     match read.await {
@@ -237,7 +238,7 @@ async fn certified(repository: &Repository, id: &str) -> Result<Option<Lineage>,
 /// Looks up chain hashes in the records of one backup.
 pub(crate) struct Records<'a> {
     repository: &'a Repository,
-    manifest: &'a Manifest,
+    manifest: &'a ManifestView,
     /// The chain hash after each sequence, from the segment that was read last.
     cached: Vec<(u64, Hash)>,
     /// The last sequence that has expired, or 0. The records up to it need not be contained.
@@ -247,7 +248,7 @@ pub(crate) struct Records<'a> {
 }
 
 impl<'a> Records<'a> {
-    pub(crate) const fn new(repository: &'a Repository, manifest: &'a Manifest) -> Self {
+    pub(crate) const fn new(repository: &'a Repository, manifest: &'a ManifestView) -> Self {
         Self { repository, manifest, cached: Vec::new(), expired: 0, expired_before_ms: 0 }
     }
 
@@ -291,7 +292,7 @@ impl<'a> Records<'a> {
     /// # Errors
     /// [`BackupError::Conflict`] if a quorum signed a different history for `other`.
     pub(crate) async fn check(&mut self, id: &str, other: &str) -> Result<bool, BackupError> {
-        let theirs = match self.repository.manifest_with(other, Paging::Lazy).await {
+        let theirs = match self.repository.view_with(other, Paging::Lazy).await {
             Err(error) if error.is_unreadable() => return Ok(false),
             theirs => theirs?,
         };

@@ -21,6 +21,7 @@ use crate::{
     readahead::read_ahead,
     repository::{CheckedListing, Listed, Repository},
     span::Span,
+    view::{ManifestView, Part},
 };
 use bytes::Bytes;
 use cretoai_archive::{ArchiveError, Lineage, Replay, Taken};
@@ -30,7 +31,7 @@ use futures::{Stream, TryStreamExt};
 use jiff::{SignedDuration, Timestamp};
 use progress::Progress;
 use serde::Serialize;
-use std::{ops::Range, sync::Arc};
+use std::{borrow::Cow, ops::Range, sync::Arc};
 use tracing::{info, warn};
 
 /// The facts that a verified backup proves.
@@ -63,7 +64,7 @@ pub struct Verified {
 /// A backup that is being verified, segment after segment.
 pub struct Check<'a> {
     id: &'a str,
-    manifest: &'a Manifest,
+    manifest: Cow<'a, ManifestView>,
     replay: Replay,
     /// Has the erasure orders of the segment that was taken last.
     finder: OrderFinder,
@@ -72,9 +73,17 @@ pub struct Check<'a> {
 
 impl<'a> Check<'a> {
     /// Verifies the certificates, and that they prove what the manifest claims.
-    pub fn begin(
+    pub fn of(
         id: &'a str,
-        manifest: &'a Manifest,
+        manifest: &'a ManifestView,
+        lineage: &Lineage,
+    ) -> Result<Self, BackupError> {
+        Self::new(id, Cow::Borrowed(manifest), lineage)
+    }
+
+    pub(crate) fn new(
+        id: &'a str,
+        manifest: Cow<'a, ManifestView>,
         lineage: &Lineage,
     ) -> Result<Self, BackupError> {
         let replay = Replay::begin(lineage, manifest.chain_id, Arc::new(MlDsa87))
@@ -172,15 +181,15 @@ impl<'a> Check<'a> {
 
     /// Checks that nothing is missing.
     pub(crate) fn finish(self) -> Result<Verified, BackupError> {
-        let manifest = self.manifest;
-        let last = manifest.segments.last().map_or(&manifest.lineage, |segment| &segment.object);
-        self.replay.finish().map_err(|why| refused(self.id, last, why))?;
-        Ok(self.progress())
+        let (id, verified, manifest) = (self.id, self.progress(), &self.manifest);
+        let last = manifest.segments().next_back().map_or(&manifest.lineage, |it| &it.object);
+        self.replay.finish().map_err(|why| refused(id, last, why))?;
+        Ok(verified)
     }
 
     /// Describes the backup, with the payloads and the time of what was replayed so far.
     pub(crate) fn progress(&self) -> Verified {
-        let manifest = self.manifest;
+        let manifest = &self.manifest;
         Verified {
             id: self.id.to_owned(),
             chain_id: manifest.chain_id.to_string(),
@@ -210,14 +219,13 @@ fn damaged(id: &str, object: &Object, why: String) -> BackupError {
     BackupError::Damaged { object: named(id, object), why }
 }
 
-/// The content of `segments` in their order, not verified yet.
+/// The content of the objects among `parts` in their order, not verified yet.
 pub(crate) fn segments<'a>(
     repository: &'a Repository,
-    segments: &'a [Segment],
+    parts: &'a [Part],
 ) -> impl Stream<Item = Result<(Segment, Bytes), BackupError>> + 'a {
+    let segments = Vec::from_iter(parts.iter().filter_map(Part::segment).copied()).into_iter();
     let contents = segments
-        .iter()
-        .copied()
         .map(move |segment| async move { Ok((segment, repository.get(&segment.object).await?)) });
     read_ahead(contents, |read| read.as_ref().is_err_and(BackupError::is_unreadable))
 }
@@ -242,7 +250,7 @@ pub(crate) fn check_snapshot(
 async fn resume(
     repository: &Repository,
     id: &str,
-    manifest: &Manifest,
+    manifest: &ManifestView,
     index: usize,
 ) -> Result<(Verified, Timestamp), BackupError> {
     let resumed = progress::load(repository, manifest, index).await?;
@@ -266,19 +274,19 @@ async fn resume(
     Ok((verified?, started_at))
 }
 
-/// Returns the loaded segments at these indexes that are not intact, as far as a listing shows.
+/// Returns the objects at these indexes that are not intact, as far as a listing shows.
 async fn faulty(
     listing: &CheckedListing<'_>,
-    manifest: &Manifest,
+    manifest: &ManifestView,
     indexes: Range<usize>,
-) -> Result<Vec<Segment>, BackupError> {
+) -> Result<Vec<Part>, BackupError> {
     let mut faulty = Vec::new();
-    for segment in &manifest.segments[indexes] {
-        if manifest.page_behind(segment).is_none()
+    for part in &manifest.parts[indexes] {
+        if let Part::Object(segment) = part
             && listing.fault(&segment.object).await?.is_some()
             && crate::guard!(VerifyChecksOldObjects)
         {
-            faulty.push(*segment);
+            faulty.push(*part);
         }
     }
     Ok(faulty)
@@ -288,17 +296,17 @@ async fn faulty(
 async fn replay(
     repository: &Repository,
     id: &str,
-    manifest: &Manifest,
+    manifest: &ManifestView,
     mut index: usize,
     mut progress: Option<&mut Progress<'_>>,
 ) -> Result<Verified, BackupError> {
-    let lineage = lineage(repository, id, manifest).await?;
-    let mut check = Check::begin(id, manifest, &lineage)?.skip(index);
+    let lineage = read_lineage(repository, id, &manifest.lineage).await?;
+    let mut check = Check::of(id, manifest, &lineage)?.skip(index);
     if let Some(object) = &manifest.snapshot {
         let checked = check_snapshot(&lineage, manifest.chain_id, &repository.get(object).await?);
         checked.map_err(|why| damaged(id, object, why))?;
     }
-    let new = manifest.segments.get(index..).unwrap_or_default();
+    let new = manifest.parts.get(index..).unwrap_or_default();
     let mut segments = std::pin::pin!(segments(repository, new));
     while let Some((segment, bytes)) = segments.try_next().await? {
         check.take(&segment, &Content::of(&segment, bytes), drop)?;
@@ -322,15 +330,24 @@ pub async fn lineage(
     id: &str,
     manifest: &Manifest,
 ) -> Result<Lineage, BackupError> {
-    decode_lineage(id, manifest, &repository.get(&manifest.lineage).await?)
+    read_lineage(repository, id, &manifest.lineage).await
+}
+
+/// As [`lineage`], given the `object` that has them.
+pub(crate) async fn read_lineage(
+    repository: &Repository,
+    id: &str,
+    object: &Object,
+) -> Result<Lineage, BackupError> {
+    decode_lineage(id, object, &repository.get(object).await?)
 }
 
 pub(crate) fn decode_lineage(
     id: &str,
-    manifest: &Manifest,
+    object: &Object,
     encoded: &[u8],
 ) -> Result<Lineage, BackupError> {
-    decode(encoded).map_err(|error| damaged(id, &manifest.lineage, error.to_string()))
+    decode(encoded).map_err(|error| damaged(id, object, error.to_string()))
 }
 
 /// Verifies the backup `id` and notes the success in the bucket. With `expected`, the backup must
@@ -373,7 +390,7 @@ pub async fn verify_with(
     reread: Reread,
     trusted: Option<&str>,
 ) -> Result<Verified, BackupError> {
-    let mut manifest = repository.sparse_manifest(id).await?;
+    let mut manifest = repository.view(id).await?;
     expect(id, &manifest, expected)?;
     let (backups, now) = (repository.backups().await?, repository.now());
     let verified = async {
@@ -383,7 +400,7 @@ pub async fn verify_with(
         if is_incremental && let Some(base) = base(id, &manifest, &backups, trusted) {
             return Box::pin(incremental(repository, id, &mut manifest, base, reread)).await;
         }
-        repository.load_range(&mut manifest, 0..=u64::MAX).await?;
+        repository.load_records(&mut manifest, 0..=u64::MAX).await?;
         if is_incremental {
             return resume(repository, id, &manifest, 0).await;
         }
@@ -413,7 +430,7 @@ pub async fn verify_with(
 /// is preferred, so that merges neither move nor reset the cursor of scheduled backups.
 fn base<'a>(
     id: &str,
-    manifest: &Manifest,
+    manifest: &ManifestView,
     backups: &'a [Listed],
     trusted: Option<&str>,
 ) -> Option<&'a str> {
@@ -435,34 +452,34 @@ fn base<'a>(
 async fn incremental(
     repository: &Repository,
     id: &str,
-    manifest: &mut Manifest,
+    manifest: &mut ManifestView,
     base: &str,
     reread: Reread,
 ) -> Result<(Verified, Timestamp), BackupError> {
     let cursor = repository.reread_cursor(base).await?;
-    let mut base = repository.sparse_manifest(base).await?;
+    let mut base = repository.view(base).await?;
     let listing = repository.checked_listing().await?;
     listing.load_suspects(manifest).await?;
     repository.align(manifest, &mut base).await?;
-    let same = |(one, other): &(&Segment, &Segment)| one == other;
-    let skipped = base.segments.iter().take_while(|it| it.last < manifest.first()).count();
-    let theirs =
-        base.segments.iter().skip(skipped).filter(|_| base.before(skipped) == manifest.start);
-    let mut shared = manifest.segments.iter().zip(theirs).take_while(same).count();
+    let same = |(one, other): &(&Part, &Part)| one == other;
+    let skipped = base.index_of(manifest.first());
+    let theirs = base.parts.iter().skip(skipped).filter(|_| base.before(skipped) == manifest.start);
+    let mut shared = manifest.parts.iter().zip(theirs).take_while(same).count();
     if base.version < VERSION_3 && manifest.version >= VERSION_3 {
         // Release 0.4 may have verified the base, and looked for no erasure orders.
-        let eras = lineage(repository, id, manifest).await?.verify(manifest.chain_id, &MlDsa87);
+        let eras = read_lineage(repository, id, &manifest.lineage)
+            .await?
+            .verify(manifest.chain_id, &MlDsa87);
         let eras = eras.map_err(|why| refused(id, &manifest.lineage, why))?;
         if let Some(era) = eras.iter().find(|era| era.validators.protocol >= PROTOCOL_3) {
-            shared = shared
-                .min(manifest.segments.partition_point(|segment| segment.last <= era.opening.0));
+            shared = shared.min(manifest.count_through(era.opening.0));
         }
     }
     // The last segment is always replayed: it ties the records to the certificate.
-    let last = manifest.segments.len().saturating_sub(1);
+    let last = manifest.parts.len().saturating_sub(1);
     let old = if crate::guard!(VerifyReadsNewObjects, shared < last) { shared } else { last };
     let first_new = manifest.before(old).map_or(0, |position| position.sequence.saturating_add(1));
-    repository.load_range(manifest, first_new..=u64::MAX).await?;
+    repository.load_records(manifest, first_new..=u64::MAX).await?;
     let since = cursor.map_or(base.made_at, |cursor| cursor.min(base.made_at));
     drop(base);
     let mut due = faulty(&listing, manifest, 0..old).await?;
@@ -472,7 +489,9 @@ async fn incremental(
     info!(first_new, reread = share.due.len(), "verifying incrementally");
     // Reading checks the content against its hash, and that content was replayed before.
     if crate::guard!(VerifyRereadsOldObjects, !share.due.is_empty()) {
-        due.extend(share.due.iter().map(|span| span.segment));
+        due.extend(
+            share.due.iter().filter_map(|span| Some(Part::Object(span.segment(span.object()?, 0)))),
+        );
     }
     segments(repository, &due).try_for_each(|_| async { Ok(()) }).await?;
     let (verified, _) = resume(repository, id, manifest, old).await?;
@@ -483,7 +502,7 @@ async fn incremental(
 /// Checks that a backup ends at a chain hash that is known from elsewhere.
 pub(crate) fn expect(
     id: &str,
-    manifest: &Manifest,
+    manifest: &ManifestView,
     expected: Option<Hash>,
 ) -> Result<(), BackupError> {
     let found = manifest.chain_hash;

@@ -3,13 +3,14 @@
 //! Invariant: progress counts only under the current backup key, which authenticates it, and only
 //! for a backup that has exactly the replayed segments after the same position. The backup may have
 //! another ID, because each attempt of a merge makes a new one. The next process may also have
-//! loaded other pages of it, so progress is counted in objects, and not in the entries of a
-//! manifest.
+//! loaded other pages of it, so progress is counted in objects, and not in the parts of a
+//! view.
 
 use crate::{
     BackupError,
-    manifest::{Manifest, Object, Segment},
+    manifest::{Object, Segment},
     repository::Repository,
+    view::{ManifestView, Part},
 };
 use cretoai_types::Hash;
 use jiff::{SignedDuration, Timestamp};
@@ -46,17 +47,17 @@ pub(crate) struct Resumed {
     pub(super) started_at: Timestamp,
 }
 
-/// Yields the number of objects that each segment stands for.
-fn counts(manifest: &Manifest) -> impl Iterator<Item = usize> {
-    manifest.segments.iter().map(|it| manifest.page_behind(it).map_or(1, |page| page.segments))
+/// Yields the number of objects that each part stands for.
+fn counts(manifest: &ManifestView) -> impl Iterator<Item = usize> {
+    manifest.parts.iter().map(|it| it.page().map_or(1, |page| page.segments))
 }
 
-fn objects_before(manifest: &Manifest, index: usize) -> usize {
+fn objects_before(manifest: &ManifestView, index: usize) -> usize {
     counts(manifest).take(index).sum()
 }
 
 /// Returns the index of the segment with the object that has so many before it.
-fn index_of(manifest: &Manifest, objects: usize) -> usize {
+fn index_of(manifest: &ManifestView, objects: usize) -> usize {
     let left = counts(manifest).scan(objects, |left, count| {
         *left = left.checked_sub(count)?;
         Some(())
@@ -67,17 +68,19 @@ fn index_of(manifest: &Manifest, objects: usize) -> usize {
 /// Returns the digest of these objects of a backup, if it has them.
 async fn digest(
     repository: &Repository,
-    manifest: &Manifest,
+    manifest: &ManifestView,
     objects: Range<usize>,
 ) -> Result<Option<String>, BackupError> {
     let index = index_of(manifest, objects.start);
     let skipped = objects.start - objects_before(manifest, index);
     let (end, mut segments) = (skipped + objects.len(), Vec::new());
-    for segment in &manifest.segments[index..] {
-        match manifest.page_behind(segment) {
+    for part in &manifest.parts[index..] {
+        match *part {
             _ if segments.len() >= end => break,
-            Some(page) => segments.extend_from_slice(&Box::pin(repository.page(page)).await?),
-            None => segments.push(*segment),
+            Part::Page(page, _) => {
+                segments.extend_from_slice(&Box::pin(repository.page(page)).await?)
+            }
+            _ => segments.extend(part.segment()),
         }
     }
     let previous = skipped.checked_sub(1).and_then(|previous| segments.get(previous));
@@ -98,7 +101,7 @@ async fn documents(repository: &Repository) -> Result<Vec<(String, Object)>, Bac
 /// never includes the last segment, which ties the records to the certificate.
 pub(crate) async fn load(
     repository: &Repository,
-    manifest: &Manifest,
+    manifest: &ManifestView,
     index: usize,
 ) -> Result<Option<Resumed>, BackupError> {
     let mut names = documents(repository).await?;
@@ -106,7 +109,7 @@ pub(crate) async fn load(
     for (name, object) in names.iter().take(MAX_READ) {
         if let Some(replayed) = repository.document::<Replayed>(DIRECTORY, name, object).await?
             && (replayed.from..replayed.until).contains(&objects_before(manifest, index))
-            && replayed.until < objects_before(manifest, manifest.segments.len())
+            && replayed.until < objects_before(manifest, manifest.parts.len())
             && repository.now().duration_since(replayed.saved_at).abs() < MAX_AGE
             && digest(repository, manifest, replayed.from..replayed.until).await?.as_ref()
                 == Some(&replayed.digest)
@@ -132,7 +135,7 @@ impl<'a> Progress<'a> {
     /// Starts at the segment `index`, or continues `resumed`.
     pub(super) fn new(
         repository: &'a Repository,
-        manifest: &Manifest,
+        manifest: &ManifestView,
         index: usize,
         resumed: Option<&Resumed>,
     ) -> Self {
@@ -146,9 +149,9 @@ impl<'a> Progress<'a> {
     }
 
     /// Notes that the segments before `until` are replayed.
-    pub(super) async fn advance(&mut self, manifest: &Manifest, until: usize) {
+    pub(super) async fn advance(&mut self, manifest: &ManifestView, until: usize) {
         let Self { repository, from, started_at, .. } = *self;
-        let is_due = self.saved_at.elapsed() >= SAVE_INTERVAL && until < manifest.segments.len();
+        let is_due = self.saved_at.elapsed() >= SAVE_INTERVAL && until < manifest.parts.len();
         if !is_due || repository.key_id().is_none() {
             return;
         }

@@ -4,7 +4,7 @@
 //! records up to which time the reads are done. Invariant: the cursor never passes an unread
 //! object, so a limit delays the rotation but skips nothing.
 
-use crate::{BackupError, manifest::Object, span::Span};
+use crate::{BackupError, span::Span};
 use jiff::{SignedDuration, Timestamp};
 
 /// The number of due objects from which those beyond the limit are dropped while pages are read.
@@ -30,13 +30,14 @@ pub(crate) struct Share {
 
 impl Reread {
     /// The first time after `since` at which an object is due, in milliseconds.
-    fn due(&self, object: &Object, since: Timestamp) -> i128 {
-        let phase = object.hash.0.first_chunk().map_or(0, |bytes| u64::from_le_bytes(*bytes));
+    fn due(&self, span: &Span, since: Timestamp) -> i128 {
+        let phase = span.object().and_then(|object| object.hash.0.first_chunk().copied());
+        let phase = phase.map_or(0, u64::from_le_bytes);
         let after = i128::from(since.as_millisecond()) + 1;
         after + (i128::from(phase) - after).rem_euclid(self.period.as_millis().max(1))
     }
 
-    /// Selects among `old`, and reads the pages of placeholders one at a time.
+    /// Selects among `old`, and reads the pages that are not loaded one at a time.
     pub(crate) async fn share_of(
         &self,
         old: impl Iterator<Item = Span>,
@@ -51,12 +52,11 @@ impl Reread {
         };
         let period = self.period.as_millis().max(1);
         let is_due = |span: &Span| {
-            self.period.as_secs() <= 0
-                || self.due(&span.segment.object, since) <= now.as_millisecond().into()
+            self.period.as_secs() <= 0 || self.due(span, since) <= now.as_millisecond().into()
         };
         let (mut share, mut kept) = (Share { due: Vec::new(), overdue: 0, cursor: now }, 0);
         for span in old {
-            match span.page.as_deref() {
+            match span.page() {
                 None => share.due.extend(Some(span).filter(is_due)),
                 Some(page) if self.limit == Some(0) => {
                     let elapsed = now.duration_since(since).as_millis().min(period);
@@ -80,18 +80,19 @@ impl Reread {
 
     /// Counts what exceeds the limit as overdue, and moves the cursor before it.
     fn trim(&self, share: &mut Share, since: Timestamp) {
-        let time = |span: &Span| self.due(&span.segment.object, since);
+        let time = |span: &Span| self.due(span, since);
+        let stored = |span: &Span| span.object().map_or(0, |object| object.stored);
         share.due.sort_by_cached_key(time);
         let (limit, mut bytes) = (self.limit.unwrap_or(u64::MAX), 0_u64);
         let first = share.due.first().map(time).filter(|_| limit > 0);
         let within = share.due.iter().take_while(|span| {
-            bytes = bytes.saturating_add(span.segment.object.stored);
+            bytes = bytes.saturating_add(stored(span));
             bytes <= limit || Some(time(span)) == first
         });
         for span in share.due.drain(within.count()..) {
             let before = i64::try_from(time(&span) - 1).unwrap_or_default();
             share.cursor = share.cursor.min(Timestamp::from_millisecond(before).unwrap_or(since));
-            share.overdue = share.overdue.saturating_add(span.segment.object.stored);
+            share.overdue = share.overdue.saturating_add(stored(&span));
         }
     }
 }
@@ -101,7 +102,7 @@ mod tests {
     #![allow(clippy::unwrap_used)]
 
     use super::*;
-    use crate::repository::Repository;
+    use crate::{manifest::Object, repository::Repository, span::Place};
     use cretoai_types::Hash;
     use futures::FutureExt;
     use object_store::memory::InMemory;
@@ -118,7 +119,12 @@ mod tests {
         let source = Arc::new(Repository::new(Arc::new(InMemory::new()), "", "", Hash::ZERO, None));
         let span = |last: u64| {
             let hash = Hash::of_bytes(&last.to_le_bytes());
-            Span::new(&source, Object { hash, bytes: 1, stored: 1, key: None }, last, last)
+            Span::new(
+                &source,
+                Place::Object(Object { hash, bytes: 1, stored: 1, key: None }),
+                last,
+                last,
+            )
         };
         reread.share_of((0..objects).map(span), since, now).now_or_never().unwrap().unwrap()
     }

@@ -1,5 +1,6 @@
 //! Four processes at protocol 2 are archived continuously to SeaweedFS, and lose their volumes
 //! under load.
+#![allow(deprecated, reason = "the functions of earlier releases must keep working")]
 
 use super::{S3, create, restore::Empty, subject, verify};
 use crate::{

@@ -3,19 +3,24 @@
 //! Invariant: an increment joins the timeline only after it was replayed from the timeline's end to
 //! a certificate. Increments may overlap, because several archivers may run at once.
 
+mod released;
+
+pub use released::Timeline;
+
 use crate::{
     BackupError,
     content::{Content, Fault},
     erasure::OrderFinder,
     history::{self, LATEST},
     increment::{IncrementName, extend_lineage},
-    manifest::{Manifest, Object, Position, Segment},
+    manifest::{Position, Segment},
     readahead::read_ahead,
     repository::{Listed, Paging, Repository},
     verify::{
         end::{unreadable_after, unverified_end},
-        lineage,
+        read_lineage,
     },
+    view::{ManifestView, Part},
 };
 use bytes::Bytes;
 use cretoai_archive::{Increment, Lineage, Replay};
@@ -24,16 +29,13 @@ use cretoai_control::keys::MlDsa87;
 use cretoai_types::Hash;
 use futures::{Stream, StreamExt, stream};
 use jiff::{SignedDuration, Timestamp};
-use std::{collections::BTreeSet, sync::Arc};
+use std::{collections::BTreeSet, ops::RangeInclusive, sync::Arc};
 use tracing::warn;
 
 /// The bytes of increments that stay in memory, because a merge may delete them during a restore.
-const BUFFERED: usize = 192 << 20;
+pub(crate) const BUFFERED: usize = 192 << 20;
 /// Increments that are downloaded ahead. Most are small, so their latency dominates.
 const INCREMENTS_AHEAD: usize = 4;
-
-/// Stands for the object of the records in a lost increment.
-const GAP: Object = Object { hash: Hash::ZERO, bytes: 0, stored: 0, key: None };
 
 /// The newest records, as a node's retention keeps them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -46,11 +48,11 @@ pub struct Retained {
 
 /// Everything that a restore or an extract reads.
 #[derive(Clone, Debug)]
-pub struct Timeline {
+pub struct TimelineView {
     /// The backup.
     pub id: String,
-    /// Its manifest, with one more segment for each increment.
-    pub manifest: Manifest,
+    /// Its manifest, with one more part for each increment and for each gap between them.
+    pub manifest: ManifestView,
     /// The certificates up to the end of the last increment.
     pub lineage: Lineage,
     /// The increments, in order.
@@ -73,53 +75,35 @@ pub struct Timeline {
     pub is_verified: bool,
 }
 
-impl Timeline {
+impl TimelineView {
     /// Opens the backup `id`. [`LATEST`] is the verified backup with the most records, continued by
-    /// increments unless a chain hash is confirmed.
+    /// increments unless a chain hash is confirmed. None of them stays in memory.
     ///
     /// # Errors
     /// [`BackupError`], also if the bucket holds conflicting histories.
-    pub async fn open(repository: &Repository, id: &str) -> Result<Self, BackupError> {
-        Self::open_buffered(repository, id, BUFFERED).await
-    }
-
-    /// Like [`Self::open`], and keeps at most `capacity` bytes of increments in memory.
-    pub async fn open_buffered(
-        repository: &Repository,
-        id: &str,
-        capacity: usize,
-    ) -> Result<Self, BackupError> {
-        Self::open_with(repository, id, capacity, false, Paging::Eager).await
-    }
-
-    /// Like [`Self::open`], with a [sparse](Repository::sparse_manifest) manifest and no increments
-    /// in memory.
-    ///
-    /// # Errors
-    /// Those of [`Self::open`].
-    pub async fn open_sparse(repository: &Repository, id: &str) -> Result<Self, BackupError> {
-        Self::open_with(repository, id, 0, false, Paging::Sparse).await
-    }
-
-    /// Like [`Self::open`], and continues after lost increments. Each gap is a segment that cannot
-    /// be read.
-    ///
-    /// # Errors
-    /// Those of [`Self::open`].
-    pub async fn open_across_gaps(repository: &Repository, id: &str) -> Result<Self, BackupError> {
-        Self::open_paged(repository, id, Paging::Eager).await
-    }
-
-    /// As [`Self::open_across_gaps`]. Only a restore can read a lazy timeline.
-    pub(crate) async fn open_paged(
+    pub async fn load(
         repository: &Repository,
         id: &str,
         paging: Paging,
     ) -> Result<Self, BackupError> {
-        Self::open_with(repository, id, BUFFERED, crate::guard!(RestoreCrossesGaps), paging).await
+        Self::load_with(repository, id, 0, false, paging).await
     }
 
-    pub(crate) async fn open_with(
+    /// As [`Self::load`], for a caller that reads the records. It keeps the oldest increments in
+    /// memory, and continues after lost ones.
+    ///
+    /// # Errors
+    /// Those of [`Self::load`].
+    pub async fn load_across_gaps(
+        repository: &Repository,
+        id: &str,
+        paging: Paging,
+    ) -> Result<Self, BackupError> {
+        Self::load_with(repository, id, BUFFERED, crate::guard!(RestoreCrossesGaps), paging).await
+    }
+
+    /// As [`Self::load`], and keeps at most `capacity` bytes of increments in memory.
+    pub(crate) async fn load_with(
         repository: &Repository,
         id: &str,
         capacity: usize,
@@ -131,7 +115,7 @@ impl Timeline {
             LATEST => history::select(repository, &repository.backups_with(paging).await?).await?.0,
             id => id.to_owned(),
         };
-        let manifest = repository.manifest_with(&id, paging).await?;
+        let manifest = repository.view_with(&id, paging).await?;
         let (backups, is_listed) = match repository.backups_with(paging).await {
             // Credentials for a restore may allow reading alone.
             Err(error) if error.is_forbidden() => {
@@ -141,7 +125,7 @@ impl Timeline {
             backups => (backups?, true),
         };
         history::check(repository, &id, &manifest, &backups).await?;
-        let lineage = lineage(repository, &id, &manifest).await?;
+        let lineage = read_lineage(repository, &id, &manifest.lineage).await?;
         let mut timeline = Self {
             is_latest,
             is_listed,
@@ -227,15 +211,9 @@ impl Timeline {
         let next = Content::of_blocks(increment.blocks.clone().into()).proposals().next()?;
         let last = next.sequence.0.checked_sub(1).filter(|last| *last > self.manifest.sequence)?;
         let payloads =
-            self.manifest.before(self.manifest.segments.len()).map_or(0, |end| end.payloads);
+            self.manifest.before(self.manifest.parts.len()).map_or(0, |end| end.payloads);
         let (mut longer, chain_hash) = (self.clone(), next.prev);
-        longer.manifest.segments.push(Segment {
-            object: GAP,
-            last,
-            chain_hash,
-            payloads,
-            blocks: true,
-        });
+        longer.manifest.parts.push(Part::Gap(Position { sequence: last, chain_hash, payloads }));
         (longer.manifest.sequence, longer.manifest.chain_hash) = (last, chain_hash);
         Some(longer)
     }
@@ -266,7 +244,7 @@ impl Timeline {
         if sequence.0 <= self.manifest.sequence {
             return Ok(None);
         }
-        if let Some(end) = self.manifest.before(self.manifest.segments.len()) {
+        if let Some(end) = self.manifest.before(self.manifest.parts.len()) {
             replay = end.resume(replay);
         }
         let content = Content::of_blocks(increment.blocks.clone().into());
@@ -292,7 +270,8 @@ impl Timeline {
         (lineage, end): (Lineage, Position),
     ) {
         let (Position { sequence: last, chain_hash, payloads }, object) = (end, name.object);
-        self.manifest.segments.push(Segment { object, last, chain_hash, payloads, blocks: true });
+        let segment = Segment { object, last, chain_hash, payloads, blocks: true };
+        self.manifest.parts.push(Part::Object(segment));
         (self.manifest.sequence, self.manifest.chain_hash) = (last, chain_hash);
         self.manifest.made_at = self.manifest.made_at.max(time);
         self.lineage = lineage;
@@ -315,6 +294,13 @@ impl Timeline {
                 end + 1
             )
         }))
+    }
+
+    /// Yields the records of the lost increments that it has crossed, oldest first.
+    pub(crate) fn gaps(&self) -> impl Iterator<Item = RangeInclusive<u64>> {
+        let parts = self.manifest.parts.iter().enumerate();
+        let gaps = parts.filter(|(_, part)| matches!(part, Part::Gap(_)));
+        gaps.map(|(index, gap)| self.manifest.sequence_before(index) + 1..=gap.last())
     }
 
     /// Fails if the bucket lists records that the timeline does not reach.
@@ -357,8 +343,8 @@ impl Timeline {
         loop {
             let count = self.count_expired_as_loaded(repository, retained, end).await?;
             // The page before the first kept segment may have more that are kept.
-            let first = self.manifest.before(count).map_or(0, |position| position.sequence);
-            if !repository.load_range(&mut self.manifest, first..=end).await? {
+            let first = self.manifest.sequence_before(count);
+            if !repository.load_records(&mut self.manifest, first..=end).await? {
                 return Ok(count);
             }
         }
@@ -370,10 +356,10 @@ impl Timeline {
         retained: Retained,
         end: u64,
     ) -> Result<usize, BackupError> {
-        let segments = &self.manifest.segments;
-        let Some(last) = segments.iter().position(|segment| segment.last >= end) else {
+        let last = self.manifest.index_of(end);
+        if last == self.manifest.parts.len() {
             return Ok(0);
-        };
+        }
         let mut count = 0;
         if let Some(age) = retained.max_age {
             let age = u64::try_from(age.as_millis()).unwrap_or_default();
@@ -400,7 +386,7 @@ impl Timeline {
         repository: &Repository,
         time_ms: u64,
     ) -> Result<usize, BackupError> {
-        let (mut low, mut high) = (0, self.manifest.segments.len());
+        let (mut low, mut high) = (0, self.manifest.parts.len());
         while low < high {
             let middle = low.midpoint(high);
             match self.first_time(repository, middle..high).await? {
@@ -431,8 +417,7 @@ impl Timeline {
     /// # Errors
     /// The bucket's errors.
     pub async fn end_time(&self, repository: &Repository) -> Result<Timestamp, BackupError> {
-        let time_ms =
-            self.time_ms(repository, self.manifest.segments.len().saturating_sub(1)).await?;
+        let time_ms = self.time_ms(repository, self.manifest.parts.len().saturating_sub(1)).await?;
         Ok(Timestamp::from_millisecond(time_ms.cast_signed()).unwrap_or(Timestamp::MAX))
     }
 
@@ -442,8 +427,8 @@ impl Timeline {
         repository: &Repository,
         index: usize,
     ) -> Result<Option<u64>, BackupError> {
-        let Some(segment) = self.manifest.segments.get(index) else { return Ok(None) };
-        let content = self.content(repository, index, segment).await?;
+        let Some(part) = self.manifest.parts.get(index) else { return Ok(None) };
+        let (_, content) = self.content(repository, index, part).await?;
         Ok(content.proposals().next().map(|first| first.time_ms))
     }
 
@@ -456,38 +441,49 @@ impl Timeline {
         if sequence <= self.opening() || sequence.saturating_add(1) < self.manifest.first() {
             return Ok(None);
         }
-        let index = self.manifest.segments.partition_point(|segment| segment.last <= sequence);
-        let Some(segment) = self.manifest.segments.get(index) else {
+        let index = self.manifest.count_through(sequence);
+        let Some(part) = self.manifest.parts.get(index) else {
             return Ok((sequence == self.manifest.sequence).then_some(self.manifest.chain_hash));
         };
-        let content = self.content(repository, index, segment).await?;
+        let (_, content) = self.content(repository, index, part).await?;
         Ok(content.proposals().find(|next| next.sequence.0 > sequence).map(|next| next.prev))
     }
 
     /// The time of a segment's last record.
     async fn time_ms(&self, repository: &Repository, index: usize) -> Result<u64, BackupError> {
-        let Some(segment) = self.manifest.segments.get(index) else { return Ok(0) };
-        let last = repository.segment_at(&self.manifest, segment.last).await?.unwrap_or(*segment);
-        let content = self.content(repository, index, &last).await?;
+        let Some(part) = self.manifest.parts.get(index) else { return Ok(0) };
+        let last = repository.segment_at(&self.manifest, part.last()).await?;
+        let (_, content) =
+            self.content(repository, index, &last.map_or(*part, Part::Object)).await?;
         Ok(content.last().map_or(0, |(_, time_ms)| time_ms))
     }
 
+    /// Reads the records of the part at `index`, which is `part`. They are not verified yet.
     pub(crate) async fn content(
         &self,
         repository: &Repository,
         index: usize,
+        part: &Part,
+    ) -> Result<(Segment, Content), BackupError> {
+        let (first, last) = (self.manifest.sequence_before(index) + 1, part.last());
+        match part {
+            Part::Object(segment) => Ok((*segment, self.read(repository, first, segment).await?)),
+            Part::Page(..) => {
+                Err(BackupError::Settings(format!("the page with record {first} is not loaded")))
+            }
+            Part::Gap(_) => Err(BackupError::Missing(format!(
+                "an intact increment with records {first} to {last}"
+            ))),
+        }
+    }
+
+    /// Reads the records from `first` to the end of `segment`.
+    async fn read(
+        &self,
+        repository: &Repository,
+        first: u64,
         segment: &Segment,
     ) -> Result<Content, BackupError> {
-        let first = self.manifest.before(index).map_or(0, |position| position.sequence) + 1;
-        if self.manifest.page_behind(segment).is_some() {
-            return Err(BackupError::Settings(format!(
-                "the page with record {first} is not loaded"
-            )));
-        }
-        if segment.object == GAP {
-            let increment = format!("an intact increment with records {first} to {}", segment.last);
-            return Err(BackupError::Missing(increment));
-        }
         let Some(name) = self.increments.iter().find(|name| name.object == segment.object) else {
             let content = Content::of(segment, repository.get(&segment.object).await?);
             if self.joints.contains(&segment.last)
@@ -516,10 +512,9 @@ impl Timeline {
         repository: &'a Repository,
         index: usize,
     ) -> impl Stream<Item = Result<(Segment, Content), BackupError>> + 'a {
-        let segments = self.manifest.segments.iter().copied().enumerate().skip(index);
-        let contents = segments.map(move |(index, segment)| async move {
-            Ok((segment, self.content(repository, index, &segment).await?))
-        });
+        let parts = self.manifest.parts.iter().copied().enumerate().skip(index);
+        let contents = parts
+            .map(move |(index, part)| async move { self.content(repository, index, &part).await });
         read_ahead(contents, |read| read.as_ref().is_err_and(BackupError::is_unreadable))
     }
 }
