@@ -4,6 +4,7 @@ use crate::{
     KEEP_ONE,
     chain::Chain,
     continuous::{Cluster, restored},
+    erasure::order,
     faulty_store::FaultyStore,
     reader::chain_of,
 };
@@ -22,6 +23,7 @@ use cretoai_control::{
     archiver::{PruningStatus, SetWatermark},
     client::ControlError,
 };
+use cretoai_erasure::Verb;
 use jiff::{SignedDuration, Timestamp};
 use object_store::{ObjectStoreExt, path::Path};
 use std::sync::{Arc, Mutex};
@@ -120,6 +122,19 @@ async fn failing_copy_of_a_manifest_or_of_certificates_stops_nothing() {
         verify(&store.process(&chain), &id, None).await.unwrap();
         assert_eq!(store.faults().failing.len(), 0, "{directory} is written again");
     }
+}
+
+#[tokio::test]
+async fn failing_order_of_an_ancestor_does_not_stop_the_first_backup_after_a_restore() {
+    let (store, mut old) = (Arc::<FaultyStore>::default(), chain_of(3));
+    let mut new = old.restored();
+    new.raise();
+    order(old.raise(), Verb::Hide, 2);
+    old.verified_backup(&store.process(&old), "prod").await;
+    let mut copies = store.paths(&old, "erasures").await;
+    copies.retain(|path| path.filename() != Some("present"));
+    store.faults().failing.extend(copies);
+    new.verified_backup(&store.process(&new), "prod").await;
 }
 
 #[tokio::test]

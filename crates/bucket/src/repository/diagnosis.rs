@@ -60,6 +60,19 @@ impl Repository {
         if !matches!(self.is_listed(path).await, Ok(true)) {
             return false;
         }
+        if self.serves_probe(path).await {
+            return true;
+        }
+        // A restored chain reads its ancestors' objects before it has any of its own.
+        let chain = path.parts().nth(self.shared().1.parts().count());
+        match chain.and_then(|chain| chain.as_ref().parse().ok()).map(|id| self.of_chain(id)) {
+            Some(owner) if owner.root != self.root => owner.serves_probe(path).await,
+            _ => false,
+        }
+    }
+
+    /// Whether this chain's directory serves an object other than the one at `path`.
+    async fn serves_probe(&self, path: &Path) -> bool {
         for directory in PROBED {
             let Ok(mut others) = self.list(directory).await else { return false };
             others.retain(|(_, found)| found.location != *path && found.size > 0);
