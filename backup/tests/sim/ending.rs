@@ -12,6 +12,8 @@ use crate::{
     world::{Armed, DAY},
 };
 use cretoai_archive_rules::status::UNNAMED_LAST_COPY;
+use cretoai_backup::verify::Reread;
+use jiff::SignedDuration;
 use std::{collections::BTreeSet, ops::RangeInclusive};
 
 /// The days within which the archive must be healthy.
@@ -76,7 +78,13 @@ impl Simulation {
             }
             self.shared.lock().buckets[index] = healthy.clone();
         }
-        self.stops();
+        // A verification that relies on an earlier one must notice the loss of what they share.
+        if !self.stops() && self.lose_oldest_object().is_some() {
+            let reread = Reread { period: SignedDuration::from_hours(7 * 24), limit: None };
+            self.verify_latest(reread, &self.normal());
+            self.scheduler.settle().await;
+            self.stops();
+        }
     }
 
     async fn stop_faults(&mut self) {
@@ -250,7 +258,7 @@ impl Simulation {
             _ => Cause::BadDocument,
         };
         if self.rng.percent(30) || verifies {
-            self.verify_latest(&self.normal());
+            self.verify_latest(Reread::default(), &self.normal());
             self.scheduler.settle().await;
         }
         let is_quick = self.rng.percent(30);

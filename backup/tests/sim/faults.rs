@@ -408,7 +408,7 @@ impl Simulation {
     }
 
     /// Returns its bucket and its path.
-    fn lose_oldest_object(&self) -> Option<(usize, String)> {
+    pub fn lose_oldest_object(&self) -> Option<(usize, String)> {
         self.shared.with(|world| {
             let bucket = world.destination;
             let mut objects = world.buckets[bucket].objects.iter();

@@ -26,6 +26,7 @@ use cretoai_backup::{
     repository::{Paging, Repository},
     restore::{open_view, restore_view},
     timeline::Retained,
+    verify::Reread,
 };
 use cretoai_http_api::ReadBackend;
 use cretoai_types::{Hash, Sequence};
@@ -162,12 +163,11 @@ impl Simulation {
         )
     }
 
-    pub fn verify_latest(&mut self, launch: &Launch) -> Outcome<()> {
-        self.job((Actor::Backup, "verify latest"), launch, async |_, repository| {
+    pub fn verify_latest(&mut self, reread: Reread, launch: &Launch) -> Outcome<()> {
+        self.job((Actor::Backup, "verify latest"), launch, async move |_, repository| {
             let id = resolve(&repository, LATEST).await?;
-            jobs::verify(&repository, &id, Verification::default(), || Ok(None::<Process>))
-                .await
-                .map(drop)
+            let options = Verification { reread, ..Verification::default() };
+            jobs::verify(&repository, &id, options, || Ok(None::<Process>)).await.map(drop)
         })
     }
 

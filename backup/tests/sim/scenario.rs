@@ -286,7 +286,7 @@ impl Simulation {
                 let node = self.any_node();
                 self.back_up(node, &launch);
             }
-            Step::Verify => drop(self.verify_latest(&launch)),
+            Step::Verify => drop(self.verify_latest(Reread::default(), &launch)),
             Step::Prune => drop(self.prune(1, &launch)),
             Step::Check => {
                 let is_quick = self.rng.percent(50);
