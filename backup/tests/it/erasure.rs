@@ -213,7 +213,7 @@ async fn restore_to_before_an_order_starts_right_after_the_entry() {
 }
 
 /// A node of 0.4, which refuses a plan with a fifth field. It has records up to this one.
-struct OldNode(u64);
+pub struct OldNode(pub u64);
 
 fn progress() -> Result<Restored, ControlError> {
     Ok(Restored {

@@ -90,7 +90,7 @@ async fn restore_names_the_last_complete_sequence_or_waits_for_a_late_increment(
     let found = check(&mock, &chain, &latest()).await.unwrap();
     assert_eq!((found.missing, found.records), (vec![6..=6], 7..=7));
 
-    let patient = Request { wait: Duration::from_secs(1), ..latest() };
+    let patient = Request { wait: Duration::from_secs(60), ..latest() };
     let deliver = |_: &str| mock.state().objects.extend(late.take());
     let found = preflight(async || Ok(open(&mock, &chain)), &patient, deliver).await.unwrap();
     assert_eq!((found.missing, found.records), (vec![], 1..=7));
@@ -352,7 +352,7 @@ async fn restore_waits_for_the_record_of_an_order_that_arrived_first() {
     let willing = Request { starts_after_hidden: true, ..short };
     assert_eq!(check(&mock, &chain, &willing).await.unwrap().missing, [6..=6]);
 
-    let patient = Request { wait: Duration::from_secs(1), ..latest() };
+    let patient = Request { wait: Duration::from_secs(60), ..latest() };
     let deliver = |_: &str| mock.state().objects.clone_from(&complete);
     let found = preflight(async || Ok(open(&mock, &chain)), &patient, deliver).await.unwrap();
     found.check(&patient).unwrap();

@@ -56,6 +56,13 @@ async fn longer_fork_is_neither_verified_nor_restored() {
 }
 
 #[tokio::test]
+async fn fork_of_the_same_length_is_not_verified() {
+    let same = forked(|real| real.grow(2, 0), |fork| fork.grow(2, 7)).await;
+    let error = verify(&same.repository, &same.fork_id, None).await.unwrap_err();
+    assert!(matches!(error, BackupError::Conflict { other, .. } if other == same.real_id));
+}
+
+#[tokio::test]
 async fn fork_marked_verified_by_an_older_release_prunes_nothing() {
     for Forked { repository, fork_id, .. } in longer_forks().await {
         repository.mark_verified(&fork_id).await.unwrap();

@@ -20,6 +20,7 @@ mod identity;
 mod inventory;
 mod last_copy;
 mod late_start;
+mod leftovers;
 mod lifecycle;
 mod mock;
 mod network;
