@@ -102,7 +102,7 @@ impl Life {
             let small = StorageOptions { write_buffer_bytes: 1 << 20, ..options() };
             let old = Storage::open_stopped(path, options()).unwrap();
             let (new, mut peak) = (Storage::open_for_repair(&made, small, metrics()).unwrap(), 0);
-            assert_eq!(preallocated(&made), [PathBuf::new(); 0]);
+            assert_eq!(preallocated(&made), Vec::<PathBuf>::new());
             thread::scope(|scope| {
                 let repair = scope.spawn(|| old.rebuild(&genesis, &new, &mut Nobody, |_, _| {}));
                 while !repair.is_finished() {
