@@ -269,12 +269,19 @@ async fn copy(
     abandoned.iter().for_each(|abandoned| tracing::warn!("{abandoned}"));
     let mut restored = Box::pin(found.restore(nodes().await?)).await?;
     let only_copy = request.only_copy_warning(restored.first.unwrap_or(1));
-    let warnings = [missing, restored.warning.take(), only_copy].into_iter().flatten();
-    restored.warning = warnings.reduce(|all, next| format!("{all}; {next}"));
+    let warnings = [
+        ("missing_records", missing),
+        ("other", restored.warning.take()),
+        ("only_copy", only_copy),
+    ];
+    let (codes, warnings): (Vec<_>, Vec<_>) =
+        warnings.into_iter().filter_map(|(code, warning)| Some((code, warning?))).unzip();
+    restored.warning = (!warnings.is_empty()).then(|| warnings.join("; "));
     let abandoned = abandoned.iter().map(|Abandoned { chain_id, records, .. }| {
         json!({ "chainId": chain_id.to_string(), "first": records.start(), "last": records.end() })
     });
-    Ok((restored, json!({ "newerBackup": newer, "abandoned": Vec::from_iter(abandoned) })))
+    let abandoned = Vec::from_iter(abandoned);
+    Ok((restored, json!({ "newerBackup": newer, "abandoned": abandoned, "warningCodes": codes })))
 }
 
 /// Returns the records that the chain's parent has in the bucket after the restore point.

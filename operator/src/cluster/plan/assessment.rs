@@ -50,8 +50,8 @@ pub enum Restore {
 pub struct RestoreWarning {
     /// What the nodes have not got.
     pub message: String,
-    /// Whether that includes a newer backup of this cluster.
-    pub omits_newer_backup: bool,
+    /// Whether that is only the older records, which a short restore leaves in the bucket.
+    pub is_only_short: bool,
 }
 
 /// What a reconcile has found out about the chain. The status is derived from it.

@@ -250,9 +250,10 @@ fn warning(ran: Option<&Run>) -> Option<RestoreWarning> {
         )
     });
     let omitted = result["warning"].as_str().map(str::to_owned);
-    let omits_newer_backup = newer.is_some();
+    let is_only_short =
+        newer.is_none() && result["warningCodes"] == serde_json::json!(["only_copy"]);
     let message = newer.into_iter().chain(omitted).reduce(|all, next| format!("{all}; {next}"))?;
-    Some(RestoreWarning { message, omits_newer_backup })
+    Some(RestoreWarning { message, is_only_short })
 }
 
 /// The end of the old chain, if the Job for it ended well, every node has it and all have the same.
@@ -459,9 +460,13 @@ mod tests {
     fn newer_backup_in_the_result_of_the_job_is_a_warning() {
         let warning = |result: &str| warning(Some(&Run::Succeeded(result.into())));
         let newer = warning(r#"{"newerBackup":"backup friday"}"#).unwrap();
-        assert!(newer.omits_newer_backup && newer.message.contains("backup friday"));
+        assert!(!newer.is_only_short && newer.message.contains("backup friday"));
         let late = warning(r#"{"warning":"it starts late"}"#).unwrap();
-        assert_eq!((&*late.message, late.omits_newer_backup), ("it starts late", false));
+        assert_eq!((&*late.message, late.is_only_short), ("it starts late", false));
+        for (codes, is_only_short) in [("", true), (r#""missing_records","#, false)] {
+            let result = format!(r#"{{"warning":"why","warningCodes":[{codes}"only_copy"]}}"#);
+            assert_eq!(warning(&result).unwrap().is_only_short, is_only_short, "{result}");
+        }
         assert_eq!((warning(r#"{"newerBackup":null}"#), warning("{}")), (None, None));
     }
 

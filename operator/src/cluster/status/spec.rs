@@ -22,17 +22,14 @@ pub(super) fn schedule_fault(cluster: &Cluster) -> Option<String> {
 /// What the restore has left out. Only its Job can tell, so the warning is kept until
 /// `spec.bootstrap` is removed.
 fn restore_warning(cluster: &Cluster, assessment: &Assessment) -> Option<(Reason, String)> {
-    let recovery = &cluster.spec.bootstrap.as_ref()?.recovery;
+    cluster.spec.bootstrap.as_ref()?;
     let Some(warning) = &assessment.restore_warning else {
         let before = cluster.condition(condition::CONFIG_WARNING)?;
         let mut reasons = [Reason::RolledBack, Reason::ShortRestore].into_iter();
         return Some((reasons.find(|it| it.as_str() == before.reason)?, before.message.clone()));
     };
-    let is_short = recovery.newest_mb.is_some() && !warning.omits_newer_backup;
-    Some((
-        if is_short { Reason::ShortRestore } else { Reason::RolledBack },
-        warning.message.clone(),
-    ))
+    let reason = if warning.is_only_short { Reason::ShortRestore } else { Reason::RolledBack };
+    Some((reason, warning.message.clone()))
 }
 
 /// The condition ConfigWarning. `status` is the new status without its conditions.

@@ -89,7 +89,7 @@ fn rollback_is_a_warning_until_bootstrap_is_removed() {
     let mut world = World::alive(4);
     let recovery = json!({ "recovery": { "backup": "monday" } });
     world.resource.spec.bootstrap = serde_json::from_value(recovery).unwrap();
-    let warning = RestoreWarning { message: "newer backup".into(), omits_newer_backup: true };
+    let warning = RestoreWarning { message: "newer backup".into(), is_only_short: false };
     let assessment = Assessment { restore_warning: Some(warning), ..world.plan().assessment };
     world.resource.status =
         Some(derive(&world.view().cluster, &assessment, &Applied::default(), world.now()));
@@ -110,12 +110,12 @@ fn backups_without_a_decision_about_waiting_for_a_restore_get_a_warning() {
 }
 
 #[test]
-fn short_restore_is_called_a_rollback_only_if_it_omits_a_newer_backup() {
-    for (omits_newer_backup, reason) in [(false, "ShortRestore"), (true, "RolledBack")] {
+fn short_restore_is_called_a_rollback_only_if_it_omits_something_else() {
+    for (is_only_short, reason) in [(true, "ShortRestore"), (false, "RolledBack")] {
         let mut world = World::alive(4);
         let recovery = json!({ "recovery": { "backup": "monday", "newestMb": 256 } });
         world.resource.spec.bootstrap = serde_json::from_value(recovery).unwrap();
-        let restore_warning = Some(RestoreWarning { message: "why".into(), omits_newer_backup });
+        let restore_warning = Some(RestoreWarning { message: "why".into(), is_only_short });
         let assessment = Assessment { restore_warning, ..world.plan().assessment };
         world.resource.status =
             Some(derive(&world.view().cluster, &assessment, &Applied::default(), world.now()));
