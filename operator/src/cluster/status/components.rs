@@ -80,10 +80,13 @@ pub(crate) fn derive(
         last.lag = archive::assess(cluster, snapshot, outcome, last.lag.as_ref());
         // Only pods with these inputs count, and an archiver stores the list before any record.
         let inputs = &outcome.assessment.archiver_inputs;
-        if last.lag.as_ref().is_some_and(|lag| lag.is_reported) {
-            last.archiver_inputs.clone_from(inputs);
+        // The inputs are unknown after a failed read of a Secret, which confirms nothing.
+        if inputs.is_some() {
+            if last.lag.as_ref().is_some_and(|lag| lag.is_reported) {
+                last.archiver_inputs.clone_from(inputs);
+            }
+            last.has_current_archiver = last.archiver_inputs == *inputs;
         }
-        last.has_current_archiver = inputs.is_none() || last.archiver_inputs == *inputs;
     }
     let findings = last.lag.as_ref().map(Lag::findings).unwrap_or_default();
     for (kind, finding) in
