@@ -293,9 +293,10 @@ fn explain(decision: &rules::Decision, holes: &[Hole], failing: &[String]) -> De
         rules::Decision::DeleteBackup(id) => (
             DecisionCode::DeleteBackup,
             format!(
-                "the manifest or the certificates of backup {id} cannot be read; unless a later \
-                 release has written them or you can recover them, delete the backup, which keeps \
-                 its objects, and repair again"
+                "the manifest or the certificates of backup {id} cannot be read. If their reads \
+                 keep failing, they may be intact: check the disk, the KMS key and the permissions. \
+                 Unless a later release has written them or you can recover them, delete the \
+                 backup, which keeps its objects, and repair again"
             ),
             format!("delete {id}"),
         ),

@@ -122,7 +122,7 @@ impl Upload<'_> {
             info!(?attempt, "the node has pruned records that this attempt needs");
         }
         match made {
-            made if is_pruned(&made) => match known.lost.take() {
+            made if is_pruned(&made) && !self.blocks => match known.lost.take() {
                 Some(lost) => Err(BackupError::Irreplaceable(lost)),
                 None if self.first > 1 => Err(BackupError::Pruned(self.first)),
                 None => made,

@@ -231,7 +231,17 @@ async fn holes(
 ) -> Result<Vec<(RangeInclusive<u64>, bool)>, BackupError> {
     let inventory = Inventory::open_sparse(repository).await?;
     let holes = inventory.holes().into_iter().chain(inventory.gaps_of(timeline));
-    Ok(holes.map(|hole| (hole.first..=hole.last, hole.accepted)).collect())
+    let mut holes = Vec::from_iter(holes.map(|hole| (hole.first..=hole.last, hole.accepted)));
+    // If a page of the timeline's backup is lost, the inventory ends with an older backup.
+    let next = inventory.last() + 1;
+    if let Some(increment) = timeline.increments.first().filter(|it| it.first > next)
+        && !holes.iter().any(|(hole, _)| hole.contains(&next))
+    {
+        holes.retain(|(hole, _)| !(next..increment.first).contains(hole.start()));
+        holes.push((next..=increment.first - 1, false));
+        holes.sort_by_key(|(hole, _)| *hole.start());
+    }
+    Ok(holes)
 }
 
 /// Whether an object that has yet to reach a replica can cause this error.
