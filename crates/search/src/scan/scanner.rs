@@ -240,9 +240,12 @@ impl<'a> Scanner<'a> {
         self.probe(topic, |_| None)
     }
 
-    /// Notes the fields of an event. An unevaluated one may have any derived field.
+    /// Notes the fields of an event. An unevaluated one may have any derived field, and one that
+    /// has lost a part may have any field at all.
     pub(super) fn probe_event(&self, event: &Event<'_>) {
-        self.probe(&event.entry.topic, |probe| Some(event.passes(&probe.test) != Some(false)));
+        let is_incomplete = event.entry.parts.is_some() && event.bytes.is_none();
+        let may_have = |probe: &Leaf| is_incomplete || event.passes(&probe.test) != Some(false);
+        self.probe(&event.entry.topic, |probe| Some(may_have(probe)));
     }
 
     /// Judges an entry by partial knowledge. `Some(false)` means that the scan needs no more of it.
