@@ -1,7 +1,7 @@
 //! The other payloads that hold the content of a match, or that confirm a guess of it.
 
 use crate::source::{Filter, Ledger, Row, is_forbidden};
-use anyhow::Result;
+use anyhow::{Result, bail};
 use cretoai_entry::EntryView;
 use cretoai_erasure::{PROTECTED_TOPICS, Position};
 use cretoai_types::{Hash, REMEMBERED_MS};
@@ -165,6 +165,14 @@ impl Matches {
         for period in self.periods(REMEMBERED_MS, RETRY_MS) {
             let mut rows = Vec::new();
             let around = ledger.payloads(topic, &period, |row| rows.push(row)).await?;
+            if around.is_partial
+                && let Some((sequence, index)) = self.lacking_parts(&period, &rows)
+            {
+                bail!(
+                    "entry {sequence}-{index} has its content in parts, and the server cannot read \
+                     all their records; retry, or plan with another server or after a repair"
+                );
+            }
             let keys = self.relate(topic, &rows, &mut related);
             related.without_topic.extend(around.without_topic);
             // One batch can have payloads of several topics. Servers choose the keys of their own.
@@ -193,6 +201,17 @@ impl Matches {
             }
         }
         Ok(related)
+    }
+
+    /// Returns an entry of a period whose parts are not all among the rows. A plan without them
+    /// would hide the entry and leave its content visible.
+    fn lacking_parts(&self, period: &Range<u64>, rows: &[Row]) -> Option<Position> {
+        let ids: HashSet<Hash> = rows.iter().map(|row| row.id).collect();
+        let whole = rows.iter().filter(|row| row.parts.iter().all(|part| ids.contains(part)));
+        let whole: HashSet<Position> = whole.map(|row| row.at).collect();
+        self.entries.iter().find_map(|(at, &(time_ms, has_parts))| {
+            (has_parts && period.contains(&time_ms) && !whole.contains(at)).then_some(*at)
+        })
     }
 
     /// Classifies the rows of the entries' own topic, and returns the keys of the entries.
@@ -262,6 +281,10 @@ mod tests {
             row(7, 7, Some(51), &[]),
         ];
         let selection = Matches { entries: [((3, 0), (0, true))].into(), ..Matches::default() };
+        assert_eq!(selection.lacking_parts(&(0..1), &rows), None);
+        for unreadable in [&rows[2..], &rows[3..]] {
+            assert_eq!(selection.lacking_parts(&(0..1), unreadable), Some((3, 0)));
+        }
         let mut related = Related::default();
         selection.relate("a", &rows, &mut related);
         assert_eq!(

@@ -157,6 +157,8 @@ pub(crate) struct Surroundings {
     pub(crate) topics: BTreeSet<String>,
     /// The records that have a payload without a topic.
     pub(crate) without_topic: BTreeSet<u64>,
+    /// Whether some records could not be read.
+    pub(crate) is_partial: bool,
 }
 
 /// The visible payloads of a chain.
@@ -340,6 +342,7 @@ impl Ledger for Source {
             )
         }));
         around.topics.remove(topic);
+        around.is_partial = !skipped.is_empty();
         Ok(around)
     }
 }
