@@ -178,21 +178,42 @@ impl Inventory {
     /// As [`Self::up_to`]. The spans in `unnamed` serve for records that no backup has.
     async fn with_spans(
         repository: &Repository,
+        head: ManifestView,
+        lineage: Lineage,
+        unnamed: Vec<Span>,
+        paging: Paging,
+    ) -> Result<Self, BackupError> {
+        let taken = Self::take(repository, head, lineage, unnamed.clone(), paging, false);
+        let taken = Box::pin(taken).await?;
+        let hides_backups = taken.chains.iter().any(|chain| chain.directory.hides_backups());
+        if !hides_backups || taken.problem().is_none() {
+            return Ok(taken);
+        }
+        // A superseded backup has the last copy if its successor has lost an object since.
+        Box::pin(Self::take(repository, taken.head, taken.lineage, unnamed, paging, true)).await
+    }
+
+    async fn take(
+        repository: &Repository,
         mut head: ManifestView,
         lineage: Lineage,
         unnamed: Vec<Span>,
         paging: Paging,
+        with_superseded: bool,
     ) -> Result<Self, BackupError> {
         let eras = lineage.verify(head.chain_id, &MlDsa87).map_err(|why| BackupError::Refused {
             object: format!("the certificates of chain {}", head.chain_id),
             why,
         })?;
         let geneses = lineage.0.iter().rev().map(|chain| &chain.genesis.genesis);
+        let view = |directory: Repository| {
+            Arc::new(if with_superseded { directory.with_superseded() } else { directory })
+        };
         let ancestors = geneses.filter_map(|genesis| {
-            let directory = Arc::new(repository.of_chain(genesis.origin.as_ref()?.chain_id));
+            let directory = view(repository.of_chain(genesis.origin.as_ref()?.chain_id));
             Some(Chain { directory, end: genesis.opening().0 })
         });
-        let own = Chain { directory: Arc::new(repository.clone()), end: head.sequence };
+        let own = Chain { directory: view(repository.clone()), end: head.sequence };
         let chains: Vec<Chain> = [own].into_iter().chain(ancestors).collect();
         repository.load_if(&mut head, |_| paging == Paging::Eager).await?;
         let mut candidates = Candidates::gather(&chains, &mut head, paging).await?;

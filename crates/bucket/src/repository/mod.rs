@@ -194,8 +194,8 @@ pub struct Repository {
     assumes_verified: bool,
     allows_plaintext: bool,
     replaces_others: bool,
-    /// Set in the archiver's view: the sequence from which it lists increments.
-    first_increment: Option<Arc<AtomicU64>>,
+    /// Set in a view without the superseded backups.
+    skipped: Option<Arc<superseded::Skipped>>,
 }
 
 impl Repository {
@@ -240,7 +240,7 @@ impl Repository {
             assumes_verified: false,
             allows_plaintext: false,
             replaces_others: false,
-            first_increment: None,
+            skipped: None,
         }
     }
 

@@ -1,51 +1,69 @@
 //! Keeps the archiver's requests constant in a bucket that refuses deletes.
 //!
 //! There, each merge leaves a backup and its increments behind. Pruning marks such a backup as
-//! superseded, and the archiver reads neither again. Every other reader ignores the marks, so
-//! nobody can hide a backup from a restore with them.
+//! superseded, and the archiver and the history reader skip it. An inventory that finds a hole
+//! looks at such backups too. Every other program ignores the marks of its own chain, so nobody can
+//! hide a backup from a restore with them.
 
 use super::{Listed, Repository};
 use crate::BackupError;
 use std::{
     collections::BTreeSet,
-    sync::{Arc, atomic::Ordering},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicU64, Ordering},
+    },
 };
 
 pub(super) const DIRECTORY: &str = "superseded";
+
+/// What a view without the superseded backups leaves out.
+#[derive(Debug, Default)]
+pub(super) struct Skipped {
+    /// The sequence from which it lists increments.
+    first_increment: AtomicU64,
+    /// Whether its last listing of the backups found a mark.
+    has_backups: AtomicBool,
+}
 
 impl Repository {
     /// A view without the superseded backups, and without the increments that
     /// [`Self::skip_increments_before`] excludes.
     pub fn without_superseded(self) -> Self {
-        Self { first_increment: Some(Arc::default()), ..self }
+        Self { skipped: Some(Arc::default()), ..self }
     }
 
     /// The view of everything.
     pub fn with_superseded(&self) -> Self {
-        Self { first_increment: None, ..self.clone() }
+        Self { skipped: None, ..self.clone() }
     }
 
     /// Makes this view list only the increments from the sequence `first` on.
     pub fn skip_increments_before(&self, first: u64) {
-        self.first_increment.iter().for_each(|it| it.store(first, Ordering::Relaxed));
+        self.skipped.iter().for_each(|it| it.first_increment.store(first, Ordering::Relaxed));
     }
 
     pub(crate) fn first_increment(&self) -> u64 {
-        self.first_increment.as_ref().map_or(0, |it| it.load(Ordering::Relaxed))
+        self.skipped.as_ref().map_or(0, |it| it.first_increment.load(Ordering::Relaxed))
     }
 
     /// The IDs of the backups that this view leaves out.
     pub(crate) async fn hidden(&self) -> Result<BTreeSet<String>, BackupError> {
-        if self.first_increment.is_none() {
-            return Ok(BTreeSet::new());
-        }
-        Ok(self.list(DIRECTORY).await?.into_iter().map(|(id, _)| id).collect())
+        let Some(skipped) = &self.skipped else { return Ok(BTreeSet::new()) };
+        let marks = self.list(DIRECTORY).await?;
+        skipped.has_backups.store(!marks.is_empty(), Ordering::Relaxed);
+        Ok(marks.into_iter().map(|(id, _)| id).collect())
+    }
+
+    /// Whether this view left out a backup when it last listed them. It sends no request.
+    pub(crate) fn hides_backups(&self) -> bool {
+        self.skipped.as_ref().is_some_and(|it| it.has_backups.load(Ordering::Relaxed))
     }
 
     /// Removes the marks of backups that are gone. A retention policy releases a mark later than
     /// its backup.
     pub(crate) async fn remove_stale_marks(&self, backups: &[Listed]) -> Result<(), BackupError> {
-        if self.first_increment.is_none() {
+        if self.skipped.is_none() {
             for (id, _) in self.list(DIRECTORY).await? {
                 if backups.iter().all(|backup| backup.id != id) {
                     self.remove(&self.path_in(DIRECTORY, &id)).await?;
