@@ -233,7 +233,7 @@ impl RestoreSink for OldNode {
 
     async fn plan_restore(&self, plan: &RestorePlan) -> Result<Option<Restored>, ControlError> {
         if serde_json::json!(plan).as_object().unwrap().len() == 4 {
-            return progress().map(Some);
+            return Ok(Some(Restored { sequence: self.0, ..progress()? }));
         }
         Err(ControlError::Refused {
             address: ([127, 0, 0, 1], 9000).into(),

@@ -3,6 +3,7 @@
 use crate::{
     KEEP_ONE, bucket,
     chain::Chain,
+    clock::with_jump,
     continuous::{Cluster, restored},
     mock::Mock,
 };
@@ -261,6 +262,21 @@ async fn wait_before_an_expiry_adds_up_across_restarts_and_starts_over_for_anoth
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn record_expires_only_if_it_is_old_both_before_and_after_the_wait() {
+    let [early, late] = [1003, 1012].map(|ms| Timestamp::from_millisecond(ms).unwrap());
+    let delay = Duration::from_hours(2);
+    for (before, after, expires) in [(early, late, false), (late, early, false), (late, late, true)]
+    {
+        let mut world = World::of(crate::in_memory(&Chain::new()), ()).await;
+        world.repository = with_jump(&world.repository, before, after);
+        let (archiver, life) = (world.archiver(), delay + Duration::from_mins(1));
+        tokio::time::timeout(life, archiver.run_expiry(MAX_AGE, delay)).await.unwrap_err();
+        let cutoff = world.repository.cutoff("prod").await.unwrap();
+        assert_eq!(cutoff.is_some(), expires, "from {before} to {after}");
+    }
+}
+
 /// A chain that continues ten records in objects of two. The restore discarded two more, and the
 /// ancestor's only backup is from the time of its last record. Returns that one's directory too.
 async fn restored_world() -> (World<Arc<InMemory>>, Chain, Repository) {
@@ -316,6 +332,20 @@ async fn ancestors_objects_expire_only_on_request_and_discarded_records_go_last(
     world.archiver().merge().await.unwrap();
     assert_eq!(expire(false).await, (14, true, vec![8, 10, 12]));
     assert_eq!(expire(true).await.2, [0; 0]);
+}
+
+#[tokio::test]
+async fn ancestors_object_in_use_stays_although_a_manifest_names_it_for_expired_records() {
+    let (world, _, old) = restored_world().await;
+    let archiver = world.archiver().with_ancestor_expiry(true);
+    let cutoff = archiver.expire(MAX_AGE, Timestamp::MAX).await.unwrap().unwrap();
+    let mut wrong = old.manifest(&crate::ids(&old).await[0]).await.unwrap();
+    wrong.segments[0].object = wrong.segments[4].object;
+    wrong.made_at += Duration::from_millis(1);
+    old.mark_verified(&old.publish(&wrong).await.unwrap()).await.unwrap();
+    let inventory = Inventory::open(&world.repository).await.unwrap();
+    inventory.remove_expired_ancestors(cutoff.before_ms).await.unwrap();
+    assert_eq!(remaining(&old).await, [8, 10, 12]);
 }
 
 #[tokio::test]

@@ -23,6 +23,8 @@ use std::{
 pub struct Faults {
     /// The objects that fail each read until they are written again, as on a bad sector.
     pub failing: BTreeSet<Path>,
+    /// An object whose next write stores as many zeros.
+    pub bad_write: Option<Path>,
     /// The number of the next reads that fail, whatever their object.
     pub outage: usize,
     /// An object that vanishes during the next read of a page.
@@ -99,6 +101,8 @@ impl ObjectStore for FaultyStore {
         options: PutOptions,
     ) -> Result<PutResult> {
         self.faults().failing.remove(path);
+        let is_bad = self.faults().bad_write.take_if(|bad| bad == path).is_some();
+        let body = if is_bad { vec![0; body.content_length()].into() } else { body };
         self.intact.put_opts(path, body, options).await
     }
 

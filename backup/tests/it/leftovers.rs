@@ -3,22 +3,25 @@
 use crate::{
     KEEP_ONE,
     chain::Chain,
-    continuous::{Cluster, restored},
+    clock::with_jump,
+    continuous::{Cluster, restored, started},
     erasure::OldNode,
     faulty_store::FaultyStore,
     in_memory,
-    reader::chain_of,
+    reader::{Served, chain_of, encrypted},
 };
+use cretoai_archive::Increment;
 use cretoai_backup::{
-    inventory::{Inventory, copy},
+    archiver::LiveSource,
+    inventory::{Inventory, accept_loss, copy},
     prune::prune_at,
     repository::{Paging, Repository},
     restore::{open_view, restore_view},
-    timeline::Retained,
-    verify::verify_within,
+    timeline::{Retained, TimelineView},
+    verify::{Reread, verify_with, verify_within},
 };
 use jiff::{SignedDuration, Timestamp};
-use object_store::{ObjectStoreExt, path::Path};
+use object_store::{ObjectStoreExt, memory::InMemory, path::Path};
 use std::{sync::Arc, time::Duration};
 
 /// A verified backup of objects with one record each.
@@ -130,4 +133,144 @@ async fn either_copy_of_a_cached_page_is_rewritten() {
         inventory.replicate().await.unwrap();
         assert_eq!(content().await, intact);
     }
+}
+
+#[tokio::test]
+async fn replacement_of_a_lost_object_is_read_although_a_verified_backup_names_it() {
+    let (store, mut chain, id) = backed_up(3).await;
+    let path = store.path_of(&chain, &id, 2).await;
+    store.delete(&path).await.unwrap();
+    store.faults().bad_write = Some(path);
+    let no_rereads = Reread { period: SignedDuration::from_hours(168), limit: Some(0) };
+    let mut back_up = async || {
+        let uploader = store.process(&chain);
+        let id = chain.grow(1, 0).backup(&uploader, "prod").await.unwrap().id;
+        verify_with(&store.process(&chain), &id, None, no_rereads, None).await
+    };
+    assert!(back_up().await.unwrap_err().is_lost());
+    back_up().await.unwrap();
+    assert_eq!(restored(&store.process(&chain)).await, (5, 5));
+}
+
+#[tokio::test]
+async fn superseded_backup_supplies_what_its_successor_has_lost() {
+    let (store, chain) = (Arc::new(InMemory::new()), chain_of(3));
+    let plain = Repository::new(store.clone(), "bucket", "", chain.id, None);
+    let (old, repository) =
+        (chain.verified_backup(&plain, "prod").await, encrypted(&store, &chain));
+    let new = chain.verified_backup(&repository, "prod").await;
+    store.put(&format!("{}/superseded/{old}", chain.id).into(), "".into()).await.unwrap();
+    let lost = repository.manifest(&new).await.unwrap().segments[1].object;
+    repository.remove_object(&lost.name()).await.unwrap();
+    Served::start(&repository).await.get("records/2").await.success().unwrap();
+
+    let mut successor = chain.restored();
+    successor.grow(1, 1).first = 4;
+    let directory = encrypted(&store, &successor);
+    successor.verified_backup(&directory, "prod").await;
+    for view in [repository.without_superseded(), directory] {
+        let inventory = Inventory::open(&view).await.unwrap();
+        assert_eq!((inventory.first(), inventory.holes()), (1, vec![]));
+    }
+}
+
+#[tokio::test]
+async fn backup_rewrites_a_marked_object_although_it_is_recent() {
+    let (store, chain, id) = backed_up(3).await;
+    let repository = store.process(&chain);
+    let object = repository.manifest(&id).await.unwrap().segments[1].object;
+    blank(&store, &store.path_of(&chain, &id, 2).await).await;
+    repository.get(&object).await.unwrap_err();
+    chain.backup(&repository, "prod").await.unwrap();
+    repository.get(&object).await.unwrap();
+}
+
+#[tokio::test]
+async fn upload_writes_an_existing_object_again_before_pruning_may_take_it() {
+    let repository = in_memory(&Chain::new());
+    repository.put("unused".into(), false).await.unwrap();
+    for (hours, is_written) in [(11, false), (13, true)] {
+        let now = Timestamp::now() + SignedDuration::from_hours(hours);
+        let put = with_jump(&repository, now, now).put("unused".into(), false).await;
+        assert_eq!(put.unwrap().1, is_written, "after {hours} hours");
+    }
+}
+
+#[tokio::test]
+async fn prune_keeps_an_unused_object_that_a_backup_has_taken_over_meanwhile() {
+    for is_published in [false, true] {
+        let (store, mut chain) = (Arc::<FaultyStore>::default(), Chain::new());
+        let repository = store.process(&chain);
+        let short = chain.grow(1, 0).verified_backup(&repository, "prod").await;
+        chain.grow(1, 0).verified_backup(&repository, "prod").await;
+        let (path, published) = (store.path_of(&chain, &short, 1).await, store.intact.fork());
+        repository.withdraw(&short).await.unwrap();
+        store.faults().changes_with = is_published.then(|| (path.clone(), published));
+        prune_after(&repository, Timestamp::now() + SignedDuration::from_hours(48)).await;
+        assert_eq!(store.intact.head(&path).await.is_ok(), is_published);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn prune_keeps_an_increment_until_it_can_compare_it() {
+    let store = Arc::<FaultyStore>::default();
+    let repository = store.process(&Chain::new());
+    let (mut chain, nodes, archiver) = started(&repository).await;
+    nodes.serve(chain.grow(2, 0));
+    archiver.round().await.unwrap();
+    chain.verified_backup(&repository, "prod").await;
+    let increments = store.paths(&chain, "continuous").await;
+    assert_eq!(increments.len(), 1);
+    for failing in [increments, Vec::new()] {
+        store.faults().failing = failing.iter().cloned().collect();
+        prune_after(&store.process(&chain), Timestamp::now()).await;
+        assert_eq!(store.paths(&chain, "continuous").await, failing);
+    }
+}
+
+#[tokio::test]
+async fn loss_that_an_ancestor_has_accepted_ends_at_the_restore_point() {
+    let (store, mut ancestor, _) = backed_up(4).await;
+    let mut chain = ancestor.restored();
+    let old = store.process(&ancestor);
+    let id = ancestor.grow(1, 0).grow(1, 0).verified_backup(&old, "prod").await;
+    for record in [4, 5] {
+        store.delete(&store.path_of(&ancestor, &id, record).await).await.unwrap();
+    }
+    accept_loss(&old, 4..=5).await.unwrap();
+
+    chain.grow(1, 1).grow(1, 1).first = 5;
+    let id = chain.verified_backup(&store.process(&chain), "prod").await;
+    store.delete(&store.path_of(&chain, &id, 5).await).await.unwrap();
+    let holes = Inventory::open(&store.process(&chain)).await.unwrap().holes();
+    let holes = Vec::from_iter(holes.iter().map(|hole| (hole.first, hole.last, hole.accepted)));
+    assert_eq!(holes, [(4, 4, true), (5, 5, false)]);
+}
+
+#[tokio::test]
+async fn timeline_crosses_a_lost_increment_but_not_an_invalid_one() {
+    let (store, mut chain, _) = backed_up(2).await;
+    let (repository, now) = (store.process(&chain), Timestamp::now());
+    let increment = async |chain: &Chain, after| -> Increment {
+        cretoai_types::decode(&chain.increment(after, 0).await.unwrap()).unwrap()
+    };
+    let blocks = increment(chain.clone().grow(1, 7), 2).await.blocks;
+    let invalid = Increment { blocks, ..increment(chain.grow(1, 0), 2).await };
+    let end = async || {
+        let timeline = TimelineView::load_across_gaps(&repository, "latest", Paging::Eager);
+        timeline.await.unwrap().manifest.sequence
+    };
+    repository.put_increment((4, 4), now, &increment(chain.grow(1, 0), 3).await).await.unwrap();
+    assert_eq!(end().await, 4);
+    repository.put_increment((3, 3), now, &invalid).await.unwrap();
+    assert_eq!(end().await, 2);
+}
+
+#[tokio::test]
+async fn repeated_restore_names_its_time_although_the_nodes_have_all_records() {
+    let (store, chain, _) = backed_up(4).await;
+    let (repository, node) = (store.process(&chain), Box::new(OldNode(4)));
+    let timeline = open_view(&repository, "latest", None, Paging::Sparse).await.unwrap();
+    let result = restore_view(&repository, timeline, None, Retained::default(), vec![node]).await;
+    assert_eq!(result.unwrap().time, Timestamp::from_millisecond(1_004).ok());
 }

@@ -4,6 +4,7 @@
 mod anchors;
 mod catalog;
 mod chain;
+mod clock;
 mod continuous;
 mod destinations;
 mod directory;

@@ -1,12 +1,13 @@
 //! Pruning deletes an object that no manifest names only if its records are elsewhere.
 
-use crate::{KEEP_ONE, chain::Chain, in_memory, last_copy::keyed_bucket};
+use crate::{KEEP_ONE, chain::Chain, in_memory, last_copy::keyed_bucket, reader::chain_of};
 use cretoai_backup::{
     manifest::{Manifest, Object},
     prune::{Pruned, Tracked, prune_at},
     repository::Repository,
     verify::verify,
 };
+use cretoai_control::archiver::Cutoff;
 use jiff::{SignedDuration, Timestamp};
 use std::collections::BTreeSet;
 
@@ -80,4 +81,28 @@ async fn orphans_are_deleted_only_while_their_replacements_are_present() {
     assert_eq!(prune_in_two_days(&repository).await.warning, None);
     let left: BTreeSet<String> = repository.objects().await.unwrap().into_keys().collect();
     assert_eq!(left, current.objects().map(Object::name).collect());
+}
+
+#[tokio::test]
+async fn orphans_expire_only_once_they_have_for_every_owner() {
+    let (mut chain, repository) = (chain_of(6), in_memory(&Chain::new()));
+    let lost = lost_backup(&chain, &repository).await;
+    chain.first = 5;
+    for owner in ["alice", "bob"] {
+        chain.verified_backup(&repository, owner).await;
+    }
+    for (owner, sequence, is_kept) in [("alice", 4, true), ("bob", 2, true), ("bob", 4, false)] {
+        let cutoff = Cutoff {
+            chain_id: chain.id.to_string(),
+            cluster: owner.into(),
+            sequence,
+            chain_hash: lost.segments[sequence as usize - 1].chain_hash.to_string(),
+            before_ms: 0,
+            max_age_seconds: 1,
+        };
+        repository.put_cutoff(&cutoff).await.unwrap();
+        prune_in_two_days(&repository).await;
+        let third = repository.get(&lost.segments[2].object).await;
+        assert_eq!(third.is_ok(), is_kept, "after the cutoff of {owner} at {sequence}");
+    }
 }
