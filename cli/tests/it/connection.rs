@@ -102,7 +102,7 @@ fn tail_reconnects_with_the_renewed_token_file() {
     fs::write(&file, utf16("old")).unwrap();
     let server = serve(move |request| {
         if request.contains("/v1/status") {
-            let status = cretoai_client::api::NodeStatus::default();
+            let status = cretoai_client::api::NodeStatus { ready: true, ..Default::default() };
             return ("200 OK", serde_json::to_string(&status).unwrap());
         }
         let event = if request.contains("Bearer old") {

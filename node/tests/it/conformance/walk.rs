@@ -38,8 +38,18 @@ impl Walk<'_> {
         self.results.entry(query.to_owned()).or_default()
     }
 
+    /// Like a gateway, the walk names the end of each range. No page then ends by time, and a node
+    /// without peers can call it complete.
+    async fn newest(&self) -> u64 {
+        self.get("entries?order=desc&limit=1").await.json::<EntryPage>().unwrap().to
+    }
+
     async fn single(&mut self, path: &str) {
-        let response = self.get(path).await.success().expect(path);
+        let end = match path.starts_with("sources") {
+            true => format!("&to={}", self.newest().await),
+            false => String::new(),
+        };
+        let response = self.get(&format!("{path}{end}")).await.success().expect(path);
         let place = format!("{:?}", response.place());
         self.pages(path).content = [place.as_bytes(), &response.body].concat();
     }
@@ -65,9 +75,9 @@ impl Walk<'_> {
     async fn search(&mut self, query: &str) -> Vec<EntryView> {
         let (query, mut cursor, mut found) =
             (format!("entries?{query}"), String::new(), Vec::new());
+        let to = self.newest().await;
         loop {
-            // Like a gateway, it names the end of the range, so that no page ends by time.
-            let path = format!("{query}&to={}{cursor}", u32::MAX);
+            let path = format!("{query}&to={to}{cursor}");
             let page: EntryPage = self.get(&path).await.json().unwrap();
             assert!(page.complete, "{query}");
             let pages = self.pages(&query);
