@@ -3,7 +3,7 @@
 //! A plan only names candidates. Each object with records still needs its
 //! [`Permit`](crate::evidence::Permit), which takes a read.
 //!
-//! 1. Each cluster has its own [retention](crate::retention), in which held backups take no part.
+//! 1. Each cluster has its own [retention], in which held backups take no part.
 //! 2. An outdated backup goes only if one that stays contains its records. Without the key, a later
 //!    verified backup that spans them will do, because its verification has compared the two.
 //! 3. A conflict between two backups fails the run, unless evidence from outside the bucket says
