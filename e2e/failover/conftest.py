@@ -10,20 +10,20 @@ import pytest
 from region import CREDENTIALS, Region
 from replication import Replication
 
-FOLDER = Path(os.environ["CRETO_FAILOVER"])
+DIRECTORY = Path(os.environ["CRETO_FAILOVER"])
 
 
 @pytest.fixture(scope="session", autouse=True)
 def environment() -> None:
-    os.chdir(FOLDER)
+    os.chdir(DIRECTORY)
     os.environ.update(CREDENTIALS, CRETO_RECOVERY_PASSPHRASE="six words only for these tests")
-    os.environ["CRETO_HOME"] = str(FOLDER / "home")
-    os.environ["KUBECONFIG"] = f"{FOLDER}/east.kubeconfig:{FOLDER}/west.kubeconfig"
+    os.environ["CRETO_HOME"] = str(DIRECTORY / "home")
+    os.environ["KUBECONFIG"] = f"{DIRECTORY}/east.kubeconfig:{DIRECTORY}/west.kubeconfig"
 
 
 def prepared(name: str, address: str) -> Region:
     region = Region(name, address)
-    region.write_kubeconfig(FOLDER / f"{name}.kubeconfig")
+    region.write_kubeconfig(DIRECTORY / f"{name}.kubeconfig")
     region.install_operator()
     return region
 
@@ -46,7 +46,7 @@ def replication(east: Region, west: Region) -> Replication:
 @pytest.fixture
 def state(request: pytest.FixtureRequest) -> Iterator[Any]:
     """What the earlier phases have recorded. A phase runs once the one before it has passed."""
-    file = FOLDER / "state.json"
+    file = DIRECTORY / "state.json"
     state = json.loads(file.read_text()) if file.exists() else {"passed": [], "acknowledged": {}}
     phases = [name for name in vars(request.module) if name.startswith("test_")]
     name = request.node.name
