@@ -128,6 +128,21 @@ async fn restore_to_before_an_order_drops_older_records_only_on_request() {
     }
 }
 
+#[tokio::test]
+async fn restore_waits_for_a_first_backup_but_not_for_a_point_that_leaves_no_record() {
+    let (mock, mut chain) = (Mock::start("access-key").await, chain_of(3));
+    let waits = async |chain: &Chain, point| {
+        let request = Request { wait: Duration::from_secs(2), point, ..latest() };
+        let (open, has_waited) = (async || Ok(open(&mock, chain)), RefCell::new(false));
+        assert!(preflight(open, &request, |_| _ = has_waited.replace(true)).await.is_err());
+        has_waited.take()
+    };
+    assert!(waits(&chain, None).await);
+    order(chain.raise(), Verb::Hide, 2);
+    chain.verified_backup(&open(&mock, &chain), "prod").await;
+    assert!(!waits(&chain, Some(Point::Sequence(2))).await);
+}
+
 async fn reader_of(repository: Repository, chain: &Chain) -> std::sync::Arc<Reader> {
     let reader = Reader::new(repository.clone(), 8 << 20);
     reader.obey(Relatives::new(&repository, chain.id, &[])).await;

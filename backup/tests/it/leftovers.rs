@@ -153,6 +153,27 @@ async fn replacement_of_a_lost_object_is_read_although_a_verified_backup_names_i
 }
 
 #[tokio::test]
+async fn object_that_an_interrupted_run_has_replaced_is_read_by_the_next_verification() {
+    let (store, mut chain, id) = backed_up(3).await;
+    // No mark tells of this write, and a listing shows the recorded size.
+    blank(&store, &store.path_of(&chain, &id, 2).await).await;
+    let uploader = store.process(&chain);
+    let id = chain.grow(1, 0).backup(&uploader, "prod").await.unwrap().id;
+    let no_rereads = Reread { period: SignedDuration::from_hours(168), limit: Some(0) };
+    let verified = verify_with(&store.process(&chain), &id, None, no_rereads, None).await;
+    assert!(verified.unwrap_err().is_lost());
+}
+
+#[tokio::test]
+async fn copy_marks_an_object_that_the_destination_has_stored_wrongly() {
+    let (store, chain, id) = backed_up(3).await;
+    let target = Arc::<FaultyStore>::default();
+    target.faults().bad_write = Some(store.path_of(&chain, &id, 2).await);
+    copy(&store.process(&chain), &target.process(&chain)).await.unwrap_err();
+    assert_eq!(target.paths(&chain, "unreadable").await.len(), 1);
+}
+
+#[tokio::test]
 async fn superseded_backup_supplies_what_its_successor_has_lost() {
     let (store, chain) = (Arc::new(InMemory::new()), chain_of(3));
     let plain = Repository::new(store.clone(), "bucket", "", chain.id, None);

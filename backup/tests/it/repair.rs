@@ -93,6 +93,22 @@ async fn page_that_has_lost_both_copies_is_named_and_rebuilt() {
 }
 
 #[tokio::test]
+async fn rebuild_without_any_trace_of_a_start_owes_the_whole_ledger() {
+    let (store, chain) = (Arc::<FaultyStore>::default(), chain_of(4));
+    let id = chain.verified_backup(&store.process(&chain), "prod").await;
+    let mut lost = vec![store.path_of(&chain, &id, 2).await];
+    for directory in ["backups", "catalog", "verified", "inventory"] {
+        lost.extend(store.paths(&chain, directory).await);
+    }
+    for path in lost {
+        store.delete(&path).await.unwrap();
+    }
+    let result = repaired(&store.process(&chain), &chain, false).await;
+    assert_eq!(codes(&result).1, [DecisionCode::AcceptLoss]);
+    assert!(result.decisions[0].command.ends_with("-2"), "{:?}", result.decisions);
+}
+
+#[tokio::test]
 async fn lost_object_is_left_to_a_person_and_its_backup_is_verified_once_it_returns() {
     let (store, chain) = (Arc::<FaultyStore>::default(), chain_of(4));
     let id = chain.verified_backup(&store.process(&chain), "prod").await;
@@ -168,6 +184,26 @@ async fn copy_that_lacks_an_increment_fails_and_check_shows_where_it_ends() {
         jobs::copy(&source, destination).await.unwrap_err();
         assert_eq!(archived_to(destination).await, 4);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn copy_fails_although_the_increment_that_it_left_out_is_readable_again() {
+    let (store, chain, increments) = with_increments().await;
+    let (source, target) = (store.process(&chain), Arc::<FaultyStore>::default());
+    store.faults().failing.insert(increments[2].clone());
+    // The manifest arrives after the increments, and the source is checked after that.
+    target.faults().slow_listing = Some(format!("{}/backups", chain.id).into());
+    let recovery = async {
+        while target.paths(&chain, "verified").await.is_empty() {
+            tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+        }
+        store.faults().failing.clear();
+    };
+    let destination = target.process(&chain);
+    let (first, ()) = tokio::join!(jobs::copy(&source, &destination), recovery);
+    first.unwrap_err();
+    jobs::copy(&source, &destination).await.unwrap();
+    assert_eq!(audit(&destination, false, None).await.unwrap().archived_to, 5);
 }
 
 #[tokio::test]

@@ -5,6 +5,7 @@
 use crate::{
     KEEP_ONE,
     chain::Chain,
+    continuous::Cluster,
     faulty_store::FaultyStore,
     reader::{Served, chain_of, encrypted, summaries},
 };
@@ -15,6 +16,7 @@ use cretoai_backup::{
     prune::prune_at,
     reader::summarize,
     repository::Repository,
+    restore::{Request, preflight},
     verify::{Reread, verify_with},
 };
 use cretoai_bucket::source::Summarizer;
@@ -353,4 +355,40 @@ async fn damaged_marker_of_an_incomplete_backup_still_makes_the_next_one_list() 
     let marker = Path::from(format!("{}/incomplete/newest", archive.chain.id));
     archive.store.put(&marker, "no time".into()).await.unwrap();
     archive.back_up(LISTING_ONLY).await.unwrap();
+}
+
+#[tokio::test]
+async fn short_restore_names_the_records_after_the_backup_that_has_lost_no_page() {
+    let mut archive = Archive::new().await;
+    for _ in 0..30 {
+        archive.chain.grow(1, 0);
+    }
+    let id = archive.back_up(LISTING_ONLY).await.unwrap();
+    Cluster::of(archive.chain.grow(1, 0)).archiver(&archive.process()).round().await.unwrap();
+    let pages = archive.process().manifest(&id).await.unwrap().pages;
+    let page = pages.iter().find(|page| page.last > 50).unwrap();
+    for copy in ["", "copy-"] {
+        let path = format!("{}/pages/{copy}{}", archive.chain.id, page.hash);
+        archive.store.delete(&path.into()).await.unwrap();
+    }
+    let request = Request { id: "latest".into(), newest: Some(1), ..Request::default() };
+    let found = preflight(async || Ok(archive.process()), &request, |_| ()).await.unwrap();
+    assert!(found.missing.iter().any(|hole| hole.contains(&page.last)), "{:?}", found.missing);
+}
+
+#[tokio::test]
+async fn verification_reads_what_its_own_process_has_overwritten_since_its_listing() {
+    let (store, mut chain) = (Arc::<FaultyStore>::default(), chain_of(38));
+    let running = store.process(chain.raise()).scaled_down();
+    let id = chain.verified_backup(&running, "prod").await;
+    Inventory::open_sparse(&running).await.unwrap();
+    let segment = running.manifest(&id).await.unwrap().segments[9];
+    let (path, content) =
+        (store.path_of(&chain, &id, 10).await, running.get(&segment.object).await);
+    // The index of a large archive has times in whole seconds.
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    store.faults().bad_write = Some(path);
+    running.put(content.unwrap(), true).await.unwrap();
+    let id = chain.grow(1, 0).backup(&running, "prod").await.unwrap().id;
+    assert!(verify_with(&running, &id, None, LISTING_ONLY, None).await.unwrap_err().is_lost());
 }

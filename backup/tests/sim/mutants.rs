@@ -74,6 +74,7 @@ const MUTANTS: &[(Guard, &[Fault], u64)] = &[
     (Guard::FailingObjectIsNamed, &[Damage, BadSector], 1),
     (Guard::WatermarkNeedsRound, &[ArchiverOnly, FailedRound], 0),
     (Guard::VerifyReadsNewObjects, &[PutBack], 0),
+    (Guard::VerifyReadsRewrittenObjects, &[Move, Move], 30),
     (Guard::VerifyRereadsOldObjects, &[PutBack], 5),
     (Guard::BadCopyIsRewritten, &[RepairCommand, Brief], 2),
     (Guard::ArchiverScrubs, &[ArchiverOnly, LongPause], 3),

@@ -9,6 +9,7 @@
 //!    records of a backup that has lost its manifest cannot be proved without them.
 //! 4. An orphan that is lost may go once a listing shows an intact copy of every record.
 //! 5. An orphan whose reads keep failing stays. Nobody knows what it holds, and it may return.
+//! 6. Expired records need no other copy, but a read of the stored cutoff.
 //!
 //! For example, an orphan has records 171 to 200. The collector reads the object with 171 to 260,
 //! and gets a permit. If that read fails, the orphan may be the last copy. All orphans stay then,
@@ -49,8 +50,15 @@ impl Permit {
         covers(recent().map(|read| read.records.clone()), records).then_some(Self { observed_at })
     }
 
-    /// Returns the permit for the certificates or the snapshot of a backup that another one has
-    /// replaced. They hold no records.
+    /// Returns the permit for objects whose records end at or before a cutoff that was read at
+    /// `read_at` (rule 6).
+    #[must_use]
+    pub const fn for_expired(read_at: Duration) -> Self {
+        Self { observed_at: read_at }
+    }
+
+    /// Returns the permit for the certificates, the snapshot or the pages of a backup that another
+    /// one has replaced. They hold no records.
     #[must_use]
     pub const fn for_metadata(now: Duration) -> Self {
         Self { observed_at: now }

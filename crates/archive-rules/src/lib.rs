@@ -23,6 +23,7 @@
 //! | [`reuse`] | Does a new backup read back the objects that it shares? |
 //! | [`scrub`] | When does the archiver read old objects again? |
 //! | [`status`] | Which problems degrade an archive? |
+//! | [`verification`] | What must a verification read, and may a backup be marked as verified? |
 //! | [`watermark`] | For how long may the nodes prune against a backup? |
 #![no_std]
 
@@ -44,4 +45,5 @@ pub mod retirement;
 pub mod reuse;
 pub mod scrub;
 pub mod status;
+pub mod verification;
 pub mod watermark;

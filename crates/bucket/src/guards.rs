@@ -120,6 +120,8 @@ pub enum Guard {
     WatermarkNeedsRound,
     /// An incremental verification reads each object that its base lacks.
     VerifyReadsNewObjects,
+    /// An incremental verification reads the objects that were written again after its base.
+    VerifyReadsRewrittenObjects,
     /// An incremental verification reads the old objects that are due.
     VerifyRereadsOldObjects,
     /// A bad copy of something that is stored twice is rewritten from the other one.

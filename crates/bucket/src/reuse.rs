@@ -60,29 +60,6 @@ pub(crate) struct Known {
     pub(crate) merged_at: Option<Timestamp>,
     /// The first missing, archived or damaged segment that has to be uploaded again.
     pub(crate) lost: Option<String>,
-    /// The last sequence that a verified backup has under the current key.
-    verified_end: u64,
-}
-
-impl Known {
-    /// Reads back the uploaded objects of `manifest` whose records a verified backup has too.
-    ///
-    /// An object that replaces a lost one has the same name, so an incremental verification skips
-    /// it as one that the earlier backup has verified. A failed read leaves a mark, which makes the
-    /// verification read that object. It reads the last one in any case.
-    pub(crate) async fn read_back_replacements(
-        &self,
-        repository: &Repository,
-        manifest: &ManifestView,
-    ) -> Result<(), BackupError> {
-        let Some((_, parts)) = manifest.parts.split_last() else { return Ok(()) };
-        let mut uploaded = parts[common_prefix(&self.parts, parts)..].to_vec();
-        uploaded.retain(|part| part.last() <= self.verified_end && Some(*part) != self.rest);
-        if let (_, Some(error)) = sound(repository, &uploaded, 0).await? {
-            warn!(%error, "an object that was uploaded again cannot be read");
-        }
-        Ok(())
-    }
 }
 
 /// The backups on which a new one may build.
@@ -233,7 +210,6 @@ pub(crate) async fn known(
     let rest =
         known.pop_if(|last| last.segment().is_some_and(|it| it.object.bytes < min_reused as u64));
     let summaries = backups.iter().filter(|it| it.verified).flat_map(|it| &it.manifest);
-    let verified_end = summaries.clone().filter(|it| it.key == key).map(|it| it.sequence).max();
     let merged_at = summaries.filter(|it| is_merged(&it.cluster)).map(|it| it.made_at).max();
     Ok(Known {
         last: reach(&known),
@@ -245,7 +221,6 @@ pub(crate) async fn known(
         lineages,
         doubt: doubt || !listing.unreadable.is_empty() || !faults.is_empty(),
         lost,
-        verified_end: verified_end.unwrap_or(0),
     })
 }
 

@@ -230,7 +230,6 @@ async fn attempt(
     let pace = Pace::new(&empty.node, node.grace());
     let upload = Upload { node, pace, blocks, first, repository, lineage: &lineage, empty };
     let Made { mut manifest, mut new_data } = upload.run(&mut known).await?;
-    awake(node, AWAKE, Box::pin(known.read_back_replacements(repository, &manifest))).await?;
     // The cutoff may have moved during the upload.
     let cutoff = if blocks { repository.reencrypt_cutoff(&manifest.cluster).await? } else { None };
     let expired = repository.expired_up_to(cutoff.as_ref(), &mut manifest).await?;

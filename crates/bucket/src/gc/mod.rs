@@ -262,7 +262,7 @@ impl<'a> Collector<'a> {
         metadata: bool,
         now: Timestamp,
     ) -> Result<(), BackupError> {
-        let mut others = Vec::new();
+        let (mut others, permit) = (Vec::new(), Permit::for_metadata(self.started.elapsed()));
         if metadata {
             others = [self.repository.list(REPLICAS).await?, self.repository.list(PAGES).await?]
                 .concat();
@@ -291,7 +291,9 @@ impl<'a> Collector<'a> {
             }
         }
         for (_, found) in others {
-            self.repository.remove(&found.location).await?;
+            if permit.is_valid(self.started.elapsed()) {
+                self.repository.remove(&found.location).await?;
+            }
         }
         Ok(())
     }
@@ -401,15 +403,19 @@ async fn last_copy_warning(
     ))
 }
 
-/// Deletes objects whose records are before a stored cutoff, and so need no other copy.
+/// Deletes objects whose records are before a stored cutoff, until the permit expires. Returns
+/// their number.
 pub(crate) async fn remove_expired(
     repository: &Repository,
     paths: &[Path],
-) -> Result<(), BackupError> {
-    for path in paths {
+    permit: Permit,
+) -> Result<usize, BackupError> {
+    let mut removed = 0;
+    for path in paths.iter().take_while(|_| permit.is_valid(repository.uptime())) {
         repository.remove(path).await?;
+        removed += 1;
     }
-    Ok(())
+    Ok(removed)
 }
 
 /// Returns the last sequence that has expired for every owner whose backups the key ring reads.

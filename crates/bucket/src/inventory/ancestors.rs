@@ -14,7 +14,7 @@ use crate::{
     verify::read_lineage,
     view::ManifestView,
 };
-use cretoai_archive_rules::expiry::Expired;
+use cretoai_archive_rules::{evidence::Permit, expiry::Expired};
 use jiff::SignedDuration;
 use object_store::path::Path;
 use std::collections::{BTreeMap, BTreeSet};
@@ -83,6 +83,7 @@ impl Inventory {
     pub async fn remove_expired_ancestors(&self, before_ms: u64) -> Result<usize, BackupError> {
         let cutoff = self.repository().cutoff(&self.head.cluster).await?;
         let Some(cutoff) = cutoff.filter(|_| self.is_expired) else { return Ok(0) };
+        let permit = Permit::for_expired(self.repository().uptime());
         let sequence = cutoff.sequence.min(self.first() - 1);
         let used: BTreeSet<Path> = self.spans.iter().filter_map(Span::path).collect();
         let mut due = Vec::new();
@@ -94,8 +95,7 @@ impl Inventory {
         if !due.is_empty() {
             self.check_ancestors_unused().await?;
         }
-        remove_expired(self.repository(), &due).await?;
-        Ok(due.len())
+        remove_expired(self.repository(), &due, permit).await
     }
 }
 

@@ -13,7 +13,7 @@ use crate::{
     repository::{COPY, Paging, REPLICAS, Repository, or_replica},
 };
 use bytes::Bytes;
-use cretoai_archive_rules::ranges::covers;
+use cretoai_archive_rules::{ranges::covers, verification};
 use cretoai_types::Hash;
 use futures::{StreamExt, TryStreamExt, stream};
 use object_store::path::Path;
@@ -97,7 +97,11 @@ impl Transfer<'_> {
         }
         self.to.write_raw(&target, stored.to_vec()).await?;
         // A backup may write the same content meanwhile, under another nonce.
-        match self.to.read_stored(&target, content).await {
+        let read_back = self.to.read_stored(&target, content).await;
+        if let Err(error) = &read_back {
+            self.note_damage(self.to, &target, error).await;
+        }
+        match read_back {
             Ok(copy) if content.is_some() || copy == stored => Ok(1),
             Err(error) if !error.is_lost() => Err(error),
             _ => {
@@ -177,10 +181,12 @@ impl Transfer<'_> {
         let is_whole = has_certificates
             && manifest.segments().all(|segment| copied.contains(&path(&segment.object)))
             && listing.first_fault(listing.suspects(&manifest)).await?.is_none();
+        let listed_at = to.uptime();
         let is_verified = from.backups().await?.iter().any(|it| it.id == *id && it.verified);
-        let is_partial = crate::guard!(CopyMarksOnlyWholeBackups, !is_whole);
-        if is_verified && !is_partial {
-            to.mark_verified(id).await?;
+        let is_whole = !crate::guard!(CopyMarksOnlyWholeBackups, !is_whole);
+        let copied = verification::Copied { is_verified, is_whole };
+        if let Some(permit) = verification::Permit::for_copy(copied, listed_at) {
+            to.mark_reread(id, to.now(), permit).await?;
         } else {
             to.overwrite(&to.path_in("damaged", id), to.now().to_string().into()).await?;
             to.replicate_backup(id, &manifest).await?;

@@ -225,8 +225,10 @@ impl Repository {
         self.mark(&self.path_in(MARKERS, &logged_marker(loss))).await
     }
 
-    /// Records that the nodes prune only archived records, if this directory has no backup yet.
-    /// Whatever they have pruned is then in an earlier destination, and this one owes it too.
+    /// Records that this directory owes the whole ledger, unless it has a backup or a start.
+    ///
+    /// That is right if the nodes prune only archived records, because whatever they have pruned is
+    /// then in an earlier destination. It is also right if the directory has lost all its backups.
     ///
     /// # Errors
     /// [`BackupError::Bucket`].

@@ -190,6 +190,9 @@ impl Rebuild {
         }
         attach_orders(repository, &mut manifest, &inventory.lineage).await?;
         manifest.set_version();
+        // If nothing tells where the archive began, the oldest object that is left must not pass
+        // for its start.
+        repository.require_whole_ledger().await?;
         let id = repository.publish_view(&manifest).await?;
         let verified = verify(repository, &id, None).await;
         if matches!(verified, Err(BackupError::Conflict { .. } | BackupError::Diverged(_))) {

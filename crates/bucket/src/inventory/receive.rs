@@ -81,11 +81,29 @@ impl Inventory {
         if lacks_later {
             // The source may have them in a damaged increment, or in a backup that lacks its
             // manifest or its key.
-            source.tail().await?.check()?;
+            let tail = source.tail().await?;
+            tail.check()?;
+            self.check_increments_up_to(tail.timeline.manifest.sequence).await?;
         }
         source.copy_orders_to(self.repository()).await?;
         self.orders().await?.check(self.first())?;
         self.repository().succeed(source.repository(), permit).await
+    }
+
+    /// Fails unless the increments continue this inventory up to `end`. An increment that failed
+    /// during a copy may be readable again when the source is checked.
+    async fn check_increments_up_to(&self, end: u64) -> Result<(), BackupError> {
+        if end <= self.last() {
+            return Ok(());
+        }
+        let tail = self.tail().await?;
+        let has_hole = tail.holes.iter().any(|hole| !hole.accepted && hole.first <= end);
+        if has_hole || tail.timeline.manifest.sequence < end {
+            return Err(BackupError::Settings(format!(
+                "the destination lacks some of the increments up to sequence {end}; copy again"
+            )));
+        }
+        Ok(())
     }
 
     /// Fails with the first span of `source` that this inventory lacks, and that `source` can

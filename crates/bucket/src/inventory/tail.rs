@@ -72,10 +72,19 @@ impl Inventory {
         Ok(Tail { timeline, holes })
     }
 
-    /// Yields the gaps that a timeline has after the newest backup.
-    pub(crate) fn gaps_of(&self, timeline: &TimelineView) -> impl Iterator<Item = Hole> {
-        let later = timeline.gaps().filter(|gap| *gap.end() > self.last());
-        later.map(|gap| self.hole(&((self.last() + 1).max(*gap.start())..=*gap.end())))
+    /// Returns the records that a timeline lacks after the end of this inventory.
+    pub(crate) fn gaps_of(&self, timeline: &TimelineView) -> Vec<Hole> {
+        let next = self.last() + 1;
+        let later = timeline.gaps().filter(|gap| *gap.end() >= next);
+        let mut gaps = Vec::from_iter(later.map(|gap| next.max(*gap.start())..=*gap.end()));
+        // If a page of the timeline's backup is lost, the inventory ends with an older backup.
+        if let Some(increment) = timeline.increments.first().filter(|it| it.first > next)
+            && !gaps.iter().any(|gap| gap.contains(&next))
+        {
+            gaps.retain(|gap| *gap.start() >= increment.first);
+            gaps.insert(0, next..=increment.first - 1);
+        }
+        gaps.iter().map(|gap| self.hole(gap)).collect()
     }
 
     fn hole(&self, records: &Records) -> Hole {

@@ -117,6 +117,16 @@ impl Listing<'_> {
         self.repository.load_if(manifest, |page| !self.is_page_intact(page, key)).await
     }
 
+    /// Loads the pages that name an object which `is_wanted` accepts.
+    pub(crate) async fn load_pages_with(
+        &self,
+        manifest: &mut ManifestView,
+        is_wanted: impl Fn(Stored) -> bool,
+    ) -> Result<bool, BackupError> {
+        let pages = self.index.objects().paged.pages_with(is_wanted);
+        self.repository.load_if(manifest, |page| pages.contains(&page.hash)).await
+    }
+
     /// Returns the objects that `is_wanted` accepts, oldest first. Their content's size is unknown.
     /// It skips those that [`Self::pages`] name.
     pub(crate) fn select(&self, is_wanted: impl Fn(&Object, Stored) -> bool) -> Vec<Object> {

@@ -1,7 +1,7 @@
 //! Publishes, lists and removes backups. A backup exists while either copy of its manifest does.
 
 use super::{
-    Listed, Paging, Repository,
+    Listed, Paging, Repository, Stored,
     io::{or_replica, whole},
     superseded,
 };
@@ -61,13 +61,18 @@ impl Repository {
 
     /// The time at which a manifest was written, by the bucket's clock.
     pub async fn published_at(&self, id: &str) -> Result<Timestamp, BackupError> {
+        Ok(Timestamp::from_second(self.stat_manifest(id).await?.modified).unwrap_or_default())
+    }
+
+    /// Asks the bucket about a manifest, or about its catalog entry if the manifest is lost.
+    pub(crate) async fn stat_manifest(&self, id: &str) -> Result<Stored, BackupError> {
         let head = |path: Path| async move {
             let found = self.get_object(&path, GetOptions::new().with_head(true)).await;
             found.map(|found| found.meta).map_err(|error| self.failed("reading", &path, &error))
         };
         let entry = async { head(self.find_entry(id).await?).await };
         let found = or_replica(head(self.manifest_path(id)).await, entry).await?;
-        Ok(Timestamp::from_second(found.last_modified.timestamp()).unwrap_or_default())
+        Ok(Stored::from(&found))
     }
 
     /// The manifest of a backup, with the segments of its pages before its own.

@@ -2,7 +2,10 @@
 
 use super::{Listed, Paging, Repository, catalog::CatalogEntry, io::is_immutable};
 use crate::{BackupError, view::ManifestView};
-use cretoai_archive_rules::backup::{BackupState, Markers};
+use cretoai_archive_rules::{
+    backup::{BackupState, Markers},
+    verification::Permit,
+};
 use jiff::Timestamp;
 use object_store::{ObjectStoreExt, path::Path};
 use std::collections::BTreeSet;
@@ -25,16 +28,26 @@ impl Repository {
         written.map(drop).map_err(|error| self.failed("writing", path, &error))
     }
 
-    /// Notes that a backup was verified. One that was removed meanwhile is not.
+    /// Notes that the caller has just replayed a backup itself, unless that was removed meanwhile.
+    /// [`crate::verify::verify`] does both.
     ///
     /// # Errors
     /// Those of [`Self::manifest`].
     pub async fn mark_verified(&self, id: &str) -> Result<(), BackupError> {
-        self.mark_reread(id, self.now()).await
+        self.mark_reread(id, self.now(), Permit::for_replay(self.uptime())).await
     }
 
     /// Marks a backup as verified, with all re-reads done that were due up to `cursor`.
-    pub(crate) async fn mark_reread(&self, id: &str, cursor: Timestamp) -> Result<(), BackupError> {
+    pub(crate) async fn mark_reread(
+        &self,
+        id: &str,
+        cursor: Timestamp,
+        permit: Permit,
+    ) -> Result<(), BackupError> {
+        if !permit.is_valid(self.uptime()) {
+            let why = format!("the reads of backup {id} are outdated; verify it again");
+            return Err(BackupError::Settings(why));
+        }
         Box::pin(self.replicate_backup(id, &self.view(id).await?)).await?;
         let path = self.verified_path(id);
         let written = self.store.put(&path, cursor.to_string().into_bytes().into()).await;

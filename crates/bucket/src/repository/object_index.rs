@@ -242,7 +242,7 @@ impl Repository {
         let mut objects = Objects { paged, is_assumed: true, expires_at, ..Objects::new() };
         let modified = manifest.made_at.as_second();
         for object in manifest.objects() {
-            objects.set(object, Some(Stored { size: object.stored, modified }));
+            objects.set(object, Some(Stored { size: object.stored, modified, nanos: 0 }));
         }
         Ok(Some(objects))
     }
@@ -250,6 +250,16 @@ impl Repository {
     /// Makes the next listing ask the bucket about this object, which is gone or has changed.
     pub(super) fn forget(&self, object: &Object) {
         self.cached_index().iter().for_each(|index| index.objects().set(object, None));
+    }
+
+    /// Expires an index that has an outdated time for this object, because a verification decides
+    /// by that time whether to read it. No verification uses an assumed index.
+    pub(super) fn note_write(&self, object: &Object) {
+        let Some(index) = self.cached_index() else { return };
+        let mut objects = index.objects();
+        if !objects.is_assumed && objects.get(object).is_some() {
+            objects.expires_at = Instant::now();
+        }
     }
 
     /// Asks the bucket about one object.

@@ -26,11 +26,21 @@ pub(crate) struct Stored {
     pub(crate) size: u64,
     /// The time of its last write, in Unix seconds.
     pub(crate) modified: i64,
+    /// The nanoseconds after that second, or 0 if they are unknown.
+    pub(super) nanos: u32,
+}
+
+impl Stored {
+    /// Returns the time of its last write, as exactly as it is known.
+    pub(crate) const fn written_at(self) -> (i64, u32) {
+        (self.modified, self.nanos)
+    }
 }
 
 impl From<&ObjectMeta> for Stored {
     fn from(found: &ObjectMeta) -> Self {
-        Self { size: found.size, modified: found.last_modified.timestamp() }
+        let time = found.last_modified;
+        Self { size: found.size, modified: time.timestamp(), nanos: time.timestamp_subsec_nanos() }
     }
 }
 
@@ -63,7 +73,9 @@ impl Repository {
             Err(_) if doubt => None,
             Err(error) => return Err(self.failed("looking for", &path, &error)),
         };
-        match (self.write_at(path, object, content).await, existing) {
+        let written = self.write_at(path, object, content).await;
+        self.note_write(&object);
+        match (written, existing) {
             // What cannot be overwritten cannot be pruned either.
             (Err(error), Some(existing)) if is_immutable(&error) => Ok((existing, false)),
             (written, _) => Ok((written?, true)),

@@ -12,7 +12,10 @@ use crate::{
 };
 use cretoai_types::Hash;
 use futures::{StreamExt, stream};
-use std::{collections::BTreeMap, ops::Range};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Range,
+};
 
 /// The value of [`Entry::modified`] for an object that is not listed.
 const UNLISTED: u32 = u32::MAX;
@@ -30,6 +33,13 @@ struct Entry {
     size: u32,
     /// In Unix seconds.
     modified: u32,
+}
+
+impl Entry {
+    fn stored(&self) -> Option<Stored> {
+        let stored = Stored { size: self.size.into(), modified: self.modified.into(), nanos: 0 };
+        (self.modified != UNLISTED).then_some(stored)
+    }
 }
 
 #[derive(Debug, Default)]
@@ -117,14 +127,19 @@ impl PageIndex {
 
     pub(super) fn get(&self, object: &Object) -> Option<Stored> {
         let entry = self.entries[self.find(object)].first()?;
-        (entry.modified != UNLISTED)
-            .then(|| Stored { size: entry.size.into(), modified: entry.modified.into() })
+        entry.stored()
+    }
+
+    /// Returns the pages that name a listed object which `is_wanted` accepts.
+    pub(super) fn pages_with(&self, is_wanted: impl Fn(Stored) -> bool) -> BTreeSet<Hash> {
+        let wanted = self.entries.iter().filter(|entry| entry.stored().is_some_and(&is_wanted));
+        wanted.map(|entry| self.pages[entry.page as usize].hash).collect()
     }
 
     /// Records what the bucket says of an object. Returns whether a page names it.
     pub(super) fn set(&mut self, object: &Object, stored: Option<Stored>) -> bool {
         let found = self.find(object);
-        let (size, modified) = stored.map_or((0, UNLISTED), |Stored { size, modified }| {
+        let (size, modified) = stored.map_or((0, UNLISTED), |Stored { size, modified, .. }| {
             (saturated(size), saturated(modified.max(0).unsigned_abs()).min(UNLISTED - 1))
         });
         for entry in &mut self.entries[found.clone()] {

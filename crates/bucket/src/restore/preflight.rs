@@ -114,9 +114,9 @@ pub struct Preflight {
 }
 
 impl Preflight {
-    async fn run(repository: Repository, request: &Request) -> Result<Self, BackupError> {
-        let timeline =
-            open_view(&repository, &request.id, request.chain_hash, Paging::Lazy).await?;
+    async fn run(repository: Repository, request: &Request) -> Result<Self, Failure> {
+        let timeline = open_view(&repository, &request.id, request.chain_hash, Paging::Lazy).await;
+        let timeline = timeline.map_err(Failure::of_search)?;
         let selection =
             Selection::select(&repository, timeline.clone(), request.point, request.limits())
                 .await?;
@@ -125,11 +125,12 @@ impl Preflight {
         let chain_id = selected.manifest.chain_id;
         if let Some(end) = request.end.filter(|end| end.chain_id == chain_id && end.sequence > last)
         {
-            return Err(BackupError::Settings(format!(
+            let error = BackupError::Settings(format!(
                 "the bucket is complete only up to sequence {last}, and the chain ended with {}; \
                  give a replica time to catch up with --wait, or accept the loss without --end",
                 end.sequence
-            )));
+            ));
+            return Err(Failure { error, may_be_lag: true });
         }
         let needed = if request.needs_whole_history() { 1 } else { first };
         let mut orders = timeline_orders(&repository, selected, needed).await?;
@@ -145,7 +146,7 @@ impl Preflight {
                 warn!(%error, "cannot list the history, so only the restore can find a hole");
                 Vec::new()
             }
-            holes => holes?,
+            holes => holes.map_err(Failure::of_search)?,
         };
         let wants_all =
             timeline.is_latest && request.point.is_none() && request.chain_hash.is_none();
@@ -231,30 +232,38 @@ async fn holes(
 ) -> Result<Vec<(RangeInclusive<u64>, bool)>, BackupError> {
     let inventory = Inventory::open_sparse(repository).await?;
     let holes = inventory.holes().into_iter().chain(inventory.gaps_of(timeline));
-    let mut holes = Vec::from_iter(holes.map(|hole| (hole.first..=hole.last, hole.accepted)));
-    // If a page of the timeline's backup is lost, the inventory ends with an older backup.
-    let next = inventory.last() + 1;
-    if let Some(increment) = timeline.increments.first().filter(|it| it.first > next)
-        && !holes.iter().any(|(hole, _)| hole.contains(&next))
-    {
-        holes.retain(|(hole, _)| !(next..increment.first).contains(hole.start()));
-        holes.push((next..=increment.first - 1, false));
-        holes.sort_by_key(|(hole, _)| *hole.start());
-    }
-    Ok(holes)
+    Ok(holes.map(|hole| (hole.first..=hole.last, hole.accepted)).collect())
 }
 
-/// Whether an object that has yet to reach a replica can cause this error.
-fn may_be_lag(error: &BackupError) -> bool {
-    matches!(
-        error,
-        BackupError::Missing(_)
-            | BackupError::Gap { .. }
-            | BackupError::Unreadable { .. }
-            | BackupError::Outside { .. }
-            | BackupError::OrderLost(_)
-            | BackupError::Settings(_)
-    )
+/// Why one attempt has failed.
+struct Failure {
+    error: BackupError,
+    /// Whether an object that has yet to reach a replica can be the cause.
+    may_be_lag: bool,
+}
+
+impl Failure {
+    /// Returns the failure of a search for backups. That reports a directory without any as a
+    /// mistake in the settings, although a replica may still get its first one.
+    fn of_search(error: BackupError) -> Self {
+        let is_empty = matches!(error, BackupError::Settings(_));
+        let failure = Self::from(error);
+        Self { may_be_lag: failure.may_be_lag || is_empty, ..failure }
+    }
+}
+
+impl From<BackupError> for Failure {
+    fn from(error: BackupError) -> Self {
+        let may_be_lag = matches!(
+            error,
+            BackupError::Missing(_)
+                | BackupError::Gap { .. }
+                | BackupError::Unreadable { .. }
+                | BackupError::Outside { .. }
+                | BackupError::OrderLost(_)
+        );
+        Self { error, may_be_lag }
+    }
 }
 
 /// Finds out what `request` would restore. While the bucket lacks something, it tells `on_wait` and
@@ -273,10 +282,12 @@ pub async fn preflight(
         let result = Box::pin(Preflight::run(open().await?, request)).await;
         let lack = match &result {
             Ok(preflight) => preflight.missing_warning(),
-            Err(error) => may_be_lag(error).then(|| error.to_string()),
+            Err(failure) => failure.may_be_lag.then(|| failure.error.to_string()),
         };
         let left = request.wait.saturating_sub(started.elapsed());
-        let Some(lack) = lack.filter(|_| !left.is_zero()) else { return result };
+        let Some(lack) = lack.filter(|_| !left.is_zero()) else {
+            return result.map_err(|failure| failure.error);
+        };
         if lack != told {
             on_wait(&lack);
             told = lack;

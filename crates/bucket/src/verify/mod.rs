@@ -19,12 +19,13 @@ use crate::{
     manifest::{Manifest, Object, Position, Segment, VERSION_3, is_merged},
     point::Mark,
     readahead::read_ahead,
-    repository::{CheckedListing, Listed, Repository},
+    repository::{CheckedListing, Listed, Repository, Stored},
     span::Span,
     view::{ManifestView, Part},
 };
 use bytes::Bytes;
 use cretoai_archive::{ArchiveError, Lineage, Replay, Taken};
+use cretoai_archive_rules::verification::{Permit, is_rewritten};
 use cretoai_control::keys::MlDsa87;
 use cretoai_types::{Hash, PROTOCOL_3, Sequence, Snapshot, decode};
 use futures::{Stream, TryStreamExt};
@@ -33,6 +34,10 @@ use progress::Progress;
 use serde::Serialize;
 use std::{borrow::Cow, ops::Range, sync::Arc};
 use tracing::{info, warn};
+
+/// If more of its base's objects were written again, as by a tool that has copied the bucket, a
+/// verification replays from the first of them, because only a replay saves its progress.
+const MAX_REWRITTEN: usize = 256;
 
 /// The facts that a verified backup proves.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -409,7 +414,7 @@ pub async fn verify_with(
     let verified = verified.await;
     match &verified {
         Ok((_, cursor)) => {
-            repository.mark_reread(id, *cursor).await?;
+            repository.mark_reread(id, *cursor, Permit::for_replay(repository.uptime())).await?;
             // It has read objects that were marked, or has rewritten damaged certificates.
             if repository.has_marked_object(&manifest).await? {
                 repository.recheck_unreadable().await?;
@@ -457,9 +462,12 @@ async fn incremental(
     reread: Reread,
 ) -> Result<(Verified, Timestamp), BackupError> {
     let cursor = repository.reread_cursor(base).await?;
+    let published_at = repository.stat_manifest(base).await?.written_at();
     let mut base = repository.view(base).await?;
     let listing = repository.checked_listing().await?;
+    let is_unread = |found: Stored| is_rewritten(&found.written_at(), &published_at);
     listing.load_suspects(manifest).await?;
+    listing.load_pages_with(manifest, is_unread).await?;
     repository.align(manifest, &mut base).await?;
     let same = |(one, other): &(&Part, &Part)| one == other;
     let skipped = base.index_of(manifest.first());
@@ -475,14 +483,24 @@ async fn incremental(
             shared = shared.min(manifest.count_through(era.opening.0));
         }
     }
+    let is_rewritten_part = |part: &&Part| {
+        let found = part.segment().and_then(|segment| listing.listed(&segment.object));
+        crate::guard!(VerifyReadsRewrittenObjects, found.is_some_and(is_unread))
+    };
+    if manifest.parts[..shared].iter().filter(is_rewritten_part).count() > MAX_REWRITTEN {
+        shared = manifest.parts.iter().position(|part| is_rewritten_part(&part)).unwrap_or(shared);
+    }
     // The last segment is always replayed: it ties the records to the certificate.
     let last = manifest.parts.len().saturating_sub(1);
     let old = if crate::guard!(VerifyReadsNewObjects, shared < last) { shared } else { last };
     let first_new = manifest.before(old).map_or(0, |position| position.sequence.saturating_add(1));
     repository.load_records(manifest, first_new..=u64::MAX).await?;
-    let since = cursor.map_or(base.made_at, |cursor| cursor.min(base.made_at));
+    // Without its cursor, nobody knows which re-reads the base has left, so all are due.
+    let period_start = base.made_at.checked_sub(reread.period).unwrap_or(Timestamp::UNIX_EPOCH);
+    let since = cursor.map_or(period_start, |cursor| cursor.min(base.made_at));
     drop(base);
     let mut due = faulty(&listing, manifest, 0..old).await?;
+    due.extend(manifest.parts[..shared.min(old)].iter().filter(is_rewritten_part));
     let source = Arc::new(repository.clone());
     let spans = Span::of_manifest(&source, manifest).take(old);
     let share = reread.share_of(spans, since, repository.now()).await?;
