@@ -83,6 +83,8 @@ struct Destination {
     topic: String,
     /// Whether the server can give each event of a batch its own key.
     derives_keys: bool,
+    /// Whether the topic may have hidden entries. A server before 0.6 does not tell.
+    may_have_hidden: bool,
     chain: Hash,
     /// The chain that it was restored from.
     origin: Option<Hash>,
@@ -104,7 +106,9 @@ impl Destination {
         let mut ids = ids.split(' ').map(|id| id.parse().ok());
         let chain = ids.next().flatten().context("an import needs a server of 0.4 or later")?;
         let derives_keys = response.header("x-creto-batch").is_some();
-        Ok(Self { topic: topic.into(), derives_keys, chain, origin: ids.next().flatten() })
+        let (may_have_hidden, origin) =
+            (response.header("x-creto-hidden").is_some(), ids.next().flatten());
+        Ok(Self { topic: topic.into(), derives_keys, may_have_hidden, chain, origin })
     }
 
     fn journal(&self, options: &Options, home: Option<&Path>) -> Result<PathBuf> {

@@ -185,13 +185,7 @@ impl Ledger<'_> {
             Some(0) => return Ok(()),
             Some(began_ms) => Query::new().with("until", began_ms),
         };
-        anyhow::ensure!(
-            !self.may_hide(unknown_period, destination).await?,
-            "nothing was written: the topic may have hidden entries, which no search can compare \
-             with the files, and this import would store again any of them that the files have; \
-             use the journal of the earlier imports without --skip-stored, or make sure that the \
-             files have no hidden event and pass --accept hidden"
-        );
+        anyhow::ensure!(!self.may_hide(unknown_period, destination).await?, HIDDEN_REFUSAL);
         Ok(())
     }
 
@@ -222,6 +216,11 @@ impl Ledger<'_> {
         Ok(())
     }
 }
+
+const HIDDEN_REFUSAL: &str = "nothing was written: the topic may have hidden entries, which no \
+    search can compare with the files, and this import would store again any of them that the \
+    files have; use the journal of the earlier imports without --skip-stored, or make sure that \
+    the files have no hidden event and pass --accept hidden";
 
 fn is_forbidden(error: &anyhow::Error) -> bool {
     matches!(error.downcast_ref(), Some(Error::Refused { status, .. }) if *status == 403)
@@ -261,8 +260,13 @@ pub(super) async fn check(
         is_finished |= entry.action.as_deref() == Some(FILE_ACTION);
         recent.extend(entry.sha256.filter(|_| !is_finished));
     });
+    let accepts_hidden = settings.accepts(Doubt::Repeats) || settings.accepts(Doubt::Hidden);
     let obstacle = match newest.await {
-        Err(error) if is_forbidden(&error) => Some("this token may not read the topic"),
+        Err(error) if is_forbidden(&error) => {
+            let is_blind = destination.may_have_hidden && state.sources.is_empty();
+            anyhow::ensure!(!is_blind || accepts_hidden, HIDDEN_REFUSAL);
+            Some("this token may not read the topic")
+        }
         Err(error) => return Err(error).context("asking the ledger; nothing was written"),
         Ok(_) if has_only_hmacs == Some(true) => Some("the topic stores only salted digests"),
         Ok(Found { count, .. }) => {
@@ -271,7 +275,7 @@ pub(super) async fn check(
                 _ => ledger.repeats((files, &sampled), &recent, settings).await?,
             };
             refuse(repeats.refusals)?;
-            if !settings.accepts(Doubt::Repeats) && !settings.accepts(Doubt::Hidden) {
+            if !accepts_hidden {
                 let has_unknown = sampled.iter().any(|file| file.source.is_none());
                 let relies_on_search = has_skipping || repeats.has_equal_line;
                 ledger.refuse_hidden(destination, state, relies_on_search, has_unknown).await?;

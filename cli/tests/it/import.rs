@@ -104,6 +104,9 @@ fn respond(mut stream: TcpStream, intake: &Mutex<Intake>) -> io::Result<()> {
     } else if !is_old {
         head += "\r\nx-creto-batch: true";
     }
+    if intake.search_warning == Some("hidden_entries") {
+        head += "\r\nx-creto-hidden: true";
+    }
     if let Some(key) = headers.get("idempotency-key") {
         let key = &format!("{} {key}", if is_batch { "batch" } else { "plain" });
         let all = 0..events.len();

@@ -2700,6 +2700,7 @@ export interface operations {
                  * @description Whether a 410 names the events that were not stored, by their positions, in the header
                  *     `X-Creto-Absent`. The request may then have 1,024 events. If it has none, the header
                  *     `X-Creto-Chain` has the id of the chain, and that of the chain it was restored from.
+                 *     `X-Creto-Hidden` is then true if the topic may have hidden entries.
                  */
                 listAbsent?: boolean;
             };
@@ -2810,6 +2811,7 @@ export interface operations {
                  * @description Whether a 410 names the events that were not stored, by their positions, in the header
                  *     `X-Creto-Absent`. The request may then have 1,024 events. If it has none, the header
                  *     `X-Creto-Chain` has the id of the chain, and that of the chain it was restored from.
+                 *     `X-Creto-Hidden` is then true if the topic may have hidden entries.
                  */
                 listAbsent?: boolean;
             };
@@ -2920,6 +2922,7 @@ export interface operations {
                  * @description Whether a 410 names the events that were not stored, by their positions, in the header
                  *     `X-Creto-Absent`. The request may then have 1,024 events. If it has none, the header
                  *     `X-Creto-Chain` has the id of the chain, and that of the chain it was restored from.
+                 *     `X-Creto-Hidden` is then true if the topic may have hidden entries.
                  */
                 listAbsent?: boolean;
             };

@@ -45,6 +45,12 @@ impl Api {
         Ok(page.records.first().map_or(page.next, |record| record.sequence) <= last)
     }
 
+    /// Whether an order hides an entry of a topic, or the orders cannot be read.
+    pub(crate) async fn may_have_hidden(&self, topic: &Topic) -> bool {
+        let masks = async { self.ledger.masks(self.ledger.first()?).await };
+        masks.await.map_or(true, |masks| masks.topics(1..=u64::MAX).any(|it| it == topic.as_str()))
+    }
+
     /// Warns if the topics and records of a search have hidden entries. It must not depend on any
     /// other filter, or it would confirm a guess.
     pub(crate) async fn hidden_warning(&self, search: &Search) -> Option<Notice> {

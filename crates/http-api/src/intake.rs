@@ -104,6 +104,7 @@ struct IntakeQuery {
     /// Whether a 410 names the events that were not stored, by their positions, in the header
     /// `X-Creto-Absent`. The request may then have 1,024 events. If it has none, the header
     /// `X-Creto-Chain` has the id of the chain, and that of the chain it was restored from.
+    /// `X-Creto-Hidden` is then true if the topic may have hidden entries.
     list_absent: Option<bool>,
 }
 
@@ -238,6 +239,9 @@ async fn ingest(api: &WriteApi, shipper: &Shipper, request: Request) -> Result<R
     if lists_absent && entries == 0 {
         response.headers_mut().insert("x-creto-chain", chain_ids(api)?);
         response.headers_mut().insert("x-creto-batch", HeaderValue::from_static("true"));
+        if api.may_have_hidden(&topic).await {
+            response.headers_mut().insert("x-creto-hidden", HeaderValue::from_static("true"));
+        }
     }
     Ok(response)
 }

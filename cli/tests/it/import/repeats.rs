@@ -156,6 +156,23 @@ fn hidden_entries_stop_an_import_unless_its_journal_is_older_than_they_are() {
 }
 
 #[test]
+fn token_that_cannot_read_needs_a_journal_once_the_topic_has_hidden_entries() {
+    let lab = Lab::new();
+    lab.intake.lock().unwrap().search_error = Some(403);
+    lab.write("logs/a.log", "password\n");
+    lab.run(IMPORT).unwrap();
+    lab.take();
+    lab.intake.lock().unwrap().search_warning = Some("hidden_entries");
+    let without_journal = format!("{IMPORT} --journal new");
+    assert!(lab.run(&without_journal).unwrap_err().contains("--accept hidden"));
+    lab.write("logs/b.log", "next day\n");
+    lab.run(IMPORT).unwrap();
+    assert_eq!(lab.take().0, ["next day"]);
+    lab.run(&format!("{without_journal} --accept hidden")).unwrap();
+    assert_eq!(lab.take().0, ["next day", "password"]);
+}
+
+#[test]
 fn other_warnings_do_not_stop_an_import() {
     let lab = Lab::new();
     lab.intake.lock().unwrap().search_warning = Some("other_release");
