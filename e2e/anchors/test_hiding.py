@@ -55,6 +55,10 @@ def test_plan_names_what_it_could_not_match_and_other_topics_notice_no_order(lab
         ("topic:other+OR+ada", ["hidden_entries"]),
     ]:
         assert json.loads(get(f"{NODE}/v1/counts?q={query}")).get("warningCodes", []) == codes
+    for topic, header in [("app", "true"), ("other", None)]:
+        route, headers = f"{NODE}/v1/intake/{topic}?listAbsent=true", {"Content-Type": "text/plain"}
+        assert request("POST", route, headers, "").headers.get("X-Creto-Hidden") == header
+    assert b"hide" in get(f"{NODE}/v1/export?topic=creto.erasure&format=csv&column=event")
 
 
 def test_lost_segment_keeps_no_intact_entry_from_being_hidden(lab: Lab) -> None:

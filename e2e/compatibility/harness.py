@@ -11,6 +11,7 @@ import urllib.request
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
+from email.message import Message
 from pathlib import Path
 from socketserver import BaseServer
 from typing import Any
@@ -27,6 +28,7 @@ class Response:
     status: int
     content_type: str
     body: bytes
+    headers: Message
 
     def json(self) -> Any:
         return json.loads(self.body)
@@ -47,7 +49,8 @@ def request(
     except urllib.error.HTTPError as error:
         response = error
     with response:
-        return Response(response.status, response.headers.get_content_type(), response.read())
+        received = response.headers
+        return Response(response.status, received.get_content_type(), response.read(), received)
 
 
 def body_of(url: str) -> str | None:

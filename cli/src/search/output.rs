@@ -1,10 +1,9 @@
 //! Entries as lines, for people.
 
 use cretoai_entry::{EntryView, is_json};
-use cretoai_erasure::SignedOrder;
 use cretoai_intake::otlp::PROTOBUF;
 pub(crate) use cretoai_search::rfc3339 as time;
-use cretoai_search::{event_text, readable};
+use cretoai_search::{event_text, order_text, readable};
 use cretoai_types::quoted;
 
 /// The event as text, if it has such a form.
@@ -28,19 +27,15 @@ pub(crate) fn printable(text: &str) -> String {
 }
 
 pub(super) fn human_line(entry: &EntryView) -> String {
-    let text = order_text(entry).or_else(|| text(entry)).or_else(|| lenient_text(entry));
+    let event = (entry.topic == cretoai_erasure::TOPIC).then(|| entry.event()).flatten();
+    let order = event.and_then(|event| order_text(entry, &event));
+    let text = order.or_else(|| text(entry)).or_else(|| lenient_text(entry));
     let event = match (text, &entry.hmac_sha256) {
         (Some(text), _) => printable(text.trim_end()),
         (None, Some(digest)) => format!("(digest only: {})", printable(digest)),
         (None, None) => format!("({} bytes of binary data)", entry.size.unwrap_or_default()),
     };
     line_with(entry, &event)
-}
-
-/// Describes an erasure order, which is stored in a binary form.
-fn order_text(entry: &EntryView) -> Option<String> {
-    let data = (entry.topic == cretoai_erasure::TOPIC).then(|| entry.event())??;
-    Some(SignedOrder::decode(&data)?.order.to_string())
 }
 
 /// The line of an entry whose event cannot be reassembled.

@@ -54,5 +54,5 @@ pub use sources::Census;
 pub use summary::{
     EARLIER_SUMMARY_FORMATS, Extent, Part, ReadAt, SUMMARY_FORMAT, SUMMARY_IDENTITY, Summary,
 };
-pub use table::{Table, TableFormat, event_text};
+pub use table::{Table, TableFormat, event_text, order_text};
 pub use time::rfc3339;

@@ -9,6 +9,7 @@ use crate::{
     time::rfc3339,
 };
 use cretoai_entry::{EntryDetails, EntryView, MAX_SUBJECT_BYTES, is_json, json};
+use cretoai_erasure::SignedOrder;
 use cretoai_intake::{decoded, otlp_to_json};
 use serde::Serialize;
 use serde_json::ser::{Formatter, Serializer};
@@ -77,7 +78,17 @@ pub fn event_text<'a>(content_type: &str, event: &'a [u8]) -> Option<(Cow<'a, st
     Some((text, is_json(content_type)))
 }
 
+/// Describes the event of an entry if it is an erasure order, which is stored in a binary form.
+#[must_use]
+pub fn order_text(entry: &EntryView, event: &[u8]) -> Option<String> {
+    let signed = (entry.topic == cretoai_erasure::TOPIC).then(|| SignedOrder::decode(event))??;
+    Some(signed.order.to_string())
+}
+
 fn event_value<'a>(entry: &EntryView, event: &'a [u8]) -> Option<Value<'a>> {
+    if let Some(text) = order_text(entry, event) {
+        return Some((text.into(), false));
+    }
     let (text, is_json) = event_text(entry.content_type.as_deref().unwrap_or_default(), event)?;
     let is_json = is_json && json::is_valid(text.as_bytes());
     Some((text, is_json))
