@@ -21,8 +21,9 @@ pub const RULES: &[Rule] = &[
     },
     Rule {
         kind: kind::SUPERSEDED,
-        meaning: "a [restored chain](../how-to/failover.md#the-fence) continues this one; Unknown \
-            while the fence could not notice one, and otherwise absent",
+        meaning: "a [restored chain](../how-to/failover.md#the-fence) continues this one, as \
+            the archiver of `backup.continuous` has found; Unknown while the fence could not \
+            notice one, and otherwise absent",
         healthy: "False",
         severity: Degraded,
         deadline_minutes: 0,

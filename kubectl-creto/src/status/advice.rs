@@ -263,6 +263,8 @@ fn about_reason(seen: &Seen, account: &Account, reason: &str) -> Option<Step> {
     let (name, flags) = (&account.name, &seen.flags);
     let generation = seen.cluster.metadata.generation.unwrap_or_default();
     let is_shared = seen.cluster.spec.owners().is_some();
+    let mut conditions = seen.cluster.status.iter().flat_map(|status| &status.conditions);
+    let is_superseded = conditions.any(|it| it.type_ == kind::SUPERSEDED && it.status == "True");
     Some(match reason {
         "PausedBySpec" => Step::new(
             format!(
@@ -270,6 +272,12 @@ fn about_reason(seen: &Seen, account: &Account, reason: &str) -> Option<Step> {
             ),
             "resumes reconciliation",
         ),
+        "Hibernated" if is_superseded => Step {
+            command: None,
+            why: "keep it hibernated: a restored chain continues this one, so resuming it would \
+                  fork the ledger"
+                .into(),
+        },
         "Hibernated" => Step::new(
             format!(
                 "kubectl patch creto {name}{flags} --type merge -p \

@@ -471,3 +471,14 @@ fn change_is_not_expected_to_pass_while_a_pod_does_not_start() {
         assert!(commands(&account(&seen))[0].starts_with(command), "{reason} since {created}");
     }
 }
+
+#[test]
+fn hibernated_chain_is_not_resumed_once_it_has_a_successor() {
+    let mut seen = whole();
+    seen.cluster.spec.hibernate = true;
+    add_condition(&mut seen, "Hibernated", "True", "Hibernated", "any wording");
+    let resumes = |seen: &Seen| commands(&account(seen)).iter().any(|it| it.contains("hibernate"));
+    assert!(resumes(&seen));
+    add_condition(&mut seen, "Superseded", "True", "Hibernated", "any wording");
+    assert!(!resumes(&seen));
+}
