@@ -3,7 +3,7 @@
 use crate::{
     clock::Clock,
     cluster::{
-        reconcile::{checks::Checks, idle::News, memory::Memories},
+        reconcile::{checks::Checks, idle::ChangeCounters, memory::Memories},
         validate::Settings,
     },
     health::Health,
@@ -23,8 +23,8 @@ pub const PASS_LIMIT: Duration = Duration::from_secs(90);
 /// The API server's words when an applied object has a field that its definition lacks. Their code
 /// is that of a fault of the server.
 const UNKNOWN_FIELD: &str = "field not declared in schema";
-/// How many whole passes run at once. Most of a pass is waiting.
-pub(crate) const TURNS: u32 = 32;
+/// The number of concurrent full reconciles. Each spends most of its time waiting.
+pub(crate) const WORKERS: u32 = 32;
 
 /// The common needs of all passes.
 pub struct Context {
@@ -48,10 +48,10 @@ pub struct Context {
     pub(crate) checks: Checks,
     /// Memories that pace writes and retries.
     pub(crate) memories: Memories,
-    /// Counts of what watches told.
-    pub(crate) news: News,
-    /// Turns of whole passes over CretoClusters: first come, first served.
-    pub(crate) turns: Semaphore,
+    /// The number of watch events of each cluster.
+    pub(crate) changes: ChangeCounters,
+    /// Limits the concurrent full reconciles of CretoClusters, in the order of their arrival.
+    pub(crate) workers: Semaphore,
     /// How long one pass over a CretoCluster may take.
     pub(crate) pass_limit: Duration,
 }
@@ -79,8 +79,8 @@ impl Context {
             health,
             checks: Checks::default(),
             memories: Memories::default(),
-            news: News::default(),
-            turns: Semaphore::new(TURNS as usize),
+            changes: ChangeCounters::default(),
+            workers: Semaphore::new(WORKERS as usize),
             pass_limit: PASS_LIMIT,
         }
     }

@@ -96,7 +96,7 @@ async fn reconcile_backup(
         // Only now would the cluster's reconcile read the new status.
         if let Some(uid) = cluster_uid {
             context.checks.invalidate_backups(&uid);
-            context.news.tell(&namespace, &backup.spec.cluster);
+            context.changes.record(&namespace, &backup.spec.cluster);
         }
     }
     if status.phase.as_deref() == Some(FAILED) {

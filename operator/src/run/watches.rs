@@ -60,7 +60,7 @@ pub(super) async fn control(
         let context = Arc::clone(&context);
         async move {
             stop.await;
-            context.turns.close();
+            context.workers.close();
         }
     };
     let passes = Controller::for_stream(changes(clusters, writer), known)
@@ -196,7 +196,7 @@ fn cluster_of<K: ResourceExt>(
     let context = Arc::clone(context);
     move |object| {
         let (namespace, name) = (object.namespace()?, object.labels().get(CLUSTER)?);
-        context.news.tell(&namespace, name);
+        context.changes.record(&namespace, name);
         Some(ObjectRef::new(name).within(&namespace))
     }
 }

@@ -55,7 +55,7 @@ pub(crate) async fn reconcile(
     if applied.changed_schedule {
         // The next backup is due by the new schedule.
         checks.invalidate_backups(&cluster.uid);
-        context.news.tell(&cluster.names.namespace, &cluster.names.cluster);
+        context.changes.record(&cluster.names.namespace, &cluster.names.cluster);
     }
     notices.extend(applied.notices);
     notices

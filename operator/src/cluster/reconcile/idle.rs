@@ -1,12 +1,11 @@
-//! Clusters at rest: their nodes are asked, and nothing is read.
+//! Idle clusters: the operator polls their nodes, and reads nothing from the API server.
 //!
-//! A whole pass reads some twenty objects. For hundreds of clusters that are well, every few
-//! seconds, that would be most of the API server's work, and the passes that change something would
-//! wait.
+//! A full reconcile reads some twenty objects. For hundreds of healthy clusters, every few seconds,
+//! that would be most of the API server's work, and the reconciles that change something would wait.
 //!
-//! The rule that it keeps: nothing is decided here. A pass is left out only if the one before found
-//! nothing to do, no watch told of a change since that one began, and all nodes answer as they did
-//! then. Now and then a whole pass looks all the same, for what no watch tells.
+//! Nothing is decided here. A reconcile is skipped only if the previous one found nothing to do, no
+//! watch has reported a change since that one began, and all nodes respond as they did then. A
+//! periodic resync finds what no watch reports.
 
 use super::Place;
 use crate::{
@@ -28,41 +27,41 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// A whole pass looks again after this time, or up to twice as late by chance, so that clusters
-/// that were made together are not looked at together for ever.
-const LONGEST: Duration = Duration::from_secs(60);
-/// So many counts there are for the news of all clusters.
+/// A full reconcile follows after this time, with a jitter of up to the same time, so that clusters
+/// that were created together are not reconciled together for ever.
+const RESYNC_PERIOD: Duration = Duration::from_secs(60);
+/// The number of counters that all clusters share.
 const COUNTS: usize = 4096;
 
-/// Counts what watches tell, by a hash of the cluster that it is about. Clusters that share a count
-/// cost each other a look, and nothing else.
+/// Counts the watch events of each cluster, by a hash of its name. Clusters that share a counter
+/// cost each other a reconcile, and nothing else.
 #[derive(Debug)]
-pub struct News {
+pub struct ChangeCounters {
     counts: Box<[AtomicU64]>,
     hasher: RandomState,
 }
 
-impl Default for News {
+impl Default for ChangeCounters {
     fn default() -> Self {
         let counts = (0..COUNTS).map(|_| AtomicU64::default()).collect();
         Self { counts, hasher: RandomState::new() }
     }
 }
 
-impl News {
+impl ChangeCounters {
     fn of(&self, namespace: &str, name: &str) -> Option<&AtomicU64> {
         let hash = self.hasher.hash_one((namespace, name));
         self.counts.get(usize::try_from(hash % COUNTS as u64).ok()?)
     }
 
-    /// There is news of a cluster.
-    pub fn tell(&self, namespace: &str, name: &str) {
+    /// Counts a change that concerns a cluster.
+    pub fn record(&self, namespace: &str, name: &str) {
         if let Some(count) = self.of(namespace, name) {
             count.fetch_add(1, Ordering::Relaxed);
         }
     }
 
-    /// How much news of a cluster there was.
+    /// Returns the number of changes that may have concerned a cluster.
     pub(super) fn count(&self, place: &Place) -> u64 {
         self.of(&place.namespace, &place.name).map_or(0, |count| count.load(Ordering::Relaxed))
     }
@@ -113,35 +112,35 @@ fn digest(mut answers: Vec<NodeStatus>) -> Option<Hash> {
     Some(Hash::of_bytes(&serde_json::to_vec(&answers).ok()?))
 }
 
-/// A cluster at which a whole pass found nothing to do.
-pub(super) struct Rest {
+/// The time after a full reconcile that found nothing to do.
+pub(super) struct IdlePeriod {
     pub(super) answers: Answers,
     /// The version of the CretoCluster that the pass read.
     version: Option<String>,
-    /// The count of news when the pass began.
-    news: u64,
+    /// The number of changes when the reconcile began.
+    changes: u64,
     /// When a whole pass looks again.
     ends: Instant,
 }
 
-impl fmt::Debug for Rest {
+impl fmt::Debug for IdlePeriod {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Rest").field("ends", &self.ends).finish_non_exhaustive()
+        f.debug_struct("IdlePeriod").field("ends", &self.ends).finish_non_exhaustive()
     }
 }
 
-impl Rest {
-    /// The rest that begins with the end of a pass.
-    pub(super) fn begin(answers: Answers, version: Option<String>, news: u64) -> Self {
-        let ends = Instant::now() + LONGEST + LONGEST.mul_f64(rand::random());
-        Self { answers, version, news, ends }
+impl IdlePeriod {
+    /// Returns the period that begins with the end of a reconcile.
+    pub(super) fn begin(answers: Answers, version: Option<String>, changes: u64) -> Self {
+        let ends = Instant::now() + RESYNC_PERIOD + RESYNC_PERIOD.mul_f64(rand::random());
+        Self { answers, version, changes, ends }
     }
 
     /// Whether nothing is known that could end it. A cluster without a version may be any.
-    pub(super) fn holds(&self, version: Option<&str>, news: u64) -> bool {
+    pub(super) fn holds(&self, version: Option<&str>, changes: u64) -> bool {
         version.is_some()
             && self.version.as_deref() == version
-            && self.news == news
+            && self.changes == changes
             && Instant::now() < self.ends
     }
 }
@@ -170,17 +169,18 @@ mod tests {
     }
 
     #[test]
-    fn news_of_a_cluster_is_counted_and_hardly_any_of_others() {
-        let news = News::default();
+    fn changes_of_a_cluster_are_counted_and_hardly_any_of_others() {
+        let changes = ChangeCounters::default();
         let place = |name: &str| Place {
             namespace: "apps".into(),
             name: name.into(),
             uid: String::new(),
             resource_version: None,
         };
-        news.tell("apps", "prod");
-        assert_eq!(news.count(&place("prod")), 1);
-        let shared = (0..100).filter(|one| news.count(&place(&format!("other-{one}"))) > 0).count();
+        changes.record("apps", "prod");
+        assert_eq!(changes.count(&place("prod")), 1);
+        let shared =
+            (0..100).filter(|one| changes.count(&place(&format!("other-{one}"))) > 0).count();
         assert!(shared < 10, "{shared}");
     }
 }

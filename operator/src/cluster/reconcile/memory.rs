@@ -3,7 +3,7 @@
 //! The rule that it keeps: it paces writes, retries and log lines, and nothing is decided from it.
 //! An operator that forgot all of it does the same, only less evenly.
 
-use super::idle::Rest;
+use super::idle::IdlePeriod;
 use crate::{
     cluster::{apply::StepError, observe::KnownEpoch, status},
     metrics::Metrics,
@@ -79,7 +79,7 @@ pub(super) struct Memory {
     unwritten: bool,
     epoch: Arc<KnownEpoch>,
     /// The observations of the newest complete pass, if it found nothing to do.
-    pub(super) rest: Option<Arc<Rest>>,
+    pub(super) idle: Option<Arc<IdlePeriod>>,
     /// The cluster's names while it hibernates, for the metric that silences its alerts.
     pub(super) hibernating: Option<Names>,
 
@@ -108,7 +108,7 @@ impl Memory {
             derived: None,
             unwritten: false,
             epoch: Arc::default(),
-            rest: None,
+            idle: None,
             hibernating: None,
 
             conflict: None,

@@ -7,7 +7,7 @@ pub(crate) mod idle;
 pub(crate) mod memory;
 
 use self::{
-    idle::{Answers, Rest},
+    idle::{Answers, IdlePeriod},
     memory::{Memory, without_times},
 };
 use crate::{
@@ -70,14 +70,14 @@ where
                 is_complete: true,
             });
         }
-        // There are no more turns once the operator stops.
-        let Ok(_turn) = context.turns.acquire().await else {
+        // The semaphore is closed once the operator stops.
+        let Ok(_worker) = context.workers.acquire().await else {
             return Ok(Done {
                 action: Action::requeue(context.settings.timing.reconcile),
                 is_complete: false,
             });
         };
-        // In a box, because hundreds may wait for their turn.
+        // In a box, because hundreds may wait for a worker.
         let work = Box::pin(reconcile_cluster(&place, &context));
         tokio::time::timeout(context.pass_limit, work).await.unwrap_or(Err(ReconcileError::Late))
     };
@@ -92,12 +92,12 @@ where
     result.map(|done| done.action)
 }
 
-/// Whether the cluster, whose newest known version this is, is at rest still.
+/// Whether the cluster, whose newest known version this is, is still idle.
 async fn is_idle(context: &Context, place: &Place, version: Option<&str>) -> bool {
-    let rest = context.memories.of(&place.uid, |memory| memory.rest.clone());
-    let rest = rest.filter(|rest| rest.holds(version, context.news.count(place)));
-    let Some(rest) = rest else { return false };
-    let stays = rest.answers.stay().await;
+    let idle = context.memories.of(&place.uid, |memory| memory.idle.clone());
+    let idle = idle.filter(|idle| idle.holds(version, context.changes.count(place)));
+    let Some(idle) = idle else { return false };
+    let stays = idle.answers.stay().await;
     if stays {
         context.memories.of(&place.uid, |memory| memory.heard_all(context.clock.now()));
     }
@@ -203,8 +203,8 @@ struct Done {
 }
 
 async fn reconcile_cluster(place: &Place, context: &Context) -> Result<Done, ReconcileError> {
-    // Count the news before reading anything. This reconcile may miss whatever changes from now on.
-    let news = context.news.count(place);
+    // Count the changes before reading anything. This reconcile may miss whatever changes from now on.
+    let change_count = context.changes.count(place);
     let resource = match find(&context.client, place).await? {
         Found::Gone => {
             context.memories.forget(&place.uid);
@@ -278,13 +278,17 @@ async fn reconcile_cluster(place: &Place, context: &Context) -> Result<Done, Rec
     }
     let stands = write_status(context, place, &previous, &status).await?;
     let answers = outcome.as_mut().ok().and_then(|round| round.answers.take());
-    let rest = answers
+    let idle = answers
         .filter(|_| stands && status::is_well(&status) && !status::awaits_credentials(&status))
         .filter(|_| !status::components::is_searching(&status))
         .map(|answers| {
-            Arc::new(Rest::begin(answers, resource.metadata.resource_version.clone(), news))
+            Arc::new(IdlePeriod::begin(
+                answers,
+                resource.metadata.resource_version.clone(),
+                change_count,
+            ))
         });
-    context.memories.of(&place.uid, |memory| memory.rest = rest);
+    context.memories.of(&place.uid, |memory| memory.idle = idle);
     outcome.map(|_| done).map_err(ReconcileError::from)
 }
 

@@ -199,6 +199,12 @@ async fn hibernation_waits_for_the_archiver_that_stores_a_revocation() {
     check_archiver(setup).await;
     check_archiver(setup).await;
     assert_eq!(setup.condition(condition::HIBERNATED)[1], "WaitingForArchive");
+    // While the archiver's Secrets cannot be read, its outdated pod confirms nothing.
+    setup.server.lock().unwrap().unreadable = Some("/secrets/prod-archiver".into());
+    check_archiver(setup).await;
+    check_archiver(setup).await;
+    setup.server.lock().unwrap().unreadable = None;
+    assert_eq!(setup.condition(condition::HIBERNATED)[1], "WaitingForArchive");
     start_archiver(setup);
     check_archiver(setup).await;
     assert_eq!(setup.condition(condition::HIBERNATED)[1], "Hibernating");

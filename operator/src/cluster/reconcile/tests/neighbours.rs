@@ -12,7 +12,7 @@ fn condition_of(server: &Shared, kind: &str) -> (String, String) {
 
 /// A full reconcile, as after a watch event.
 async fn look(resource: &Arc<CretoCluster>, context: &Arc<Context>) {
-    context.news.tell("apps", "prod");
+    context.changes.record("apps", "prod");
     reconcile(Arc::clone(resource), Arc::clone(context)).await.unwrap();
 }
 

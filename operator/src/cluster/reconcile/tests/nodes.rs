@@ -31,7 +31,7 @@ pub(super) struct Chain {
     ends: Vec<EpochStep>,
 }
 
-/// Nodes that live at 10.0.0.0 and on.
+/// Nodes that live at 233.252.0.0 and on.
 #[derive(Clone)]
 pub(super) struct Nodes {
     pub(super) keys: Vec<SecretKey>,
@@ -190,7 +190,7 @@ impl Connector for Nodes {
 
 /// The answer of a node that refuses.
 fn refused(message: String) -> NodeError {
-    let (address, code) = (SocketAddr::from(([10, 0, 0, 0], 9000)), "refused".to_string());
+    let (address, code) = (SocketAddr::from(([233, 252, 0, 0], 9000)), "refused".to_string());
     ControlError::Refused { address, status: StatusCode::CONFLICT, code, message }.into()
 }
 

@@ -1,7 +1,7 @@
 //! Clusters at which nothing happens: what is read, written and told again.
 
 use super::*;
-use crate::context::TURNS;
+use crate::context::WORKERS;
 
 #[tokio::test]
 async fn a_suspected_member_is_told_once() {
@@ -51,7 +51,7 @@ async fn a_cluster_at_rest_is_not_read_until_there_is_news() {
     // It is at rest after this pass, if it was not before.
     pass().await;
     assert_eq!((pass().await, pass().await), (0, 0));
-    context.news.tell("apps", "prod");
+    context.changes.record("apps", "prod");
     assert!(pass().await > 10, "a watch told of it");
     assert_eq!(pass().await, 0);
     server.lock().unwrap().objects.get_mut(CLUSTER).unwrap()["metadata"]["resourceVersion"] =
@@ -68,15 +68,15 @@ async fn only_whole_passes_wait_for_their_turn() {
     let (server, _, resource, context) = settled().await;
     let pass = async || requests(&server, &resource, &context).await;
     pass().await;
-    let turns = context.turns.acquire_many(TURNS).await.unwrap();
+    let workers = context.workers.acquire_many(WORKERS).await.unwrap();
     assert_eq!(pass().await, 0, "a cluster at rest is looked at");
-    context.news.tell("apps", "prod");
+    context.changes.record("apps", "prod");
     let waits = tokio::time::timeout(Duration::from_millis(50), pass()).await;
     assert!(waits.is_err());
-    drop(turns);
+    drop(workers);
     assert!(pass().await > 10);
-    context.news.tell("apps", "prod");
-    context.turns.close();
+    context.changes.record("apps", "prod");
+    context.workers.close();
     let next = reconcile(Arc::clone(&resource), Arc::clone(&context)).await.unwrap();
     assert_eq!(
         next,

@@ -35,7 +35,7 @@ impl Setup {
     /// Three full reconciles, none of which relies on an earlier check.
     pub(super) async fn reconcile(&self) {
         for _ in 0..3 {
-            self.context.news.tell("apps", "prod");
+            self.context.changes.record("apps", "prod");
             self.context.checks.of("uid-1", |last| last.credentials_at = None);
             reconcile(Arc::clone(&self.resource), Arc::clone(&self.context)).await.unwrap();
         }
