@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import shutil
 import subprocess
 import time
@@ -211,6 +212,44 @@ def test_plugin_drills_an_empty_ledger_and_stops_at_a_hole_or_at_unreadable_orde
     giving_up = plugin.cluster(prefix, standby={}, abandonedChains=[other.chain_id])
     result = plugin.restore({"cretoclusters/prod": giving_up}, "--yes")
     assert result.returncode == 0, result.stderr
+
+
+def test_restore_stops_at_a_fork_and_names_both_ends(
+    lab: Lab, bucket: list[str], tmp_path: Path
+) -> None:
+    preloadable("clock.c", tmp_path)
+    east, west = Region(lab, "east", "127.0.80.45", 400), Region(lab, "west", "127.0.80.46", 200)
+
+    def archive_an_event(region: Region) -> int:
+        region.start_archiver()
+        url, headers = f"http://{region.host}:8080/v1/intake/audit", {"Content-Type": "text/plain"}
+        wait_for("a write", lambda: request("POST", url, headers, region.name).status == 200)
+        end = region.await_archive()
+        region.stop("archiver", "node")
+        return end
+
+    east.init()
+    east.run("cretoai-node", "protocol", "3", "--dir=east")
+    archive_an_event(east)
+    east.replicate_to(west)
+    west.init("--restore")
+    assert west.restore(east.chain_id).returncode == 0
+    ends = {west.chain_id: archive_an_event(west)}
+    # The old region returns after the start of its successor, and takes a write.
+    east.env["SECONDS_AGO"] = "100"
+    east.start_node()
+    ends[east.chain_id] = archive_an_event(east)
+
+    home = Region(lab, "home", "127.0.80.45", 0)
+    for region in (west, east):
+        region.replicate_to(home)
+    home.init("--restore")
+    plugin, created = Plugin(bucket, publish(bucket, home.bucket), east.chain_id), {}
+    for refusal in (home.restore(east.chain_id), plugin.restore(created, "--yes")):
+        assert refusal.returncode == 1 and not created
+        for chain_id, end in ends.items():
+            assert re.search(rf"{chain_id}\D+{end}\b", refusal.stderr), refusal.stderr
+    assert plugin.restore(created, "--yes", f"--chain-id={west.chain_id}").returncode == 0
 
 
 def test_failover_fences_the_old_region_and_a_switchover_loses_nothing(

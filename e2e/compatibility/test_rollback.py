@@ -6,8 +6,10 @@ import subprocess
 import sys
 import threading
 from contextlib import ExitStack, contextmanager, suppress
+from datetime import UTC, datetime
 from itertools import product
 from pathlib import Path
+from zipfile import ZipFile
 
 import audit_trail
 import pytest
@@ -281,6 +283,27 @@ def test_release_accepts_an_extract_only_after_show(programs, release, released,
             codes[verb] = released.attempt(*verify).returncode
     # From 0.5 on, a verifier knows erased rows, and says that the extract is incomplete.
     assert codes == {"hide": 3 if release in since("0.5") else 1, "show": 0}
+
+
+@pytest.mark.parametrize("release", since("0.5"))
+def test_release_reads_a_bundle_that_proves_an_order(programs, released, tmp_path):
+    chain, plan, bundle = tmp_path / "chain", tmp_path / "plan.json", tmp_path / "audit.zip"
+    programs.run("cretoai-node", "init", "--host", HOST, chain)
+    with programs.chain(chain):
+        wait_for("protocol version 3", lambda: status(0)["chainProtocol"] == 3)
+        start = datetime.now(UTC).isoformat()
+        audit_trail.log(['{"password": "hunter2"}', '{"action": "logout"}'])
+        programs.run("cretoai-node", "erase", "plan", "hunter2", "--output", plan)
+        programs.run("cretoai-node", "erase", "hide", plan, "--dir", chain)
+        period = "--topic=audit", f"--since={start}", f"--until={datetime.now(UTC).isoformat()}"
+        programs.run("cretoai", "audit", "bundle", *period, "--no-anchors", "--file", bundle)
+    assert "erasure.orders" in ZipFile(bundle).namelist()
+    directory, entries = tmp_path / "audit", tmp_path / "entries"
+    released.run("cretoai", "audit", "init", directory, "--genesis", chain / "genesis", *period)
+    result = released.attempt("cretoai", "audit", "check", directory, bundle, "--entries", entries)
+    assert result.returncode == 3, result.stderr
+    rows = "".join(file.read_text() for file in entries.iterdir())
+    assert "logout" in rows and "hunter2" not in rows
 
 
 @pytest.mark.parametrize("release", since("0.4"))

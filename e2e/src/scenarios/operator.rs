@@ -14,7 +14,7 @@ use kube::{
     Api, Client, ResourceExt,
     api::{DeleteParams, ListParams, WatchEvent, WatchParams},
 };
-use rand::Rng;
+use rand::{Rng, SeedableRng, rngs::StdRng};
 use serde_json::json;
 use std::{
     collections::BTreeMap,
@@ -77,7 +77,7 @@ async fn rounds(lab: &Lab, seen: &Seen) -> Result<(Vec<f64>, Vec<f64>)> {
             }))
             .await?;
         let moment = Duration::from_millis(
-            rand::rng().random_range(0..=if replicas == 3 { 6000 } else { 4000 }),
+            seeded_rng(round as u64).random_range(0..=if replicas == 3 { 6000 } else { 4000 }),
         );
         tokio::time::sleep(moment).await;
         kill(&operator).await?;
@@ -102,6 +102,12 @@ async fn rounds(lab: &Lab, seen: &Seen) -> Result<(Vec<f64>, Vec<f64>)> {
     Ok((moments, durations))
 }
 
+/// Returns the generator for the moment of one kill. `CRETO_SEED` chooses other moments.
+fn seeded_rng(kill: u64) -> StdRng {
+    let seed: u64 = std::env::var("CRETO_SEED").ok().and_then(|it| it.parse().ok()).unwrap_or(0);
+    StdRng::seed_from_u64(seed.wrapping_add(kill))
+}
+
 /// Kills the operator in the pod with this UID.
 async fn kill(pod: &str) -> Result<()> {
     let processes = process::of_pod(pod, "cretoai-operator");
@@ -123,9 +129,9 @@ pub async fn killed_meanwhile<T>(
     let mut work = std::pin::pin!(work);
     let mut kills = 0;
     loop {
+        let life = seeded_rng(kills.into()).random_range(0..=LONGEST_LIFE);
         let next = async {
             let operator = fresh_operator(lab).await?;
-            let life = rand::rng().random_range(0..=LONGEST_LIFE);
             tokio::time::sleep(Duration::from_millis(life)).await;
             kill(&operator).await?;
             until(STARTS, "the operator to be started again", || async {

@@ -14,7 +14,7 @@ use cretoai_node::{
     run::{Options, run_until},
     runtime::{NodeRuntime, POINTS},
 };
-use rand::Rng;
+use rand::{Rng, SeedableRng, rngs::StdRng};
 use std::{
     fs::File,
     net::SocketAddr,
@@ -156,9 +156,11 @@ async fn kills_lose_nothing_that_was_called_final() {
     let home = folder.join("node-0");
     let mut all: Vec<(String, Vec<u8>)> = vec![];
     let mut checked = 0;
+    let seed = std::env::var("CRETO_SEED").map_or(0, |text| text.parse().unwrap());
+    let mut rng = StdRng::seed_from_u64(seed);
     for round in 0..kills {
         let named = (round % 2 == 0).then(|| NAMED[round / 2 % NAMED.len()]);
-        let chance = rand::rng().random_range(1..60);
+        let chance = rng.random_range(1..60);
         let mut process = match named {
             Some(point) => start_to_end_at(point, 10 + chance, &home),
             None => run(&folder, 0),

@@ -1,5 +1,6 @@
 //! A store's life: events, also in parts, and sealing, conversion, limits, lost files, repairs and
-//! restarts in any order. After each step, every kind of read is compared with a model.
+//! restarts in any order. After each step, lookups, entries, receipts, whole records, extracts
+//! and events in parts are compared with a model. The node tests its search index.
 //!
 //! | property | where it is checked |
 //! |---|---|
@@ -12,8 +13,12 @@ mod faults;
 mod limits;
 mod model;
 
-use cretoai_store::mutants::{Mutant, plant};
+use cretoai_store::{
+    PruningWait, Retention,
+    mutants::{Mutant, plant},
+};
 use cretoai_test_support::{own_process::in_own_process, seeds};
+use cretoai_types::Sequence;
 use model::Life;
 use rand::{Rng, seq::IndexedRandom};
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -165,4 +170,13 @@ fn mutants_of_sealing_lookups_and_repairs_are_caught() {
             ],
         );
     });
+}
+
+#[test]
+fn idle_chain_says_that_pruning_waits_for_a_snapshot() {
+    let mut life = Life::new(1, 3);
+    run(&mut life, &[Write(270, 1), Compact]);
+    let (storage, tiny) = (life.storage(), Retention { age_ms: None, bytes: Some(1) });
+    while storage.prune(tiny).unwrap() {}
+    assert_eq!(storage.pruning_wait(), Some(PruningWait::NoSnapshot(Sequence(256))));
 }

@@ -1,12 +1,18 @@
 //! A chain of one validator, and what was written to it.
 
 use cretoai_entry::{EntryView, Metadata};
+use cretoai_erasure::Masks;
 use cretoai_store::{Receipted, Sealing, Storage};
 use cretoai_store_harness::{
     Cluster, SEEDS, WALL, genesis, options, put_genesis, raise_to, seal_all, settle, topic,
 };
 use cretoai_types::{Genesis, Hash, Outcome, Payload, Sequence};
-use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
+use cretoai_verify::extract::{Cursor, Scope};
+use rand::{
+    Rng, SeedableRng,
+    rngs::StdRng,
+    seq::{IndexedRandom, IteratorRandom},
+};
 use std::{fs, path::Path, time::Duration};
 
 pub(super) const SEALING: Sealing =
@@ -190,6 +196,10 @@ impl Life {
         samples.extend(self.written.iter().filter(|it| it.outcome != Outcome::Executed));
         samples.extend(self.written.last());
         samples.into_iter().for_each(|written| self.check_payload(written, first));
+        let kept = self.written.iter().filter(|it| it.sequence >= first);
+        if let Some(sequence) = kept.map(|it| it.sequence).choose(&mut self.rng) {
+            self.check_record(sequence);
+        }
         let storage = self.storage();
         for large in self.large.iter().filter(|large| large.entry.sequence >= first) {
             let lookup = |id| storage.location(&id)?.map(|at| storage.payload(&at)).transpose();
@@ -198,6 +208,26 @@ impl Life {
             assert!(event.unwrap().as_ref() == expected, "the event of {}", large.entry.sequence);
         }
         assert_eq!(storage.damage(), None);
+    }
+
+    /// Reads a whole record, as a scan and as an extract do.
+    fn check_record(&self, sequence: Sequence) {
+        let (storage, chain_id) = (self.storage(), self.cluster.genesis.chain_id());
+        let own = self.written.iter().filter(|it| it.sequence == sequence);
+        let expected = Vec::from_iter(own.filter(|it| it.outcome == Outcome::Executed));
+        let mut scanned = Vec::new();
+        storage
+            .executed(chain_id, sequence, None, &mut |it| scanned.push(it.payload.clone()))
+            .unwrap();
+        assert!(scanned.iter().eq(expected.iter().map(|it| &it.payload)), "record {sequence}");
+
+        let scope = Scope { topic: topic(), since_ms: 0, until_ms: None };
+        let at = Cursor { sequence, frames: 0, last: sequence };
+        let page = storage.extract_page(chain_id, &Masks::default(), &scope, at).unwrap().unwrap();
+        if let Some(Written { payload, .. }) = expected.first() {
+            let mut windows = page.bytes.windows(payload.data.len());
+            assert!(windows.any(|bytes| bytes == payload.data), "the extract of {sequence}");
+        }
     }
 
     fn entry_at(&self, written: &Written) -> Option<EntryView> {
