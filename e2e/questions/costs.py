@@ -1,4 +1,4 @@
-"""Counts allocations and network bytes for each event that is written, sealed and read.
+"""Counts allocations, hashes and network bytes for each event that is written, sealed and read.
 
 It needs root, binaries with symbols, and a network namespace of its own. A missed bar is a result,
 not an error.
@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
-from counters import Allocations, loopback_bytes
+from counters import ALLOCATOR, SHA256, Calls, loopback_bytes
 from questions import BATCH, ask, batch, verdict
 from stores import Creto
 
@@ -49,24 +49,28 @@ def main() -> None:
         (directory / "bin").mkdir()
         (directory / "lib").symlink_to(options.binaries.resolve().parent / "lib")
         counters: dict[str, Callable[[], int]] = {
-            name: Allocations(Path(shutil.copy(options.binaries / program, directory / "bin")))
+            name: Calls(ALLOCATOR, Path(shutil.copy(options.binaries / program, directory / "bin")))
             for name, program in PROGRAMS.items()
         }
         creto = Creto("Creto", directory, "127.0.0.1", directory / "bin")
         stack.callback(creto.stop)
         creto.start()
         creto.await_indexes()
+        servers = [Calls(SHA256, directory / "bin" / PROGRAMS[it]) for it in ("gateway", "nodes")]
         with counted("write", counters, events):
             for lines in batches:
                 creto.send_once(lines)
             creto.await_indexes()
         with counted("seal", counters, events):
             creto.seal()
+        # About 1,500 of these belong to connections and starts, whatever the number of events.
+        hashes = sum(count() for count in servers)
+        print(f"SHA-256 on all servers: {hashes}, or {hashes / events:.2f} for each event")
         creto.run_servers()
         creto.await_indexes()
         # The gateway parses its profiles at their first use.
         creto.request("/v1/entries?limit=1")
-        commands = creto.commands({"request": "", "address": ""})
+        commands = creto.commands({"request": "", "address": "", "user": ""})
         commands["the same by the CLI"] = [*commands["all"], "--column=event"]
         for question in ("all without fields", "the same by the CLI", "all"):
             with counted(question, counters, events):

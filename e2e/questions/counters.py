@@ -1,4 +1,4 @@
-"""Counters that do not depend on a host's speed: allocations, and bytes on loopback."""
+"""Counters that do not depend on a host's speed: calls, and bytes on loopback."""
 
 import ctypes
 import os
@@ -10,6 +10,7 @@ from pathlib import Path
 
 PERF_EVENT_OPEN = {"x86_64": 298, "aarch64": 241}
 ALLOCATOR = re.compile(r"^(\w+) [tT] \S*__rust_(?:alloc|alloc_zeroed|realloc)$", re.MULTILINE)
+SHA256 = re.compile(r"^(\w+) [tT] aws_lc_\w+_SHA256_Final$", re.MULTILINE)
 
 
 class ProbeAttributes(ctypes.Structure):
@@ -24,26 +25,26 @@ class ProbeAttributes(ctypes.Structure):
     )
 
 
-def allocator_offsets(binary: Path) -> set[int]:
-    """The file offsets of the entry points of Rust's allocator."""
-    addresses = ALLOCATOR.findall(subprocess.check_output(["nm", binary], text=True))
+def offsets_of(functions: re.Pattern[str], binary: Path) -> set[int]:
+    """The file offsets of the functions whose lines in the output of `nm` match."""
+    addresses = functions.findall(subprocess.check_output(["nm", binary], text=True))
     if not addresses:
-        raise SystemExit(f"{binary} has no symbols of the allocator; build with CRETO_PROFILE=dev")
+        raise SystemExit(f"{binary} lacks {functions.pattern}; build with CRETO_PROFILE=dev")
     sections = subprocess.check_output(["readelf", "--sections", "--wide", binary], text=True)
     start, offset = re.findall(r" \.text +PROGBITS +(\w+) (\w+)", sections)[0]
     return {int(address, 16) - int(start, 16) + int(offset, 16) for address in addresses}
 
 
-class Allocations:
-    """Counts the allocations of Rust code in all processes of a binary, with uprobes."""
+class Calls:
+    """Counts the calls of some functions in all processes of a binary, with uprobes."""
 
-    def __init__(self, binary: Path) -> None:
+    def __init__(self, functions: re.Pattern[str], binary: Path) -> None:
         source = int(Path("/sys/bus/event_source/devices/uprobe/type").read_text())
         probe = ProbeAttributes(source, ctypes.sizeof(ProbeAttributes), uprobe_path=bytes(binary))
         syscall = ctypes.CDLL(None, use_errno=True).syscall
         number, no_flags = PERF_EVENT_OPEN[platform.machine()], ctypes.c_ulong(0)
         self.descriptors: list[int] = []
-        for offset in allocator_offsets(binary):
+        for offset in offsets_of(functions, binary):
             probe.probe_offset = offset
             for cpu in os.sched_getaffinity(0):
                 self.descriptors.append(syscall(number, ctypes.byref(probe), -1, cpu, -1, no_flags))
