@@ -221,5 +221,8 @@ images: ## optimised images, without tests; pushes to CRETO_IMAGE_REPOSITORY and
 plugin: ## kubectl creto with a krew manifest, in target/krew
 	@scripts/build/binaries shipped && scripts/release/plugin
 
+artifacts: ## a release from a registry on loopback: install, upgrade, back up and restore; needs root (12 min)
+	@scripts/long/artifacts
+
 release: test-all test-release ## signed images, charts, archives and SBOMs in target/dist; pushed to CRETO_IMAGE_REPOSITORY if set
 	@scripts/release/release

@@ -263,6 +263,8 @@ async fn verification_relies_on_a_listing_only_until_that_expires() {
             archive.chain.grow(1, 0).backup(&repository, "prod (continuous)").await.unwrap().id,
         );
     }
+    // The uploads have overwritten an object, which ends the listing before them.
+    Inventory::open_sparse(&repository).await.unwrap();
     archive.store.delete(&lost).await.unwrap();
     verify_with(&repository, &ids[0], None, LISTING_ONLY, None).await.unwrap();
     // A listing lasts for 86.4 ms per object.
