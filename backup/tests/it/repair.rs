@@ -109,6 +109,25 @@ async fn rebuild_without_any_trace_of_a_start_owes_the_whole_ledger() {
 }
 
 #[tokio::test]
+async fn copy_takes_the_records_of_a_backup_that_has_left_no_manifest() {
+    let (store, mut chain, _) = with_increments().await;
+    let source = store.process(&chain);
+    let id = chain.grow(1, 0).verified_backup(&source, "prod").await;
+    for directory in ["backups", "catalog", "verified"] {
+        for path in store.paths(&chain, directory).await {
+            if path.as_ref().contains(&id) {
+                store.delete(&path).await.unwrap();
+            }
+        }
+    }
+    let destination = in_memory(&chain);
+    jobs::copy(&store.process(&chain), &destination).await.unwrap();
+    assert_eq!(restored(&destination).await, (5, 5));
+    cretoai_backup::inventory::rebuild(&destination, chain.id, None).await.unwrap();
+    assert_eq!(restored(&destination).await, (6, 6));
+}
+
+#[tokio::test]
 async fn lost_object_is_left_to_a_person_and_its_backup_is_verified_once_it_returns() {
     let (store, chain) = (Arc::<FaultyStore>::default(), chain_of(4));
     let id = chain.verified_backup(&store.process(&chain), "prod").await;

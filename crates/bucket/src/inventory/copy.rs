@@ -208,7 +208,7 @@ impl Transfer<'_> {
 
 impl Inventory {
     /// Whether it has a readable copy of each of these records.
-    fn supplies(&self, records: RangeInclusive<u64>) -> bool {
+    pub(super) fn supplies(&self, records: RangeInclusive<u64>) -> bool {
         let readable = self.spans.iter().filter(|span| span.fault.is_none());
         covers(readable.map(|span| span.first..=span.last), &records)
     }
@@ -259,9 +259,10 @@ pub async fn copy_settled_anchor_logs(
     Transfer { from, to, present }.copy_all(objects, CONCURRENCY).await.map(drop)
 }
 
-/// Copies the inventory of `from`, its newer increments and its anchor logs to `to`. The key ring
-/// of `from` checks every object of records. Only damaged objects are overwritten. Unless the
-/// source has an open hole, nodes that pruned against it then accept the watermarks of `to`.
+/// Copies the inventory of `from`, its newer increments, the orphans with further records, and its
+/// anchor logs to `to`. The key ring of `from` checks every object of records. Only damaged objects
+/// are overwritten. Unless the source has an open hole, nodes that pruned against it then accept
+/// the watermarks of `to`.
 ///
 /// # Errors
 /// A bucket failed, or an object is damaged. The same call continues the copy.
@@ -321,6 +322,8 @@ pub(super) async fn copy_with(
     let later = increments.iter().filter(|name| name.last > head.sequence);
     let mut others: Vec<_> =
         later.map(|name| (from.increment_path(&name.to_string()), Some(name.object))).collect();
+    let orphans = Box::pin(inventory.unreplaced_orphans()).await?;
+    others.extend(orphans.into_iter().map(|object| (from.object(&object.name()), Some(object))));
     let exposes = |(path, object): &(Path, Option<Object>)| {
         object.is_some_and(|object| object.key.is_none())
             && !transfer.present.contains(&transfer.target(path))

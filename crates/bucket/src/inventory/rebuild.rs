@@ -25,6 +25,8 @@ struct Orphans {
     spans: Vec<Span>,
     /// Each has the end that its certificates prove.
     lineages: Vec<(Position, Lineage)>,
+    /// The objects that hold those certificates.
+    certificates: Vec<Object>,
     snapshots: Vec<(u64, Bytes)>,
     /// The cluster of the newest readable manifest.
     cluster: String,
@@ -91,10 +93,26 @@ impl Orphans {
             let span = Span::new(source, Place::Object(object), first.sequence.0, last);
             self.spans.push(Span { previous: Some(first.prev), blocks: content.blocks, ..span });
         } else if let Ok(lineage) = decode::<Lineage>(&bytes) {
+            self.certificates.push(object);
             self.add_lineage(chain_id, lineage);
         } else if let Ok(snapshot) = decode::<Snapshot>(&bytes) {
             self.snapshots.push((snapshot.certificate.state.sequence.0, bytes));
         }
+    }
+}
+
+impl Inventory {
+    /// Returns the objects that no verified backup names, and that have records which this
+    /// inventory cannot supply. They may be last copies, so the certificates that a rebuild would
+    /// need come with them.
+    pub(super) async fn unreplaced_orphans(&self) -> Result<Vec<Object>, BackupError> {
+        let Orphans { mut spans, certificates, .. } =
+            Orphans::read(self.repository(), self.head.chain_id).await?;
+        let start = if self.is_expired { self.first() } else { 1 };
+        spans
+            .retain(|span| span.last >= start && !self.supplies(span.first.max(start)..=span.last));
+        let certificates = certificates.into_iter().filter(|_| !spans.is_empty());
+        Ok(spans.iter().filter_map(Span::object).chain(certificates).collect())
     }
 }
 
@@ -120,7 +138,7 @@ impl Rebuild {
         cluster: Option<&str>,
         wanted: &[Records],
     ) -> Result<Option<Self>, BackupError> {
-        let Orphans { spans, mut lineages, snapshots, cluster: newest } =
+        let Orphans { spans, mut lineages, snapshots, cluster: newest, .. } =
             Orphans::read(repository, chain_id).await?;
         // Such a backup is replaced by the first merge that contains it.
         let cluster = format!("{}{MERGED}", cluster.unwrap_or(&newest));
