@@ -10,7 +10,7 @@ import urllib.error
 import urllib.request
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from email.message import Message
 from pathlib import Path
 from socketserver import BaseServer
@@ -28,7 +28,7 @@ class Response:
     status: int
     content_type: str
     body: bytes
-    headers: Message
+    headers: Message = field(default_factory=Message, compare=False, repr=False)
 
     def json(self) -> Any:
         return json.loads(self.body)
