@@ -286,7 +286,7 @@ def test_release_accepts_an_extract_only_after_show(programs, release, released,
 
 
 @pytest.mark.parametrize("release", since("0.5"))
-def test_release_reads_a_bundle_that_proves_an_order(programs, released, tmp_path):
+def test_release_reads_a_bundle_that_proves_an_order(programs, release, released, tmp_path):
     chain, plan, bundle = tmp_path / "chain", tmp_path / "plan.json", tmp_path / "audit.zip"
     programs.run("cretoai-node", "init", "--host", HOST, chain)
     with programs.chain(chain):
