@@ -93,31 +93,49 @@ pub fn container_len(json: &[u8]) -> Option<usize> {
     }
 }
 
-/// The items after `opening`. Where the structure breaks, the remainder is the last item.
-fn items(json: &[u8], opening: u8) -> impl Iterator<Item = &[u8]> {
-    let mut rest = json.trim_ascii().strip_prefix(&[opening]);
-    std::iter::from_fn(move || {
-        let content = rest.take()?;
-        let end = item_end(content).filter(|end| content[*end] == b',' || end + 1 == content.len());
-        rest = end.map(|end| &content[end + 1..]);
-        Some(content[..end.unwrap_or(content.len())].trim_ascii())
-    })
-    .filter(|item| !item.is_empty())
+/// Takes the next item off a container's content. Where the structure breaks, the remainder is the
+/// last item.
+fn take_item<'a>(rest: &mut Option<&'a [u8]>) -> Option<&'a [u8]> {
+    let content = rest.take()?;
+    let end = item_end(content).filter(|end| content[*end] == b',' || end + 1 == content.len());
+    *rest = end.map(|end| &content[end + 1..]);
+    Some(content[..end.unwrap_or(content.len())].trim_ascii())
 }
 
 /// The elements of an array. Any other value has none.
 pub fn elements(json: &[u8]) -> impl Iterator<Item = &[u8]> {
-    items(json, b'[')
+    let mut rest = json.trim_ascii().strip_prefix(b"[");
+    std::iter::from_fn(move || take_item(&mut rest)).filter(|item| !item.is_empty())
+}
+
+/// Splits off a name that has no escapes and is directly followed by its colon, as most are.
+fn split_plain_name(content: &[u8]) -> Option<(&str, &[u8])> {
+    let rest = content.trim_ascii_start().strip_prefix(b"\"")?;
+    let (name, rest) = rest.split_at(quote_or_escape(rest)?);
+    Some((str::from_utf8(name).ok()?, rest.strip_prefix(b"\":")?))
+}
+
+fn split_member(item: &[u8]) -> (Cow<'_, str>, &[u8]) {
+    let named = || {
+        let (name, rest) = item.split_at(string_end(item, 0)?);
+        Some((scalar(name)?, rest.trim_ascii_start().strip_prefix(b":")?.trim_ascii_start()))
+    };
+    named().unwrap_or((Cow::Borrowed(""), item))
 }
 
 /// The names and values of an object. An item without a name gets the empty one.
 pub fn members(json: &[u8]) -> impl Iterator<Item = (Cow<'_, str>, &[u8])> {
-    items(json, b'{').map(|item| {
-        let named = || {
-            let (name, rest) = item.split_at(string_end(item, 0)?);
-            Some((scalar(name)?, rest.trim_ascii_start().strip_prefix(b":")?.trim_ascii_start()))
-        };
-        named().unwrap_or((Cow::Borrowed(""), item))
+    let mut rest = json.trim_ascii().strip_prefix(b"{");
+    std::iter::from_fn(move || {
+        loop {
+            if let Some((name, value)) = split_plain_name(rest?) {
+                rest = Some(value);
+                return Some((Cow::Borrowed(name), take_item(&mut rest)?));
+            }
+            if let item @ [_, ..] = take_item(&mut rest)? {
+                return Some(split_member(item));
+            }
+        }
     })
 }
 
@@ -259,6 +277,22 @@ pub fn pointer<'a>(json: &'a [u8], pointer: &str) -> Option<&'a [u8]> {
 
 #[cfg(test)]
 mod tests {
+    use super::{elements, members, split_member};
+
+    #[test]
+    fn members_are_the_split_items_after_any_edit() {
+        let original = br#"{"a":1, "b\n" :"x,y","a long name of a member":{"c":[2]},"":null}"#;
+        for range in (1..original.len()).flat_map(|at| [at..at, at..at + 1]) {
+            for edit in [&b""[..], b"\"", b"\\", b" ", b":", b",", b"}", b"[", b"\xff"] {
+                let mut object = original.to_vec();
+                object.splice(range.clone(), edit.iter().copied());
+                let array = [b"[", &object[1..]].concat();
+                let text = String::from_utf8_lossy(&object);
+                assert!(members(&object).eq(elements(&array).map(split_member)), "{text}");
+            }
+        }
+    }
+
     #[test]
     fn first_quote_or_escape_is_found_among_any_bytes() {
         for (filler, at) in (0..=u8::MAX).flat_map(|byte| (0..20).map(move |at| (byte, at))) {

@@ -1,4 +1,4 @@
-//! The memory of fields that have been indexed, for the thread's next event.
+//! The memory of fields that have been indexed or counted, for the thread's next event.
 
 use cretoai_entry::MAX_SUBJECT_BYTES;
 use std::{

@@ -175,7 +175,13 @@ fn damaged() -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, "the summary is damaged, or of another version")
 }
 
+#[inline]
 pub(crate) fn varint(bytes: &mut &[u8]) -> io::Result<u64> {
+    // Most numbers take one byte.
+    if let [byte @ ..0x80, rest @ ..] = *bytes {
+        *bytes = rest;
+        return Ok((*byte).into());
+    }
     decode_varint(bytes).map_err(|_| damaged())
 }
 

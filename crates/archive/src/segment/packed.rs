@@ -32,6 +32,7 @@ pub struct PackedEnvelope {
     subject: Range<u32>,
     data: Range<u32>,
     size: u32,
+    encoded_len: u32,
     is_text: bool,
     digest: OnceLock<[u8; 32]>,
 }
@@ -86,14 +87,13 @@ impl PackedEnvelope {
         })
     }
 
-    pub(super) fn encoded_len(&self) -> usize {
-        self.pieces().encoded_len()
+    pub(super) const fn encoded_len(&self) -> usize {
+        self.encoded_len as usize
     }
 
     pub(super) fn write(&self, output: &mut Vec<u8>) {
-        let pieces = self.pieces();
-        output.reserve(pieces.encoded_len());
-        pieces.write(self.digest(), output);
+        output.reserve(self.encoded_len());
+        self.pieces().write(self.digest(), output);
     }
 
     /// An estimate of the memory that it keeps alive, in bytes.
@@ -140,10 +140,11 @@ pub(super) fn parse(sections: &Bytes, length: usize) -> Option<Vec<SplitFrame<St
             subject: range(subject),
             data: range(envelope.data),
             size: u32::try_from(envelope.size).ok()?,
+            encoded_len: u32::try_from(envelope.encoded_len()).ok()?,
             is_text: entry.is_text,
             digest: OnceLock::new(),
         };
-        let encoded_len = entry.key.len() + entry.parts[0].len() + 4 + envelope.encoded_len();
+        let encoded_len = entry.key.len() + entry.parts[0].len() + 4 + packed.encoded_len();
         let payload =
             StoredPayload::packed(entry.key.try_into().ok()?, valid_until_ms, topic, packed);
         entries.push(payloads::Omitted { offset, encoded_len, payload });

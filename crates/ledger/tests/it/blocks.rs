@@ -76,6 +76,7 @@ impl RecordData for StoredRecord {
 fn make_odd(rng: &mut StdRng, payload: &mut Payload) {
     let edits = [
         (r#","sender":"""#, ""),
+        (r#","sender":"""#, r#","sender":"","subject":"own""#),
         (r#","sender":"""#, r#","sender":"a\"b""#),
         (r#","sender":"""#, r#","sender":"","sender":"root""#),
         (r#","sender":"""#, r#","sender":"","attributes":"{\"disk\":\"FULL\"}""#),
@@ -114,6 +115,8 @@ fn scan_of_stored_events_equals_the_scan_of_whole_payloads_explored() {
         let (whole, stored) = (history.index(4, &kinds), history.index(4, &kinds).in_blocks());
         // The words of an envelope occur in the event only if the payload is raw.
         let own = ["specversion", "sha256", "sha256:a*", "subject:t1*", "sender:root", "*"];
+        let own =
+            own.into_iter().chain(["subject:own", "attributes.disk:FULL", "attributes.disk:*"]);
         let random = Vec::from_iter((0..50).map(|_| random_query(rng, &events, 2).text));
         for text in random.iter().map(String::as_str).chain(own) {
             let by = ["actor", "size", "sha256", "subject"].choose(rng).unwrap();

@@ -48,22 +48,36 @@ impl Number {
 
     /// At least the JSON numbers in a text that have an exponent. This takes linear time.
     pub(crate) fn with_exponent_in(text: &[u8]) -> impl Iterator<Item = Self> {
-        memchr::memchr3_iter(b':', b',', b'[', text).filter_map(|at| {
-            let mut rest = &text[at + 1..];
+        let mut from = 0;
+        let marks = std::iter::from_fn(move || {
+            from = next_exponent_mark(text, from)?;
+            Some(from)
+        });
+        marks.filter_map(|mark| {
+            let is_mantissa = |byte: &&u8| matches!(byte, b'0'..=b'9' | b'.' | b'-');
+            let start = mark - text[..mark].iter().rev().take_while(is_mantissa).count();
             // In JSON inside a string, white space is escaped.
-            while let [..=b' ' | b'\\' | b'n' | b'r' | b't', tail @ ..] = rest {
-                rest = tail;
-            }
-            let (mut length, mut has_exponent) = (0, false);
-            while let Some(byte @ (b'0'..=b'9' | b'+' | b'-' | b'.' | b'e' | b'E')) =
-                rest.get(length)
-            {
-                has_exponent |= byte.is_ascii_alphabetic();
-                length += 1;
-            }
-            if has_exponent { Self::from_json(&rest[..length]) } else { None }
+            let is_space = |byte: &&u8| matches!(byte, 0..=b' ' | b'\\' | b'n' | b'r' | b't');
+            let before = text[..start].iter().rev().find(|byte| !is_space(byte));
+            before.filter(|byte| matches!(byte, b':' | b',' | b'['))?;
+            let is_power = |byte: &&u8| matches!(byte, b'0'..=b'9' | b'+' | b'-');
+            let digits = text[mark + 1..].iter().take_while(is_power).count();
+            Self::from_json(&text[start..=mark + digits])
         })
     }
+}
+
+/// The offset of the first `e` or `E` after `from` that follows a digit or a point.
+fn next_exponent_mark(text: &[u8], mut from: usize) -> Option<usize> {
+    const LANES: usize = 16;
+    let is_mark = |before: u8, byte: u8| matches!(before, b'.'..=b'9') & (byte | 0x20 == b'e');
+    // Most chunks have none, and a test without branches is vectorized.
+    while let Some(chunk) = text[from..].first_chunk::<{ LANES + 1 }>()
+        && !(0..LANES).fold(false, |found, at| found | is_mark(chunk[at], chunk[at + 1]))
+    {
+        from += LANES;
+    }
+    text[from..].windows(2).position(|pair| is_mark(pair[0], pair[1])).map(|at| from + at + 1)
 }
 
 impl Ord for Number {
@@ -76,5 +90,25 @@ impl Ord for Number {
 impl PartialOrd for Number {
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
         Some(self.cmp(other))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Number;
+
+    #[test]
+    fn numbers_with_an_exponent_are_found_at_every_offset_and_hexadecimal_is_not() {
+        let cases = [
+            (r#""a":4.03e2,"b":"403e0""#, vec!["403"]),
+            (r"[-4E+2,\n 40300e-2]", vec!["-400", "403"]),
+            (r#""id":"ab4e2-4e2","n":1e1"#, vec!["10"]),
+            (r#""n":403,"e":1"#, vec![]),
+        ];
+        for (indent, (text, numbers)) in (0..40).flat_map(|at| cases.clone().map(|it| (at, it))) {
+            let text = " ".repeat(indent) + text + &" ".repeat(indent % 20);
+            let found = Number::with_exponent_in(text.as_bytes()).map(Some);
+            assert!(found.eq(numbers.into_iter().map(Number::parse)), "{text}");
+        }
     }
 }

@@ -3,6 +3,7 @@
 use super::prefilter::needle;
 use crate::{
     Field,
+    document::ATTRIBUTES,
     language::{Number, Predicate, Test},
     rows::{Row, RowGroup},
     words::required_hashes,
@@ -65,6 +66,15 @@ impl Leaf {
             _ => (Vec::new(), None),
         };
         Self { test, number, hashes, needle }
+    }
+
+    /// Whether it tests the subject or an attribute, which an envelope has beside its event.
+    pub(super) fn reads_head(&self) -> bool {
+        match &self.test {
+            Test::Field(Field::Subject, _) => true,
+            Test::Field(Field::Path(path, _), _) => path.starts_with(ATTRIBUTES),
+            _ => false,
+        }
     }
 
     /// `is_exact` says whether the row's derived fields are those of the scan.

@@ -4,7 +4,13 @@
 //! it. Payloads that may do so are not judged.
 
 use memchr::memmem::Finder;
-use std::sync::LazyLock;
+use std::{ops::BitOr, sync::LazyLock};
+
+/// The bytes that are classified at a time.
+const LANES: usize = 32;
+/// The classes of bytes with which an encoding of text begins.
+const SPECIAL: u8 = 1;
+const UNDERSCORE: u8 = 2;
 
 /// Whether JSON encoders leave a character as it is.
 const fn is_literal(byte: u8) -> bool {
@@ -40,18 +46,30 @@ impl Haystack {
     /// event must not be in parts, in protobuf or in another charset.
     pub(super) fn load(&mut self, pieces: &[&[u8]]) -> Option<&[u8]> {
         self.0.clear();
-        for piece in pieces {
-            self.0.extend(piece.iter().map(u8::to_ascii_lowercase));
+        pieces.iter().for_each(|piece| self.0.extend_from_slice(piece));
+        let length = self.0.len();
+        self.0.resize(length.next_multiple_of(LANES), 0);
+        // One pass without branches, which the compiler vectorizes, rules most searches out.
+        let mut seen = [0; LANES];
+        for chunk in self.0.as_chunks_mut::<LANES>().0 {
+            for (byte, seen) in chunk.iter_mut().zip(&mut seen) {
+                let is_special = (*byte == 0x1b) | (*byte == b'\\') | !byte.is_ascii();
+                *seen |= (u8::from(is_special) * SPECIAL) | (u8::from(*byte == b'_') * UNDERSCORE);
+                byte.make_ascii_lowercase();
+            }
         }
-        let text = &self.0[..];
+        let (text, seen) = (&self.0[..length], seen.into_iter().fold(0, BitOr::bitor));
         let is_hiding = |at: usize| match text[at..] {
             [b'\\', b'u', ..] => hides_text(text.get(at + 2..at + 6)),
             [0xc4, 0xb0, ..] | [0xe2, 0x84, 0xaa, ..] => true,
             _ => false,
         };
-        let is_opaque = memchr::memchr(0x1b, text).is_some()
-            || memchr::memchr3_iter(b'\\', 0xc4, 0xe2, text).any(is_hiding)
-            || BASE64.find(text).is_some();
+        let has_escapes = || {
+            memchr::memchr(0x1b, text).is_some()
+                || memchr::memchr3_iter(b'\\', 0xc4, 0xe2, text).any(is_hiding)
+        };
+        let is_opaque = (seen & SPECIAL != 0 && has_escapes())
+            || (seen & UNDERSCORE != 0 && BASE64.find(text).is_some());
         (!is_opaque).then_some(text)
     }
 }

@@ -91,6 +91,8 @@ pub struct Scanner<'a> {
     has_needles: bool,
     /// Whether a test or a count needs the digests of events, which a packed payload lacks.
     reads_digests: bool,
+    /// Whether a needle may lie in the envelope around an event.
+    reads_head: bool,
     /// For [`Goal::Fields`], a test of each field's existence.
     probes: Vec<Leaf>,
     /// By topic, the numbers of the probes that an entry has passed.
@@ -147,6 +149,7 @@ impl<'a> Scanner<'a> {
         Self {
             scan,
             reads_digests,
+            reads_head: expr.leaves().into_iter().chain(&probes).any(Leaf::reads_head),
             has_needles: expr.leaves().into_iter().chain(&probes).any(|leaf| leaf.needle.is_some()),
             expr,
             probes,
@@ -523,6 +526,9 @@ impl<E> Worker<'_, E> {
                     Searchable::Payload(data) => haystack.load(&[data]),
                     // A malformed envelope is a raw payload, all of whose bytes are its event.
                     Searchable::Packed(_) if kind.sender.is_none() => None,
+                    Searchable::Packed(packed) if !scanner.reads_head => {
+                        haystack.load(&[packed.data()])
+                    }
                     Searchable::Packed(packed) => {
                         let [before, subject, after] = packed.members();
                         haystack.load(&[before, subject, after, b":", packed.data()])

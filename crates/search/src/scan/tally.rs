@@ -7,6 +7,7 @@ use crate::{
     Field,
     budget::footprint,
     event::Event,
+    pool,
     rows::{Row, RowGroup},
 };
 use cretoai_entry::{Counts, FieldCounts, Interval, ValueCount, clip_subject};
@@ -152,15 +153,16 @@ impl Tally {
         let is_own = grouping.is_by_event_time;
         self.add(grouping, if is_own { event.fields().time_ms } else { Some(event.entry.time_ms) });
         for (at, field) in grouping.by.iter().enumerate() {
-            let (values, mut own) = (&mut self.fields[at], Vec::new());
+            let (values, mut own) = (&mut self.fields[at], pool::empty_list());
             values.is_truncated |= event.any(field, &mut |value| {
-                own.extend(value.text().map(|text| clip_subject(&text).to_owned()));
+                own.extend(value.text().map(|text| pool::owned(clip_subject(&text).into())));
                 own.len() >= MAX_ENTRY_VALUES
             });
             own.sort_unstable();
             own.dedup();
             values.missing += u64::from(own.is_empty());
             own.iter().for_each(|value| self.count_in_record(at, value));
+            pool::release(own, std::iter::empty());
         }
     }
 
