@@ -8,8 +8,12 @@ use std::sync::Mutex;
 pub enum Mutant {
     /// The size limit counts every byte on the disk.
     LimitCountsGarbage,
+    /// The size limit counts votes and proofs that the chain has deleted since it measured them.
+    LimitCountsOldVotes,
     /// The size limit deletes records although sealing the tail would meet it.
     LimitSkipsSealing,
+    /// The size limit deletes records although merging the newest segments would meet it.
+    LimitSkipsMerging,
     /// The size limit deletes records although compressing the rows of ids would meet it.
     LimitSkipsCompression,
     /// No status says why pruning waits.

@@ -4,7 +4,8 @@
 //! that would remain after sealing and compacting everything. Garbage has many sources, such as
 //! tombstones, overwritten votes, and rows that a segment has replaced. Instead of estimating each,
 //! the store reclaims its space and measures the rest. Until the next measurement, it takes all
-//! growth outside the segments for garbage, and subtracts an upper bound of what it deletes.
+//! growth outside the segments for garbage, and subtracts an upper bound of what it deletes. Votes,
+//! snapshots and the newest proofs count only until the chain advances, which may delete them.
 //!
 //! For example, a store of 110 MB has a limit of 100 MB, and 90 MB are known to last. It deletes
 //! nothing, reclaims, and measures 104 MB. It then deletes batches until the bound meets the limit.
@@ -17,23 +18,36 @@ use crate::{
     sync::lock,
 };
 use cretoai_archive::BlockVersion;
-use cretoai_types::{ChainState, Sequence};
+use cretoai_types::{ChainState, Sequence, Signature};
 use std::time::Instant;
 
 /// While the chain advances, reclaiming pauses for this many times as long as it took.
 const BACKOFF_FACTOR: u32 = 9;
+/// An upper bound of the bytes that a segment has beside its blocks and their index.
+const SEGMENT_OVERHEAD: u64 = 1_024;
 
 /// The form in which records last: whether they are sealed, and in which block version.
 type Layout = (bool, BlockVersion);
 
+/// The newest record, and the stable checkpoint.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Position {
+    newest: Sequence,
+    stable: Sequence,
+}
+
 struct Measurement {
     /// The lasting bytes outside the segments, less an upper bound of those that have left since.
     bytes: u64,
+    /// The part of `bytes` that is gone or replaced once the chain has left `position`.
+    transient: u64,
+    position: Position,
     /// The bytes that neither last nor could be reclaimed, such as the ids of the last minute.
     residue: u64,
-    /// The records that `bytes` stands for.
+    /// The oldest record that `bytes` stands for.
     first: Sequence,
-    newest: Sequence,
+    /// The end of the segments, which were merged as far as possible.
+    sealed: Sequence,
     layout: Layout,
     taken: Instant,
     /// The earliest start of the next measurement.
@@ -52,7 +66,7 @@ impl Space {
     /// Notes that at most `bytes` outside the segments became garbage, because the records from
     /// `first` on were sealed.
     pub(crate) fn note_sealed(&mut self, first: Sequence, bytes: u64) {
-        if let Some(measured) = self.measurement.as_mut().filter(|it| first <= it.newest) {
+        if let Some(measured) = self.measurement.as_mut().filter(|it| first <= it.position.newest) {
             measured.bytes = measured.bytes.saturating_sub(bytes);
         }
     }
@@ -78,6 +92,12 @@ impl Storage {
         Ok((self.sealable()?.is_some(), self.block_version()?))
     }
 
+    fn position(&self) -> Result<Position, StorageError> {
+        let stable = self.stable()?.map_or(Sequence(0), |stable| stable.state.sequence);
+        let newest = self.get::<ChainState>(CONSENSUS, STATE)?.map_or(stable, |it| it.sequence);
+        Ok(Position { newest, stable })
+    }
+
     /// A lower bound of the lasting bytes, unless the store has to be measured first. That is so
     /// after a start, a snapshot, or a new protocol that converts the records.
     pub(crate) fn lasting_bytes(&self) -> Result<Option<u64>, StorageError> {
@@ -86,10 +106,27 @@ impl Storage {
             return Ok(Some(sizes.live));
         }
         let segments = sizes.segment_bytes.saturating_sub(self.untrimmed_bytes()?);
-        let space = lock(&self.space);
-        let valid =
-            space.measurement.as_ref().filter(|it| first <= it.first && layout == it.layout);
-        Ok(valid.map(|measured| segments + measured.bytes.min(sizes.live - sizes.segment_bytes)))
+        let outside = (sizes.live - sizes.segment_bytes).saturating_sub(self.family_bytes(RECENT)?);
+        let position = self.position()?;
+        let (kept, sealed) = {
+            let space = lock(&self.space);
+            let is_valid = |it: &&Measurement| first <= it.first && layout == it.layout;
+            let Some(measured) = space.measurement.as_ref().filter(is_valid) else {
+                return Ok(None);
+            };
+            let has_advanced = position != measured.position && !planted!(LimitCountsOldVotes);
+            let gone = if has_advanced { measured.transient } else { 0 };
+            (measured.bytes.saturating_sub(gone), measured.sealed)
+        };
+        Ok(Some(segments.saturating_sub(self.merge_savings(sealed)) + kept.min(outside)))
+    }
+
+    /// An upper bound of what merging the segments after `sealed` frees: for each, its header
+    /// and the signature that ends each lane.
+    fn merge_savings(&self, sealed: Sequence) -> u64 {
+        let catalog = lock(&self.segments.catalog);
+        let new = catalog.since(sealed.next()).filter(|_| !planted!(LimitSkipsMerging));
+        new.map(|info| SEGMENT_OVERHEAD + (info.lanes.len() * Signature::SIZE) as u64).sum()
     }
 
     /// Whether the store exceeds the limit by bytes that may be garbage, and enough of them.
@@ -117,7 +154,7 @@ impl Storage {
         let _sealing = lock(&self.segments.sealing);
         let (until, began) = match running {
             Some(running) => running,
-            None => (self.stable_sequence()?, Instant::now()),
+            None => (self.position()?.stable, Instant::now()),
         };
         match self.shrink_history(until) {
             Ok(true) => {
@@ -131,14 +168,11 @@ impl Storage {
         self.measure(until, began).map(|()| Reclaim::Measured)
     }
 
-    fn stable_sequence(&self) -> Result<Sequence, StorageError> {
-        Ok(self.stable()?.map_or(Sequence(0), |stable| stable.state.sequence))
-    }
-
     /// Compacts the tables, and notes what remains. Reclaiming began at the checkpoint `stable`.
     fn measure(&self, stable: Sequence, began: Instant) -> Result<(), StorageError> {
-        let (first, layout) = (self.first()?, self.layout()?);
+        let (first, layout, position) = (self.first()?, self.layout()?, self.position()?);
         self.flush()?;
+        let transient = self.transient_bytes()?;
         self.free_vertex_files(&lock(&self.pruning))?;
         self.reclaim(false)?;
         for family in [FINALIZED, METADATA, INDEX_HEIGHT, CONSENSUS, RECENT] {
@@ -149,12 +183,14 @@ impl Storage {
             + undamaged(self.dead_vertex_bytes().map(Some))?.unwrap_or_default();
         let (sizes, now) = (self.sizes(), Instant::now());
         let outside = sizes.live - sizes.segment_bytes;
-        let is_busy = self.stable_sequence()? > stable;
+        let is_busy = self.position()?.stable > stable;
         let measurement = Measurement {
             bytes: outside.saturating_sub(garbage),
+            transient,
+            position,
             residue: garbage.min(outside) + self.untrimmed_bytes()?,
             first,
-            newest: self.get::<ChainState>(CONSENSUS, STATE)?.map_or(stable, |it| it.sequence),
+            sealed: self.sealed(),
             layout,
             taken: now,
             backoff_until: now + (now - began) * if is_busy { BACKOFF_FACTOR } else { 0 },

@@ -5,4 +5,5 @@ mod log;
 pub(super) mod proofs;
 pub(super) mod recover;
 pub(super) mod snapshot;
+mod transient;
 pub(super) mod votes;

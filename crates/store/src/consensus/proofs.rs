@@ -27,6 +27,8 @@ use cretoai_types::{
 };
 use rocksdb::{Direction, IteratorMode, ReadOptions, WriteBatch};
 
+pub(super) const RECENT_PREFIX: &[u8] = b"certificate/";
+
 /// The most bytes of records between two kept proofs: half a frame, which leaves room for the
 /// largest record and certificate.
 const MAX_RANGE: usize = MAX_FRAME / 2;
@@ -73,7 +75,7 @@ impl Sweep {
 }
 
 fn recent(sequence: Sequence) -> Vec<u8> {
-    [b"certificate/".as_slice(), &sequence.0.to_be_bytes()].concat()
+    [RECENT_PREFIX, &sequence.0.to_be_bytes()].concat()
 }
 
 fn kept(sequence: Sequence) -> Vec<u8> {

@@ -30,7 +30,7 @@ use std::{
     sync::atomic::Ordering,
 };
 
-const PREFIX: &[u8] = b"snapshot/";
+pub(super) const PREFIX: &[u8] = b"snapshot/";
 pub(crate) const BASE: &[u8] = b"base";
 
 /// The least time of the chain between two snapshots that are kept.

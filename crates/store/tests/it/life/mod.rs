@@ -36,6 +36,8 @@ enum Step {
     /// Lets the chain's time pass, so that all earlier records may be pruned.
     Wait,
     Seal,
+    /// Writes and seals so many small segments.
+    SealOften(u32),
     Compact,
     /// Raises the protocol to 3, which converts the segments and builds id files.
     Raise,
@@ -60,6 +62,7 @@ fn run(life: &mut Life, steps: &[Step]) {
             WriteOdd => life.write_odd(),
             Wait => life.wait(),
             Seal => life.seal(),
+            SealOften(segments) => (0..segments).for_each(|_| run(life, &[Write(18, 3), Seal])),
             Compact => life.compact(),
             Raise => life.raise(),
             Restart => life.cluster.restart(0),
@@ -147,6 +150,25 @@ fn limit_compresses_the_ids_before_it_deletes_records() {
             Life::new(6, 2),
             &[Write(245, 3), WriteLarge(15), LimitSize(0), Wait, Restart, WriteLines(1)],
             &[(&[LimitSize(0)], &[Mutant::LimitSkipsCompression])],
+        );
+    });
+}
+
+/// The votes for record 304, which ends a checkpoint interval, stay until a later checkpoint.
+#[test]
+fn limit_allows_for_what_shrinks_after_its_measurement() {
+    use Mutant::*;
+    in_own_process(|| {
+        assert_caught(
+            Life::new(1, 3),
+            &[Write(270, 3), Wait, Write(13, 3)],
+            &[
+                (
+                    &[WriteLines(1), LimitSize(0), SealOften(1), LimitSize(0)],
+                    &[LimitCountsOldVotes],
+                ),
+                (&[WriteLines(2), LimitSize(0), SealOften(5), LimitSize(0)], &[LimitSkipsMerging]),
+            ],
         );
     });
 }

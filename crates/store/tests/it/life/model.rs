@@ -1,7 +1,8 @@
 //! A chain of one validator, and what was written to it.
 
-use cretoai_entry::{EntryView, Metadata};
+use cretoai_entry::{EntryView, ExecutedPayload, Metadata};
 use cretoai_erasure::Masks;
+use cretoai_search::Reassembly;
 use cretoai_store::{Receipted, Sealing, Storage};
 use cretoai_store_harness::{
     Cluster, SEEDS, WALL, genesis, options, put_genesis, raise_to, seal_all, settle, topic,
@@ -206,8 +207,23 @@ impl Life {
             let event = cretoai_search::assemble(&self.entry_at(&large.entry).unwrap(), lookup);
             let expected = (large.first_part >= first).then_some(&large.event);
             assert!(event.unwrap().as_ref() == expected, "the event of {}", large.entry.sequence);
+            let event = self.reassembled(large.first_part.max(first), &large.entry);
+            assert!(event.as_ref() == expected, "the client's event of {}", large.entry.sequence);
         }
         assert_eq!(storage.damage(), None);
+    }
+
+    /// The event of an entry, for a client that passes over the payloads from `from` on. The entry
+    /// must be listed even if it has lost a part.
+    fn reassembled(&self, from: Sequence, entry: &Written) -> Option<Vec<u8>> {
+        let (mut reassembly, mut listed) = (Reassembly::default(), None);
+        for sequence in (from.0..=entry.sequence.0).map(Sequence) {
+            let each = &mut |payload: ExecutedPayload<'_>| listed = reassembly.parse(payload);
+            self.storage().executed(self.cluster.genesis.chain_id(), sequence, None, each).unwrap();
+        }
+        let (view, event) = listed.unwrap();
+        assert_eq!((view.sequence, view.index), (entry.sequence.0, entry.index));
+        event
     }
 
     /// Reads a whole record, as a scan and as an extract do.
