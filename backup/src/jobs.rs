@@ -1,20 +1,22 @@
-//! The commands `create`, `verify`, `check` and `copy`, without their flags and connections.
+//! The commands `create`, `verify`, `check`, `accept-loss` and `copy`, without their flags and
+//! connections.
 
 use crate::{
     BackupError,
     anchors::{self, LogReport},
     archiver::{Nodes, watermark},
     create::{ArchiveSource, Created, Subject},
-    inventory::{Checked, Copied, Hole, Inventory, Tail},
+    inventory::{Checked, Copied, Hole, Inventory, Tail, accept_loss_with},
     prune::{Retention, Tracked, prune_tracked},
     repository::{BadCopy, Repository, Rewrite},
     verify::{Reread, verify_with},
 };
 use anyhow::{Result, bail};
 use cretoai_bucket::watermark::Permit;
-use cretoai_control::archiver::{ArchiveIdentity, PruningStatus, WatermarkSource};
+use cretoai_control::archiver::{ArchiveIdentity, Loss, PruningStatus, WatermarkSource};
 use cretoai_types::Hash;
 use serde_json::{Value, json};
+use std::ops::RangeInclusive;
 
 /// The longest description of a hole in a result. Kubernetes keeps 4096 bytes of a Job's.
 const MAX_PROBLEM: usize = 300;
@@ -185,7 +187,8 @@ pub async fn audit(
         inventory = inventory.replay_all().await?;
     }
     let anchor_logs = anchors::check(repository, &inventory.chain_ids()).await?;
-    let ((mut problems, tail), mut warning) = (inventory.problems_and_tail().await?, None);
+    let anchored = last_anchored(&anchor_logs, &inventory);
+    let ((mut problems, tail), mut warning) = (inventory.problems_and_tail(anchored).await?, None);
     let archived_to =
         tail.as_ref().map_or(inventory.last(), |tail| tail.timeline.manifest.sequence);
     let later_holes = tail.as_ref().map(|tail| tail.holes.clone()).unwrap_or_default();
@@ -194,19 +197,6 @@ pub async fn audit(
             let problem = "a backup that could not be read was replaced meanwhile; check again";
             problems.push(problem.to_owned());
         }
-        // The archiver anchors only what it has stored.
-        let chain_id = timeline.manifest.chain_id;
-        let end = later_holes.iter().map(|hole| hole.last).fold(archived_to, u64::max);
-        let anchors = anchor_logs.iter().filter_map(|log| log.newest);
-        let anchored =
-            anchors.filter(|anchor| anchor.chain_id == chain_id).map(|anchor| anchor.sequence.0);
-        if let Some(last) = anchored.max().filter(|last| *last > end) {
-            problems.push(format!(
-                "records {} to {last} were anchored, but their increments are missing; let the \
-                 archiver upload them again, or try `undelete` in a versioned S3 bucket",
-                end + 1
-            ));
-        }
         warning = timeline.unverified_notice(repository).await?;
     }
     let current = anchor_logs.iter().filter(|log| !log.is_replaced);
@@ -214,6 +204,26 @@ pub async fn audit(
     let report = Report { checked: inventory.report(), anchor_logs, problems, warning };
     let failing_objects = repository.failing_objects().await?;
     Ok(Audit { report, bad_copies, failing_objects, archived_to, later_holes, inventory })
+}
+
+/// Returns the sequence of the newest anchor of the inventory's own chain.
+fn last_anchored(logs: &[LogReport], inventory: &Inventory) -> Option<u64> {
+    let (chain_id, anchors) =
+        (inventory.chain_ids().pop(), logs.iter().filter_map(|log| log.newest));
+    anchors.filter(|anchor| Some(anchor.chain_id) == chain_id).map(|anchor| anchor.sequence.0).max()
+}
+
+/// Gives up the records of a hole that [`check`] names.
+///
+/// # Errors
+/// Those of [`accept_loss_with`], and the anchor logs cannot be listed.
+pub async fn accept_loss(repository: &Repository, records: RangeInclusive<u64>) -> Result<Loss> {
+    let (inventory, mut logs) = (Inventory::open(repository).await?, Vec::new());
+    if *records.end() > inventory.last() {
+        logs = anchors::check(repository, &inventory.chain_ids()).await?;
+    }
+    let anchored = last_anchored(&logs, &inventory);
+    Ok(Box::pin(accept_loss_with(&inventory, records, anchored)).await?)
 }
 
 /// Copies the ledger to a new destination.

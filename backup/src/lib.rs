@@ -6,7 +6,7 @@
 //! | [`archiver`] | uploads certified records continuously, and merges them into backups |
 //! | [`anchors`] | keeps the log of anchors that witnesses cosign |
 //! | [`bootstrap`] | starts a restored chain on nodes that have no operator |
-//! | [`jobs`] | the steps of `create`, `verify`, `check` and `copy` |
+//! | [`jobs`] | the steps of `create`, `verify`, `check`, `accept-loss` and `copy` |
 //! | [`reader`] | serves archived records to a gateway |
 //! | [`repair`] | does all that mends an archive and loses nothing |
 //! | [`request`] | asks the operator for a backup |

@@ -273,7 +273,7 @@ fn explain(decision: &rules::Decision, holes: &[Hole], failing: &[String]) -> De
                      back"
                 ),
                 None => "no backup names them, so run `cretoai-backup copy` if an earlier \
-                         destination has them"
+                         destination has them, or `undelete` in a versioned S3 bucket"
                     .to_owned(),
             };
             let message = format!(
@@ -286,7 +286,8 @@ fn explain(decision: &rules::Decision, holes: &[Hole], failing: &[String]) -> De
             DecisionCode::ForgetOrder,
             format!(
                 "the erasure order of record {sequence} cannot be read, so archived content is \
-                 withheld; issue the order again, and then give the lost one up"
+                 withheld; check the key ring, or run `cretoai-backup undelete` in a versioned S3 \
+                 bucket. Otherwise issue the order again, and then give the lost one up"
             ),
             format!("forget-order {sequence}"),
         ),

@@ -7,7 +7,7 @@ use anyhow::{Context, Result, ensure};
 use clap::Subcommand;
 use cretoai_backup::{
     anchors,
-    inventory::{Inventory, accept_loss, forget_order, rebuild},
+    inventory::{Inventory, forget_order, rebuild},
     jobs::{self, Audit, Report},
     repair::{Options, repair},
     repository::{CopyFault, Repository, Rewrite},
@@ -138,7 +138,7 @@ pub async fn run(command: Command) -> Result<Value> {
             json!(rebuild(&place.open()?, place.chain_id, cluster.as_deref()).await?)
         }
         Command::AcceptLoss { place, records } => {
-            json!(accept_loss(&place.open()?, records).await?)
+            json!(jobs::accept_loss(&place.open()?, records).await?)
         }
         Command::ForgetOrder { place, sequence } => {
             json!({ "forgotten": forget_order(&place.open()?, sequence).await? })

@@ -165,6 +165,29 @@ async fn object_that_an_interrupted_run_has_replaced_is_read_by_the_next_verific
 }
 
 #[tokio::test]
+async fn verification_replays_from_the_first_rewritten_object_if_there_are_more_than_256() {
+    let (store, mut chain, base) = backed_up(260).await;
+    let uploader = store.process(&chain);
+    let id = chain.grow(1, 0).backup(&uploader, "prod").await.unwrap().id;
+    let segments = uploader.manifest(&base).await.unwrap().segments;
+    let names = segments.iter().map(|segment| segment.object.name());
+    let paths =
+        Vec::from_iter(names.map(|name| Path::from(format!("{}/objects/{name}", chain.id))));
+    let no_rereads = Reread { period: SignedDuration::from_hours(168), limit: Some(0) };
+    for (rewritten, is_replayed) in [(256, false), (257, true)] {
+        // The first and the third object stay as they are.
+        for path in [&paths[1]].into_iter().chain(&paths[3..]).take(rewritten) {
+            let bytes = store.get(path).await.unwrap().bytes().await.unwrap();
+            store.put(path, bytes.into()).await.unwrap();
+        }
+        store.faults().requests.clear();
+        verify_with(&store.process(&chain), &id, None, no_rereads, None).await.unwrap();
+        let is_read = [0, 1, 2].map(|index| store.faults().requests.contains(&paths[index]));
+        assert_eq!(is_read, [false, true, is_replayed], "{rewritten} objects");
+    }
+}
+
+#[tokio::test]
 async fn copy_marks_an_object_that_the_destination_has_stored_wrongly() {
     let (store, chain, id) = backed_up(3).await;
     let target = Arc::<FaultyStore>::default();

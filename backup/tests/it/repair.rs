@@ -12,6 +12,7 @@ use crate::{
 };
 use cretoai_backup::{
     BackupError,
+    anchors::Anchorer,
     bucket::Bucket,
     inventory::{Inventory, accept_loss, copy},
     jobs::{self, Verification, audit, check},
@@ -20,6 +21,8 @@ use cretoai_backup::{
     repository::Repository,
     verify::verify,
 };
+use cretoai_types::Sequence;
+use cretoai_verify::anchor::Anchor;
 use object_store::{ObjectStoreExt, memory::InMemory, path::Path};
 use serde_json::{Value, json};
 use std::sync::Arc;
@@ -108,11 +111,13 @@ async fn rebuild_without_any_trace_of_a_start_owes_the_whole_ledger() {
     assert!(result.decisions[0].command.ends_with("-2"), "{:?}", result.decisions);
 }
 
-#[tokio::test]
-async fn copy_takes_the_records_of_a_backup_that_has_left_no_manifest() {
+/// As [`with_increments`], and a backup up to record 6 has left only its objects. Returns the path
+/// of the one with that record.
+async fn with_orphan() -> (Arc<FaultyStore>, Chain, Path) {
     let (store, mut chain, _) = with_increments().await;
     let source = store.process(&chain);
     let id = chain.grow(1, 0).verified_backup(&source, "prod").await;
+    let orphan = store.path_of(&chain, &id, 6).await;
     for directory in ["backups", "catalog", "verified"] {
         for path in store.paths(&chain, directory).await {
             if path.as_ref().contains(&id) {
@@ -120,11 +125,45 @@ async fn copy_takes_the_records_of_a_backup_that_has_left_no_manifest() {
             }
         }
     }
+    (store, chain, orphan)
+}
+
+#[tokio::test]
+async fn copy_takes_the_records_of_a_backup_that_has_left_no_manifest() {
+    let (store, chain, _) = with_orphan().await;
     let destination = in_memory(&chain);
     jobs::copy(&store.process(&chain), &destination).await.unwrap();
     assert_eq!(restored(&destination).await, (5, 5));
     cretoai_backup::inventory::rebuild(&destination, chain.id, None).await.unwrap();
     assert_eq!(restored(&destination).await, (6, 6));
+}
+
+#[tokio::test(start_paused = true)]
+async fn copy_fails_if_an_orphan_that_it_has_found_does_not_arrive() {
+    let (store, chain, orphan) = with_orphan().await;
+    let target = Arc::<FaultyStore>::default();
+    // The copy has found the orphan when it spends a minute on the target's version.
+    target.put(&orphan, "truncated".into()).await.unwrap();
+    target.faults().slow = Some(orphan.clone());
+    let (source, destination) = (store.process(&chain), target.process(&chain));
+    let failure = async {
+        tokio::time::sleep(std::time::Duration::from_secs(30)).await;
+        store.faults().failing.insert(orphan.clone());
+    };
+    let (copied, ()) = tokio::join!(copy(&source, &destination), failure);
+    assert!(copied.unwrap_err().is_failing());
+}
+
+#[tokio::test]
+async fn copy_reads_the_objects_of_a_damaged_backup_once() {
+    let (store, chain) = (Arc::<FaultyStore>::default(), chain_of(4));
+    let id = chain.verified_backup(&store.process(&chain), "prod").await;
+    let (lost, intact) = (store.path_of(&chain, &id, 2).await, store.path_of(&chain, &id, 3).await);
+    store.delete(&lost).await.unwrap();
+    verify(&store.process(&chain), &id, None).await.unwrap_err();
+    store.faults().requests.clear();
+    copy(&store.process(&chain), &in_memory(&chain)).await.unwrap();
+    assert_eq!(store.take_requests(&intact), 1);
 }
 
 #[tokio::test]
@@ -188,6 +227,25 @@ async fn loss_of_an_increment_is_a_decision_whose_acceptance_ends_if_it_returns(
         assert_eq!(commands().await, accept, "the second loss was not accepted");
         store.put(path, intact.into()).await.unwrap();
     }
+}
+
+#[tokio::test]
+async fn deleted_last_increment_is_a_decision_if_it_was_anchored() {
+    let (store, chain, increments) = with_increments().await;
+    let anchorer = Anchorer::new(store.process(&chain), &[7; 32], &[], None).unwrap();
+    anchorer.open(&[chain.id]).await.unwrap();
+    anchorer.anchor(Anchor::new(chain.id, Sequence(5), chain.hash, 0), 0).await.unwrap();
+    let commands = async || {
+        let result = repaired(&store.process(&chain), &chain, false).await;
+        assert_eq!(result.problems.is_empty(), result.decisions.is_empty(), "{result:?}");
+        Vec::from_iter(result.decisions.into_iter().map(|decision| decision.command))
+    };
+    assert!(commands().await.is_empty());
+    store.delete(&increments[2]).await.unwrap();
+    assert_eq!(commands().await, ["cretoai-backup accept-loss 5-5"]);
+    jobs::accept_loss(&store.process(&chain), 5..=6).await.unwrap_err();
+    jobs::accept_loss(&store.process(&chain), 5..=5).await.unwrap();
+    assert!(commands().await.is_empty());
 }
 
 #[tokio::test]

@@ -56,7 +56,7 @@ impl Simulation {
                 (object.written()..world.deleted_at[&(index, path.clone())]).contains(&since);
             if is_back && !objects.contains_key(&path) {
                 world.log(format_args!("  put back: {index}:{path} {}", object.contents));
-                world.tampered.insert(path.clone());
+                world.note_tampering(&path);
                 world.buckets[index].objects.insert(path, object);
             }
         }

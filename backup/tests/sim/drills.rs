@@ -131,6 +131,27 @@ impl Simulation {
         self.shared.with(|world| (world.earlier, world.destination) = (None, source));
     }
 
+    /// The newest backup leaves only its objects. A copy may fail then, but must not retire its
+    /// source without them.
+    pub async fn copy_after_losing_a_backup(&mut self) {
+        let source = self.shared.with(|world| {
+            let (source, markers) =
+                (world.destination, format!("{}/verified/", world.ledger.chain_id));
+            let bucket = &world.buckets[source];
+            let newest = bucket.listed(&markers).map(|(path, _)| split(path).2).max();
+            let mut lost = Vec::from_iter(bucket.objects.keys().cloned());
+            lost.retain(|path| newest.is_some_and(|id| path.contains(id)));
+            for path in lost {
+                world.damage(source, &path, Harm::Lost);
+            }
+            (world.earlier, world.destination) = (Some(source), world.buckets.len());
+            world.buckets.push(Bucket::default());
+            source
+        });
+        let copy = self.copy(source, &self.normal());
+        drop(self.finish(copy).await);
+    }
+
     async fn judge_recovery(&mut self, baseline: &Baseline, (actor, cause): (Actor, Cause)) {
         self.reader = None;
         let (served, restored) = (self.read_history().await, self.restore_newest().await.ok());

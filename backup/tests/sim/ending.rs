@@ -25,6 +25,7 @@ impl Simulation {
     pub async fn end(&mut self) {
         let aims_at_increment = self.faults.contains(&Fault::EarlyIncrement);
         let verifies = self.faults.contains(&Fault::FailedVerification);
+        let loses_backup = self.faults.contains(&Fault::LostBackup);
         self.stop_faults().await;
         let is_healthy = self.heal().await;
         if self.stops() {
@@ -49,6 +50,11 @@ impl Simulation {
         }
         let served = self.read_history().await;
         let Some(baseline) = self.judge_baseline(served, restored.ok()) else { return };
+        if loses_backup {
+            self.copy_after_losing_a_backup().await;
+            self.stops();
+            return;
+        }
         let (index, healthy) =
             self.shared.with(|it| (it.destination, it.buckets[it.destination].clone()));
         if self.occasional.contains(&Fault::KeyRetirement) {

@@ -7,7 +7,7 @@ use crate::{
     programs::Launch,
     scenario::{ROUND, Simulation},
     scheduler::{Disruption, Trigger},
-    world::{DAY, World},
+    world::{DAY, Tampering, World},
 };
 use std::ops::RangeInclusive;
 
@@ -94,6 +94,9 @@ pub enum Fault {
     WatchedLoss,
     /// In the end, a verification meets a damaged object. A search can ask for that.
     FailedVerification,
+    /// In the end, the newest backup leaves only its objects, and the bucket is copied. A search
+    /// can ask for that.
+    LostBackup,
 }
 
 impl Fault {
@@ -148,6 +151,7 @@ impl Fault {
             FailedRound,
             WatchedLoss,
             FailedVerification,
+            LostBackup,
         ]);
         all.find(|fault| format!("{fault:?}") == name).expect("no such fault")
     }
@@ -182,9 +186,14 @@ impl Fault {
 }
 
 impl World {
+    pub fn note_tampering(&mut self, path: &str) {
+        let tampering = Tampering { tick: self.tick, touched_ms: self.now_ms() };
+        self.tampered.insert(path.to_owned(), tampering);
+    }
+
     pub fn damage(&mut self, bucket: usize, path: &str, harm: Harm) {
         let tick = self.next_tick();
-        self.tampered.insert(path.to_owned());
+        self.note_tampering(path);
         let objects = &mut self.buckets[bucket].objects;
         objects.get_mut(path).unwrap().harm(harm, tick);
         let contents = objects[path].contents.clone();
@@ -324,7 +333,8 @@ impl Simulation {
             | Fault::Brief
             | Fault::ArchiverOnly
             | Fault::WithOperator
-            | Fault::FailedVerification => {}
+            | Fault::FailedVerification
+            | Fault::LostBackup => {}
             Fault::LongPause => {
                 self.back_up(0, &self.normal());
                 self.skip(40 * DAY).await;
@@ -458,7 +468,7 @@ impl Simulation {
         let (path, object) = ((*path).clone(), Object { damage: None, ..(*object).clone() });
         let line = format!("  put back: {destination}:{path} {}", object.contents);
         objects.insert(path.clone(), object);
-        world.tampered.insert(path.clone());
+        world.note_tampering(&path);
         world.log(line);
         self.victim = Some(path);
     }

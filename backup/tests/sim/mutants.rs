@@ -4,9 +4,9 @@ use crate::{
     ALL_SEEDS,
     faults::Fault::{
         self, ArchiverOnly, BadSector, Brief, Damage, Disaster, EarlyIncrement, FailedRound,
-        FailedVerification, Hold, LastIncrement, LateStart, Leak, LongPause, MissingKey, Move,
-        PagedDamage, PutBack, Relapse, RepairCommand, Truncation, Unmount, WatchedLoss,
-        WithOperator,
+        FailedVerification, Hold, LastIncrement, LateStart, Leak, LongPause, LostBackup,
+        MissingKey, Move, PagedDamage, PutBack, Relapse, RepairCommand, Truncation, Unmount,
+        WatchedLoss, WithOperator,
     },
     scenario::{Until, run_until},
 };
@@ -25,6 +25,7 @@ const MUTANTS: &[(Guard, &[Fault], u64)] = &[
     (Guard::MergeVerifies, &[Damage, Damage, Damage], 9),
     (Guard::BackupReplacesBadObjects, &[Damage, Damage, Damage, BadSector, Brief], 13),
     (Guard::CopyWritesRecords, &[Move, Move, Move, Move, Brief], 1),
+    (Guard::CopyTakesOrphans, &[LostBackup, Brief], 2),
     (Guard::ReceiveChecksTarget, &[Move, Move], 0),
     (Guard::CheckReportsFailedReads, &[], 20),
     (Guard::CheckReadsIncrements, &[EarlyIncrement, Brief], 1),

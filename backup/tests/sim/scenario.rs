@@ -4,6 +4,7 @@
 //! that the enabled ones meet each other often.
 
 use crate::{
+    ALL_SEEDS,
     checker::Status,
     contents::KEYS,
     faults::Fault,
@@ -21,6 +22,9 @@ use tokio::{runtime::Builder, task::LocalSet, time::advance};
 
 const STEPS: u64 = 24;
 const BRIEF_STEPS: u64 = 6;
+/// The share of the seeds beyond CI's that draw [`Fault::ProductionSizes`]. Those that need pages
+/// ignore it, which leaves half of all. CI's few seeds must reach the guards of pages more often.
+const FRESH_PRODUCTION_PERCENT: u64 = 72;
 /// Covers one round of the archiver.
 pub const ROUND: Duration = Duration::from_secs(21);
 /// Covers one inventory of the archiver, within which its status must name a hole.
@@ -167,7 +171,9 @@ impl Simulation {
         let faults = if focus.is_empty() { faults } else { focus.to_vec() };
         let is_drawn = |(fault, chance): &&(Fault, u64)| {
             let purpose = format!("{fault:?}");
-            focus.contains(fault) || (focus.is_empty() && Rng::new(seed, &purpose).percent(*chance))
+            let is_raised = *fault == Fault::ProductionSizes && seed >= ALL_SEEDS;
+            let chance = if is_raised { FRESH_PRODUCTION_PERCENT } else { *chance };
+            focus.contains(fault) || (focus.is_empty() && Rng::new(seed, &purpose).percent(chance))
         };
         let occasional = Vec::from_iter(Fault::OCCASIONAL.iter().filter(is_drawn).map(|it| it.0));
         world.is_scaled_down = has_pages || !occasional.contains(&Fault::ProductionSizes);

@@ -153,6 +153,9 @@ impl World {
         options: &GetOptions,
     ) -> Result<GetResult> {
         let now_ms = self.now_ms();
+        if let Some(tampering) = self.tampered.get_mut(path).filter(|_| !options.head) {
+            tampering.touched_ms = now_ms;
+        }
         let object = self.buckets[bucket].objects.get_mut(path).filter(|object| object.is_listed());
         let absent = || Error::NotFound { path: path.to_owned(), source: "no such object".into() };
         let object = object.ok_or_else(absent)?;
@@ -192,7 +195,7 @@ impl World {
         self.log_as(program, format_args!("DELETE {bucket}:{path} {}", object.contents));
         self.judge_removal(program, bucket, path, &object);
         self.judge_evidence_of_delete(program, bucket, path, &object);
-        self.judge_hold(program, bucket, path);
+        self.judge_hold(program, bucket, path, &object);
         self.deleted_at.insert((bucket, path.to_owned()), self.tick);
         self.buckets[bucket].deleted.insert(path.to_owned(), object);
     }

@@ -49,8 +49,8 @@ pub struct World {
     /// Whether the programs fill pages and reuse listings with a few objects.
     pub is_scaled_down: bool,
     pub armed: Armed,
-    /// The paths that a fault has ever damaged or put back.
-    pub tampered: BTreeSet<String>,
+    /// The paths that a fault has damaged or put back.
+    pub tampered: BTreeMap<String, Tampering>,
     /// Whether an abandoned chain stands in for the ledger, so that the checker lacks the truth.
     pub is_abandoned: bool,
     /// The backup whose watermark the operator renews.
@@ -92,7 +92,7 @@ impl World {
             has_directories: false,
             is_scaled_down: true,
             armed: Armed::default(),
-            tampered: BTreeSet::new(),
+            tampered: BTreeMap::new(),
             is_abandoned: false,
             operator: None,
             clock_offset_ms: 0,
@@ -142,6 +142,13 @@ impl World {
             self.violations.insert(kind, violation);
         }
     }
+}
+
+/// The last fault that has damaged an object or put it back.
+pub struct Tampering {
+    pub tick: u64,
+    /// The true time of that fault, or of the last attempt to read the object since.
+    pub touched_ms: u64,
 }
 
 /// The faults that wait for a request to a bucket.

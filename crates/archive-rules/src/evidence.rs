@@ -50,18 +50,12 @@ impl Permit {
         covers(recent().map(|read| read.records.clone()), records).then_some(Self { observed_at })
     }
 
-    /// Returns the permit for objects whose records end at or before a cutoff that was read at
-    /// `read_at` (rule 6).
+    /// Returns the permit for objects that need no other copy, as was seen at `observed_at`. They
+    /// are the certificates, the snapshot or the pages of a backup that another one has replaced,
+    /// or their records end at or before a cutoff (rule 6).
     #[must_use]
-    pub const fn for_expired(read_at: Duration) -> Self {
-        Self { observed_at: read_at }
-    }
-
-    /// Returns the permit for the certificates, the snapshot or the pages of a backup that another
-    /// one has replaced. They hold no records.
-    #[must_use]
-    pub const fn for_metadata(now: Duration) -> Self {
-        Self { observed_at: now }
+    pub const fn for_unneeded(observed_at: Duration) -> Self {
+        Self { observed_at }
     }
 
     /// Whether it has not expired (rule 2).
@@ -149,7 +143,7 @@ mod tests {
     #[test]
     fn orphan_goes_only_if_something_is_known_to_replace_it() {
         let reads = &[Read { records: 1..=9, at: SECOND }];
-        let delete = Verdict::Delete(Permit::for_metadata(SECOND));
+        let delete = Verdict::Delete(Permit::for_unneeded(SECOND));
         let expired = Records::new(5, 4);
         for (orphan, without_successor, with_successor) in [
             (Orphan::Records { records: 5..=9, reads }, delete, delete),

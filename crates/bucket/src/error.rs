@@ -99,8 +99,8 @@ pub enum BackupError {
     /// The erasure order in this record can be neither read nor derived again.
     #[error(
         "the erasure order of record {0} cannot be read, so archived content is withheld; check \
-         the key ring or try `cretoai-backup undelete`, or else issue the order again and run \
-         `cretoai-backup forget-order {0}`"
+         the key ring and run `cretoai-backup repair`. If the order stays lost, issue it again and \
+         run `cretoai-backup forget-order {0}`"
     )]
     OrderLost(u64),
     /// The nodes no longer have the history that was archived.

@@ -22,6 +22,8 @@ pub enum Guard {
     BackupReplacesBadObjects,
     /// A copy writes the records, and not only manifests and markers.
     CopyWritesRecords,
+    /// A copy includes the records that only orphans have.
+    CopyTakesOrphans,
     /// The history counts as received only once the destination has it.
     ReceiveChecksTarget,
     /// A check reports the objects that it failed to read.

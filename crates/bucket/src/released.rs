@@ -191,7 +191,7 @@ impl Inventory {
     pub async fn problems_and_timeline(
         &self,
     ) -> Result<(Vec<String>, Option<Timeline>), BackupError> {
-        let (problems, tail) = self.problems_and_tail().await?;
+        let (problems, tail) = self.problems_and_tail(None).await?;
         let complete = tail.filter(|tail| tail.holes.is_empty() && tail.check().is_ok());
         Ok((problems, complete.map(|tail| Timeline::of(tail.timeline))))
     }

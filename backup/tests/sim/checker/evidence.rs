@@ -67,7 +67,8 @@ impl World {
 
     /// An archiver that reports no error up to `end` has seen to it that each record was read in
     /// time, by itself or by scheduled backups. An object may have missed its turn while it was
-    /// gone.
+    /// gone, and another copy takes over only once a read has failed. So the time starts again with
+    /// a fault, and with each later write or attempt to read.
     pub fn judge_rereads(&mut self, program: usize, end: u64) {
         if self.has_clock_jumped || !self.programs[program].has_all_keys {
             return;
@@ -75,8 +76,9 @@ impl World {
         let limit_ms = ((SCRUB_DAYS + REREAD_DAYS) * DAY).as_millis() as u64;
         let is_recent = |(path, object): (&String, &Object)| {
             let written_ms = object.meta.last_modified.timestamp_millis().unsigned_abs();
-            self.tampered.contains(path)
-                || self.now_ms() - object.read_ms.unwrap_or(written_ms) <= limit_ms
+            let restarted_ms =
+                self.tampered.get(path).map_or(0, |it| it.touched_ms.max(written_ms));
+            self.now_ms() - object.read_ms.unwrap_or(written_ms).max(restarted_ms) <= limit_ms
         };
         let is_overdue = |sequence: &u64| {
             let objects = self.buckets[self.destination].objects.iter();

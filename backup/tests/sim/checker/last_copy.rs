@@ -103,19 +103,27 @@ impl World {
         }
     }
 
-    /// Judges a delete in the running chain's directory by the holds that preceded the job.
-    pub fn judge_hold(&mut self, program: usize, bucket: usize, path: &str) {
+    /// Judges a delete in the running chain's directory by the holds that preceded the job. A job
+    /// may overlook a marker or a manifest that has returned since it started.
+    pub fn judge_hold(&mut self, program: usize, bucket: usize, path: &str, deleted: &Object) {
         let (program, bucket) = (&self.programs[program], &self.buckets[bucket]);
         let holds = format!("{}/held/", self.ledger.chain_id);
+        let is_known = |path: &str, object: &Object| {
+            let tampering = self.tampered.get(path);
+            object.is_listed()
+                && tampering.is_none_or(|it| it.tick.max(object.written()) < program.job_started)
+        };
         let is_broken = bucket.listed(&holds).any(|(hold, marker)| {
             let manifest = format!("{}/backups/{}.json", split(hold).0, split(hold).2);
-            let names_it = bucket.objects.get(&manifest).is_some_and(|object| {
+            let stored = bucket.objects.get(&manifest);
+            let removed = (manifest == path).then_some(deleted);
+            let names_it = stored.is_some_and(|object| {
                 matches!(&object.contents, Contents::Manifest { objects, .. }
                     if objects.iter().any(|named| named == path))
             });
             marker.written() < program.job_started
-                && !self.tampered.contains(hold)
-                && !self.tampered.contains(&manifest)
+                && is_known(hold, marker)
+                && stored.or(removed).is_none_or(|object| is_known(&manifest, object))
                 && (names_it || manifest == path)
         });
         if is_broken && program.actor != Actor::Repair {

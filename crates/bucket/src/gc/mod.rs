@@ -155,7 +155,7 @@ impl<'a> Collector<'a> {
                 let is_needed = keeps_records && object == manifest.lineage;
                 replaced.push((
                     object,
-                    (!is_needed).then(|| Permit::for_metadata(self.started.elapsed())),
+                    (!is_needed).then(|| Permit::for_unneeded(self.started.elapsed())),
                 ));
             }
         }
@@ -262,7 +262,7 @@ impl<'a> Collector<'a> {
         metadata: bool,
         now: Timestamp,
     ) -> Result<(), BackupError> {
-        let (mut others, permit) = (Vec::new(), Permit::for_metadata(self.started.elapsed()));
+        let (mut others, permit) = (Vec::new(), Permit::for_unneeded(self.started.elapsed()));
         if metadata {
             others = [self.repository.list(REPLICAS).await?, self.repository.list(PAGES).await?]
                 .concat();

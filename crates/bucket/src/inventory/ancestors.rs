@@ -83,7 +83,7 @@ impl Inventory {
     pub async fn remove_expired_ancestors(&self, before_ms: u64) -> Result<usize, BackupError> {
         let cutoff = self.repository().cutoff(&self.head.cluster).await?;
         let Some(cutoff) = cutoff.filter(|_| self.is_expired) else { return Ok(0) };
-        let permit = Permit::for_expired(self.repository().uptime());
+        let permit = Permit::for_unneeded(self.repository().uptime());
         let sequence = cutoff.sequence.min(self.first() - 1);
         let used: BTreeSet<Path> = self.spans.iter().filter_map(Span::path).collect();
         let mut due = Vec::new();

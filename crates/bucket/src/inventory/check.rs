@@ -213,19 +213,26 @@ impl Inventory {
     /// # Errors
     /// [`BackupError::Bucket`].
     pub async fn problems(&self) -> Result<Vec<String>, BackupError> {
-        Ok(self.problems_and_tail().await?.0)
+        Ok(self.problems_and_tail(None).await?.0)
     }
 
     /// As [`Self::problems`]. Also returns what follows the newest backup, if that can be opened.
+    /// `anchored` is the sequence of the chain's newest anchor.
     ///
     /// # Errors
     /// [`BackupError::Bucket`].
-    pub async fn problems_and_tail(&self) -> Result<(Vec<String>, Option<Tail>), BackupError> {
+    pub async fn problems_and_tail(
+        &self,
+        anchored: Option<u64>,
+    ) -> Result<(Vec<String>, Option<Tail>), BackupError> {
         let (mut problems, mut tail) = (Vec::from_iter(self.problem()), None);
         for (part, result) in [
             ("the client list", self.repository().client_list().await.map(drop)),
             ("hidden entries", self.orders().await.and_then(|orders| orders.check(self.first()))),
-            ("the end of the ledger", self.tail().await.and_then(|it| tail.insert(it).check())),
+            (
+                "the end of the ledger",
+                self.tail(anchored).await.and_then(|it| tail.insert(it).check()),
+            ),
         ] {
             match result {
                 Err(error) if error.is_outage() => return Err(error),

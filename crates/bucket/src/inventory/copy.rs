@@ -314,6 +314,10 @@ pub(super) async fn copy_with(
     let readable = inventory.spans.iter().filter(|span| span.fault.is_none());
     let mut records: Vec<_> =
         readable.filter_map(|span| Some((span.path()?, span.object()))).collect();
+    if crate::guard!(CopyTakesOrphans) {
+        let orphans = Box::pin(inventory.unreplaced_orphans()).await?.into_iter();
+        records.extend(orphans.map(|object| (from.object(&object.name()), Some(object))));
+    }
     // These may have expired, or have a copy on the nodes.
     let expired = head.segments().take_while(|segment| segment.last < inventory.first());
     let expired: Vec<_> =
@@ -322,8 +326,6 @@ pub(super) async fn copy_with(
     let later = increments.iter().filter(|name| name.last > head.sequence);
     let mut others: Vec<_> =
         later.map(|name| (from.increment_path(&name.to_string()), Some(name.object))).collect();
-    let orphans = Box::pin(inventory.unreplaced_orphans()).await?;
-    others.extend(orphans.into_iter().map(|object| (from.object(&object.name()), Some(object))));
     let exposes = |(path, object): &(Path, Option<Object>)| {
         object.is_some_and(|object| object.key.is_none())
             && !transfer.present.contains(&transfer.target(path))

@@ -249,10 +249,23 @@ pub async fn accept_loss(
     repository: &Repository,
     records: RangeInclusive<u64>,
 ) -> Result<Loss, BackupError> {
-    let (inventory, (first, last)) = (Inventory::open(repository).await?, records.into_inner());
+    Box::pin(accept_loss_with(&Inventory::open(repository).await?, records, None)).await
+}
+
+/// As [`accept_loss`], also for records at the end that only an anchor shows. `anchored` is the
+/// sequence of the chain's newest one.
+///
+/// # Errors
+/// Those of [`accept_loss`].
+pub async fn accept_loss_with(
+    inventory: &Inventory,
+    records: RangeInclusive<u64>,
+    anchored: Option<u64>,
+) -> Result<Loss, BackupError> {
+    let (repository, (first, last)) = (inventory.repository(), records.into_inner());
     let mut holes = inventory.holes();
     if last > inventory.last() {
-        holes.extend(inventory.tail().await?.holes);
+        holes.extend(inventory.tail(anchored).await?.holes);
     }
     let mut run = holes.iter().skip_while(|hole| hole.first != first).peekable();
     while let Some(hole) = run.next() {

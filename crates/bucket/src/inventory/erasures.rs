@@ -187,8 +187,8 @@ pub async fn forget_order(
     lost.retain(|name| name.sequence == sequence);
     if lost.is_empty() {
         return Err(BackupError::Settings(format!(
-            "record {sequence} has no lost erasure order; `cretoai-backup check` names those that \
-             are lost, and `erase show` reverses any other"
+            "record {sequence} has no lost erasure order; `cretoai-backup repair` names those \
+             that are lost, and `erase show` reverses any other"
         )));
     }
     lost.iter().for_each(|name| repository.remember_forgotten(*name));

@@ -25,7 +25,7 @@ pub use crate::span::Cause;
 pub(crate) use crate::span::{Span, eras_from};
 pub use check::{Checked, NeededKey};
 pub use copy::{Copied, copy, copy_and_replace, copy_settled_anchor_logs};
-pub use duty::accept_loss;
+pub use duty::{accept_loss, accept_loss_with};
 pub use erasures::forget_order;
 pub(crate) use erasures::{attach_orders, backup_orders, timeline_orders};
 pub use hole::Hole;

@@ -33,8 +33,12 @@ struct Orphans {
 }
 
 impl Orphans {
-    async fn read(repository: &Repository, chain_id: Hash) -> Result<Self, BackupError> {
-        let mut named = BTreeSet::new();
+    /// Skips the objects that are `named` already.
+    async fn read(
+        repository: &Repository,
+        chain_id: Hash,
+        mut named: BTreeSet<String>,
+    ) -> Result<Self, BackupError> {
         let look = |manifest: ManifestView, is_verified: bool| {
             let segments = manifest.segments().filter(|_| is_verified);
             named.extend(segments.map(|segment| segment.object.name()));
@@ -60,7 +64,6 @@ impl Orphans {
                 Err(error) => return Err(error),
             }
         }
-        orphans.add_ends_of_runs(chain_id).await?;
         Ok(orphans)
     }
 
@@ -106,8 +109,11 @@ impl Inventory {
     /// inventory cannot supply. They may be last copies, so the certificates that a rebuild would
     /// need come with them.
     pub(super) async fn unreplaced_orphans(&self) -> Result<Vec<Object>, BackupError> {
+        // A damaged backup is not verified, but the inventory uses its intact objects.
+        let used = self.spans.iter().filter(|span| span.fault.is_none()).filter_map(Span::object);
+        let used: BTreeSet<String> = used.map(|object| object.name()).collect();
         let Orphans { mut spans, certificates, .. } =
-            Orphans::read(self.repository(), self.head.chain_id).await?;
+            Orphans::read(self.repository(), self.head.chain_id, used).await?;
         let start = if self.is_expired { self.first() } else { 1 };
         spans
             .retain(|span| span.last >= start && !self.supplies(span.first.max(start)..=span.last));
@@ -138,8 +144,9 @@ impl Rebuild {
         cluster: Option<&str>,
         wanted: &[Records],
     ) -> Result<Option<Self>, BackupError> {
-        let Orphans { spans, mut lineages, snapshots, cluster: newest, .. } =
-            Orphans::read(repository, chain_id).await?;
+        let mut found = Orphans::read(repository, chain_id, BTreeSet::new()).await?;
+        found.add_ends_of_runs(chain_id).await?;
+        let Orphans { spans, mut lineages, snapshots, cluster: newest, .. } = found;
         // Such a backup is replaced by the first merge that contains it.
         let cluster = format!("{}{MERGED}", cluster.unwrap_or(&newest));
         let orphans: BTreeSet<_> = spans.iter().filter_map(Span::path).collect();

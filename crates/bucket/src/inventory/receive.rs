@@ -70,7 +70,8 @@ impl Inventory {
             BackupError::Settings(match span.fault {
                 Some(_) => source.describe_hole(span),
                 None => format!(
-                    "the copy of {span} cannot be read; `cretoai-backup check` has the cause"
+                    "the copy of {span} cannot be read; run `cretoai-backup repair` on the new \
+                     destination"
                 ),
             })
         })?;
@@ -81,7 +82,7 @@ impl Inventory {
         if lacks_later {
             // The source may have them in a damaged increment, or in a backup that lacks its
             // manifest or its key.
-            let tail = source.tail().await?;
+            let tail = source.tail(None).await?;
             tail.check()?;
             self.check_increments_up_to(tail.timeline.manifest.sequence).await?;
         }
@@ -96,7 +97,7 @@ impl Inventory {
         if end <= self.last() {
             return Ok(());
         }
-        let tail = self.tail().await?;
+        let tail = self.tail(None).await?;
         let has_hole = tail.holes.iter().any(|hole| !hole.accepted && hole.first <= end);
         if has_hole || tail.timeline.manifest.sequence < end {
             return Err(BackupError::Settings(format!(

@@ -1,9 +1,10 @@
 //! The records after the newest backup, which only increments have.
 //!
-//! No manifest names an increment, so its loss shows only in the names of those that are left.
+//! No manifest names an increment, so its loss shows only in the names of those that are left, or
+//! in an anchor. The archiver anchors only what it has stored.
 //!
 //! 1. The records before an increment that can be replayed are a hole if no other one has them.
-//! 2. So are the records that the names promise after the last such increment.
+//! 2. So are the records that the names or an anchor promise after the last such increment.
 //! 3. There are no holes while later records lack only their key or their manifest, because they
 //!    may not be lost.
 //!
@@ -42,8 +43,9 @@ impl Tail {
 }
 
 impl Inventory {
-    /// Replays the increments after the newest backup.
-    pub(super) async fn tail(&self) -> Result<Tail, BackupError> {
+    /// Replays the increments after the newest backup. `anchored` is the sequence of the chain's
+    /// newest anchor.
+    pub(super) async fn tail(&self, anchored: Option<u64>) -> Result<Tail, BackupError> {
         let repository = self.repository();
         let timeline = TimelineView::load_with(repository, LATEST, 0, true, Paging::Eager).await?;
         let (end, mut lost) = (timeline.manifest.sequence, Vec::from_iter(timeline.gaps()));
@@ -51,8 +53,12 @@ impl Inventory {
         if !lost.is_empty() || timeline.unreachable.is_some() {
             names = repository.readable_increments().await?;
         }
-        if let Some(next) = timeline.unreachable {
-            lost.push(end + 1..=names.iter().map(|name| name.last).fold(next.last, u64::max));
+        let ends = names.iter().map(|name| name.last);
+        let named = timeline.unreachable.map(|next| ends.fold(next.last, u64::max));
+        // With a confirmed chain hash, the timeline leaves all increments out.
+        let anchored = anchored.filter(|_| repository.trust().confirmed.is_none());
+        if let Some(last) = named.max(anchored).filter(|last| *last > end) {
+            lost.push(end + 1..=last);
         }
         if matches!(timeline.check_complete(), Err(BackupError::Unreadable { .. })) {
             lost.clear();
