@@ -263,8 +263,8 @@ fn about_reason(seen: &Seen, account: &Account, reason: &str) -> Option<Step> {
     let (name, flags) = (&account.name, &seen.flags);
     let generation = seen.cluster.metadata.generation.unwrap_or_default();
     let is_shared = seen.cluster.spec.owners().is_some();
-    let mut conditions = seen.cluster.status.iter().flat_map(|status| &status.conditions);
-    let is_superseded = conditions.any(|it| it.type_ == kind::SUPERSEDED && it.status == "True");
+    let superseded = seen.cluster.status.as_ref().and_then(|it| condition(it, kind::SUPERSEDED));
+    let is_superseded = superseded.is_some_and(|it| it.status == "True");
     Some(match reason {
         "PausedBySpec" => Step::new(
             format!(
