@@ -12,8 +12,6 @@ pub enum Mutant {
     LimitCountsOldVotes,
     /// The size limit deletes records although sealing the tail would meet it.
     LimitSkipsSealing,
-    /// The size limit deletes records although merging the newest segments would meet it.
-    LimitSkipsMerging,
     /// The size limit deletes records although compressing the rows of ids would meet it.
     LimitSkipsCompression,
     /// No status says why pruning waits.

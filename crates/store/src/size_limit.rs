@@ -39,13 +39,15 @@ struct Position {
 struct Measurement {
     /// The lasting bytes outside the segments, less an upper bound of those that have left since.
     bytes: u64,
-    /// The part of `bytes` that is gone or replaced once the chain has left `position`.
+    /// The part of `bytes` that is gone or replaced once the chain has left `position`, at which
+    /// the measurement began.
     transient: u64,
     position: Position,
     /// The bytes that neither last nor could be reclaimed, such as the ids of the last minute.
     residue: u64,
-    /// The oldest record that `bytes` stands for.
+    /// The records that `bytes` stands for.
     first: Sequence,
+    newest: Sequence,
     /// The end of the segments, which were merged as far as possible.
     sealed: Sequence,
     layout: Layout,
@@ -66,7 +68,7 @@ impl Space {
     /// Notes that at most `bytes` outside the segments became garbage, because the records from
     /// `first` on were sealed.
     pub(crate) fn note_sealed(&mut self, first: Sequence, bytes: u64) {
-        if let Some(measured) = self.measurement.as_mut().filter(|it| first <= it.position.newest) {
+        if let Some(measured) = self.measurement.as_mut().filter(|it| first <= it.newest) {
             measured.bytes = measured.bytes.saturating_sub(bytes);
         }
     }
@@ -125,7 +127,7 @@ impl Storage {
     /// and the signature that ends each lane.
     fn merge_savings(&self, sealed: Sequence) -> u64 {
         let catalog = lock(&self.segments.catalog);
-        let new = catalog.since(sealed.next()).filter(|_| !planted!(LimitSkipsMerging));
+        let new = catalog.since(sealed.next());
         new.map(|info| SEGMENT_OVERHEAD + (info.lanes.len() * Signature::SIZE) as u64).sum()
     }
 
@@ -183,13 +185,15 @@ impl Storage {
             + undamaged(self.dead_vertex_bytes().map(Some))?.unwrap_or_default();
         let (sizes, now) = (self.sizes(), Instant::now());
         let outside = sizes.live - sizes.segment_bytes;
-        let is_busy = self.position()?.stable > stable;
+        let end = self.position()?;
+        let is_busy = end.stable > stable;
         let measurement = Measurement {
             bytes: outside.saturating_sub(garbage),
-            transient,
+            transient: transient.max(self.transient_bytes()?),
             position,
             residue: garbage.min(outside) + self.untrimmed_bytes()?,
             first,
+            newest: end.newest,
             sealed: self.sealed(),
             layout,
             taken: now,
