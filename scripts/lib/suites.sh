@@ -67,8 +67,8 @@ suite-slow-lint() {
     for check in monitoring manual clippy fuzz-targets; do
         source_stage "$check" no_tests scripts/check/lint "$check"
     done
-    stage "rustdoc" no_tests scripts/check/lint rustdoc
-    stage "rust interfaces" pytest_tests scripts/check/compatibility -m rustdoc
+    source_stage "rustdoc" no_tests scripts/check/lint rustdoc
+    source_stage "rust interfaces" pytest_tests scripts/check/compatibility -m rustdoc
 }
 
 suite-simulator() {
@@ -93,7 +93,10 @@ suite-kubernetes() { stage "kubernetes" suites scripts/check/e2e all; }
 
 # Only `make test-release` runs the following. The demos repeat faults that other suites cover.
 
-suite-docker() { stage "docker" scenarios scripts/demo/docker test; }
+suite-docker() {
+    scripts/lib/with-docker true || [ $? != 77 ] || { not_tested "Docker" "no Docker Engine can run here" && return; }
+    stage "docker" scenarios scripts/demo/docker test
+}
 
 suite-demos() {
     stage "embedded demo" no_tests scripts/demo/embedded --no-build
