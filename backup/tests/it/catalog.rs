@@ -150,7 +150,8 @@ async fn check_names_the_last_increment_if_only_an_anchor_shows_it() {
     anchorer.anchor(Anchor::new(chain.id, Sequence(5), chain.hash, 1), 1).await.unwrap();
     command(&mock, &chain, &["check"]).await.unwrap();
     mock.state().objects.retain(|path, _| !path.contains("/continuous/"));
-    assert!(command(&mock, &chain, &["check"]).await.unwrap_err().contains("records 5 to 5"));
+    let error = command(&mock, &chain, &["check"]).await.unwrap_err();
+    assert!(error.contains("between sequences 4 and 6; run `cretoai-backup repair`"), "{error}");
 }
 
 #[tokio::test]

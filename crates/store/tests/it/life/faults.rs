@@ -50,6 +50,19 @@ impl Life {
             _ if self.rng.random() => flip_in(file),
             _ => fs::remove_file(file).unwrap(),
         }
+        self.check_lookups_and_heal();
+    }
+
+    /// The two oldest id files change places. Each is intact, and they may have the same size.
+    pub(super) fn swap_id_files(&mut self) {
+        let files = self.files("ids");
+        let [one, other, ..] = &files[..] else { return };
+        let contents = [one, other].map(|file| fs::read(file).unwrap());
+        [other, one].iter().zip(contents).for_each(|(file, bytes)| fs::write(file, bytes).unwrap());
+        self.check_lookups_and_heal();
+    }
+
+    fn check_lookups_and_heal(&self) {
         let (storage, first) = (self.storage(), self.storage().first().unwrap());
         let kept = self.written.iter().filter(|it| it.sequence >= first);
         for written in kept.filter(|it| it.outcome == Outcome::Executed).step_by(37) {

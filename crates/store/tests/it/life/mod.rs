@@ -36,8 +36,6 @@ enum Step {
     /// Lets the chain's time pass, so that all earlier records may be pruned.
     Wait,
     Seal,
-    /// Writes and seals so many small segments.
-    SealOften(u32),
     Compact,
     /// Raises the protocol to 3, which converts the segments and builds id files.
     Raise,
@@ -46,6 +44,7 @@ enum Step {
     LimitSize(u32),
     LimitAge,
     SpoilIdFile,
+    SwapIdFiles,
     LoseOldSegment,
     Repair,
 }
@@ -62,13 +61,13 @@ fn run(life: &mut Life, steps: &[Step]) {
             WriteOdd => life.write_odd(),
             Wait => life.wait(),
             Seal => life.seal(),
-            SealOften(segments) => (0..segments).for_each(|_| run(life, &[Write(18, 3), Seal])),
             Compact => life.compact(),
             Raise => life.raise(),
             Restart => life.cluster.restart(0),
             LimitSize(batches) => life.limit_size(batches),
             LimitAge => life.limit_age(),
             SpoilIdFile => life.spoil_id_file(),
+            SwapIdFiles => life.swap_id_files(),
             LoseOldSegment => life.lose_old_segment(),
             Repair => life.repair(),
         }
@@ -98,7 +97,7 @@ fn every_read_equals_the_model_throughout_a_life_explored() {
                 LimitSize(0),
                 LimitSize(1),
                 LimitAge,
-                SpoilIdFile,
+                if rng.random() { SpoilIdFile } else { SwapIdFiles },
                 LoseOldSegment,
                 Repair,
             ];
@@ -154,21 +153,19 @@ fn limit_compresses_the_ids_before_it_deletes_records() {
     });
 }
 
-/// The votes for record 304, which ends a checkpoint interval, stay until a later checkpoint.
+/// Each restart adds a snapshot, and the votes for record 352 stay because it ends a checkpoint
+/// interval. All of them go after the first measurement.
 #[test]
-fn limit_allows_for_what_shrinks_after_its_measurement() {
-    use Mutant::*;
+fn limit_forgets_the_votes_and_snapshots_that_it_has_measured() {
+    let restarts = [Restart, Write(16, 3)].repeat(3);
     in_own_process(|| {
         assert_caught(
             Life::new(1, 3),
-            &[Write(270, 3), Wait, Write(13, 3)],
-            &[
-                (
-                    &[WriteLines(1), LimitSize(0), SealOften(1), LimitSize(0)],
-                    &[LimitCountsOldVotes],
-                ),
-                (&[WriteLines(2), LimitSize(0), SealOften(5), LimitSize(0)], &[LimitSkipsMerging]),
-            ],
+            &[&[Write(270, 3), Wait], &restarts[..], &[Write(13, 3)]].concat(),
+            &[(
+                &[WriteLines(1), LimitSize(0), Wait, Wait, Seal, LimitSize(0)],
+                &[Mutant::LimitCountsOldVotes],
+            )],
         );
     });
 }
@@ -187,6 +184,7 @@ fn mutants_of_sealing_lookups_and_repairs_are_caught() {
                     &[Seal, LoseOldSegment],
                     &[GapFailsEveryLookup, GapHidesPayloads, VerifyAlwaysAsksForRepair],
                 ),
+                (&[Seal, SwapIdFiles, Compact, Restart], &[]),
                 (&[Write(2, 2), Compact, Repair], &[RepairForgetsRecent]),
                 (&[WriteLines(10), Wait, Compact, Repair], &[RepairExpandsSegments]),
             ],

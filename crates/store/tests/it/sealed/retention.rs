@@ -5,10 +5,10 @@ use cretoai_consensus::{
     Message,
     engine::{Turn, Write},
 };
-use cretoai_store::{PruningWait, Receipted, Retention, Sealing, StorageError};
+use cretoai_store::{PruningWait, Receipted, Retention, Sealing, Storage, StorageError};
 use cretoai_store_harness::{
     Cluster, EACH_INTERVAL, SEEDS, WALL, archived, genesis, grown, open, put_genesis, raw,
-    seal_all, until,
+    seal_all, settle, until,
 };
 use cretoai_types::{Epoch, Genesis, Height, NodeId, Sequence};
 use std::{
@@ -57,6 +57,30 @@ fn size_limit_does_not_count_pruned_records_that_wait_for_a_trim() {
     let limit = Retention { bytes: Some(storage.sizes().tables - 1), ..limit };
     while storage.prune(limit).unwrap() {}
     assert_eq!((storage.first().unwrap().0, storage.segments()[0].first.0), (257, 257));
+}
+
+#[test]
+fn size_limit_merges_the_segments_since_its_measurement_before_it_deletes() {
+    let mut cluster = long_chain(2);
+    let prune_to = |storage: &Storage, bytes| {
+        while storage.prune(Retention { age_ms: None, bytes: Some(bytes) }).unwrap() {}
+        assert_eq!(storage.first().unwrap(), Sequence(1));
+    };
+    let storage = &cluster.validators[0].storage;
+    storage.compact(&Sealing::default(), |_, _| {}).unwrap();
+    prune_to(storage, storage.sizes().live - 1);
+    for n in 582..612 {
+        cluster.submit(0, &until(200, n));
+        settle(&mut cluster);
+        let storage = &cluster.validators[0].storage;
+        assert!(storage.seal_with_pause(&Sealing::default(), |_| {}).unwrap());
+    }
+    let (storage, path) = (&cluster.validators[0].storage, cluster.folder.path().join("twin"));
+    storage.freeze(&path).unwrap();
+    let twin = open(&path);
+    twin.compact(&Sealing::default(), |_, _| {}).unwrap();
+    prune_to(storage, twin.sizes().live + 8_000);
+    assert_eq!(storage.segments().len(), 1);
 }
 
 #[test]
