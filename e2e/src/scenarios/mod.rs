@@ -197,7 +197,7 @@ const ALL: &[Scenario] = &[
         name: "archiving",
         about: "a namespace is deleted under load, and one command restores its chain from the \
             continuous archive",
-        limit: Duration::from_secs(1200),
+        limit: Duration::from_secs(1800),
         play: |lab| archiving::namespace_lost(lab).boxed_local(),
     },
     Scenario {

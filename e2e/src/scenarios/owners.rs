@@ -23,8 +23,8 @@ const NAMES: [&str; 5] = ["alice", "bob", "carol", "dave", "erin"];
 /// Until a node is attested, on a machine that starts four of them and their operators.
 const OFFERS: Duration = Duration::from_secs(90);
 const BEGINS: Duration = Duration::from_secs(60);
-/// An operator looks again every few seconds.
-const NOTICES: Duration = Duration::from_secs(30);
+/// An operator with the shipped timers may wait 30 s before it looks again.
+const NOTICES: Duration = Duration::from_secs(60);
 const FINAL: Duration = Duration::from_secs(20);
 
 /// An owner: its CretoCluster and its operator.

@@ -9,12 +9,12 @@ use super::{
     lab::Lab,
 };
 use crate::{
-    api::{API_PORT, metric},
+    api::{API_PORT, METRICS_PORT, metric},
     k8s::{Cluster, condition, delete_namespace, kubectl, pod_ip, program, until},
     s3::{ACCESS_KEY, S3, SECRET_KEY},
 };
 use anyhow::{Context, Result, ensure};
-use cretoai_client::{Credentials, Options, Server};
+use cretoai_client::{Credentials, Error, Options, Server};
 use cretoai_crds::{CretoCluster, Destination};
 use futures::TryStreamExt;
 use k8s_openapi::{
@@ -31,7 +31,7 @@ use std::{
     net::{IpAddr, SocketAddr},
     pin::pin,
     sync::Arc,
-    time::Duration,
+    time::{Duration, Instant},
 };
 use tokio::{
     process::Command,
@@ -42,8 +42,8 @@ use tokio::{
 
 const LIMIT: Duration = Duration::from_secs(180);
 const REQUEST: Duration = Duration::from_secs(30);
-/// These requests are never retried, so TCP needs time to retransmit a lost SYN. The client's
-/// default of 1 s is meant for failover, and ends just before the first retransmission.
+/// TCP needs time to retransmit a lost SYN. The client's default of 1 s is meant for failover, and
+/// ends just before the first retransmission.
 const CONNECT: Duration = Duration::from_secs(5);
 /// Without a bound, a slow host queues requests until the intake times out.
 const MAX_IN_FLIGHT: usize = 10;
@@ -89,6 +89,20 @@ impl Client {
         let response = self.server()?.post(INTAKE, b"event".to_vec(), 1 << 20, REQUEST).await?;
         let (status, body) = (response.status, String::from_utf8_lossy(&response.body));
         Ok(if status == expected { Ok(()) } else { Err(format!("{status}: {body}")) })
+    }
+
+    /// As [`Self::ship`], but dials again for as long as nothing responds. On a busy host the
+    /// gateway can miss its probes, and a Service without endpoints drops every packet here.
+    async fn ship_once_connected(&self) -> Result<Result<(), String>> {
+        let end = Instant::now() + LIMIT;
+        loop {
+            let (began, result) = (Instant::now(), self.ship(200).await);
+            let error = result.as_ref().err().and_then(anyhow::Error::downcast_ref::<Error>);
+            let is_unsent = matches!(error, Some(Error::Broken { begun: false, .. }));
+            if !is_unsent || began.elapsed() < CONNECT / 2 || Instant::now() > end {
+                return result;
+            }
+        }
     }
 
     async fn ship_until(&self, expected: u16) -> Result<()> {
@@ -239,6 +253,26 @@ async fn revoked(lab: &Lab, cluster: &Cluster, client: &Client) -> Result<()> {
     .await
 }
 
+/// Returns only if the gateway's pod is gone or says that it is not ready, twice in a row. Unlike
+/// the kubelet, it waits for a slow response.
+async fn watch_gateway(cluster: &Cluster) -> Result<()> {
+    let gateways = ListParams::default().labels("app.kubernetes.io/name=cretoai-api");
+    let pods = cluster.api::<Pod>().list(&gateways).await?;
+    let is_running = |pod: &&Pod| pod.metadata.deletion_timestamp.is_none();
+    let ip = pods.iter().filter(is_running).find_map(pod_ip);
+    let ip = ip.context("no gateway pod has an address")?;
+    let url = format!("http://{}", SocketAddr::new(ip, METRICS_PORT));
+    let options = Options::new(Credentials::default()).connect_timeout(CONNECT);
+    let (server, mut was_ready) = (Server::with_options(&url, &options)?, true);
+    loop {
+        let response = server.get("/ready", REQUEST).await;
+        let is_ready = response.as_ref().is_ok_and(|response| response.status.is_success());
+        ensure!(is_ready || was_ready, "{}", String::from_utf8_lossy(&response?.body));
+        was_ready = is_ready;
+        sleep(Duration::from_secs(2)).await;
+    }
+}
+
 /// Rotates token and certificate and revokes a client, while the shipper follows its Secret.
 /// Returns the number of events.
 async fn rotate(lab: &Lab, cluster: &Cluster, old: &Client) -> Result<usize> {
@@ -255,7 +289,7 @@ async fn rotate(lab: &Lab, cluster: &Cluster, old: &Client) -> Result<usize> {
                 let slot = Arc::clone(&slots).acquire_owned().await?;
                 requests.spawn(async move {
                     let _slot = slot;
-                    client.ship(200).await
+                    client.ship_once_connected().await
                 });
             }
             // The message has the end of the served certificate.
@@ -280,8 +314,11 @@ async fn rotate(lab: &Lab, cluster: &Cluster, old: &Client) -> Result<usize> {
         refresh_gateway(lab, cluster).await?;
         Ok(if is_done.get() { Ok(()) } else { Err("an old one is in use".to_owned()) })
     });
-    tokio::try_join!(load, published)?;
-    ensure!(old.ship(200).await?.is_ok(), "the old token has no overlap");
+    tokio::select! {
+        failed = watch_gateway(cluster) => failed.context("during the rotation")?,
+        rotated = async { tokio::try_join!(load, published) } => rotated.map(drop)?,
+    }
+    ensure!(old.ship_once_connected().await?.is_ok(), "the old token has no overlap");
     let retiring = cluster.condition("TokensCurrent", "False", LIMIT).await?;
     ensure!(retiring.contains("shipper"), "the client of the old token is not named: {retiring}");
     Ok(count.get() + 1)
