@@ -78,8 +78,11 @@ suite-simulator() {
     stage "simulator" scenarios "$out/$built/cretoai-sim" seeds --seeds "$count" --base 0
 }
 
+# The first tier compares the verifiers too. A release and `make explore` do so on more seeds.
 suite-browser() {
-    stage "browser and API" scenarios scripts/check/clients browser api packages verifiers
+    local parts=(browser api packages)
+    [ "$profile" = dev ] || parts+=(verifiers)
+    stage "browser and API" scenarios scripts/check/clients "${parts[@]}"
 }
 
 suite-robustness() { stage "robustness" pytest_tests scripts/check/robustness; }
@@ -89,7 +92,11 @@ suite-packages() {
     stage "tutorials" scenarios scripts/check/tutorials docs/start/{quickstart,repair}.md docs/how-to/analytics.md
 }
 
-suite-kubernetes() { stage "kubernetes" suites scripts/check/e2e all; }
+suite-kubernetes() {
+    local selection=all
+    [ "$profile" != dev ] || selection=distinct
+    stage "kubernetes" suites scripts/check/e2e "$selection"
+}
 
 # Only `make test-release` runs the following. The demos repeat faults that other suites cover.
 
