@@ -33,6 +33,10 @@ use std::{
     sync::Arc,
 };
 
+/// Each simulated step builds all of a cluster's objects, which this allocator does faster.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 pub(crate) fn settings() -> Settings {
     Settings {
         node_image: "localhost/cretoai-node:1".into(),

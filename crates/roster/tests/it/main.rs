@@ -6,3 +6,7 @@ mod budget;
 mod histories;
 mod membership;
 mod owners;
+
+/// The histories spend a third of their time in the C library's allocator, and less in this one.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
