@@ -52,7 +52,7 @@ pub(super) struct File {
     /// The number of its first event that is in no batch.
     pub(super) next: u64,
     /// How many of its first events show no repeat: the lines of a header, such as `#Version: 1.0`,
-    /// or events with which another known file begins too.
+    /// a banner, or events with which another known file begins too.
     pub(super) shared_start: u64,
     /// The numbers and the SHA-256 of some events, for which the ledger is asked.
     pub(super) probes: Vec<(u64, String)>,
@@ -106,6 +106,7 @@ fn read(
         (reader.format, Vec::new(), Vec::new(), Vec::new());
     let (mut candidates, mut early_digests): (&[usize], _) = (&[], Vec::new());
     let (mut probes, mut last, mut header) = (Vec::new(), Vec::new(), 0);
+    let mut has_time = false;
     let (fingerprint, ending) = chunks(
         reader,
         |event, running| {
@@ -118,6 +119,12 @@ fn read(
             let number = running.count - 1;
             if number == header && header < MAX_HEADER_LINES && is_directive(event) {
                 header += 1;
+            }
+            // In a log whose events name their time, the lines before the first such event are a
+            // banner, such as `Starting app v1`. Each rotation may repeat it.
+            if !has_time && (header..=MAX_HEADER_LINES).contains(&number) {
+                has_time = settings.fields(event).time_ms.is_some();
+                header = if has_time { number } else { header };
             }
             // The probes are densest where an earlier import may have stopped.
             let starts = candidates.iter().map(|id| sources[*id].next).chain([0, header]);

@@ -29,6 +29,9 @@ use std::{
 
 /// Under rule 4, a line that a file or the newest entries have this often recurs, and is not counted.
 const RECURRING: usize = 3;
+/// Under rule 2, an event that names its time is unlikely to recur, so a shorter overlap counts. One
+/// event is too few: a log that rotates within a second may end and begin with the same line.
+const MIN_TIMED_OVERLAP: usize = 2;
 /// How many events are compared on each side of an equal line.
 const WINDOW: usize = 100;
 /// The most equal lines of one file whose surroundings are compared.
@@ -67,13 +70,14 @@ struct Surroundings {
 }
 
 impl Surroundings {
-    /// Applies rule 2 to the surroundings of one event in a file and in the topic.
-    fn overlaps(&self, other: &Self) -> bool {
+    /// Applies rule 2 to the surroundings of one event in a file and in the topic. `minimum`
+    /// includes that event.
+    fn overlaps(&self, other: &Self, minimum: usize) -> bool {
         let pairs = self.before.iter().zip(&other.before);
         let pairs = pairs.chain(self.after.iter().zip(&other.after));
         let shared: Option<HashSet<_>> =
             pairs.map(|(own, other)| (own == other).then_some(own)).collect();
-        shared.is_some_and(|shared| shared.len() + 1 >= MIN_SHARED_EVENTS)
+        shared.is_some_and(|shared| shared.len() + 1 >= minimum)
     }
 }
 
@@ -181,7 +185,9 @@ impl Ledger<'_> {
             };
             let all = stored.before.iter().chain(&stored.after).chain([&hit.digest]);
             shared.extend(all.filter(|digest| timed.contains(*digest)).cloned());
-            if around.overlaps(&stored) || shared.len() >= MIN_SHARED_EVENTS {
+            let is_timed = timed.contains(&hit.digest);
+            let minimum = if is_timed { MIN_TIMED_OVERLAP } else { MIN_SHARED_EVENTS };
+            if around.overlaps(&stored, minimum) || shared.len() >= MIN_SHARED_EVENTS {
                 return Ok(Some(hit.number));
             }
         }

@@ -11,6 +11,10 @@ fn timed(seconds: impl Iterator<Item = u32>) -> String {
     seconds.map(|second| format!("{{\"time\":\"2025-03-01T10:00:{second:02}Z\"}}\n")).collect()
 }
 
+fn dated(seconds: Range<u32>) -> String {
+    seconds.map(|second| format!("2025-03-01T10:00:{second:02}Z paid\n")).collect()
+}
+
 /// Imports two files in turn, and returns the refusal of the second. Without a refusal, the topic
 /// must have every line of both.
 fn refusal(first: &str, second: &str, flags: &str) -> Option<String> {
@@ -37,6 +41,8 @@ fn shared_headers_and_recurring_lines_are_no_repeat() {
         (zeek.clone(), format!("{zeek}b\n")),
         (zeek.clone(), zeek.clone()),
         (format!("{banner}{monday}"), format!("{banner}{tuesday}")),
+        (lines("banner", 0..4) + &dated(0..3), lines("banner", 0..4) + &dated(3..6)),
+        (timed(0..10), timed(9..12)),
         (format!("{monday}{job}"), format!("{tuesday}{job}")),
         (format!("a\n{job}b\n"), format!("c\n{job}d\n")),
         (format!("{monday}healthy\n"), format!("healthy\n{tuesday}")),
@@ -56,6 +62,19 @@ fn new_log_at_the_same_path_may_have_the_same_header() {
         lab.run(IMPORT).unwrap();
     }
     assert_eq!(lab.take().0.len(), 22);
+}
+
+#[test]
+fn new_log_at_the_same_path_may_have_the_same_banner_but_not_the_same_events() {
+    let lab = Lab::new();
+    for seconds in [0..20, 20..40] {
+        lab.write("logs/a.log", &format!("Starting app v1\n{}", dated(seconds)));
+        lab.run(IMPORT).unwrap();
+    }
+    // Only the event after the banner has been replaced.
+    lab.write("logs/a.log", &format!("Starting app v1\n{}{}", dated(50..51), dated(21..40)));
+    assert!(lab.run(IMPORT).unwrap_err().contains("--skip-stored"));
+    assert_eq!(lab.take().0.len(), 42);
 }
 
 #[test]
@@ -123,6 +142,8 @@ fn copy_prefix_and_overlap_are_repeats_without_the_journal() {
         (lines("a", 17..40), lines("a", 0..20)),
         (lines("a", 0..400), lines("a", 150..160)),
         (timed(0..20), timed((17..40).rev())),
+        (timed(0..10), timed(8..12)),
+        (dated(8..12), dated(0..10)),
     ] {
         let refusal = refusal(&first, &second, " --journal another");
         assert!(refusal.is_some_and(|text| text.contains("--skip-stored")), "{second}");
