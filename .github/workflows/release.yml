@@ -1,4 +1,4 @@
-# A tag such as v0.1.0: `make release`, and a draft of the release with its
+# A tag such as v0.1.0: the steps of `make release`, and a draft of the release with its
 # files. The secrets COSIGN_PRIVATE_KEY and COSIGN_PASSWORD hold the key that signs.
 # See "Untested" in docs/concepts/limitations.md.
 name: release
@@ -15,7 +15,12 @@ jobs:
     steps:
       - uses: actions/checkout@v7
       - name: The tag names the version
-        run: grep -qx "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
+        run: |
+          grep -qx "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
+          for chart in charts/*/Chart.yaml; do
+            grep -qx "version: ${GITHUB_REF_NAME#v}" "$chart"
+            grep -qx "appVersion: ${GITHUB_REF_NAME#v}" "$chart"
+          done
       - name: The signing key and its password are set
         env:
           COSIGN_PRIVATE_KEY: ${{ secrets.COSIGN_PRIVATE_KEY }}
@@ -25,7 +30,7 @@ jobs:
           : "${COSIGN_PASSWORD:?add this secret to the repository}"
 
   # The CLI for auditors' laptops. No test runs there, so the file's name says
-  # "untested". The job below signs it with the other files.
+  # "untested". The job `release` signs it with the other files.
   cli:
     needs: preconditions
     strategy:
@@ -45,8 +50,21 @@ jobs:
       - uses: actions/upload-artifact@v7
         with: { name: "cli-${{ matrix.platform }}", path: "cretoai-*.tar.gz" }
 
+  # Each has a runner of its own, because together with the release they would outlast a job.
+  test:
+    needs: preconditions
+    strategy:
+      matrix: { target: [test-all, test-release] }
+    runs-on: ubuntu-24.04
+    timeout-minutes: 360
+    container: { image: "docker.io/library/rust:1.95-bookworm", options: --privileged }
+    steps:
+      - uses: actions/checkout@v7
+      - uses: ./.github/actions/setup
+      - run: make ${{ matrix.target }}
+
   release:
-    needs: cli
+    needs: [cli, test]
     runs-on: ubuntu-24.04
     timeout-minutes: 360
     permissions: { contents: read, packages: write }
@@ -61,7 +79,7 @@ jobs:
         run: |
           mkdir -p ~/.docker
           printf '{"auths":{"ghcr.io":{"auth":"%s"}}}' "$(printf %s "$GITHUB_ACTOR:$TOKEN" | base64 -w0)" >~/.docker/config.json
-      - run: CRETO_IMAGE_REPOSITORY=ghcr.io/${GITHUB_REPOSITORY_OWNER,,} make release
+      - run: CRETO_IMAGE_REPOSITORY=ghcr.io/${GITHUB_REPOSITORY_OWNER,,} scripts/release/release
         env:
           COSIGN_KEY: env://COSIGN_PRIVATE_KEY
           COSIGN_PRIVATE_KEY: ${{ secrets.COSIGN_PRIVATE_KEY }}
