@@ -132,7 +132,7 @@ suite-explore() {
 explore_round() { # SEED
     local -x CRETO_SEED=$1 PROPTEST_RNG_SEED=$1
     local status=0
-    stage "rust $1" nextest_tests nextest 2 "test(/_explored$/) | $PROPERTY_TESTS" || status=1
+    stage "rust $1" nextest_tests nextest 2 "$SEEDED_TESTS | $PROPERTY_TESTS" || status=1
     stage "simulator $1" scenarios "$out/$built/cretoai-sim" seeds --seeds 200 --base "$1" || status=1
     stage "verifiers $1" scenarios scripts/check/clients verifiers || status=1
     stage "API $1" scenarios env MINUTES=1 SEED="$1" scripts/check/clients fuzz || status=1
@@ -140,6 +140,8 @@ explore_round() { # SEED
     return $status
 }
 
+# The tests that read CRETO_SEED.
+SEEDED_TESTS='test(/_explored$/) | test(kills_lose_nothing_that_was_called_final)'
 # The modules with tests that proptest generates.
 PROPERTY_TESTS='package(cretoai-control) | package(cretoai-types) | test(/^(agree|config|encoding|transport::nat::turn)::/)'
 
