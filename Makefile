@@ -35,7 +35,7 @@ test-all: ## what CI runs: quick lints, make test, then clippy, more seeds, brow
 
 test-release: export CRETO_PROFILE := release
 test-release: export CRETO_ROCKSDB := tuned
-test-release: ## its stages that run binaries or images, on release binaries, and the demos and make hosts; checks image sizes
+test-release: ## the stages of test-all that run binaries or images, on release binaries, and the demos and make hosts; checks image sizes
 	@$(TESTS) prepare && $(TESTS) first && $(TESTS) second
 
 build: ## the binaries, in target/release, with the tuned RocksDB
@@ -61,7 +61,7 @@ docker-demo-down: ## remove it, with its volumes
 
 ##@ Parts of make test-all
 
-suite: ## one suite of either tier; NAME=rust, clients, released, slow, doctests, lint, simulator, browser, robustness, packages, kubernetes, docker or demos
+suite: ## one suite of either tier; NAME=rust, clients, released, anchors, slow, doctests, lint, simulator, browser, robustness, packages, kubernetes, docker or demos
 	@$(TESTS) $(NAME)
 
 lint: ## all static checks: Rust, Python, shell, licences, charts, alerts, docs
