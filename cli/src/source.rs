@@ -152,6 +152,11 @@ impl Settings {
         Fields::of_event(&self.topic, "", event, now_ms, mapping)
     }
 
+    /// Whether an event says when it happened, even if no profile derives an event time from that.
+    pub(crate) fn names_time(&self, event: &[u8]) -> bool {
+        text::starts_with_date_and_time(event) || self.fields(event).time_ms.is_some()
+    }
+
     fn is_recognized_by(&self, profile: &Profile, event: &[u8]) -> bool {
         self.fields(event).profile.as_ref() == Some(&profile.name)
     }

@@ -123,7 +123,7 @@ fn read(
             // In a log whose events name their time, the lines before the first such event are a
             // banner, such as `Starting app v1`. Each rotation may repeat it.
             if !has_time && (header..=MAX_HEADER_LINES).contains(&number) {
-                has_time = settings.fields(event).time_ms.is_some();
+                has_time = settings.names_time(event);
                 header = if has_time { number } else { header };
             }
             // The probes are densest where an earlier import may have stopped.

@@ -96,7 +96,7 @@ struct Excerpt {
 fn excerpts(file: &File, settings: &Settings, hits: &[Hit]) -> Result<Vec<Excerpt>> {
     let mut excerpts: Vec<Excerpt> = hits.iter().map(|_| Excerpt::default()).collect();
     reread(file, settings, |number, event, digest| {
-        let is_timed = LazyCell::new(|| settings.fields(event).time_ms.is_some());
+        let is_timed = LazyCell::new(|| settings.names_time(event));
         for (hit, excerpt) in hits.iter().zip(&mut excerpts) {
             excerpt.count += usize::from(digest == hit.digest);
             if number < file.next || number.abs_diff(hit.number) > WINDOW as u64 {

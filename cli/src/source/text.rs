@@ -19,6 +19,14 @@ static TIMESTAMP: LazyLock<Result<Regex, regex::Error>> = LazyLock::new(|| {
 /// A text whose size is a multiple of this probably ends where its writer's buffer did.
 pub(crate) const WRITE_BUFFER_BYTES: usize = 4_096;
 
+/// Whether a line starts like `2025-03-01 10:00:00`. A time without a date could recur every day.
+pub(super) fn starts_with_date_and_time(line: &[u8]) -> bool {
+    const SHAPE: &[u8] = b"0000-00-00 00:00:00";
+    let fits = |(byte, shape): (&u8, &u8)| byte.is_ascii_digit() == shape.is_ascii_digit();
+    let start = line.strip_prefix(b"[").unwrap_or(line).get(..SHAPE.len());
+    start.is_some_and(|start| start.iter().zip(SHAPE).all(fits))
+}
+
 pub(super) fn ends_within_a_character(text: &[u8]) -> bool {
     str::from_utf8(text).is_err_and(|error| error.error_len().is_none())
 }

@@ -34,6 +34,7 @@ fn refusal(first: &str, second: &str, flags: &str) -> Option<String> {
 fn shared_headers_and_recurring_lines_are_no_repeat() {
     let w3c = "#Version: 1.0\n#Fields: date time\n";
     let (zeek, banner, job) = (lines("#set", 0..8), lines("banner", 0..20), lines("step", 0..9));
+    let nightly = lines("03:00:00 step", 0..9);
     let (monday, tuesday) = (lines("monday", 0..70), lines("tuesday", 0..70));
     for (first, second) in [
         (format!("{w3c}{monday}"), format!("{w3c}{tuesday}")),
@@ -43,6 +44,7 @@ fn shared_headers_and_recurring_lines_are_no_repeat() {
         (format!("{banner}{monday}"), format!("{banner}{tuesday}")),
         (lines("banner", 0..4) + &dated(0..3), lines("banner", 0..4) + &dated(3..6)),
         (timed(0..10), timed(9..12)),
+        (format!("a\n{nightly}b\n"), format!("c\n{nightly}d\n")),
         (format!("{monday}{job}"), format!("{tuesday}{job}")),
         (format!("a\n{job}b\n"), format!("c\n{job}d\n")),
         (format!("{monday}healthy\n"), format!("healthy\n{tuesday}")),
