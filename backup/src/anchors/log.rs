@@ -132,8 +132,8 @@ impl Log {
     pub(super) async fn check_whole(&self) -> Result<()> {
         ensure!(
             self.is_whole().await?,
-            "{} has lost leaf {}, and signing would fork it; recover it with `cretoai-backup \
-             undelete` or from a replica, or else raise the origin number",
+            "{} has lost leaf {}, and signing would fork it; recover it from a replica, or with \
+             `cretoai-backup undelete` in a versioned S3 bucket, or else raise the origin number",
             self.origin,
             self.size()
         );

@@ -23,7 +23,7 @@ impl fmt::Display for LongerLog {
         write!(
             f,
             "it has seen {} anchors, more than the bucket has; nothing is signed until \
-             `cretoai-backup undelete` or `copy` has recovered them",
+             `cretoai-backup copy`, or `undelete` in a versioned S3 bucket, has recovered them",
             self.0
         )
     }
