@@ -2,7 +2,6 @@
 
 import argparse
 import copy
-import hashlib
 import json
 import re
 import secrets
@@ -24,11 +23,8 @@ class SharedCreto(Creto):
     """Has a token for each shipper, because one caller gets only a part of the intake's memory."""
 
     def run_servers(self) -> None:
-        with (self.directory / "tokens").open("a") as tokens:
-            for number in range(SHIPPERS):
-                digest = hashlib.sha256(self.shipper(number).token.encode()).hexdigest()
-                tokens.write(f'[[token]]\nname = "shipper-{number}"\nroles = ["submit"]\n')
-                tokens.write(f'sha256 = "{digest}"\n')
+        for number in range(SHIPPERS):
+            self.shipper(number).register_token(f"shipper-{number}", ["submit"])
         super().run_servers()
 
     def shipper(self, number: int) -> Creto:

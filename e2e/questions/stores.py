@@ -137,10 +137,7 @@ class Creto(Store):
 
     def start(self) -> None:
         self.administer("init", "--nodes=4", f"--host={self.host}", self.chain)
-        digest = hashlib.sha256(self.token.encode()).hexdigest()
-        roles = json.dumps(["submit", "read", "extract"])
-        tokens = f'[[token]]\nname = "bench"\nroles = {roles}\nsha256 = "{digest}"\n'
-        (self.directory / "tokens").write_text(tokens)
+        self.register_token("bench", ["submit", "read", "extract"])
         (self.directory / "key").write_bytes(secrets.token_bytes(32))
         self.run_servers()
         said = self.administer("protocol", "--if-new", f"--dir={self.chain}")
@@ -148,6 +145,12 @@ class Creto(Store):
         if self.protocol < 2:
             raise RuntimeError(f"{self.name}'s chain would never seal: {said}")
         self.write_marker()
+
+    def register_token(self, name: str, roles: list[str]) -> None:
+        digest = hashlib.sha256(self.token.encode()).hexdigest()
+        with (self.directory / "tokens").open("a") as tokens:
+            tokens.write(f'[[token]]\nname = "{name}"\nroles = {json.dumps(roles)}\n')
+            tokens.write(f'sha256 = "{digest}"\n')
 
     def run_servers(self) -> None:
         node, host = self.node, self.host
