@@ -16,7 +16,6 @@ from typing import Any
 import yaml  # type: ignore[import-untyped]
 
 PROGRAMS = "cretoai cretoai-api cretoai-backup cretoai-node cretoai-operator kubectl-creto".split()
-METRICS = ["node/src/metrics", "gateway/src/metrics*", "operator/src/metrics*"]
 CLIENT_CRATES = ["cretoai_client", "cretoai_types", "cretoai_verify"]
 # The exhaustive types of these crates may gain variants and fields.
 SERVER_CRATES = ["cretoai_backup", "cretoai_http_api", "cretoai_store"]
@@ -92,11 +91,12 @@ def kubernetes(source: Path) -> Iterator[str]:
 
 
 def metrics(source: Path) -> Iterator[str]:
-    """From the source, because a scrape lacks the metrics that have no sample yet."""
-    for path in (path for pattern in METRICS for path in source.glob(pattern)):
-        for file in path.rglob("*.rs") if path.is_dir() else [path]:
-            code = file.read_text().partition("#[cfg(test)]")[0]
-            yield from (f"metric {name}" for name in re.findall(r'"(creto\w*_\w+)"', code))
+    """From the manual, which scripts/check/tables holds against the code of every program.
+
+    A scrape would lack the metrics that have no sample yet.
+    """
+    page = (source / "docs/reference/metrics.md").read_text()
+    yield from (f"metric {name}" for name in re.findall(r"^\| `(creto\w+)` \|", page, re.M))
 
 
 def is_exhaustive(page: str) -> bool:

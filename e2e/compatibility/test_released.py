@@ -272,3 +272,14 @@ def test_stored_orders_keep_hiding_and_stored_plans_still_work(programs, saved, 
         assert senders.subjects(hiding.TOPIC) == ["visible"]
         hiding.erase(programs, directory, "show", "hidden")
         assert senders.subjects(hiding.TOPIC) == ["hidden", "visible"]
+
+
+@pytest.mark.parametrize("release", since("0.6"))
+def test_stored_bundle_proves_its_order_and_stored_undo_still_works(programs, saved):
+    directory = saved / "hiding"
+    old = json.loads((directory / "report.json").read_text())
+    assert old["verdict"] == "erased"
+    assert list(differences(old, hiding.audit_report(programs, directory), stable=True)) == []
+    with programs.chain(directory / "chain"):
+        hiding.erase(programs, directory, "show", "undo")
+        assert senders.subjects(hiding.TOPIC) == hiding.SUBJECTS
