@@ -50,7 +50,7 @@ crds: ## regenerate the CustomResourceDefinitions
 reference: ## regenerate docs/reference/commands from the help screens
 	@CRETO_WRITE=1 scripts/check/lint manual
 
-tools: ## install the compilers and the compiler cache (other targets do this themselves)
+tools: ## install the compilers (other targets do this themselves)
 	@scripts/build/tools
 
 docker-demo: ## config/compose.yaml with NODES=3 or 4; nodes are killed and partitioned, and a backup is restored (2 min)

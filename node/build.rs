@@ -10,5 +10,11 @@ fn main() {
         // The binary then starts without LD_LIBRARY_PATH. In an image it is in /usr/bin, and the
         // libraries are in /usr/lib.
         println!("cargo::rustc-link-arg=-Wl,-rpath,{directory}:$ORIGIN/../lib");
+        if env::var("PROFILE").is_ok_and(|profile| profile == "release") {
+            println!(
+                "cargo::warning=this node needs the shared RocksDB in {directory}; `make build` \
+                 links a static one for production"
+            );
+        }
     }
 }

@@ -1,7 +1,7 @@
 # shellcheck shell=bash
-# What every script shares: where things are kept, which compiler cache is used, and how a step is shown.
+# What every script shares: where things are kept, which RocksDB is used, and how a step is shown.
 #
-#   CRETO_LOCAL             tools, compiler cache, local Kubernetes (~/.cache/creto); outside of the clone, so that clones share it
+#   CRETO_LOCAL             tools, compiled dependencies, local Kubernetes (~/.cache/creto); outside of the clone, so that clones share it
 #   CRETO_KUBECONFIG        a kubeconfig of a cluster to use instead of the local Kubernetes
 #   CRETO_IMAGE_REPOSITORY  where that cluster takes images from, and where they are pushed, such as ghcr.io/me
 #   CRETO_ARCHITECTURE      amd64 or arm64, where binaries and images are not for this machine's own architecture
@@ -69,26 +69,6 @@ install_s3_server() (
     mkdir -p "$CRETO_LOCAL/bin" && ln -sfn "$(command -v moto_server)" "$CRETO_LOCAL/bin/"
 )
 
-# The compiler cache only saves time: where it does not run, the build goes on without it.
-started_cache=no
-use_compiler_cache() {
-    # It is in use already, or the caller chose another wrapper or none.
-    [ ! -v RUSTC_WRAPPER ] || return 0
-    [ -x "$CRETO_LOCAL/bin/sccache" ] || return 0
-    export SCCACHE_DIR=${SCCACHE_DIR:-$CRETO_LOCAL/sccache} SCCACHE_CACHE_SIZE=${SCCACHE_CACHE_SIZE:-20G} SCCACHE_IDLE_TIMEOUT=${SCCACHE_IDLE_TIMEOUT:-900}
-    # The default port would lead to another user's server, which cannot run this user's compiler.
-    export SCCACHE_SERVER_PORT=${SCCACHE_SERVER_PORT:-$((4226 + UID % 1000))}
-    # The server stays after us: nothing of ours, least of all our output, may be open in it.
-    if setsid sccache --start-server </dev/null >/dev/null 2>&1 3>&- 9>&-; then started_cache=yes; fi
-    if timeout 30 sccache --show-stats >/dev/null 2>&1; then
-        # The cc crate applies it to C and C++ too. Setting CC would invalidate earlier builds.
-        export RUSTC_WRAPPER=sccache
-    else
-        say "no compiler cache: sccache failed to start"
-        unset SCCACHE_DIR SCCACHE_CACHE_SIZE SCCACHE_IDLE_TIMEOUT
-    fi
-}
-
 # Cargo, and the compilers that it starts, build for $architecture.
 use_cross_compiler() {
     [ -n "$cross" ] || return 0
@@ -98,17 +78,25 @@ use_cross_compiler() {
 
 # Chooses the RocksDB that the node is linked with. Either is ready sooner than the crate's own build.
 use_rocksdb() {
-    case ${CRETO_ROCKSDB:-tuned} in
-        tuned) ;;
-        prebuilt)
-            if [ -z "$cross" ] && ROCKSDB_LIB_DIR=$(scripts/build/prebuilt-rocksdb); then
-                export ROCKSDB_LIB_DIR && unset ROCKSDB_STATIC && return
-            fi
-            ;;
-        *) die "CRETO_ROCKSDB is '$CRETO_ROCKSDB'; set it to tuned or prebuilt" ;;
-    esac
-    ROCKSDB_LIB_DIR=$(scripts/build/rocksdb) || die "RocksDB could not be compiled"
-    export ROCKSDB_LIB_DIR ROCKSDB_STATIC=1
+    local wanted=${CRETO_ROCKSDB:-tuned}
+    [[ $wanted =~ ^(tuned|prebuilt)$ ]] || die "CRETO_ROCKSDB is '$wanted'; set it to tuned or prebuilt"
+    [ -z "$cross" ] || wanted=tuned
+    if [ "$wanted" = prebuilt ] && ROCKSDB_LIB_DIR=$(scripts/build/prebuilt-rocksdb); then
+        unset ROCKSDB_STATIC
+    else
+        ROCKSDB_LIB_DIR=$(scripts/build/rocksdb) || die "RocksDB could not be compiled"
+        export ROCKSDB_STATIC=1
+    fi
+    export ROCKSDB_LIB_DIR
+    [ "$wanted" = tuned ] || share_rocksdb_with_cargo
+}
+
+# Plain cargo shares target/debug with the demo and the tests. With another RocksDB, each would undo
+# the other's build, so .cargo/config.toml includes this file.
+share_rocksdb_with_cargo() {
+    local new=$out/rocksdb.toml.$BASHPID
+    printf '%s\n' '[env]' "ROCKSDB_LIB_DIR = '''$ROCKSDB_LIB_DIR'''" ${ROCKSDB_STATIC:+"ROCKSDB_STATIC = '1'"} >"$new"
+    mv "$new" "$out/rocksdb.toml"
 }
 prefer_prebuilt_rocksdb() { export CRETO_ROCKSDB=${CRETO_ROCKSDB:-prebuilt}; }
 
