@@ -6,8 +6,14 @@ TEST_BINARIES := CRETO_ROCKSDB=$${CRETO_ROCKSDB:-prebuilt} scripts/build/binarie
 TESTS := env -u CRETO_IMAGE_REPOSITORY -u COSIGN_KEY -u COSIGN_PRIVATE_KEY -u COSIGN_PASSWORD scripts/check/tests
 .NOTPARALLEL:
 
-help: ## this list
-	@awk -F ':.*## ' '/^##@/ {printf "\n%s\n", substr($$0, 5)} /^[a-z0-9-]+:.*## / && $$1 != "help" {printf "  make %-20s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
+LIST := /^\#\#@/ {printf "\n%s\n", substr($$0, 5)} /^[a-z0-9-]+:.*\#\# / && $$1 !~ /^help/ {printf "  make %-20s %s\n", $$1, $$2}
+
+help: ## the everyday targets
+	@awk -F ':.*## ' '/^##@/ && groups++ {exit} $(LIST)' $(MAKEFILE_LIST)
+	@printf '\nmake help-all also lists single suites, long checks, benchmarks and the release.\n'
+
+help-all: ## all targets
+	@awk -F ':.*## ' '$(LIST)' $(MAKEFILE_LIST)
 	@printf '\nTimes are for 2 cores, once everything is compiled. docs/how-to/build.md has the details.\n'
 
 ##@ Everyday
@@ -24,25 +30,25 @@ demo-shell: ## a shell in which kubectl, kubectl creto, helm and cretoai reach t
 demo-down: ## remove what the demo left running
 	@scripts/demo/run down
 
-check: ## the quick loop: format, clippy, unit tests
+check: ## the quick loop: lint and test the edited crates, and type-check their dependents; BASE=COMMIT
 	@scripts/check/quick
 
-test: ## the first tier: every crate, both clients, a real chain, backups and released data; needs no root
+test: ## the first tier: every crate, both clients, a real chain behind a gateway, a backup and its restore; needs no root
 	@$(TESTS) first
 
 test-all: ## what CI runs: quick lints, make test, then clippy, more seeds, browser, Kubernetes; needs root and Go
 	@$(TESTS) prepare && $(MAKE) --no-print-directory test && $(TESTS) second
 
-test-release: export CRETO_PROFILE := release
-test-release: export CRETO_ROCKSDB := tuned
-test-release: ## the stages of test-all that run binaries or images, on release binaries, and the demos and make hosts; checks image sizes
-	@$(TESTS) prepare && $(TESTS) first && $(TESTS) second
-
 build: ## the binaries, in target/release, with the tuned RocksDB
 	@scripts/build/binaries
 
+images: ## optimised images, without tests; pushes to CRETO_IMAGE_REPOSITORY and prints the helm command
+	@scripts/build/images shipped
+
 fmt: ## format the Rust code
 	@scripts/cargo fmt --all
+
+##@ Generated files, tools and Docker
 
 crds: ## regenerate the CustomResourceDefinitions
 	@scripts/cargo run -p cretoai-crds --bin crdgen -- --write
@@ -61,7 +67,7 @@ docker-demo-down: ## remove it, with its volumes
 
 ##@ Parts of make test-all
 
-suite: ## one suite of either tier; NAME=rust, clients, released, anchors, slow, doctests, lint, simulator, browser, robustness, packages, kubernetes, docker or demos
+suite: ## one suite of either tier; NAME=rust, clients, readme, released, anchors, slow, exhaustive, doctests, lint, simulator, browser, robustness, packages, kubernetes, docker or demos
 	@$(TESTS) $(NAME)
 
 lint: ## all static checks: Rust, Python, shell, licences, charts, alerts, docs
@@ -215,8 +221,10 @@ fleet: ## the operator with 500 idle clusters (6 min)
 
 ##@ Release
 
-images: ## optimised images, without tests; pushes to CRETO_IMAGE_REPOSITORY and prints the helm command
-	@scripts/build/images shipped
+test-release: export CRETO_PROFILE := release
+test-release: export CRETO_ROCKSDB := tuned
+test-release: ## the stages of test-all that run binaries or images, on release binaries, and the demos and make hosts; checks image sizes
+	@$(TESTS) prepare && $(TESTS) first && $(TESTS) second
 
 plugin: ## kubectl creto with a krew manifest, in target/krew
 	@scripts/build/binaries shipped && scripts/release/plugin

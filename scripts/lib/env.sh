@@ -59,9 +59,6 @@ venv_python() {
     return 1
 }
 
-# Prints the nextest filterset of the Rust tests that `make test` leaves out.
-second_tier_filter() { grep -vE '^(#|$)' .config/second-tier.txt | sed 's/.*/(&)/' | paste -sd '|'; }
-
 # Without a package, SeaweedFS would need Go, so moto takes its place.
 install_s3_server() (
     ! scripts/build/tools --prebuilt weed || exit 0

@@ -12,8 +12,8 @@ pytest_tests() { grep -E '^[0-9]+ [a-z]+.* in [0-9.]+s' "$1" | tail -1 | awk '{f
 scenarios() { sed -n 's/^\([0-9]*\) passed, \([0-9]*\) failed$/\1 \2/p' "$1" | tail -1 | awk '{print; found=1} END {if (!found) print 0, 1}'; }
 suites() { awk '/^[0-9]+ passed, [0-9]+ failed$/ {p += $1; f += $3} END {print p+0, (p+f ? f+0 : 1)}' "$1"; }
 
-# Prints the CPU seconds that the host has spent since it booted.
-host_cpu() { awk -v hz="$(getconf CLK_TCK)" '{print int(($2 + $3 + $4 + $7 + $8) / hz); exit}' /proc/stat; }
+# Prints the CPU seconds that the host has left idle since it booted.
+host_idle() { awk -v hz="$(getconf CLK_TCK)" '{print int(($5 + $6) / hz); exit}' /proc/stat; }
 
 # Reports once a minute that a silent stage still runs.
 pulse_of() { # LOG NAME
@@ -26,7 +26,7 @@ pulse_of() { # LOG NAME
     done
 }
 
-record() { # NAME ELAPSED CPU HOST-CPU PASSED FAILED RESULT
+record() { # NAME ELAPSED CPU HOST-IDLE PASSED FAILED RESULT
     printf '%s\t%s\t%s\t%s\t%s\t%s\t%s\n' "$@" >>"$logs/results.tsv"
 }
 
@@ -42,7 +42,7 @@ stage() { # NAME COUNT-FUNCTION COMMAND...
     heading "$name (after $(as_duration $SECONDS))"
     : >"$log"
     pulse_of "$log" "$name" &
-    pulse=$! host=$(host_cpu)
+    pulse=$! host=$(host_idle)
     { time "$@" 2>&1 </dev/null; } 2>"$log.time" | tee "$log"
     code=${PIPESTATUS[0]}
     kill "$pulse" 2>/dev/null
@@ -53,7 +53,7 @@ stage() { # NAME COUNT-FUNCTION COMMAND...
     # A stage that fails without a failed test, such as a build or a lint, counts as one failure.
     [ "$code" = 0 ] || [ "$bad" != 0 ] || bad=1
     [ "$bad" = 0 ] || result="FAILED (exit $code; ${log#"$PWD"/})"
-    record "$name" "$elapsed" $(((10#${user/./} + 10#${system/./} + 5) / 10)) $(($(host_cpu) - host)) "$good" "$bad" "$result"
+    record "$name" "$elapsed" $(((10#${user/./} + 10#${system/./} + 5) / 10)) $(($(host_idle) - host)) "$good" "$bad" "$result"
     [ "$bad" = 0 ]
 }
 
@@ -105,6 +105,9 @@ slowest_tests() {
     cat "$logs"/*.xml 2>/dev/null | grep -oE '<testcase [^>]*' |
         sed -E 's/.* name="([^"]*)".* time="([^"]*)".*/\2 \1/' | sort -rn |
         awk 'NR <= 20 {time = $1; $1 = ""; printf "%7.1f s %s\n", time, $0}'
+    [ -e "$logs/rust.cpu" ] || return 0
+    heading "Rust tests of the first tier with over 5 s of CPU time, which belong in the second"
+    awk '$1 + $2 > 5 {printf "%7.1f s  %s %s\n", $1 + $2, $4, $5}' "$logs/rust.cpu" | sort -rn
 }
 
 # Prints the table of stages, the causes of failures, and "N passed, N failed".
@@ -112,7 +115,7 @@ summary() { # TITLE
     local passed failed
     heading "$1 took $(as_duration $SECONDS)"
     awk -F '\t' 'function time(s) {return sprintf("%d:%02d", s / 60, s % 60)}
-        BEGIN {row = "%-22s %8s %7s %9s %7s %7s  %s\n"; printf row, "stage", "elapsed", "CPU", "host CPU", "passed", "failed", "result"}
+        BEGIN {row = "%-22s %8s %7s %9s %7s %7s  %s\n"; printf row, "stage", "elapsed", "CPU", "host idle", "passed", "failed", "result"}
         {printf row, $1, time($2), time($3), time($4), $5, $6, $7}' "$logs/results.tsv"
     read -r passed failed < <(awk -F '\t' '{p += $5; f += $6} END {print p+0, f+0}' "$logs/results.tsv")
     if [ "$failed" != 0 ]; then

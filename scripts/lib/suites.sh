@@ -10,16 +10,15 @@ test_build=(--workspace --features external-tools --color never ${CI:+--locked})
 
 suite-rust() {
     [ "$profile" = dev ] || return 0
-    local excluded install=install_s3_server
-    excluded=$(second_tier_filter)
+    local selected="default()" install=install_s3_server
     if ! scripts/build/tools --prebuilt weed && ! has_python; then
         not_tested "backups to an S3 server" "$NO_PYTHON"
-        excluded+=" | (package(cretoai-node) & test(/^backup::/))" install=true
+        selected+=" - (package(cretoai-node) & test(/^backup::/))" install=true
     fi
     stage "S3 server" no_tests "$install" &&
         stage "nextest" no_tests scripts/build/tools cargo-nextest &&
         stage "build tests" no_tests "$CARGO" nextest run --no-run "${test_build[@]}" &&
-        stage "rust" nextest_tests nextest 1 "not ($excluded)"
+        stage "rust" nextest_tests nextest 1 "$selected"
     stage "generated CRDs" no_tests "$out/$built/crdgen" --check
 }
 
@@ -30,9 +29,12 @@ suite-clients() {
     [ ${#languages[@]} = 0 ] || stage "clients" scenarios scripts/check/clients "${languages[@]}"
 }
 
+suite-readme() { stage "README" scenarios scripts/check/tutorials README.md; }
+
+# The second tier.
+
 suite-released() {
     local markers="not rustdoc"
-    stage "README" scenarios scripts/check/tutorials README.md
     has_python || { not_tested "released data" "$NO_PYTHON" && return; }
     has_node || markers+=" and not javascript"
     stage "compatibility" pytest_tests scripts/check/compatibility -m "$markers"
@@ -43,16 +45,23 @@ suite-anchors() {
     stage "anchors" pytest_tests scripts/check/anchors
 }
 
-# The second tier.
-
 suite-slow() {
     [ "$profile" = dev ] || return 0
     # npm installs Azurite.
     use_node
     stage "servers" no_tests scripts/build/tools azurite-blob cargo-nextest minio turnserver weed
     build_byzantine_node
-    stage "slow rust" nextest_tests nextest 2 "$(second_tier_filter) | test(/_explored$/)"
+    stage "slow rust" nextest_tests nextest 2 "($SECOND_TIER) - ($DETERMINISTIC)"
 }
+
+suite-exhaustive() {
+    source_stage "exhaustive rust" nextest_tests run_nextest idle 2 "($SECOND_TIER) & ($DETERMINISTIC)"
+}
+
+SECOND_TIER='not default() | test(/_explored$/)'
+# These tests only compute. They read no clock and start no server, so a starved one still passes.
+DETERMINISTIC='package(/^cretoai-(archive|consensus.*|erasure.*|roster|types|verify)$/)
+    | binary_id(cretoai-backup::sim) | (package(cretoai-operator) & test(/^cluster::plan::/))'
 
 suite-doctests() { source_stage "doctests" doc_tests "$CARGO" test --doc --no-fail-fast "${test_build[@]}"; }
 
@@ -61,7 +70,7 @@ suite-lint() {
     suite-slow-lint
 }
 
-# `make test-all` has run the quick lints before it compiled anything.
+# `make test-all` has run the quick lints before the first tier.
 suite-slow-lint() {
     local check
     for check in monitoring manual clippy fuzz-targets; do
@@ -159,10 +168,15 @@ build_byzantine_node() {
 
 # Many tests wait for timers and servers, so two share each CPU.
 nextest() { # TIER FILTER
-    local status report=$out/nextest/tier/junit.xml
+    NEXTEST_TEST_THREADS=$((2 * $(nproc))) run_nextest tier "$1" "$2" scripts/lib/with-s3
+}
+
+run_nextest() { # PROFILE TIER FILTER [WRAPPER]
+    local status report=$out/nextest/$1/junit.xml host
+    host=$(rustc --print host-tuple | tr 'a-z-' 'A-Z_')
     rm -f "$report"
-    CRETO_TIER=$1 scripts/lib/with-s3 "$CARGO" nextest run --profile tier --filterset "$2" \
-        --test-threads $((2 * $(nproc))) "${test_build[@]}"
+    env CRETO_TIER="$2" CRETO_CPU_REPORT="$CRETO_JUNIT.cpu" "CARGO_TARGET_${host}_RUNNER=scripts/lib/cpu-time" \
+        "${@:4}" "$CARGO" nextest run --profile "$1" --ignore-default-filter --filterset "$3" "${test_build[@]}"
     status=$?
     mv "$report" "$CRETO_JUNIT.xml"
     return $status
