@@ -81,8 +81,8 @@ pub async fn up() -> Result<()> {
         milliseconds(percentile(&before, 100.0))
     );
 
-    lose_the_leader(&settings, &cluster, &door, &survivor).await?;
     audit_trail(&settings, &door).await?;
+    lose_the_leader(&settings, &cluster, &door, &survivor).await?;
     drop(door);
     finish(&settings).await
 }

@@ -60,8 +60,8 @@ use_alertmanager() {
 # Refuses a machine that cannot make images.
 check_images() {
     [ "$(id -u)" = 0 ] || die "building images requires root: use sudo -E env \"PATH=\$PATH\" make, or build them with docker as described in images/Containerfile"
-    [ -n "${CRETO_IMAGE_BASE-}" ] || grep -qx 'ID=debian' /etc/os-release ||
-        die "the base image is built from Debian packages, and this host is not Debian: set CRETO_IMAGE_BASE=gcr.io/distroless/cc-debian13"
+    # Only a Debian host can build the base image from its own packages.
+    grep -qx 'ID=debian' /etc/os-release || export CRETO_IMAGE_BASE=${CRETO_IMAGE_BASE:-gcr.io/distroless/cc-debian13}
     command -v buildah >/dev/null || require_packages buildah
     [ -n "${CRETO_IMAGE_BASE-}" ] || require_packages mmdebstrap
 }
