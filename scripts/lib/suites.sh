@@ -60,7 +60,7 @@ suite-exhaustive() {
 
 SECOND_TIER='not default() | test(/_explored$/)'
 # These tests only compute. They read no clock and start no server, so a starved one still passes.
-DETERMINISTIC='package(/^cretoai-(archive|consensus.*|erasure.*|roster|types|verify)$/)
+DETERMINISTIC='package(/^cretoai-(archive|consensus.*|roster|types|verify)$/)
     | binary_id(cretoai-backup::sim) | (package(cretoai-operator) & test(/^cluster::plan::/))'
 
 suite-doctests() { source_stage "doctests" doc_tests "$CARGO" test --doc --no-fail-fast "${test_build[@]}"; }
