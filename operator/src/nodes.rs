@@ -5,6 +5,7 @@ use async_trait::async_trait;
 use cretoai_client::{Credentials, Server};
 use cretoai_control::{
     api::{Attestation, NodeStatus},
+    archive::ArchiveClient,
     client::{ControlClient, ControlError},
     keys::SecretKey,
     report::NodeReport,
@@ -126,6 +127,11 @@ pub trait Connector: Send + Sync {
     /// If the key cannot be used.
     fn connect(&self, control: &SecretKey) -> Result<Arc<dyn NodeClient>, NodeError>;
 
+    /// Returns a client for the archive of the node at `address`, which must prove the key `node`
+    /// if one is given.
+    fn archive(&self, control: SecretKey, address: SocketAddr, node: Option<Hash>)
+    -> ArchiveClient;
+
     /// Reads `path` from the status port of a gateway, archiver or history reader. Returns `None`
     /// if its image has no such route.
     async fn pod_status(&self, ip: IpAddr, path: &str) -> anyhow::Result<Option<Value>>;
@@ -146,6 +152,18 @@ impl Connector for Network {
 
     fn connect(&self, control: &SecretKey) -> Result<Arc<dyn NodeClient>, NodeError> {
         Ok(Arc::new(ControlClient::new(control)?))
+    }
+
+    fn archive(
+        &self,
+        control: SecretKey,
+        address: SocketAddr,
+        node: Option<Hash>,
+    ) -> ArchiveClient {
+        match node {
+            Some(node) => ArchiveClient::new(control, address, node),
+            None => ArchiveClient::unpinned(control, address),
+        }
     }
 }
 

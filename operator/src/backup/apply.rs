@@ -110,7 +110,7 @@ async fn open_archive(
         let node = source.pod.clone();
         let key =
             source.key.parse().map_err(|error| format!("{node} has no fingerprint: {error}"))?;
-        let archive = ArchiveClient::new(control.clone(), source.address, key);
+        let archive = context.connector.archive(control.clone(), source.address, Some(key));
         let opened_at = context.clock.now();
         match archive.open(reader.public_key().fingerprint()).await {
             Ok(()) => return Ok((source, archive, opened_at)),

@@ -11,7 +11,7 @@ use crate::{
     job::ObservedJob,
     resources::backup::jobs::{OF, label},
 };
-use cretoai_control::{api::NodeStatus, archive::ArchiveClient};
+use cretoai_control::api::NodeStatus;
 use cretoai_crds::{CretoBackup, CretoCluster};
 use k8s_openapi::{
     api::{batch::v1::Job, core::v1::Pod},
@@ -103,7 +103,8 @@ pub(super) async fn upload_progress(
 ) -> Option<String> {
     let (seen, nodes) = chain(context, cluster).await.ok()?;
     let (address, status) = nodes.iter().find(|(_, status)| status.name == node)?;
-    let archive = ArchiveClient::new(seen.control?, *address, status.key_fingerprint.parse().ok()?);
+    let key = status.key_fingerprint.parse().ok()?;
+    let archive = context.connector.archive(seen.control?, *address, Some(key));
     let read = archive.progress().await.ok().filter(|read| read.sequence > 0)?;
     Some(format!("has read {} of {} sequences", read.sequence, read.end))
 }

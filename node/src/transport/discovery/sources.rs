@@ -18,7 +18,7 @@ use cretoai_control::keys::SecretKey;
 use cretoai_types::{ADDRESS_RECORD_MS, Hash, MAX_ADDRESSES, TaggedHasher};
 use futures::{FutureExt, StreamExt};
 use mainline::{Dht, Id, async_dht::AsyncDht};
-use mdns_sd::{ResolvedService, ServiceDaemon, ServiceEvent, ServiceInfo};
+use mdns_sd::{IfKind, ResolvedService, ServiceDaemon, ServiceEvent, ServiceInfo};
 use rand::seq::SliceRandom;
 use std::{
     collections::BTreeMap,
@@ -188,6 +188,16 @@ impl Drop for Responder {
     }
 }
 
+/// Returns the interfaces on which a socket that is bound to `address` listens.
+fn interfaces_of(address: IpAddr) -> IfKind {
+    match address {
+        _ if address.is_unspecified() => IfKind::All,
+        // The interface lists only 127.0.0.1, but receives for all of 127.0.0.0/8.
+        IpAddr::V4(address) if address.is_loopback() => IfKind::LoopbackV4,
+        _ => IfKind::Addr(address),
+    }
+}
+
 async fn multicast(
     shared: &Shared,
     chain_id: Hash,
@@ -195,6 +205,9 @@ async fn multicast(
     local: SocketAddr,
 ) -> Result<(), mdns_sd::Error> {
     let responder = Responder(ServiceDaemon::new()?);
+    // A node that listens on one address has no business on the machine's other networks.
+    responder.0.disable_interface(IfKind::All)?;
+    responder.0.enable_interface(interfaces_of(local.ip()))?;
     let name = name_of(&key);
     let chain = chain_id.to_string();
     let addresses: Vec<IpAddr> = own_addresses(local).iter().map(SocketAddr::ip).collect();

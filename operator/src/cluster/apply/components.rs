@@ -12,7 +12,7 @@ use crate::{
         validate::{Cluster, control_address},
     },
     failure::Failure,
-    nodes::ANSWER_LIMIT,
+    nodes::{ANSWER_LIMIT, Connector},
 };
 use anyhow::{Context, Result, anyhow, ensure};
 use cretoai_control::{
@@ -116,6 +116,7 @@ async fn write_secret(
 /// Makes the other writes.
 pub(crate) async fn apply(
     client: &Client,
+    connector: &dyn Connector,
     clock: &Clock,
     cluster: &Cluster,
     snapshot: &Snapshot,
@@ -128,7 +129,7 @@ pub(crate) async fn apply(
         }
         let is_schedule = component == Component::Schedule;
         let is_apply = matches!(write, Write::Apply { .. });
-        match execute(client, clock, cluster, snapshot, write, &mut applied).await {
+        match execute(client, connector, clock, cluster, snapshot, write, &mut applied).await {
             Ok(()) => applied.changed_schedule |= is_schedule && is_apply,
             Err(error) => {
                 let (namespace, cluster) = (&cluster.names.namespace, &cluster.names.cluster);
@@ -145,13 +146,14 @@ pub(crate) async fn apply(
 
 async fn execute(
     client: &Client,
+    connector: &dyn Connector,
     clock: &Clock,
     cluster: &Cluster,
     snapshot: &Snapshot,
     write: Write,
     applied: &mut Applied,
 ) -> Result<()> {
-    let (namespace, nodes) = (&cluster.names.namespace, || nodes(cluster, snapshot));
+    let (namespace, nodes) = (&cluster.names.namespace, || nodes(connector, cluster, snapshot));
     match write {
         Write::Apply { wanted, live } => {
             let notice = put(client, namespace, &wanted, live.as_ref()).await.map_err(classify)?;
@@ -186,11 +188,11 @@ async fn execute(
     Ok(())
 }
 
-fn nodes(cluster: &Cluster, snapshot: &Snapshot) -> Result<Nodes> {
+fn nodes(connector: &dyn Connector, cluster: &Cluster, snapshot: &Snapshot) -> Result<Nodes> {
     let name = cluster.names.control_key();
     let (_, key) = read_key(snapshot.secret(&name)?, &cluster.uid);
     let key = key.with_context(|| format!("Secret {name} with the control key is not usable"))?;
-    let client = |ip| ArchiveClient::unpinned(key.clone(), control_address(ip));
+    let client = |ip| connector.archive(key.clone(), control_address(ip), None);
     let pods = snapshot.pods(&cluster.names.selector())?.into_iter();
     Ok(pods.filter_map(|pod| Some((pod.name_any(), client(running_ip(pod)?)))).collect())
 }

@@ -7,12 +7,13 @@ use crate::{
         plan::restore::{Pending, RestoreStep},
         snapshot::RestoreSnapshot,
     },
+    nodes::Connector,
 };
-use cretoai_control::archive::ArchiveClient;
 use kube::{Api, Client};
 
 pub(crate) async fn apply(
     client: &Client,
+    connector: &dyn Connector,
     seen: &Observation,
     snapshot: &RestoreSnapshot,
     step: RestoreStep,
@@ -28,7 +29,7 @@ pub(crate) async fn apply(
             let control =
                 seen.control.as_ref().ok_or_else(|| Pending::ControlKey(names.control_key()))?;
             for (node, key) in &snapshot.nodes {
-                let archive = ArchiveClient::new(control.clone(), node.address, *key);
+                let archive = connector.archive(control.clone(), node.address, Some(*key));
                 let opened = archive.open_restore(writer, chain_id).await;
                 opened.map_err(|source| Pending::Node { pod: node.pod.clone(), source })?;
             }

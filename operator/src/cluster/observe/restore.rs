@@ -3,9 +3,9 @@
 use super::{Observation, jobs};
 use crate::{
     cluster::{snapshot::RestoreSnapshot, validate::control_address, view::Report},
+    nodes::Connector,
     resources::backup::jobs::{Source, restore_name},
 };
-use cretoai_control::archive::ArchiveClient;
 use futures::future::join_all;
 use k8s_openapi::jiff::Timestamp;
 use kube::{Api, Client};
@@ -13,6 +13,7 @@ use kube::{Api, Client};
 /// A restore starts only once all nodes are attested.
 pub(crate) async fn observe(
     client: &Client,
+    connector: &dyn Connector,
     seen: &Observation,
     now: Timestamp,
 ) -> kube::Result<RestoreSnapshot> {
@@ -23,7 +24,7 @@ pub(crate) async fn observe(
         Some((Source { pod: pod.name.clone(), address, key: key.to_string() }, key))
     }));
     let requests = Vec::from_iter(nodes.iter().map(|(node, key)| async {
-        ArchiveClient::new(seen.control.clone()?, node.address, *key).restored().await.ok()
+        connector.archive(seen.control.clone()?, node.address, Some(*key)).restored().await.ok()
     }));
     let (names, responses) = (&seen.view.cluster.names, join_all(requests).await);
     let name = restore_name(&names.cluster);

@@ -40,7 +40,7 @@ pub(crate) async fn reconcile(
         planned = plan(cluster, settings, status, &snapshot);
     }
     let Plan { assessment, writes, .. } = planned;
-    let applied = apply(client, clock, cluster, &snapshot, writes).await;
+    let applied = apply(client, connector.as_ref(), clock, cluster, &snapshot, writes).await;
 
     let outcome = Outcome { assessment: &assessment, applied: &applied };
     checks.of(&cluster.uid, |last| {

@@ -411,10 +411,11 @@ async fn reconcile_restore(
     now: Timestamp,
 ) -> Result<restore::Complete, restore::Pending> {
     let target = restore::target(&seen.view, recovery)?;
-    let observed = observe::restore::observe(&context.client, seen, now).await?;
+    let connector = context.connector.as_ref();
+    let observed = observe::restore::observe(&context.client, connector, seen, now).await?;
     let (steps, result) = restore::plan(&seen.view.cluster, &context.settings, &target, &observed);
     for step in steps {
-        apply::restore::apply(&context.client, seen, &observed, step).await?;
+        apply::restore::apply(&context.client, connector, seen, &observed, step).await?;
     }
     result
 }

@@ -333,8 +333,6 @@ fn start_pod(server: &Shared, ordinal: usize) {
         },
         "status": {
             "phase": "Running",
-            // Requests about the archive bypass the mocked connector. TCP refuses a multicast
-            // address at once, so they never reach the network of whoever runs the tests.
             "podIP": format!("233.252.0.{ordinal}"),
             "conditions": [
                 {"type": "Ready", "status": "True", "lastTransitionTime": "2020-01-01T00:00:00Z"},

@@ -142,6 +142,15 @@ async fn a_panic_costs_one_pass_and_not_the_operator() {
             Ok(None)
         }
 
+        fn archive(
+            &self,
+            control: SecretKey,
+            address: std::net::SocketAddr,
+            node: Option<cretoai_types::Hash>,
+        ) -> cretoai_control::archive::ArchiveClient {
+            Nodes::new().archive(control, address, node)
+        }
+
         fn connect(&self, _control: &SecretKey) -> Result<Arc<dyn NodeClient>, NodeError> {
             panic!("an answer that nobody thought of")
         }

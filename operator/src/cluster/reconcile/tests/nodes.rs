@@ -5,6 +5,7 @@ use crate::nodes::{Connector, Contact, NodeClient, NodeError};
 use async_trait::async_trait;
 use cretoai_control::{
     api::{Attestation, NodeStatus, Preflight, Role, encode_base64},
+    archive::ArchiveClient,
     client::ControlError,
     keys::{MlDsa87, SecretKey},
     report::{NodeReport, StorageStatus},
@@ -181,6 +182,11 @@ impl Nodes {
 impl Connector for Nodes {
     async fn pod_status(&self, _: std::net::IpAddr, path: &str) -> anyhow::Result<Option<Value>> {
         Ok(self.pod_reports.lock().unwrap().get(path).cloned())
+    }
+
+    /// These nodes have no archive. Nothing can listen on port 0, so every request is refused.
+    fn archive(&self, control: SecretKey, _: SocketAddr, _: Option<Hash>) -> ArchiveClient {
+        ArchiveClient::unpinned(control, SocketAddr::from(([127, 0, 0, 1], 0)))
     }
 
     fn connect(&self, _control: &SecretKey) -> Result<Arc<dyn NodeClient>, NodeError> {
