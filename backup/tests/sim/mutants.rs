@@ -108,9 +108,19 @@ fn catches(guard: Guard, focus: &[Fault], seed: u64) -> bool {
 }
 
 #[test]
-fn each_planted_breakage_is_caught() {
+fn each_planted_breakage_is_caught_in_even_rows() {
+    assert_caught(MUTANTS.iter().copied().step_by(2));
+}
+
+#[test]
+fn each_planted_breakage_is_caught_in_odd_rows() {
+    assert_caught(MUTANTS.iter().copied().skip(1).step_by(2));
+}
+
+/// The mutants are divided between tests, so that they use more than one CPU.
+fn assert_caught(mutants: impl Iterator<Item = (Guard, &'static [Fault], u64)>) {
     let mut survivors = Vec::new();
-    for &(guard, focus, listed) in MUTANTS {
+    for (guard, focus, listed) in mutants {
         match (listed..=listed + SPARE_SEEDS).find(|seed| catches(guard, focus, *seed)) {
             Some(seed) if seed == listed => {}
             Some(seed) => println!("{guard:?}: list seed {seed} instead of {listed} to save time"),

@@ -24,7 +24,7 @@ use std::net::{IpAddr, SocketAddr, SocketAddrV4};
 pub use crate::schedule::{cron as schedule, never_fires as never_comes};
 
 /// Settings of the operator itself, from its installation.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Settings {
     /// Image of the node for clusters that name none.
     pub node_image: String,

@@ -13,6 +13,8 @@ mod monitoring;
 mod network;
 pub(crate) mod parts;
 mod pod;
+#[cfg(test)]
+mod render_cache;
 mod route;
 mod workload;
 
@@ -168,6 +170,12 @@ pub fn optional(cluster: &Cluster) -> [(Key, bool); 4] {
 /// ones are among them if the spec asks for them.
 #[must_use]
 pub fn all(blueprint: &Blueprint<'_>) -> Vec<Wanted> {
+    #[cfg(test)]
+    let render = |blueprint| render_cache::get_or_render(blueprint, render);
+    render(blueprint)
+}
+
+fn render(blueprint: &Blueprint<'_>) -> Vec<Wanted> {
     let mut objects = vec![
         (Kind::ServiceAccount, json!(workload::service_account(blueprint))),
         (Kind::ConfigMap, json!(config::config_map(blueprint))),
