@@ -322,9 +322,10 @@ struct VerifyArguments {
     /// The chain hash at which it must end.
     #[arg(long, value_name = "HASH")]
     chain_hash: Option<Hash>,
-    /// Replay only new records, and re-read each older object once in this period, such as 168h.
+    /// Replay only new records, and re-read each older object once in this period, such as 7d.
     /// The default replays everything.
     #[arg(long, env = "CRETO_BACKUP_REREAD_WITHIN", value_name = "DURATION")]
+    #[arg(value_parser = cretoai_args::duration::signed)]
     reread_within: Option<SignedDuration>,
     /// The most MiB of older objects to re-read. The result reports the rest as `rereadOverdue`.
     #[arg(long, env = "CRETO_BACKUP_REREAD_LIMIT", value_name = "MIB", requires = "reread_within")]
@@ -366,8 +367,9 @@ struct Keep {
     /// The number of verified backups to keep.
     #[arg(long, value_name = "COUNT", help_heading = "Retention")]
     keep: Option<usize>,
-    /// The age up to which verified backups are kept, such as 720h.
+    /// The age up to which verified backups are kept, such as 30d.
     #[arg(long, value_name = "DURATION", help_heading = "Retention")]
+    #[arg(value_parser = cretoai_args::duration::signed)]
     max_age: Option<SignedDuration>,
 }
 
@@ -514,10 +516,7 @@ async fn run(command: Command) -> Result<Value> {
 async fn list(bucket: &Bucket, chain: Option<Hash>) -> Result<Value> {
     let chains = match chain {
         Some(chain) => vec![chain],
-        None => {
-            let store = bucket.open_with(&Environment::of_process())?;
-            Repository::chains(&*store, &bucket.bucket, &bucket.prefix).await?
-        }
+        None => bucket.chains(&Environment::of_process()).await?,
     };
     let mut all = Vec::new();
     for chain in chains {
@@ -552,8 +551,15 @@ async fn list(bucket: &Bucket, chain: Option<Hash>) -> Result<Value> {
     Ok(Value::Array(all))
 }
 
+/// Every command with a [`Place`] accepts the flags about other chains, but only those that hand
+/// out the content of entries look at these chains.
+fn is_ignored(command: &[&str], flag: &str) -> bool {
+    matches!(flag, "related-chain" | "unrelated-chain" | "abandoned-chain")
+        && !matches!(command, ["restore" | "extract" | "bundle" | "serve" | "export"])
+}
+
 fn main() -> ExitCode {
-    let arguments = Arguments::parse();
+    let arguments = cretoai_args::parse(&cretoai_args::programs::BACKUP, is_ignored);
     match threads::runtime().build().context("starting the runtime") {
         Ok(runtime) => runtime.block_on(run_and_report(arguments)),
         Err(error) => logging::ended(Err(error)),

@@ -2,6 +2,7 @@
 
 use crate::{read, remembered};
 use anyhow::{Context, Result, ensure};
+pub(crate) use cretoai_args::duration::parse as parse_duration;
 use cretoai_control::clock::unix_ms;
 use cretoai_types::Topic;
 use cretoai_verify::{
@@ -9,7 +10,6 @@ use cretoai_verify::{
     audit::Evidence,
     extract::parse_time,
 };
-use jiff::SignedDuration;
 use std::{
     fmt,
     fs::File,
@@ -57,11 +57,6 @@ pub(crate) struct Flags {
     /// The end that its period must have.
     #[arg(long, value_name = "TIME", value_parser = parse_time, allow_hyphen_values = true)]
     pub(crate) until: Option<u64>,
-}
-
-pub(crate) fn parse_duration(text: &str) -> Result<Duration, &'static str> {
-    let duration = text.trim().parse::<SignedDuration>().ok().and_then(|it| it.try_into().ok());
-    duration.ok_or("use a duration such as 30s, 15m or 24h")
 }
 
 /// What earlier runs verified.

@@ -69,7 +69,7 @@ struct Arguments {
     #[arg(long, short, global = true, value_enum, default_value_t = Output::Human)]
     #[arg(help_heading = "Global options")]
     output: Output,
-    #[command(flatten, next_help_heading = "Connection (not used by verify)")]
+    #[command(flatten, next_help_heading = "Connection")]
     connection: connection::Flags,
     #[command(subcommand)]
     verb: Verb,
@@ -224,10 +224,24 @@ impl std::str::FromStr for Key {
     }
 }
 
+/// The commands that work offline ignore the flags of the connection.
+fn is_ignored(command: &[&str], flag: &str) -> bool {
+    let is_offline = match command {
+        ["audit", step] => !matches!(*step, "bundle" | "watch"),
+        _ => matches!(command, ["verify" | "fields" | "completion"]),
+    };
+    match flag {
+        "server" | "token" | "token-file" | "ca" | "cert" | "cert-key" => is_offline,
+        "home" => is_offline && command != ["verify"],
+        "output" => command == ["completion"],
+        _ => false,
+    }
+}
+
 // Connections run on the worker, so a page can arrive while the previous one is printed.
 #[tokio::main(worker_threads = 1)]
 async fn main() -> ExitCode {
-    let arguments = Arguments::parse();
+    let arguments: Arguments = cretoai_args::parse(&cretoai_args::programs::CLI, is_ignored);
     match run(&arguments).await {
         Ok(()) => ExitCode::SUCCESS,
         // A reader that closed the pipe has read enough.

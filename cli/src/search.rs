@@ -15,7 +15,6 @@ use cretoai_entry::Cursor;
 use cretoai_search::{Table, TableFormat};
 use cretoai_verify::{extract::parse_time, time::parse_at};
 use export::Exporter;
-use jiff::{Span, SpanRelativeTo};
 use output::{columns, human_line, incomplete_line, printable, table_row, time};
 use progress::Progress;
 use std::{io::Write, time::Duration};
@@ -114,10 +113,8 @@ struct Selection {
 }
 
 fn duration(text: &str) -> Result<Duration, &'static str> {
-    let span = text.parse::<Span>().ok();
-    let signed = span.and_then(|span| span.to_duration(SpanRelativeTo::days_are_24_hours()).ok());
-    let duration = signed.and_then(|signed| Duration::try_from(signed).ok());
-    duration
+    cretoai_args::duration::parse(text)
+        .ok()
         .filter(|it| it.as_secs() > 0)
         .ok_or("use a second or more, such as 30s, 15m, 1h, 1d or 1w")
 }

@@ -30,21 +30,21 @@ for (const [name, value] of Object.entries(await import("./src/index.js"))) {
 """
 
 
-def help_screens(binaries: Path, words: list[str]) -> Iterator[tuple[str, str]]:
+def help_screens(binaries: Path, words: list[str], flag: str = "-h") -> Iterator[tuple[str, str]]:
     """The name and the help of a command, and of all commands below it."""
     # With a terminal on any of the three streams, the help would wrap to its width.
     text = subprocess.check_output(
-        [str(binaries / words[0]), *words[1:], "-h"],
+        [str(binaries / words[0]), *words[1:], flag],
         stdin=subprocess.DEVNULL,
         stderr=subprocess.STDOUT,
         env={"COLUMNS": "100"},
         text=True,
     )
     yield " ".join(words), text
-    commands = text.partition("Commands:\n")[2].partition("\n\n")[0]
+    commands = "".join(re.findall(r"^(?:\w+ c|C)ommands:\n((?:.+\n)+)", text, re.MULTILINE))
     for command in re.findall(r"^  ([\w-]+)", commands, re.MULTILINE):
         if command != "help":
-            yield from help_screens(binaries, [*words, command])
+            yield from help_screens(binaries, [*words, command], flag)
 
 
 def command_line(name: str, text: str) -> Iterator[str]:
@@ -52,6 +52,8 @@ def command_line(name: str, text: str) -> Iterator[str]:
     for short, flag in re.findall(r"^ {2,6}(?:(-\w), )?(--[\w-]+)", text, re.MULTILINE):
         yield from (f"flag {name} {each}" for each in (short, flag) if each)
     yield from (f"variable {name} {each}" for each in re.findall(r"\[env:\s+(\w+)", text))
+    for each in text.partition("Accepted without effect:")[2].partition("\n\n")[0].split():
+        yield f"variable {name} {each[1:]}" if each[0] == "$" else f"flag {name} {each}"
 
 
 def fields(schema: dict[str, Any], path: str) -> Iterator[str]:
@@ -182,7 +184,7 @@ def rust_crates(rustdoc: Path) -> set[str]:
 
 def others(source: Path, binaries: Path) -> set[str]:
     """All but those of Rust and JavaScript."""
-    screens = (screen for program in PROGRAMS for screen in help_screens(binaries, [program]))
+    screens = (screen for name in PROGRAMS for screen in help_screens(binaries, [name], "--help"))
     return {
         *(line for screen in screens for line in command_line(*screen)),
         *http_api(source),

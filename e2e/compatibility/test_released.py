@@ -120,6 +120,26 @@ def test_stored_backup_imports_and_replays(programs, saved, tmp_path):
     assert verified["sequence"] == backup["sequence"]
 
 
+@pytest.mark.parametrize("release", since("0.1")[-1:])
+def test_prefix_in_a_bucket_url_is_the_same_place_as_the_flag(programs, saved, tmp_path):
+    backup = json.loads((saved / "backup.json").read_text())
+    chain = f"--chain-id={backup['chainId']}"
+    with programs.bucket(tmp_path / "s3") as bucket:
+
+        def run(command, url, *flags):
+            flags += (f"--bucket={url}", *bucket[2:])
+            return json.loads(programs.run("cretoai-backup", command, *flags))
+
+        run("import", "s3://chains/old", saved / "backup.tar.zst")
+        run("verify", "chains", "--prefix=old", chain, backup["id"])
+        run("copy", "s3://chains/new", "--from-bucket=s3://chains/old", chain)
+        assert run("list", "s3://chains/new") == run("list", "chains", "--prefix=new") != []
+        assert run("ledgers", "s3://chains/new", "--cluster=") == run(
+            "ledgers", "chains", "--prefix=new", "--cluster="
+        )
+        assert run("list", "chains") == []
+
+
 @pytest.mark.parametrize("release", since("0.2"))
 def test_stored_proofs_extracts_and_archive_give_the_same_results(programs, saved, tmp_path):
     reports = json.loads((saved / "reports.json").read_text())

@@ -6,6 +6,7 @@ use crate::{
     merge::{Line, Window, lines, merge},
     seen::CLUSTER,
 };
+use cretoai_args::duration::age;
 use futures::{AsyncBufReadExt, TryStreamExt, future::join_all};
 use k8s_openapi::{
     api::core::v1::Pod,
@@ -41,21 +42,6 @@ pub struct Logs {
     /// The newest lines of each pod, at most so many.
     #[arg(long, value_name = "LINES", default_value_t = 10_000)]
     pub tail: i64,
-}
-
-/// An age such as 15m.
-pub fn age(text: &str) -> Result<SignedDuration, String> {
-    let wrong = || format!("'{text}' is not an age; write a number and s, m, h or d, such as 15m");
-    let unit = text.chars().last().ok_or_else(wrong)?;
-    let seconds = match unit {
-        's' => 1,
-        'm' => 60,
-        'h' => 3_600,
-        'd' => 86_400,
-        _ => return Err(wrong()),
-    };
-    let number = text.strip_suffix(unit).and_then(|number| number.parse::<u32>().ok());
-    number.map(|number| SignedDuration::from_secs(i64::from(number) * seconds)).ok_or_else(wrong)
 }
 
 /// Prints them.
@@ -221,13 +207,4 @@ async fn read(api: Api<Pod>, pod: String, parameters: LogParams, to: mpsc::Sende
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn an_age_has_a_number_and_a_unit() {
-        assert_eq!(age("90s"), Ok(SignedDuration::from_secs(90)));
-        assert_eq!(age("2d"), Ok(SignedDuration::from_secs(172_800)));
-        for wrong in ["", "15", "m", "-5m", "1.5h", "5 m", "5w", "5é"] {
-            assert!(age(wrong).is_err_and(|why| why.contains("such as 15m")), "{wrong}");
-        }
-    }
 }

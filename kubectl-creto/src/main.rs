@@ -154,7 +154,7 @@ async fn main() -> ExitCode {
         let told = complete::answer(Arguments::command(), words).await;
         return ended(print(&told));
     }
-    let arguments = Arguments::parse();
+    let arguments = cretoai_args::parse(&cretoai_args::programs::PLUGIN, |_, _| false);
     ended(run(&arguments).await)
 }
 

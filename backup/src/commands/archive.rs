@@ -9,7 +9,6 @@ use cretoai_backup::{
     archiver::{Addresses, Archiver, serve::serve_with_anchors},
 };
 use cretoai_serve::{Limits, Listener};
-use jiff::SignedDuration;
 use serde_json::{Value, json};
 use std::{net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
 use tokio::signal::unix::{SignalKind, signal};
@@ -63,8 +62,9 @@ pub fn host(text: &str) -> Result<String, &'static str> {
 }
 
 fn max_lag(text: &str) -> Result<Duration, &'static str> {
-    let lag = text.parse::<SignedDuration>().ok().filter(|it| (1..=86_400).contains(&it.as_secs()));
-    lag.map(SignedDuration::unsigned_abs).ok_or("use a duration from 1s to 24h, such as 60s")
+    let lag =
+        cretoai_args::duration::parse(text).ok().filter(|it| (1..=86_400).contains(&it.as_secs()));
+    lag.ok_or("use a duration from 1s to 24h, such as 60s")
 }
 
 pub async fn run(arguments: Arguments) -> Result<Value> {

@@ -18,7 +18,6 @@ use cretoai_verify::{
     audit::{BundleWriter, Evidence},
     extract::{Scope, parse_time},
 };
-use jiff::SignedDuration;
 use serde_json::{Value, json};
 use std::{
     collections::BTreeSet,
@@ -57,9 +56,10 @@ pub struct Arguments {
 }
 
 fn milliseconds(text: &str) -> Result<u64, &'static str> {
-    let duration = text.parse::<SignedDuration>().ok();
-    let milliseconds = duration.and_then(|duration| duration.as_millis().try_into().ok());
-    milliseconds.ok_or("use a duration such as 30s, 15m or 24h")
+    cretoai_args::duration::parse(text)?
+        .as_millis()
+        .try_into()
+        .map_err(|_| "use a shorter duration")
 }
 
 impl Arguments {

@@ -28,6 +28,7 @@ pub struct Arguments {
     until: Option<u64>,
     /// How far the records reach past --until. To verify with anchors, use 21m or more.
     #[arg(long, value_name = "DURATION", default_value = "0s")]
+    #[arg(value_parser = cretoai_args::duration::signed)]
     margin: jiff::SignedDuration,
     /// The file to write. It is not encrypted, even if the backup is.
     #[arg(long, value_name = "FILE")]

@@ -3,6 +3,7 @@
 use crate::Place;
 use anyhow::{Context, Result, ensure};
 use clap::Args;
+use cretoai_args::bucket_url::{BucketUrl, Store};
 use cretoai_backup::{bucket::Bucket, environment::Environment, repository::Repository};
 use std::collections::BTreeMap;
 
@@ -56,11 +57,15 @@ impl Source {
             .filter_map(|(name, value)| Some((name.strip_prefix(PREFIX)?.into(), value.clone())))
             .collect();
         let present = target.bucket.clone();
-        let bucket = self.from_bucket.unwrap_or(present.bucket);
-        let inherited_endpoint = present.endpoint.filter(|_| !bucket.starts_with("file://"));
+        let (present_url, present_prefix) = target.bucket.location()?;
+        let bucket = self.from_bucket.unwrap_or_else(|| present_url.root.to_owned());
+        let url = BucketUrl::parse(&bucket).context("--from-bucket is invalid")?;
+        let prefix =
+            self.from_prefix.unwrap_or_else(|| url.prefix.unwrap_or(present_prefix).to_owned());
+        let inherited_endpoint = present.endpoint.filter(|_| url.store != Store::Directory);
         let mut bucket = Bucket {
             bucket,
-            prefix: self.from_prefix.unwrap_or(present.prefix),
+            prefix,
             endpoint: self.from_endpoint.or(inherited_endpoint).filter(|url| !url.is_empty()),
             region: self.from_region.unwrap_or(present.region),
             ca: self.from_ca.map_or(present.ca, |path| (!path.is_empty()).then(|| path.into())),
@@ -68,14 +73,13 @@ impl Source {
             kms_key: None,
             ..present
         };
-        let place = |bucket: &Bucket| {
-            let prefix = bucket.prefix.trim_matches('/').to_owned();
-            (bucket.bucket.clone(), prefix, bucket.endpoint.clone())
-        };
+        let (url, prefix) = bucket.location()?;
+        let is_same_place = (url.store, url.name) == (present_url.store, present_url.name)
+            && prefix.trim_matches('/') == present_prefix.trim_matches('/')
+            && bucket.endpoint == target.bucket.endpoint;
         let account = own.get(AZURE_ACCOUNT);
         ensure!(
-            place(&bucket) != place(&target.bucket)
-                || (account.is_some() && account != variables.get(AZURE_ACCOUNT)),
+            !is_same_place || (account.is_some() && account != variables.get(AZURE_ACCOUNT)),
             "the source is this destination itself; name the earlier one with --from-bucket, \
              --from-prefix or --from-endpoint"
         );

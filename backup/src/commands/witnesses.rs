@@ -4,7 +4,6 @@ use anyhow::{Context, Result};
 use cretoai_backup::{anchors::Anchorer, repository::Repository};
 use cretoai_types::Hash;
 use cretoai_verify::anchor::Witness;
-use jiff::SignedDuration;
 use std::time::Duration;
 
 const KEY: &str = "CRETO_ANCHOR_KEY";
@@ -32,8 +31,8 @@ pub struct Witnesses {
 
 fn interval(text: &str) -> Result<Duration, &'static str> {
     let interval =
-        text.parse::<SignedDuration>().ok().filter(|it| (1..=180).contains(&it.as_secs()));
-    interval.map(SignedDuration::unsigned_abs).ok_or("use a duration from 1s to 3m")
+        cretoai_args::duration::parse(text).ok().filter(|it| (1..=180).contains(&it.as_secs()));
+    interval.ok_or("use a duration from 1s to 3m")
 }
 
 /// Reads the seed of the log's key from the environment.

@@ -34,6 +34,7 @@ pub struct StatusArguments {
     pub file: Option<PathBuf>,
     /// How long to wait while an order is pending. The exit code is then 1.
     #[arg(long, value_name = "SECONDS", default_value_t = 0)]
+    #[arg(value_parser = cretoai_args::duration::seconds::<u32>)]
     pub timeout: u32,
     /// Print JSON.
     #[arg(long)]

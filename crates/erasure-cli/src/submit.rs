@@ -36,6 +36,7 @@ pub struct OrderArguments {
     pub file: PathBuf,
     /// How long to wait for all validators, readers and the bucket. The exit code is then 1.
     #[arg(long, value_name = "SECONDS", default_value_t = 120)]
+    #[arg(value_parser = cretoai_args::duration::seconds::<u32>)]
     pub timeout: u32,
     /// Print all that the plan selects, and sign nothing.
     #[arg(long)]

@@ -3,7 +3,6 @@
 use crate::{FieldRule, profile::Profile};
 use clap::Args;
 use cretoai_types::Topic;
-use jiff::{Span, SpanRelativeTo};
 use std::{collections::BTreeMap, fmt, path::PathBuf, sync::Arc};
 
 /// The size of the shortest salt, in bytes.
@@ -105,8 +104,7 @@ impl Rules {
 
 fn expected_interval(text: &str) -> Result<(String, u64), &'static str> {
     let parse = |(sender, interval): (&str, &str)| {
-        let interval =
-            interval.parse::<Span>().ok()?.to_duration(SpanRelativeTo::days_are_24_hours());
+        let interval = cretoai_args::duration::parse(interval);
         let ms = u64::try_from(interval.ok()?.as_millis()).ok()?;
         (ms > 0 && !sender.is_empty()).then(|| (sender.to_owned(), ms))
     };

@@ -1,5 +1,6 @@
 //! The flags that name a backup's location when no resource records it any more.
 
+use cretoai_args::bucket_url::{BucketUrl, Store};
 use cretoai_crds::{Access, Azure, Destination, Gcs, S3};
 
 /// A bucket, and the objects of this namespace that give access to it.
@@ -41,15 +42,12 @@ pub struct Location {
 }
 
 fn bucket(url: &str) -> Result<Destination, String> {
-    let split = |path: &str| {
-        let (name, rest) = path.split_once('/').unwrap_or((path, ""));
-        (name.to_owned(), Some(rest.trim_matches('/').to_owned()).filter(|rest| !rest.is_empty()))
-    };
-    let (scheme, path) = url.split_once("://").unwrap_or(("s3", url));
+    let url = BucketUrl::parse(url).map_err(|error| error.to_string())?;
+    let (bucket, prefix) = (url.name.to_owned(), url.prefix.map(str::to_owned));
     let access = |prefix| Access { prefix, ..Access::default() };
     let mut destination = Destination::default();
-    match (scheme, split(path)) {
-        ("s3", (bucket, prefix)) => {
+    match url.store {
+        Store::S3 => {
             destination.s3 = Some(S3 {
                 bucket,
                 prefix,
@@ -61,12 +59,13 @@ fn bucket(url: &str) -> Result<Destination, String> {
                 kms_key_id: None,
             });
         }
-        ("gs", (bucket, prefix)) => destination.gcs = Some(Gcs { bucket, access: access(prefix) }),
-        ("az", (account, Some(rest))) => {
-            let (container, prefix) = split(&rest);
+        Store::Google => destination.gcs = Some(Gcs { bucket, access: access(prefix) }),
+        Store::Azure { account: Some(account) } => {
+            let (account, container) = (account.to_owned(), bucket);
             destination.azure = Some(Azure { account, container, access: access(prefix) });
         }
-        _ => {
+        // A pod has neither this machine's directories nor its variables.
+        Store::Azure { account: None } | Store::Directory => {
             let forms = "s3://BUCKET, gs://BUCKET or az://ACCOUNT/CONTAINER";
             return Err(format!("use {forms}, and --endpoint for the server's URL"));
         }

@@ -7,10 +7,10 @@ use super::{Replace, Trial, accidental::delete, confirm, replace, status_of, tem
 use crate::{
     access::{Scope, limited},
     error::Error,
-    logs::age,
     seen::{self, Seen},
     status::{account, condition},
 };
+use cretoai_args::duration::age;
 use cretoai_crds::{CretoCluster, LostVolume, MemberStatus, conditions::kind};
 use k8s_openapi::{
     api::{

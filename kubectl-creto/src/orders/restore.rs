@@ -11,8 +11,8 @@ use super::{
 use crate::{
     access::{Scope, limited},
     error::Error,
-    logs::age,
 };
+use cretoai_args::duration::age;
 use cretoai_bucket::{
     BackupError, history::LATEST, key::VARIABLE as KEY, point::parse_timestamp, restore::End,
     rollback::LaterChains,

@@ -247,7 +247,7 @@ fn parse_fingerprint(text: &str) -> Result<Hash, String> {
 /// # Errors
 /// The failure, in a sentence for people.
 pub fn main() -> anyhow::Result<()> {
-    match Cli::parse().command {
+    match cretoai_args::parse::<Cli>(&cretoai_args::programs::NODE, |_, _| false).command {
         Command::Run(arguments) => run(arguments),
         Command::Init(arguments) => init::run(&arguments),
         Command::Dev(arguments) => {

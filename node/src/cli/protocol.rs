@@ -27,6 +27,7 @@ pub struct ProtocolArguments {
     pub chain: ChainArguments,
     /// How long to wait for the validators.
     #[arg(long, value_name = "SECONDS", default_value_t = 60)]
+    #[arg(value_parser = cretoai_args::duration::seconds::<u32>)]
     pub timeout: u32,
 }
 

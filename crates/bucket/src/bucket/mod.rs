@@ -11,6 +11,7 @@ use crate::{
     repository::{ABANDON_EARLIER, Repository},
 };
 use clap::Args;
+use cretoai_args::bucket_url::{BucketUrl, Store};
 use cretoai_types::Hash;
 use object_store::ObjectStore;
 use std::{path::PathBuf, sync::Arc, time::Duration};
@@ -23,8 +24,9 @@ pub const PATIENCE: Duration = Duration::from_secs(30);
 /// The address of a bucket, and static S3 credentials.
 #[derive(Args, Clone)]
 pub struct Bucket {
-    /// The bucket: NAME for S3, gs://NAME for Google Cloud Storage, az://CONTAINER for Azure Blob
-    /// Storage, file:///PATH for an existing directory.
+    /// The bucket: NAME or s3://NAME, gs://NAME, or az://ACCOUNT/CONTAINER, each with an optional
+    /// /PREFIX. Also az://CONTAINER with AZURE_STORAGE_ACCOUNT, or file:///PATH for an existing
+    /// directory.
     #[arg(long, env = "CRETO_BACKUP_BUCKET", value_name = "NAME")]
     pub bucket: String,
     /// Prefix of all object names, so that several installations can share a bucket.
@@ -103,7 +105,8 @@ impl Bucket {
             return Err(BackupError::Settings(format!("{OLD_KEYS} is set; set {VARIABLE} too")));
         }
         let (store, s3) = self.connect(environment)?;
-        let repository = Repository::new(store, &self.bucket, &self.prefix, chain, key);
+        let (url, prefix) = self.location()?;
+        let repository = Repository::new(store, url.root, prefix, chain, key);
         Ok(repository
             .with_old_keys(old_keys)
             .with_plaintext_allowed(environment.flag(ALLOW_PLAINTEXT)?)
@@ -130,24 +133,58 @@ impl Bucket {
         Ok(self.connect(environment)?.0)
     }
 
+    /// Lists the chains below the prefix.
+    ///
+    /// # Errors
+    /// The settings are invalid, or the listing failed.
+    pub async fn chains(&self, environment: &Environment) -> Result<Vec<Hash>, BackupError> {
+        let (url, prefix) = self.location()?;
+        Repository::chains(&*self.open_with(environment)?, url.root, prefix).await
+    }
+
+    /// Returns the bucket's URL, and the prefix that either this URL or [`Self::prefix`] gives.
+    ///
+    /// # Errors
+    /// [`BackupError::Settings`] if the URL is invalid, or if the two give different prefixes.
+    pub fn location(&self) -> Result<(BucketUrl<'_>, &str), BackupError> {
+        let url = BucketUrl::parse(&self.bucket).map_err(|error| self.invalid(error))?;
+        match (url.prefix, self.prefix.trim_matches('/')) {
+            (None, _) => Ok((url, &self.prefix)),
+            (Some(prefix), flag) if flag.is_empty() || flag == prefix => Ok((url, prefix)),
+            (Some(prefix), flag) => Err(self.invalid(format!(
+                "it has the prefix {prefix:?}, but the prefix is also set to {flag:?}; give only one"
+            ))),
+        }
+    }
+
+    fn invalid(&self, fix: impl std::fmt::Display) -> BackupError {
+        BackupError::Settings(format!("the bucket {:?} is invalid: {fix}", self.bucket))
+    }
+
     fn connect(&self, environment: &Environment) -> Result<stores::Opened, BackupError> {
-        let (scheme, name) = self.bucket.split_once("://").unwrap_or(("s3", &self.bucket));
-        let invalid = |fix: &str| {
-            Err(BackupError::Settings(format!("the bucket {:?} is invalid: {fix}", self.bucket)))
-        };
-        if scheme == "file" {
-            if self.endpoint.is_some() || self.kms_key.is_some() {
-                return invalid("a directory takes neither --endpoint nor --kms-key");
+        let (BucketUrl { store, name, .. }, _) = self.location()?;
+        let connector = || self.connector(environment);
+        match store {
+            Store::Directory if self.endpoint.is_some() || self.kms_key.is_some() => {
+                Err(self.invalid("a directory takes neither --endpoint nor --kms-key"))
             }
-            return Ok((Arc::new(directory::Directory::open(name)?), None));
+            Store::Directory => Ok((Arc::new(directory::Directory::open(name)?), None)),
+            Store::S3 => {
+                stores::s3(&Self { bucket: name.into(), ..self.clone() }, environment, connector()?)
+            }
+            Store::Azure { .. } | Store::Google if self.kms_key.is_some() => {
+                Err(BackupError::Settings(
+                    "--kms-key applies only to S3; set the key on the bucket instead".to_owned(),
+                ))
+            }
+            Store::Azure { account } => {
+                stores::azure(self, account, name, environment, connector()?)
+            }
+            Store::Google => stores::gcs(self, name, environment, connector()?),
         }
-        if let Some((name, prefix)) = name.trim_end_matches('/').split_once('/') {
-            return invalid(&format!("use the name {name:?}, and set the prefix to {prefix:?}"));
-        }
-        let name = name.trim_end_matches('/');
-        if name.is_empty() || !name.bytes().all(|byte| byte.is_ascii_graphic()) {
-            return invalid("a name is not empty and has no spaces");
-        }
+    }
+
+    fn connector(&self, environment: &Environment) -> Result<Connector, BackupError> {
         if let Some(endpoint) = &self.endpoint {
             check_endpoint(endpoint)?;
         }
@@ -158,19 +195,7 @@ impl Bucket {
                 source,
             })?),
         };
-        let connector =
-            Connector::new(ca.as_deref(), self.endpoint.as_deref(), self.patience, environment)?;
-        match scheme {
-            "s3" => {
-                stores::s3(&Self { bucket: name.into(), ..self.clone() }, environment, connector)
-            }
-            "az" | "gs" if self.kms_key.is_some() => Err(BackupError::Settings(
-                "--kms-key applies only to S3; set the key on the bucket instead".to_owned(),
-            )),
-            "az" => stores::azure(self, name, environment, connector),
-            "gs" => stores::gcs(self, name, environment, connector),
-            _ => invalid("use NAME, gs://NAME, az://CONTAINER or file:///PATH"),
-        }
+        Connector::new(ca.as_deref(), self.endpoint.as_deref(), self.patience, environment)
     }
 }
 
@@ -257,13 +282,13 @@ mod tests {
     fn invalid_bucket_or_endpoint_is_rejected_with_the_fix() {
         let server = Some("https://s3.example.com");
         for (name, endpoint, fix) in [
-            ("chains/sub", server, "prefix to \"sub\""),
-            ("s3://chains/a/b", server, "prefix to \"a/b\""),
+            ("s3://chains/a/b", server, "give only one"),
             ("my chains", server, "no spaces"),
             ("ftp://chains", server, "gs://NAME"),
             ("chains", Some("s3.example.com:9000"), "not a URL"),
         ] {
-            let bucket = Bucket { bucket: name.into(), ..bucket(endpoint, false) };
+            let bucket =
+                Bucket { bucket: name.into(), prefix: "c".into(), ..bucket(endpoint, false) };
             let error = bucket.open().unwrap_err().to_string();
             assert!(error.contains(fix), "{name}: {error}");
         }

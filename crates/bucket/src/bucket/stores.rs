@@ -139,14 +139,16 @@ fn aws_credentials(
 /// identity.
 pub(crate) fn azure(
     bucket: &Bucket,
+    account: Option<&str>,
     container: &str,
     environment: &Environment,
     connector: Connector,
 ) -> Result<Opened, BackupError> {
-    let account = environment.credential("AZURE_STORAGE_ACCOUNT")?.ok_or_else(|| {
-        let why = "AZURE_STORAGE_ACCOUNT is not set; set it to the name of the storage account";
-        BackupError::Settings(why.to_owned())
-    })?;
+    let account =
+        account.or(environment.credential("AZURE_STORAGE_ACCOUNT")?).ok_or_else(|| {
+            let why = "AZURE_STORAGE_ACCOUNT is not set; set it to the name of the storage account";
+            BackupError::Settings(why.to_owned())
+        })?;
     let mut builder = MicrosoftAzureBuilder::new()
         .with_account(account)
         .with_container_name(container)

@@ -53,6 +53,7 @@ struct Target {
     chain: ChainArguments,
     /// How long to wait. The same command continues after a timeout.
     #[arg(long, value_name = "SECONDS", default_value_t = 3600)]
+    #[arg(value_parser = cretoai_args::duration::seconds::<u32>)]
     timeout: u32,
 }
 

@@ -1,0 +1,8 @@
+//! What the command lines of Creto's programs share, so that they read as one product.
+
+pub mod bucket_url;
+pub mod duration;
+mod help;
+pub mod programs;
+
+pub use help::{IsIgnored, parse};
