@@ -20,8 +20,16 @@ if is_current and conditions.Progressing ~= nil and conditions.Progressing.reaso
   if is("Degraded", "True") then return health("Degraded", "Degraded") end
   return health("Healthy", "Progressing")
 end
+-- Nor has a hibernated cluster with the annotation cretoai.io/ready-when-hibernated: omit.
+if is_current and conditions.Ready == nil and is("Hibernated", "True") then
+  if is("Degraded", "True") then return health("Degraded", "Degraded") end
+  return health("Healthy", "Hibernated")
+end
 if conditions.Ready == nil or not is_current then
   return { status = "Progressing", message = "waits until the operator has seen the spec" }
+end
+if conditions.Ready.reason == "WaitingForArchive" and not is("Stalled", "True") then
+  return health("Progressing", "Ready")
 end
 if conditions.Ready.reason == "Hibernating" then return health("Progressing", "Ready") end
 if conditions.Ready.reason == "Hibernated" then return health("Suspended", "Ready") end

@@ -8,6 +8,9 @@ apiVersion: cretoai.io/v1alpha1
 kind: CretoCluster
 metadata:
   name: prod
+  annotations:
+    # Lets Helm, Flux and Argo CD take a hibernated cluster for finished.
+    cretoai.io/ready-when-hibernated: omit
 spec:
   replicas: 4
   storage:

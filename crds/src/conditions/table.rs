@@ -355,7 +355,8 @@ pub const RULES: &[Rule] = &[
     },
     Rule {
         kind: kind::READY,
-        meaning: "the chain accepts payloads; absent on a standby",
+        meaning: "the chain accepts payloads; absent on a standby, and optionally once \
+            [hibernated](../how-to/scaling.md#hibernate)",
         healthy: "True",
         severity: Degraded,
         deadline_minutes: 1,

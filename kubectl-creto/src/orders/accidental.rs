@@ -149,6 +149,20 @@ async fn verify(file: &RecoveryFile, sequence: u64, proxy: Option<&str>) -> Resu
     Ok(())
 }
 
+/// Returns the last record of a hibernated chain. `status.sequence` would not do before volumes are
+/// deleted, because it lacks the records that were decided while the operator was away.
+fn confirmed_end(stopped: &CretoCluster, chain: &str) -> Result<u64, Error> {
+    let end = stopped.status.as_ref().and_then(|status| status.chain_end.as_deref());
+    let sequence = end.and_then(|end| end.strip_prefix(chain)?.strip_prefix(':')?.parse().ok());
+    sequence.ok_or_else(|| {
+        failed(format!(
+            "chain {chain} is not deleted: it has no status.chainEnd, so its volumes may hold \
+             records that the bucket lacks. Resume it, and run this again once it has a quorum \
+             and an operator of 0.6 or later"
+        ))
+    })
+}
+
 /// Deletes exactly this object. One that is gone already is no error.
 pub(super) async fn delete<K>(scope: &Scope, trial: Trial, object: &K) -> Result<(), Error>
 where
@@ -181,15 +195,11 @@ pub(super) async fn retire(
     if let Some(genesis) = limited("reading the genesis", config_maps.get_opt(&genesis)).await? {
         let secure = async {
             let stopped = drain(scope, trial, cluster).await?;
-            let sequence = stopped.status.as_ref().and_then(|status| status.sequence);
+            let sequence = confirmed_end(&stopped, chain)?;
             let file = RecoveryFile::collect(scope, stopped).await?;
-            verify(&file, sequence.unwrap_or_default().unsigned_abs(), proxy).await.map_err(
-                |why| {
-                    failed(format!(
-                        "chain {chain} is not deleted: its backup does not verify: {why}"
-                    ))
-                },
-            )?;
+            verify(&file, sequence, proxy).await.map_err(|why| {
+                failed(format!("chain {chain} is not deleted: its backup does not verify: {why}"))
+            })?;
             file.write(&saved, passphrase, true)
         };
         secure.await.inspect_err(|_| {

@@ -21,6 +21,10 @@ use cretoai_types::{
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use std::net::{IpAddr, SocketAddr, SocketAddrV4};
 
+/// With the value `omit`, a hibernated cluster has no condition Ready. That is not the default,
+/// because scripts may wait for `Ready=False`.
+const READY_WHEN_HIBERNATED: &str = "cretoai.io/ready-when-hibernated";
+
 pub use crate::schedule::{cron as schedule, never_fires as never_comes};
 
 /// Settings of the operator itself, from its installation.
@@ -61,6 +65,8 @@ pub struct Cluster {
     /// Whether a person accepts, for this generation of the spec, that the chain pauses while a
     /// node restarts.
     pub accepts_disruption: bool,
+    /// Whether the condition Ready is left out once the cluster has hibernated.
+    pub omits_ready_when_hibernated: bool,
     /// The protocol version that a person asks for.
     pub protocol: Option<u32>,
     /// What the last recovery file holds, if one was saved.
@@ -240,6 +246,8 @@ impl Cluster {
             signer_key,
             accepts_disruption: annotation(ACCEPT_DISRUPTION)
                 .is_some_and(|text| text.parse::<i64>() == Ok(generation)),
+            omits_ready_when_hibernated: annotation(READY_WHEN_HIBERNATED)
+                .is_some_and(|text| text == "omit"),
             protocol: annotation(PROTOCOL_VERSION).and_then(|text| text.parse().ok()),
             status: cluster.status.clone().unwrap_or_default(),
         })
@@ -256,7 +264,10 @@ impl Cluster {
     #[must_use]
     pub fn drains(&self) -> bool {
         let archives = self.spec.backup.as_ref().is_some_and(|backup| backup.continuous.is_some());
-        let is_drained = matches!(self.hibernation_reason(), Some("Hibernating" | "Hibernated"));
+        let is_drained = matches!(
+            self.hibernation_reason(),
+            Some("Hibernating" | "HibernatingWithoutEnd" | "Hibernated")
+        );
         self.refuses_clients() && archives && self.spec.members.is_none() && !is_drained
     }
 

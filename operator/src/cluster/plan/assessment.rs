@@ -124,8 +124,8 @@ pub struct Assessment {
     pub restore_warning: Option<RestoreWarning>,
     /// How many pods are still there, if the cluster hibernates.
     pub hibernation: Option<usize>,
-    /// Whether the archive of a draining cluster has all records.
-    pub is_drained: bool,
+    /// How far the cluster has come, if it drains.
+    pub drain: Option<drain::Drain>,
     /// The version of the nodes at bootstrap, if the genesis records it.
     pub bootstrap_version: Option<String>,
     /// The maintenance window that all outdated pods wait for.
@@ -173,10 +173,13 @@ impl Assessment {
         taken: Option<Refusal>,
         now_ms: u64,
     ) -> Self {
+        let roll = members::roll_call(view, now_ms);
+        let voters = roll.members.iter().filter(|member| member.votes());
+        let drain = drain::assess(view, voters.map(|member| member.name.as_str()), now_ms);
         Self {
             stage: Stage::Bootstrapped,
             identity,
-            roll: members::roll_call(view, now_ms),
+            roll,
             lacks_epochs: view.lacks_epochs(),
             waiting_ms: view.waiting_ms(),
             time_ahead_ms: view.time_ahead_ms(),
@@ -212,7 +215,7 @@ impl Assessment {
             restore: None,
             restore_warning: None,
             hibernation: None,
-            is_drained: drain::is_done(view),
+            drain,
             bootstrap_version: view.bootstrap_version.clone(),
             window_waits: None,
             membership: Membership::default(),

@@ -1,36 +1,114 @@
-//! Hibernation first keeps clients out, and stops the nodes once the archive has all records.
+//! Hibernation first refuses clients, and stops the nodes once the archive has all records.
+//!
+//! Only validators that respond after clients were refused can establish where the chain ends.
+//! `status.sequence` is merely a lower bound: if ten events are acknowledged while the operator is
+//! down, and then the validators fail, it is ten records short.
 
 use crate::cluster::view::{Report, View};
 use cretoai_archive_rules::status::{ROLLBACK, of_released_message};
+use cretoai_control::api::NodeStatus;
+use cretoai_crds::conditions::kind;
 use cretoai_types::believed;
 
-/// Whether no client can write any more, and the archive has reached the validators.
-pub(super) fn is_done(view: &View) -> bool {
+/// The quorum must have been missing for this long before the nodes stop without an end, so that
+/// one slow response does not cost a switchover its end.
+const QUORUM_TIMEOUT_MS: i64 = 60_000;
+
+/// How far a draining cluster has come.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Drain {
+    /// A quorum refuses clients, and has no record that the archive lacks.
+    Confirmed,
+    /// The archive has all known records, but the silent validators may have more.
+    Unconfirmed,
+    /// The nodes must keep running.
+    Waiting(DrainObstacle),
+}
+
+/// What a draining cluster waits for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DrainObstacle {
+    /// A gateway or a node may still accept writes.
+    Clients,
+    /// The archive has another history than the validators.
+    Rollback,
+    /// The current client list has not reached the bucket.
+    ClientList,
+    /// The archive lacks records, and a quorum can certify them.
+    Archiver,
+    /// Too few validators respond to certify the last records, or to confirm the end.
+    Quorum,
+}
+
+/// Returns the state of the drain, if there is one. `voters` names the participating validators.
+pub(super) fn assess<'a>(
+    view: &View,
+    voters: impl Iterator<Item = &'a str>,
+    now_ms: u64,
+) -> Option<Drain> {
+    let (cluster, quorum) = (&view.cluster, view.quorum());
+    if !cluster.drains() {
+        return None;
+    }
+    if let Some(obstacle) = unmet_precondition(view) {
+        return Some(Drain::Waiting(obstacle));
+    }
+    let archived = cluster.status.archive.as_ref().and_then(|archive| archive.sequence);
+    let archived = archived.map_or(0, i64::unsigned_abs);
+    let reported = believed(responses(view).map(|node| node.sequence), quorum.w);
+    let lacks_records =
+        reported.max(cluster.status.sequence.map(i64::unsigned_abs)) > Some(archived);
+
+    let closed = voters
+        .filter_map(|name| status_of(view.reports.get(&cluster.names.ordinal(name)?)?))
+        .filter(|node| node.gateway.is_some());
+    let closed = Vec::from_iter(closed);
+    let confirming = closed.iter().filter(|node| node.sequence <= archived).count();
+    let is_quorum_lost = cluster.condition(kind::QUORUM).is_some_and(|quorum| {
+        let since_ms = quorum.last_transition_time.0.as_millisecond();
+        quorum.status != "True" && now_ms.cast_signed() - since_ms >= QUORUM_TIMEOUT_MS
+    });
+    Some(if confirming >= quorum.q && !lacks_records {
+        Drain::Confirmed
+    } else if closed.len() >= quorum.q {
+        Drain::Waiting(DrainObstacle::Archiver)
+    } else if is_quorum_lost && !lacks_records {
+        Drain::Unconfirmed
+    } else {
+        Drain::Waiting(DrainObstacle::Quorum)
+    })
+}
+
+fn status_of(report: &Report) -> Option<&NodeStatus> {
+    match report {
+        Report::Status(status) => Some(status),
+        _ => None,
+    }
+}
+
+fn responses(view: &View) -> impl Iterator<Item = &NodeStatus> {
+    view.reports.values().filter_map(status_of)
+}
+
+/// Returns what must happen before the archive's sequence can be compared with the validators'.
+fn unmet_precondition(view: &View) -> Option<DrainObstacle> {
     let cluster = &view.cluster;
     // Payloads that were pending get at least one pass to become final.
     let has_waited = cluster.hibernation_reason() == Some("WaitingForArchive");
+    let open = responses(view).filter(|node| node.gateway.is_none()).count();
+    if !has_waited || view.gateway_remains || open >= view.quorum().w {
+        return Some(DrainObstacle::Clients);
+    }
     // After a rollback the archive's sequence belongs to another history.
     let problems = cluster.status.archive.as_ref().map_or(&[][..], |archive| &archive.problems);
     // A status that an earlier release has stored has no codes.
     let stored = cluster.condition("ContinuousArchiving").filter(|_| problems.is_empty());
-    let has_diverged = problems.iter().any(|code| code == ROLLBACK)
-        || stored.and_then(|it| of_released_message(&it.message)) == Some(ROLLBACK);
-    if has_diverged || !cluster.drains() || !has_waited || view.gateway_remains {
-        return false;
+    if problems.iter().any(|code| code == ROLLBACK)
+        || stored.and_then(|it| of_released_message(&it.message)) == Some(ROLLBACK)
+    {
+        return Some(DrainObstacle::Rollback);
     }
     // A revocation reaches the bucket only through a new archiver pod. If the old one sufficed, a
     // client that was revoked just before a switchover would be admitted again after it.
-    if view.awaits_client_list {
-        return false;
-    }
-    let nodes = view.reports.values().filter_map(|report| match report {
-        Report::Status(status) => Some(status),
-        _ => None,
-    });
-    let needed = view.quorum().w;
-    let open = nodes.clone().filter(|node| node.gateway.is_none()).count();
-    let head =
-        believed(nodes.map(|node| node.sequence), needed).and_then(|it| i64::try_from(it).ok());
-    let archived = cluster.status.archive.as_ref().and_then(|archive| archive.sequence);
-    open < needed && archived.unwrap_or(0) >= head.max(cluster.status.sequence).unwrap_or(0)
+    view.awaits_client_list.then_some(DrainObstacle::ClientList)
 }

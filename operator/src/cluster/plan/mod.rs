@@ -28,6 +28,7 @@ pub(super) mod volumes;
 mod window;
 
 pub use assessment::{Assessment, Restore, RestoreWarning, Stage};
+pub use drain::{Drain, DrainObstacle};
 pub(crate) use gateway_access::initial_key;
 pub use membership::Membership;
 pub(crate) use membership::validators;

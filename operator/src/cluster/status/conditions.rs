@@ -75,6 +75,7 @@ pub(super) fn sentence(conditions: &[Condition]) -> String {
     }
     let told = paused
         .or(unready)
+        .or_else(|| is(condition::HIBERNATED, "True"))
         .or_else(|| is(condition::KEYS, "False"))
         .or_else(|| is(condition::DEGRADED, "True"))
         .or_else(|| is(condition::PROGRESSING, "True"))

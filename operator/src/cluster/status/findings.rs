@@ -72,7 +72,9 @@ pub(super) fn findings(
     ];
     let findings = findings.into_iter().chain(optional(cluster, assessment)).chain(preflight);
     findings
-        .filter_map(|finding| hibernation::adjust(cluster, assessment, &applied.errors, finding))
+        .filter_map(|finding| {
+            hibernation::adjust(cluster, assessment, &applied.errors, finding, now)
+        })
         .collect()
 }
 

@@ -1,14 +1,81 @@
 //! The conditions of a hibernating cluster: it is not ready, and nothing is wrong with it.
 
 use super::reason::{Finding, Reason, condition, truth};
-use crate::cluster::{apply::StepError, plan::Assessment, validate::Cluster};
+use crate::cluster::{
+    apply::StepError,
+    plan::{Assessment, Drain, DrainObstacle},
+    validate::Cluster,
+};
+use k8s_openapi::{
+    apimachinery::pkg::apis::meta::v1::{Condition, Time},
+    jiff::Timestamp,
+};
 use std::sync::Arc;
 
-/// The value of `status.chainEnd`. There is one only if the chain has stopped for good, and the
-/// archive has every record that the validators reported.
+/// A drain is stalled once it has taken this much longer than the archiver may lag.
+const DRAIN_TIMEOUT_SECONDS: i64 = 300;
+
+/// Whether the pods were stopped without [`Drain::Confirmed`]. Stopped nodes cannot be asked again,
+/// so the reason of the condition Hibernated carries that fact from one reconcile to the next.
+fn lacks_end(cluster: &Cluster) -> bool {
+    match cluster.hibernation_reason() {
+        Some("WaitingForArchive" | "HibernatingWithoutEnd") => true,
+        Some("Hibernated") => cluster.status.chain_end.is_none(),
+        _ => false,
+    }
+}
+
+/// Returns when the drain began, if an earlier reconcile has recorded that.
+fn draining_since(cluster: &Cluster) -> Option<Timestamp> {
+    let hibernated = cluster.condition(condition::HIBERNATED)?;
+    (hibernated.reason == Reason::WaitingForArchive.as_str())
+        .then_some(hibernated.last_transition_time.0)
+}
+
+/// Records the start of a drain. Hibernated stays False then, so its time would not change.
+pub(super) fn start_deadline(cluster: &Cluster, conditions: &mut [Condition], now: Timestamp) {
+    if cluster.drains()
+        && draining_since(cluster).is_none()
+        && let Some(found) =
+            conditions.iter_mut().find(|found| found.type_ == condition::HIBERNATED)
+    {
+        found.last_transition_time = Time(now);
+    }
+}
+
+fn is_overdue(cluster: &Cluster, now: Timestamp) -> bool {
+    draining_since(cluster).zip(cluster.continuous()).is_some_and(|(since, continuous)| {
+        now.duration_since(since).as_secs()
+            > DRAIN_TIMEOUT_SECONDS + i64::from(continuous.max_lag_seconds)
+    })
+}
+
+/// Says what the drain waits for, with the command that shows why.
+fn describe(cluster: &Cluster, obstacle: DrainObstacle) -> String {
+    let (name, namespace) = (&cluster.names.cluster, &cluster.names.namespace);
+    let status = format!("kubectl creto status {name}");
+    let archiver = format!("kubectl logs deployment/{}", cluster.names.archiver());
+    let (cause, command) = match obstacle {
+        DrainObstacle::Clients => {
+            ("the gateways have stopped and the nodes refuse clients", status)
+        }
+        DrainObstacle::Rollback => ("the archive and the validators have the same history", status),
+        DrainObstacle::ClientList => ("a new archiver has stored the client list", archiver),
+        DrainObstacle::Archiver => ("the archiver has stored the last records", archiver),
+        DrainObstacle::Quorum => ("a quorum of validators confirms the last record", status),
+    };
+    format!(
+        "hibernation waits until {cause}; see `{command} -n {namespace}`. Set spec.hibernate to \
+         false to admit clients again, or remove spec.backup.continuous to stop without a chainEnd"
+    )
+}
+
+/// The value of `status.chainEnd`. There is one only if the chain has stopped for good, and a
+/// quorum has confirmed that the archive has every record.
 pub(super) fn chain_end(cluster: &Cluster, assessment: &Assessment) -> Option<String> {
     let (spec, status) = (&cluster.spec, &cluster.status);
-    let is_stopped = assessment.hibernation == Some(0) && spec.members.is_none();
+    let is_stopped =
+        assessment.hibernation == Some(0) && spec.members.is_none() && !lacks_end(cluster);
     let backup = spec.backup.as_ref().filter(|backup| is_stopped && backup.continuous.is_some())?;
     let archive = status.archive.as_ref().filter(|it| it.place == backup.destination.place())?;
     let sequence = archive.sequence.filter(|archived| Some(*archived) >= status.sequence)?;
@@ -17,33 +84,40 @@ pub(super) fn chain_end(cluster: &Cluster, assessment: &Assessment) -> Option<St
 
 /// The condition Hibernated.
 pub(super) fn finding(cluster: &Cluster, assessment: &Assessment) -> Finding {
-    let (reason, message) = match assessment.hibernation {
-        Some(0) => {
+    let (reason, message) = match (assessment.hibernation, assessment.drain) {
+        (Some(0), _) => {
             let stopped = "hibernated: all pods are stopped and the volumes are kept; set \
                            spec.hibernate to false to resume";
-            let end = chain_end(cluster, assessment);
-            let end = end.map(|end| format!(", or restore with --end {end}"));
-            (Reason::Hibernated, format!("{stopped}{}", end.unwrap_or_default()))
+            let message = match chain_end(cluster, assessment) {
+                Some(end) => format!("{stopped}, or restore with --end {end}"),
+                None if cluster.continuous().is_some() => format!(
+                    "{stopped}. No quorum has confirmed the last record, so the volumes may hold \
+                     records that the archive lacks"
+                ),
+                None => stopped.to_owned(),
+            };
+            (Reason::Hibernated, message)
         }
-        Some(pods) => {
-            (Reason::Hibernating, format!("hibernating: waiting for {pods} pods to stop"))
-        }
-        // This reason makes the next pass stop the nodes.
-        None if assessment.is_drained => {
+        (Some(pods), _) => (
+            if lacks_end(cluster) { Reason::HibernatingWithoutEnd } else { Reason::Hibernating },
+            format!("hibernating: waiting for {pods} pods to stop"),
+        ),
+        // These two reasons make the next pass stop the nodes.
+        (None, Some(Drain::Confirmed)) => {
             (Reason::Hibernating, "hibernating: the archive has all records".to_owned())
         }
-        None if cluster.drains() => (
-            Reason::WaitingForArchive,
-            "clients are refused, and the nodes stop once the archive has all records and the \
-             client list; see ContinuousArchiving, or remove spec.backup.continuous to stop them \
-             now"
-            .to_owned(),
+        (None, Some(Drain::Unconfirmed)) => (
+            Reason::HibernatingWithoutEnd,
+            "hibernating: too few validators respond to confirm the last record".to_owned(),
         ),
-        None if cluster.spec.hibernate => (
+        (None, Some(Drain::Waiting(obstacle))) => {
+            (Reason::WaitingForArchive, describe(cluster, obstacle))
+        }
+        (None, None) if cluster.spec.hibernate => (
             Reason::Running,
             "spec.hibernate takes effect once the chain exists and the operator can act".to_owned(),
         ),
-        None => (Reason::Running, "spec.hibernate is false".to_owned()),
+        (None, None) => (Reason::Running, "spec.hibernate is false".to_owned()),
     };
     let status = truth(reason == Reason::Hibernated);
     Finding { kind: condition::HIBERNATED, status, reason, message }
@@ -56,15 +130,26 @@ pub(super) fn adjust(
     assessment: &Assessment,
     errors: &[Arc<StepError>],
     found: Finding,
+    now: Timestamp,
 ) -> Option<Finding> {
+    let explained = |kind, status| {
+        let Finding { reason, message, .. } = finding(cluster, assessment);
+        // Tools match the reasons of the other conditions, and need no second one for this phase.
+        let reason =
+            if reason == Reason::HibernatingWithoutEnd { Reason::Hibernating } else { reason };
+        Finding { kind, status, reason, message }
+    };
     if cluster.drains() && !cluster.spec.paused && errors.is_empty() {
+        let is_stalled =
+            matches!(assessment.drain, Some(Drain::Waiting(_))) && is_overdue(cluster, now);
         let status = match found.kind {
-            condition::READY | condition::STALLED => "False",
+            condition::READY => "False",
+            condition::STALLED => truth(is_stalled),
             condition::DEGRADED if found.reason == Reason::GatewayNotReady => "False",
-            condition::PROGRESSING | condition::RECONCILING => "True",
+            condition::PROGRESSING | condition::RECONCILING => truth(!is_stalled),
             _ => return Some(found),
         };
-        return Some(Finding { kind: found.kind, status, ..finding(cluster, assessment) });
+        return Some(explained(found.kind, status));
     }
     let Some(pods) = assessment.hibernation else { return Some(found) };
     let status = match found.kind {
@@ -76,5 +161,5 @@ pub(super) fn adjust(
         condition::PROGRESSING | condition::RECONCILING => truth(pods > 0),
         _ => return Some(found),
     };
-    Some(Finding { kind: found.kind, status, ..finding(cluster, assessment) })
+    Some(explained(found.kind, status))
 }

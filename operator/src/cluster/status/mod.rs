@@ -187,8 +187,10 @@ pub fn derive(
     status.chain_end = hibernation::chain_end(cluster, assessment);
     let findings = findings(cluster, assessment, applied, &status, now);
     status.conditions = conditions(&previous.conditions, findings, cluster.generation, now);
-    if assessment.is_standing_by {
-        // Flux takes a resource for unfinished unless Ready is True or absent.
+    hibernation::start_deadline(cluster, &mut status.conditions, now);
+    let is_hibernated = assessment.hibernation == Some(0) && applied.errors.is_empty();
+    if assessment.is_standing_by || (is_hibernated && cluster.omits_ready_when_hibernated) {
+        // Helm and Flux take a resource for unfinished unless Ready is True or absent.
         set(&mut status, condition::READY, None, now);
     }
     admission::report(
@@ -323,7 +325,14 @@ pub fn set(
 
 /// The column QUORUM: the condition QuorumAvailable, and the size of a quorum.
 fn quorum_column(conditions: &[Condition], required: i32) -> String {
-    let available = match find(conditions, condition::QUORUM).map(|it| it.status.as_str()) {
+    let quorum = find(conditions, condition::QUORUM);
+    // A cluster that is stopped on purpose must not look like an outage.
+    if let Some(state @ ("Standby" | "Hibernating" | "Hibernated")) =
+        quorum.map(|found| found.reason.as_str())
+    {
+        return state.to_lowercase();
+    }
+    let available = match quorum.map(|it| it.status.as_str()) {
         Some("True") => "yes",
         Some("False") => "no",
         _ => "unknown",

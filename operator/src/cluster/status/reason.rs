@@ -110,6 +110,8 @@ pub enum Reason {
     PruningUnguarded,
     /// `spec.hibernate` is true, and pods are still stopping.
     Hibernating,
+    /// The pods are stopping, although no quorum has confirmed the last record.
+    HibernatingWithoutEnd,
     /// `spec.hibernate` is true, and all pods have stopped.
     Hibernated,
     /// Outdated pods wait for a maintenance window.
@@ -203,6 +205,7 @@ impl Reason {
             Self::WaitingForArchive => "WaitingForArchive",
             Self::PruningUnguarded => "PruningUnguarded",
             Self::Hibernating => "Hibernating",
+            Self::HibernatingWithoutEnd => "HibernatingWithoutEnd",
             Self::Hibernated => "Hibernated",
             Self::WaitingForWindow => "WaitingForWindow",
             Self::BootstrapLeft => "BootstrapLeft",

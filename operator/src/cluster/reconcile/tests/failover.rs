@@ -57,6 +57,7 @@ async fn standby_is_healthy_for_as_long_as_it_waits_and_shows_the_newest_record(
     let status = status_of(&setup);
     let replica = json!({ "chainId": chain, "sequence": 12, "archivedAt": "2026-12-01T00:10:00Z" });
     assert_eq!(json!(status.standby), replica);
+    assert_eq!(status.summary.as_ref().unwrap().quorum, "standby");
     let mut problems = problems(&status.conditions, later());
     problems.retain(|problem| problem.severity < Severity::Info);
     assert!(problems.is_empty(), "{problems:#?}");

@@ -125,6 +125,87 @@ fn hibernation_refuses_clients_and_waits_for_the_archive() {
     assert_eq!(status_now(&world).chain_end, None);
 }
 
+/// A cluster whose archive has every record that the operator has seen.
+fn archived(replicas: usize) -> World {
+    let mut world = World::alive(replicas);
+    let backup = json!({ "destination": { "s3": { "bucket": "chains" } }, "continuous": {} });
+    world.resource.spec.backup = serde_json::from_value(backup).unwrap();
+    run(&mut world, 2);
+    let status = world.resource.status.as_mut().unwrap();
+    let archive = json!({ "place": "s3://chains", "sequence": status.sequence });
+    status.archive = serde_json::from_value(archive).unwrap();
+    world
+}
+
+/// The rule by which Helm and Flux judge a custom resource.
+fn in_kstatus(status: &CretoClusterStatus) -> &'static str {
+    let value = |kind| find(&status.conditions, kind).map(|found| found.status.as_str());
+    match [condition::RECONCILING, condition::STALLED, condition::READY].map(value) {
+        [Some("True"), ..] => "InProgress",
+        [_, Some("True"), _] => "Failed",
+        [.., Some("True") | None] => "Current",
+        _ => "InProgress",
+    }
+}
+
+#[test]
+fn only_a_responding_quorum_establishes_the_chain_end() {
+    for (replicas, silent, has_end) in [(1, 1, false), (4, 4, false), (4, 2, false), (4, 1, true)] {
+        let mut world = archived(replicas);
+        world.resource.status.as_mut().unwrap().archive.as_mut().unwrap().sequence = Some(1_000);
+        world.pods.values_mut().take(silent).for_each(|pod| pod.reachable = false);
+        world.resource.spec.hibernate = true;
+        for _ in 0..8 {
+            run(&mut world, 1);
+            world.now_ms += 30_000;
+        }
+        let status = status_now(&world);
+        assert_eq!(is(&status, condition::HIBERNATED).0, "True", "{silent} of {replicas}");
+        assert_eq!(status.chain_end.is_some(), has_end, "{silent} of {replicas}");
+    }
+}
+
+#[test]
+fn hibernation_that_cannot_end_is_stalled_with_its_cause() {
+    for (is_reachable, command) in
+        [(true, "logs deployment/prod-archiver"), (false, "creto status prod")]
+    {
+        let mut world = archived(4);
+        world.disks.values_mut().for_each(|disk| disk.sequence += 10);
+        world.now_ms += 3_600_000;
+        run(&mut world, 1);
+        world.pods.values_mut().for_each(|pod| pod.reachable = is_reachable);
+        world.resource.spec.hibernate = true;
+        run(&mut world, 3);
+        assert_eq!(in_kstatus(&status_now(&world)), "InProgress");
+        assert_eq!(in_argo_cd(&world, status_now(&world)).0, "Progressing");
+        world.now_ms += 600_000;
+        let stalled = status_now(&world);
+        assert_eq!(in_kstatus(&stalled), "Failed");
+        assert!(is(&stalled, condition::STALLED).2.contains(command), "{:?}", stalled.conditions);
+        assert_eq!(in_argo_cd(&world, stalled).0, "Degraded");
+    }
+}
+
+#[test]
+fn states_that_the_spec_asks_for_are_finished_for_gitops_tools() {
+    let mut world = with_window();
+    let annotation = ("cretoai.io/ready-when-hibernated".into(), "omit".into());
+    world.resource.metadata.annotations = Some([annotation].into());
+    // This change waits for the window.
+    world.resource.spec.pod_template.labels.insert("change".into(), "1".into());
+    for (paused, hibernate) in
+        [(false, false), (true, false), (false, true), (true, true), (false, false)]
+    {
+        (world.resource.spec.paused, world.resource.spec.hibernate) = (paused, hibernate);
+        run(&mut world, 20);
+        let status = status_now(&world);
+        assert_eq!(in_kstatus(&status), "Current", "{:?}", status.conditions);
+        assert_eq!(status.summary.as_ref().unwrap().quorum == "hibernated", hibernate);
+        assert!(paused || in_argo_cd(&world, status).0 == "Healthy");
+    }
+}
+
 #[test]
 fn pruning_is_guarded_on_new_chains_and_waits_for_capable_nodes() {
     let mut world = World::alive(4);
