@@ -82,6 +82,7 @@ class Region:
         flags = [f"--genesis={self.name}/genesis", f"--node=node-0=http://{self.host}:8080"]
         flags += [f"--listen={self.host}:8000", f"--metrics-listen={self.host}:8001"]
         flags += [f"--history=https://{self.host}:8003", "--history-key=history.key"]
+        flags += [f"--state-dir={self.name}/gateway"]
         self.spawn("gateway", "cretoai-api", *flags, f"--fence=http://{self.host}:8002", *more)
         wait_for("the gateway", lambda: bool(get(f"http://{self.host}:8001/ready")))
 
@@ -290,6 +291,14 @@ def test_failover_fences_the_old_region_and_a_switchover_loses_nothing(
         refused = east.send(b"from a shipper that still has the old address")
         assert (refused.status, refused.json()["code"]) == (503, "superseded")
         assert len(east.ids()) == 5 and east.status(8001, "/config")["fenced"]
+        # Without an archiver, its state directory or the operator's flag keeps the fence closed.
+        for flags in ([], [f"--successor={west.chain_id}"]):
+            east.stop("gateway", "archiver")
+            if flags:
+                Path(f"east/gateway/{east.chain_id}.successor").unlink()
+            east.start_gateway(*flags)
+            assert east.send(b"after a restart").json().get("code") == "superseded"
+        east.start_archiver()
         east.stop("gateway")
         east.start_gateway(f"--abandoned-chain={west.chain_id}", "--queries-toml=[[query]]")
         config = east.status(8001, "/config")

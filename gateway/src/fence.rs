@@ -6,16 +6,24 @@
 //! The fence is advisory. A gateway that gets no report accepts writes, because an outage of the
 //! bucket or the archiver must not become one of the ledger. It only delays its start a little, so
 //! that a region which returns is fenced before its first write.
+//!
+//! A closed fence opens only for a successor that is abandoned. A region that returns is often
+//! unstable, so neither a restart nor a report without the successor proves that it is gone.
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use axum::http::{Method, StatusCode};
 use cretoai_client::{Credentials, Server};
 use cretoai_control::archiver::{SUCCESSORS_PATH, SuccessorReport};
 use cretoai_http_api::ApiError;
 use cretoai_types::Hash;
 use prometheus::IntGauge;
-
-use std::{sync::Arc, time::Duration};
+use std::{
+    fs,
+    io::ErrorKind,
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::Duration,
+};
 use tokio::{
     sync::watch,
     time::{Instant, sleep},
@@ -56,14 +64,43 @@ pub(crate) struct Fence {
     chain_id: Hash,
     abandoned: Vec<Hash>,
     state: watch::Sender<State>,
+    /// The file that names the successor once the fence has closed.
+    file: Option<PathBuf>,
+}
+
+fn load_successor(file: &Path) -> Result<Option<Hash>> {
+    match fs::read_to_string(file) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        text => Ok(Some(text?.trim().parse()?)),
+    }
+}
+
+fn save_successor(file: &Path, successor: Hash) -> std::io::Result<()> {
+    file.parent().map_or(Ok(()), fs::create_dir_all)?;
+    cretoai_control::files::replace(file, successor.to_string().as_bytes())
 }
 
 impl Fence {
     /// A fence for `chain_id` that asks the archiver at `url`, and ignores the `abandoned` chains.
-    pub(crate) fn new(url: &str, chain_id: Hash, abandoned: Vec<Hash>) -> Result<Arc<Self>> {
+    /// It starts closed if `successors` or an earlier run in `state_dir` name another chain.
+    pub(crate) fn new(
+        url: &str,
+        chain_id: Hash,
+        mut successors: Vec<Hash>,
+        abandoned: Vec<Hash>,
+        state_dir: Option<&Path>,
+    ) -> Result<Arc<Self>> {
         let archiver = Server::new(url, &Credentials::default())?;
-        let state = watch::Sender::new(State::Starting);
-        Ok(Arc::new(Self { archiver, chain_id, abandoned, state }))
+        let file = state_dir.map(|directory| directory.join(format!("{chain_id}.successor")));
+        if let Some(file) = &file {
+            successors.extend(
+                load_successor(file).with_context(|| format!("reading {}", file.display()))?,
+            );
+        }
+        let successor =
+            successors.into_iter().find(|next| *next != chain_id && !abandoned.contains(next));
+        let state = watch::Sender::new(successor.map_or(State::Starting, State::Closed));
+        Ok(Arc::new(Self { archiver, chain_id, abandoned, state, file }))
     }
 
     pub(crate) fn is_starting(&self) -> bool {
@@ -97,11 +134,26 @@ impl Fence {
         State::of(response.json()?, self.chain_id, &self.abandoned)
     }
 
-    /// Follows the archiver's reports until the task is dropped. The last one stands while there is
-    /// no other.
+    /// Follows the archiver's reports until the fence closes, and then records that. It runs until
+    /// the task is dropped.
     pub(crate) async fn follow(self: Arc<Self>, interval: Duration, is_closed: IntGauge) {
+        let successor = self.await_successor(interval).await;
+        tracing::warn!(%successor, "another chain continues this one; refusing writes");
+        is_closed.set(1);
+        while let Some(Err(error)) = self.file.as_ref().map(|file| save_successor(file, successor))
+        {
+            tracing::warn!(%error, "cannot record the closed fence in the state directory");
+            sleep(interval).await;
+        }
+        std::future::pending().await
+    }
+
+    async fn await_successor(&self, interval: Duration) -> Hash {
         let (started, mut is_failing) = (Instant::now(), false);
         loop {
+            if let State::Closed(successor) = *self.state.borrow() {
+                return successor;
+            }
             let asked = self.ask().await;
             let state = match &asked {
                 Ok(state) => *state,
@@ -109,22 +161,16 @@ impl Fence {
                     sleep(START_INTERVAL).await;
                     continue;
                 }
-                Err(_) if self.is_starting() => State::Open,
-                Err(_) => *self.state.borrow(),
+                Err(_) => State::Open,
             };
             if let (Err(error), false) = (&asked, is_failing) {
                 tracing::warn!(%error, "the fence gets no report from the archiver");
             }
             is_failing = asked.is_err();
-            match (self.state.send_replace(state), state) {
-                (before, State::Closed(successor)) if before != state => {
-                    tracing::warn!(%successor, "another chain continues this one; refusing writes");
-                }
-                (State::Closed(_), State::Open) => tracing::info!("accepting writes again"),
-                _ => {}
+            self.state.send_replace(state);
+            if state == State::Open {
+                sleep(interval).await;
             }
-            is_closed.set(self.is_closed().into());
-            sleep(interval).await;
         }
     }
 }

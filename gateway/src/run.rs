@@ -177,6 +177,10 @@ pub struct Arguments {
     #[arg(long, env = "CRETO_FENCE", value_name = "URL")]
     #[arg(help_heading = "Archiver and history reader")]
     pub fence: Option<String>,
+    /// A restored chain that is known to continue this one, so that --fence starts closed.
+    #[arg(long = "successor", env = "CRETO_SUCCESSORS", value_name = "ID")]
+    #[arg(value_delimiter = ',', requires = "fence", help_heading = "Archiver and history reader")]
+    pub successors: Vec<Hash>,
     /// A restored chain that --fence ignores, because it was given up.
     #[arg(long = "abandoned-chain", env = "CRETO_ABANDONED_CHAINS", value_name = "ID")]
     #[arg(value_delimiter = ',', requires = "fence", help_heading = "Archiver and history reader")]
@@ -391,7 +395,15 @@ pub async fn run_until(
         Description { title: "CretoAI gateway", tokens: tokens.is_some(), rates: rates.is_some() };
     let asked = tokens.is_some().then(|| Arc::clone(&keys));
     let stopping = Arc::new(AtomicBool::new(false));
-    let fence = arguments.fence.map(|url| Fence::new(&url, chain.id, arguments.abandoned_chains));
+    let fence = arguments.fence.map(|url| {
+        Fence::new(
+            &url,
+            chain.id,
+            arguments.successors,
+            arguments.abandoned_chains,
+            arguments.state_dir.as_deref(),
+        )
+    });
     let fence = fence.transpose().context("--fence")?;
     if let Some(fence) = fence.clone() {
         let interval = Duration::from_millis(arguments.reload_interval_ms);

@@ -367,6 +367,13 @@ fn container(blueprint: &Blueprint<'_>, gateway: &Gateway) -> Container {
         blueprint.cluster.spec.backup.as_ref().filter(|_| blueprint.cluster.fences())
     {
         env.push(variable("CRETO_FENCE", archiver));
+        // A gateway that restarts while the bucket fails learns of them in no other way.
+        let successors = blueprint.cluster.status.successors.iter().filter(|next| next.authentic);
+        let mut successors = Vec::from_iter(successors.map(|next| next.chain_id.as_str()));
+        successors.sort_unstable();
+        if !successors.is_empty() {
+            env.push(variable("CRETO_SUCCESSORS", successors.join(",")));
+        }
         if !backup.abandoned_chains.is_empty() {
             env.push(variable("CRETO_ABANDONED_CHAINS", backup.abandoned_chains.join(",")));
         }

@@ -226,9 +226,9 @@ fn superseded(
     last: &mut CheckResults,
     status: &mut CretoClusterStatus,
 ) {
-    if cluster.continuous().is_none() {
+    if cluster.continuous().is_none() || status.chain_id != cluster.status.chain_id {
         status.successors.clear();
-    } else if let Some(reported) = successors::reported(cluster, snapshot) {
+    } else if let Some(reported) = successors::reported(cluster, snapshot, &status.successors) {
         status.successors = reported;
     }
     if snapshot.due.credentials {

@@ -1,7 +1,7 @@
 //! The condition Superseded: a restored chain has taken the place of this cluster's chain.
 //!
 //! The archiver searches the bucket, and the gateways ask it themselves, so their fence also works
-//! without an operator. This module only reports what they say.
+//! without an operator. This module reports and remembers what they say.
 
 use crate::{
     cluster::{Finding, snapshot::Snapshot, validate::Cluster},
@@ -32,10 +32,21 @@ pub(super) fn unknown(cluster: &Cluster, snapshot: &Snapshot) -> Option<Finding>
     Some(("Unknown", reason, format!("the fence would not notice a restored chain; {why}")))
 }
 
-/// Returns the successors that an archiver reports, the authentic ones first.
-pub(super) fn reported(cluster: &Cluster, snapshot: &Snapshot) -> Option<Vec<Successor>> {
+/// Returns the successors that an archiver reports, the authentic ones first. With a fence, an
+/// authentic one among the `known` stays until it is abandoned, even if the bucket loses it.
+pub(super) fn reported(
+    cluster: &Cluster,
+    snapshot: &Snapshot,
+    known: &[Successor],
+) -> Option<Vec<Successor>> {
     let own = reports(cluster, snapshot).into_iter();
     let mut successors = own.filter_map(|report| report.successors).max_by_key(Vec::len)?;
+    let is_fencing =
+        |next: &&Successor| cluster.fences() && next.authentic && !is_abandoned(cluster, next);
+    for next in known.iter().filter(is_fencing) {
+        successors.retain(|other| other.chain_id != next.chain_id);
+        successors.push(next.clone());
+    }
     successors.sort_by_key(|next| (is_abandoned(cluster, next), !next.authentic));
     successors.truncate(MAX_SUCCESSORS);
     Some(successors)

@@ -127,6 +127,9 @@ async fn successor_is_reported_until_it_is_abandoned() {
         (successor(true), false, Some("SuccessorFound")),
         // An archiver that has restarted knows nothing yet.
         (Value::Null, true, Some("Fenced")),
+        // The bucket has lost the successor, or the archiver its key.
+        (json!([]), true, Some("Fenced")),
+        (successor(false), true, Some("Fenced")),
     ] {
         report(&production, successors, json!({ "fenced": fenced })).await;
         assert_eq!(reason(setup, condition::SUPERSEDED).as_deref(), expected);
@@ -142,9 +145,11 @@ async fn successor_is_reported_until_it_is_abandoned() {
     assert_eq!(reason(setup, condition::SUPERSEDED), None);
     let env =
         setup.get(GATEWAY).unwrap()["spec"]["template"]["spec"]["containers"][0]["env"].take();
-    for (name, value) in
-        [("CRETO_FENCE", "http://prod-archiver.apps.svc:9090"), ("CRETO_ABANDONED_CHAINS", &next)]
-    {
+    for (name, value) in [
+        ("CRETO_FENCE", "http://prod-archiver.apps.svc:9090"),
+        ("CRETO_ABANDONED_CHAINS", &next),
+        ("CRETO_SUCCESSORS", &next),
+    ] {
         assert!(
             env.as_array().unwrap().contains(&json!({ "name": name, "value": value })),
             "{env}"
