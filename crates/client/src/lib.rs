@@ -1,4 +1,10 @@
-//! Port 8080 as its clients see it.
+//! A client for the HTTP API of a Creto ledger, at a gateway or at a node.
+//!
+//! This program submits a payload, and verifies its receipt:
+//!
+//! ```no_run
+#![doc = include_str!("../examples/receipt.rs")]
+//! ```
 //!
 //! The rule of retrying, which every client of the project shares: a server that opens no
 //! connection within a second gives way to the next one, and so does a server that says that it

@@ -1,5 +1,20 @@
 //! The objects of a CretoAI chain, which are signed, hashed, stored and sent.
 //!
+//! A payload keeps its id wherever it is sent, and has another one on each chain:
+//!
+//! ```
+//! use cretoai_types::{Hash, Payload, decode, encode};
+//!
+//! let data = b"order 17 was paid".to_vec();
+//! let sent = Payload { key: [7; 16], valid_until_ms: 1_800_000_000_000, topic: None, data };
+//! let received: Payload = decode(&encode(&sent))?;
+//!
+//! let (chain, other_chain) = (Hash([1; 32]), Hash([2; 32]));
+//! assert_eq!(received.id(chain), sent.id(chain));
+//! assert_ne!(received.id(other_chain), sent.id(chain));
+//! # Ok::<(), Box<dyn std::error::Error>>(())
+//! ```
+//!
 //! Every object has one encoding ([`encode`], strict borsh), which serves disk, wire and hashing,
 //! and an id or a signature that is bound to its kind, its chain and its epoch ([`Domain`]).
 //! Everything that can be verified offline is verified here: vertices, certificates, checkpoints,

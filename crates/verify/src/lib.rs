@@ -1,6 +1,22 @@
 //! Offline verification of receipts and proof files. `cretoai verify`, `cretoai-node verify
 //! receipt` and `kubectl creto verify` all run [`Options::verify`] and print its [`Report`].
 //!
+//! ```
+//! use cretoai_verify::{Verified, verify_genesis};
+//! use std::fs;
+//!
+//! # std::env::set_current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../../clients/vectors"))?;
+//! // The genesis is all that a verifier trusts, so take it from the ledger's owner beforehand.
+//! let genesis = verify_genesis(&fs::read("1.genesis")?)?.genesis;
+//!
+//! let verified = Verified::new(&fs::read("executed.receipt")?, &genesis)?;
+//! println!("{}", verified.receipt());
+//!
+//! let other_chain = verify_genesis(&fs::read("4.genesis")?)?.genesis;
+//! assert!(Verified::new(&fs::read("executed.receipt")?, &other_chain).is_err());
+//! # Ok::<(), Box<dyn std::error::Error>>(())
+//! ```
+//!
 //! A result claims only what the signatures prove. `docs/reference/receipts.md` specifies the
 //! formats and the rules, and `clients/vectors` holds the cases on which the verifiers of all
 //! languages agree.
