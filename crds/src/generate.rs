@@ -6,8 +6,11 @@ use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomRe
 use kube::CustomResourceExt;
 use serde_json::{Value, json};
 
-/// The most bytes of a generated file. `kubectl apply` keeps the whole text in an annotation, which
-/// may have at most 256 KiB.
+/// The most bytes of a definition as compact JSON. `kubectl apply` keeps that form in an annotation,
+/// and all annotations together may have 256 KiB.
+const MAX_JSON_BYTES: usize = 240 * 1024;
+
+/// A size that no check applies: Kubernetes limits a definition's JSON, not its YAML.
 pub const MAX_YAML_BYTES: usize = 176 * 1024;
 
 /// Kubernetes' own pattern of quantities.
@@ -127,7 +130,7 @@ fn drop_descriptions(schema: &mut Value) {
 /// The generated files: path below the root of the repository, and content.
 ///
 /// # Errors
-/// If a file is larger than [`MAX_YAML_BYTES`], or if Helm would take part of it for a template.
+/// If a definition is too large for `kubectl apply`, or Helm would take part of it for a template.
 pub fn files() -> Result<Vec<(String, String)>> {
     let mut files = Vec::new();
     for mut crd in [crd()?, backup_crd()?] {
@@ -165,10 +168,10 @@ fn to_yaml(crd: &CustomResourceDefinition) -> Result<String> {
     let again: Value =
         serde_saphyr::from_str(&yaml).context("the generated YAML does not parse")?;
     ensure!(json!(again) == value, "the generated YAML reads back as something else");
+    let bytes = value.to_string().len();
     ensure!(
-        yaml.len() <= MAX_YAML_BYTES,
-        "the generated YAML has {} bytes, the bound is {MAX_YAML_BYTES}",
-        yaml.len()
+        bytes <= MAX_JSON_BYTES,
+        "the definition has {bytes} bytes of JSON, of at most {MAX_JSON_BYTES}"
     );
     Ok(yaml)
 }
