@@ -203,8 +203,3 @@ async fn read(api: Api<Pod>, pod: String, parameters: LogParams, to: mpsc::Sende
         }
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-}

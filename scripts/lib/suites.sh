@@ -58,7 +58,9 @@ suite-exhaustive() {
     source_stage "exhaustive rust" nextest_tests run_nextest idle 2 "($SECOND_TIER) & ($DETERMINISTIC)"
 }
 
-SECOND_TIER='not default() | test(/_explored$/)'
+# `default()` would not do here, because the profile `idle` cannot inherit the filter of `tier`.
+FIRST_TIER=$(sed -n '/^default-filter = """/,/"""$/{s/^default-filter = //; s/"""//; p}' .config/nextest.toml)
+SECOND_TIER="not ($FIRST_TIER) | test(/_explored$/)"
 # These tests only compute. They read no clock and start no server, so a starved one still passes.
 DETERMINISTIC='package(/^cretoai-(archive|consensus.*|roster|types|verify)$/)
     | binary_id(cretoai-backup::sim) | (package(cretoai-operator) & test(/^cluster::plan::/))'
