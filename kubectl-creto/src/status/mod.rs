@@ -310,7 +310,9 @@ fn headline(
     members: &[Member],
 ) -> (&'static str, String) {
     let Word::Old { since, .. } = word else {
-        let absent = if status.standby.is_some() { "False" } else { "Unknown" };
+        let is_hibernated =
+            condition(status, "Hibernated").is_some_and(|found| found.status == "True");
+        let absent = if status.standby.is_some() || is_hibernated { "False" } else { "Unknown" };
         let ready = condition(status, "Ready").map_or(absent, |ready| match &*ready.status {
             "True" => "True",
             "False" => "False",

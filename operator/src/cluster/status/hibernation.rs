@@ -21,7 +21,9 @@ fn lacks_end(cluster: &Cluster) -> bool {
     match cluster.hibernation_reason() {
         Some("WaitingForArchive" | "HibernatingWithoutEnd") => true,
         Some("Hibernated") => cluster.status.chain_end.is_none(),
-        _ => false,
+        Some("Hibernating") => false,
+        // There was no drain, so what an earlier archiver reported must not become the end.
+        _ => cluster.status.archive.as_ref().is_some_and(|archive| archive.sequence.is_some()),
     }
 }
 
