@@ -16,8 +16,17 @@ import pytest
 from cretoai.policy import Key
 from cretoai.receipt import genesis_of
 from forger import Signer
-from harness import Programs, request, wait_for
-from witness import OMNIWITNESS, Witness, omniwitness_flags
+from harness import (
+    ProcessGroup,
+    Programs,
+    configure_node,
+    gateway_arguments,
+    node_arguments,
+    request,
+    token_entry,
+    wait_for,
+)
+from harness.witness import OMNIWITNESS, Witness, omniwitness_flags
 
 BINARIES = Path(os.environ["CRETO_BINARIES"])
 HOST = "127.0.80.1"
@@ -36,23 +45,16 @@ def get(url: str) -> bytes:
     return b""
 
 
-class Lab:
+class Lab(ProcessGroup):
     def __init__(self, stack: ExitStack, bucket: list[str]) -> None:
+        super().__init__(Path())
         self.stack, self.bucket = stack, bucket
-        self.running: dict[str, subprocess.Popen[bytes]] = {}
         self.mocks: list[Witness] = []
         self.anchor_key = sha256(b"log").hexdigest()
-        stack.callback(lambda: self.kill(*self.running))
+        stack.callback(lambda: self.kill(*self.processes))
 
     def spawn(self, name: str, program: str, *arguments: str, **env: str) -> None:
-        with open(f"{name}.log", "ab") as log:
-            command, env = [BINARIES / program, *arguments], os.environ | env
-            self.running[name] = subprocess.Popen(command, stdout=log, stderr=log, env=env)
-
-    def kill(self, *names: str) -> None:
-        for process in (self.running.pop(name) for name in names if name in self.running):
-            process.kill()
-            process.wait()
+        self.launch(name, [BINARIES / program, *arguments], os.environ | env)
 
     def attempt(self, program: str, *arguments: str) -> subprocess.CompletedProcess[str]:
         """Runs a program that remembers nothing, so that only anchors can expose a fork."""
@@ -73,25 +75,23 @@ class Lab:
         self.run("cretoai-node", "init", f"--nodes={nodes}", f"--host={hosts}", "chain")
         for nth in range(nodes):
             file = Path(f"chain/node-{nth}/node.toml")
-            text = file.read_text().replace("[network]", '[network]\ndiscovery = "static"')
+            configure_node(file.parent, "network", discovery='"static"')
+            text = file.read_text()
             file.write_text(re.sub("data_dir = .*", f'data_dir = "{file.parent.resolve()}"', text))
 
     def start_node(self, nth: int, **env: str) -> None:
-        flags = f"--config=chain/node-{nth}/node.toml", f"--api-listen={self.hosts[nth]}:8080"
-        self.spawn(f"node-{nth}", "cretoai-node", "run", *flags, **env)
+        arguments = node_arguments(f"chain/node-{nth}", f"{self.hosts[nth]}:8080")
+        self.spawn(f"node-{nth}", "cretoai-node", *arguments, **env)
 
     def start(self, **env: str) -> None:
         for nth in range(len(self.hosts)):
             self.start_node(nth, **env)
         wait_for("the nodes", lambda: all(get(f"http://{it}:9090/ready") for it in self.hosts))
-        token = '[[token]]\nname = "{0}"\nsha256 = "{1}"\nroles = ["{0}"]\n'
-        tokens = (
-            token.format(it, sha256(it.encode()).hexdigest()) for it in ("monitor", "extract")
-        )
+        tokens = (token_entry(role, role, [role]) for role in ("monitor", "extract"))
         Path("tokens.toml").write_text("".join(tokens))
-        flags = [f"--node=node-{nth}=http://{it}:8080" for nth, it in enumerate(self.hosts)]
-        flags += [f"--listen={HOST}:8000", f"--metrics-listen={HOST}:8001", "--tokens=tokens.toml"]
-        flags += ["--genesis=chain/genesis", f"--anchor-log=http://{HOST}:8002"]
+        nodes = [f"http://{host}:8080" for host in self.hosts]
+        flags = gateway_arguments("chain", nodes, f"{HOST}:8000", f"{HOST}:8001")
+        flags += ["--tokens=tokens.toml", f"--anchor-log=http://{HOST}:8002"]
         self.spawn("gateway", "cretoai-api", *flags)
         wait_for("the gateway", lambda: bool(get(f"http://{HOST}:8001/ready")))
 
@@ -172,7 +172,7 @@ class Lab:
         command = ["bundle", *scope, "--file=bucket.zip", f"--chain-id={self.chain_id}"]
         command += self.bucket
         self.spawn("bundle", "cretoai-backup", *command, CRETO_ANCHOR_KEY=self.anchor_key)
-        assert self.running["bundle"].wait(60) == 0, Path("bundle.log").read_text()
+        assert self.processes["bundle"].wait(60) == 0, Path("bundle.log").read_text()
         return ["gateway.zip", "bucket.zip"]
 
     def verdicts(self, since: str, delay: str = "15m", wait: str = "90s") -> list[str]:

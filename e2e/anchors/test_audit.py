@@ -121,7 +121,7 @@ def test_watch_ends_on_a_refused_token_and_otherwise_projects_the_bundle(lab):
     lab.run("cretoai", "audit", "init", "own", "--genesis=chain/genesis", "--topic=audit")
     watch = "cretoai", "audit", "watch", "own", f"--server={GATEWAY}"
     lab.spawn("watch", *watch, "--token=revoked", "--home=home")
-    assert lab.running["watch"].wait(60) == 3 and "valid token" in Path("watch.log").read_text()
+    assert lab.processes["watch"].wait(60) == 3 and "valid token" in Path("watch.log").read_text()
     first = f"0 {time.time_ns() // 10**6 - 300_000} {lab.chain_id} 0 0 {lab.chain_id}"
     Path("own/monitor.anchors").write_text(f"creto anchors v1\n{first}\n")
     assert "bundle will have at least" in lab.run(*watch, "--token=monitor", "--once")

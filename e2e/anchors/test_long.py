@@ -107,7 +107,7 @@ def test_restore_is_lost_and_a_takeover_continues_the_log_until_a_second_origin(
             assert (len(ranges), report["witnessedMs"] > 0) == (1 + has_second_origin, True)
 
     lab.copy_volumes("original", "chain")
-    assert lab.running["monitor"].wait(60) == 1, "a return to the older chain is a conflict"
+    assert lab.processes["monitor"].wait(60) == 1, "a return to the older chain is a conflict"
     assert "conflict" in Path("monitor.log").read_text()
 
 

@@ -15,7 +15,7 @@ import audit_trail
 from cretoai.receipt import genesis_of
 from forger import Signer  # type: ignore
 from harness import HOST, Programs, background, body_of, serving, wait_for
-from witness import Witness
+from harness.witness import Witness
 
 GATEWAY, ARCHIVER, READER = (f"http://{HOST}:{port}" for port in (8580, 9591, 9592))
 METRICS = f"http://{HOST}:9590/metrics"

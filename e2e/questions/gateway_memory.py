@@ -33,7 +33,7 @@ class SharedCreto(Creto):
         return shipper
 
     def gateway_mib(self, field: str) -> float:
-        status = Path(f"/proc/{self.processes[0].pid}/status").read_text()
+        status = Path(f"/proc/{self.processes['gateway'].pid}/status").read_text()
         return int(re.findall(rf"{field}:\s*(\d+)", status)[0]) / 1024
 
 

@@ -1,6 +1,5 @@
 """The stores that the benchmark of queries compares. All listen on loopback."""
 
-import hashlib
 import json
 import os
 import re
@@ -14,6 +13,8 @@ from collections.abc import Callable, Iterable
 from contextlib import closing
 from http.client import HTTPConnection
 from pathlib import Path
+
+from harness import ProcessGroup, gateway_arguments, node_arguments, token_entry
 
 TICKS_PER_SECOND = os.sysconf("SC_CLK_TCK")
 Command = list[str | Path]
@@ -48,37 +49,27 @@ def size_of(directory: Path) -> int:
     return sum(file.stat().st_size for file in files if file.is_file())
 
 
-class Store:
+class Store(ProcessGroup):
     """Server processes, and the commands that ask them each question."""
 
     port = 18080
 
     def __init__(self, name: str, directory: Path, host: str) -> None:
-        self.name, self.directory, self.host = name, directory / name, host
+        super().__init__(directory / name)
+        self.name, self.host = name, host
         self.directory.mkdir()
-        self.processes: list[subprocess.Popen[bytes]] = []
         self.token = secrets.token_hex(16)
 
-    def spawn(self, command: Command, user: str | None = None) -> Path:
-        log = self.directory / f"{len(self.processes)}.log"
-        with log.open("wb") as out:
-            process = subprocess.Popen(command, stdout=out, stderr=out, user=user, cwd=log.parent)
-        self.processes.append(process)
-        return log
-
     def stop(self) -> None:
-        for process in self.processes:
-            process.terminate()
-        for process in self.processes:
-            process.wait()
-        self.processes.clear()
+        self.kill(*self.processes, gracefully=True)
 
     def cpu(self) -> float:
-        return sum(cpu_seconds(process.pid) for process in self.processes)
+        return sum(cpu_seconds(process.pid) for process in self.processes.values())
 
     def anonymous_mib(self) -> float:
         """The resident memory of the servers, without the page cache."""
-        texts = [Path(f"/proc/{process.pid}/status").read_text() for process in self.processes]
+        pids = [process.pid for process in self.processes.values()]
+        texts = [Path(f"/proc/{pid}/status").read_text() for pid in pids]
         return sum(int(size) for size in re.findall(r"RssAnon:\s*(\d+)", "".join(texts))) / 1024
 
     def await_idle(self) -> None:
@@ -147,29 +138,22 @@ class Creto(Store):
         self.write_marker()
 
     def register_token(self, name: str, roles: list[str]) -> None:
-        digest = hashlib.sha256(self.token.encode()).hexdigest()
         with (self.directory / "tokens").open("a") as tokens:
-            tokens.write(f'[[token]]\nname = "{name}"\nroles = {json.dumps(roles)}\n')
-            tokens.write(f'sha256 = "{digest}"\n')
+            tokens.write(token_entry(name, self.token, roles))
 
     def run_servers(self) -> None:
         node, host = self.node, self.host
-        log = self.spawn(
-            [
-                self.binaries / "cretoai-api",
-                *(f"--genesis={self.chain}/genesis", "--tokens=tokens", "--key=key"),
-                "--stop-grace-ms=0",
-                *(f"--listen={host}:{self.port}", f"--metrics-listen={host}:19090"),
-                *(f"--node=node-{n}=https://{host}:8{n}80" for n in range(4)),
-            ]
-        )
+        nodes = [f"https://{host}:8{n}80" for n in range(4)]
+        flags = gateway_arguments(self.chain, nodes, f"{host}:{self.port}", f"{host}:19090")
+        flags += ["--tokens=tokens", "--key=key", "--stop-grace-ms=0"]
+        log = self.launch("gateway", [self.binaries / "cretoai-api", *flags])
         pattern = re.compile("loaded the key.*?([0-9a-f]{64})")
         eventually("the gateway's key", lambda: pattern.search(log.read_text()))
         for n in range(4):
             home = self.chain / f"node-{n}"
             (home / "gateway").write_text(pattern.findall(log.read_text())[0])
-            flags = [f"--config={home}/node.toml", f"--api-listen={host}:8{n}80"]
-            self.spawn([node, "run", *flags, "--stop-grace-ms=0"])
+            arguments = node_arguments(home, f"{host}:8{n}80")
+            self.launch(home.name, [node, *arguments, "--stop-grace-ms=0"])
 
     def write_marker(self) -> None:
         eventually("a marker event", lambda: self.request("/v1/intake/marker", b"{}\n"))
@@ -268,7 +252,7 @@ class Postgres(Store):
         init: Command = [self.binaries / "initdb", "-NU", "postgres", "-E", "UTF8", "data"]
         subprocess.run(init, check=True, capture_output=True, user=user, cwd=self.directory)
         listen = ["-h", self.host, "-p", str(self.port), "-k", str(self.directory)]
-        self.spawn([self.binaries / "postgres", "-D", "data", *listen], user)
+        self.launch("server", [self.binaries / "postgres", "-D", "data", *listen], user=user)
         eventually("PostgreSQL", lambda: self.run(b"select 1"))
         self.run(
             b"create table t (id bigserial primary key, at timestamptz default now(), e text);"
@@ -313,7 +297,7 @@ class VictoriaLogs(Store):
 
     def start(self) -> None:
         listen = f"-httpListenAddr={self.host}:{self.port}"
-        self.spawn([self.binary, "-storageDataPath=data", listen])
+        self.launch("server", [self.binary, "-storageDataPath=data", listen])
         eventually("VictoriaLogs", lambda: self.request("/health"))
 
     def send(self, batches: Iterable[bytes]) -> None:

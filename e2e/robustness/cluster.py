@@ -2,7 +2,6 @@
 
 import json
 import os
-import re
 import shutil
 import signal
 import subprocess
@@ -16,9 +15,18 @@ from typing import Any
 from bucket import ACCESS_KEY, SECRET_KEY, Bucket
 from cretoai.receipt import genesis_of
 from forger import Signer  # type: ignore
-from harness import ROOT, body_of, serving, wait_for
+from harness import (
+    ROOT,
+    ProcessGroup,
+    body_of,
+    configure_node,
+    gateway_arguments,
+    node_arguments,
+    serving,
+    wait_for,
+)
+from harness.witness import OMNIWITNESS, Witness, omniwitness_flags
 from network import BucketProxy, Relay
-from witness import OMNIWITNESS, Witness, omniwitness_flags
 
 BINARIES = Path(os.environ["CRETO_BINARIES"]).resolve()
 # The binaries of 0.3 show that the oracle finds their faults. They lack queries and some commands.
@@ -50,12 +58,12 @@ def status_of(url: str) -> dict[str, Any]:
     return dict(json.loads(body_of(url) or "{}"))
 
 
-class Cluster:
+class Cluster(ProcessGroup):
     """The processes of one ledger. All its files and logs are in `directory`."""
 
     def __init__(self, directory: Path, seed: int) -> None:
-        self.directory, self.seed = directory, seed
-        self.processes: dict[str, subprocess.Popen[bytes]] = {}
+        super().__init__(directory)
+        self.seed = seed
         self.bucket, self.prefix = Bucket(f"{S3}/chains"), "first"
         self.keys = ["1" * 64]
         """The key ring. The last key encrypts."""
@@ -67,7 +75,7 @@ class Cluster:
         self.paused: set[str] = set()
 
     def initialize(self) -> None:
-        clock = ROOT / "e2e/compatibility/clock.c"
+        clock = ROOT / "e2e/harness/clock.c"
         subprocess.run(["cc", "-shared", "-fPIC", clock, "-o", self.clock], check=True)
         (self.directory / "history.key").write_bytes(os.urandom(32))
         self.initialize_nodes()
@@ -97,7 +105,7 @@ class Cluster:
             self.start("s3")
             if OMNIWITNESS:
                 flags = omniwitness_flags(self.directory, listen(REAL_WITNESS), log, COSIGNER)
-                self.spawn("witness", [OMNIWITNESS, *flags], {})
+                self.launch("witness", [OMNIWITNESS, *flags], {})
                 self.witness.upstream = REAL_WITNESS
             wait_for("MinIO", lambda: body_of(f"{S3}/minio/health/cluster") is not None)
             yield
@@ -125,10 +133,7 @@ class Cluster:
         return int((time.time() - self.seconds_ago) * 1000)
 
     def configure(self, node: str, section: str, **settings: object) -> None:
-        file = self.directory / "chain" / node / "node.toml"
-        for name, value in settings.items():
-            text = re.sub(f"(?m)^{name} = .*\n", "", file.read_text())
-            file.write_text(text.replace(f"[{section}]\n", f"[{section}]\n{name} = {value}\n"))
+        configure_node(self.directory / "chain" / node, section, **settings)
 
     def environment(self, program: str) -> dict[str, str]:
         variables = {
@@ -159,14 +164,11 @@ class Cluster:
     def command(self, name: str) -> list[str]:
         key, genesis = "--history-key=history.key", "--genesis=chain/genesis"
         if name in NODES:
-            flags = [f"--config=chain/{name}/node.toml", f"--api-listen={NODES[name]}:8080"]
-            return ["cretoai-node", "run", *flags]
+            return ["cretoai-node", *node_arguments(f"chain/{name}", f"{NODES[name]}:8080")]
         if name == "gateway":
-            flags = [
-                f"--node={node}=http://{host}:{8080 + RELAYED}" for node, host in NODES.items()
-            ]
-            flags += [f"--listen={listen(GATEWAY)}", f"--metrics-listen={listen(GATEWAY_STATUS)}"]
-            return ["cretoai-api", genesis, key, f"--history=https://{HOST}:8010", *flags]
+            nodes = [f"http://{host}:{8080 + RELAYED}" for host in NODES.values()]
+            flags = gateway_arguments("chain", nodes, listen(GATEWAY), listen(GATEWAY_STATUS))
+            return ["cretoai-api", key, f"--history=https://{HOST}:8010", *flags]
         if name == "archiver":
             flags = [f"--node={host}:{9000 + RELAYED}" for host in NODES.values()]
             flags += ["--reader=chain/control/control.key", f"--listen={listen(ARCHIVER)}"]
@@ -184,18 +186,7 @@ class Cluster:
         for name in names:
             program, *arguments = self.command(name)
             path = shutil.which(program) if name == "s3" else BINARIES / program
-            self.spawn(name, [str(path), *arguments], self.environment(program) | variables)
-
-    def spawn(self, name: str, command: list[str], env: dict[str, str]) -> None:
-        with open(self.directory / f"{name}.log", "ab") as log:
-            self.processes[name] = subprocess.Popen(
-                command, cwd=self.directory, env=env, stdout=log, stderr=log
-            )
-
-    def kill(self, *names: str) -> None:
-        for process in [self.processes.pop(name) for name in names if name in self.processes]:
-            process.kill()
-            process.wait()
+            self.launch(name, [str(path), *arguments], self.environment(program) | variables)
 
     def restart(self, *names: str, **variables: str) -> None:
         self.kill(*names)

@@ -140,6 +140,9 @@ use_python_packages() { # NAME
     PATH=$directory/bin:$PATH
 }
 
+# Lets Python import e2e/harness, and the client and the signers that its witness uses.
+use_harness() { export PYTHONPATH=$root/e2e:$root/clients/python/src:$root/clients/python/tests; }
+
 # Unpacks packages of another Debian than this machine's. They are not installed, and have lists of packages of their own, so that this
 # machine's apt sees nothing of them.
 unpack_packages() { # SUITE FOLDER PACKAGE...

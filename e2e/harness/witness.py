@@ -12,7 +12,8 @@ from typing import Any, Protocol
 
 from cretoai.policy import Key
 from forger import Signer  # type: ignore
-from harness import request
+
+from .http import request
 
 OMNIWITNESS = os.environ.get("CRETO_OMNIWITNESS")
 HASH = "[A-Za-z0-9+/]{43}="
