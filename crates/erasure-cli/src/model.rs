@@ -404,6 +404,12 @@ impl World {
             assert_eq!(hide.is_standing, self.meant.contains_key(&hide.recorded.recorded_ms));
             assert!(standing.exposed(hide).is_empty());
         }
+        for Payload { topic, row, .. } in &self.payloads {
+            let Some(mask) = self.masks.get(topic, row.at) else { continue };
+            let mut cited =
+                standing.hides().iter().filter(|hide| hide.recorded.sequence == mask.sequence);
+            assert!(cited.any(|hide| hide.is_standing && hide.positions.contains(topic, row.at)));
+        }
     }
 }
 

@@ -12,6 +12,7 @@
 mod masks;
 mod order;
 mod positions;
+mod replay;
 mod standing;
 mod target;
 #[cfg(test)]
@@ -23,7 +24,8 @@ pub use order::{
     SignedOrder, Verb,
 };
 pub use positions::Positions;
-pub use standing::{HideOrder, Standing, Undo};
+pub use replay::HideOrder;
+pub use standing::{Standing, Undo};
 pub use target::{MAX_SPANS, MAX_TOPICS, Position, Span, Target};
 
 /// The topic of orders.

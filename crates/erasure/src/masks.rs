@@ -3,7 +3,8 @@
 use crate::{
     order::{Reason, RecordedOrder, Verb},
     positions::Positions,
-    target::{Position, number},
+    replay::replay,
+    target::{Position, Target, number},
 };
 use cretoai_types::{Hash, TaggedHasher};
 use std::{
@@ -12,7 +13,7 @@ use std::{
     ops::{Range, RangeInclusive},
 };
 
-/// The order that hides a position.
+/// The order that hides a position: the latest of those that name it and still stand.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Mask {
     /// The sequence of its record.
@@ -62,27 +63,54 @@ pub struct Masks {
     topics: BTreeMap<String, Intervals>,
 }
 
+/// Of two orders for one position, the one with the greater key prevails.
+const fn precedence(recorded: &RecordedOrder) -> (u64, Verb, Reverse<u64>) {
+    (recorded.order.time_ms, recorded.order.verb, Reverse(recorded.sequence))
+}
+
 impl FromIterator<RecordedOrder> for Masks {
     fn from_iter<I: IntoIterator<Item = RecordedOrder>>(orders: I) -> Self {
         // An order that was recorded twice counts at its first record.
         let mut orders = Vec::from_iter(orders);
         orders.sort_by(|a, b| (&a.order, a.sequence).cmp(&(&b.order, b.sequence)));
         orders.dedup_by(|later, first| later.order == first.order);
-        orders.sort_by_key(|it| (it.order.time_ms, it.order.verb, Reverse(it.sequence)));
+        orders.sort_by_key(precedence);
         let mut masks = Self::default();
         for recorded in &orders {
-            masks.apply(recorded);
+            masks.apply(recorded, &recorded.order.targets);
         }
         orders.sort();
+        masks.cite_standing(&orders);
         Self { orders, ..masks }
     }
 }
 
 impl Masks {
-    /// Lets an order prevail over all that have been applied.
-    fn apply(&mut self, &RecordedOrder { sequence, ref order, .. }: &RecordedOrder) {
+    /// Attributes what an undo has left hidden to the orders that keep it so. For example, order 3
+    /// hides a password and order 7 the hour around it. After the undo of 7, the password cites 3.
+    fn cite_standing(&mut self, orders: &[RecordedOrder]) {
+        if orders.iter().all(|recorded| recorded.order.verb == Verb::Hide) {
+            return;
+        }
+        let (mut standing, undone): (Vec<_>, Vec<_>) =
+            replay(orders).into_iter().partition(|hide| hide.is_standing);
+        let undone = Positions::union(undone.iter().map(|hide| &hide.positions));
+        let left = undone.intersection(&self.hidden());
+        standing.retain(|hide| left.overlaps(&hide.recorded.order.targets));
+        standing.sort_by_key(|hide| precedence(hide.recorded));
+        for hide in standing {
+            self.apply(hide.recorded, &hide.positions.intersection(&left).targets());
+        }
+    }
+
+    /// Lets an order prevail at some of its targets over all that have been applied.
+    fn apply(
+        &mut self,
+        &RecordedOrder { sequence, ref order, .. }: &RecordedOrder,
+        targets: &[Target],
+    ) {
         let mask = (order.verb == Verb::Hide).then_some(Mask { sequence, reason: order.reason });
-        for target in &order.targets {
+        for target in targets {
             let intervals = self.topics.entry(target.topic.clone()).or_default();
             for span in &target.spans {
                 intervals.set(number(span.first)..number(span.last) + 1, mask);
@@ -94,7 +122,7 @@ impl Masks {
     }
 
     /// Returns the masks with further orders. The earlier ones are applied again only if a new one
-    /// does not prevail over all that it overlaps.
+    /// does not prevail over all that it overlaps, or may change which orders stand.
     #[must_use]
     pub fn with(&self, new: Vec<RecordedOrder>) -> Self {
         let mut masks = self.clone();
@@ -102,10 +130,18 @@ impl Masks {
             let positions = Positions::of(&recorded.order.targets);
             let mut later =
                 masks.orders.iter().filter(|it| it.order.time_ms >= recorded.order.time_ms);
-            if later.any(|it| it.order == recorded.order || positions.overlaps(&it.order.targets)) {
+            let may_affect_undo = masks.orders.iter().chain([recorded]).any(|other| {
+                other.order.verb == Verb::Show
+                    && (other.recorded_ms, other.sequence)
+                        >= (recorded.recorded_ms, recorded.sequence)
+            });
+            if may_affect_undo
+                || later
+                    .any(|it| it.order == recorded.order || positions.overlaps(&it.order.targets))
+            {
                 return self.orders.iter().cloned().chain(new).collect();
             }
-            masks.apply(recorded);
+            masks.apply(recorded, &recorded.order.targets);
             masks.orders.insert(masks.orders.partition_point(|it| it < recorded), recorded.clone());
         }
         masks

@@ -200,6 +200,9 @@ fn undo_leaves_what_another_order_hides_and_a_wider_show_exposes_it() {
     let first = recorded(8, Verb::Show, undo(&after(vec![]), 7));
     let masks = after(vec![first.clone()]);
     assert_eq!(masks.hidden().targets(), password);
+    let cited = |masks: &Masks| masks.get("audit", (2, 0)).unwrap().sequence;
+    assert_eq!([cited(&after(vec![])), cited(&masks)], [7, 5]);
+    assert_eq!(after(vec![]).with(vec![first.clone()]), masks);
     assert_eq!(states(&masks), [(true, vec![]), (false, vec![])]);
     let masks = after(vec![first, recorded(9, Verb::Show, undo(&masks, 5))]);
     assert!(masks.hidden().is_empty());
