@@ -111,6 +111,8 @@ when:
   - {Event name: true, Event source: true}
   - {Event name: true, Event time: true, Source IP address: true}
 empty: ['-', HIDDEN_DUE_TO_SECURITY_REASONS]
+# Older downloads have this form. It names no zone, so an own profile must supply one.
+timeFormat: ['%Y-%m-%d, %I:%M:%S %p']
 actor: [User name, AWS access key]
 action: Event name
 result:

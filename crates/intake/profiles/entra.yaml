@@ -17,9 +17,11 @@ actor:
 action: [operationName, OperationName, {value: Sign-in activity}]
 result:
   path: [status.errorCode, resultType, ResultType]
-  # 50105 lacks an assignment, and 5300x fail Conditional Access. 50140 asks "Stay signed in?".
+  # 50105 lacks an assignment, and 5300x fail Conditional Access. 50140 asks "Stay signed in?",
+  # and 5007x ask for a second factor or for its registration.
   map: {'0': success, '50105': denied, '53000': denied, '53001': denied, '53002': denied,
-    '53003': denied, '50140': '', Success: success, '*': failure}
+    '53003': denied, '50140': '', '50072': '', '50074': '', '50076': '', '50079': '',
+    Success: success, '*': failure}
 target: [appDisplayName, AppDisplayName, resourceDisplayName, ResourceDisplayName]
 address: [ipAddress, callerIpAddress, IPAddress]
 time: [time, createdDateTime, CreatedDateTime, TimeGenerated]
@@ -74,7 +76,8 @@ action: {value: Sign-in activity}
 outcome: Status
 result:
   - path: Sign-in error code
-    map: {'50105': denied, '53000': denied, '53001': denied, '53002': denied, '53003': denied}
+    map: {'50105': denied, '53000': denied, '53001': denied, '53002': denied, '53003': denied,
+      '50072': '', '50074': '', '50076': '', '50079': ''}
   # An interrupted sign-in waits for a second factor or a consent, and has no result yet.
   - Status
 target: [Application, Resource]

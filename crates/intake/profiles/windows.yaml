@@ -54,12 +54,35 @@ result:
   - path: [EventType, keywords, Keywords, KeywordsDisplayNames]
     map: {AUDIT_SUCCESS: success, AUDIT_FAILURE: failure, Audit Success: success,
       Audit Failure: failure, '0x8020000000000000': success, '0x8010000000000000': failure}
-  - {when: [{EventID: 4625}, {event_id: 4625}], value: failure}
+  - when: [{EventID: 4625}, {event_id: 4625}, {event_id.id: 4625}, {'EventID.#text': 4625},
+      {Id: 4625, LogName: Security}]
+    value: failure
 target:
   - {when: *signs_in, path: [Hostname, Computer, computer_name, computer, MachineName]}
   - NewProcessName
   - [TargetUserName, ObjectName, ServiceName, TaskName, ShareName]
-address: [source.ip, IpAddress, ClientAddress]
+address:
+  - [source.ip, IpAddress, ClientAddress]
+  - when: [{EventID: 4624, Channel: Security}, {Id: 4624, LogName: Security}]
+    path: [StringInserts.18, Properties.18.Value]
+  - when: [{EventID: 4625, Channel: Security}, {Id: 4625, LogName: Security}]
+    path: [StringInserts.19, Properties.19.Value]
+  - when: [{EventID: 4648, Channel: Security}, {Id: 4648, LogName: Security}]
+    path: [StringInserts.12, Properties.12.Value]
+  - when: [{EventID: 4768, Channel: Security}, {Id: 4768, LogName: Security}]
+    path: [StringInserts.9, Properties.9.Value]
+  - when: [{EventID: &tickets [4769, 4771], Channel: Security},
+      {Id: *tickets, LogName: Security}]
+    path: [StringInserts.6, Properties.6.Value]
+  - when: [{EventID: 4770, Channel: Security}, {Id: 4770, LogName: Security}]
+    path: [StringInserts.4, Properties.4.Value]
+  - when: [{EventID: &sessions [4778, 4779, 5140, 5145], Channel: Security},
+      {Id: *sessions, LogName: Security}]
+    path: [StringInserts.5, Properties.5.Value]
+  # A shipper may send only the rendered message.
+  - when: *signs_in
+    path: [Message, message]
+    pattern: '\n\s*(?:Source Network|Client) Address:\t+([^\s-]\S*)'
 # NXLog writes EventTime in the host's zone, which the event does not name.
 time:
   - ['@timestamp', 'TimeCreated.#attributes.SystemTime', TimeCreated.SystemTime,

@@ -43,9 +43,28 @@ pub(crate) fn result_of(outcome: &str) -> Option<&'static str> {
 
 /// An IP address without its port and brackets. A name stays as it is.
 fn plain_address(text: String) -> String {
-    let ip = text.parse::<SocketAddr>().map(|socket| socket.ip());
-    let ip = ip.or_else(|_| text.trim_matches(['[', ']']).parse::<IpAddr>());
+    let bare = |host: &str| host.trim_matches(['[', ']', ' ']).parse::<IpAddr>().ok();
+    // Microsoft 365 also puts IPv4 in brackets, and Node.js writes `::ffff:192.0.2.7:443`.
+    let before_port = || {
+        let (host, port) = text.trim_end().rsplit_once(':')?;
+        port.parse::<u16>().ok().and_then(|_| bare(host))
+    };
+    let ip = text.parse::<SocketAddr>().ok().map(|socket| socket.ip());
+    let ip = ip.or_else(|| bare(&text)).or_else(before_port);
     ip.map_or(text, |ip| ip.to_canonical().to_string())
+}
+
+/// Puts the lower-case form of a Windows account before its other identifiers.
+///
+/// Windows ignores the case of a name, and logs a failed sign-in as it was typed. Attempts on
+/// `Admin1` and `ADMIN1` must count for one actor, and a search for either spelling still matches.
+fn fold_account_name(actor_ids: &mut Vec<String>) {
+    let name = actor_ids.first().filter(|id| !id.starts_with("S-1-"));
+    if let Some(folded) = name.map(|name| name.to_lowercase())
+        && !actor_ids.contains(&folded)
+    {
+        actor_ids.insert(0, folded);
+    }
 }
 
 #[derive(Default)]
@@ -310,6 +329,9 @@ impl Derivation<'_> {
             unread_time,
             ..Fields::default()
         };
+        if result == Some("failure") && profile.name == "windows" {
+            fold_account_name(&mut fields.actor_ids);
+        }
         if profile.name == "kubernetes" {
             fields.object = scope.value(&profile.target).map(|path| canonical_object(&path).into());
         }

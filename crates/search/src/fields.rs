@@ -20,7 +20,7 @@ pub const FIELDS_VERSION: u8 = 3;
 /// Counts the corrections of profiles and queries within [`FIELDS_VERSION`]; 0.4 has none. If too
 /// few nodes accept it, a gateway asks again with the least that can read the query, and warns its
 /// caller.
-pub const REVISION: u8 = 2;
+pub const REVISION: u8 = 3;
 
 /// The attributes in which an entry whose event is in parts carries the fields that the intake
 /// derived. They stand in where the parts cannot be read.

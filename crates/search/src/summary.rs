@@ -30,7 +30,7 @@ use std::{
 
 /// The version of the derived fields in a summary. Raise it with any change that gives an event
 /// other fields, so that stored summaries are rebuilt.
-const VERSION: u8 = 5;
+const VERSION: u8 = 6;
 /// Seven letters name the encoding, and a digit the version of the fields.
 const MAGIC: &[u8; 8] = &[b'C', b'R', b'E', b'T', b'O', b'S', b'I', b'0' + VERSION];
 /// The first version in this encoding, that of 0.3.
@@ -53,7 +53,7 @@ pub const SUMMARY_FORMAT: &[u8] = MAGIC;
 pub const SUMMARY_IDENTITY: Range<usize> =
     MAGIC.len() + EXTENT * SPAN_BYTES..MAGIC.len() + (EXTENT + 1) * SPAN_BYTES;
 /// The formats of earlier releases that can be opened, the newest first.
-pub const EARLIER_SUMMARY_FORMATS: &[&[u8]] = &[b"CRETOSI4", b"CRETOSI3", b"CRETOSI2"];
+pub const EARLIER_SUMMARY_FORMATS: &[&[u8]] = &[b"CRETOSI5", b"CRETOSI4", b"CRETOSI3", b"CRETOSI2"];
 
 /// The records that a part of an index covers.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]

@@ -155,7 +155,11 @@ fn truncated_sample_does_not_panic_and_invents_no_identifier() {
             let cut = &event[..end];
             // An ARN may be composed of its account and name.
             let is_stated = |id: &String| cut.contains(id.rsplit(['/', '\\']).next().unwrap());
-            assert!(derive(cut, "").actor_ids.iter().all(is_stated), "{cut}");
+            let ids = derive(cut, "").actor_ids;
+            // A Windows account is also listed in lower case.
+            let is_folded =
+                |id: &String| ids.iter().any(|own| own != id && own.to_lowercase() == *id);
+            assert!(ids.iter().all(|id| is_stated(id) || is_folded(id)), "{cut}");
         }
     }
 }
@@ -195,9 +199,39 @@ fn own_profile_supplies_the_zone_and_year_of_a_shipped_one() {
         r#"{"EventTime":"2024-03-01 13:00:00","EventID":4608,"Channel":"Security"}"#,
         r#"{"CreationTime":"2024-03-01T12:00:00","Operation":"FileAccessed"}"#,
         r#"{"time":"2024-03-01 13:00:00"}"#,
+        r#"{"Event time":"2024-03-01, 01:00:00 PM","Event name":"a","Event source":"b"}"#,
         r#"{"Date and Time":"01.03.2024 13:00:00","Source":"Disk","Event ID":"7"}"#,
     ] {
         assert_eq!(derive(event, own).time_ms, Some(NOON_MS), "{event}");
+    }
+}
+
+#[test]
+fn address_loses_its_port_and_brackets_in_every_form() {
+    let address = |text| {
+        let event = json!({"CreationTime": "x", "Operation": "UserLoginFailed", "ClientIP": text});
+        derive(&event.to_string(), "").address.unwrap()
+    };
+    for text in ["[192.0.2.7]:10101", "192.0.2.7:1", "[::ffff:192.0.2.7]:1", "::ffff:192.0.2.7:1"] {
+        assert_eq!(address(text), "192.0.2.7", "{text}");
+    }
+    for text in ["2001:db8::1:443", "proxy:443"] {
+        assert_eq!(address(text), text);
+    }
+}
+
+#[test]
+fn windows_values_without_names_have_an_address() {
+    for (id, place) in [(4624, 18), (4625, 19), (4648, 12), (4768, 9), (4771, 6), (5140, 5)] {
+        let mut values = ["x"; 21];
+        values[place] = "::ffff:192.0.2.7";
+        let properties = values.map(|value| json!({"Value": value}));
+        for event in [
+            json!({"EventID": id, "Channel": "Security", "StringInserts": values}),
+            json!({"Id": id, "LogName": "Security", "ProviderName": "a", "Properties": properties}),
+        ] {
+            assert_eq!(derive(&event.to_string(), "").address.unwrap(), "192.0.2.7", "{event}");
+        }
     }
 }
 
@@ -208,7 +242,7 @@ fn change_of_the_shipped_profiles_needs_a_new_version() {
     let text: String = profiles.filter(|line| !line.trim_start().starts_with('#')).collect();
     assert_eq!(
         (SUMMARY_FORMAT, &cretoai_entry::sha256(text.as_bytes())[..16]),
-        (&b"CRETOSI5"[..], "e240a5f16902c3b6"),
+        (&b"CRETOSI6"[..], "685e2e260bd2e68c"),
         "if this version is released, raise it, and add its format to EARLIER_SUMMARY_FORMATS"
     );
 }
