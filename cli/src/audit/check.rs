@@ -82,7 +82,20 @@ impl Options {
             notes.push(open.to_owned());
         }
         let (chains, extracts) = (bundle.chains(&genesis)?, bundle.extracts()?);
-        let shown = bundle.orders(&[restored, vec![genesis.clone()]].concat())?;
+        let mut shown = bundle.orders(&[restored, vec![genesis.clone()]].concat())?;
+        let checks = cretoai_verify::Options::default().allowing_erased();
+        // The undos must be known before the first topic is judged.
+        if let Some(orders) = &mut shown
+            && settings.topics.iter().any(|topic| topic == cretoai_erasure::TOPIC)
+            && let Some((name, chain_id)) = extracts.get(cretoai_erasure::TOPIC)
+            && let Some(chain) = chains.get(chain_id)
+        {
+            let (label, reader) = (label(name), bundle.read(name)?);
+            evidence.scan_rows(&checks, (Path::new(&label), reader), chain, |row| {
+                orders.note_undo(&row);
+                Ok(())
+            })?;
+        }
         let has_orders = shown.is_some();
         let orders = shown.or(requirements.as_ref().map(|_| ProvedOrders::default())).map(Arc::new);
         let used = settings.topics.iter().filter_map(|topic| Some(&extracts.get(topic)?.0));
@@ -93,7 +106,6 @@ impl Options {
         }
         let is_nested = !bundle.members(".zip").is_empty();
         let hint = if is_nested { "; it holds a ZIP file, so unpack it once" } else { "" };
-        let checks = cretoai_verify::Options::default().allowing_erased();
         let mut audits = Vec::new();
         for (nth, topic) in (1..).zip(&settings.topics) {
             let missing = || format!("the bundle has no extract of topic {}{hint}", quoted(topic));

@@ -4,9 +4,7 @@
 
 use super::population::Population;
 use cretoai_control::api::encode_base64;
-use cretoai_entry::{
-    Assembler, Content, Entry, EntryView, MAX_EVENT_BYTES, Metadata, Part, Stored, read, sha256,
-};
+use cretoai_entry::{Entry, EntryView, Metadata, Part, Stored, WaitingParts, read, sha256};
 use cretoai_erasure::SignedOrder;
 use cretoai_intake::{FieldRule, otlp_to_json, profile::Profile};
 use cretoai_search::{Fields, Mapping, spreadsheet};
@@ -14,16 +12,11 @@ use cretoai_verify::extract::{ErasedRow, ExtractRow, Extracted};
 use serde::Serialize;
 use serde_json::Value;
 use std::{
-    collections::{BTreeMap, VecDeque},
+    collections::BTreeMap,
     io::{self, Write},
     ops::Range,
     sync::Arc,
 };
-
-/// The most bytes of parts that wait for their entries. Beyond it the oldest become rows.
-const BUFFERED: usize = 8 * MAX_EVENT_BYTES;
-/// Bounds the search for a part, and the memory of tiny ones.
-const BUFFERED_PARTS: usize = 8192;
 
 const COLUMNS: [&str; 14] = [
     "sequence",
@@ -155,9 +148,7 @@ pub(crate) struct Rows<W> {
     untimed: u64,
     /// The number of events on which a profile exceeded its budget.
     unevaluated: u64,
-    /// Parts that no entry has claimed, oldest first, and the size of their data.
-    parts: VecDeque<(Extracted, Part)>,
-    bytes: usize,
+    parts: WaitingParts<Extracted>,
     /// The number of rows that hold less than their whole event.
     fragments: u64,
     /// The numbers of CSV cells that were escaped, and that are too long for Excel.
@@ -205,8 +196,7 @@ impl<W: Write> Rows<W> {
             outside: 0,
             untimed: 0,
             unevaluated: 0,
-            parts: VecDeque::new(),
-            bytes: 0,
+            parts: WaitingParts::default(),
             fragments: 0,
             escaped: 0,
             long: 0,
@@ -252,20 +242,16 @@ impl<W: Write> Rows<W> {
             }
             Some(Stored::Entry(entry)) => self.add_entry(&payload, entry),
             Some(Stored::Part(part)) => {
-                self.bytes += part.data.len();
-                self.parts.push_back((payload, part));
-                while self.bytes > BUFFERED || self.parts.len() > BUFFERED_PARTS {
-                    self.write_oldest_part()?;
-                }
-                Ok(())
+                let evicted = self.parts.add(payload.id, part, payload);
+                evicted.into_iter().try_for_each(|part| self.write_part(part))
             }
         }
     }
 
     /// Writes the unclaimed parts, and returns the number of rows that are fragments of events.
     pub(crate) fn finish(&mut self) -> io::Result<u64> {
-        while !self.parts.is_empty() {
-            self.write_oldest_part()?;
+        while let Some(part) = self.parts.pop_oldest() {
+            self.write_part(part)?;
         }
         crate::search::warn_of_unevaluated(self.unevaluated, "written without fields");
         Ok(self.fragments)
@@ -296,17 +282,7 @@ impl<W: Write> Rows<W> {
     }
 
     fn add_entry(&mut self, payload: &Extracted, entry: Entry) -> io::Result<()> {
-        let mut assembler = Assembler::default();
-        let ids = match &entry.content {
-            Content::Parts { ids, .. } => ids.as_slice(),
-            _ => &[],
-        };
-        if !ids.is_empty() {
-            for (stored, part) in self.parts.iter().filter(|(it, _)| ids.contains(&it.id)) {
-                assembler.add(stored.id, part.clone());
-            }
-        }
-        let (kind, algorithm, event) = match assembler.event(&entry) {
+        let (kind, algorithm, event) = match self.parts.event(&entry) {
             Ok(Some(event)) => ("event", "sha256", Some(event)),
             Ok(None) => ("withheld", "hmac-sha256", None),
             Err(_) => {
@@ -314,10 +290,6 @@ impl<W: Write> Rows<W> {
                 ("incomplete", "sha256", None)
             }
         };
-        if event.is_some() && !ids.is_empty() {
-            self.parts.retain(|(stored, _)| !ids.contains(&stored.id));
-            self.bytes = self.parts.iter().map(|(_, part)| part.data.len()).sum();
-        }
         let Entry { metadata, digest, .. } = entry;
         let otlp_json = event.as_ref().and_then(|it| otlp_to_json(&metadata.content_type, it));
         let (fields, event_time_ms) = self.fields(payload, event.as_deref(), &metadata);
@@ -363,9 +335,7 @@ impl<W: Write> Rows<W> {
         (named.filter_map(|(name, value)| Some((name, value?))).collect(), time_ms)
     }
 
-    fn write_oldest_part(&mut self) -> io::Result<()> {
-        let Some((payload, part)) = self.parts.pop_front() else { return Ok(()) };
-        self.bytes -= part.data.len();
+    fn write_part(&mut self, (part, payload): (Part, Extracted)) -> io::Result<()> {
         self.fragments += 1;
         if let Some(population) = &mut self.population {
             population.stray_parts += 1;

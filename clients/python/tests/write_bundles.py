@@ -275,7 +275,7 @@ def main() -> None:
     mixed = mixed.add(30, *parts[1:], large[1], *logins[9:]).add(61)
     own = {"a.anchors": monitored(mixed.seen(*range(-23, 63, 5)))}
     members = {"1.extract": mixed.file(-20)}
-    case("population", 0, "holds 33 entries", own, members, quiet.chain, sinceMs=at(-20))
+    case("population", 0, "33 entries (1 incomplete)", own, members, quiet.chain, sinceMs=at(-20))
 
     new = base.restore(40).add(41).add(61)
     own = {"a.anchors": monitored(steady[:8] + new.seen(42, 52, 62))}

@@ -69,7 +69,7 @@ def audits() -> None:
     case("after the header", 3, "verdict: erased", hiding(secret, version=1), anchors=anchors)
     case("and shown", 0, "verdict: witnessed", hiding(), anchors=anchors, with_=one)
     case("reasons", 3, f"order {2**64 - 1}, reason 255", all_reasons(), anchors=anchors)
-    case("parts", 3, "11 entries (2 erased)", hiding(*PARTS), anchors=anchors)
+    case("parts", 3, "(2 erased, 1 incomplete)", hiding(*PARTS), anchors=anchors)
     case("entry of parts", 3, "9 entries (1 erased)", hiding(LARGE), anchors=anchors)
     case("entry and parts", 3, "11 entries (3 erased)", hiding(*PARTS, LARGE), anchors=anchors)
     other, own = TRUE.id(("other", b"x", 0)) + b"\0", TRUE.id(("audit", secret, 0))

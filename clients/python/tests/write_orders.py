@@ -85,6 +85,25 @@ def coverage() -> None:
     case("no-orders", 0, "recorded no such action", true, members, topics=topics)
 
 
+def undos() -> None:
+    true, cites = history(CHAIN), stub(order=4)
+    wide = recording(true, 90, order(CHAIN, 90, ALL))
+    members = blanked(true, cites) | {"erasure.orders": orders_file(wide)}
+    case("erased-by-a-wider-order", 3, "also covers the visible row 2-1", true, members)
+    # All rows are blanked, so only the `show` order tells. An older one does not prevail.
+    for name, minute, phrase in [("undone", 91, "record 5 has an"), ("renewed", 89, "is proved")]:
+        shown = recording(wide, 91, order(CHAIN, minute, FIRST, verb=SHOW))
+        members = blanked(true, cites, cites, cites) | {"erasure.orders": orders_file(shown, wide)}
+        case(f"erased-order-{name}", 3, phrase, true, members)
+
+    wide = recording(Fork(CHAIN).add(1).add(30, *EVENTS), 40, order(CHAIN, 40, ALL))
+    closed = recording(wide, 41, order(CHAIN, 41, FIRST, verb=SHOW)).add(61)
+    members = blanked(closed, *[stub(order=3)] * 3) | {"erasure.orders": orders_file(wide)}
+    members["2.extract"] = closed.file(topic="creto.erasure")
+    name, topics = "erased-order-undone-in-the-period", ["audit", "creto.erasure"]
+    case(name, 3, "record 4 has an order that undoes it", closed, members, topics=topics)
+
+
 def forgeries() -> None:
     true = history(CHAIN)
     one, valid = blanked(true, stub(order=4)), order(CHAIN, 90, ALL)
@@ -156,6 +175,7 @@ def digests() -> None:
 if __name__ == "__main__":
     with contextlib.chdir(write_bundles.BUNDLES):
         coverage()
+        undos()
         forgeries()
         restores()
         digests()

@@ -67,6 +67,8 @@ const EVIDENCE = ["pin", "epochs", "earlier", "restored", "nowMs"];
  * @property {number} witnessedEntries A lower bound: the entries between two anchors count only if
  *   none is in a gap.
  * @property {number} withheldEntries
+ * @property {number} [incompleteEntries] The large events that cannot be reassembled from the parts
+ *   in the extract. Absent if there are none.
  * @property {number} cutRecords How many anchored records restores discarded.
  * @property {number} idleFromMs The start of the longest interval without a payload of any topic.
  * @property {number} idleToMs
@@ -102,6 +104,9 @@ const OUTSIDERS = new Map([
   ["missing", "it lacks a test event of the auditor"],
   ["unproved", "content is missing without a proved order"],
 ]);
+const INCOMPLETE =
+  "is in parts that precede the period or are erased; ask for an extract that starts an hour " +
+  "earlier";
 // The ledger records its own exceptions in these topics, so it is good news if one is empty.
 const EXCEPTION_TOPICS = ["creto.erasure", "creto.expiry", "creto.loss"];
 // The report lists this many gaps of each kind.
@@ -181,12 +186,15 @@ function describe(audit, { isAnchored, hasUnsigned }) {
   const unproved = `unproved: no proved order covers ${unprovedPayloads} of the erased payloads`;
   const restored = audit.restores.length > 0 ? ", but a restore may have discarded more" : "";
   let outside = OUTSIDERS.get(verdict) ?? "outside observers do not vouch for all of this history";
-  const erased = extract.erasedPayloads ? ` (${extract.erasedPayloads} erased)` : "";
+  const incomplete = audit.incompleteEntries ?? 0;
+  const kinds = Object.entries({ erased: extract.erasedPayloads, incomplete });
+  const lacking = kinds.flatMap(([kind, rows]) => (rows ? `${rows} ${kind}` : [])).join(", ");
+  const entries = count(audit.entries) + (lacking && ` (${lacking})`);
   if (["witnessed", "erased", "withheld"].includes(verdict) && hasUnsigned) {
     outside += ", if you kept the unsigned anchors yourself";
   }
   return [
-    `Ledger ${quoted(audit.chainName)} holds ${count(audit.entries)}${erased} of topic ` +
+    `Ledger ${quoted(audit.chainName)} holds ${entries} of topic ` +
       `${spelled(extract.topic)} in this period${restored}; ${outside}.`,
     `verdict: ${verdict}`,
     ...audit.testEvents.flatMap(
@@ -195,6 +203,7 @@ function describe(audit, { isAnchored, hasUnsigned }) {
     ...(unprovedPayloads ? [unproved] : []),
     ...describeRows("unproved", unprovedPayloads, audit.unproved ?? []),
     ...(isAnchored ? describeCoverage(audit) : []),
+    ...(incomplete ? [`incomplete: the content of ${count(incomplete)} ${INCOMPLETE}`] : []),
     extract.report,
     `the chain was created at ${at(audit.createdMs)}`,
     `record ${extract.firstSequence} has chain hash ${audit.firstChainHash}`,
@@ -351,6 +360,7 @@ export function judge(scan, files, options) {
     const effect = `hides ${rows} of these payloads; reason ${reason}`;
     notes.push(`order ${sequence} of ${time} is proved, and ${effect}`);
   }
+  warnings.push(...(orders?.warnings() ?? []));
   if (scan.start < scan.beganMs) {
     warnings.push(`the period starts before the chain began, at ${at(scan.beganMs)}`);
   }
@@ -386,6 +396,7 @@ export function judge(scan, files, options) {
     periodMs: scan.end - scan.start,
     ...(isAnchored ? share(scan, gaps) : { witnessedMs: 0, witnessedEntries: 0 }),
     withheldEntries: scan.withheld,
+    ...(scan.incomplete > 0 && { incompleteEntries: scan.incomplete }),
     cutRecords: scan.history.countCut(compared.flatMap((file) => file.lost)),
     idleFromMs: scan.idle[0],
     idleToMs: scan.idle[1],

@@ -14,7 +14,7 @@ import { checkErased } from "./erased.js";
 import { headOfExtract } from "./extract.js";
 import { decodeReceipt } from "./files.js";
 import { Conflict } from "./history.js";
-import { OrderCheck, ProvedOrders } from "./order-proofs.js";
+import { OrderCheck, ProvedOrders, TOPIC } from "./order-proofs.js";
 import { Key, Policy, textOf } from "./policy.js";
 import { date, verifiedGenesis } from "./receipt.js";
 import { scanExtract } from "./scan.js";
@@ -353,6 +353,14 @@ export async function judgeBundle(own, file, notes, { nowMs, onEntry, onRead }) 
   }
   const [chains, extracts] = [await bundle.chains(genesis), await bundle.extracts()];
   const shown = await bundle.orders([genesis, ...own.restored], onRead);
+  // The undos must be known before the first topic is judged.
+  const undos = topics.includes(TOPIC) && extracts.get(TOPIC);
+  const undoChain = undos && chains.get(undos.chainId);
+  if (shown && undos && undoChain) {
+    const source = readMember(file, undos.member);
+    const options = { onEntry: shown.noteUndo.bind(shown) };
+    await naming(label(undos.member), () => scanExtract(source, undoChain, new Set(), options));
+  }
   const proved = shown ?? (digestTopics && new ProvedOrders([], []));
   const used = [log, ...topics.map((topic) => extracts.get(topic)?.member)];
   used.push(...bundle.members(".genesis"), ...bundle.members(".orders"));
@@ -379,7 +387,7 @@ export async function judgeBundle(own, file, notes, { nowMs, onEntry, onRead }) 
       const source = readMember(file, member, onRead);
       const found = await scanExtract(source, chain, wanted.add(chain.opening), {
         onEntry(entry) {
-          if (entry.kind === "erased") orders?.add(entry);
+          orders?.add(entry);
           return onEntry?.(topic, entry);
         },
         testEvents: events.filter((event) => event.topic === topic),

@@ -30,15 +30,16 @@ import { Refused } from "./transport.js";
 /** @typedef {{ first: bigint, last: bigint }} Span */
 /**
  * A `hide` order whose proof has verified. `isOfKnownAdmins` is whether it is of a chain whose
- * genesis the auditor trusts, or has the admins of one.
+ * genesis the auditor trusts, or has the admins of one. `signedMs` is the time that the admins
+ * signed, and `undoneIn` the record of a later `show` order for some of its positions.
  *
  * @typedef {{ chainId: string, timeMs: bigint, reason: string, spans: Map<string, Span[]>,
- *   isOfKnownAdmins: boolean }} Proved
+ *   isOfKnownAdmins: boolean, sequence: string, signedMs: bigint, undoneIn?: string }} Proved
  */
 /** @typedef {{ sequence: number, time: string, reason: string, rows: number }} CitedOrder */
 
 const MAGIC = utf8ToBytes("creto orders\x01");
-const TOPIC = "creto.erasure";
+export const TOPIC = "creto.erasure";
 const DAMAGED = "it is damaged, or is not a file of orders";
 const MAX_PROOF = (64 << 20) + 4096;
 const MAX_PAYLOAD = 128 << 10;
@@ -129,10 +130,23 @@ const orDamaged = (read) =>
     throw error;
   });
 
+/**
+ * @param {Proved} order
+ * @param {string} topic
+ * @param {Span} span
+ */
+function overlaps(order, topic, { first, last }) {
+  const spans = order.spans.get(topic) ?? [];
+  const next = spans[partitionPoint(spans, (span) => span.last < first)];
+  return next !== undefined && next.first <= last;
+}
+
 /** The verified orders of a bundle. */
 export class ProvedOrders {
   /** @type {Map<string, Proved[]>} */
   #bySequence = new Map();
+  /** @type {[string, SignedOrder][]} */
+  #shows = [];
   #trusted;
   #geneses;
 
@@ -172,6 +186,38 @@ export class ProvedOrders {
     } finally {
       await frames.chunks.return();
     }
+    for (const [sequence, show] of this.#shows) this.#noteShow(sequence, show);
+  }
+
+  /** All `hide` orders, by ascending sequence. */
+  hides() {
+    return [...this.#bySequence.values()].flat().sort((a, b) => +a.sequence - +b.sequence);
+  }
+
+  /**
+   * Takes a row of the bundle's extract of `creto.erasure`, and notes which orders it undoes.
+   *
+   * @param {Entry} entry
+   */
+  noteUndo({ kind, data, sequence }) {
+    const order = kind === "raw" && data ? decodeOrder(data) : undefined;
+    if (order?.verb === "show" && hasValidTargets(order, sequence)) {
+      this.#noteShow(`${sequence}`, order);
+    }
+  }
+
+  /**
+   * An undo leaves out the positions of all orders that stand, so any overlap counts.
+   *
+   * @param {string} sequence
+   * @param {SignedOrder} show
+   */
+  #noteShow(sequence, { timeMs, targets }) {
+    for (const hide of this.hides().filter(({ signedMs }) => signedMs < timeMs)) {
+      if (targets.some(({ topic, spans }) => spans.some((span) => overlaps(hide, topic, span)))) {
+        hide.undoneIn ??= sequence;
+      }
+    }
   }
 
   /**
@@ -183,15 +229,18 @@ export class ProvedOrders {
   #add(chainId, sequence, proof, data) {
     const genesis = this.#geneses.get(chainId);
     const { order, timeMs, admins } = verifyOrder(proof, data, genesis);
-    if (order.verb !== "hide") return;
+    if (order.verb !== "hide") {
+      this.#shows.push([sequence, order]);
+      return;
+    }
     const isOfKnownAdmins = this.#trusted.some(
       (known) =>
         known === genesis ||
         (admins.required === known.admins.required &&
           equal(concatBytes(...admins.keys), concatBytes(...known.admins.keys))),
     );
-    const spans = mergedSpans(order);
-    const proved = { chainId, timeMs, reason: order.reason, spans, isOfKnownAdmins };
+    const [spans, { reason, timeMs: signedMs }] = [mergedSpans(order), order];
+    const proved = { chainId, timeMs, reason, spans, isOfKnownAdmins, sequence, signedMs };
     this.#bySequence.set(sequence, [...(this.#bySequence.get(sequence) ?? []), proved]);
   }
 
@@ -202,10 +251,10 @@ export class ProvedOrders {
    * @param {bigint} sequence
    * @returns {string}
    */
-  #decidedBy(chainId, sequence) {
+  decidedBy(chainId, sequence) {
     const chain = this.#geneses.get(chainId);
     if (!chain?.origin || chain.opening < sequence) return chainId;
-    return this.#decidedBy(bytesToHex(chain.origin.chainId), sequence);
+    return this.decidedBy(bytesToHex(chain.origin.chainId), sequence);
   }
 
   /**
@@ -219,13 +268,11 @@ export class ProvedOrders {
    * @param {{ sequence: bigint, index: number, order: string, reason: string }} row
    */
   covering(topic, chainId, { sequence, index, order, reason }) {
-    const [own, at] = [this.#decidedBy(chainId, sequence), position(sequence, index)];
+    const [own, at] = [this.decidedBy(chainId, sequence), position(sequence, index)];
     return this.#bySequence.get(order)?.find((proved) => {
-      const spans = proved.spans.get(topic) ?? [];
-      const span = spans[partitionPoint(spans, ({ last }) => last < at)];
-      const isNamed = proved.reason === reason && span !== undefined && span.first <= at;
+      const isNamed = proved.reason === reason && overlaps(proved, topic, { first: at, last: at });
       const isTrusted = proved.chainId === own || proved.isOfKnownAdmins;
-      return isNamed && isTrusted && this.#decidedBy(proved.chainId, sequence) === own;
+      return isNamed && isTrusted && this.decidedBy(proved.chainId, sequence) === own;
     });
   }
 }
@@ -235,6 +282,12 @@ export class OrderCheck {
   unproved = new ErasedRows();
   /** @type {Map<Proved, CitedOrder>} */
   #cited = new Map();
+  /** @type {Map<Proved, string>} For each order that covers visible rows, the first of them. */
+  #visible = new Map();
+  /** The spans that no visible row has reached yet, the last first. */
+  #ahead;
+  #orders;
+  #chainId;
   #covering;
 
   /**
@@ -244,10 +297,37 @@ export class OrderCheck {
    */
   constructor(orders, topic, chainId) {
     this.#covering = orders.covering.bind(orders, topic, chainId);
+    this.#orders = orders;
+    this.#chainId = chainId;
+    this.#ahead = orders
+      .hides()
+      .flatMap((order) => (order.spans.get(topic) ?? []).map((span) => ({ order, ...span })))
+      .sort((a, b) => Number(b.first - a.first));
+  }
+
+  /**
+   * Takes the rows in the order of the extract.
+   *
+   * @param {Entry} entry
+   */
+  add(entry) {
+    if (entry.kind === "erased") this.#addErased(entry);
+    else if (entry.kind !== "part") this.#addVisible(entry);
   }
 
   /** @param {Entry} entry */
-  add({ sequence, index, timeMs, id, attributes }) {
+  #addVisible({ sequence, index }) {
+    const at = position(sequence, index);
+    const history = (/** @type {string} */ chainId) => this.#orders.decidedBy(chainId, sequence);
+    const reached = this.#ahead.splice(partitionPoint(this.#ahead, ({ first }) => at < first));
+    for (const { order, last } of reached) {
+      const isCovered = at <= last && history(order.chainId) === history(this.#chainId);
+      if (isCovered && !this.#visible.has(order)) this.#visible.set(order, `${sequence}-${index}`);
+    }
+  }
+
+  /** @param {Entry} entry */
+  #addErased({ sequence, index, timeMs, id, attributes }) {
     const claim = { order: `${attributes?.order}`, reason: `${attributes?.reason}` };
     const proved = this.#covering({ sequence, index, ...claim });
     if (!proved) {
@@ -257,6 +337,19 @@ export class OrderCheck {
     const rows = (this.#cited.get(proved)?.rows ?? 0) + 1;
     const [time, { reason }] = [date(proved.timeMs), proved];
     this.#cited.set(proved, { sequence: Number(claim.order), time, reason, rows });
+  }
+
+  /** A warning for each cited order that seems to be undone. */
+  warnings() {
+    return this.#orders.hides().flatMap((order) => {
+      const [{ sequence, undoneIn }, row] = [order, this.#visible.get(order)];
+      if (!this.#cited.has(order) || !(undoneIn || row)) return [];
+      const sign = undoneIn
+        ? `record ${undoneIn} has an order that undoes it`
+        : `it also covers the visible row ${row}`;
+      const fix = "ask the owner which order hides the rows that cite it";
+      return [`order ${sequence} may no longer stand, because ${sign}; ${fix}`];
+    });
   }
 
   /** The orders that hide rows, as reports list them. */

@@ -59,6 +59,7 @@ class Heads {
 class Tally {
   entries = 0;
   withheld = 0;
+  incomplete = 0;
   /** @type {Map<string, { entries: number, first: number, last: number, silence: Interval }>} */
   #senders = new Map();
 
@@ -66,6 +67,7 @@ class Tally {
   add({ kind, sender, timeMs }) {
     if (kind !== "part") this.entries += 1;
     if (kind === "withheld") this.withheld += 1;
+    if (kind === "incomplete") this.incomplete += 1;
     if (sender === undefined) return;
     const known = this.#senders.get(sender);
     if (known) {
@@ -150,6 +152,7 @@ export async function scanExtract(source, genesis, wanted, options) {
       return relation === "outside" && isPrevious && isEarlier ? "same" : relation;
     },
     withheld: tally.withheld,
+    incomplete: tally.incomplete,
     runs: [...runs.values()],
     entries: tally.entries,
     senders: tally.senders([start, end]),

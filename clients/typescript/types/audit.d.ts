@@ -116,6 +116,11 @@ export type Audit = {
     witnessedEntries: number;
     withheldEntries: number;
     /**
+     * The large events that cannot be reassembled from the parts
+     * in the extract. Absent if there are none.
+     */
+    incompleteEntries?: number | undefined;
+    /**
      * How many anchored records restores discarded.
      */
     cutRecords: number;

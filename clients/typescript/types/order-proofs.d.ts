@@ -10,6 +10,7 @@ export function fetchOrders(client: Client, cited: Iterable<number>, geneses: Ch
     file: Blob | undefined;
     unproved: number[];
 }>;
+export const TOPIC: "creto.erasure";
 /** The verified orders of a bundle. */
 export class ProvedOrders {
     /**
@@ -23,6 +24,22 @@ export class ProvedOrders {
      * @param {Source} source
      */
     read(source: Source): Promise<void>;
+    /** All `hide` orders, by ascending sequence. */
+    hides(): Proved[];
+    /**
+     * Takes a row of the bundle's extract of `creto.erasure`, and notes which orders it undoes.
+     *
+     * @param {Entry} entry
+     */
+    noteUndo({ kind, data, sequence }: Entry): void;
+    /**
+     * The chain that decided a record in the history of `chainId`.
+     *
+     * @param {string} chainId
+     * @param {bigint} sequence
+     * @returns {string}
+     */
+    decidedBy(chainId: string, sequence: bigint): string;
     /**
      * The order that a row of an extract cites, if that hides the row.
      *
@@ -50,8 +67,14 @@ export class OrderCheck {
      */
     constructor(orders: ProvedOrders, topic: string, chainId: string);
     unproved: ErasedRows;
-    /** @param {Entry} entry */
-    add({ sequence, index, timeMs, id, attributes }: Entry): void;
+    /**
+     * Takes the rows in the order of the extract.
+     *
+     * @param {Entry} entry
+     */
+    add(entry: Entry): void;
+    /** A warning for each cited order that seems to be undone. */
+    warnings(): string[];
     /** The orders that hide rows, as reports list them. */
     cited(): CitedOrder[];
     #private;
@@ -62,7 +85,8 @@ export type Span = {
 };
 /**
  * A `hide` order whose proof has verified. `isOfKnownAdmins` is whether it is of a chain whose
- * genesis the auditor trusts, or has the admins of one.
+ * genesis the auditor trusts, or has the admins of one. `signedMs` is the time that the admins
+ * signed, and `undoneIn` the record of a later `show` order for some of its positions.
  */
 export type Proved = {
     chainId: string;
@@ -70,6 +94,9 @@ export type Proved = {
     reason: string;
     spans: Map<string, Span[]>;
     isOfKnownAdmins: boolean;
+    sequence: string;
+    signedMs: bigint;
+    undoneIn?: string;
 };
 export type CitedOrder = {
     sequence: number;
@@ -80,5 +107,5 @@ export type CitedOrder = {
 import type { Client } from "./client.js";
 import type { Chain } from "./genesis.js";
 import type { Source } from "./extract.js";
-import { ErasedRows } from "./erased.js";
 import type { Entry } from "./envelope.js";
+import { ErasedRows } from "./erased.js";

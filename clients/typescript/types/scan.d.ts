@@ -37,6 +37,7 @@ export function scanExtract(source: Source, genesis: Chain, wanted: Set<bigint>,
      */
     relate(anchor: Anchor): "lost" | "foreign" | "conflict" | "outside" | "same";
     withheld: number;
+    incomplete: number;
     runs: Run[];
     entries: number;
     senders: {

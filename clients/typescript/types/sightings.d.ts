@@ -71,6 +71,7 @@ export class Comparison {
         hasSkipped: boolean;
         relate(anchor: Anchor): "lost" | "foreign" | "conflict" | "outside" | "same";
         withheld: number;
+        incomplete: number;
         runs: import("./scan.js").Run[];
         entries: number;
         senders: {

@@ -13,6 +13,7 @@ mod export;
 pub mod json;
 mod sources;
 mod view;
+mod waiting;
 
 pub use assemble::{Assembler, MissingPart};
 pub use counts::{Counts, FieldCounts, Interval, Lacking, ValueCount};
@@ -20,8 +21,10 @@ pub use envelope::{Content, Entry, Head, Metadata, Part, Stored, is_reserved, re
 pub use export::ExportFrame;
 pub use sources::{Bucket, ExpectedSender, Source, SourceList};
 pub use view::{
-    Cursor, Delivery, EntryDetails, EntryPage, EntryView, ExecutedPayload, IntakeResult,
+    Cursor, Delivery, EntryDetails, EntryPage, EntryView, ExecutedPayload, IMPORT_ACTION,
+    IntakeResult,
 };
+pub use waiting::WaitingParts;
 
 use aws_lc_rs::{digest, hmac};
 

@@ -6,11 +6,11 @@ signed, and that the chain recorded, names its position. `docs/reference/audits.
 
 from bisect import bisect_right
 from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import BinaryIO
 
-from ._order import SignedOrder, Span, decode_order
+from ._order import Position, SignedOrder, Span, decode_order
 from .certificates import Validators, is_signed
 from .encoding import InvalidReceipt, has_controls, refuse, tagged
 from .entries import Entry
@@ -32,7 +32,7 @@ VALID_MS, CLOCK_SKEW_MS = 7 * 86_400_000, 60_000
 PROTOCOL = 3
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(eq=False, slots=True)
 class Proved:
     """A `hide` order whose proof has verified."""
 
@@ -43,11 +43,16 @@ class Proved:
     """For each topic, ascending spans that do not overlap."""
     is_of_known_admins: bool
     """Whether it is of a chain whose genesis the auditor trusts, or has the admins of one."""
+    sequence: int
+    signed_ms: int
+    """The time that the admins signed. Of two orders, the later one prevails."""
+    undone_in: int | None = None
+    """The record of a later `show` order for some of its positions."""
 
-    def contains(self, topic: str, sequence: int, index: int) -> bool:
-        spans, at = self.spans.get(topic, []), (sequence, index)
-        count = bisect_right(spans, at, key=lambda span: span[0])
-        return count > 0 and at <= spans[count - 1][1]
+    def overlaps(self, topic: str, first: Position, last: Position) -> bool:
+        spans = self.spans.get(topic, [])
+        count = bisect_right(spans, last, key=lambda span: span[0])
+        return count > 0 and first <= spans[count - 1][1]
 
 
 def merged_spans(order: SignedOrder) -> dict[str, list[Span]]:
@@ -129,6 +134,7 @@ class ProvedOrders:
         self._trusted = trusted
         self._geneses = {genesis.chain_id: genesis for genesis in (*others, *trusted)}
         self._by_sequence: dict[int, list[Proved]] = {}
+        self._shows: list[tuple[int, SignedOrder]] = []
 
     def read(self, file: BinaryIO) -> None:
         """Verifies a bundle's file of orders."""
@@ -143,6 +149,25 @@ class ProvedOrders:
                 self._add(proof, data)
             except InvalidReceipt as error:
                 refuse(f"the order in record {proof.receipt.sequence} is invalid: {error}")
+        for sequence, show in self._shows:
+            self._note_show(sequence, show)
+
+    def hides(self) -> list[Proved]:
+        """All `hide` orders, by ascending sequence."""
+        return [order for key in sorted(self._by_sequence) for order in self._by_sequence[key]]
+
+    def note_undo(self, entry: Entry) -> None:
+        """Takes a row of the bundle's extract of `creto.erasure`, and notes what it undoes."""
+        order = decode_order(entry.data or b"") if entry.kind == "raw" else None
+        if order and order.verb == "show" and has_valid_targets(order, entry.sequence):
+            self._note_show(entry.sequence, order)
+
+    def _note_show(self, sequence: int, show: SignedOrder) -> None:
+        """An undo leaves out the positions of all orders that stand, so any overlap counts."""
+        for hide in self.hides():
+            shown = (hide.overlaps(topic, *span) for topic, spans in show.targets for span in spans)
+            if hide.undone_in is None and hide.signed_ms < show.time_ms and any(shown):
+                hide.undone_in = sequence
 
     def _add(self, proof: RawProof, data: bytes) -> None:
         genesis = self._geneses.get(proof.receipt.chain_id) or refuse("its chain is unknown")
@@ -151,11 +176,15 @@ class ProvedOrders:
             genesis is known or validators.admins == known.validators.admins
             for known in self._trusted
         )
+        sequence = proof.receipt.sequence
         if order.verb == "hide":
-            proved = Proved(order.chain_id, time_ms, order.reason, merged_spans(order), is_known)
-            self._by_sequence.setdefault(proof.receipt.sequence, []).append(proved)
+            effect = order.reason, merged_spans(order)
+            proved = Proved(order.chain_id, time_ms, *effect, is_known, sequence, order.time_ms)
+            self._by_sequence.setdefault(sequence, []).append(proved)
+        else:
+            self._shows.append((sequence, order))
 
-    def _decided_by(self, chain_id: bytes, sequence: int) -> bytes:
+    def decided_by(self, chain_id: bytes, sequence: int) -> bytes:
         """The chain that decided a record in the history of `chain_id`."""
         while (chain := self._geneses.get(chain_id)) and chain.origin_id:
             if chain.opening < sequence:
@@ -169,12 +198,12 @@ class ProvedOrders:
         Anybody can make a chain that claims to be restored from the auditor's. So the order of a
         later chain counts for an inherited row only if the auditor knows its admins.
         """
-        own = self._decided_by(chain_id, row.sequence)
+        own, at = self.decided_by(chain_id, row.sequence), (row.sequence, row.index)
         for order in self._by_sequence.get(row.order, []):
             if (
                 order.reason == row.reason
-                and order.contains(topic, row.sequence, row.index)
-                and self._decided_by(order.chain_id, row.sequence) == own
+                and order.overlaps(topic, at, at)
+                and self.decided_by(order.chain_id, row.sequence) == own
                 and (order.chain_id == own or order.is_of_known_admins)
             ):
                 return order
@@ -189,16 +218,51 @@ class OrderCheck:
         self._cited = Counter[tuple[int, int, str]]()
         self.unproved_payloads = 0
         self.unproved: list[ErasedRow] = []
+        self._cited_orders: set[Proved] = set()
+        spans = ((span, order) for order in orders.hides() for span in order.spans.get(topic, []))
+        self._ahead = sorted(spans, key=lambda pair: pair[0], reverse=True)
+        """The spans that no visible row has reached yet, the last first."""
+        self._visible: dict[Proved, Position] = {}
+        """For each order that covers visible rows, the first of them."""
 
     def add(self, entry: Entry) -> None:
+        """Takes the rows in the order of the extract."""
+        if entry.kind == "erased":
+            self._add_erased(entry)
+        elif entry.kind != "part":
+            self._add_visible((entry.sequence, entry.index))
+
+    def _add_visible(self, at: Position) -> None:
+        while self._ahead and self._ahead[-1][0][0] <= at:
+            (_, last), order = self._ahead.pop()
+            own = self._orders.decided_by(self._chain_id, at[0])
+            if at <= last and self._orders.decided_by(order.chain_id, at[0]) == own:
+                self._visible.setdefault(order, at)
+
+    def _add_erased(self, entry: Entry) -> None:
         claim = int(entry.attributes["order"]), entry.attributes["reason"]
         row = ErasedRow(entry.sequence, entry.index, entry.time_ms, entry.id, *claim)
         if order := self._orders.covering(self._topic, self._chain_id, row):
             self._cited[row.order, order.time_ms, order.reason] += 1
+            self._cited_orders.add(order)
             return
         self.unproved_payloads += 1
         if len(self.unproved) < MAX_LISTED:
             self.unproved.append(row)
+
+    def warnings(self) -> Iterator[str]:
+        """A warning for each cited order that seems to be undone."""
+        for order in filter(self._cited_orders.__contains__, self._orders.hides()):
+            if order.undone_in is not None:
+                sign = f"record {order.undone_in} has an order that undoes it"
+            elif at := self._visible.get(order):
+                sign = f"it also covers the visible row {at[0]}-{at[1]}"
+            else:
+                continue
+            yield (
+                f"order {order.sequence} may no longer stand, because {sign}; ask the owner which "
+                "order hides the rows that cite it"
+            )
 
     def cited(self) -> list[dict[str, object]]:
         """The orders that hide rows, as reports list them."""

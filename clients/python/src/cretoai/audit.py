@@ -146,6 +146,15 @@ class Audit:
     unproved_payloads: int = 0
     unproved: list[ErasedRow] = field(default_factory=list)
     """The first 1,000 erased rows that no proved order covers."""
+    incomplete_entries: int = 0
+    """The large events that cannot be reassembled from the parts in the extract."""
+
+    def _incomplete(self) -> list[str]:
+        line = (
+            f"incomplete: the content of {count(self.incomplete_entries)} is in parts that precede "
+            "the period or are erased; ask for an extract that starts an hour earlier"
+        )
+        return [line] if self.incomplete_entries else []
 
     def _coverage(self) -> list[str]:
         lines = [f"missing: {it.message}" for it in self.test_events if it.status == "missing"]
@@ -178,15 +187,18 @@ class Audit:
         outside = OUTSIDERS.get(self.verdict, partly)
         if self.verdict in ("witnessed", "erased", "withheld") and self.has_unsigned:
             outside += ", if you kept the unsigned anchors yourself"
-        erased = f" ({extract.erased_payloads} erased)" if extract.erased else ""
+        kinds = {"erased": extract.erased_payloads, "incomplete": self.incomplete_entries}
+        lacking = ", ".join(f"{rows} {kind}" for kind, rows in kinds.items() if rows)
+        entries = count(self.entries) + (f" ({lacking})" if lacking else "")
         opening = (
-            f"Ledger {quoted(self.chain_name)} holds {count(self.entries)}{erased} of topic "
+            f"Ledger {quoted(self.chain_name)} holds {entries} of topic "
             f"{spelled(extract.topic)} in this period{restored}; {outside}."
         )
         lines = [
             opening,
             f"verdict: {self.verdict}",
             *self._coverage(),
+            *self._incomplete(),
             extract.report,
             f"the chain was created at {date(self.created_ms)}",
             f"record {extract.first_sequence} has chain hash {self.first_chain_hash}",
@@ -215,6 +227,8 @@ class Audit:
         optional: dict[str, object] = {"testEvents": tests} if tests else {}
         if erased:
             optional |= {"erasedPayloads": self.extract.erased_payloads, "erased": erased}
+        if self.incomplete_entries:
+            optional["incompleteEntries"] = self.incomplete_entries
         if self.orders is not None:
             optional |= {"orders": self.orders, "unprovedPayloads": self.unproved_payloads}
             optional["unproved"] = [row.to_json() for row in self.unproved]
@@ -348,6 +362,7 @@ def judge(
         "reason {reason}".format(**order)
         for order in (orders.cited() if orders else [])
     )
+    warnings += orders.warnings() if orders else []
     if scan.start < scan.began_ms:
         warnings.append(f"the period starts before the chain began, at {date(scan.began_ms)}")
     warnings += time_warnings(scan.extract.receipt, scan.last.time_ms, now_ms, bool(files))
@@ -379,6 +394,7 @@ def judge(
         witnessed_ms=witnessed_ms,
         witnessed_entries=witnessed_entries,
         withheld_entries=scan.withheld,
+        incomplete_entries=scan.incomplete,
         cut_records=scan.history.count_cut(lost),
         idle=scan.idle,
         missing_test_events=missing,

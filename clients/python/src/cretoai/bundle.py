@@ -12,7 +12,7 @@ from pathlib import Path, PurePosixPath
 from typing import BinaryIO, cast
 from zipfile import ZIP_DEFLATED, ZIP_STORED, BadZipFile, ZipFile
 
-from ._order_proofs import OrderCheck, ProvedOrders
+from ._order_proofs import TOPIC, OrderCheck, ProvedOrders
 from ._zip import name_of, open_zip
 from .anchors import Anchors, read_ranges
 from .audit import Audit, Expected, judge
@@ -344,6 +344,11 @@ def check(
     chains, extracts, audits = bundle.chains(own.genesis), bundle.extracts(), []
     since, until = own.period
     shown = bundle.orders([own.genesis, *own.restored])
+    # The undos must be known before the first topic is judged.
+    if shown and TOPIC in own.topics and TOPIC in extracts and extracts[TOPIC][1] in chains:
+        name, chain_id = extracts[TOPIC]
+        with bundle.open(name) as file:
+            Scan(file, chains[chain_id], (None, None), set(), shown.note_undo)
     orders = shown or (None if own.digest_topics is None else ProvedOrders([]))
     used = {extracts[topic][0] for topic in own.topics if topic in extracts}
     used |= {*logs, *bundle.members(".genesis"), *bundle.members(".orders")}
@@ -388,7 +393,7 @@ def pass_on(
     on_entry: Callable[[str, Entry], object] | None,
     entry: Entry,
 ) -> None:
-    if rows and entry.kind == "erased":
+    if rows:
         rows.add(entry)
     if on_entry:
         on_entry(topic, entry)

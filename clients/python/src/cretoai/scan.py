@@ -77,7 +77,7 @@ class Scan:
         on_entry: Callable[[Entry], object] | None = None,
         test_events: Sequence[tuple[str, int]] = (),
     ) -> None:
-        self.entries = self.withheld = 0
+        self.entries = self.withheld = self.incomplete = 0
         self.senders: dict[str, Sender] = {}
         self.runs: dict[int, Run] = {}
         self.test_events = test_events
@@ -128,6 +128,7 @@ class Scan:
         if entry.kind != "part":
             self.entries, self._run.entries = self.entries + 1, self._run.entries + 1
             self.withheld += entry.kind == "withheld"
+            self.incomplete += entry.kind == "incomplete"
         if entry.kind not in ("part", "erased"):
             self.test_search.add(entry)
         if name is not None and (name in self.senders or len(self.senders) < MAX_SENDERS):

@@ -108,8 +108,8 @@ impl Scan {
         tally.test_events = TestSearch::new(test_events);
         let (mut reader, mut heads) = (Hashing::new(reader), Heads::default());
         let count = |row: ExtractRow| {
-            if let (ExtractRow::Erased(erased), Some(orders)) = (&row, &mut orders) {
-                orders.add(erased);
+            if let Some(orders) = &mut orders {
+                orders.add(&row);
             }
             tally.add(&row, wanted);
             sink(row)
@@ -134,6 +134,8 @@ impl Scan {
         let history = History { chains: walk.chains, points, restores };
         let (summary, previous, other_topics) = (walk.summary, walk.previous, walk.other_topics);
         let sha256 = reader.finish();
+        // A bundle keeps the scans of all its topics, which need no unclaimed part.
+        tally.parts = Default::default();
         Ok(Self {
             summary,
             history,

@@ -2,21 +2,26 @@
 //! their file and the rules.
 //!
 //! Blanking a row needs no key, so a row counts as hidden by the admins only if an order that they
-//! signed, and that the chain recorded, names its position.
+//! signed, and that the chain recorded, names its position. An order stays valid after its undo, so
+//! a cited order that seems to be undone gets a warning.
 
 use crate::{
     Error, Proof, Verified,
-    extract::{ErasedRow, ErasedRows},
+    extract::{ErasedRow, ErasedRows, ExtractRow, Extracted},
     verified::date,
 };
 use cretoai_control::keys::MlDsa87;
-use cretoai_erasure::{OrderContext, Positions, Reason, RecordedOrder, TOPIC, Verb};
+use cretoai_entry::Stored;
+use cretoai_erasure::{
+    Order, OrderContext, Position, Positions, Reason, RecordedOrder, SignedOrder, Span, TOPIC, Verb,
+};
 use cretoai_types::{
     Genesis, Hash, MAX_PAYLOAD_DATA, MAX_RECEIPT, Outcome, Payload, Sequence, encode,
 };
 use serde_json::{Value, json};
 use std::{
-    collections::BTreeMap,
+    cmp::Reverse,
+    collections::{BTreeMap, BTreeSet},
     io::{self, BufRead, BufReader, Read, Write},
     sync::Arc,
 };
@@ -87,7 +92,14 @@ struct Proved {
     positions: Positions,
     /// Whether it is of a chain whose genesis the auditor trusts, or has the admins of one.
     is_of_known_admins: bool,
+    /// The time that the admins signed. Of two orders, the later one prevails.
+    signed_ms: u64,
+    /// The record of a later `show` order for some of its positions.
+    undone_in: Option<Sequence>,
 }
+
+/// The record of a proved order, and its number among the orders of that record.
+type OrderId = (Sequence, usize);
 
 /// The verified orders of a bundle.
 #[derive(Clone, Debug, Default)]
@@ -127,6 +139,7 @@ impl ProvedOrders {
         if reader.read_exact(&mut magic).is_err() || magic[..] != *MAGIC {
             return Err(damaged());
         }
+        let mut shows = Vec::new();
         while !reader.fill_buf().map_err(|_| damaged())?.is_empty() {
             let proof =
                 Proof::decode(&read_frame(&mut reader, MAX_PROOF)?).map_err(|_| damaged())?;
@@ -152,10 +165,54 @@ impl ProvedOrders {
                     is_of_known_admins: trusted
                         .iter()
                         .any(|it| it == *genesis || it.admins == admins),
+                    signed_ms: recorded.order.time_ms,
+                    undone_in: None,
                 });
+            } else {
+                shows.push((sequence, recorded.order));
             }
         }
+        for (sequence, show) in shows {
+            all.note_show(sequence, &show);
+        }
         Ok(all)
+    }
+
+    /// Takes a row of the bundle's extract of `creto.erasure`, and notes which orders it undoes.
+    pub fn note_undo(&mut self, row: &ExtractRow) {
+        if let ExtractRow::Payload(row) = row
+            && let Some(SignedOrder { order, .. }) = SignedOrder::decode(&row.data)
+            && order.verb == Verb::Show
+            && Order::check_targets(&order.targets, row.sequence.0).is_ok()
+        {
+            self.note_show(row.sequence, &order);
+        }
+    }
+
+    /// An undo leaves out the positions of all orders that stand, so any overlap counts.
+    fn note_show(&mut self, sequence: Sequence, show: &Order) {
+        for hide in self.by_sequence.values_mut().flatten() {
+            if hide.signed_ms < show.time_ms && hide.positions.overlaps(&show.targets) {
+                hide.undone_in.get_or_insert(sequence);
+            }
+        }
+    }
+
+    fn get(&self, (sequence, nth): OrderId) -> &Proved {
+        &self.by_sequence[&sequence][nth]
+    }
+
+    /// Returns the spans of all orders in a topic, the last first.
+    fn spans(&self, topic: &str) -> Vec<(Span, OrderId)> {
+        let mut spans = Vec::new();
+        for (&sequence, orders) in &self.by_sequence {
+            for (nth, order) in orders.iter().enumerate() {
+                let own = order.positions.targets().into_iter().filter(|own| own.topic == topic);
+                spans.extend(own.flat_map(|own| own.spans).map(|span| (span, (sequence, nth))));
+            }
+        }
+        spans.sort_by_key(|(span, _)| Reverse(span.first));
+        spans
     }
 
     /// Returns the chain that decided a record in the history of `chain_id`.
@@ -170,14 +227,15 @@ impl ProvedOrders {
     ///
     /// Anybody can make a chain that claims to be restored from the auditor's. So the order of a
     /// later chain counts for an inherited row only if the auditor knows its admins.
-    fn covering(&self, (topic, chain_id): (&str, Hash), row: &ErasedRow) -> Option<&Proved> {
+    fn covering(&self, (topic, chain_id): (&str, Hash), row: &ErasedRow) -> Option<OrderId> {
         let own = self.decided_by(chain_id, row.sequence);
-        self.by_sequence.get(&row.erasure.order)?.iter().find(|order| {
+        let nth = self.by_sequence.get(&row.erasure.order)?.iter().position(|order| {
             order.reason as u8 == row.erasure.reason
                 && order.positions.contains(topic, (row.sequence.0, row.index))
                 && self.decided_by(order.chain_id, row.sequence) == own
                 && (order.chain_id == own || order.is_of_known_admins)
-        })
+        })?;
+        Some((row.erasure.order, nth))
     }
 }
 
@@ -189,6 +247,11 @@ pub struct OrderCheck {
     chain_id: Hash,
     /// For each order that hides rows, by its sequence, time and reason: their number.
     cited: BTreeMap<(Sequence, u64, Reason), u64>,
+    cited_ids: BTreeSet<OrderId>,
+    /// The spans that no visible row has reached yet, the last first.
+    ahead: Vec<(Span, OrderId)>,
+    /// For each order that covers visible rows, the first of them.
+    visible: BTreeMap<OrderId, Position>,
     pub(super) unproved: ErasedRows,
 }
 
@@ -196,18 +259,71 @@ impl OrderCheck {
     /// The extract must have this topic, and its receipt must be from this chain.
     #[must_use]
     pub fn new(orders: Arc<ProvedOrders>, topic: &str, chain_id: Hash) -> Self {
-        let (cited, unproved) = Default::default();
-        Self { orders, topic: topic.to_owned(), chain_id, cited, unproved }
+        let (cited, cited_ids, visible, unproved) = Default::default();
+        let ahead = orders.spans(topic);
+        Self {
+            orders,
+            topic: topic.to_owned(),
+            chain_id,
+            cited,
+            cited_ids,
+            ahead,
+            visible,
+            unproved,
+        }
     }
 
-    pub(super) fn add(&mut self, row: &ErasedRow) {
+    /// Takes the rows in the order of the extract.
+    pub(super) fn add(&mut self, row: &ExtractRow) {
+        match row {
+            ExtractRow::Payload(row) => self.add_visible(row),
+            ExtractRow::Erased(row) => self.add_erased(row),
+        }
+    }
+
+    fn add_visible(&mut self, row: &Extracted) {
+        let at = (row.sequence.0, row.index);
+        if self.ahead.last().is_none_or(|(span, _)| at < span.first)
+            || matches!(cretoai_entry::read(&row.data), Some(Stored::Part(_)))
+        {
+            return;
+        }
+        let history = |chain_id| self.orders.decided_by(chain_id, row.sequence);
+        while let Some((span, id)) = self.ahead.pop_if(|(span, _)| span.first <= at) {
+            if at <= span.last && history(self.orders.get(id).chain_id) == history(self.chain_id) {
+                self.visible.entry(id).or_insert(at);
+            }
+        }
+    }
+
+    fn add_erased(&mut self, row: &ErasedRow) {
         match self.orders.covering((&self.topic, self.chain_id), row) {
-            Some(order) => {
+            Some(id) => {
+                let order = self.orders.get(id);
+                self.cited_ids.insert(id);
                 let key = (row.erasure.order, order.time_ms, order.reason);
                 *self.cited.entry(key).or_default() += 1;
             }
             None => self.unproved.add(*row),
         }
+    }
+
+    /// Yields a warning for each cited order that seems to be undone.
+    pub(super) fn warnings(&self) -> impl Iterator<Item = String> {
+        self.cited_ids.iter().filter_map(|id| {
+            let sign = match (self.orders.get(*id).undone_in, self.visible.get(id)) {
+                (Some(record), _) => format!("record {record} has an order that undoes it"),
+                (_, Some((sequence, index))) => {
+                    format!("it also covers the visible row {sequence}-{index}")
+                }
+                (None, None) => return None,
+            };
+            Some(format!(
+                "order {} may no longer stand, because {sign}; ask the owner which order hides \
+                 the rows that cite it",
+                id.0
+            ))
+        })
     }
 
     /// The orders that hide rows, as reports list them.

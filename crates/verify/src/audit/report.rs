@@ -21,6 +21,8 @@ use std::{cmp::Reverse, fmt, path::Path};
 const LISTED_GAPS: usize = 5;
 const UNSPANNED: &str = "the witnessed anchors are absent or do not span the period, so a \
                          conflict that only witnesses saw may be hidden";
+const INCOMPLETE: &str = "is in parts that precede the period or are erased; ask for an extract \
+                          that starts an hour earlier";
 /// The ledger records its own exceptions in these topics, so it is good news if one is empty.
 const EXCEPTION_TOPICS: [&str; 3] = ["creto.erasure", "creto.expiry", "creto.loss"];
 
@@ -122,6 +124,7 @@ impl Evidence {
         let has_erased = scan.summary.erased().count > 0;
         let has_withheld = scan.tally.withheld > 0 && !self.allows_digests;
         notes.extend(scan.orders.iter().flat_map(|orders| orders.notes()));
+        warnings.extend(scan.orders.iter().flat_map(|orders| orders.warnings()));
         let verdict = match gaps.first() {
             _ if !missing.is_empty() => "missing",
             _ if scan.orders.as_ref().is_some_and(|it| it.unproved.count > 0) => "unproved",
@@ -281,6 +284,9 @@ impl Audit {
             "files": self.files.iter().map(file).collect::<Value>(),
             "warnings": warnings,
         });
+        if tally.incomplete > 0 {
+            fields["incompleteEntries"] = tally.incomplete.into();
+        }
         if !self.test_results.is_empty() {
             fields["testEvents"] = self.test_results.iter().map(TestResult::to_json).collect();
         }
@@ -356,16 +362,22 @@ impl fmt::Display for Audit {
             "witnessed" | "erased" | "withheld" => "outside observers vouch for this history",
             _ => "outside observers do not vouch for all of this history",
         };
-        let count = match summary.erased().count {
-            0 => entries(tally.entries),
-            erased => format!("{} ({erased} erased)", entries(tally.entries)),
-        };
+        let kinds = [(summary.erased().count, "erased"), (tally.incomplete, "incomplete")];
+        let kinds = kinds.iter().filter(|(rows, _)| *rows > 0);
+        let kinds: Vec<_> = kinds.map(|(rows, kind)| format!("{rows} {kind}")).collect();
+        let mut count = entries(tally.entries);
+        if !kinds.is_empty() {
+            count += &format!(" ({})", kinds.join(", "));
+        }
         writeln!(
             f,
             "Ledger {name} holds {count} of topic {topic} in this period{restored}; {outside}."
         )?;
         writeln!(f, "verdict: {}", self.verdict)?;
         self.write_coverage(f)?;
+        if tally.incomplete > 0 {
+            writeln!(f, "incomplete: the content of {} {INCOMPLETE}", entries(tally.incomplete))?;
+        }
         write!(f, "{summary}")?;
         writeln!(f, "the chain was created at {}", date(self.genesis().created_ms))?;
         for record in [first, last] {

@@ -5,7 +5,7 @@ use crate::{
     anchor::Anchor,
     extract::{ExtractRow, Scope},
 };
-use cretoai_entry::{Content, Metadata, Stored};
+use cretoai_entry::{Content, Metadata, Stored, WaitingParts};
 use cretoai_types::Sequence;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -73,6 +73,9 @@ pub(super) struct Run {
 pub(super) struct Tally {
     pub(super) entries: u64,
     pub(super) withheld: u64,
+    /// The large events that cannot be reassembled from the parts in the extract.
+    pub(super) incomplete: u64,
+    pub(super) parts: WaitingParts<()>,
     pub(super) test_events: TestSearch,
     /// In order of their first entries.
     pub(super) senders: Vec<Sender>,
@@ -82,9 +85,9 @@ pub(super) struct Tally {
 
 impl Tally {
     pub(super) fn add(&mut self, row: &ExtractRow, anchored: &BTreeSet<Sequence>) {
-        let (last, time_ms, data) = match row {
-            ExtractRow::Payload(row) => (row.sequence, row.time_ms, Some(&row.data[..])),
-            ExtractRow::Erased(row) => (row.sequence, row.time_ms, None),
+        let (id, last, time_ms, data) = match row {
+            ExtractRow::Payload(row) => (row.id, row.sequence, row.time_ms, Some(&row.data[..])),
+            ExtractRow::Erased(row) => (row.id, row.sequence, row.time_ms, None),
         };
         let to_ms = time_ms.saturating_add(1);
         let stored = data.and_then(cretoai_entry::read);
@@ -101,11 +104,17 @@ impl Tally {
         let Some(data) = data else { return };
         let entry = match stored {
             Some(Stored::Entry(entry)) => entry,
-            Some(Stored::Part(_)) => return,
+            Some(Stored::Part(part)) => {
+                self.parts.add(id, part, ());
+                return;
+            }
             None => return self.test_events.add(time_ms, &Metadata::default(), data),
         };
         self.withheld += u64::from(matches!(entry.content, Content::Withheld));
-        self.test_events.has_skipped |= matches!(entry.content, Content::Parts { .. });
+        if matches!(entry.content, Content::Parts { .. }) {
+            self.test_events.has_skipped = true;
+            self.incomplete += u64::from(self.parts.event(&entry).is_err());
+        }
         let data = if let Content::Inline(data) = &entry.content { &data[..] } else { &[] };
         self.test_events.add(time_ms, &entry.metadata, data);
         let name = entry.metadata.sender;
