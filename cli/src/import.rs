@@ -3,7 +3,12 @@
 //! Nothing can be deleted, so every file is read to its end before the first event is sent. A
 //! journal names each batch before it leaves, and a later run continues from there.
 
+mod census;
+mod check;
+mod digests;
 mod journal;
+mod known;
+mod overlap;
 mod plan;
 mod preview;
 mod progress;
@@ -20,10 +25,13 @@ use crate::{
 };
 use anyhow::{Context, Result, bail, ensure};
 use bytes::Bytes;
+use check::Check;
 use clap::Args;
 use cretoai_client::{Client, encoded};
 use cretoai_types::{Hash, Topic};
+use digests::DigestFile;
 use journal::{Journal, State};
+use known::Known;
 use serde_json::json;
 use std::{
     io::{self, IsTerminal},
@@ -34,7 +42,6 @@ use writers::Writers;
 
 /// A dry run also serves without a server.
 const DRY_RUN_TIMEOUT: Duration = Duration::from_secs(2);
-
 #[derive(Args)]
 pub(crate) struct Options {
     /// Files or directories, plain or compressed with gzip or zstd; - is the standard input.
@@ -55,8 +62,8 @@ pub(crate) struct Options {
     /// Leaves out files that have exactly the events of another.
     #[arg(long)]
     skip_copies: bool,
-    /// Asks the ledger for each event, and leaves out those that the topic has. Use it on a second
-    /// machine, after the loss of the journal, or for exports that overlap.
+    /// Leaves out the events that the topic or an earlier file has. Use it for exports that
+    /// overlap, on a second machine, or after the loss of the journal.
     #[arg(long)]
     skip_stored: bool,
     /// Stores a last record without a line end even if its file seems to be in use.
@@ -67,7 +74,7 @@ pub(crate) struct Options {
     #[arg(long, conflicts_with = "finished")]
     live: bool,
     /// The file that remembers what is imported. The default is one for each chain and topic, under
-    /// --home.
+    /// --home. Keep FILE.digests with it, and protect both like the logs.
     #[arg(long, value_name = "FILE")]
     journal: Option<PathBuf>,
     /// How many batches are in flight. With 1, the ledger has all events in the order of the files.
@@ -158,8 +165,20 @@ pub(crate) async fn run(
     if let Some(topic) = topic.filter(|_| !options.dry_run) {
         let destination = Destination::find(client, topic).await?;
         let journal = Journal::open(&destination.journal(options, home)?, &destination)?;
-        inputs.retain(|input| !journal.owns(&input.path));
         target = Some((destination, journal));
+    }
+    let previewed = reachable(client, topic.filter(|_| options.dry_run)).await;
+    let destination = target.as_ref().map(|(own, _)| own).or(previewed.as_ref());
+    let path = destination.map(|own| own.journal(options, home)).transpose()?;
+    let path = path.or_else(|| options.journal.clone());
+    let state = match (&target, &path) {
+        (Some((_, journal)), _) => journal.state.clone(),
+        (None, Some(path)) => State::read(path)?,
+        (None, None) => State::default(),
+    };
+    if let Some(path) = &path {
+        let own = journal::paths(path);
+        inputs.retain(|input| !own.contains(&input.path));
     }
     let writers = Writers::new();
     for input in &mut inputs {
@@ -169,19 +188,17 @@ pub(crate) async fn run(
             _ => writers.tail(input).with_context(|| format!("reading {}", input.name))?,
         };
     }
-    let previewed = reachable(client, topic.filter(|_| options.dry_run)).await;
-    let state = match (&target, &previewed, &options.journal) {
-        (Some((_, journal)), ..) => journal.state.clone(),
-        (_, Some(destination), _) => State::read(&destination.journal(options, home)?)?,
-        (.., Some(path)) => State::read(path)?,
-        _ => State::default(),
-    };
-    let mut files =
-        plan::files(inputs, &state, &settings, options.skip_copies, options.skip_stored)?;
-    if let Some(destination) = target.as_ref().map(|(own, _)| own).or(previewed.as_ref()) {
-        let skips = options.skip_stored;
-        stored::check(client, destination, &mut files, &state, &settings, skips).await?;
+    let digests = DigestFile::open(path.as_deref(), &state)?;
+    let mut files = plan::files(inputs, &state, &digests, &settings, options)?;
+    let known = Known::read(&digests, &state, &mut files)?;
+    let skips_stored = options.skip_stored;
+    let mut check =
+        Check { state: &state, digests: &digests, known, settings: &settings, skips_stored };
+    match destination {
+        Some(destination) => check.run(client, destination, &mut files).await?,
+        None => check.classify(&mut files, None, false).await.map(drop)?,
     }
+    drop(check);
     drop(state);
     let (events, new) = preview::totals(&files);
     let mut summary = json!({ "files": files.len(), "events": events, "newEvents": new });
@@ -191,6 +208,13 @@ pub(crate) async fn run(
         // A reader that has left must not make an import that never ran look successful.
         print(preview::text(&files).as_bytes()).map_err(|error| anyhow::anyhow!("{error}"))?;
     }
+    for warning in preview::warnings(&files) {
+        eprintln!("cretoai: warning: {warning}");
+    }
+    let sum = |count: fn(&plan::File) -> u64| json!(files.iter().map(count).sum::<u64>());
+    summary["repeatedEvents"] = sum(|file| file.repeats);
+    summary["skippedEvents"] = sum(|file| file.stored.len() as u64);
+    summary["hiddenEvents"] = sum(|file| file.hidden.len() as u64);
     let waiting: Vec<_> =
         files.iter().filter(|file| file.has_tail).map(|file| &file.input.name).collect();
     for name in &waiting {
@@ -213,7 +237,7 @@ pub(crate) async fn run(
             confirm()?;
         }
         let sending =
-            send::run(client, &destination, journal, files, settings, options.concurrency);
+            send::run(client, &destination, journal, digests, files, settings, options.concurrency);
         let recorded =
             sending.await.context("the import stopped; the same command continues it")?;
         summary["fileEntries"] = recorded.into();

@@ -54,7 +54,7 @@ pub(crate) enum Doubt {
     /// Rows of CSV whose time cannot be read.
     UnreadTimes,
     /// Files that begin like an imported one, are a changed one, or have stored events.
-    /// Those are stored again.
+    /// Those are stored again, except for hidden events that the journal knows.
     Repeats,
     /// Files that may have been imported and then hidden. Such events are published again.
     Hidden,

@@ -1,7 +1,7 @@
 //! What has been imported into one topic, as JSON Lines.
 //!
 //! Invariant: a batch is on disk with its key and validity before it is sent. So each event below a
-//! source's `next` is either final or in exactly one pending batch, and no later one was sent.
+//! source's `next` is final, left out, or in exactly one pending batch, and no later one was sent.
 
 use super::{Destination, scan::Fingerprint};
 use crate::files::write_state;
@@ -35,6 +35,34 @@ pub(super) struct Source {
     /// When its first import began, in Unix milliseconds. It is 0 if a release before 0.6 wrote it.
     #[serde(default)]
     pub(super) began_ms: u64,
+    /// The numbers of the events that are left out because they are hidden, in ascending order.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) hidden: Vec<Range<u64>>,
+}
+
+/// Joins ascending numbers into ranges.
+pub(super) fn ranges(numbers: &[u64]) -> Vec<Range<u64>> {
+    let runs = numbers.chunk_by(|one, next| one + 1 == *next);
+    runs.map(|run| run[0]..run[0] + run.len() as u64).collect()
+}
+
+impl Source {
+    /// The hidden events that earlier imports have passed over, below some number.
+    pub(super) fn hidden_before(&self, end: u64) -> impl Iterator<Item = u64> {
+        self.hidden.iter().cloned().flatten().take_while(move |number| *number < end)
+    }
+
+    fn note_sent(&mut self, sent: &[Range<u64>]) -> Option<()> {
+        if sent.first()?.start < self.next {
+            let is_left = |number: &u64| {
+                let range = sent.get(sent.partition_point(|range| range.end <= *number));
+                range.is_none_or(|range| !range.contains(number))
+            };
+            self.hidden = ranges(&Vec::from_iter(self.hidden_before(u64::MAX).filter(is_left)));
+        }
+        self.next = self.next.max(sent.last()?.end);
+        Some(())
+    }
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -63,6 +91,11 @@ impl Batch {
 
     pub(super) const fn naming(&self) -> Naming {
         Naming { key: self.key.to_be_bytes(), valid_until_ms: self.valid_until_ms }
+    }
+
+    pub(super) fn event_count(&self) -> u64 {
+        let Content::Events(ranges) = &self.content else { return 0 };
+        ranges.iter().map(|range| range.end.saturating_sub(range.start)).sum()
     }
 
     pub(super) fn numbers(&self) -> impl Iterator<Item = u64> {
@@ -126,7 +159,7 @@ impl State {
             Record::Sending(batch, replaced) => {
                 let source = self.sources.get_mut(batch.source)?;
                 match &batch.content {
-                    Content::Events(ranges) => source.next = source.next.max(ranges.last()?.end),
+                    Content::Events(ranges) => source.note_sent(ranges)?,
                     Content::FileEntry(count, _) => {
                         source.recorded = source.recorded.max(Some(*count));
                     }
@@ -139,15 +172,36 @@ impl State {
         Some(())
     }
 
+    /// Whether a pending batch has any of these events of a source.
+    pub(super) fn is_pending(&self, source: usize, numbers: &Range<u64>) -> bool {
+        self.pending.values().any(|batch| match &batch.content {
+            Content::Events(sent) if batch.source == source => {
+                sent.iter().any(|sent| sent.start < numbers.end && numbers.start < sent.end)
+            }
+            _ => false,
+        })
+    }
+
     /// The events of a source that were sent, and are not known to be final.
     pub(super) fn unconfirmed(&self, source: usize) -> u64 {
         let own = self.pending.values().filter(|batch| batch.source == source);
-        own.map(|batch| batch.numbers().count() as u64).sum()
+        own.map(Batch::event_count).sum()
     }
 }
 
 fn line(record: &Record) -> Result<Vec<u8>> {
     Ok([serde_json::to_vec(record)?, b"\n".into()].concat())
+}
+
+/// The path of a journal's digests.
+pub(super) fn digests_path(journal: &Path) -> PathBuf {
+    fs::canonicalize(journal).unwrap_or_else(|_| journal.to_owned()).with_added_extension("digests")
+}
+
+/// The canonical paths of a journal, of its lock and of its digests.
+pub(super) fn paths(journal: &Path) -> [PathBuf; 3] {
+    let real = fs::canonicalize(journal).unwrap_or_else(|_| journal.to_owned());
+    [real.with_added_extension("lock"), digests_path(&real), real]
 }
 
 /// A journal that only this process writes.
@@ -191,11 +245,6 @@ impl Journal {
         write_state(&real, &text)?;
         let file = File::options().append(true).open(&real).with_context(opening)?;
         Ok(Self { state, path: fs::canonicalize(real)?, file, _lock: lock })
-    }
-
-    /// Whether a canonical path is that of the journal or its lock.
-    pub(super) fn owns(&self, path: &Path) -> bool {
-        path == self.path || path == self.path.with_added_extension("lock")
     }
 
     /// Adds a record. A batch is durable when this returns, and so is all that precedes it.

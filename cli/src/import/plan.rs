@@ -4,9 +4,12 @@
 //! holds for a log that has grown, and for one that was renamed or compressed.
 
 use super::{
+    Options,
+    census::{self, Census},
+    digests::{DigestFile, Key},
     journal::{Source, State},
     progress::Progress,
-    scan::{Fingerprint, chunks},
+    scan::{Chunk, Fingerprint, chunks},
 };
 use crate::source::{Doubt, Format, Input, Reader, Reading, Settings, Tail};
 use anyhow::{Result, bail};
@@ -39,6 +42,13 @@ pub(super) struct File {
     /// The digest of each chunk. The second reading must find the same.
     pub(super) chunks: Vec<u128>,
     pub(super) sample: Vec<Fields>,
+    pub(super) census: Census,
+    /// Whether one of its first events says when it happened.
+    pub(super) names_times: bool,
+    /// The keyed digest of each event. It is empty if the journal has them all.
+    pub(super) digests: Vec<u128>,
+    /// How many of its first events the journal's digests cover.
+    pub(super) covered: u64,
     /// The source that it continues.
     pub(super) source: Option<usize>,
     /// How many of its events are not known to be final.
@@ -56,8 +66,19 @@ pub(super) struct File {
     pub(super) shared_start: u64,
     /// The numbers and the SHA-256 of some events, for which the ledger is asked.
     pub(super) probes: Vec<(u64, String)>,
-    /// The numbers of the events from `next` on that the ledger has, in ascending order.
+    /// The events before `next` that were left out as hidden, if the user now accepts those. Like
+    /// the next three lists, it has ascending numbers.
+    pub(super) reconsidered: Vec<u64>,
+    /// The events that are left out as repeats.
     pub(super) stored: Vec<u64>,
+    /// The events that are left out as hidden.
+    pub(super) hidden: Vec<u64>,
+    /// The events that add nothing to the journal's counts.
+    pub(super) uncounted: Vec<u64>,
+    /// How many of its new events repeat visible ones.
+    pub(super) repeats: u64,
+    /// How many of its new events repeat hidden ones.
+    pub(super) published: u64,
     /// The source whose last event was only the start of a record of this file.
     pub(super) completes: Option<usize>,
     /// The digests of its first 1, 2, 3 and so on events, up to [`EXACT_PREFIXES`].
@@ -69,6 +90,16 @@ pub(super) struct File {
 impl File {
     pub(super) fn path(&self) -> String {
         self.input.path.display().to_string()
+    }
+
+    /// Whether this run decides if an event is sent.
+    pub(super) fn is_candidate(&self, number: u64) -> bool {
+        number >= self.next || self.reconsidered.binary_search(&number).is_ok()
+    }
+
+    pub(super) const fn has_candidates(&self) -> bool {
+        self.copy_of.is_none()
+            && (self.next < self.fingerprint.count || !self.reconsidered.is_empty())
     }
 
     /// The number of bytes that `sha256` covers.
@@ -98,23 +129,29 @@ fn read(
     input: Input,
     (sources, index): (&[Source], &ByFirstEvent),
     settings: &Settings,
-    sampled: u64,
+    key: Key,
+    examined: u64,
     progress: &mut Progress,
 ) -> Result<File> {
     let reader = Reader::open(&input, settings)?;
     let (format, mut sample, mut prefixes, mut digests) =
         (reader.format, Vec::new(), Vec::new(), Vec::new());
     let (mut candidates, mut early_digests): (&[usize], _) = (&[], Vec::new());
-    let (mut probes, mut last, mut header) = (Vec::new(), Vec::new(), 0);
-    let mut has_time = false;
+    let (mut probes, mut last, mut header) = (Vec::new(), Chunk::default(), 0);
+    let (mut has_time, mut census, mut keyed) = (false, Census::default(), Vec::new());
     let (fingerprint, ending) = chunks(
         reader,
         |event, running| {
             if running.count == 1 {
                 candidates = starting_like(index, &running.marks);
             }
-            if running.count <= sampled {
-                sample.push(settings.fields(event));
+            keyed.push(key.digest(event));
+            if running.count <= examined {
+                let fields = settings.fields(event);
+                census.add(&fields);
+                if running.count <= SAMPLED_EVENTS {
+                    sample.push(fields);
+                }
             }
             let number = running.count - 1;
             if number == header && header < MAX_HEADER_LINES && is_directive(event) {
@@ -127,25 +164,32 @@ fn read(
                 header = if has_time { number } else { header };
             }
             // The probes are densest where an earlier import may have stopped.
-            let starts = candidates.iter().map(|id| sources[*id].next).chain([0, header]);
-            if starts.filter_map(|start| number.checked_sub(start)).any(is_probed) {
+            let is_due = |start: u64| start <= number && is_probed(number - start);
+            if is_due(0) || is_due(header) || candidates.iter().any(|id| is_due(sources[*id].next))
+            {
                 probes.push((number, sha256(event)));
             }
-            event.clone_into(&mut last);
-            early_digests.extend((running.count <= EXACT_PREFIXES).then(|| running.digest()));
-            prefixes.extend(candidates.iter().filter(|id| {
-                let known = &sources[**id].fingerprint;
-                known.count == running.count && known.digest == running.digest()
-            }));
+            if running.count <= EXACT_PREFIXES {
+                early_digests.push(running.digest());
+            }
+            for &id in candidates {
+                let known = &sources[id].fingerprint;
+                if known.count == running.count && known.digest == running.digest() {
+                    prefixes.push(id);
+                }
+            }
         },
         |chunk| {
-            progress.add(chunk.numbers().count() as u64);
+            progress.add(chunk.numbers().end - chunk.numbers().start);
             digests.push(chunk.digest);
+            last = chunk;
             Ok(())
         },
     )?;
-    probes.extend(fingerprint.count.checked_sub(1).map(|number| (number, sha256(&last))));
+    let number = fingerprint.count.saturating_sub(1);
+    probes.extend(last.event(number).map(|event| (number, sha256(event))));
     probes.dedup();
+    keyed.shrink_to_fit();
     Ok(File {
         input,
         format,
@@ -155,6 +199,10 @@ fn read(
         fingerprint,
         chunks: digests,
         sample,
+        census,
+        names_times: has_time,
+        digests: keyed,
+        covered: 0,
         source: None,
         copy_of: None,
         has_tail: ending.has_tail,
@@ -162,7 +210,12 @@ fn read(
         next: 0,
         shared_start: header,
         probes,
+        reconsidered: Vec::new(),
         stored: Vec::new(),
+        hidden: Vec::new(),
+        uncounted: Vec::new(),
+        repeats: 0,
+        published: 0,
         completes: None,
         early_digests,
         prefixes,
@@ -239,9 +292,9 @@ fn assign(files: &mut [File], sources: &[Source]) {
 pub(super) fn files(
     inputs: Vec<Input>,
     state: &State,
+    journaled: &DigestFile,
     settings: &Settings,
-    skips_copies: bool,
-    skips_stored: bool,
+    options: &Options,
 ) -> Result<Vec<File>> {
     let (sources, mut index) = (&state.sources[..], ByFirstEvent::new());
     let mut by_path_or_digest = HashMap::<&str, usize>::new();
@@ -253,10 +306,19 @@ pub(super) fn files(
     }
     let (mut files, mut doubts, mut progress) =
         (Vec::new(), Vec::new(), Progress::new("read", None));
+    let bytes = inputs.iter().map(|input| input.size).sum();
+    let mut census = (!options.dry_run).then(|| census::limit(bytes));
+    let mut finished = HashSet::new();
     for input in inputs {
         let name = input.name.clone();
         let sampled = if files.len() < SAMPLED_FILES { SAMPLED_EVENTS } else { 0 };
-        let mut read = |input| read(input, (sources, &index), settings, sampled, &mut progress);
+        let named = by_path_or_digest.get(&*input.path.to_string_lossy()).copied();
+        let is_unchanged = named.is_some_and(|id| sources[id].size == input.size);
+        let examined =
+            census.map_or(u64::MAX, |left| if is_unchanged { sampled } else { left.max(sampled) });
+        let mut read = |input| {
+            read(input, (sources, &index), settings, journaled.key, examined, &mut progress)
+        };
         let file = read(input).and_then(|file| {
             if !file.prefixes.is_empty() || file.format == Format::Json {
                 return Ok(file);
@@ -269,7 +331,21 @@ pub(super) fn files(
             relink(file, &candidates, state, read)
         });
         match file {
-            Ok(file) => files.push(file),
+            Ok(mut file) => {
+                let count = file.fingerprint.count;
+                census = census.map(|left| left.saturating_sub(count.min(examined)));
+                file.sample.truncate(sampled as usize);
+                // A directory that is imported daily must not cost memory for its old files.
+                if let Some(id) = named
+                    && sources[id].fingerprint == file.fingerprint
+                    && sources[id].next.min(journaled.covered[id]) == count
+                    && sources[id].hidden.is_empty()
+                    && finished.insert(id)
+                {
+                    file.digests = Vec::new();
+                }
+                files.push(file);
+            }
             Err(error) => doubts.push(format!("{name}: {error:#}")),
         }
     }
@@ -292,7 +368,11 @@ pub(super) fn files(
             let whole = sources[id].fingerprint.count - u64::from(file.completes.is_some());
             file.next = sources[id].next.min(whole);
             file.renamed_from = Some(sources[id].path.clone()).filter(|path| *path != file.path());
-            file.new = own.count - file.next + state.unconfirmed(id);
+            if settings.accepts(Doubt::Hidden) {
+                file.reconsidered = sources[id].hidden_before(file.next).collect();
+            }
+            file.new =
+                own.count - file.next + state.unconfirmed(id) + file.reconsidered.len() as u64;
             (known[id].path, known[id].fingerprint) = (file.path(), own.clone());
             early_digests.insert(id, file.early_digests.clone());
         }
@@ -316,22 +396,27 @@ pub(super) fn files(
         let similar =
             starting_like(&index, &own.marks).iter().find(is_similar).map(|id| &known[*id]);
         let doubt = match (copied, similar) {
-            (Some(original), _) if skips_copies => {
+            (Some(original), _) if options.skip_copies => {
                 (file.copy_of, file.new) = (Some(original.path.clone()), 0);
+                file.digests = Vec::new();
                 continue;
             }
             // The logs of two days without a request are equal.
             _ if own.count > 0 && own.count <= header => None,
+            (Some(_), _) if options.skip_stored => None,
+            (_, Some(other))
+                if options.skip_stored
+                    && (other.path == path || !digests.contains(&*file.sha256)) =>
+            {
+                None
+            }
             (Some(other), _) => {
                 Some(format!("it has the events of {}; pass --skip-copies", other.path))
             }
-            (_, Some(other)) if other.path == path => {
-                let why = "it has changed within the events that were imported; pass --skip-stored";
-                (!skips_stored).then(|| why.into())
-            }
-            (_, Some(other)) => {
-                Some(format!("it begins like {}; leave one of them out", other.path))
-            }
+            (_, Some(other)) if other.path == path => Some(
+                "it has changed within the events that were imported; pass --skip-stored".into(),
+            ),
+            (_, Some(other)) => Some(format!("it begins like {}; pass --skip-stored", other.path)),
             _ if digests.contains(&*file.sha256) => {
                 Some("it was imported with other flags; use those".to_owned())
             }

@@ -1,6 +1,6 @@
 //! What an import shows before it writes.
 
-use super::plan::File;
+use super::{census::Census, plan::File};
 use crate::{
     fields::{table_head, table_row, time_note},
     search::output::printable,
@@ -26,11 +26,14 @@ fn paragraph(files: &[&File]) -> String {
     if !first.sample.is_empty() {
         let rows = std::iter::once(table_head()).chain(first.sample.iter().map(table_row));
         text.extend(rows.map(|row| format!("  {row}")));
-        if let Some(time) = first.sample.iter().find_map(|fields| fields.unread_time.as_ref()) {
-            text += &format!("  Note: {}.\n", time_note(time));
-        } else if first.sample.iter().all(|fields| fields.time_ms.is_none()) {
-            text += "  Note: no event time was found; a profile can say where it is.\n";
-        }
+    }
+    let census = Census::sum(files.iter().map(|file| &file.census));
+    text.extend(census.describe(events).filter(|_| new > 0).map(|line| format!("  {line}.\n")));
+    let unread = files.iter().find(|file| file.census.unread_time.is_some());
+    if let Some((file, time)) = unread.zip(census.unread_time.as_ref()) {
+        text += &format!("  Note: in {}, {}.\n", printable(&file.input.name), time_note(time));
+    } else if census.untimed() > 0 {
+        text += "  Note: a profile can say where the event time is.\n";
     }
     text
 }
@@ -71,6 +74,9 @@ pub(super) fn text(files: &[File]) -> String {
     let mut text: String = groups.iter().take(PARAGRAPHS).map(|group| paragraph(group)).collect();
     if groups.len() > PARAGRAPHS {
         text += &format!("{} more kinds of files are not shown.\n", groups.len() - PARAGRAPHS);
+        let rest = groups[PARAGRAPHS..].concat();
+        let census = Census::sum(rest.iter().map(|file| &file.census));
+        text.extend(census.describe(totals(rest).0).map(|line| format!("  {line}.\n")));
     }
     text.extend(files.iter().flat_map(notes));
     let copies = files.iter().filter(|file| file.copy_of.is_some()).count();
@@ -79,4 +85,25 @@ pub(super) fn text(files: &[File]) -> String {
     }
     let (events, new) = totals(files);
     text + &format!("In all: {} files, {events} events, {new} new.\n", files.len())
+}
+
+/// Says how many events are stored again, left out as hidden, or published again.
+pub(super) fn warnings(files: &[File]) -> impl Iterator<Item = String> {
+    let warning = |count: fn(&File) -> u64, fate: &str| {
+        let mut affected = files.iter().filter(|file| count(file) > 0);
+        let name = printable(&affected.next()?.input.name);
+        let others = match affected.count() {
+            0 => String::new(),
+            more => format!(" and {more} more"),
+        };
+        Some(format!("{} events of {name}{others} {fate}", files.iter().map(count).sum::<u64>()))
+    };
+    let repeated = "equal earlier ones, and are stored again; --skip-stored leaves them out";
+    let hidden = "equal hidden ones, and are left out; --accept hidden publishes them";
+    let all = [
+        warning(|file| file.repeats, repeated),
+        warning(|file| file.hidden.len() as u64, hidden),
+        warning(|file| file.published, "equal hidden ones, and are published again"),
+    ];
+    all.into_iter().flatten()
 }

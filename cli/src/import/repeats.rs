@@ -1,4 +1,4 @@
-//! Decides whether the ledger already has events that a file would add.
+//! Decides whether a file repeats events of which the journal has no digests.
 //!
 //! A journal knows only the imports of one machine, so the ledger is asked for a sample of each
 //! file. One equal line proves nothing: daily logs share their header, and a health check writes the
@@ -13,13 +13,14 @@
 //! Any other equal line gets a warning, and is stored again.
 
 use super::{
+    known::Known,
     plan::{File, MIN_SHARED_EVENTS},
-    stored::{CONCURRENCY, FILE_ACTION, Ledger, occurrences, reread},
+    stored::{CONCURRENCY, Ledger, occurrences, reread},
 };
 use crate::{search::output::printable, source::Settings};
 use anyhow::Result;
 use cretoai_client::{EntryView, Query};
-use cretoai_entry::{Cursor, json};
+use cretoai_entry::{Cursor, IMPORT_ACTION, json};
 use futures::{StreamExt, TryStreamExt, stream};
 use std::{
     cell::LazyCell,
@@ -38,10 +39,11 @@ const WINDOW: usize = 100;
 const COMPARED_HITS: usize = 4;
 
 /// The entry of an earlier import.
-struct Import {
-    sha256: String,
+pub(super) struct Import {
+    pub(super) sha256: String,
     bytes: u64,
-    events: u64,
+    pub(super) events: u64,
+    pub(super) time_ms: u64,
 }
 
 impl Import {
@@ -50,7 +52,7 @@ impl Import {
         let event = entry.event()?;
         let member = |name| Some(json::scalar(json::member(&event, name)?)?.into_owned());
         let (bytes, events) = (member("bytes")?.parse().ok()?, member("events")?.parse().ok()?);
-        Some(Self { sha256: member("sha256")?, bytes, events })
+        Some(Self { sha256: member("sha256")?, bytes, events, time_ms: entry.time_ms })
     }
 }
 
@@ -134,17 +136,33 @@ pub(super) struct Repeats {
     pub(super) has_equal_line: bool,
 }
 
+/// The refusal of a file, of which the topic has `what`.
+pub(super) fn refusal(file: &File, what: &str) -> String {
+    format!(
+        "{}: the topic already has {what}; pass --skip-stored to import only what it lacks, or \
+         --accept repeats if the events are new",
+        file.input.name
+    )
+}
+
+/// Whether an event is one that no earlier run has passed, and that the journal has not settled.
+fn is_unsettled(file: &File, number: u64, known: Option<&Known>) -> bool {
+    number >= file.next && known.is_none_or(|known| known.get(file, number).is_none())
+}
+
 impl Ledger<'_> {
-    async fn imports(&self) -> Result<Vec<Import>> {
-        let (query, mut imports) = (Query::new().action(FILE_ACTION), Vec::new());
+    pub(super) async fn imports(&self) -> Result<Vec<Import>> {
+        let (query, mut imports) = (Query::new().action(IMPORT_ACTION), Vec::new());
         self.search(query, usize::MAX, |entry| imports.extend(Import::of(&entry))).await?;
         Ok(imports)
     }
 
     /// Asks for the sampled events of a file that are new to the journal.
-    async fn hits(&self, file: &File) -> Result<Vec<Hit>> {
+    async fn hits(&self, file: &File, known: Option<&Known>) -> Result<Vec<Hit>> {
         let mut hits = Vec::new();
-        for (number, digest) in file.probes.iter().filter(|(number, _)| *number >= file.next) {
+        for (number, digest) in
+            file.probes.iter().filter(|(number, _)| is_unsettled(file, *number, known))
+        {
             let (query, mut at) = (Query::new().with("sha256", digest).newest_first(), None);
             let count = self.search(query, 2, |entry| at = Some(entry.cursor())).await?.count;
             if count > 0 {
@@ -159,7 +177,7 @@ impl Ledger<'_> {
     async fn neighbors(&self, at: Cursor, direction: Query) -> Result<Vec<String>> {
         let (mut digests, mut has_ended) = (Vec::new(), false);
         self.search(direction.with("cursor", at), WINDOW, |entry| {
-            has_ended |= entry.action.as_deref() == Some(FILE_ACTION);
+            has_ended |= entry.action.as_deref() == Some(IMPORT_ACTION);
             digests.extend(entry.sha256.filter(|_| !has_ended));
         })
         .await?;
@@ -229,32 +247,22 @@ impl Ledger<'_> {
     }
 
     /// Compares the sampled files with the topic. `unfinished` has the digests of the topic's newest
-    /// entries that no entry of a file follows.
+    /// entries that no entry of a file follows. `known` is given if the journal covers all imports.
     pub(super) async fn repeats(
         &self,
         (all, sampled): (&[File], &[&File]),
-        unfinished: &[String],
+        (imports, unfinished): (&[Import], &[String]),
+        known: Option<&Known>,
         settings: &Settings,
     ) -> Result<Repeats> {
-        let refusal = |file: &File, what: String| {
-            format!(
-                "{}: the topic already has {what}; pass --skip-stored to import only what it \
-                 lacks, or --accept repeats if the events are new",
-                file.input.name
-            )
-        };
-        let hits = stream::iter(sampled).map(|file| self.hits(file)).buffered(CONCURRENCY);
+        let hits = stream::iter(sampled).map(|file| self.hits(file, known)).buffered(CONCURRENCY);
         let hits: Vec<Vec<Hit>> = hits.try_collect().await?;
-        let samples: Vec<_> = sampled.iter().copied().zip(hits).collect();
-        let is_suspect =
-            samples.iter().any(|(file, hits)| file.source.is_none() || !hits.is_empty());
-        let imports = if is_suspect { self.imports().await? } else { Vec::new() };
         let mut repeats = Repeats::default();
-        for (file, hits) in samples {
-            match self.evidence((file, hits), &imports, settings).await? {
+        for (file, hits) in sampled.iter().copied().zip(hits) {
+            match self.evidence((file, hits), imports, settings).await? {
                 Evidence::Nothing => {}
                 Evidence::EqualLine => repeats.has_equal_line = true,
-                Evidence::Repeat(what) => repeats.refusals.push(refusal(file, what)),
+                Evidence::Repeat(what) => repeats.refusals.push(refusal(file, &what)),
             }
         }
         if repeats.refusals.is_empty() {
@@ -262,8 +270,9 @@ impl Ledger<'_> {
             {
                 // A line that the topic also had before those entries recurs.
                 let newest = unfinished.iter().filter(|own| **own == digest).count();
-                if self.count(&digest, newest + 1).await? == newest {
-                    repeats.refusals.push(refusal(file, format!("its event {}", at + 1)));
+                if is_unsettled(file, at, known) && self.count(&digest, newest + 1).await? == newest
+                {
+                    repeats.refusals.push(refusal(file, &format!("its event {}", at + 1)));
                     break;
                 }
             }

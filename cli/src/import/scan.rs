@@ -10,6 +10,8 @@ use std::ops::Range;
 /// limits must not change.
 const CHUNK_EVENTS: usize = 1_000;
 const CHUNK_BYTES: usize = 1 << 20;
+/// BLAKE3 uses its vector instructions only on inputs of several KiB, so events are collected.
+const HASHED_BYTES: usize = 16 << 10;
 
 /// Consecutive events of a file.
 #[derive(Default)]
@@ -60,13 +62,21 @@ impl Fingerprint {
 #[derive(Default)]
 pub(super) struct Running {
     hasher: blake3::Hasher,
+    /// The bytes that the hasher has not got yet.
+    buffer: Vec<u8>,
     pub(super) count: u64,
     pub(super) marks: Vec<u64>,
 }
 
 impl Running {
     fn add(&mut self, event: &[u8]) {
-        self.hasher.update(&(event.len() as u64).to_le_bytes()).update(event);
+        self.buffer.extend_from_slice(&(event.len() as u64).to_le_bytes());
+        self.buffer.extend_from_slice(event);
+        if self.buffer.len() >= HASHED_BYTES {
+            let whole = self.buffer.len() / HASHED_BYTES * HASHED_BYTES;
+            self.hasher.update(&self.buffer[..whole]);
+            self.buffer = self.buffer.split_off(whole);
+        }
         self.count += 1;
         if self.count.is_power_of_two() {
             self.marks.push(self.digest() as u64);
@@ -74,7 +84,8 @@ impl Running {
     }
 
     pub(super) fn digest(&self) -> u128 {
-        u128::from_le_bytes(self.hasher.finalize().as_bytes().as_chunks().0[0])
+        let hash = self.hasher.clone().update(&self.buffer).finalize();
+        u128::from_le_bytes(hash.as_bytes().as_chunks().0[0])
     }
 }
 
@@ -103,4 +114,20 @@ pub(super) fn chunks(
         take(Chunk { digest, ..chunk })?;
     }
     Ok((Fingerprint { count: running.count, digest, marks: running.marks }, ending))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn running_digest_is_the_one_that_journals_have_stored() {
+        let (mut running, mut plain) = (Running::default(), blake3::Hasher::new());
+        for size in [1, HASHED_BYTES - 17, 5, 3 * HASHED_BYTES, 0] {
+            let event: Vec<u8> = (0..size).map(|at| (at % 251) as u8).collect();
+            running.add(&event);
+            plain.update(&(size as u64).to_le_bytes()).update(&event);
+            assert_eq!(running.digest().to_le_bytes(), plain.finalize().as_bytes()[..16]);
+        }
+    }
 }

@@ -5,19 +5,20 @@
 //! route, because the two routes give an event different ids.
 
 use super::{
-    Destination, intake_route,
-    journal::{Batch, Content, Journal, Record, Source},
+    Destination,
+    digests::{BLOCK_EVENTS, Block, DigestFile},
+    intake_route,
+    journal::{Batch, Content, Journal, Record, Source, ranges},
     plan::File,
     preview::totals,
     progress::Progress,
     scan::{Chunk, chunks},
-    stored::FILE_ACTION,
 };
 use crate::source::{Format, Reader, Settings};
 use anyhow::{Context, Result, anyhow, ensure};
 use bytes::Bytes;
 use cretoai_client::{Answer, Client};
-use cretoai_entry::IntakeResult;
+use cretoai_entry::{IMPORT_ACTION, IntakeResult};
 use cretoai_intake::BATCH_KEY_PREFIX;
 use futures::{StreamExt, stream::FuturesUnordered};
 use serde_json::json;
@@ -45,7 +46,7 @@ fn read(files: &[File], settings: &Settings, out: &mpsc::Sender<Result<Message>>
     let send = |message| out.blocking_send(Ok(message)).map_err(|_| anyhow!("the import ended"));
     for (number, file) in files.iter().enumerate().filter(|(_, file)| file.copy_of.is_none()) {
         send(Message::Start(number))?;
-        if file.new > 0 || !file.stored.is_empty() {
+        if file.new > 0 || file.has_candidates() {
             let (mut expected, changed) = (file.chunks.iter(), "it changed during the import");
             let take = |chunk: Chunk| {
                 ensure!(expected.next() == Some(&chunk.digest), changed);
@@ -71,7 +72,7 @@ fn body(batch: &Batch, chunk: &Chunk, format: Format) -> Result<Bytes> {
         if format == Format::Lines { ["\r\n"; 3] } else { ["[", ",", "]"] };
     let mut body = Vec::new();
     for number in batch.numbers() {
-        body.extend(if body.is_empty() { open } else { separator }.as_bytes());
+        body.extend_from_slice(if body.is_empty() { open } else { separator }.as_bytes());
         body.extend_from_slice(chunk.event(number).context("the journal does not fit the file")?);
     }
     body.extend(close.as_bytes());
@@ -97,10 +98,26 @@ fn absent(batch: &Batch, list: &str) -> Option<Content> {
     (!ranges.is_empty()).then_some(Content::Events(ranges))
 }
 
+/// Cuts the numbers of an ascending list out of some ranges.
+fn without(ranges: impl IntoIterator<Item = Range<u64>>, removed: &[u64]) -> Vec<Range<u64>> {
+    let mut left = Vec::new();
+    for Range { mut start, end } in ranges {
+        let later = &removed[removed.partition_point(|number| *number < start)..];
+        for &number in later.iter().take_while(|number| **number < end) {
+            left.push(start..number);
+            start = number + 1;
+        }
+        left.push(start..end);
+    }
+    left.retain(|range| !range.is_empty());
+    left
+}
+
 struct Sender<'a> {
     client: &'a Client,
     destination: &'a Destination,
     journal: RefCell<Journal>,
+    digests: RefCell<DigestFile>,
 }
 
 impl Sender<'_> {
@@ -164,7 +181,7 @@ impl Sender<'_> {
                 }
                 None => {
                     let IntakeResult { entries, .. } = response.json()?;
-                    let sent = batch.numbers().count().max(1) as u64;
+                    let sent = batch.event_count().max(1);
                     ensure!(entries == sent, "the server made {entries} entries of {sent} events");
                     self.journal.borrow_mut().append(Record::Stored(batch.key))?;
                     return Ok(given);
@@ -183,7 +200,10 @@ impl Sender<'_> {
             Source { began_ms, ..Source::default() }
         });
         let skips_stored = !file.stored.is_empty();
+        let hidden = earlier.hidden_before(file.next).chain(file.hidden.iter().copied());
+        let hidden = ranges(&hidden.collect::<Vec<_>>());
         if earlier.skips_stored != skips_stored
+            || earlier.hidden != hidden
             || (&earlier.path, &earlier.sha256) != (&file.path(), &file.sha256)
             || earlier.fingerprint != file.fingerprint
             || earlier.content_type != file.format.content_type()
@@ -204,14 +224,33 @@ impl Sender<'_> {
                     recorded,
                     skips_stored,
                     began_ms: earlier.began_ms,
+                    hidden,
                 },
             ))?;
         }
         Ok(id)
     }
 
+    /// Writes the digests of some events of a file.
+    fn cover(&self, source: usize, file: &File, numbers: Range<u64>) -> Result<()> {
+        let began_ms = self.journal.borrow().state.sources[source].began_ms;
+        let out = &mut *self.digests.borrow_mut();
+        for start in numbers.clone().step_by(BLOCK_EVENTS) {
+            let numbers = start..numbers.end.min(start + BLOCK_EVENTS as u64);
+            let mut digests = Vec::new();
+            for Range { start, end } in without([numbers.clone()], &file.uncounted) {
+                let counted = &file.digests[start as usize..end as usize];
+                digests.extend(counted.iter().map(|digest| digest.to_le_bytes()));
+            }
+            let is_last = numbers.end == file.fingerprint.count;
+            let file = if is_last { out.key.digest(file.sha256.as_bytes()) } else { 0 };
+            out.append(&Block { source, began_ms, numbers, file, digests: &digests })?;
+        }
+        Ok(())
+    }
+
     /// The batches within a chunk: those that an earlier run left pending, and one of new events.
-    fn batches(&self, source: usize, chunk: &Chunk, stored: &[u64]) -> Result<Vec<Batch>> {
+    fn batches(&self, source: usize, chunk: &Chunk, file: &File) -> Result<Vec<Batch>> {
         let (numbers, journal) = (chunk.numbers(), self.journal.borrow());
         let is_within = |batch: &&Batch| {
             batch.source == source
@@ -219,16 +258,20 @@ impl Sender<'_> {
         };
         let mut batches: Vec<_> =
             journal.state.pending.values().filter(is_within).cloned().collect();
-        let new = numbers.start.max(journal.state.sources[source].next)..numbers.end;
         drop(journal);
-        let absent: Vec<u64> = new.filter(|number| stored.binary_search(number).is_err()).collect();
+        let new = numbers.start.max(file.next)..numbers.end;
+        let [from, to] = [numbers.start, numbers.end]
+            .map(|end| file.reconsidered.partition_point(|number| *number < end));
+        let mut candidates = ranges(&file.reconsidered[from..to]);
+        candidates.push(new.clone());
+        let absent = without(without(candidates, &file.stored), &file.hidden);
         if !absent.is_empty() {
-            let runs = absent.chunk_by(|one, next| one + 1 == *next);
-            let ranges = runs.map(|run| run[0]..run[0] + run.len() as u64).collect();
-            batches.push(self.begin(source, Content::Events(ranges), None)?);
+            batches.push(self.begin(source, Content::Events(absent), None)?);
         }
+        self.cover(source, file, new)?;
         let journal = &mut *self.journal.borrow_mut();
-        if journal.state.sources[source].next < numbers.end {
+        if numbers.end == file.fingerprint.count && journal.state.sources[source].next < numbers.end
+        {
             let skipped = Source { next: numbers.end, ..journal.state.sources[source].clone() };
             journal.append(Record::Source(source, skipped))?;
         }
@@ -242,12 +285,18 @@ impl Sender<'_> {
         if recorded == Some(count) {
             return Ok(None);
         }
-        let entry = json!({
-            "action": FILE_ACTION, "subject": file.input.name, "file": file.input.name,
+        let left_out = (file.stored.len() + file.hidden.len()) as u64;
+        let mut entry = json!({
+            "action": IMPORT_ACTION, "subject": file.input.name, "file": file.input.name,
             "sha256": file.sha256, "bytes": file.size(), "format": file.description,
-            "events": count, "newEvents":
-                count.saturating_sub(recorded.unwrap_or(0) + file.stored.len() as u64),
+            "events": count, "newEvents": count.saturating_sub(recorded.unwrap_or(0) + left_out),
         });
+        // Together with the file's other events, its digest would confirm a guess of a hidden one.
+        if !self.journal.borrow().state.sources[source].hidden.is_empty()
+            && let Some(members) = entry.as_object_mut()
+        {
+            members.remove("sha256");
+        }
         self.begin(source, Content::FileEntry(count, entry.to_string()), None).map(Some)
     }
 
@@ -268,6 +317,7 @@ pub(super) async fn run(
     client: &Client,
     destination: &Destination,
     journal: Journal,
+    digests: DigestFile,
     files: Vec<File>,
     settings: Settings,
     concurrency: u8,
@@ -275,7 +325,12 @@ pub(super) async fn run(
     let is_file_entry = |batch: &Batch| matches!(batch.content, Content::FileEntry(..));
     let left: Vec<_> =
         journal.state.pending.values().filter(|one| is_file_entry(one)).cloned().collect();
-    let sender = Sender { client, destination, journal: RefCell::new(journal) };
+    let sender = Sender {
+        client,
+        destination,
+        journal: RefCell::new(journal),
+        digests: RefCell::new(digests),
+    };
     let deliver_entry = |batch| sender.deliver(batch, Rc::default(), Format::Json);
     let mut flights: FuturesUnordered<_> = left.into_iter().map(deliver_entry).collect();
     let (files, (out, mut messages)) = (Arc::new(files), mpsc::channel(1));
@@ -294,21 +349,23 @@ pub(super) async fn run(
         let finished = tokio::select! {
             Some(batch) = flights.next() => {
                 let batch = batch?;
-                progress.add(batch.numbers().count() as u64);
+                progress.add(batch.event_count());
                 recorded += u64::from(is_file_entry(&batch));
                 (!is_file_entry(&batch)).then_some(batch.source)
             }
             message = messages.recv(), if is_reading && flights.len() < concurrency.into() => {
                 match message.transpose()? {
                     Some(Message::Start(number)) => {
-                        current = sender.register(&files[number])?;
-                        open.insert(current, (&files[number], 1));
+                        let file = &files[number];
+                        current = sender.register(file)?;
+                        sender.cover(current, file, file.covered..file.next)?;
+                        open.insert(current, (file, 1));
                         None
                     }
                     Some(Message::Chunk(chunk)) => {
                         let (file, waits) = open.get_mut(&current).context("no file is open")?;
                         let chunk = Rc::new(chunk);
-                        for batch in sender.batches(current, &chunk, &file.stored)? {
+                        for batch in sender.batches(current, &chunk, file)? {
                             flights.push(sender.deliver(batch, Rc::clone(&chunk), file.format));
                             *waits += 1;
                         }

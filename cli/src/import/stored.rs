@@ -1,21 +1,13 @@
 //! Asks the ledger which events it has already. A journal knows only the imports of one machine.
-//!
-//! Equal lines are separate events: the nth of them in a file counts as stored if the topic has n,
-//! or gets n from another file of the run.
 
-use super::{
-    Destination,
-    journal::State,
-    plan::{File, refuse},
-    progress::Progress,
-};
+use super::{Destination, plan::File, progress::Progress};
 use crate::{
     search::output::printable,
-    source::{Doubt, Reader, Settings},
+    source::{Reader, Settings},
 };
-use anyhow::{Context, Result};
+use anyhow::Result;
 use cretoai_client::{Client, EntryView, Error, Query};
-use cretoai_entry::sha256;
+use cretoai_entry::{IMPORT_ACTION, sha256};
 use futures::{StreamExt, TryStreamExt, stream};
 use std::{
     cell::RefCell,
@@ -23,8 +15,6 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// The action of the entry that describes an imported file.
-pub(super) const FILE_ACTION: &str = "creto.import";
 pub(super) const CONCURRENCY: usize = 8;
 const PAGE: usize = 1_000;
 /// The newest entries that are looked for in the files.
@@ -33,33 +23,20 @@ const BACKOFF: Duration = Duration::from_secs(1);
 /// How long a search may fail on a server whose intake responds.
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The most occurrences of each event in one file of the run, by the first half of its SHA-256.
-#[derive(Default)]
-struct Planned(HashMap<u128, usize>);
-
-impl Planned {
-    /// Notes that the topic will have an event `count` times, and returns the previous count.
-    fn raise(&mut self, digest: &str, count: usize) -> Result<usize> {
-        let most = self.0.entry(u128::from_str_radix(&digest[..32], 16)?).or_default();
-        Ok(std::mem::replace(most, count.max(*most)))
-    }
-
-    /// Starts with the batches that an interrupted run left pending, which the ledger may lack.
-    fn resume(files: &[File], state: &State, settings: &Settings) -> Result<Self> {
-        let mut planned = Self::default();
-        let is_pending = |file: &&File| file.source.is_some_and(|id| state.unconfirmed(id) > 0);
-        for file in files.iter().filter(is_pending) {
-            for (digest, numbers) in occurrences(file, settings, |_| true)? {
-                planned.raise(&digest, numbers.partition_point(|number| *number < file.next))?;
-            }
-        }
-        Ok(planned)
-    }
+/// What the newest entries of the topic show.
+pub(super) struct Newest {
+    /// Whether the topic has no visible entry.
+    pub(super) is_empty: bool,
+    pub(super) has_only_hmacs: bool,
+    /// Whether the topic may have hidden entries.
+    pub(super) may_hide: bool,
+    /// The SHA-256 of the events after the last entry of a file, as an interrupted import leaves.
+    pub(super) unfinished: Vec<String>,
 }
 
 pub(super) struct Ledger<'a> {
     client: &'a Client,
-    topic: &'a str,
+    destination: &'a Destination,
     /// Why its responses may lack entries.
     warnings: RefCell<BTreeSet<String>>,
 }
@@ -67,7 +44,8 @@ pub(super) struct Ledger<'a> {
 /// What a search has found.
 pub(super) struct Found {
     pub(super) count: usize,
-    warning_codes: Vec<String>,
+    /// Whether the records that it covers may have hidden entries of the topic.
+    may_hide: bool,
 }
 
 /// Reads a file again, and passes the number, the bytes and the SHA-256 of each event to `visit`.
@@ -105,11 +83,19 @@ pub(super) fn occurrences(
     Ok(found)
 }
 
-impl Ledger<'_> {
+impl<'a> Ledger<'a> {
+    pub(super) fn new(client: &'a Client, destination: &'a Destination) -> Self {
+        Self { client, destination, warnings: RefCell::default() }
+    }
+
+    pub(super) fn into_warnings(self) -> BTreeSet<String> {
+        self.warnings.into_inner()
+    }
+
     /// Whether a search has failed for another reason than an outage or a rate limit.
     async fn is_search_failure(&self, error: &Error) -> bool {
         !matches!(error, Error::Refused { status, .. } if *status == 429)
-            && Destination::find(self.client, self.topic).await.is_ok()
+            && Destination::find(self.client, &self.destination.topic).await.is_ok()
     }
 
     /// Visits up to `most` matches. It waits for a server that is down.
@@ -119,7 +105,8 @@ impl Ledger<'_> {
         most: usize,
         mut visit: impl FnMut(EntryView),
     ) -> Result<Found> {
-        let mut entries = self.client.search(query.topic(self.topic).with("limit", most.min(PAGE)));
+        let mut entries =
+            self.client.search(query.topic(&self.destination.topic).with("limit", most.min(PAGE)));
         let (mut count, mut deadline) = (0, None);
         while count < most {
             let started = Instant::now();
@@ -144,8 +131,17 @@ impl Ledger<'_> {
                 Err(error) => return Err(error.into()),
             }
         }
-        self.warnings.borrow_mut().extend(entries.warning().map(printable));
-        Ok(Found { count, warning_codes: entries.warning_codes().to_vec() })
+        // Hidden entries have their own checks and messages.
+        if entries.warning_codes() != ["hidden_entries"] {
+            self.warnings.borrow_mut().extend(entries.warning().map(printable));
+        }
+        let may_hide = entries.warning_codes().iter().any(|code| match code.as_str() {
+            "hidden_entries" | "orders_unreadable" => true,
+            // A server of 0.5 can hide entries, but gives its warnings no codes.
+            "unknown" => self.destination.derives_keys,
+            _ => false,
+        });
+        Ok(Found { count, may_hide })
     }
 
     pub(super) async fn count(&self, digest: &str, most: usize) -> Result<usize> {
@@ -153,144 +149,58 @@ impl Ledger<'_> {
         Ok(self.search(query, most, drop).await?.count)
     }
 
-    /// Whether the topic may have hidden entries among the records that a query covers.
-    async fn may_hide(&self, query: Query, destination: &Destination) -> Result<bool> {
-        let found = self.search(query.newest_first(), 1, drop).await?;
-        Ok(found.warning_codes.iter().any(|code| match code.as_str() {
-            "hidden_entries" | "orders_unreadable" => true,
-            // A server of 0.5 can hide entries, but gives its warnings no codes.
-            "unknown" => destination.derives_keys,
-            _ => false,
+    /// Returns `None` if the token may not read the topic.
+    pub(super) async fn newest(&self) -> Result<Option<Newest>> {
+        let (mut has_only_hmacs, mut is_finished, mut unfinished) = (None, false, Vec::new());
+        let search = self.search(Query::new().newest_first(), RECENT, |entry| {
+            has_only_hmacs.get_or_insert(entry.hmac_sha256.is_some());
+            is_finished |= entry.action.as_deref() == Some(IMPORT_ACTION);
+            unfinished.extend(entry.sha256.filter(|_| !is_finished));
+        });
+        let found = match search.await {
+            Err(error) if is_forbidden(&error) => return Ok(None),
+            found => found?,
+        };
+        Ok(Some(Newest {
+            is_empty: found.count == 0,
+            has_only_hmacs: has_only_hmacs == Some(true),
+            may_hide: found.may_hide || self.destination.may_have_hidden,
+            unfinished,
         }))
     }
 
-    /// Fails if the import could publish hidden events again.
-    ///
-    /// No search confirms a hidden event, so only the journal can tell that a file is not the one
-    /// that was hidden. It can do so for the time since its first import. For example, a daily
-    /// import goes on after a password was hidden, but a run that has lost its journal stops.
-    /// With `relies_on_search`, the journal does not vouch for the files at all.
-    async fn refuse_hidden(
-        &self,
-        destination: &Destination,
-        state: &State,
-        relies_on_search: bool,
-        has_unknown_file: bool,
-    ) -> Result<()> {
-        let unknown_period = match state.sources.first().map(|source| source.began_ms) {
-            _ if relies_on_search => Query::new(),
-            _ if !has_unknown_file => return Ok(()),
-            None => Query::new(),
-            // Releases before 0.6 noted no time. Their journals count as complete, as they did.
-            Some(0) => return Ok(()),
-            Some(began_ms) => Query::new().with("until", began_ms),
+    /// Whether the topic may have hidden entries that were recorded before a time.
+    pub(super) async fn may_hide_before(&self, until_ms: u64) -> Result<bool> {
+        let query = match until_ms {
+            0 => return Ok(false),
+            u64::MAX => Query::new(),
+            _ => Query::new().with("until", until_ms),
         };
-        anyhow::ensure!(!self.may_hide(unknown_period, destination).await?, HIDDEN_REFUSAL);
-        Ok(())
+        Ok(self.search(query.newest_first(), 1, drop).await?.may_hide)
     }
 
-    /// Asks for every new event of a file.
-    async fn mark_stored(
+    /// Counts the visible copies of some events of a file. `wanted` has the number of each, and the
+    /// count at which its search may stop.
+    pub(super) async fn count_events(
         &self,
-        file: &mut File,
+        file: &File,
         settings: &Settings,
-        planned: &mut Planned,
-        is_topic_empty: bool,
-    ) -> Result<()> {
-        let (mut events, next) = (occurrences(file, settings, |_| true)?, file.next);
-        events.retain(|_, numbers| numbers.last() >= Some(&next));
-        let mut progress = Progress::new("are looked up", Some(events.len() as u64));
-        let lookups = stream::iter(events).map(async |(digest, numbers)| {
-            let stored =
-                if is_topic_empty { 0 } else { self.count(&digest, numbers.len()).await? };
-            anyhow::Ok((digest, numbers, stored))
-        });
-        let mut lookups = lookups.buffer_unordered(CONCURRENCY);
-        while let Some((digest, mut numbers, stored)) = lookups.try_next().await? {
-            numbers.truncate(planned.raise(&digest, numbers.len())?.max(stored));
-            file.stored.extend(numbers.into_iter().filter(|number| *number >= next));
-            progress.add(1);
+        wanted: HashMap<u64, usize>,
+    ) -> Result<HashMap<u64, usize>> {
+        let mut events = Vec::new();
+        if !wanted.is_empty() {
+            reread(file, settings, |number, _, digest| {
+                events.extend(wanted.get(&number).map(|most| (number, digest, *most)));
+            })?;
         }
-        file.stored.sort_unstable();
-        file.new -= file.stored.len() as u64;
-        Ok(())
+        let mut progress = Progress::new("are looked up", Some(events.len() as u64));
+        let lookups = stream::iter(events).map(async |(number, digest, most)| {
+            anyhow::Ok((number, self.count(&digest, most).await?))
+        });
+        lookups.buffer_unordered(CONCURRENCY).inspect(|_| progress.add(1)).try_collect().await
     }
 }
-
-const HIDDEN_REFUSAL: &str = "nothing was written: the topic may have hidden entries, which no \
-    search can compare with the files, and this import would store again any of them that the \
-    files have; use the journal of the earlier imports without --skip-stored, or make sure that \
-    the files have no hidden event and pass --accept hidden";
 
 fn is_forbidden(error: &anyhow::Error) -> bool {
     matches!(error.downcast_ref(), Some(Error::Refused { status, .. }) if *status == 403)
-}
-
-/// Fails if the topic has events that the files would add. With `skips_stored` it marks those.
-pub(super) async fn check(
-    client: &Client,
-    destination: &Destination,
-    files: &mut [File],
-    state: &State,
-    settings: &Settings,
-    skips_stored: bool,
-) -> Result<()> {
-    let ledger = Ledger { client, topic: &destination.topic, warnings: RefCell::default() };
-    // An interrupted import goes on skipping, because a sample may miss what is left.
-    let was_skipping = |file: &File| {
-        let source = file.source.map(|id| &state.sources[id]);
-        source.is_some_and(|source| source.skips_stored && source.next < source.fingerprint.count)
-    };
-    let is_skipping = skips_stored || files.iter().any(was_skipping);
-    let mut planned =
-        if is_skipping { Planned::resume(files, state, settings)? } else { Planned::default() };
-    let has_new = |file: &File| file.copy_of.is_none() && file.next < file.fingerprint.count;
-    let skips = |file: &File| has_new(file) && (skips_stored || was_skipping(file));
-    let is_sampled =
-        |file: &&File| has_new(file) && !skips(file) && !settings.accepts(Doubt::Repeats);
-    let (sampled, has_skipping): (Vec<_>, _) =
-        (files.iter().filter(is_sampled).collect(), files.iter().any(skips));
-    if !has_skipping && sampled.is_empty() {
-        return Ok(());
-    }
-    // An interrupted import leaves scattered events after the last entry of a file.
-    let (mut has_only_hmacs, mut is_finished, mut recent) = (None, false, Vec::new());
-    let newest = ledger.search(Query::new().newest_first(), RECENT, |entry| {
-        has_only_hmacs.get_or_insert(entry.hmac_sha256.is_some());
-        is_finished |= entry.action.as_deref() == Some(FILE_ACTION);
-        recent.extend(entry.sha256.filter(|_| !is_finished));
-    });
-    let accepts_hidden = settings.accepts(Doubt::Repeats) || settings.accepts(Doubt::Hidden);
-    let obstacle = match newest.await {
-        Err(error) if is_forbidden(&error) => {
-            let is_blind = destination.may_have_hidden && state.sources.is_empty();
-            anyhow::ensure!(!is_blind || accepts_hidden, HIDDEN_REFUSAL);
-            Some("this token may not read the topic")
-        }
-        Err(error) => return Err(error).context("asking the ledger; nothing was written"),
-        Ok(_) if has_only_hmacs == Some(true) => Some("the topic stores only salted digests"),
-        Ok(Found { count, .. }) => {
-            let repeats = match count {
-                0 => Default::default(),
-                _ => ledger.repeats((files, &sampled), &recent, settings).await?,
-            };
-            refuse(repeats.refusals)?;
-            if !accepts_hidden {
-                let has_unknown = sampled.iter().any(|file| file.source.is_none());
-                let relies_on_search = has_skipping || repeats.has_equal_line;
-                ledger.refuse_hidden(destination, state, relies_on_search, has_unknown).await?;
-            }
-            for file in files.iter_mut().filter(|file| skips(file)) {
-                ledger.mark_stored(file, settings, &mut planned, count == 0).await?;
-            }
-            None
-        }
-    };
-    if let Some(obstacle) = obstacle {
-        anyhow::ensure!(!is_skipping, "--skip-stored cannot work, because {obstacle}");
-    }
-    for why in ledger.warnings.take().iter().map(String::as_str).chain(obstacle) {
-        eprintln!("cretoai: warning: events that the journal lacks may be stored twice: {why}");
-    }
-    Ok(())
 }

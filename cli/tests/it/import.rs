@@ -1,5 +1,6 @@
 //! `cretoai import` against an intake that can lose part of a request.
 
+mod downloads;
 mod hiding;
 // Only on Linux does an import see that a file is open for writing.
 #[cfg(target_os = "linux")]

@@ -75,7 +75,7 @@ impl World {
         assert_eq!(published, None, "{command}");
         if let Err(refusal) = &result {
             // The first journal knows everything, and without orders a search sees everything.
-            let is_blind = if flag.is_empty() { self.journal > 0 } else { first_hidden.is_some() };
+            let is_blind = self.journal > 0 && (flag.is_empty() || first_hidden.is_some());
             assert!(added.is_empty() && is_blind, "{command}: {refusal}");
         }
         let time_ms = SystemTime::UNIX_EPOCH.elapsed().unwrap().as_millis() as u64;

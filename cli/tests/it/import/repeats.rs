@@ -130,7 +130,10 @@ fn overlap_that_a_hidden_event_interrupts_is_not_published_again() {
     intake.search_warning = Some("hidden_entries");
     drop(intake);
     lab.write("logs/b.log", &lines("a", 150..400));
-    assert!(lab.run(IMPORT).unwrap_err().contains("--accept hidden"));
+    assert!(lab.run(IMPORT).unwrap_err().contains("49 of its events"));
+    lab.run(&format!("{IMPORT} --skip-stored")).unwrap();
+    let events = lab.take().0;
+    assert!(events.len() == 399 && !events.contains(&"a 190".into()));
 }
 
 #[test]

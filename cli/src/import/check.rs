@@ -1,0 +1,231 @@
+//! Compares the files of a run with the journal and the ledger, before anything is sent.
+//!
+//! The journal settles each event that it has a digest of. It cannot know what another machine, a
+//! shipper or an older release has stored, so for that the ledger is asked: for a sample of each
+//! file, or with `--skip-stored` for each event.
+
+use super::{
+    Destination,
+    digests::DigestFile,
+    journal::State,
+    known::Known,
+    overlap::{Policy, continues_earlier_import},
+    plan::{File, refuse},
+    repeats::refusal,
+    stored::{Ledger, Newest},
+};
+use crate::source::{Doubt, Settings};
+use anyhow::{Result, ensure};
+use cretoai_client::Client;
+
+const HIDDEN_REFUSAL: &str = "nothing was written: the topic may have hidden entries that the \
+    journal does not know, and this import would store again any of them that the files have; use \
+    the journal of the earlier imports, or make sure that the files have no hidden event and pass \
+    --accept hidden";
+
+fn warn_of_repeats(why: &str) {
+    eprintln!("cretoai: warning: events that the journal lacks may be stored twice: {why}");
+}
+
+pub(super) struct Check<'a> {
+    pub(super) state: &'a State,
+    pub(super) digests: &'a DigestFile,
+    pub(super) known: Known,
+    pub(super) settings: &'a Settings,
+    pub(super) skips_stored: bool,
+}
+
+impl Check<'_> {
+    /// An interrupted import goes on skipping, because a sample may miss what is left.
+    fn skips(&self, file: &File) -> bool {
+        let source = file.source.map(|id| &self.state.sources[id]);
+        let was_skipping = source
+            .is_some_and(|source| source.skips_stored && source.next < source.fingerprint.count);
+        file.has_candidates() && (self.skips_stored || was_skipping)
+    }
+
+    fn is_sampled(&self, file: &File) -> bool {
+        file.has_candidates() && !self.skips(file) && !self.settings.accepts(Doubt::Repeats)
+    }
+
+    /// Marks the repeats and the hidden events of each file. Returns whether the ledger has any
+    /// that the journal lacks.
+    pub(super) async fn classify(
+        &mut self,
+        files: &mut [File],
+        ledger: Option<(&Ledger<'_>, &Newest)>,
+        may_hide: bool,
+    ) -> Result<bool> {
+        let (accepts_hidden, mut has_found) = (self.settings.accepts(Doubt::Hidden), false);
+        let searched = ledger.filter(|(_, newest)| !newest.is_empty).map(|(ledger, _)| ledger);
+        for file in files.iter_mut().filter(|file| file.has_candidates()) {
+            let policy = Policy { skips_stored: self.skips(file), accepts_hidden, may_hide };
+            let mut events =
+                self.known.occurrences(file, policy.skips_stored && searched.is_some());
+            events.retain(|_, numbers| numbers.iter().any(|number| file.is_candidate(*number)));
+            let tallies = &mut self.known.tallies;
+            let doubtful = events.iter().filter(|(digest, numbers)| {
+                let tally = tallies.get(digest).copied().unwrap_or_default();
+                ledger.is_some() && policy.needs_lookup(&tally, numbers.len())
+            });
+            let doubtful = doubtful.map(|(_, numbers)| (numbers[0], numbers.len()));
+            let visible = match searched {
+                Some(ledger) => {
+                    ledger.count_events(file, self.settings, doubtful.collect()).await?
+                }
+                None => doubtful.map(|(number, _)| (number, 0)).collect(),
+            };
+            for (digest, numbers) in events {
+                let mut single = Default::default();
+                let tally = tallies.get_mut(&digest).unwrap_or(&mut single);
+                policy.decide(file, &numbers, tally, visible.get(&numbers[0]).copied());
+                has_found |= tally.found > 0;
+            }
+            for numbers in [&mut file.stored, &mut file.hidden, &mut file.uncounted] {
+                numbers.sort_unstable();
+            }
+            file.new -= (file.stored.len() + file.hidden.len()) as u64;
+        }
+        Ok(has_found)
+    }
+
+    /// Fails because the files may have hidden events that the journal does not know.
+    fn refuse_hidden(&self) -> Result<()> {
+        if !self.settings.accepts(Doubt::Hidden) {
+            // Scripts for earlier releases pass this flag to import without any check.
+            ensure!(self.settings.accepts(Doubt::Repeats), HIDDEN_REFUSAL);
+            eprintln!(
+                "cretoai: warning: the topic may have hidden entries that the journal does not \
+                 know; --accept repeats publishes any of them that the files have"
+            );
+        }
+        Ok(())
+    }
+
+    /// The time from which the journal has digests of all its imports.
+    fn digests_since_ms(&self) -> u64 {
+        let (sources, created_ms) = (&self.state.sources, self.digests.created_ms);
+        match self.known.uncovered.iter().map(|id| sources[*id].began_ms).max() {
+            Some(began_ms) if began_ms < created_ms => created_ms,
+            Some(_) => u64::MAX,
+            None => sources.first().map_or(u64::MAX, |source| source.began_ms),
+        }
+    }
+
+    /// Decides by the journal alone, because the ledger cannot be searched for a digest.
+    async fn without_search(
+        &mut self,
+        files: &mut [File],
+        may_hide: bool,
+        why: &str,
+    ) -> Result<()> {
+        let has_journal = !self.state.sources.is_empty() && self.known.uncovered.is_empty();
+        let is_skipping = files.iter().any(|file| self.skips(file));
+        ensure!(
+            has_journal || !is_skipping,
+            "--skip-stored needs the journal of the earlier imports, because {why}"
+        );
+        self.classify(files, None, may_hide).await?;
+        warn_of_repeats(why);
+        if files.iter().any(|file| !file.hidden.is_empty()) {
+            eprintln!("cretoai: warning: each event that the journal has counts as hidden: {why}");
+        }
+        Ok(())
+    }
+
+    async fn with_search(
+        &mut self,
+        files: &mut [File],
+        (ledger, newest): (&Ledger<'_>, &Newest),
+    ) -> Result<()> {
+        let has_found = self.classify(files, Some((ledger, newest)), newest.may_hide).await?;
+        let sampled: Vec<&File> = files.iter().filter(|file| self.is_sampled(file)).collect();
+        let overlapping = sampled.iter().filter(|file| continues_earlier_import(file, &self.known));
+        let exact = |file: &&File| refusal(file, &format!("{} of its events", file.repeats));
+        refuse(overlapping.map(exact).collect())?;
+
+        let mut foreign = if newest.is_empty { Vec::new() } else { ledger.imports().await? };
+        foreign.retain(|import| {
+            let digest = self.digests.key.digest(import.sha256.as_bytes());
+            import.events > 0 && !self.known.files.contains(&digest)
+        });
+        let is_covered = foreign.is_empty() && self.known.uncovered.is_empty();
+        let mut has_equal_line = false;
+        if !newest.is_empty {
+            let known = is_covered.then_some(&self.known);
+            let others = (&foreign[..], &newest.unfinished[..]);
+            let repeats = ledger.repeats((files, &sampled), others, known, self.settings).await?;
+            refuse(repeats.refusals)?;
+            has_equal_line = repeats.has_equal_line;
+        }
+        if !foreign.is_empty() && !sampled.is_empty() {
+            warn_of_repeats(&format!(
+                "the topic has {} imports that it does not know, with which only a sample is \
+                 compared; --skip-stored compares each event",
+                foreign.len()
+            ));
+        }
+
+        // The journal vouches for the files only from some time on. For example, a daily import
+        // goes on after a password was hidden, but a run that has lost its journal stops.
+        let unknown_until_ms = if has_found || has_equal_line {
+            u64::MAX
+        } else if files.iter().any(|file| file.has_candidates() && !self.is_sampled(file)) {
+            let times = foreign.iter().map(|import| import.time_ms.saturating_add(1));
+            times.fold(self.digests_since_ms(), u64::max)
+        } else if sampled.iter().any(|file| file.source.is_none()) {
+            // Releases before 0.6 noted 0. Their journals count as complete, as they did.
+            self.state.sources.first().map_or(u64::MAX, |source| source.began_ms)
+        } else {
+            0
+        };
+        if newest.may_hide && ledger.may_hide_before(unknown_until_ms).await? {
+            self.refuse_hidden()?;
+        }
+        Ok(())
+    }
+
+    /// Marks what is left out of each file, and fails if the user has to decide.
+    pub(super) async fn run(
+        &mut self,
+        client: &Client,
+        destination: &Destination,
+        files: &mut [File],
+    ) -> Result<()> {
+        if !files.iter().any(File::has_candidates) {
+            return Ok(());
+        }
+        if !self.known.uncovered.is_empty() {
+            eprintln!(
+                "cretoai: warning: the journal has no digests of {} earlier files, so a repeat of \
+                 their events, even of a hidden one, can go unnoticed; import those files again, \
+                 which stores nothing and adds their digests",
+                self.known.uncovered.len()
+            );
+        }
+        let needs_search = files.iter().any(|file| self.skips(file) || self.is_sampled(file));
+        let has_digests = self.known.tallies.values().any(|tally| tally.journal > 0);
+        if !needs_search && !has_digests && !destination.may_have_hidden {
+            return self.classify(files, None, false).await.map(drop);
+        }
+        let ledger = Ledger::new(client, destination);
+        let obstacle = match ledger.newest().await {
+            Ok(Some(newest)) if newest.has_only_hmacs => {
+                let why = "the topic stores only salted digests";
+                return self.without_search(files, newest.may_hide, why).await;
+            }
+            Ok(Some(newest)) => {
+                self.with_search(files, (&ledger, &newest)).await?;
+                ledger.into_warnings().iter().for_each(|why| warn_of_repeats(why));
+                return Ok(());
+            }
+            Ok(None) => "this token may not read the topic",
+            Err(_) if !needs_search => "the server cannot search the topic",
+            Err(error) => return Err(error.context("asking the ledger; nothing was written")),
+        };
+        if destination.may_have_hidden && self.state.sources.is_empty() {
+            self.refuse_hidden()?;
+        }
+        self.without_search(files, destination.may_have_hidden, obstacle).await
+    }
+}
