@@ -61,6 +61,47 @@ def test_plan_names_what_it_could_not_match_and_other_topics_notice_no_order(lab
     assert b"hide" in get(f"{NODE}/v1/export?topic=creto.erasure&format=csv&column=event")
 
 
+def test_plan_spares_the_equal_line_of_another_host_and_finds_an_encoded_value(lab: Lab) -> None:
+    lab.init()
+    start(lab)
+    for host in ("laptop-1", "laptop-2"):
+        route = f"{NODE}/services/collector/raw?index=hosts&host={host}"
+        assert request("POST", route, {}, "session opened").status == 200
+    command = "cretoai-node", "erase", "plan", f"--server={NODE}", "attributes.host:laptop-1"
+    selected, _, spared = lab.run(*command).partition("not selected")
+    assert "laptop-2" not in selected and "laptop-2" in spared and "copies 0" in spared
+    store("web", {"user": "pat@example.com"})
+    store("web", {"path": "/reset?email=pat%40example.com"})
+    assert "pat%40example.com" in plan(lab, 'contains:"pat@example.com"', "--dry-run")
+
+
+def test_person_stays_hidden_by_their_own_order_after_an_undo_and_an_import(lab: Lab) -> None:
+    lab.init()
+    start(lab)
+    lab.run("cretoai-node", "protocol", "3", "--dir=chain")
+    server = f"--server={NODE}"
+
+    def download(days: int, *flags: str) -> None:
+        rows = (f"2026-03-0{day}T10:00:00Z,user-{day}\n" for day in range(days, 0, -1))
+        Path("log.csv").write_text("time,user\n" + "".join(rows))
+        lab.run("cretoai", "import", server, "--topic=app", "--journal=journal", "log.csv", *flags)
+
+    def order(verb: str, *selection: str) -> int:
+        Path("erasure.json").unlink(missing_ok=True)
+        lab.run("cretoai-node", "erase", "plan", server, *selection)
+        lab.run("cretoai-node", "erase", verb, "--dir=chain", "--no-bucket", server)
+        return json.loads(get(f"{NODE}/v1/erasures"))["orders"][-1]["sequence"]
+
+    download(5)
+    person = order("hide", "actor:user-2", "--reason=personal-data")
+    order("show", f"--order={order('hide', '--all', '--topic=app', '--reason=secret')}")
+    report = json.loads(lab.attempt("cretoai", "extract", server, "--topic=app", "-ojson").stdout)
+    assert {row["order"] for row in report["erased"]} == {str(person)}
+    download(7, "--skip-stored")
+    [actors] = json.loads(get(f"{NODE}/v1/counts?topic=app&by=actor"))["fields"]
+    assert actors["values"] == [{"value": f"user-{day}", "count": 1} for day in (1, 3, 4, 5, 6, 7)]
+
+
 def test_lost_segment_keeps_no_intact_entry_from_being_hidden(lab: Lab) -> None:
     lab.init()
     file = Path("chain/node-0/node.toml")

@@ -138,7 +138,8 @@ async fn substrings(
     lines.truncate(LISTED);
     Ok(Some(format!(
         "{count} further entries contain the searched text, and are not selected; a query with \
-         contains:\"TEXT\" selects them:\n{}",
+         contains:\"TEXT\" selects them, if TEXT is spelled as they have it, such as \
+         %40 for @:\n{}",
         lines.join("\n")
     )))
 }

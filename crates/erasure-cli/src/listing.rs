@@ -2,6 +2,7 @@
 
 use crate::{
     print,
+    related::own_attributes,
     source::{Filter, Ledger},
 };
 use anyhow::Result;
@@ -27,6 +28,10 @@ pub(crate) fn describe(entry: &EntryView) -> String {
     let names: String = names
         .iter()
         .filter_map(|(word, name)| Some(format!(" {word} {}", quoted(name.as_ref()?))))
+        .chain(
+            own_attributes(entry)
+                .map(|(name, value)| format!(" {}={}", name.escape_debug(), quoted(value))),
+        )
         .collect();
     format!("{}  {}{names}  {event}", entry.cursor(), quoted(&entry.topic))
 }

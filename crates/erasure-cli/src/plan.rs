@@ -42,7 +42,8 @@ pub struct PlanArguments {
     /// The reason that auditors see.
     #[arg(long, default_value = "other", value_parser = PossibleValuesParser::new(REASONS))]
     pub reason: String,
-    /// Add the nearby entries that have the body of a match, but another sender or subject.
+    /// Add the nearby entries that have the body of a match, but another sender, subject or
+    /// attribute.
     #[arg(long)]
     pub equal_bodies: bool,
     /// Add the payloads that share a key with a match, because they confirm a guess of it.
@@ -196,7 +197,7 @@ async fn print_topic(
     let equal_bodies = if additions.equal_bodies {
         "added, because their bodies are equal:"
     } else {
-        "not selected, because their sender or subject differs (--equal-bodies adds them):"
+        "not selected, because sender, subject or attributes differ (--equal-bodies adds them):"
     };
     let neighbours = if additions.whole_requests {
         "added, because they share a key with a match:"
@@ -204,7 +205,7 @@ async fn print_topic(
         "not selected, although they share a key with a match (--whole-requests adds them):"
     };
     let groups = [
-        ("added as copies, with the same body, sender and subject:", &found.copies),
+        ("added as copies, with the same body, sender, subject and attributes:", &found.copies),
         ("added as the digests of files that may have held the matches:", &found.files),
         (equal_bodies, &found.equal_bodies),
         (neighbours, &found.neighbours),

@@ -2,7 +2,7 @@
 
 use crate::source::{Filter, Ledger, Row, is_forbidden};
 use anyhow::{Result, bail};
-use cretoai_entry::EntryView;
+use cretoai_entry::{EntryView, IMPORT_ACTION};
 use cretoai_erasure::{PROTECTED_TOPICS, Position};
 use cretoai_types::{Hash, REMEMBERED_MS};
 use std::{
@@ -19,8 +19,21 @@ const RETRY_MS: u64 = 3_600_000;
 /// With more distinct events than this, one listing is cheaper than a search for each.
 const MAX_DIGEST_SEARCHES: usize = 100;
 
-/// The sender and the subject of an entry.
-type Names = (Option<String>, Option<String>);
+/// The sender, the subject and the attributes of an entry.
+type Names = (Option<String>, Option<String>, Vec<(String, String)>);
+
+/// Returns the attributes that tell an event from an equal one, such as the `host` of HEC. A retry
+/// may have another trace context, and the intake derives those that start with `creto.`.
+pub(crate) fn own_attributes(entry: &EntryView) -> impl Iterator<Item = (&String, &String)> {
+    entry.attributes.iter().flatten().filter(|(name, _)| {
+        !name.starts_with("creto.") && !["traceparent", "tracestate"].contains(&name.as_str())
+    })
+}
+
+fn names_of(entry: &EntryView) -> Names {
+    let attributes = own_attributes(entry).map(|(name, value)| (name.clone(), value.clone()));
+    (entry.sender.clone(), entry.subject.clone(), attributes.collect())
+}
 
 /// The selected entries of one topic.
 #[derive(Default)]
@@ -53,8 +66,9 @@ impl Matches {
         self.entries.insert((entry.sequence, entry.index), (entry.time_ms, entry.parts.is_some()));
         self.senders.extend(entry.sender.clone());
         self.has_hmac |= entry.sha256.is_none();
+        let names = names_of(&entry);
         if let Some(digest) = entry.sha256.or(entry.hmac_sha256) {
-            self.digests.entry(digest).or_default().insert((entry.sender, entry.subject));
+            self.digests.entry(digest).or_default().insert(names);
         }
     }
 
@@ -77,8 +91,8 @@ impl Matches {
 
     /// Finds the nearby entries that have an equal body, and returns the copies and the others.
     ///
-    /// A copy also has the sender and the subject of a match, as a retry does. The others may be
-    /// other people's events, so they are added only if `adds_others` is set.
+    /// A copy also has the sender, subject and attributes of a match, as a retry does. The others
+    /// may be other people's events, so they are added only if `adds_others` is set.
     pub(crate) async fn add_copies(
         &mut self,
         ledger: &impl Ledger,
@@ -105,7 +119,7 @@ impl Matches {
                     && !self.entries.contains_key(&at)
                     && periods.iter().any(|period| period.contains(&entry.time_ms))
                 {
-                    let is_copy = names.contains(&(entry.sender.clone(), entry.subject.clone()));
+                    let is_copy = names.contains(&names_of(&entry));
                     let group = if is_copy { &mut copies } else { &mut others };
                     group.insert(at);
                     if is_copy || adds_others {
@@ -130,7 +144,7 @@ impl Matches {
     ) -> Result<Vec<Position>> {
         // A search from a sequence would fail at a damaged record. One from a time skips it.
         let since_ms = self.entries.values().next().map(|&(time_ms, _)| time_ms);
-        let filter = Filter { action: Some("creto.import"), since_ms, ..Filter::of_topic(topic) };
+        let filter = Filter { action: Some(IMPORT_ACTION), since_ms, ..Filter::of_topic(topic) };
         let mut files = Vec::new();
         let is_own = |file: &EntryView| {
             file.sender.as_ref().is_some_and(|sender| self.senders.contains(sender))

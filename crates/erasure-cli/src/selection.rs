@@ -22,9 +22,9 @@ pub(crate) struct Additions {
 #[derive(Debug, Default)]
 pub(crate) struct Found {
     pub(crate) matches: BTreeSet<Position>,
-    /// Equal events with the sender and subject of a match.
+    /// Equal events with the sender, subject and attributes of a match.
     pub(crate) copies: BTreeSet<Position>,
-    /// Equal events of another sender or subject.
+    /// Equal events with another sender, subject or attribute.
     pub(crate) equal_bodies: BTreeSet<Position>,
     pub(crate) parts: BTreeSet<Position>,
     pub(crate) files: BTreeSet<Position>,

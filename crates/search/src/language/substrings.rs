@@ -24,6 +24,23 @@ fn text_of(test: &Test) -> Option<&str> {
     }
 }
 
+/// Returns a text, and its other spellings in a URL and in a form, such as `pat%40example.com`.
+fn spellings(text: &str) -> Vec<String> {
+    let encode = |byte: u8| {
+        let is_unreserved = byte.is_ascii_alphanumeric() || b"-._~".contains(&byte);
+        if is_unreserved { char::from(byte).to_string() } else { format!("%{byte:02X}") }
+    };
+    let in_url: String = text.bytes().map(encode).collect();
+    let in_form = in_url.replace("%20", "+");
+    let mut all = vec![text.to_owned(), in_url, in_form];
+    all.dedup();
+    all
+}
+
+fn joined(mut parts: Vec<String>, operator: &str) -> Option<String> {
+    if parts.len() > 1 { Some(format!("({})", parts.join(operator))) } else { parts.pop() }
+}
+
 fn widened(expr: &Expr<Test>) -> Option<String> {
     let (operands, operator) = match expr {
         Expr::All(operands) => (operands, " AND "),
@@ -31,23 +48,27 @@ fn widened(expr: &Expr<Test>) -> Option<String> {
         Expr::Not(_) => return None,
         Expr::Leaf(test) => {
             let text = text_of(test).filter(|text| !text.is_empty())?;
-            let escaped = text.replace('\\', "\\\\").replace('"', "\\\"");
-            return Some(format!("contains:\"{escaped}\""));
+            let term = |text: &String| {
+                format!("contains:\"{}\"", text.replace('\\', "\\\\").replace('"', "\\\""))
+            };
+            return joined(spellings(text).iter().map(term).collect(), " OR ");
         }
     };
     let mut parts: Vec<String> = operands.iter().filter_map(widened).collect();
     // A value that is tested in two fields needs one search.
     parts.dedup();
-    if parts.len() > 1 { Some(format!("({})", parts.join(operator))) } else { parts.pop() }
+    joined(parts, operator)
 }
 
 impl Query {
     /// Returns a query that finds this one's words and values anywhere in an event, also inside a
-    /// word or a member's name. It is `None` if the query has neither, or only substrings already.
+    /// word or a member's name, and percent-encoded. It is `None` if that would find nothing more.
     #[must_use]
     pub fn as_substrings(&self) -> Option<String> {
-        let is_narrower =
-            |test: &&Test| !matches!(test, Test::Contains(_)) && text_of(test).is_some();
+        let is_narrower = |test: &&Test| match test {
+            Test::Contains(text) => spellings(text).len() > 1,
+            _ => text_of(test).is_some(),
+        };
         widened(&self.expr).filter(|_| self.expr.leaves().iter().any(is_narrower))
     }
 }
@@ -64,14 +85,22 @@ mod tests {
         for (query, expected) in [
             ("hunter2", Some(r#"contains:"hunter2""#)),
             ("topic:web user:pat NOT sam", Some(r#"contains:"pat""#)),
-            (r#"a OR "b \"c\"""#, Some(r#"(contains:"a" OR contains:"b \"c\"")"#)),
+            (r#"a OR "b\"c""#, Some(r#"(contains:"a" OR (contains:"b\"c" OR contains:"b%22c"))"#)),
+            (r#"contains:"a@b""#, Some(r#"(contains:"a@b" OR contains:"a%40b")"#)),
+            (
+                r#"contains:"a b""#,
+                Some(r#"(contains:"a b" OR contains:"a%20b" OR contains:"a+b")"#),
+            ),
             ("subject:pat x", Some(r#"(contains:"pat" AND contains:"x")"#)),
             (r#"contains:"hunter2" topic:web"#, None),
             ("result:denied", None),
         ] {
             let widened = parse(query).as_substrings();
             assert_eq!(widened.as_deref(), expected, "{query}");
-            assert!(widened.is_none_or(|text| parse(&text).as_substrings().is_none()), "{query}");
+            assert!(
+                widened.is_none_or(|text| Query::parse(&text, 0, |_, _| Ok(0)).is_ok()),
+                "{query}"
+            );
         }
     }
 }
