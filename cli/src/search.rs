@@ -234,7 +234,8 @@ fn advise(advice: &str) {
 }
 
 fn warn_of_lacking(all: &[Lacking]) {
-    for Lacking { field, topics, sampled, .. } in all {
+    for Lacking { field, topics, sampled, .. } in all.iter().filter(|lacking| lacking.needs_note())
+    {
         let entries = if *sampled { "no recent entry" } else { "no entry" };
         let (field, topics) = (printable(field), printable(&topics.join(", ")));
         eprintln!("cretoai: {entries} has the field {field} in these topics: {topics}");

@@ -196,7 +196,7 @@ def test_named_query_gets_the_advice_of_a_search(lab: Lab) -> None:
         "optional": ('q = "rare:1"\noptional_fields = ["rare"]', None),
         "by": ('q = "*"\nby = "adress"\nthreshold = 5', "lacking_field"),
         "by-right": ('q = "*"\nby = "userIdentity.type"\nthreshold = 5', None),
-        "by-object": ('q = "rare:1"\noptional_fields = ["rare"]\n' + by_object, LACKING),
+        "by-object": ('q = "*"\n' + by_object, LACKING),
         "by-unmatched": ('q = "eventName:*"\nby = "Application"\nthreshold = 5', LACKING),
         "braces": ('q = "userIdentity:{ typ:Root }"\nsyntax = "kql"', LACKING),
         "braces-right": ('q = "userIdentity:{ ty*:Root }"\nsyntax = "kql"', None),
@@ -215,6 +215,32 @@ def test_named_query_gets_the_advice_of_a_search(lab: Lab) -> None:
     wait_for("the advice", lambda: series("advice") == [advised, advised])
     Path("queries.toml").write_text("")
     wait_for("the end of the advice", lambda: series("advice") == [set(), set()])
+
+
+def test_shipped_queries_count_each_source_and_only_a_misspelt_one_has_advice(lab: Lab) -> None:
+    lab.init()
+    lab.start_node(0)
+    typo = '[[query]]\nname = "typo"\nq = "adress:192.0.2.1"\n'
+    Path("queries.toml").write_text((SAMPLES / "queries.toml").read_text() + typo)
+    start_gateways(lab)
+    windows = {"EventID": 4625, "Channel": "Security"}
+    office = {"CreationTime": "2026-01-01T00:00:00", "Operation": "UserLoginFailed"}
+    events = [windows | {"TargetUserName": name} for name in ["Admin1", "admin1", "ADMIN1"] * 2]
+    events += [windows | {"StringInserts": ["-"] * 19 + ["192.0.2.7"]}] * 2
+    events += [office | {"ClientIP": f"[192.0.2.7]:{port}"} for port in (1, 2, 3)]
+    events.append({"User name": "root", "Event name": "ListUsers", "Event source": "iam"})
+    log(FAILED_LOGIN, *map(json.dumps, events))
+    for by, missing in [("address", 6), ("actor", 5)]:
+        name = f"failed-sign-ins-by-{by}"
+        wait_for(name, lambda name=name: metric("groups_at_threshold", name) == [1, 1])
+        assert metric("ungrouped_matches", name) == [missing] * 2
+    wait_for("the root account", lambda: metric("recent_matches") == [1, 1])
+
+    def advised() -> list[tuple[str, str]]:
+        queries = json.loads(get(f"http://{HOST}:8000/v1/queries"))["queries"]
+        return [(one["name"], note["code"]) for one in queries for note in one.get("advice", [])]
+
+    wait_for("the advice", lambda: advised() == [("typo", LACKING)])
 
 
 @pytest.mark.skipif(not ADDRESSES, reason="scripts/long/alerts runs it")

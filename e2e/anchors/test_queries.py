@@ -50,7 +50,8 @@ def test_queries_counts_and_exports_agree_with_the_events(lab):
 
     grouping = "--by=actor", "--by=n", "--top=3", "--interval=1d", "--event-time"
     counted = lab.attempt(*cli, "-ojson", "count", "status:>=400", *grouping)
-    assert "no entry has the field status in these topics: os" in counted.stderr
+    [lacking] = json.loads(counted.stdout)["lacking"]
+    assert (lacking["field"], lacking["topics"], counted.stderr) == ("status", ["os"], "")
     counts = json.loads(counted.stdout)
     actors, serials = counts["fields"]
     by_actor = {one["value"]: one["count"] for one in actors["values"]}
@@ -197,7 +198,7 @@ def test_documented_query_finds_the_failed_sign_ins_of_each_source(client):
     found = Counter(entry.profile for entry in client.search(query=query))
     once = "gcp microsoft-365 google-workspace github gitlab vault ecs".split()
     twice = "auditd pgaudit keycloak ocsf".split()
-    more = Counter(cloudtrail=3, entra=3, okta=3, windows=4, sshd=5)
+    more = Counter(cloudtrail=3, entra=3, okta=3, windows=5, sshd=5)
     assert found == Counter(once + 2 * twice) + more
 
 
@@ -211,3 +212,20 @@ def test_second_machine_imports_only_what_the_ledger_lacks(lab, client):
     lab.run(*command, "--skip-stored")
     stored = client.search(query="NOT action:creto.import")
     assert [entry.event.strip() for entry in stored] == ["a", "b", "c", "b"]
+
+
+def test_period_counts_the_events_without_a_time_and_mixed_topics_get_no_note(lab, client):
+    timed = [{"actor": "ada", "time": f"2020-0{month}-13T10:00:00Z"} for month in (4, 5)]
+    events = [*timed, *[{"actor": "ada", "time": "teatime"}] * 3, {"actor": "bob"}]
+    Path("app.jsonl").write_text("".join(f"{json.dumps(event)}\n" for event in events))
+    lab.run("cretoai", "-s", NODE, "import", "--topic=app", "app.jsonl")
+    count = "cretoai", "-s", NODE, "count"
+    result = lab.attempt(*count, "--event-since=2020-05-01")
+    assert result.stdout == "1\n" and "leaves out 4 events" in result.stderr
+    counts = client.count(query="actor:ada AND eventTime:>=2020-05-01", syntax="lucene")
+    assert (counts.total, counts.missing_event_time) == (1, 3)
+
+    ingest("shop", ['{"order": 1}'])
+    assert lab.attempt(*count, "actor:ada").stderr == ""
+    assert "acter" in lab.attempt(*count, "acter:ada").stderr
+    assert client.count(query="actor:ada").lacking == {"actor": ["shop"]}

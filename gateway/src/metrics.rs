@@ -37,6 +37,7 @@ pub struct Metrics {
     pub(crate) query_groups: IntGaugeVec,
     pub(crate) query_group_matches: IntGaugeVec,
     pub(crate) query_overflow: IntGaugeVec,
+    pub(crate) query_missing: IntGaugeVec,
     pub(crate) query_advice: IntGaugeVec,
     pub(crate) intake: IntakeMetrics,
     /// Whether clients are served.
@@ -155,6 +156,10 @@ impl Metrics {
             query_overflow: by_query(
                 "cretoai_api_query_groups_overflow",
                 "1 if a named query's field has more values within its window than are counted",
+            )?,
+            query_missing: by_query(
+                "cretoai_api_query_ungrouped_matches",
+                "Matches within a named query's window that lack the field by which it is counted",
             )?,
             query_advice: gauges(
                 "cretoai_api_query_advice",

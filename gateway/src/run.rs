@@ -446,7 +446,7 @@ pub async fn run_until(
     if let Some(file) = arguments.queries {
         let file = Kept::open("queries", vec![file], named_queries::parse).context("--queries")?;
         tasks.spawn(Arc::clone(&file).follow(arguments.reload_interval_ms, Arc::clone(&metrics)));
-        queries = Some(Source::File(file));
+        queries = Some(Source::file(file));
     }
     if let Some(queries) = queries.clone() {
         let (open, metrics) = (open.clone(), Arc::clone(&metrics));

@@ -64,6 +64,13 @@ pub(crate) async fn run(client: &Client, options: &Options, json: bool) -> Resul
     let counts = counted.await.map_err(|error| explain(error, &query))?;
     progress.clear();
     warn_of_lacking(&counts.lacking);
+    if counts.missing_event_time > 0 {
+        eprintln!(
+            "cretoai: the period leaves out {} events without an event time; the query \
+             `NOT eventTime:*` finds them",
+            counts.missing_event_time
+        );
+    }
     if let Some(warning) = &counts.warning {
         eprintln!("cretoai: the result may be incomplete: {}", printable(warning));
     }

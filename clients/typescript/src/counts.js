@@ -21,6 +21,8 @@
  * @property {number} untimed The matches without an event time, if the histogram is by event time.
  * @property {number} [unevaluated] The events that no other number includes, because a profile
  *   exceeded its budget on them. Absent if there are none.
+ * @property {number} [missingEventTime] The events that a period by event time leaves out, because
+ *   they name none. Absent if there are none.
  * @property {{ field: string, topics: string[] }[]} lacking For each field that the filters name,
  *   the searched topics in which no entry has it.
  * @property {boolean} complete False if records of the period are pruned or damaged.
@@ -95,7 +97,9 @@ export function addUp(parts, top) {
     return { field, topics: topics.filter((topic) => alwaysLacks(field, topic)) };
   });
   const unevaluated = sum(parts.map((part) => part.unevaluated ?? 0));
+  const missingEventTime = sum(parts.map((part) => part.missingEventTime ?? 0));
   return {
+    ...(missingEventTime > 0 && { missingEventTime }),
     ...(unevaluated > 0 && { unevaluated }),
     total: sum(parts.map((part) => part.total)),
     fields,

@@ -328,7 +328,8 @@ export class Events {
         onAdvice(page.advice, { codes: page.adviceCodes });
         warned.add(page.advice);
       }
-      for (const { field, topics } of (isFirst && query.q && page.lacking) || []) {
+      for (const { field, topics, elsewhere } of (isFirst && query.q && page.lacking) || []) {
+        if (elsewhere && field !== "eventTime") continue;
         const message = `the newest entries of ${topics.join(", ")} lack the field ${field}`;
         onWarning(message, { codes: ["lacking_field"] });
       }

@@ -56,7 +56,7 @@ async function narrowBySidebar() {
   assert.equal(await rowOf("result", "denied").locator("small").textContent(), "15");
   await rowOf("result", "success").getByRole("link", { name: "Exclude" }).click();
   await total(18);
-  await shows("#lacking", /shop.* have no field result/);
+  assert.ok(await page.locator("#lacking").isHidden(), "only one of the topics has no result");
   await rowOf("result", "no value").getByRole("link", { name: "Exclude" }).click();
   await total(15);
   await rowOf("topic", "kubernetes").locator(".value").press("Enter");
@@ -220,17 +220,44 @@ async function searchInKqlOldestFirst() {
 /** A node has no named queries, so the list is that of a gateway. */
 async function reviewNamedQueries() {
   const q = "creto.topic:aws\nand creto.result:denied";
+  const advice = [{ code: "lacking_field", message: "no recent entry has eventNam" }];
   const queries = [
     { name: "denied", q, syntax: "kql", windowSeconds: 300, by: "address", threshold: 2 },
-    { name: "typo", q: "topic:aws AND eventNam:x", windowSeconds: 900 },
+    { name: "rare", q: "topic:aws AND rare:x", windowSeconds: 900, optionalFields: ["rare"] },
+    { name: "carts", q: "topic:shop", windowSeconds: 900, by: "note", threshold: 2 },
+    { name: "typo", q: "topic:aws AND eventNam:x", windowSeconds: 900, advice },
   ];
   await page.goto(`${server}/#review`);
   await shows("#review-note", "no named query");
   await page.route("**/v1/queries", (route) => route.fulfill({ json: { queries } }));
   await page.reload();
   await shows("#review-rows tr:first-child", /^10$/);
-  await shows("#review-rows tr:last-child", "no field eventNam");
+  await shows("#review-rows tr:last-child", "no recent entry has eventNam");
+  await shows("#review-rows", "leaves out 1 event with no note");
+  await shows("#review-crossings", "2 events");
+  assert.equal(await page.locator("#view-review .warning:visible").count(), 1);
   await assertAccessible(page);
+  await page.locator("#review-crossings a").click();
+  await total(2);
+  for (const [name, hasNote] of [["rare", false], ["typo", true]]) {
+    await page.goto(`${server}/#review`);
+    await page.getByRole("link", { name }).click();
+    await total(0);
+    if (hasNote) await shows("#lacking", "no field eventNam");
+    else assert.ok(await page.locator("#lacking").isHidden());
+  }
+
+  // Matches that are an hour apart reach no threshold, and a warning for all rows is shown once.
+  await page.route("**/v1/counts?*", (route) => {
+    const histogram = [0, HOUR].map((startMs) => ({ startMs, count: 1 }));
+    const fields = [{ values: [{ value: "ada", count: 2 }], missing: 0, other: 0 }];
+    const json = { total: 2, fields, histogram, complete: true, warning: "entries are hidden" };
+    return route.fulfill({ json, headers: { "X-Creto-Syntax": "kql" } });
+  });
+  await page.goto(`${server}/#review`);
+  await shows("#review-state", "Nobody");
+  assert.equal(await page.locator("#view-review").getByText("entries are hidden").count(), 1);
+  await page.unroute("**/v1/counts?*");
   await page.getByRole("link", { name: "denied" }).click();
   await total(10);
   assert.equal(await bar.inputValue(), q.replace("\n", " "));

@@ -760,6 +760,12 @@ export interface components {
             histogram: components["schemas"]["Interval"][];
             /** @description The filtered fields that some topics lack. */
             lacking?: components["schemas"]["Lacking"][];
+            /**
+             * Format: int64
+             * @description The events that pass the other filters, and that a period by event time leaves out because
+             *     they name none. The entries that describe imported files are not among them.
+             */
+            missingEventTime?: number;
             /** @description Set if the count is partial. Repeat it with this `cursor` and with `to`, and add the results. */
             next?: string | null;
             /**
@@ -1029,6 +1035,8 @@ export interface components {
         };
         /** @description The topics on which a filter has no effect but to exclude them. */
         Lacking: {
+            /** @description True if another searched topic has the field, so that its name is not misspelt. */
+            elsewhere?: boolean;
             /** @description The field that a filter names. */
             field: string;
             /** @description True if only the newest entries of the period were examined. */
@@ -1055,6 +1063,13 @@ export interface components {
              */
             reputation: number;
         };
+        /** @description A gateway's advice for a named query. */
+        NamedQueryAdvice: {
+            /** @description The value of the label `code` in the metrics. */
+            code: string;
+            /** @description The advice, for people. */
+            message: string;
+        };
         /** @description The named queries that a caller can run. */
         NamedQueryList: {
             /** @description In the order of their file. */
@@ -1062,10 +1077,14 @@ export interface components {
         };
         /** @description A query that a gateway counts for its metrics. */
         NamedQueryView: {
+            /** @description Why the query may not ask what was meant, by the gateway's last check. */
+            advice?: components["schemas"]["NamedQueryAdvice"][];
             /** @description The field by whose values it is also counted. */
             by?: string | null;
             /** @description The value of the label `query` in the metrics. */
             name: string;
+            /** @description The fields that a ledger may lack without a note. */
+            optionalFields?: string[];
             /** @description The text of the query. */
             q: string;
             /** @description `kql` or `lucene`, if the query names its syntax. */
@@ -3851,7 +3870,8 @@ export interface operations {
                 /**
                  * @description `near` for near misses instead of matches, `kql` for the entries that KQL judges otherwise;
                  *     or only the matches that are `untimed`, have the event times `START..END`, or are at
-                 *     positions that each end with `_`.
+                 *     positions that each end with `_`. `untimed-any-period` also ignores the period that `q` sets
+                 *     for the event time.
                  */
                 select?: string;
                 /**

@@ -61,6 +61,11 @@ export type Counts = {
      */
     unevaluated?: number | undefined;
     /**
+     * The events that a period by event time leaves out, because
+     * they name none. Absent if there are none.
+     */
+    missingEventTime?: number | undefined;
+    /**
      * For each field that the filters name,
      * the searched topics in which no entry has it.
      */

@@ -38,6 +38,20 @@ tests:
             exp_annotations:
               summary: Some values of the query q are not counted, so its alert may be missed
               link: https://ledger.example.com/#review?name=q&at=120
+  - name: matches without the field fire once they could have reached the threshold
+    interval: 1m
+    input_series:
+      - series: cretoai_api_query_ungrouped_matches{pod="a",query="q"}
+        values: 0 4 5
+    alert_rule_test:
+      - eval_time: 1m
+        alertname: QueryLeavesOutMatches
+        exp_alerts: []
+      - eval_time: 2m
+        alertname: QueryLeavesOutMatches
+        exp_alerts:
+          - exp_labels: {severity: warning, query: q}
+            exp_annotations: {summary: 5 matches of q lack the field of its threshold}
   - name: advice fires once it has lasted a minute
     interval: 1m
     input_series:

@@ -43,6 +43,14 @@ groups:
           link: >-
             https://ledger.example.com/#review?name={{ $labels.query }}&at={{ query "time()"
             | first | value | printf "%.0f" }}
+      # Five is the threshold of the queries, so these matches alone could have reached it.
+      - alert: QueryLeavesOutMatches
+        expr: |
+          max by (namespace, creto, query)
+            (max_over_time(cretoai_api_query_ungrouped_matches[1m])) >= 5
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} matches of {{ $labels.query }} lack the field of its threshold"
       - alert: QueryMayBeWrong
         expr: max by (namespace, creto, query, code) (cretoai_api_query_advice) > 0
         for: 1m

@@ -53,6 +53,19 @@ pub struct Lacking {
     pub topics: Vec<String>,
     /// True if only the newest entries of the period were examined.
     pub sampled: bool,
+    /// True if another searched topic has the field, so that its name is not misspelt.
+    #[serde(skip_serializing_if = "std::ops::Not::not", default)]
+    pub elsewhere: bool,
+}
+
+impl Lacking {
+    /// Whether the reader of a search should be told. Topics differ in their fields, so only a
+    /// field that all of them lack suggests a mistake. But every event has happened at some time,
+    /// so a period that leaves out a whole topic is always worth a note.
+    #[must_use]
+    pub fn needs_note(&self) -> bool {
+        !self.elsewhere || self.field == "eventTime"
+    }
 }
 
 /// The numbers of the entries that match a query.
@@ -68,6 +81,10 @@ pub struct Counts {
     pub histogram: Vec<Interval>,
     /// The matches that a histogram by event time leaves out, because they name none.
     pub untimed: u64,
+    /// The events that pass the other filters, and that a period by event time leaves out because
+    /// they name none. The entries that describe imported files are not among them.
+    #[serde(rename = "missingEventTime", skip_serializing_if = "is_zero", default)]
+    pub missing_event_time: u64,
     /// The events that no other number includes, because a profile exceeded its budget on them.
     #[serde(skip_serializing_if = "is_zero", default)]
     pub unevaluated: u64,
@@ -110,6 +127,7 @@ impl Counts {
         let are_both_counted = self.total > 0 && other.total > 0;
         self.total += other.total;
         self.untimed += other.untimed;
+        self.missing_event_time += other.missing_event_time;
         self.unevaluated += other.unevaluated;
         self.fields.resize_with(self.fields.len().max(other.fields.len()), FieldCounts::default);
         for (own, other) in self.fields.iter_mut().zip(other.fields) {

@@ -98,7 +98,7 @@ async function load(path, from) {
   showFailure(failure?.problem?.status === 401 ? undefined : failure);
   if (failure) clearCounts(view);
   else if (!path.length && (isChanged || !from)) {
-    if (!from && page.lacking) showLacking(page.lacking);
+    if (!from && page.lacking) showLacking(page.lacking, view);
     showCounts(view, page.to);
   }
   at("entries-newer").ariaDisabled = !path.length;

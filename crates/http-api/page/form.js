@@ -106,7 +106,7 @@ period.addEventListener("change", () => {
 });
 time.addEventListener("change", () => form.requestSubmit());
 form.addEventListener("reset", () => {
-  const kept = ["column", "zone", "order"];
+  const kept = ["column", "zone", "order", "optional"];
   current = new URLSearchParams([...current].filter(([name]) => kept.includes(name)));
   setTimeout(() => form.requestSubmit());
 });

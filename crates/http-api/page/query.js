@@ -1,11 +1,12 @@
 /**
  * The view of a search, as the URL's fragment holds it: the parameters of `GET /v1/entries`, and
- * `time`, `order`, `zone` and `column`, which the page reads. Only the server parses the query `q`.
+ * `time`, `order`, `zone`, `column` and `optional`, which the page reads. Only the server parses
+ * the query `q`.
  *
  * @module
  */
 
-const PRESENTATION = ["time", "order", "zone", "column"];
+const PRESENTATION = ["time", "order", "zone", "column", "optional"];
 /** In KQL, these names belong to members of the event, and the server's fields have a prefix. */
 const PREFIXED = [
   ...["topic", "sender", "subject", "sha256", "recordTime", "eventTime"],

@@ -56,6 +56,7 @@ function added(before, part) {
     total: before.total + part.total,
     untimed: before.untimed + part.untimed,
     unevaluated: (before.unevaluated ?? 0) + (part.unevaluated ?? 0),
+    missingEventTime: (before.missingEventTime ?? 0) + (part.missingEventTime ?? 0),
     complete: before.complete && part.complete,
     warning: before.warning ?? part.warning,
     next: part.next,
@@ -69,9 +70,12 @@ function lackingSentence({ field, topics, sampled }) {
   return `The ${sampled ? "newest " : ""}entries of ${noun} ${names} have no field ${field}.`;
 }
 
-/** Names the topics that lack a field of the query. */
-export function showLacking(lacking = []) {
-  showMessage("lacking", lacking.map(lackingSentence).join(" "));
+/** Names the fields of the query that no topic has, unless its view lists them as optional. */
+export function showLacking(lacking = [], view = undefined) {
+  const bare = (name) => name.replace(/^(\/|creto\.)/, "");
+  const optional = view?.getAll("optional").map(bare) ?? [];
+  const absent = lacking.filter((one) => !one.elsewhere && !optional.includes(bare(one.field)));
+  showMessage("lacking", absent.map(lackingSentence).join(" "));
 }
 
 function show(failure) {
@@ -85,6 +89,8 @@ function show(failure) {
     next && `The counts and the histogram are partial${running ? "; counting goes on" : ""}.`,
     complete === false && "Records that this server lacks are not counted.",
     unevaluated && `The counts omit ${count(unevaluated, "event")} too costly for a profile.`,
+    counts?.missingEventTime &&
+      `The period omits ${count(counts.missingEventTime, "event")} without an event time.`,
     untimed && `The histogram omits ${count(untimed, "event")} without an event time.`,
     ...[warning, advice].map(
       (text) => text && !at("entries-warning").textContent.includes(text) && `Note: ${text}.`,
@@ -93,7 +99,7 @@ function show(failure) {
   showMessage("counts-note", notes.filter(Boolean).join(" "));
   at("count-more").hidden = Boolean(running) || !(next || failure);
   at("count-more").textContent = next ? "Continue counting" : "Count again";
-  if (counts) showLacking(counts.lacking);
+  if (counts) showLacking(counts.lacking, wanted.view);
   showValues(counts);
   showHistogram(wanted.view, counts);
 }

@@ -61,15 +61,17 @@ pub(crate) fn forbidden_topics(search: &Search, grant: Option<&TopicGrant>) -> O
 }
 
 /// The advice for a response that has no place for the member `lacking`.
-pub(crate) fn lacking_advice(Lacking { field, topics, .. }: &Lacking) -> Notice {
+pub(crate) fn lacking_advice(lacking: &Lacking) -> Option<Notice> {
+    let Lacking { field, topics, .. } = lacking;
     let message = format!("the newest entries of {} lack the field {field}", topics.join(", "));
-    Notice::new("lacking_field", message)
+    lacking.needs_note().then(|| Notice::new("lacking_field", message))
 }
 
 /// In KQL, `actor` is a member of the event. Whoever finds none probably means our field.
 fn prefix_advice(search: &Search, lacking: &[Lacking]) -> Option<Notice> {
     search.event.query.as_ref().filter(|query| query.syntax() == Syntax::Kql)?;
-    let mut names = lacking.iter().filter_map(|one| one.field.strip_prefix('/'));
+    let absent = lacking.iter().filter(|one| !one.elsewhere);
+    let mut names = absent.filter_map(|one| one.field.strip_prefix('/'));
     let name = names.find(|name| !matches!(Field::named(name), Field::Path(..)))?;
     let message = format!("in KQL, {name} is a member of the event; Creto's field is creto.{name}");
     Some(Notice::new("field_needs_prefix", message))

@@ -16,7 +16,7 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use cretoai_entry::Counts;
-use cretoai_search::{Field, Grouping, Search};
+use cretoai_search::{Field, Grouping, Notice, Search};
 use cretoai_serve::Caller;
 use futures::future::join;
 use std::{num::NonZeroU64, sync::Arc};
@@ -87,13 +87,24 @@ async fn count(
     let (may_skip, is_first) = (search.from == 0, search.from == 0 && search.cursor.is_none());
     let held = api.resolve(&mut search, period).await?;
     let lacking = api.lacking(&search, is_first);
-    let (scanned, lacking) = join(api.scan_counts(&search, grouping), lacking).await;
-    let scanned = scanned?;
+    let untimed = search.missing_event_time();
+    let counting = api.scan_counts(&search, grouping, untimed.as_ref());
+    let (scanned, lacking) = join(counting, lacking).await;
+    let (scanned, unchecked) = match scanned {
+        // Older nodes refuse the second scan, and it may need records that the count does not.
+        Err(_) if untimed.is_some() => {
+            let message = "the server could not count the events that name no event time";
+            let unchecked = Notice::new("fields_unchecked", message);
+            (api.scan_counts(&search, grouping, None).await?, Some(unchecked))
+        }
+        scanned => (scanned?, None),
+    };
     let mut counts = scanned.counts;
     if let Some(sequence) = scanned.unreadable.filter(|_| !may_skip) {
         return Err(api.ledger.unreadable_error(sequence));
     }
     let mut notices = omissions(scanned.unreadable, counts.unevaluated, scanned.is_other_revision);
+    notices.advice.extend(unchecked);
     notices.warnings.extend(held.warning());
     let (since_ms, has_from, is_empty) = (period[0], !may_skip, counts.total == 0);
     let first = FirstPage {

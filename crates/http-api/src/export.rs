@@ -164,7 +164,7 @@ async fn export_entries(
     notices.warnings.extend(held.warning());
     if position.is_start() {
         api.explain(&search, page, &mut notices).await;
-        notices.advice.extend(lacking.iter().flatten().map(lacking_advice));
+        notices.advice.extend(lacking.iter().flatten().filter_map(lacking_advice));
     }
     let (header, rights) = (Bytes::from(table.header()), rights.map(|Extension(rights)| rights));
     let (api, pending, large, next) = (api.detached(), VecDeque::new(), None, None);

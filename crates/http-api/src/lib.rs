@@ -84,7 +84,7 @@ pub use ledger::{
     Tally, Topics, WriteBackend, epoch_page, unknown_payload,
 };
 pub use metrics::IntakeMetrics;
-pub use named_queries::{Diagnosis, NamedQueries, NamedQueryView, diagnose};
+pub use named_queries::{Diagnosis, NamedQueries, NamedQueryAdvice, NamedQueryView, diagnose};
 pub use openapi::Description;
 pub use relay::{ACCEPT_POST, PAYLOAD_LIST};
 pub use request::unix_ms;

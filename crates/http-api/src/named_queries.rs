@@ -14,7 +14,7 @@ use cretoai_search::{EventFilter, Field, Goal, Grouping, Notice, Query, Scan, Se
 use cretoai_serve::Caller;
 use cretoai_types::Topic;
 use serde::Serialize;
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 use tokio::time::Instant;
 use utoipa::ToSchema;
 use utoipa_axum::{router::OpenApiRouter, routes};
@@ -45,6 +45,23 @@ pub struct NamedQueryView {
     /// The number of matches within the window from which on a value of `by` is reported.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub threshold: Option<u32>,
+    /// The fields that a ledger may lack without a note.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schema(required = false)]
+    pub optional_fields: Vec<String>,
+    /// Why the query may not ask what was meant, by the gateway's last check.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schema(required = false)]
+    pub advice: Vec<NamedQueryAdvice>,
+}
+
+/// A gateway's advice for a named query.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]
+pub struct NamedQueryAdvice {
+    /// The value of the label `code` in the metrics.
+    pub code: String,
+    /// The advice, for people.
+    pub message: String,
 }
 
 /// The named queries of a server. A layer before the router adds them to the extensions of a
@@ -94,37 +111,18 @@ pub struct Diagnosis {
     pub advice: Vec<Notice>,
     /// Its fields that none of its topics has. It is empty while those have no entries.
     pub absent_fields: Vec<Field>,
-    /// Whether the field by which it is counted has no value in any recent match. Without a match,
-    /// the entries of its topics stand in.
+    /// Whether it has recent matches, none of which has a value of `by`. Deprecated: the `missing`
+    /// of a count says how many lack one.
     pub lacks_groups: bool,
 }
 
 impl Api {
-    /// Whether any of the newest matches has a value of a field, unless there is no match.
-    async fn has_values(&self, search: Search, field: &Field) -> Result<Option<bool>, ApiError> {
+    /// See [`Diagnosis::lacks_groups`].
+    async fn lacks_groups(&self, search: Search, field: &Field) -> Result<bool, ApiError> {
         let goal = Goal::Counts(Grouping { by: vec![field.clone()], ..Grouping::default() });
         let budget = scaled(2 * FIRST_BUDGET, &search);
         let counts = self.scan(&Scan { search, goal, budget }).await?.counts;
-        Ok((counts.total > 0).then(|| counts.fields.iter().any(|it| it.missing < counts.total)))
-    }
-
-    /// See [`Diagnosis::lacks_groups`]. Unlike a test for existence, a count takes no object for a
-    /// value, and no topic that the query rules out.
-    async fn lacks_groups(&self, search: &Search, by: &Field) -> Result<bool, ApiError> {
-        if let Some(has_values) = self.has_values(search.clone(), by).await? {
-            return Ok(!has_values);
-        }
-        let mut in_topics = search.clone();
-        if let Some((names, prefixes)) =
-            in_topics.event.query.take().and_then(|it| it.topic_bounds())
-        {
-            // Nodes refuse a name that no topic can have.
-            let valid = |names: BTreeSet<String>| {
-                names.into_iter().filter(|name| Topic::new(name.as_str()).is_ok()).collect()
-            };
-            (in_topics.topics, in_topics.topic_prefixes) = (Some(valid(names)), valid(prefixes));
-        }
-        Ok(self.has_values(in_topics, by).await? == Some(false))
+        Ok(counts.total > 0 && counts.fields.iter().all(|field| field.missing == counts.total))
     }
 }
 
@@ -181,7 +179,7 @@ pub async fn diagnose(
         !seen.is_empty() && seen.values().all(|names| !names.contains(field.name()))
     });
     let lacks_groups = match by {
-        Some(by) => api.lacks_groups(&sampled, by).await?,
+        Some(by) => api.lacks_groups(sampled, by).await?,
         None => false,
     };
     Ok(Diagnosis { advice, absent_fields, lacks_groups })

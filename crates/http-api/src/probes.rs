@@ -171,6 +171,7 @@ impl Api {
             let mut lacking = Lacking::default();
             lacking.field = field.to_string();
             lacking.topics.extend(without.take(MAX_LACKING).map(|(topic, _)| topic.clone()));
+            lacking.elsewhere = page.fields.values().any(|names| names.contains(field.name()));
             lacking.sampled = page.next.is_some() || page.unreadable.is_some();
             Some(lacking).filter(|lacking| !lacking.topics.is_empty())
         };

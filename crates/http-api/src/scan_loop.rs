@@ -4,8 +4,8 @@
 //! the previous page took.
 
 use crate::{ApiError, matches::Matches, request::Api};
-use cretoai_entry::Counts;
-use cretoai_search::{Found, Goal, Grouping, ListedEntry, Scan, Scanned, Search, footprint};
+use cretoai_entry::{Counts, IMPORT_ACTION};
+use cretoai_search::{Field, Found, Goal, Grouping, ListedEntry, Scan, Scanned, Search, footprint};
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 
@@ -121,11 +121,39 @@ impl Api {
         }
     }
 
-    /// Counts to the end of the range, or for a few seconds.
+    /// Counts one page, and the matches of `untimed` in exactly the same records.
+    async fn scan_with_untimed(&self, scan: &Scan, untimed: &Search) -> Result<Scanned, ApiError> {
+        let mut scan = scan.clone();
+        let mut left_out = Scan {
+            search: Search { cursor: scan.search.cursor, ..untimed.clone() },
+            goal: Goal::Counts(Grouping { by: vec![Field::Action], ..Grouping::default() }),
+            budget: scan.budget,
+        };
+        // The budget may end the two pages at different records. The longer is then counted again.
+        let mut next = None;
+        let (mut page, left_out) = loop {
+            let other = self.scan(&left_out).await?;
+            next = other.next.or(next);
+            scan.search.to = next.map_or(scan.search.to, |cursor| cursor.sequence);
+            let page = self.scan(&scan).await?;
+            match page.next.filter(|cursor| cursor.sequence < scan.search.to) {
+                Some(cursor) => (next, left_out.search.to) = (Some(cursor), cursor.sequence),
+                None => break (page, other.counts),
+            }
+        };
+        let mut actions = left_out.fields.iter().flat_map(|field| &field.values);
+        let files = actions.find(|one| one.value == IMPORT_ACTION).map_or(0, |one| one.count);
+        page.counts.missing_event_time = left_out.total.saturating_sub(files);
+        Ok(Scanned { next, ..page })
+    }
+
+    /// Counts to the end of the range, or for a few seconds. The matches of `untimed` become
+    /// [`Counts::missing_event_time`].
     pub(crate) async fn scan_counts(
         &self,
         search: &Search,
         grouping: &Grouping,
+        untimed: Option<&Search>,
     ) -> Result<Scanned, ApiError> {
         let goal = Goal::Counts(grouping.clone());
         let mut scan = Scan { search: search.clone(), goal, budget: scaled(FIRST_BUDGET, search) };
@@ -133,7 +161,10 @@ impl Api {
         sum.counts = grouping.zero();
         loop {
             let page_started = Instant::now();
-            let page = self.scan(&scan).await?;
+            let page = match untimed {
+                Some(untimed) => self.scan_with_untimed(&scan, untimed).await?,
+                None => self.scan(&scan).await?,
+            };
             sum.is_other_revision |= page.is_other_revision;
             sum.counts.add(page.counts);
             (sum.next, sum.unreadable) = (page.next, sum.unreadable.or(page.unreadable));

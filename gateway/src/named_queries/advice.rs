@@ -3,7 +3,7 @@
 
 use super::{POLL_INTERVAL, Source, file::NamedQuery};
 use crate::metrics::Metrics;
-use cretoai_http_api::{ApiError, Backends, Diagnosis, diagnose};
+use cretoai_http_api::{ApiError, Backends, Diagnosis, NamedQueryAdvice, diagnose};
 use cretoai_search::{Field, Notice};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio::time::{Instant, sleep};
@@ -13,10 +13,14 @@ const FIRST_PAUSE: Duration = Duration::from_secs(4);
 const MAX_PAUSE: Duration = Duration::from_secs(600);
 /// The code of a query whose check has failed so many times in a row.
 const UNCHECKED: &str = "fields_unchecked";
+const LACKING: &str = "lacking_field";
 const TOLERATED_FAILURES: u32 = 3;
 
 struct Checked {
     query: NamedQuery,
+    /// The result of the last check.
+    found: Vec<Notice>,
+    /// What the metrics have.
     advice: Vec<Notice>,
     failures: u32,
     /// The newest record at the last successful check. Without a further one, none is due.
@@ -26,37 +30,53 @@ struct Checked {
 }
 
 async fn advice_for(named: &NamedQuery, backends: &Backends) -> Result<Vec<Notice>, ApiError> {
-    let by = named.by.as_ref().map(|by| &by.field);
-    let Diagnosis { mut advice, absent_fields: absent, lacks_groups } =
-        diagnose(backends.clone(), Arc::clone(&named.query), by).await?;
-    let is_required = |field: &&Field| {
-        let is_same = |name: &String| {
-            name.trim_start_matches('/') == field.name().trim_start_matches('/')
-                || Field::prefixed(name).as_ref() == Some(*field)
-        };
-        !named.optional_fields.iter().any(is_same)
-    };
-    let names: Vec<&str> = absent.iter().filter(is_required).map(Field::name).collect();
+    let Diagnosis { mut advice, absent_fields, .. } =
+        diagnose(backends.clone(), Arc::clone(&named.query), None).await?;
+    let required = absent_fields.iter().filter(|field| !named.is_optional(field));
+    let names: Vec<&str> = required.map(Field::name).collect();
     if !names.is_empty() {
         let names = names.join(", ");
         let message =
             format!("no recent entry has {names}; correct it, or add it to optional_fields");
-        advice.push(Notice::new("lacking_field", message));
-    }
-    if let Some(by) = by.filter(|by| lacks_groups && is_required(by)) {
-        let message = format!(
-            "no recent match has a text or a number as its {by}, so no threshold is reached; by \
-             names Creto's field first, and /NAME the event's member"
-        );
-        advice.push(Notice::new("lacking_field", message));
+        advice.push(Notice::new(LACKING, message));
     }
     Ok(advice)
+}
+
+/// The advice for a query none of whose matches has had a value of `by`.
+fn by_advice(named: &NamedQuery) -> Option<Notice> {
+    let by = &named.by.as_ref()?.field;
+    let message = format!(
+        "no match has a text or a number as its {by}, so no threshold is reached; by names \
+         Creto's field first, and /NAME the event's member"
+    );
+    (!named.is_optional(by)).then(|| Notice::new(LACKING, message))
 }
 
 impl Checked {
     fn new(query: &NamedQuery) -> Self {
         let (query, due, pause) = (query.clone(), Instant::now(), FIRST_PAUSE);
-        Self { query, advice: Vec::new(), failures: 0, sequence: None, due, pause }
+        let found = query.query.advice().to_vec();
+        Self { query, found, advice: Vec::new(), failures: 0, sequence: None, due, pause }
+    }
+
+    /// The advice for the list of queries. A message that describes an entry is replaced, because
+    /// the check reads all topics and the caller may not.
+    fn listed(&self) -> Vec<NamedQueryAdvice> {
+        let view = |notice: &Notice| {
+            let is_about_query = [LACKING, UNCHECKED, "empty_topic"].contains(&notice.code)
+                || self.query.query.advice().contains(notice);
+            let message = if is_about_query {
+                notice.message.clone()
+            } else {
+                format!(
+                    "it may miss events ({}); its search or the gateway's log says why",
+                    notice.code
+                )
+            };
+            NamedQueryAdvice { code: notice.code.into(), message }
+        };
+        self.advice.iter().map(view).collect()
     }
 
     /// Replaces the advice in the metrics, and logs what is new.
@@ -74,23 +94,19 @@ impl Checked {
         self.advice = advice;
     }
 
-    async fn check_if_due(&mut self, backends: Backends, metrics: &Metrics) {
+    async fn check_if_due(&mut self, backends: Backends) {
         let newest = backends.reads.newest().ok().and_then(|newest| *newest.borrow());
         let newest = newest.filter(|_| backends.reads.status().ready).map(|sequence| sequence.0);
         if newest.is_none() || newest == self.sequence || Instant::now() < self.due {
             return;
         }
         match advice_for(&self.query, &backends).await {
-            Ok(advice) => {
-                (self.failures, self.sequence) = (0, newest);
-                self.publish(advice, metrics);
-            }
+            Ok(advice) => (self.found, self.failures, self.sequence) = (advice, 0, newest),
             Err(error) => {
                 self.failures = self.failures.saturating_add(1);
                 if self.failures == TOLERATED_FAILURES {
                     let message = format!("it cannot be checked: {}", error.code());
-                    let advice = [&self.advice[..], &[Notice::new(UNCHECKED, message)]].concat();
-                    self.publish(advice, metrics);
+                    self.found.push(Notice::new(UNCHECKED, message));
                 }
             }
         }
@@ -111,14 +127,17 @@ pub(crate) async fn watch(source: Source, open: impl Fn() -> Backends, metrics: 
             is_current
         });
         for query in queries.iter() {
-            let checked = all.entry(query.name.clone()).or_insert_with(|| {
-                let mut checked = Checked::new(query);
-                checked.publish(query.query.advice().to_vec(), &metrics);
-                checked
-            });
+            let checked = all.entry(query.name.clone()).or_insert_with(|| Checked::new(query));
             let backends = open();
-            checked.check_if_due(backends, &metrics).await;
+            checked.check_if_due(backends).await;
+            let mut advice = checked.found.clone();
+            if source.without_values.borrow().contains(&query.name) {
+                advice.extend(by_advice(query));
+            }
+            checked.publish(advice, &metrics);
         }
+        let listed = all.iter().map(|(name, checked)| (name.clone(), checked.listed()));
+        source.advice.send_replace(listed.collect());
         sleep(POLL_INTERVAL).await;
     }
 }

@@ -1,7 +1,7 @@
 //! The file of named queries.
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
-use cretoai_http_api::NamedQueryView;
+use cretoai_http_api::{NamedQueryAdvice, NamedQueryView};
 use cretoai_search::{Field, Query, Syntax};
 use cretoai_verify::time::parse_at;
 use serde::Deserialize;
@@ -75,11 +75,19 @@ impl NamedQuery {
         self.window_ms + self.interval_ms()
     }
 
+    /// Whether `optional_fields` lists a field, in any of its spellings.
+    pub(super) fn is_optional(&self, field: &Field) -> bool {
+        self.optional_fields.iter().any(|name| {
+            name.trim_start_matches('/') == field.name().trim_start_matches('/')
+                || Field::prefixed(name).as_ref() == Some(field)
+        })
+    }
+
     pub(super) fn is_kql(&self) -> bool {
         self.syntax == Some(Syntax::Kql)
     }
 
-    pub(super) fn view(&self) -> NamedQueryView {
+    pub(super) fn view(&self, advice: Vec<NamedQueryAdvice>) -> NamedQueryView {
         NamedQueryView {
             name: self.name.clone(),
             q: self.text.clone(),
@@ -87,6 +95,8 @@ impl NamedQuery {
             window_seconds: self.window_ms / 1_000,
             by: self.by.as_ref().map(|by| by.field.to_string()),
             threshold: self.by.as_ref().map(|by| by.threshold),
+            optional_fields: self.optional_fields.clone(),
+            advice,
         }
     }
 }

@@ -13,7 +13,7 @@ use super::{
 use cretoai_http_api::{ApiError, ReadBackend};
 use cretoai_intake::Rules;
 use cretoai_types::Sequence;
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 /// What one step of counting needs.
 #[derive(Clone, Copy)]
@@ -34,6 +34,10 @@ pub(super) struct Groups {
     /// The first record that no earlier run has counted. An old match from there on is reported
     /// late, and an earlier one only fills the window.
     pub(super) first_unreported: u64,
+    /// The matches without a value, by the time at which they leave the window.
+    missing: BTreeMap<u64, u64>,
+    /// Whether any match has had a value. It is `None` before the first match.
+    pub(super) has_values: Option<bool>,
     /// Until when the window lacks values for want of room.
     overflow_until_ms: u64,
     /// Until when it lacks records or events.
@@ -64,6 +68,8 @@ impl Groups {
             window: Window::new(by.threshold, by.label_values),
             next: first_since(ledger, since_ms.saturating_sub(query.reach_ms())).await?,
             first_unreported,
+            missing: BTreeMap::new(),
+            has_values: None,
             overflow_until_ms: 0,
             incomplete_until_ms: 0,
             current_ms: 0,
@@ -80,6 +86,7 @@ impl Groups {
             self.count_page(step, by).await?;
         }
         self.window.resolve(step.now_ms);
+        self.missing = self.missing.split_off(&step.now_ms);
         if self.next > step.newest {
             // A record may arrive some time after its timestamp, and still needs its window.
             self.window.expire(step.now_ms.saturating_sub(MAX_LAG_MS));
@@ -120,6 +127,8 @@ impl Groups {
             let reported_until_ms = if is_late { now_ms + query.window_ms } else { expires_ms };
             let (slot, mut has_room) = (Slot { expires_ms, reported_until_ms }, !field.approximate);
             self.window.expire(interval.start_ms);
+            *self.missing.entry(reported_until_ms).or_default() += field.missing;
+            self.has_values = self.has_values.max(Some(field.missing < page.counts.total));
             for one in &field.values {
                 has_room &= self.window.add(slot, &one.value, one.count, capacity);
             }
@@ -140,6 +149,11 @@ impl Groups {
         // The page of a count ends with a whole record.
         self.next = page.next.map_or(to, |cursor| cursor.sequence) + 1;
         Ok(())
+    }
+
+    /// The matches within the window that count for no value.
+    pub(super) fn missing(&self, now_ms: u64) -> u64 {
+        self.missing.range(now_ms..).map(|(_, count)| count).sum()
     }
 
     pub(super) const fn has_overflow(&self, now_ms: u64) -> bool {

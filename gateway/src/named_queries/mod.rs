@@ -18,7 +18,7 @@ use crate::{kept::Kept, metrics::Metrics};
 use anyhow::{Context, Result};
 use axum::extract::Request;
 use counter::Counter;
-use cretoai_http_api::{ApiError, Backends, unix_ms};
+use cretoai_http_api::{ApiError, Backends, NamedQueryAdvice, unix_ms};
 use file::NamedQuery;
 use groups::{Groups, Step};
 use std::{
@@ -29,7 +29,7 @@ use std::{
     sync::Arc,
     time::Duration,
 };
-use tokio::{task::spawn_blocking, time::sleep};
+use tokio::{sync::watch::Sender, task::spawn_blocking, time::sleep};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// The counts of values that all queries hold together, and that one holds. Each takes at most
@@ -38,12 +38,30 @@ const MAX_COUNTS: usize = 1_000_000;
 const MAX_COUNTS_OF_QUERY: usize = 250_000;
 
 #[derive(Clone)]
-pub(crate) enum Source {
+enum Definitions {
     File(Arc<Kept<Vec<NamedQuery>>>),
     Fixed(Arc<Vec<NamedQuery>>),
 }
 
+/// The current queries, and what the tasks that count and check them have found.
+#[derive(Clone)]
+pub(crate) struct Source {
+    definitions: Definitions,
+    /// The queries none of whose matches has had a value of `by`.
+    without_values: Sender<BTreeSet<String>>,
+    /// The advice for each query, as its readers get it.
+    advice: Sender<BTreeMap<String, Vec<NamedQueryAdvice>>>,
+}
+
 impl Source {
+    fn new(definitions: Definitions) -> Self {
+        Self { definitions, without_values: Sender::default(), advice: Sender::default() }
+    }
+
+    pub(crate) fn file(file: Arc<Kept<Vec<NamedQuery>>>) -> Self {
+        Self::new(Definitions::File(file))
+    }
+
     /// Leaves out invalid queries, so that a typo in a cluster's spec cannot stop its intake.
     /// Also returns the first error.
     pub(crate) fn inline(text: &str, metrics: &Metrics) -> (Self, Option<String>) {
@@ -53,23 +71,26 @@ impl Source {
             tracing::error!(error = format!("{error:#}"), "ignoring a part of --queries-toml");
             metrics.query_up.with_label_values(&[label]).set(0);
         }
-        (Self::Fixed(Arc::new(queries)), first)
+        (Self::new(Definitions::Fixed(Arc::new(queries))), first)
     }
 
     /// Adds the queries to a request for their list.
     pub(crate) fn attach(&self, mut request: Request) -> Request {
         if request.uri().path() == cretoai_http_api::NamedQueries::PATH {
             let queries = self.get();
-            let listed = queries.iter().map(|named| (named.view(), Arc::clone(&named.query)));
+            let listed = queries.iter().map(|named| {
+                let advice = self.advice.borrow().get(&named.name).cloned();
+                (named.view(advice.unwrap_or_default()), Arc::clone(&named.query))
+            });
             request.extensions_mut().insert(cretoai_http_api::NamedQueries(listed.collect()));
         }
         request
     }
 
     fn get(&self) -> Arc<Vec<NamedQuery>> {
-        match self {
-            Self::File(file) => file.get(),
-            Self::Fixed(queries) => Arc::clone(queries),
+        match &self.definitions {
+            Definitions::File(file) => file.get(),
+            Definitions::Fixed(queries) => Arc::clone(queries),
         }
     }
 }
@@ -148,6 +169,7 @@ impl NamedQueries {
             if !is_kept || current(name).is_none_or(|query| query.by != *by) {
                 self.groups.remove(name);
                 drop(metrics.query_groups.remove_label_values(&[name]));
+                drop(metrics.query_missing.remove_label_values(&[name]));
                 drop(metrics.query_overflow.remove_label_values(&[name]));
             }
             if !is_kept {
@@ -224,6 +246,8 @@ impl NamedQueries {
         let mut labels = BTreeSet::new();
         for (name, groups) in &self.groups {
             metrics.query_groups.with_label_values(&[name]).set(groups.window.reached() as i64);
+            let missing = groups.missing(unix_ms()).cast_signed();
+            metrics.query_missing.with_label_values(&[name]).set(missing);
             let has_overflow = groups.has_overflow(unix_ms());
             metrics.query_overflow.with_label_values(&[name]).set(has_overflow.into());
             for (value, count) in groups.window.labels() {
@@ -236,6 +260,8 @@ impl NamedQueries {
             drop(metrics.query_group_matches.remove_label_values(series));
         }
         self.labels = labels;
+        let without = self.groups.iter().filter(|(_, groups)| groups.has_values == Some(false));
+        self.queries.without_values.send_replace(without.map(|(name, _)| name.clone()).collect());
     }
 
     fn publish_health(&self, queries: &[NamedQuery], metrics: &Metrics) {

@@ -41,7 +41,12 @@ impl Pages {
         };
         scan.budget = self.budget.unwrap_or_else(|| next_budget(&scan, Duration::MAX));
         let started = Instant::now();
-        let page = ledger.scan(scan.clone()).await;
+        let mut page = ledger.scan(scan.clone()).await;
+        // Alerts must go on while the nodes still have the profiles of the previous release.
+        if page.as_ref().is_err_and(|error| error.code() == "older_nodes") {
+            scan.search.event.accepts_any_revision = true;
+            page = ledger.scan(scan.clone()).await;
+        }
         self.budget = page.as_ref().ok().map(|page| budget_after(&scan, page, started.elapsed()));
         page
     }

@@ -31,7 +31,7 @@ from ._responses import (
     octets,
 )
 from .api import EntryView, SourceList
-from .counts import Counts, add_up, lacking_in, requested_top
+from .counts import Counts, add_up, doubtful_in, requested_top
 from .extract import ERASED_VERSION, EXTRACT_MAGIC, VERSION, Extract, verify_extract
 from .receipt import InvalidReceipt
 from .search import (
@@ -274,7 +274,7 @@ class EventCalls(Calls):
                 page.setdefault("warning", "before 0.3, servers match only the exact subject")
                 page.setdefault("warningCodes", ["other_release"])
             warn_if_incomplete(page)
-            for field, topics in lacking_in(page).items() if pages.warns_of_fields else ():
+            for field, topics in doubtful_in(page).items() if pages.warns_of_fields else ():
                 lacking = f"the newest entries of {', '.join(topics)} lack the field {field}"
                 warnings.warn(lacking, LackingField, stacklevel=4)
             pages.warns_of_fields = False

@@ -349,6 +349,10 @@ class Lacking(TypedDict):
     The topics on which a filter has no effect but to exclude them.
     """
 
+    elsewhere: NotRequired[bool]
+    """
+    True if another searched topic has the field, so that its name is not misspelt.
+    """
     field: str
     """
     The field that a filter names.
@@ -390,11 +394,30 @@ class MemberStatus(TypedDict):
     """
 
 
+class NamedQueryAdvice(TypedDict):
+    """
+    A gateway's advice for a named query.
+    """
+
+    code: str
+    """
+    The value of the label `code` in the metrics.
+    """
+    message: str
+    """
+    The advice, for people.
+    """
+
+
 class NamedQueryView(TypedDict):
     """
     A query that a gateway counts for its metrics.
     """
 
+    advice: NotRequired[list[NamedQueryAdvice]]
+    """
+    Why the query may not ask what was meant, by the gateway's last check.
+    """
     by: NotRequired[str | None]
     """
     The field by whose values it is also counted.
@@ -402,6 +425,10 @@ class NamedQueryView(TypedDict):
     name: str
     """
     The value of the label `query` in the metrics.
+    """
+    optionalFields: NotRequired[list[str]]
+    """
+    The fields that a ledger may lack without a note.
     """
     q: str
     """
@@ -1081,6 +1108,7 @@ Counts = TypedDict(
         "from": int,
         "histogram": list[Interval],
         "lacking": NotRequired[list[Lacking]],
+        "missingEventTime": NotRequired[int],
         "next": NotRequired[str | None],
         "to": int,
         "total": int,

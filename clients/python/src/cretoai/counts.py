@@ -40,6 +40,8 @@ class Counts:
     """False if records of the period are pruned or damaged."""
     unevaluated: int = 0
     """The events that no other number includes, because a profile exceeded its budget on them."""
+    missing_event_time: int = 0
+    """The events that a period by event time leaves out, because they name none."""
 
 
 def requested_top(top: int) -> int:
@@ -68,6 +70,15 @@ def lacking_in(part: Part) -> dict[str, list[str]]:
     return {one["field"]: one["topics"] for one in part.get("lacking") or ()}
 
 
+def doubtful_in(part: Part) -> dict[str, list[str]]:
+    """The fields that all searched topics lack, and the event time if any does."""
+    return {
+        one["field"]: one["topics"]
+        for one in part.get("lacking") or ()
+        if not one.get("elsewhere") or one["field"] == "eventTime"
+    }
+
+
 def add_up(parts: Sequence[Part], top: int) -> Counts:
     """The sum of the parts of one count."""
     fields: dict[str, list[Part]] = {}
@@ -92,4 +103,5 @@ def add_up(parts: Sequence[Part], top: int) -> Counts:
         lacking={name: topics for name, topics in lacking.items() if topics},
         complete=all(part["complete"] for part in parts),
         unevaluated=sum(part.get("unevaluated") or 0 for part in parts),
+        missing_event_time=sum(part.get("missingEventTime") or 0 for part in parts),
     )

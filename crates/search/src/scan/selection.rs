@@ -1,7 +1,7 @@
 //! What a server adds to its caller's filters, to sort their matches or to warn about them.
 
 use crate::{
-    Field,
+    Field, Search,
     language::{Expr, Predicate, Test},
 };
 use cretoai_entry::Cursor;
@@ -18,8 +18,41 @@ pub enum Selection {
     Period(Range<u64>),
     /// The matches without an event time.
     Untimed,
+    /// The entries without an event time that match once the query's period is taken away.
+    UntimedInAnyPeriod,
     /// The matches at these positions, in ascending order.
     Positions(Vec<Cursor>),
+}
+
+const fn is_period(test: &Test) -> bool {
+    matches!(test, Test::Field(Field::EventTime, Predicate::Times(_)))
+}
+
+/// Removes the limits of the event time that every match must be within.
+fn without_period(expr: Expr<Test>) -> Expr<Test> {
+    match expr {
+        Expr::All(operands) => Expr::All(operands.into_iter().map(without_period).collect()),
+        Expr::Leaf(test) if is_period(&test) => Expr::All(Vec::new()),
+        other => other,
+    }
+}
+
+impl Search {
+    /// If it has a period by event time, returns the search for the entries that this period leaves
+    /// out because they name no time.
+    #[must_use]
+    pub fn missing_event_time(&self) -> Option<Self> {
+        let mut required = self.event.query.iter().flat_map(|query| query.expr.required());
+        let selection = if required.any(is_period) {
+            Selection::UntimedInAnyPeriod
+        } else {
+            self.event.period().map(|_| Selection::Untimed)?
+        };
+        let mut search = self.clone();
+        (search.event.since_ms, search.event.until_ms) = (None, None);
+        search.event.selection = Some(selection);
+        Some(search)
+    }
 }
 
 impl Selection {
@@ -31,6 +64,7 @@ impl Selection {
             Self::KqlDifferences => return expr,
             Self::Period(period) => time(Predicate::Times(period.clone())),
             Self::Untimed => Expr::Not(time(Predicate::Exists).into()),
+            Self::UntimedInAnyPeriod => return Self::Untimed.apply(without_period(expr)),
             Self::Positions(positions) => Expr::Leaf(Test::Positions(positions.clone())),
         };
         Expr::All(vec![expr, test])
@@ -44,6 +78,7 @@ impl fmt::Display for Selection {
             Self::KqlDifferences => f.write_str("kql"),
             Self::Period(Range { start, end }) => write!(f, "{start}..{end}"),
             Self::Untimed => f.write_str("untimed"),
+            Self::UntimedInAnyPeriod => f.write_str("untimed-any-period"),
             Self::Positions(positions) => positions.iter().try_for_each(|at| write!(f, "{at}_")),
         }
     }
@@ -58,6 +93,7 @@ impl FromStr for Selection {
             ("near", _) => Self::NearMisses,
             ("kql", _) => Self::KqlDifferences,
             ("untimed", _) => Self::Untimed,
+            ("untimed-any-period", _) => Self::UntimedInAnyPeriod,
             (_, Some((start, end))) => Self::Period(number(start)?..number(end)?),
             (_, None) => {
                 let positions = text.split_terminator('_').map(str::parse);
