@@ -260,7 +260,9 @@ impl NamedQueries {
             drop(metrics.query_group_matches.remove_label_values(series));
         }
         self.labels = labels;
-        let without = self.groups.iter().filter(|(_, groups)| groups.has_values == Some(false));
+        let without = self.groups.iter().filter(|(_, groups)| {
+            groups.has_values == Some(false) && groups.missing(unix_ms()) > 0
+        });
         self.queries.without_values.send_replace(without.map(|(name, _)| name.clone()).collect());
     }
 
