@@ -192,8 +192,15 @@ pub(crate) async fn run(
     let mut files = plan::files(inputs, &state, &digests, &settings, options)?;
     let known = Known::read(&digests, &state, &mut files)?;
     let skips_stored = options.skip_stored;
-    let mut check =
-        Check { state: &state, digests: &digests, known, settings: &settings, skips_stored };
+    let is_restored = destination.is_some_and(|own| own.origin.is_some());
+    let mut check = Check {
+        state: &state,
+        digests: &digests,
+        known,
+        settings: &settings,
+        skips_stored,
+        is_restored,
+    };
     match destination {
         Some(destination) => check.run(client, destination, &mut files).await?,
         None => check.classify(&mut files, None, false).await.map(drop)?,
@@ -215,6 +222,9 @@ pub(crate) async fn run(
     summary["repeatedEvents"] = sum(|file| file.repeats);
     summary["skippedEvents"] = sum(|file| file.stored.len() as u64);
     summary["hiddenEvents"] = sum(|file| file.hidden.len() as u64);
+    let census = census::Census::sum(files.iter().map(|file| &file.census));
+    summary["examinedEvents"] = census.examined.into();
+    summary["missingFields"] = census.missing_fields();
     let waiting: Vec<_> =
         files.iter().filter(|file| file.has_tail).map(|file| &file.input.name).collect();
     for name in &waiting {

@@ -8,7 +8,7 @@ const NAMES: [&str; 5] = ["event time", "actor", "action", "result", "address"];
 const SMALL_RUN_BYTES: u64 = 16 << 20;
 
 /// The number of events that an import of so many bytes examines, unless it is a dry run. Deriving
-/// the fields of an event costs more than importing it, so a large import only looks at its start.
+/// the fields of an event costs more than importing it, so a large import only looks at a sample.
 pub(super) const fn limit(bytes: u64) -> u64 {
     if bytes <= SMALL_RUN_BYTES { 10_000 } else { 1_000 }
 }
@@ -16,7 +16,7 @@ pub(super) const fn limit(bytes: u64) -> u64 {
 #[derive(Default)]
 pub(super) struct Census {
     /// The number of events whose fields were derived.
-    examined: u64,
+    pub(super) examined: u64,
     /// How many of them lack each of [`NAMES`].
     missing: [u64; 5],
     /// The first time that could not be read.
@@ -48,6 +48,14 @@ impl Census {
             missing: std::array::from_fn(|nth| sum.missing[nth] + next.missing[nth]),
             unread_time: sum.unread_time.or_else(|| next.unread_time.clone()),
         })
+    }
+
+    /// How many of the examined events lack each field, for the JSON summary.
+    pub(super) fn missing_fields(&self) -> serde_json::Value {
+        ["eventTime", "actor", "action", "result", "address"]
+            .into_iter()
+            .zip(self.missing)
+            .collect()
     }
 
     pub(super) const fn untimed(&self) -> u64 {

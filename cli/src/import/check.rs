@@ -11,12 +11,16 @@ use super::{
     known::Known,
     overlap::{Policy, continues_earlier_import},
     plan::{File, refuse},
-    repeats::refusal,
+    repeats::{Import, refusal},
     stored::{Ledger, Newest},
 };
-use crate::source::{Doubt, Settings};
+use crate::{
+    search::output::printable,
+    source::{Doubt, Settings},
+};
 use anyhow::{Result, ensure};
 use cretoai_client::Client;
+use std::collections::BTreeSet;
 
 const HIDDEN_REFUSAL: &str = "nothing was written: the topic may have hidden entries that the \
     journal does not know, and this import would store again any of them that the files have; use \
@@ -33,6 +37,7 @@ pub(super) struct Check<'a> {
     pub(super) known: Known,
     pub(super) settings: &'a Settings,
     pub(super) skips_stored: bool,
+    pub(super) is_restored: bool,
 }
 
 impl Check<'_> {
@@ -58,8 +63,20 @@ impl Check<'_> {
     ) -> Result<bool> {
         let (accepts_hidden, mut has_found) = (self.settings.accepts(Doubt::Hidden), false);
         let searched = ledger.filter(|(_, newest)| !newest.is_empty).map(|(ledger, _)| ledger);
+        let may_hide_unconfirmed = match (ledger, self.known.unconfirmed.values().min()) {
+            (Some((ledger, _)), Some(since_ms)) if may_hide => {
+                ledger.may_hide_since(*since_ms).await?
+            }
+            _ => may_hide,
+        };
         for file in files.iter_mut().filter(|file| file.has_candidates()) {
-            let policy = Policy { skips_stored: self.skips(file), accepts_hidden, may_hide };
+            let policy = Policy {
+                skips_stored: self.skips(file),
+                accepts_hidden,
+                may_hide,
+                may_hide_unconfirmed,
+                is_restored: self.is_restored,
+            };
             let mut events =
                 self.known.occurrences(file, policy.skips_stored && searched.is_some());
             events.retain(|_, numbers| numbers.iter().any(|number| file.is_candidate(*number)));
@@ -86,7 +103,84 @@ impl Check<'_> {
             }
             file.new -= (file.stored.len() + file.hidden.len()) as u64;
         }
-        Ok(has_found)
+        self.refuse_maybe_lost(files).map(|()| has_found)
+    }
+
+    /// Fails if some events are either hidden or in no record. No search can tell which.
+    fn refuse_maybe_lost(&self, files: &[File]) -> Result<()> {
+        let count: u64 = files.iter().map(|file| file.maybe_lost).sum();
+        if count == 0 {
+            return Ok(());
+        }
+        let paths = self.known.unconfirmed.keys().map(|id| &*self.state.sources[*id].path);
+        let doubt = format!(
+            "{count} events are either hidden or missing from the ledger, because the import of {} \
+             was interrupted or preceded a restore",
+            printable(&paths.collect::<Vec<_>>().join(", "))
+        );
+        ensure!(
+            self.settings.accepts(Doubt::Repeats),
+            "nothing was written: {doubt}; finish an interrupted import on its own, or pass \
+             --accept hidden to store them and any hidden event, or --accept repeats to go on \
+             without them"
+        );
+        eprintln!("cretoai: warning: {doubt}");
+        Ok(())
+    }
+
+    /// Fails if a file continues an earlier import that the ledger still serves.
+    async fn refuse_overlaps(
+        &self,
+        sampled: &[&File],
+        ledger: &Ledger<'_>,
+        may_hide: bool,
+    ) -> Result<()> {
+        let mut refusals = Vec::new();
+        for file in sampled {
+            let was_accepted = file
+                .source
+                .is_some_and(|id| self.state.sources[id].fingerprint == file.fingerprint);
+            if was_accepted || !continues_earlier_import(file, &self.known) {
+                continue;
+            }
+            // Beside hidden entries, each repeat has been looked up already.
+            let mut is_served = may_hide;
+            for (number, digest) in &file.probes {
+                if !is_served && *number >= file.next.max(file.shared_start) {
+                    is_served = ledger.count(digest, 1).await? > 0;
+                }
+            }
+            if is_served {
+                refusals.push(refusal(file, &format!("{} of its events", file.repeats)));
+            }
+        }
+        refuse(refusals)
+    }
+
+    /// The imports of the topic of which the journal has no digests.
+    async fn foreign_imports(&self, ledger: &Ledger<'_>) -> Result<Vec<Import>> {
+        let mut imports = ledger.imports().await?;
+        imports.retain(|import| {
+            let digest = self.digests.key.digest(import.id.as_bytes());
+            import.events > 0 && !self.known.files.contains(&digest)
+        });
+        Ok(imports)
+    }
+
+    /// Finds the earlier imports of the files whose digests this run adds. A growing log has an
+    /// entry for each import, and the journal has only the SHA-256 of the last.
+    async fn adopt_imports(&mut self, files: &mut [File], ledger: &Ledger<'_>) -> Result<()> {
+        let foreign = self.foreign_imports(ledger).await?;
+        for file in files.iter_mut().filter(|file| file.covered < file.next) {
+            let shorter = foreign.iter().filter(|import| import.events <= file.next);
+            let sizes: BTreeSet<u64> = shorter.clone().map(|import| import.bytes).collect();
+            let prefixes = file.input.prefix_digests(&sizes)?;
+            for import in shorter.filter(|import| prefixes.contains(&import.id)) {
+                self.known.files.insert(self.digests.key.digest(import.id.as_bytes()));
+                file.earlier_imports.push(import.id.clone());
+            }
+        }
+        Ok(())
     }
 
     /// Fails because the files may have hidden events that the journal does not know.
@@ -128,7 +222,10 @@ impl Check<'_> {
         self.classify(files, None, may_hide).await?;
         warn_of_repeats(why);
         if files.iter().any(|file| !file.hidden.is_empty()) {
-            eprintln!("cretoai: warning: each event that the journal has counts as hidden: {why}");
+            eprintln!(
+                "cretoai: warning: each event that the journal has counts as hidden: {why}; a run \
+                 that can search for them stores the visible ones with --accept repeats"
+            );
         }
         Ok(())
     }
@@ -140,15 +237,10 @@ impl Check<'_> {
     ) -> Result<()> {
         let has_found = self.classify(files, Some((ledger, newest)), newest.may_hide).await?;
         let sampled: Vec<&File> = files.iter().filter(|file| self.is_sampled(file)).collect();
-        let overlapping = sampled.iter().filter(|file| continues_earlier_import(file, &self.known));
-        let exact = |file: &&File| refusal(file, &format!("{} of its events", file.repeats));
-        refuse(overlapping.map(exact).collect())?;
+        self.refuse_overlaps(&sampled, ledger, newest.may_hide).await?;
 
-        let mut foreign = if newest.is_empty { Vec::new() } else { ledger.imports().await? };
-        foreign.retain(|import| {
-            let digest = self.digests.key.digest(import.sha256.as_bytes());
-            import.events > 0 && !self.known.files.contains(&digest)
-        });
+        let foreign =
+            if newest.is_empty { Vec::new() } else { self.foreign_imports(ledger).await? };
         let is_covered = foreign.is_empty() && self.known.uncovered.is_empty();
         let mut has_equal_line = false;
         if !newest.is_empty {
@@ -179,8 +271,22 @@ impl Check<'_> {
         } else {
             0
         };
-        if newest.may_hide && ledger.may_hide_before(unknown_until_ms).await? {
+        if !newest.may_hide || self.settings.accepts(Doubt::Hidden) {
+            return Ok(());
+        }
+        // What was recorded after the journal's last batch had expired is another sender's.
+        let ends = self.state.sources.iter().map(|source| source.valid_until_ms);
+        let unknown_since_ms = ends.fold(self.digests.created_ms, u64::max).saturating_add(1);
+        let trusts_search = files.iter().any(|file| self.skips(file) && file.new > 0);
+        if ledger.may_hide_before(unknown_until_ms).await?
+            || (trusts_search && ledger.may_hide_since(unknown_since_ms).await?)
+        {
             self.refuse_hidden()?;
+        } else if files.iter().any(|file| file.new > 0) {
+            eprintln!(
+                "cretoai: warning: the topic may have hidden entries; any that another machine or \
+                 a shipper has stored are published again if the files have them"
+            );
         }
         Ok(())
     }
@@ -192,6 +298,12 @@ impl Check<'_> {
         destination: &Destination,
         files: &mut [File],
     ) -> Result<()> {
+        let ledger = Ledger::new(client, destination);
+        if files.iter().any(|file| file.covered < file.next)
+            && let Err(error) = self.adopt_imports(files, &ledger).await
+        {
+            eprintln!("cretoai: warning: earlier imports may stay unknown to the journal: {error}");
+        }
         if !files.iter().any(File::has_candidates) {
             return Ok(());
         }
@@ -208,7 +320,7 @@ impl Check<'_> {
         if !needs_search && !has_digests && !destination.may_have_hidden {
             return self.classify(files, None, false).await.map(drop);
         }
-        let ledger = Ledger::new(client, destination);
+        let mut failure = None;
         let obstacle = match ledger.newest().await {
             Ok(Some(newest)) if newest.has_only_hmacs => {
                 let why = "the topic stores only salted digests";
@@ -220,12 +332,22 @@ impl Check<'_> {
                 return Ok(());
             }
             Ok(None) => "this token may not read the topic",
-            Err(_) if !needs_search => "the server cannot search the topic",
+            Err(error) if !needs_search => {
+                failure = Some(error);
+                "the server cannot search the topic"
+            }
             Err(error) => return Err(error.context("asking the ledger; nothing was written")),
         };
         if destination.may_have_hidden && self.state.sources.is_empty() {
             self.refuse_hidden()?;
         }
-        self.without_search(files, destination.may_have_hidden, obstacle).await
+        self.without_search(files, destination.may_have_hidden, obstacle).await?;
+        match failure {
+            Some(error) if files.iter().any(|file| !file.hidden.is_empty()) => Err(error.context(
+                "nothing was written: only a search tells repeats from hidden events, and only \
+                 --accept hidden stores both",
+            )),
+            _ => Ok(()),
+        }
     }
 }

@@ -47,13 +47,19 @@ impl Key {
     }
 }
 
+/// Identifies an import whose entry has no SHA-256.
+pub(super) fn size_id(bytes: u64, events: u64) -> String {
+    format!("{bytes} bytes, {events} events")
+}
+
 pub(super) struct Block<'a> {
     pub(super) source: usize,
     /// The `began_ms` of that source. It tells it from the source of another journal.
     pub(super) began_ms: u64,
     /// The numbers of the events that it covers.
     pub(super) numbers: Range<u64>,
-    /// In the last block of a file, the digest of that file's SHA-256. Otherwise it is 0.
+    /// In the last block of a file, the digest of that file's SHA-256, and in a block without
+    /// events that of another id of an import. Otherwise it is 0.
     pub(super) file: u128,
     pub(super) digests: &'a [[u8; 16]],
 }

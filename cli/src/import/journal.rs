@@ -16,6 +16,9 @@ use std::{
     path::{Path, PathBuf},
 };
 
+/// No entry is recorded so long before its batch's validity ends: the servers allow 45 s.
+const MAX_VALIDITY_MS: u64 = 75_000;
+
 /// A file, under its latest name.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Source {
@@ -35,6 +38,12 @@ pub(super) struct Source {
     /// When its first import began, in Unix milliseconds. It is 0 if a release before 0.6 wrote it.
     #[serde(default)]
     pub(super) began_ms: u64,
+    /// When the validity of its last batch ends. None of its entries is recorded later.
+    #[serde(default)]
+    pub(super) valid_until_ms: u64,
+    /// Whether it was imported before the chain was restored, which may have lost its events.
+    #[serde(default)]
+    pub(super) predates_restore: bool,
     /// The numbers of the events that are left out because they are hidden, in ascending order.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) hidden: Vec<Range<u64>>,
@@ -158,6 +167,7 @@ impl State {
             Record::Source(id, source) => *self.sources.get_mut(id)? = source,
             Record::Sending(batch, replaced) => {
                 let source = self.sources.get_mut(batch.source)?;
+                source.valid_until_ms = source.valid_until_ms.max(batch.valid_until_ms);
                 match &batch.content {
                     Content::Events(ranges) => source.note_sent(ranges)?,
                     Content::FileEntry(count, _) => {
@@ -172,14 +182,30 @@ impl State {
         Some(())
     }
 
-    /// Whether a pending batch has any of these events of a source.
-    pub(super) fn is_pending(&self, source: usize, numbers: &Range<u64>) -> bool {
-        self.pending.values().any(|batch| match &batch.content {
-            Content::Events(sent) if batch.source == source => {
-                sent.iter().any(|sent| sent.start < numbers.end && numbers.start < sent.end)
-            }
-            _ => false,
-        })
+    /// If a pending batch has any of these events of a source, returns the earliest time at which
+    /// the ledger can have recorded the `count` of them that have digests.
+    pub(super) fn pending_since_ms(
+        &self,
+        id: usize,
+        numbers: &Range<u64>,
+        count: usize,
+    ) -> Option<u64> {
+        let mut own = self.pending.values().filter(|batch| batch.source == id);
+        let (batch, sent) = own.find_map(|batch| {
+            let Content::Events(ranges) = &batch.content else { return None };
+            let shared = |sent: &Range<u64>| {
+                sent.end.min(numbers.end).saturating_sub(sent.start.max(numbers.start))
+            };
+            let sent: u64 = ranges.iter().map(shared).sum();
+            (sent > 0).then_some((batch, sent))
+        })?;
+        let time_ms = match &self.sources[id] {
+            _ if sent == count as u64 => batch.valid_until_ms,
+            // The others may have been found in the ledger, and be of any age.
+            source if source.skips_stored => 0,
+            source => source.began_ms,
+        };
+        Some(time_ms.saturating_sub(MAX_VALIDITY_MS))
     }
 
     /// The events of a source that were sent, and are not known to be final.
@@ -224,7 +250,7 @@ impl Journal {
             Err(TryLockError::WouldBlock) => bail!("another import is using {}", path.display()),
             locked => locked.with_context(opening)?,
         }
-        let state = State::read(&real)?;
+        let mut state = State::read(&real)?;
         let Destination { chain, origin, topic, .. } = destination;
         if let Some((own_chain, own_topic)) = &state.destination {
             ensure!(
@@ -233,6 +259,9 @@ impl Journal {
                 "{} is the journal of topic {own_topic:?} on chain {own_chain}; name another",
                 path.display()
             );
+            for source in &mut state.sources {
+                source.predates_restore |= *own_chain != chain.to_string();
+            }
         }
         let mut text = line(&Record::Destination(chain.to_string(), topic.clone()))?;
         let sources =

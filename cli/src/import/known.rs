@@ -4,9 +4,13 @@
 //! may occur twice, in the run or in the journal, and only those get a counter. So memory grows
 //! with the run and its repeats, and not with the journal.
 
-use super::{digests::DigestFile, journal::State, plan::File};
+use super::{
+    digests::{DigestFile, size_id},
+    journal::State,
+    plan::File,
+};
 use anyhow::Result;
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 /// A Bloom filter with 32 bits for each digest, of which it sets four in one word.
 struct Filter(Box<[u64]>);
@@ -43,7 +47,7 @@ pub(super) enum Delivery {
     Final,
     /// One may be in a pending batch, which this run completes.
     Resumed,
-    /// One may be in a pending batch whose file is not in this run.
+    /// One may be in a pending batch whose file is not in this run, or a restore may have lost it.
     Abandoned,
 }
 
@@ -52,6 +56,8 @@ pub(super) enum Delivery {
 pub(super) struct Tally {
     /// How often the topic has it, according to the journal.
     pub(super) journal: usize,
+    /// How many of those copies may be in no record.
+    pub(super) unconfirmed: usize,
     /// How many more copies this run has found in the ledger.
     pub(super) found: usize,
     /// How often the earlier files of this run will store it.
@@ -68,10 +74,12 @@ pub(super) struct Known {
     tallied: Filter,
     /// For each source, the number of its digests.
     pub(super) lengths: Vec<u64>,
-    /// The digests of the SHA-256 of the files whose events all have digests.
+    /// The digests of the ids of the imports whose events all have digests.
     pub(super) files: HashSet<u128>,
     /// The sources that have imported events without digests, and whose files are not in the run.
     pub(super) uncovered: Vec<usize>,
+    /// The sources of unconfirmed copies, with the earliest time at which one can be recorded.
+    pub(super) unconfirmed: BTreeMap<usize, u64>,
 }
 
 impl Known {
@@ -88,13 +96,16 @@ impl Known {
         }
         let in_run: HashSet<usize> = files.iter().filter_map(|file| file.source).collect();
         let (mut lengths, mut whole_files) = (vec![0; state.sources.len()], HashSet::new());
+        let mut unconfirmed = BTreeMap::new();
         digests.scan(state, |block| {
             let id = block.source;
             whole_files.insert(block.file);
-            let delivery = match state.is_pending(id, &block.numbers) {
-                false => Delivery::Final,
-                true if in_run.contains(&id) => Delivery::Resumed,
-                true => Delivery::Abandoned,
+            let pending = state.pending_since_ms(id, &block.numbers, block.digests.len());
+            let (delivery, since_ms) = match pending {
+                Some(_) if in_run.contains(&id) => (Delivery::Resumed, pending),
+                Some(_) => (Delivery::Abandoned, pending),
+                None if state.sources[id].predates_restore => (Delivery::Abandoned, Some(0)),
+                None => (Delivery::Final, None),
             };
             for (place, digest) in (lengths[id]..).zip(block.digests) {
                 let digest = u128::from_le_bytes(*digest);
@@ -102,6 +113,11 @@ impl Known {
                     let tally = tallies.entry(digest).or_default();
                     (tally.journal, tally.origin) = (tally.journal + 1, (id, place));
                     tally.delivery = tally.delivery.max(delivery);
+                    if let Some(since_ms) = since_ms {
+                        tally.unconfirmed += 1;
+                        let earliest = unconfirmed.entry(id).or_insert(since_ms);
+                        *earliest = since_ms.min(*earliest);
+                    }
                 }
             }
             lengths[id] += block.digests.len() as u64;
@@ -110,19 +126,30 @@ impl Known {
         for &digest in tallies.keys() {
             tallied.insert(digest);
         }
-        let mut known =
-            Self { tallies, tallied, lengths, files: whole_files, uncovered: Vec::new() };
+        let mut known = Self {
+            tallies,
+            tallied,
+            lengths,
+            files: whole_files,
+            uncovered: Vec::new(),
+            unconfirmed,
+        };
         for (id, source) in state.sources.iter().enumerate() {
             if digests.covered[id] < source.next && !in_run.contains(&id) {
                 known.uncovered.push(id);
             } else if source.next == source.fingerprint.count {
                 known.files.insert(digests.key.digest(source.sha256.as_bytes()));
+                if !source.hidden.is_empty() {
+                    known
+                        .files
+                        .insert(digests.key.digest(size_id(source.size, source.next).as_bytes()));
+                }
             }
         }
         for file in files {
             if let Some(id) = file.source {
                 file.covered = digests.covered[id].min(file.next);
-                known.backfill(file, id, state.unconfirmed(id) > 0);
+                known.backfill(file, id, state);
             }
         }
         Ok(known)
@@ -130,7 +157,7 @@ impl Known {
 
     /// Counts the events of a file that were imported without a digest. That import may have left
     /// out repeats, so an event counts only as often as one file has it.
-    fn backfill(&mut self, file: &mut File, id: usize, is_pending: bool) {
+    fn backfill(&mut self, file: &mut File, id: usize, state: &State) {
         let missing = file.covered..file.next;
         if missing.is_empty() {
             return;
@@ -143,7 +170,10 @@ impl Known {
                 } else if missing.contains(&number) {
                     tally.journal += 1;
                     tally.origin = (id, self.lengths[id] + number - missing.start);
-                    if is_pending {
+                    if let Some(since_ms) = state.pending_since_ms(id, &(number..number + 1), 1) {
+                        tally.unconfirmed += 1;
+                        let earliest = self.unconfirmed.entry(id).or_insert(since_ms);
+                        *earliest = since_ms.min(*earliest);
                         tally.delivery = tally.delivery.max(Delivery::Resumed);
                     }
                 }

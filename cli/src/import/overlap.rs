@@ -26,34 +26,50 @@ pub(super) struct Policy {
     pub(super) accepts_hidden: bool,
     /// Whether the topic may have hidden entries.
     pub(super) may_hide: bool,
+    /// Whether some of those are recent enough to be the journal's unconfirmed copies.
+    pub(super) may_hide_unconfirmed: bool,
+    /// Whether the chain was restored, and so may lack what the journal has.
+    pub(super) is_restored: bool,
 }
 
 impl Policy {
     /// Whether only the ledger can settle an event that a file has `count` times.
     pub(super) fn needs_lookup(self, tally: &Tally, count: usize) -> bool {
-        (self.may_hide && tally.journal > 0)
+        ((self.may_hide || self.is_restored) && tally.journal > 0)
             || tally.delivery == Delivery::Abandoned
             || (self.skips_stored && count > tally.journal + tally.found + tally.planned)
     }
 
     /// Classifies the nth copy of an event in a file, from 0. `visible` is the number of copies
-    /// that a search has found, if there was one.
-    fn classify(self, tally: &Tally, visible: Option<usize>, nth: usize) -> Class {
+    /// that a search has found, if there was one. An event `recurs` if an earlier run has imported
+    /// it from the same file, and none has left it out as hidden.
+    fn classify(self, tally: &Tally, visible: Option<usize>, recurs: bool, nth: usize) -> Class {
+        let confirmed = tally.journal - tally.unconfirmed;
+        let expected = if self.may_hide_unconfirmed { tally.journal } else { confirmed };
+        let may_hide = self.may_hide && expected > visible.unwrap_or(0);
         let served = match (visible, tally.delivery) {
-            (Some(visible), Delivery::Resumed) if self.accepts_hidden => visible.max(tally.journal),
-            (Some(visible), _) if self.may_hide => visible,
-            (None, _) if self.may_hide && !self.accepts_hidden => tally.found,
+            (Some(visible), Delivery::Resumed) if self.accepts_hidden || !may_hide => {
+                visible.max(tally.journal)
+            }
+            (Some(visible), _) if may_hide || self.is_restored => visible,
+            (None, _) if may_hide && !self.accepts_hidden => tally.found,
             (visible, Delivery::Abandoned) => visible.unwrap_or(0),
             // What the journal has beyond that is pruned, or about to be stored.
             (visible, _) => visible.unwrap_or(0).max(tally.journal + tally.found),
         };
-        let hidden = if self.may_hide { tally.journal.saturating_sub(served) } else { 0 };
-        // Once all copies are hidden, a further one would publish their content as well.
-        let is_secret = hidden > 0 && visible == Some(0) && tally.delivery == Delivery::Final;
-        if nth < served + tally.planned {
-            Class::Repeat
-        } else if is_secret || nth < served + hidden {
+        let hidden = if may_hide { expected.saturating_sub(served) } else { 0 };
+        // Once all copies are hidden, a further one would publish their content as well. A line
+        // that recurs in a growing log, such as a health check's, needs a search that shows this.
+        let is_shown = visible.is_some() && (confirmed > 0 || tally.delivery != Delivery::Resumed);
+        let is_secret = hidden > 0 && served == 0 && (is_shown || !recurs);
+        let is_hidden = is_secret || (served..served + hidden).contains(&nth);
+        let left_out = if self.accepts_hidden { 0 } else { hidden };
+        let is_repeat = nth < served + left_out + tally.planned;
+        // An earlier file of the run may publish a hidden event, which this one then repeats.
+        if is_hidden && !(self.accepts_hidden && is_repeat) {
             Class::Hidden
+        } else if is_repeat {
+            Class::Repeat
         } else {
             Class::New
         }
@@ -68,14 +84,18 @@ impl Policy {
         visible: Option<usize>,
     ) {
         let before = *tally;
+        let was_hidden = |number| file.hidden_earlier.binary_search(number).is_ok();
+        let recurs = numbers[0] < file.next && !numbers.iter().any(was_hidden);
         for (nth, &number) in numbers.iter().enumerate() {
             if !file.is_candidate(number) {
                 continue;
             }
-            match self.classify(&before, visible, nth) {
+            match self.classify(&before, visible, recurs, nth) {
                 Class::Hidden if !self.accepts_hidden => {
                     file.hidden.push(number);
-                    file.uncounted.push(number);
+                    file.uncounted.extend((number >= file.next).then_some(number));
+                    let confirmed = before.journal - before.unconfirmed;
+                    file.maybe_lost += u64::from(confirmed <= visible.unwrap_or(0));
                 }
                 Class::Repeat if self.skips_stored => {
                     file.stored.push(number);
@@ -138,12 +158,20 @@ mod tests {
             (true, Final, Some(2), [Repeat, Repeat, New]),
             (true, Final, Some(1), [Repeat, Hidden, New]),
             (true, Final, Some(0), [Hidden, Hidden, Hidden]),
-            (true, Resumed, Some(0), [Hidden, Hidden, New]),
-            (true, Final, None, [Hidden, Hidden, New]),
+            (true, Resumed, Some(0), [Repeat, Repeat, New]),
+            (true, Abandoned, Some(0), [New, New, New]),
+            (true, Final, None, [Hidden, Hidden, Hidden]),
         ] {
-            let policy = Policy { skips_stored: false, accepts_hidden: false, may_hide };
-            let tally = Tally { journal: 2, delivery, ..Tally::default() };
-            let classes = [0, 1, 2].map(|nth| policy.classify(&tally, visible, nth));
+            let policy = Policy {
+                skips_stored: false,
+                accepts_hidden: false,
+                may_hide,
+                may_hide_unconfirmed: false,
+                is_restored: false,
+            };
+            let unconfirmed = if delivery == Final { 0 } else { 2 };
+            let tally = Tally { journal: 2, unconfirmed, delivery, ..Tally::default() };
+            let classes = [0, 1, 2].map(|nth| policy.classify(&tally, visible, false, nth));
             assert_eq!(classes, expected, "{may_hide} {delivery:?} {visible:?}");
         }
     }

@@ -66,8 +66,12 @@ pub(super) struct File {
     pub(super) shared_start: u64,
     /// The numbers and the SHA-256 of some events, for which the ledger is asked.
     pub(super) probes: Vec<(u64, String)>,
-    /// The events before `next` that were left out as hidden, if the user now accepts those. Like
-    /// the next three lists, it has ascending numbers.
+    /// The ids of the imports of its start, if the journal has yet to learn them.
+    pub(super) earlier_imports: Vec<String>,
+    /// The events before `next` that were left out as hidden. Like the next four lists, it has
+    /// ascending numbers.
+    pub(super) hidden_earlier: Vec<u64>,
+    /// The same events, if the user now accepts hidden or repeated ones.
     pub(super) reconsidered: Vec<u64>,
     /// The events that are left out as repeats.
     pub(super) stored: Vec<u64>,
@@ -75,6 +79,8 @@ pub(super) struct File {
     pub(super) hidden: Vec<u64>,
     /// The events that add nothing to the journal's counts.
     pub(super) uncounted: Vec<u64>,
+    /// How many of the events in `hidden` may instead be in no record.
+    pub(super) maybe_lost: u64,
     /// How many of its new events repeat visible ones.
     pub(super) repeats: u64,
     /// How many of its new events repeat hidden ones.
@@ -146,7 +152,9 @@ fn read(
                 candidates = starting_like(index, &running.marks);
             }
             keyed.push(key.digest(event));
-            if running.count <= examined {
+            // The census starts over after the events that an earlier import has read.
+            let imported = prefixes.last().map_or(0, |id: &usize| sources[*id].fingerprint.count);
+            if running.count - imported <= examined {
                 let fields = settings.fields(event);
                 census.add(&fields);
                 if running.count <= SAMPLED_EVENTS {
@@ -210,10 +218,13 @@ fn read(
         next: 0,
         shared_start: header,
         probes,
+        earlier_imports: Vec::new(),
+        hidden_earlier: Vec::new(),
         reconsidered: Vec::new(),
         stored: Vec::new(),
         hidden: Vec::new(),
         uncounted: Vec::new(),
+        maybe_lost: 0,
         repeats: 0,
         published: 0,
         completes: None,
@@ -306,16 +317,21 @@ pub(super) fn files(
     }
     let (mut files, mut doubts, mut progress) =
         (Vec::new(), Vec::new(), Progress::new("read", None));
-    let bytes = inputs.iter().map(|input| input.size).sum();
+    let source_of = |input: &Input| by_path_or_digest.get(&*input.path.to_string_lossy()).copied();
+    let changed_bytes = |input: &Input| match source_of(input) {
+        Some(id) if sources[id].size == input.size => 0,
+        _ => input.size,
+    };
+    let mut bytes: u64 = inputs.iter().map(changed_bytes).sum();
     let mut census = (!options.dry_run).then(|| census::limit(bytes));
     let mut finished = HashSet::new();
     for input in inputs {
         let name = input.name.clone();
         let sampled = if files.len() < SAMPLED_FILES { SAMPLED_EVENTS } else { 0 };
-        let named = by_path_or_digest.get(&*input.path.to_string_lossy()).copied();
-        let is_unchanged = named.is_some_and(|id| sources[id].size == input.size);
-        let examined =
-            census.map_or(u64::MAX, |left| if is_unchanged { sampled } else { left.max(sampled) });
+        let (named, size) = (source_of(&input), changed_bytes(&input));
+        let share = |left: u64| left.saturating_mul(size).div_ceil(bytes.max(1));
+        let examined = census.map_or(u64::MAX, |left| share(left).max(sampled));
+        bytes -= size;
         let mut read = |input| {
             read(input, (sources, &index), settings, journaled.key, examined, &mut progress)
         };
@@ -333,7 +349,8 @@ pub(super) fn files(
         match file {
             Ok(mut file) => {
                 let count = file.fingerprint.count;
-                census = census.map(|left| left.saturating_sub(count.min(examined)));
+                let spent = if size > 0 { count.min(examined) } else { 0 };
+                census = census.map(|left| left.saturating_sub(spent));
                 file.sample.truncate(sampled as usize);
                 // A directory that is imported daily must not cost memory for its old files.
                 if let Some(id) = named
@@ -368,8 +385,9 @@ pub(super) fn files(
             let whole = sources[id].fingerprint.count - u64::from(file.completes.is_some());
             file.next = sources[id].next.min(whole);
             file.renamed_from = Some(sources[id].path.clone()).filter(|path| *path != file.path());
-            if settings.accepts(Doubt::Hidden) {
-                file.reconsidered = sources[id].hidden_before(file.next).collect();
+            file.hidden_earlier = sources[id].hidden_before(file.next).collect();
+            if settings.accepts(Doubt::Hidden) || settings.accepts(Doubt::Repeats) {
+                file.reconsidered.clone_from(&file.hidden_earlier);
             }
             file.new =
                 own.count - file.next + state.unconfirmed(id) + file.reconsidered.len() as u64;

@@ -13,6 +13,7 @@
 //! Any other equal line gets a warning, and is stored again.
 
 use super::{
+    digests::size_id,
     known::Known,
     plan::{File, MIN_SHARED_EVENTS},
     stored::{CONCURRENCY, Ledger, occurrences, reread},
@@ -40,8 +41,9 @@ const COMPARED_HITS: usize = 4;
 
 /// The entry of an earlier import.
 pub(super) struct Import {
-    pub(super) sha256: String,
-    bytes: u64,
+    /// The SHA-256 of its file, or the [`size_id`] if it has left out hidden events.
+    pub(super) id: String,
+    pub(super) bytes: u64,
     pub(super) events: u64,
     pub(super) time_ms: u64,
 }
@@ -52,7 +54,8 @@ impl Import {
         let event = entry.event()?;
         let member = |name| Some(json::scalar(json::member(&event, name)?)?.into_owned());
         let (bytes, events) = (member("bytes")?.parse().ok()?, member("events")?.parse().ok()?);
-        Some(Self { sha256: member("sha256")?, bytes, events, time_ms: entry.time_ms })
+        let id = member("sha256").unwrap_or_else(|| size_id(bytes, events));
+        Some(Self { id, bytes, events, time_ms: entry.time_ms })
     }
 }
 
@@ -222,14 +225,14 @@ impl Ledger<'_> {
         // The import that stored a fragment counted it as an event, and that import is our own.
         let known = (file.next + u64::from(file.completes.is_some())).max(file.shared_start);
         let further = || imports.iter().filter(|import| import.events > known);
-        if further().any(|import| import.sha256 == file.sha256) {
+        if further().any(|import| import.id == file.sha256) {
             return Ok(Evidence::Repeat("an import of it".into()));
         }
         if hits.is_empty() {
             return Ok(Evidence::Nothing);
         }
         let prefixes = file.input.prefix_digests(&further().map(|one| one.bytes).collect())?;
-        if further().any(|import| prefixes.contains(&import.sha256)) {
+        if further().any(|import| prefixes.contains(&import.id)) {
             return Ok(Evidence::Repeat(format!("its event {}", known + 1)));
         }
         hits.retain(|hit| hit.number >= known);

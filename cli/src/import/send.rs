@@ -6,7 +6,7 @@
 
 use super::{
     Destination,
-    digests::{BLOCK_EVENTS, Block, DigestFile},
+    digests::{BLOCK_EVENTS, Block, DigestFile, size_id},
     intake_route,
     journal::{Batch, Content, Journal, Record, Source, ranges},
     plan::File,
@@ -200,7 +200,8 @@ impl Sender<'_> {
             Source { began_ms, ..Source::default() }
         });
         let skips_stored = !file.stored.is_empty();
-        let hidden = earlier.hidden_before(file.next).chain(file.hidden.iter().copied());
+        let hidden = file.hidden.iter().copied().filter(|number| *number >= file.next);
+        let hidden = earlier.hidden_before(file.next).chain(hidden);
         let hidden = ranges(&hidden.collect::<Vec<_>>());
         if earlier.skips_stored != skips_stored
             || earlier.hidden != hidden
@@ -223,8 +224,8 @@ impl Sender<'_> {
                     next,
                     recorded,
                     skips_stored,
-                    began_ms: earlier.began_ms,
                     hidden,
+                    ..earlier
                 },
             ))?;
         }
@@ -247,6 +248,14 @@ impl Sender<'_> {
             out.append(&Block { source, began_ms, numbers, file, digests: &digests })?;
         }
         Ok(())
+    }
+
+    /// Notes the id of an import of a source, whose digests cover so many events.
+    fn remember(&self, source: usize, covered: u64, id: &str) -> Result<()> {
+        let began_ms = self.journal.borrow().state.sources[source].began_ms;
+        let out = &mut *self.digests.borrow_mut();
+        let file = out.key.digest(id.as_bytes());
+        out.append(&Block { source, began_ms, numbers: covered..covered, file, digests: &[] })
     }
 
     /// The batches within a chunk: those that an earlier run left pending, and one of new events.
@@ -285,7 +294,8 @@ impl Sender<'_> {
         if recorded == Some(count) {
             return Ok(None);
         }
-        let left_out = (file.stored.len() + file.hidden.len()) as u64;
+        let left_out = file.stored.iter().chain(&file.hidden);
+        let left_out = left_out.filter(|number| Some(**number) >= recorded).count() as u64;
         let mut entry = json!({
             "action": IMPORT_ACTION, "subject": file.input.name, "file": file.input.name,
             "sha256": file.sha256, "bytes": file.size(), "format": file.description,
@@ -296,6 +306,7 @@ impl Sender<'_> {
             && let Some(members) = entry.as_object_mut()
         {
             members.remove("sha256");
+            self.remember(source, count, &size_id(file.size(), count))?;
         }
         self.begin(source, Content::FileEntry(count, entry.to_string()), None).map(Some)
     }
@@ -318,7 +329,7 @@ pub(super) async fn run(
     destination: &Destination,
     journal: Journal,
     digests: DigestFile,
-    files: Vec<File>,
+    mut files: Vec<File>,
     settings: Settings,
     concurrency: u8,
 ) -> Result<u64> {
@@ -331,6 +342,10 @@ pub(super) async fn run(
         journal: RefCell::new(journal),
         digests: RefCell::new(digests),
     };
+    // The run that continues this one must know that these overlaps were accepted.
+    for file in files.iter_mut().filter(|file| file.repeats > 0) {
+        file.source = Some(sender.register(file)?);
+    }
     let deliver_entry = |batch| sender.deliver(batch, Rc::default(), Format::Json);
     let mut flights: FuturesUnordered<_> = left.into_iter().map(deliver_entry).collect();
     let (files, (out, mut messages)) = (Arc::new(files), mpsc::channel(1));
@@ -347,38 +362,39 @@ pub(super) async fn run(
     let mut is_reading = true;
     while is_reading || !flights.is_empty() {
         let finished = tokio::select! {
-            Some(batch) = flights.next() => {
-                let batch = batch?;
-                progress.add(batch.event_count());
-                recorded += u64::from(is_file_entry(&batch));
-                (!is_file_entry(&batch)).then_some(batch.source)
-            }
-            message = messages.recv(), if is_reading && flights.len() < concurrency.into() => {
-                match message.transpose()? {
-                    Some(Message::Start(number)) => {
-                        let file = &files[number];
-                        current = sender.register(file)?;
-                        sender.cover(current, file, file.covered..file.next)?;
-                        open.insert(current, (file, 1));
-                        None
+                    Some(batch) = flights.next() => {
+                        let batch = batch?;
+                        progress.add(batch.event_count());
+                        recorded += u64::from(is_file_entry(&batch));
+                        (!is_file_entry(&batch)).then_some(batch.source)
                     }
-                    Some(Message::Chunk(chunk)) => {
-                        let (file, waits) = open.get_mut(&current).context("no file is open")?;
-                        let chunk = Rc::new(chunk);
-                        for batch in sender.batches(current, &chunk, file)? {
-                            flights.push(sender.deliver(batch, Rc::clone(&chunk), file.format));
-                            *waits += 1;
+                    message = messages.recv(), if is_reading && flights.len() < concurrency.into() => {
+                        match message.transpose()? {
+                            Some(Message::Start(number)) => {
+                                let file = &files[number];
+                                current = sender.register(file)?;
+        for id in &file.earlier_imports { sender.remember(current, file.covered, id)?; }
+                                sender.cover(current, file, file.covered..file.next)?;
+                                open.insert(current, (file, 1));
+                                None
+                            }
+                            Some(Message::Chunk(chunk)) => {
+                                let (file, waits) = open.get_mut(&current).context("no file is open")?;
+                                let chunk = Rc::new(chunk);
+                                for batch in sender.batches(current, &chunk, file)? {
+                                    flights.push(sender.deliver(batch, Rc::clone(&chunk), file.format));
+                                    *waits += 1;
+                                }
+                                None
+                            }
+                            Some(Message::End) => Some(current),
+                            None => {
+                                is_reading = false;
+                                None
+                            }
                         }
-                        None
                     }
-                    Some(Message::End) => Some(current),
-                    None => {
-                        is_reading = false;
-                        None
-                    }
-                }
-            }
-        };
+                };
         if let Some(source) = finished
             && let Some((file, waits)) = open.remove(&source)
         {

@@ -179,6 +179,12 @@ impl<'a> Ledger<'a> {
         Ok(self.search(query.newest_first(), 1, drop).await?.may_hide)
     }
 
+    /// Whether the topic may have hidden entries that were recorded at a time or later.
+    pub(super) async fn may_hide_since(&self, since_ms: u64) -> Result<bool> {
+        let query = Query::new().with("since", since_ms).newest_first();
+        Ok(since_ms == 0 || self.search(query, 1, drop).await?.may_hide)
+    }
+
     /// Counts the visible copies of some events of a file. `wanted` has the number of each, and the
     /// count at which its search may stop.
     pub(super) async fn count_events(

@@ -7,6 +7,7 @@ mod hiding;
 mod lives;
 mod repeats;
 mod tails;
+mod uncertainty;
 
 use cretoai_entry::{EntryView, sha256};
 use serde_json::{Value, json};
@@ -36,6 +37,8 @@ struct Intake {
     warning_since_ms: u64,
     /// How many more requests a server of 0.4 handles.
     old_requests: usize,
+    /// Whether the chain was restored from the one that it was at first.
+    is_restored: bool,
 }
 
 /// The response to a search by a digest, for the entries of files, or for any entry. Each event is
@@ -70,7 +73,9 @@ fn search(request: &str, intake: &Intake) -> String {
     });
     entries.truncate(100);
     let until_ms = parameter("until").map_or(u64::MAX, |until| until.parse().unwrap());
-    let code = intake.search_warning.filter(|_| intake.warning_since_ms < until_ms);
+    let since_ms = parameter("since").map_or(0, |since| since.parse().unwrap());
+    let code =
+        intake.search_warning.filter(|_| (since_ms..until_ms).contains(&intake.warning_since_ms));
     let page = json!({
         "entries": entries, "from": 1, "to": 1, "complete": true,
         "warning": code.map(|_| "any wording"),
@@ -96,8 +101,9 @@ fn respond(mut stream: TcpStream, intake: &Mutex<Intake>) -> io::Result<()> {
         _ => cretoai_entry::json::elements(&body).collect(),
     };
     let events: Vec<_> = events.into_iter().filter(|event| !event.is_empty()).collect();
-    let mut head = format!("200 OK\r\nx-creto-chain: {}", "ab".repeat(32));
     let intake = &mut *intake.lock().unwrap();
+    let restored = if intake.is_restored { "cd".repeat(32) + " " } else { String::new() };
+    let mut head = format!("200 OK\r\nx-creto-chain: {restored}{}", "ab".repeat(32));
     let (is_old, is_batch) = (intake.old_requests > 0, request.contains("/batch?"));
     intake.old_requests = intake.old_requests.saturating_sub(1);
     if is_old && is_batch {

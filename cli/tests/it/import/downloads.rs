@@ -11,7 +11,7 @@ fn id_of(event: &str) -> Option<u32> {
     serde_json::from_str::<Value>(event).unwrap()["Event ID"].as_str()?.parse().ok()
 }
 
-fn counted(ids: impl IntoIterator<Item = u32>) -> BTreeMap<u32, usize> {
+pub(super) fn counted(ids: impl IntoIterator<Item = u32>) -> BTreeMap<u32, usize> {
     let mut counts = BTreeMap::new();
     for id in ids {
         *counts.entry(id).or_default() += 1;
@@ -20,13 +20,13 @@ fn counted(ids: impl IntoIterator<Item = u32>) -> BTreeMap<u32, usize> {
 }
 
 impl Lab {
-    fn download(&self, name: &str, ids: impl IntoIterator<Item = u32>) {
+    pub(super) fn download(&self, name: &str, ids: impl IntoIterator<Item = u32>) {
         let row = |id| format!("2025-03-01T10:00:00.{id:06}Z,user-{},Get,s3,{id}\n", id % 4);
         self.write(name, &ids.into_iter().map(row).fold(HEADER.to_owned(), |all, row| all + &row));
     }
 
     /// Like a plan, it also hides the entries of the files.
-    fn hide(&self, is_hidden: impl Fn(u32) -> bool) {
+    pub(super) fn hide(&self, is_hidden: impl Fn(u32) -> bool) {
         let mut intake = self.intake.lock().unwrap();
         intake.events.retain(|event| id_of(event).is_some_and(|id| !is_hidden(id)));
         if intake.search_warning.replace("hidden_entries").is_none() {
@@ -34,12 +34,12 @@ impl Lab {
         }
     }
 
-    fn visible(&self) -> BTreeMap<u32, usize> {
+    pub(super) fn visible(&self) -> BTreeMap<u32, usize> {
         counted(self.intake.lock().unwrap().events.iter().filter_map(|event| id_of(event)))
     }
 
     /// Returns the summary of an import and its messages, or its refusal.
-    fn summary(&self, arguments: &str) -> Result<(Value, String), String> {
+    pub(super) fn summary(&self, arguments: &str) -> Result<(Value, String), String> {
         let output = self.command(&format!("{IMPORT} {arguments}")).output().unwrap();
         let messages = String::from_utf8(output.stderr).unwrap();
         if !output.status.success() {
@@ -48,8 +48,20 @@ impl Lab {
         Ok((serde_json::from_slice(&output.stdout).unwrap(), messages))
     }
 
+    /// Kills an import at its first batch, of which two thirds are stored.
+    pub(super) fn interrupt(&self, arguments: &str) {
+        let (failing, arrivals) = mpsc::channel();
+        self.intake.lock().unwrap().failing = Some(failing);
+        let mut command = self.command(&format!("{IMPORT} --concurrency 1 {arguments}"));
+        let mut import = command.stderr(Stdio::null()).spawn().unwrap();
+        let _held = arrivals.recv().unwrap();
+        import.kill().unwrap();
+        import.wait().unwrap();
+        self.intake.lock().unwrap().failing = None;
+    }
+
     /// Two downloads, newest row first, that share the events 10 to 29.
-    fn with_downloads() -> Self {
+    pub(super) fn with_downloads() -> Self {
         let lab = Self::new();
         lab.download("monday.csv", (0..30).rev());
         lab.download("tuesday.csv", (10..40).rev());
@@ -124,14 +136,8 @@ fn damaged_digests_stop_the_import() {
 
 #[test]
 fn next_download_supplies_what_a_killed_import_did_not_store() {
-    let (lab, (failing, arrivals)) = (Lab::with_downloads(), mpsc::channel());
-    lab.intake.lock().unwrap().failing = Some(failing);
-    let mut command = lab.command(&format!("{IMPORT} monday.csv"));
-    let mut import = command.stderr(Stdio::null()).spawn().unwrap();
-    let _held = arrivals.recv().unwrap();
-    import.kill().unwrap();
-    import.wait().unwrap();
-    lab.intake.lock().unwrap().failing = None;
+    let lab = Lab::with_downloads();
+    lab.interrupt("monday.csv");
     lab.download("monday.csv", (0..40).rev());
     lab.summary("monday.csv --skip-stored").unwrap();
     assert_eq!(lab.visible(), counted(0..40));
