@@ -18,6 +18,7 @@ mod frame;
 mod lineage;
 mod replay;
 mod segment;
+mod tail;
 pub mod varint;
 
 pub use error::ArchiveError;
@@ -29,3 +30,4 @@ pub use segment::{
     PackedEnvelope, ReadAt, Segment, SegmentError, SegmentFrames, SegmentInfo, StoredPayload,
     StoredVertex, Writer,
 };
+pub use tail::{Tail, TailPayload, TailRecord, VerifiedTail};

@@ -36,9 +36,9 @@ impl Random {
     }
 }
 
-struct Key(PublicKey);
+pub struct Key(PublicKey);
 
-fn key(number: u8) -> Key {
+pub fn key(number: u8) -> Key {
     Key(PublicKey::from([number; PublicKey::SIZE]))
 }
 
@@ -74,6 +74,8 @@ pub struct Chain {
     pub chain_hash: Hash,
     pub validators: Validators,
     pub topic: Option<Topic>,
+    /// How long new payloads are valid.
+    pub validity_ms: u64,
     time_ms: u64,
     tips: Vec<Tip>,
 }
@@ -98,6 +100,7 @@ impl Chain {
             chain_hash: chain_id,
             validators,
             topic: None,
+            validity_ms: 120_000,
             time_ms,
             tips: vec![Tip::default(); 4],
         }
@@ -139,7 +142,7 @@ impl Chain {
             let sealed_ms = self.time_ms - self.random.below(4) as u64;
             let payload = |data| Payload {
                 key: self.random.array(),
-                valid_until_ms: sealed_ms + 120_000 - self.random.below(3) as u64,
+                valid_until_ms: sealed_ms + self.validity_ms - self.random.below(3) as u64,
                 topic: self.topic.clone(),
                 data,
             };

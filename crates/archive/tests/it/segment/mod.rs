@@ -1,6 +1,6 @@
 //! The segment format: round trips, lookups, size, damage and verification.
 
-mod chain;
+pub mod chain;
 mod damage;
 mod envelopes;
 mod format;
