@@ -288,6 +288,12 @@ async fn first_page(download: &mut ExtractDownload, options: &Options) -> Result
     {
         eprintln!("cretoai: warning: to close the period, submit any payload: {error}");
     }
+    if download.has_unproved_records() {
+        eprintln!(
+            "cretoai: warning: the extract ends with the newest record that can be proved; later \
+             ones are final too, but the chain lacks a quorum"
+        );
+    }
     Ok(page?.context("the extract has no header")?.into())
 }
 

@@ -54,6 +54,12 @@ fn describe(report: &NodeReport) -> String {
     if let Some(storage) = &report.storage {
         text += &format!("disk: {}\n", disk(storage));
     }
+    if let Some(tail) = report.storage.and_then(|storage| storage.pending_tail) {
+        text += &format!(
+            "restore: records {} to {} of the old chain wait for `cretoai-node resubmit`\n",
+            tail.first, tail.last
+        );
+    }
     text
 }
 

@@ -15,6 +15,7 @@ use cretoai_erasure_cli::{
     AdminKey, Components, Deployment, Endpoint, OrderArguments, PlanArguments, ServerArguments,
     StatusArguments, hide, plan, show, status,
 };
+use cretoai_import::command::ResubmitArguments;
 use cretoai_types::{Genesis, PublicKey, SignedGenesis};
 use k8s_openapi::{
     api::core::v1::{ConfigMap, Pod, Secret},
@@ -87,6 +88,13 @@ pub async fn run(scope: &Scope, command: &Erase) -> Result<()> {
         }
         Erase::Status(Named { name, arguments }) => status(&cluster(name, None), arguments).await,
     }
+}
+
+/// Runs `resubmit`, which needs the same ports and keys.
+pub async fn resubmit(scope: &Scope, wanted: &Named<ResubmitArguments>) -> Result<()> {
+    let cluster =
+        Cluster { scope, name: &wanted.name, client: None, forwarded: RefCell::default() };
+    cretoai_import::command::resubmit(&cluster, &wanted.arguments).await
 }
 
 struct Cluster<'a> {

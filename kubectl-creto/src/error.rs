@@ -15,7 +15,7 @@ pub enum Error {
          context with --context"
     )]
     Access(String),
-    /// An `erase` command failed.
+    /// `erase` or `resubmit` failed.
     #[error("{0:#}")]
     Erase(anyhow::Error),
     /// The API server refused a request.

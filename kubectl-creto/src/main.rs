@@ -120,6 +120,11 @@ enum Verb {
         #[command(subcommand)]
         command: erase::Erase,
     },
+    /// After a restore, writes the events that the old chain had after its last checkpoint. It can
+    /// be repeated.
+    #[command(after_help = "Examples:
+  kubectl creto resubmit prod")]
+    Resubmit(erase::Named<cretoai_import::command::ResubmitArguments>),
     /// Exchanges the files with which several owners found a chain and change its validators.
     Ceremony(Ceremony),
     /// Raises the protocol version permanently, once all validators support a higher one.
@@ -204,6 +209,7 @@ async fn run(arguments: &Arguments) -> Result<(), Error> {
         Verb::RecoveryFile(wanted) => print(&recovery_file::save(&scope, wanted).await?),
         Verb::ReleaseFields(wanted) => orders::release_fields(&scope, wanted).await,
         Verb::Connect(wanted) => connect::connect(&scope, wanted).await,
+        Verb::Resubmit(wanted) => erase::resubmit(&scope, wanted).await.map_err(Error::Erase),
         Verb::Erase { command } => erase::run(&scope, command).await.map_err(Error::Erase),
         Verb::Ceremony(wanted) => orders::ceremony(&scope, wanted).await,
         Verb::Protocol(wanted) => orders::protocol(&scope, wanted).await,

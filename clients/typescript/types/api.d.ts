@@ -1332,6 +1332,22 @@ export interface components {
              */
             sequence: number;
         };
+        /**
+         * @description The final records that the restored chain had after its last checkpoint. Their events are not in
+         *     the ledger until `cretoai-node resubmit` or `kubectl creto resubmit` has run.
+         */
+        PendingTail: {
+            /**
+             * Format: int64
+             * @description The first sequence, in the old chain.
+             */
+            first: number;
+            /**
+             * Format: int64
+             * @description The last sequence, in the old chain.
+             */
+            last: number;
+        };
         /** @description Every response that is not a success, on every port: a problem document (RFC 9457). */
         Problem: {
             /** @description A fixed word for programs. */
@@ -1515,6 +1531,7 @@ export interface components {
              * @description The lasting growth. Absent while it is unknown.
              */
             growthBytesPerDay?: number | null;
+            pendingTail?: components["schemas"]["PendingTail"] | null;
             /**
              * Format: int64
              * @description The bytes that the store and its indexes take.
@@ -2556,7 +2573,10 @@ export interface operations {
                  *     of the chain.
                  */
                 since?: number;
-                /** @description Its end, exclusive. Without one, the extract ends with the newest payload. */
+                /**
+                 * @description Its end, exclusive. Without one, the extract ends with the newest payload that the server
+                 *     can prove.
+                 */
                 until?: number;
                 /** @description Milliseconds by which the records reach past `until`, so that they include an anchor. */
                 margin?: number;
@@ -2581,6 +2601,10 @@ export interface operations {
             200: {
                 headers: {
                     "X-Creto-Cursor"?: string;
+                    /** @description Names the final records that cannot be proved, percent-encoded */
+                    "X-Creto-Warning"?: string | null;
+                    /** @description `unproved_records` */
+                    "X-Creto-Warning-Codes"?: string | null;
                     [name: string]: unknown;
                 };
                 content: {

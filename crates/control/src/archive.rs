@@ -13,6 +13,8 @@
 //! - `GET /v1/archive/blocks?from=N` (reader) returns segment blocks: whole records from N on; 404
 //!   `pruned`.
 //! - `GET /v1/archive/snapshot` (reader) returns the encoded snapshot; empty if there is none.
+//! - `GET /v1/archive/tail` (reader) returns the encoded tail; empty unless the archive lacks
+//!   records that were final when it was opened.
 //! - `PUT /v1/archiver` (control) takes [`OpenArchive`]. Returns 204: this key may read the live
 //!   database until the node restarts.
 //! - `DELETE /v1/archiver` (control) returns 204.
@@ -34,6 +36,8 @@
 //! - `PUT /v1/restore/records` (writer) takes frames: whole records. Returns [`Restored`].
 //! - `PUT /v1/restore/plan` (writer) takes [`RestorePlan`]. Returns [`Restored`]; 507 `no_space`.
 //! - `PUT /v1/restore/blocks` (writer) takes segment blocks: whole records. Returns [`Restored`].
+//! - `PUT /v1/restore/tail` (control, writer) takes the encoded tail of a restored chain. Returns
+//!   204: the node keeps it until it is resubmitted; 400 `bad_tail`.
 //!
 //! The rule: reader and writer are keys that are made for one backup or one restore. Such a key
 //! admits to these paths and to nothing else, and it is no key of the chain.
@@ -66,6 +70,10 @@ pub const INFO_PATH: &str = "/v1/archive/info";
 pub const BLOCKS_PATH: &str = "/v1/archive/blocks";
 /// The path of the snapshot.
 pub const SNAPSHOT_PATH: &str = "/v1/archive/snapshot";
+/// The path of the final records after the archive's checkpoint.
+pub const TAIL_PATH: &str = "/v1/archive/tail";
+/// The path that takes those records after a restore.
+pub const RESTORE_TAIL_PATH: &str = "/v1/restore/tail";
 /// The path that admits the continuous archiver.
 pub const ARCHIVER_PATH: &str = "/v1/archiver";
 /// The path of the live database's certificates.
@@ -100,6 +108,8 @@ pub const MAX_UNCERTIFIED: usize = 4 * SEGMENT;
 pub const MAX_SEGMENT: usize = MAX_UNCERTIFIED + 31 * 64 * (288 << 10);
 /// The most bytes of a lineage. An epoch of 31 validators takes 180 KiB.
 pub const MAX_LINEAGE: usize = 256 << 20;
+/// The most bytes of a tail. A node leaves out the records beyond it, and the backup names them.
+pub const MAX_TAIL: usize = 128 << 20;
 
 /// How long a node may be silent.
 const SILENCE: Duration = Duration::from_secs(60);
@@ -302,6 +312,24 @@ impl ArchiveClient {
     pub async fn snapshot(&self) -> Result<Option<Bytes>, ControlError> {
         let response = self.call(Method::GET, SNAPSHOT_PATH, Bytes::new(), SEGMENT).await;
         Ok(if_supported(response)?.filter(|body| !body.is_empty()))
+    }
+
+    /// Returns the encoded tail of the archive, if it has one. A node before 0.7 has none.
+    ///
+    /// # Errors
+    /// [`ControlError`].
+    pub async fn tail(&self) -> Result<Option<Bytes>, ControlError> {
+        let response = self.call(Method::GET, TAIL_PATH, Bytes::new(), MAX_TAIL).await;
+        Ok(if_supported(response)?.filter(|body| !body.is_empty()))
+    }
+
+    /// Sends the encoded tail of a restored chain. Returns false for a node before 0.7.
+    ///
+    /// # Errors
+    /// [`ControlError`].
+    pub async fn put_tail(&self, tail: Bytes) -> Result<bool, ControlError> {
+        let response = self.call(Method::PUT, RESTORE_TAIL_PATH, tail, MAX_BODY).await;
+        Ok(if_supported(response)?.is_some())
     }
 
     /// Lets the holder of the key `reader` read certified records from the live database, in place

@@ -90,6 +90,20 @@ pub struct StorageStatus {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     #[cfg_attr(feature = "openapi", schema(ignore))]
     pub search_paused: bool,
+    /// Present while the node keeps a tail that nobody has resubmitted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pending_tail: Option<PendingTail>,
+}
+
+/// The final records that the restored chain had after its last checkpoint. Their events are not in
+/// the ledger until `cretoai-node resubmit` or `kubectl creto resubmit` has run.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct PendingTail {
+    /// The first sequence, in the old chain.
+    pub first: u64,
+    /// The last sequence, in the old chain.
+    pub last: u64,
 }
 
 /// The progress of the conversion to segments.

@@ -82,14 +82,20 @@ pub enum AdminKey {
 }
 
 impl AdminKey {
-    pub(crate) fn public_key(&self) -> &PublicKey {
+    /// Returns the key that verifies its signatures.
+    #[must_use]
+    pub fn public_key(&self) -> &PublicKey {
         match self {
             Self::Local(key) => key.public_key(),
             Self::Remote { key, .. } => key,
         }
     }
 
-    pub(crate) async fn sign(&self, message: &[u8]) -> Result<Signature> {
+    /// Signs a message.
+    ///
+    /// # Errors
+    /// A remote signer fails, or returns an invalid signature.
+    pub async fn sign(&self, message: &[u8]) -> Result<Signature> {
         let (url, credentials, key) = match self {
             Self::Local(key) => return Ok(key.sign(message)),
             Self::Remote { url, credentials, key } => (url, credentials, key),

@@ -4,6 +4,7 @@
 
 mod blind_spots;
 mod change;
+mod control_ports;
 mod deployment;
 mod listing;
 #[cfg(test)]
@@ -18,6 +19,7 @@ mod status;
 mod submit;
 mod survey;
 
+pub use control_ports::ControlPorts;
 pub use deployment::{AdminKey, Components, Deployment, Endpoint};
 pub use plan::{PlanArguments, plan};
 pub use source::ServerArguments;

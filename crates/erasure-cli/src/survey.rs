@@ -25,7 +25,7 @@ use std::{
 
 /// A node that responded.
 pub(crate) struct Node {
-    address: SocketAddr,
+    pub(crate) address: SocketAddr,
     pub(crate) key: PublicKey,
     pub(crate) control: Server,
     pub(crate) status: NodeStatus,

@@ -6,6 +6,7 @@ use crate::{
     cancel::end_with_caller,
     epochs::own_genesis,
     history::HistoryFault,
+    notices::Notices,
     openapi::{Binary, Refusal},
     parameters::{LARGEST, bad, bad_path, bad_query, number, period, readable_topic},
     receipts::Form,
@@ -22,6 +23,7 @@ use axum::{
     response::{AppendHeaders, IntoResponse, Response},
 };
 use cretoai_client::api::{OutcomeWord, RecordView};
+use cretoai_search::Notice;
 use cretoai_serve::Caller;
 use cretoai_types::{Genesis, Hash, Receipt, Sequence, Topic};
 use cretoai_verify::extract::{Bounds, Cursor, Page, Position, Scope, write_header_with};
@@ -38,6 +40,13 @@ const MAX_MARGIN_MS: u64 = 604_800_000;
 /// The default margin of a server that a monitor polls: the default maximum delay, a poll every
 /// five minutes, and the tolerated skew.
 const MONITORED_MARGIN_MS: u64 = 21 * 60_000;
+/// A chain with a quorum certifies a record within a second, so one of this age may never be.
+const STALLED_AFTER_MS: u64 = 5_000;
+/// The most records that a chain decides after its stable checkpoint, with the default window.
+const MAX_UNCERTIFIED: u64 = 256;
+/// How long the search for a provable record waits for one receipt. A backend would wait 1.5 s for
+/// a missing certificate, and clients give up after 4 s.
+const PROBE_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// The paths with their documents.
 pub(crate) fn documented() -> OpenApiRouter<Arc<Shared>> {
@@ -51,7 +60,8 @@ struct ExtractQuery {
     /// of the chain.
     #[param(value_type = Option<u64>, minimum = 0)]
     since: Option<String>,
-    /// Its end, exclusive. Without one, the extract ends with the newest payload.
+    /// Its end, exclusive. Without one, the extract ends with the newest payload that the server
+    /// can prove.
     #[param(value_type = Option<u64>, minimum = 0)]
     until: Option<String>,
     /// Milliseconds by which the records reach past `until`, so that they include an anchor.
@@ -82,7 +92,12 @@ struct ExtractQuery {
     responses(
         (status = 200, description = "The next bytes of the file",
             body = inline(Binary), content_type = "application/octet-stream",
-            headers(("X-Creto-Cursor" = String))),
+            headers(
+                ("X-Creto-Cursor" = String),
+                ("X-Creto-Warning" = Option<String>,
+                    description = "Names the final records that cannot be proved, percent-encoded"),
+                ("X-Creto-Warning-Codes" = Option<String>, description = "`unproved_records`"),
+            )),
         Refusal<400>, Refusal<404>, Refusal<410>, Refusal<500>, Refusal<503>,
     )
 )]
@@ -113,6 +128,7 @@ async fn extract(
         None if api.is_monitored.load(Ordering::Relaxed) => MONITORED_MARGIN_MS,
         None => 0,
     };
+    let mut notices = Notices::default();
     let page = match pinned.map(|(cursor, _)| cursor).or(query.cursor.as_deref()) {
         Some(text) => {
             let cursor = text.parse().map_err(|_| bad("cursor", text, "an X-Creto-Cursor"))?;
@@ -123,11 +139,11 @@ async fn extract(
             };
             api.ledger.extract_page(scope, cursor).await?
         }
-        None => first_page(&api, topic, since, until_ms, margin, form).await?,
+        None => first_page(&api, topic, since, until_ms, margin, form, &mut notices).await?,
     };
     let cursor = AppendHeaders(page.next.map(|next| (Cursor::HEADER, format!("{next}{clock}"))));
     let kind = [(header::CONTENT_TYPE, "application/octet-stream")];
-    Ok((kind, cursor, api.held(caller, page.bytes)?).into_response())
+    Ok((kind, cursor, notices.headers(), api.held(caller, page.bytes)?).into_response())
 }
 
 /// The server's chain and those that it continues, newest first, as far as it has them.
@@ -152,6 +168,7 @@ async fn first_page(
     until: Option<u64>,
     margin_ms: u64,
     form: Form,
+    notices: &mut Notices,
 ) -> Result<Page, ApiError> {
     let (chains, kept) = (lineage(api).await?, api.ledger.first()?);
     // Only the first record of a chain proves by itself that no earlier one is in the period.
@@ -183,7 +200,21 @@ async fn first_page(
         None => newest.next(),
     };
     let (record, id) = last_record(api, start, end).await?;
-    let mut receipt = await_receipt(api, id).await?;
+    let wanted = record.sequence;
+    let is_old = unix_ms().saturating_sub(record.time_ms) > STALLED_AFTER_MS;
+    let (record, mut receipt) = if wanted < end.0 && is_old {
+        newest_provable(api, start, record, id).await?
+    } else {
+        (record, await_receipt(api, id).await?)
+    };
+    if record.sequence < wanted {
+        let message = format!(
+            "the extract ends with record {}; the records up to {wanted} are final too, but have \
+             no proof while the chain lacks a quorum",
+            record.sequence
+        );
+        notices.warnings.push(Notice::new("unproved_records", message));
+    }
     if receipt.sequence.0 != record.sequence || chains.iter().all(|it| it.opening() >= first) {
         return Err(ApiError::not_ready("this server cannot prove all records of the period yet"));
     }
@@ -251,6 +282,45 @@ async fn receipt_in_margin(
     None
 }
 
+/// Returns `newest` with the receipt of its payload `id`, or else the last record from `start` on
+/// that has a receipt.
+async fn newest_provable(
+    api: &Api,
+    start: Sequence,
+    newest: RecordView,
+    id: Hash,
+) -> Result<(RecordView, Receipt), ApiError> {
+    let earlier = async {
+        // A chain with a quorum responds before the search starts.
+        tokio::time::sleep(PROBE_TIMEOUT).await;
+        let prove = |last: u64| async move {
+            let (record, id) = first_with_payload(api, (start.0..=last).rev()).await.ok()??;
+            Some((record, *api.ledger.receipt(id).await.ok()?))
+        };
+        let mut low = newest.sequence.saturating_sub(MAX_UNCERTIFIED).max(start.0);
+        let (mut high, mut found) = (newest.sequence, None);
+        while low + 1 < high {
+            let middle = low.midpoint(high);
+            match tokio::time::timeout(PROBE_TIMEOUT, prove(middle)).await {
+                Ok(proved) => (low, found) = (middle, proved.or(found)),
+                Err(_) => high = middle,
+            }
+        }
+        if found.is_none() { prove(low).await } else { found }
+    };
+    let (mut own, mut earlier) = (api.ledger.receipt(id), Box::pin(earlier));
+    let (receipt, found) = tokio::select! {
+        receipt = &mut own => (receipt, None),
+        found = &mut earlier => (own.await, Some(found)),
+    };
+    match (receipt, found) {
+        (Ok(receipt), _) => Ok((newest.clone(), *receipt)),
+        (Err(error), _) if error.code() != "receipt_not_ready" => Err(error),
+        (Err(error), Some(found)) => found.ok_or(error),
+        (Err(error), None) => earlier.await.ok_or(error),
+    }
+}
+
 /// Waits for a certificate. A client's retry would only find a newer record without one.
 pub(crate) async fn await_receipt(api: &Api, id: Hash) -> Result<Receipt, ApiError> {
     for backoff_ms in [20, 80, 200, 300, 400, 500] {
@@ -268,6 +338,21 @@ pub(crate) fn executed_in(record: &RecordView) -> Option<Hash> {
     record.payloads.iter().find(|it| it.outcome == OutcomeWord::Executed)?.id.parse().ok()
 }
 
+/// Returns the first of these records that executed a payload, and the ID of that payload.
+async fn first_with_payload(
+    api: &Api,
+    sequences: impl Iterator<Item = u64>,
+) -> Result<Option<(RecordView, Hash)>, ApiError> {
+    for sequence in sequences.take(Bounds::MAX_SEARCHED) {
+        let mut page = api.ledger.records(Sequence(sequence), 1, None).await?;
+        let Some(record) = page.records.pop() else { break };
+        if let Some(id) = executed_in(&record) {
+            return Ok(Some((record, id)));
+        }
+    }
+    Ok(None)
+}
+
 /// The record that ends the extract, and a payload whose receipt is from it: the first such record
 /// from `end` on or, on a quiet chain, the newest one from `start` on.
 pub(crate) async fn last_record(
@@ -275,16 +360,11 @@ pub(crate) async fn last_record(
     start: Sequence,
     end: Sequence,
 ) -> Result<(RecordView, Hash), ApiError> {
-    let (later, earlier) =
-        ((end.0..).take(Bounds::MAX_SEARCHED), (start.0..end.0).rev().take(Bounds::MAX_SEARCHED));
-    for sequences in [later.collect::<Vec<_>>(), earlier.collect()] {
-        for sequence in sequences {
-            let mut page = api.ledger.records(Sequence(sequence), 1, None).await?;
-            let Some(record) = page.records.pop() else { break };
-            if let Some(id) = executed_in(&record) {
-                return Ok((record, id));
-            }
-        }
+    if let Some(later) = first_with_payload(api, end.0..).await? {
+        return Ok(later);
+    }
+    if let Some(earlier) = first_with_payload(api, (start.0..end.0).rev()).await? {
+        return Ok(earlier);
     }
     let detail = "the chain has no payload in or after the period, so nothing proves it yet";
     Err(ApiError::new(StatusCode::NOT_FOUND, "period_not_reached", detail)

@@ -9,6 +9,7 @@
 use super::{
     increment::Archiver,
     response::{Pacer, Response, write_blocks},
+    tail::{self, TailFile},
 };
 use crate::{
     metrics::Metrics,
@@ -19,12 +20,12 @@ use bytes::Bytes;
 use cretoai_archive::Lineage;
 use cretoai_control::archive::{ArchiveInfo, Read, SEGMENT};
 use cretoai_http_api::unix_ms;
-use cretoai_types::{CheckpointCertificate, Hash, Sequence, Snapshot};
+use cretoai_types::{CheckpointCertificate, Hash, Sequence, Snapshot, encode};
 use std::{
     io,
     path::PathBuf,
     sync::{
-        Arc, Mutex,
+        Arc, Mutex, OnceLock,
         atomic::{AtomicU64, Ordering},
     },
     time::{Duration, Instant},
@@ -88,6 +89,8 @@ struct Frozen {
     lineage: Lineage,
     snapshot: Option<Snapshot>,
     info: ArchiveInfo,
+    /// The encoded tail, if the archive lacks records that were final when it was asked for.
+    tail: OnceLock<Bytes>,
     /// The last record that the reader got.
     read: AtomicU64,
 }
@@ -124,6 +127,7 @@ pub struct Archive {
     opened: Mutex<Option<Opened>>,
     answers: Arc<Semaphore>,
     archiver: Arc<Archiver>,
+    tail_file: TailFile,
 }
 
 impl Archive {
@@ -146,7 +150,34 @@ impl Archive {
         }
         let answers = Arc::new(Semaphore::new(ANSWERS));
         let archiver = Arc::new(Archiver::new(Arc::clone(&storage), Arc::clone(&metrics)));
-        Self { storage, metrics, folder, reserve, opened: Mutex::default(), answers, archiver }
+        let (opened, tail_file) = (Mutex::default(), TailFile::open(Arc::clone(&storage)));
+        Self { storage, metrics, folder, reserve, opened, answers, archiver, tail_file }
+    }
+
+    /// The tail of an ancestor, which does not depend on an open archive.
+    pub const fn tail_file(&self) -> &TailFile {
+        &self.tail_file
+    }
+
+    /// Adds the tail to the open archive, if that ends before the sequence `wanted`. Blocks.
+    ///
+    /// # Errors
+    /// When the store cannot be read.
+    pub fn add_tail(&self, wanted: u64) -> anyhow::Result<()> {
+        if let Some(frozen) = self.frozen().filter(|frozen| frozen.info.end < wanted)
+            && let Some(chain) = frozen.lineage.0.last()
+        {
+            let end = Sequence(frozen.info.end);
+            let tail = tail::read(&frozen.storage, &chain.genesis.genesis, end)?;
+            tracing::warn!(%end, executed = %tail.executed, "no checkpoint covers the last records");
+            frozen.tail.get_or_init(|| encode(&tail).into());
+        }
+        Ok(())
+    }
+
+    /// The encoded tail, if the archive is open. It is empty if the archive has none.
+    pub fn tail(&self) -> Option<Bytes> {
+        Some(self.frozen()?.tail.get().cloned().unwrap_or_default())
     }
 
     /// Continuous archiving, which does not depend on an open archive.
@@ -183,8 +214,8 @@ impl Archive {
             end: up_to.0,
             requires_archived: self.storage.requires_archived(),
         };
-        let read = AtomicU64::new(0);
-        let frozen = Frozen { storage, copy, _hold: hold, lineage, snapshot, info, read };
+        let (read, tail) = (AtomicU64::new(0), OnceLock::new());
+        let frozen = Frozen { storage, copy, _hold: hold, lineage, snapshot, info, tail, read };
         tracing::info!(%reader, %up_to, "the archive is open");
         *lock(&self.opened) =
             Some(Opened { reader, frozen: Arc::new(frozen), used: Instant::now(), least });

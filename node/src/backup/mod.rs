@@ -4,3 +4,4 @@ pub mod export;
 pub mod import;
 pub mod increment;
 mod response;
+pub mod tail;

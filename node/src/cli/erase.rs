@@ -48,6 +48,14 @@ pub struct OnChain<A: Args> {
     gateways: Vec<String>,
 }
 
+impl<A: Args> OnChain<A> {
+    /// Returns the chain for a command that needs only its validators.
+    pub(super) fn of_validators(arguments: A, chain: ChainArguments) -> Self {
+        let (readers, gateways, archiver) = (Vec::new(), Vec::new(), None);
+        Self { arguments, chain, readers, no_reader: false, no_bucket: false, archiver, gateways }
+    }
+}
+
 fn endpoints(addresses: &[String]) -> Vec<Endpoint> {
     addresses.iter().map(|it| Endpoint { name: it.clone(), address: it.clone() }).collect()
 }

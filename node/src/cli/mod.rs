@@ -9,6 +9,7 @@ pub mod init;
 mod members;
 mod probe;
 pub mod protocol;
+mod resubmit;
 
 use crate::{
     config::{Config, reload::ConfigFile},
@@ -80,6 +81,11 @@ pub enum Command {
         #[command(subcommand)]
         command: erase::EraseCommand,
     },
+    /// After a restore, write the events that the old chain had after its last checkpoint. It can
+    /// be repeated.
+    #[command(after_help = "Examples:
+  cretoai-node resubmit --dir chain")]
+    Resubmit(resubmit::Resubmit),
     /// Exit 0 if the node on this machine is alive.
     Health(ProbeArguments),
     /// Exit 0 if the node on this machine is a caught-up validator with a quorum. Otherwise say
@@ -257,6 +263,7 @@ pub fn main() -> anyhow::Result<()> {
         }
         Command::Protocol(arguments) => protocol::run(&arguments),
         Command::Members(arguments) => members::run(&arguments),
+        Command::Resubmit(arguments) => resubmit::run(arguments),
         Command::Erase { command } => erase::run(&command),
         Command::Health(arguments) => probe(arguments.address, "/health"),
         Command::Ready(arguments) => probe(arguments.address, "/ready"),

@@ -16,7 +16,7 @@ use axum::{
 use cretoai_control::archive::{
     ARCHIVE_PATH, ARCHIVER_LINEAGE_PATH, ARCHIVER_PATH, ARCHIVER_SNAPSHOT_PATH, ArchiveInfo,
     BLOCKS_PATH, CUTOFF_PATH, INCREMENT_PATH, INFO_PATH, LINEAGE_PATH, LOSS_PATH, OpenArchive,
-    RECORDS_PATH, Read, SNAPSHOT_PATH, WATERMARK_PATH,
+    RECORDS_PATH, Read, SNAPSHOT_PATH, TAIL_PATH, WATERMARK_PATH,
 };
 use cretoai_control::archiver::{
     CUTOFF_TOPIC, Cutoff, LOSS_TOPIC, Loss, PruningStatus, SetWatermark,
@@ -25,12 +25,15 @@ use cretoai_store::Watermark;
 use cretoai_types::{Epoch, Genesis, Hash, Sequence, encode};
 use futures::stream;
 use std::{collections::HashMap, sync::Arc, time::Duration};
+use tokio::time::Instant;
 
 /// How often it is looked whether an open archive is still read and has room.
 const LOOK: Duration = Duration::from_secs(10);
 /// The longest wait for a checkpoint. A chain that pauses signs one after a second, a busy one every
 /// 64 records. The caller gives up after 60 s of silence.
 const CHECKPOINT_LIMIT: Duration = Duration::from_secs(45);
+/// The same for a node that is not ready and executes nothing, as after the loss of the quorum.
+const STALLED_LIMIT: Duration = Duration::from_secs(5);
 /// The longest wait of an increment for the checkpoint that it requests.
 const INCREMENT_WAIT: Duration = Duration::from_secs(1);
 
@@ -42,6 +45,7 @@ pub(super) fn routes() -> Router<Arc<ServerState>> {
         .route(BLOCKS_PATH, get(blocks))
         .route(INFO_PATH, get(info))
         .route(SNAPSHOT_PATH, get(snapshot))
+        .route(TAIL_PATH, get(tail))
         .route(ARCHIVER_PATH, put(admit_archiver).delete(dismiss_archiver))
         .route(ARCHIVER_LINEAGE_PATH, get(live_lineage))
         .route(ARCHIVER_SNAPSHOT_PATH, get(live_snapshot))
@@ -88,12 +92,13 @@ async fn open(
 ) -> Result<StatusCode, ApiError> {
     let reader = reader(bytes)?;
     server.chain_id().ok_or_else(no_chain)?;
-    checkpointed(&server).await;
+    let wanted = checkpointed(&server).await;
     let opening = Arc::clone(&server);
     let opened = tokio::task::spawn_blocking(move || match opening.archive() {
         Some(archive) => {
             archive.archiver().note_backup();
-            archive.open(reader).map_err(|error| error.to_string())
+            archive.open(reader).map_err(|error| error.to_string())?;
+            archive.add_tail(wanted).map_err(|error| format!("reading the tail: {error}"))
         }
         None => Err("this node has no database to copy".to_owned()),
     });
@@ -119,17 +124,25 @@ async fn open(
 }
 
 /// Waits until a checkpoint covers every record that this node has executed by now. An archive ends
-/// at a checkpoint, and a backup is to have what was final when it was asked for.
-async fn checkpointed(server: &ServerState) {
-    let asked = server.status().sequence;
-    let covered = async {
-        while server.status().stable < asked {
-            tokio::time::sleep(Duration::from_millis(50)).await;
+/// at a checkpoint, and a backup is to have what was final when it was asked for. Returns the
+/// sequence of that record, also if no checkpoint comes.
+async fn checkpointed(server: &ServerState) -> u64 {
+    let (asked, started) = (server.status().sequence, Instant::now());
+    loop {
+        let status = server.status();
+        let is_stalled = !status.ready && !status.storage_low && status.sequence == asked;
+        let limit = if is_stalled { STALLED_LIMIT } else { CHECKPOINT_LIMIT };
+        if status.stable >= asked {
+            return asked;
+        } else if started.elapsed() >= limit {
+            return status.sequence;
         }
-    };
-    if tokio::time::timeout(CHECKPOINT_LIMIT, covered).await.is_err() {
-        tracing::warn!(asked, "the archive ends before this sequence: no checkpoint covers it yet");
+        tokio::time::sleep(Duration::from_millis(50)).await;
     }
+}
+
+async fn tail(State(server): State<Arc<ServerState>>) -> Result<Bytes, ApiError> {
+    server.archive().and_then(Archive::tail).ok_or_else(closed)
 }
 
 async fn progress(State(server): State<Arc<ServerState>>) -> Result<Json<Read>, ApiError> {

@@ -2,7 +2,7 @@
 //! key, and the archive for its reader. See `cretoai_control::api` and `cretoai_control::archive`.
 
 use super::{
-    ApiError, ServerState, admin_events, archive, body::body, erasures, restore,
+    ApiError, ServerState, admin_events, archive, body::body, erasures, restore, resubmit,
     server_state::GenesisOfferError,
 };
 use crate::{
@@ -31,8 +31,8 @@ use cretoai_control::{
     archive::{
         ARCHIVE_PATH, ARCHIVER_LINEAGE_PATH, ARCHIVER_SNAPSHOT_PATH, BLOCKS_PATH, CUTOFF_PATH,
         INCREMENT_PATH, INFO_PATH, LINEAGE_PATH, LOSS_PATH, RECORDS_PATH, RESTORE_BLOCKS_PATH,
-        RESTORE_LINEAGE_PATH, RESTORE_PLAN_PATH, RESTORE_RECORDS_PATH, SNAPSHOT_PATH,
-        WATERMARK_PATH,
+        RESTORE_LINEAGE_PATH, RESTORE_PLAN_PATH, RESTORE_RECORDS_PATH, RESTORE_TAIL_PATH,
+        SNAPSHOT_PATH, TAIL_PATH, WATERMARK_PATH,
     },
     keys::SecretKey,
     report::NodeReport,
@@ -53,8 +53,9 @@ const PATHS: &str = "POST /v1/attest, POST /v1/datagrams, GET and PUT /v1/genesi
     GET /v1/archiver/snapshot, GET /v1/archiver/increment, PUT /v1/archiver/watermark, \
     POST /v1/archiver/cutoff, POST /v1/archiver/loss, POST /v1/admin-events, \
     GET and POST /v1/erasures, PUT /v1/rejoin, GET and PUT /v1/restore, \
-    PUT /v1/restore/lineage, PUT /v1/restore/plan, PUT /v1/restore/records and \
-    PUT /v1/restore/blocks";
+    PUT /v1/restore/lineage, PUT /v1/restore/plan, PUT /v1/restore/records, \
+    PUT /v1/restore/blocks, GET /v1/archive/tail, PUT /v1/restore/tail, POST /v1/tail/plan and \
+    POST /v1/tail/resubmit";
 /// A projected token has about 1 KiB.
 const MAX_TOKEN: u64 = 64 * 1024;
 
@@ -101,7 +102,12 @@ impl Role {
             Self::Reader => {
                 matches!(
                     path,
-                    LINEAGE_PATH | RECORDS_PATH | BLOCKS_PATH | INFO_PATH | SNAPSHOT_PATH
+                    LINEAGE_PATH
+                        | RECORDS_PATH
+                        | BLOCKS_PATH
+                        | INFO_PATH
+                        | SNAPSHOT_PATH
+                        | TAIL_PATH
                 ) || (path == ARCHIVE_PATH && method == Method::DELETE)
             }
             Self::Archiver => {
@@ -121,6 +127,7 @@ impl Role {
                     | RESTORE_PLAN_PATH
                     | RESTORE_RECORDS_PATH
                     | RESTORE_BLOCKS_PATH
+                    | RESTORE_TAIL_PATH
             ),
         }
     }
@@ -158,6 +165,7 @@ pub fn router(server: Arc<ServerState>) -> Router {
         .route(cretoai_erasure::PATH, get(erasures::list).post(erasures::submit))
         .merge(archive::routes())
         .merge(restore::routes())
+        .merge(resubmit::routes())
         .layer(DefaultBodyLimit::max(MAX_BODY))
         .fallback(async || ApiError::no_such_path(PATHS))
         .method_not_allowed_fallback(async || ApiError::wrong_method(PATHS))

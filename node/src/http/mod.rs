@@ -15,6 +15,7 @@ mod erasures;
 mod permits;
 pub mod probes;
 mod restore;
+mod resubmit;
 mod serve;
 pub mod server_state;
 

@@ -265,7 +265,10 @@ impl ServerState {
         let gateway = self.gateway().map(|key| key.to_string());
         let config = lock(&self.config).map(|hash| hash.to_string());
         if let Some(ledger) = self.ledger() {
-            let report = ledger.report();
+            let mut report = ledger.report();
+            if let Some((storage, archive)) = report.storage.as_mut().zip(self.archive()) {
+                storage.pending_tail = archive.tail_file().pending();
+            }
             return NodeReport {
                 status: NodeStatus { gateway, config, ..report.status },
                 ..report

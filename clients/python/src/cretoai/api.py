@@ -566,6 +566,22 @@ class PeerStatus(TypedDict):
     """
 
 
+class PendingTail(TypedDict):
+    """
+    The final records that the restored chain had after its last checkpoint. Their events are not in
+    the ledger until `cretoai-node resubmit` or `kubectl creto resubmit` has run.
+    """
+
+    first: int
+    """
+    The first sequence, in the old chain.
+    """
+    last: int
+    """
+    The last sequence, in the old chain.
+    """
+
+
 class Problem(TypedDict):
     """
     Every response that is not a success, on every port: a problem document (RFC 9457).
@@ -719,6 +735,7 @@ class StorageStatus(TypedDict):
     """
     The lasting growth. Absent while it is unknown.
     """
+    pendingTail: NotRequired[PendingTail | None]
     usedBytes: int
     """
     The bytes that the store and its indexes take.

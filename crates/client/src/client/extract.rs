@@ -15,6 +15,7 @@ pub struct ExtractDownload {
     cursor: Option<String>,
     is_complete: bool,
     close_error: Option<Error>,
+    has_unproved_records: bool,
 }
 
 /// Parses a cursor into its sequence, its frame and the last sequence of the extract.
@@ -29,6 +30,13 @@ impl ExtractDownload {
     #[must_use]
     pub const fn close_error(&self) -> Option<&Error> {
         self.close_error.as_ref()
+    }
+
+    /// Returns whether the extract ends before final records, because their chain lacks the quorum
+    /// to prove them. That is known once the header has arrived.
+    #[must_use]
+    pub const fn has_unproved_records(&self) -> bool {
+        self.has_unproved_records
     }
 
     /// Returns how many records the remaining pages have, once the header has arrived.
@@ -73,6 +81,10 @@ impl ExtractDownload {
             let reason = "the pages of its extract do not advance".to_owned();
             return Err(Error::Broken { server: response.server.to_string(), reason, begun: true });
         }
+        if self.cursor.is_none() {
+            let codes = response.header("x-creto-warning-codes").unwrap_or_default();
+            self.has_unproved_records = codes.split(',').any(|code| code == "unproved_records");
+        }
         let bytes = response.octets()?;
         (self.is_complete, self.cursor) = (next.is_none(), next);
         Ok(Some(bytes))
@@ -104,7 +116,15 @@ impl Client {
             }
         }
         let (client, topic) = (self.clone(), topic.to_owned());
-        Ok(ExtractDownload { client, topic, query, cursor: None, is_complete: false, close_error })
+        Ok(ExtractDownload {
+            client,
+            topic,
+            query,
+            cursor: None,
+            is_complete: false,
+            close_error,
+            has_unproved_records: false,
+        })
     }
 
     /// Writes all pages of [`Self::start_extract`], unverified. If the server cannot close the

@@ -1,8 +1,7 @@
 //! `db import`: submits the executed payloads of an export to another chain.
 //!
 //! Each payload executes once and in order: the next is sent only after the previous one has
-//! executed. Its idempotency key is synced to a journal before it is sent, so that a later run
-//! repeats the same submission instead of making a second one.
+//! executed. A [`Journal`] lets a later run continue.
 
 use super::{Progress, export::Line, print};
 use anyhow::{Context, bail, ensure};
@@ -13,17 +12,13 @@ use cretoai_client::{
 };
 use cretoai_control::api::decode_base64;
 use cretoai_erasure::TOPIC;
+use cretoai_import::journal::{Journal, Origin, VALIDITY};
 use cretoai_types::{Hash, Payload, Topic};
-use serde::{Deserialize, Serialize};
 use std::{
-    fs::{File, OpenOptions},
-    io::{BufRead, BufReader, Write},
+    fs::File,
+    io::{BufRead, BufReader},
     path::{Path, PathBuf},
-    time::Duration,
 };
-
-/// How long a submission is valid, and how long its outcome is awaited.
-const VALIDITY: Duration = Duration::from_secs(30);
 
 /// Arguments of `db import`.
 #[derive(Debug, Args)]
@@ -42,31 +37,19 @@ pub(super) struct ImportArguments {
     journal: Option<PathBuf>,
 }
 
-/// Where a payload was in the old chain.
-#[derive(Clone, PartialEq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct Origin {
-    id: String,
-    sequence: u64,
-    index: u32,
-    time_ms: u64,
-}
-
-/// A line of the journal. Every line but the last is known to have executed.
-#[derive(Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct Entry {
-    old: Origin,
-    id: String,
-    idempotency_key: String,
-    valid_until: u64,
-}
-
 pub(super) fn run(arguments: &ImportArguments) -> anyhow::Result<()> {
     let file = &arguments.file;
     // A first pass finds a bad line before anything is submitted.
     let mut total = 0;
-    let hidden = for_each_payload(file, |_, _| {
+    let hidden = for_each_payload(file, |old, payload| {
+        ensure!(
+            !cretoai_entry::is_reserved(&payload.data),
+            "record {} of {} has an event of the intake, and `db import` takes only raw payloads; \
+             nothing was written. Back the old chain up with `cretoai-backup create`, which needs \
+             no quorum, restore it, and run `cretoai-node resubmit`",
+            old.sequence,
+            file.display()
+        );
         total += 1;
         Ok(())
     })?;
@@ -81,37 +64,21 @@ pub(super) fn run(arguments: &ImportArguments) -> anyhow::Result<()> {
     let chain_id: Hash = chain_id.context("the server has no chain yet")?;
 
     let path = arguments.journal.clone().unwrap_or_else(|| file.with_added_extension("imported"));
-    let mut journal =
-        Journal::open(&path).with_context(|| format!("opening {}", path.display()))?;
+    let mut journal = Journal::open(&path, chain_id)?;
     let (mut done, mut progress) = (0, Progress::new("imported"));
-    for_each_payload(file, |old, mut payload| {
-        done += 1;
-        progress.tell(done, total, "payloads");
-        if let Some(entry) = journal.next()? {
-            payload.valid_until_ms = entry.valid_until;
-            hex::decode_to_slice(&entry.idempotency_key, &mut payload.key)?;
-            ensure!(
-                entry.old == old && entry.id == payload.id(chain_id).to_string(),
-                "{} belongs to another export or another chain; name a new file with --journal",
-                path.display()
-            );
-            if !journal.is_at_end()? {
-                return Ok(());
-            }
-            match runtime.block_on(submit(&client, &payload)) {
-                Err(error) if can_never_execute(&error, &payload) => journal.remove_last()?,
-                submitted => return submitted,
+    let submit_all = async |payloads: &[Payload]| {
+        for (executed, payload) in payloads.iter().enumerate() {
+            match submit(&client, payload).await {
+                Err(error) if can_never_execute(&error, payload) => return Ok(executed),
+                submitted => submitted?,
             }
         }
-        let naming = Naming::valid_for(VALIDITY);
-        (payload.key, payload.valid_until_ms) = (naming.key, naming.valid_until_ms);
-        journal.append(&Entry {
-            old,
-            id: payload.id(chain_id).to_string(),
-            idempotency_key: hex::encode(payload.key),
-            valid_until: payload.valid_until_ms,
-        })?;
-        runtime.block_on(submit(&client, &payload))
+        Ok(payloads.len())
+    };
+    for_each_payload(file, |old, payload| {
+        done += 1;
+        progress.tell(done, total, "payloads");
+        runtime.block_on(journal.import(vec![(old, payload)], &submit_all)).map(drop)
     })
     .context("the import is incomplete; the same command resumes it")?;
     print(&format!(
@@ -194,55 +161,4 @@ fn for_each_payload(
         }
     }
     Ok(hidden)
-}
-
-/// The journal: read from its start, then appended to.
-struct Journal {
-    reader: BufReader<File>,
-    /// The offsets of the last entry that was read, and of its end.
-    last: u64,
-    end: u64,
-}
-
-impl Journal {
-    fn open(path: &Path) -> anyhow::Result<Self> {
-        let file = OpenOptions::new().read(true).append(true).create(true).open(path)?;
-        file.try_lock().context("another import is using it")?;
-        let directory = std::path::absolute(path)?.with_file_name(".");
-        File::open(directory)?.sync_all()?;
-        Ok(Self { reader: BufReader::new(file), last: 0, end: 0 })
-    }
-
-    /// The next entry of an earlier run.
-    fn next(&mut self) -> anyhow::Result<Option<Entry>> {
-        let mut line = String::new();
-        self.reader.read_line(&mut line).context("reading the journal")?;
-        if line.is_empty() {
-            return Ok(None);
-        }
-        self.last = self.end;
-        // The payload of a torn entry was never sent.
-        if !line.ends_with('\n') {
-            ensure!(r#"{"old":"#.bytes().zip(line.bytes()).all(|(a, b)| a == b), "not a journal");
-            return self.remove_last().map(|()| None);
-        }
-        self.end += line.len() as u64;
-        Ok(Some(serde_json::from_str(&line).context("the journal has a line that is no entry")?))
-    }
-
-    fn is_at_end(&mut self) -> anyhow::Result<bool> {
-        Ok(self.reader.fill_buf()?.is_empty())
-    }
-
-    fn remove_last(&mut self) -> anyhow::Result<()> {
-        self.reader.get_ref().set_len(self.last).context("truncating the journal")
-    }
-
-    fn append(&mut self, entry: &Entry) -> anyhow::Result<()> {
-        let file = self.reader.get_mut();
-        let line = serde_json::to_string(entry)? + "\n";
-        file.write_all(line.as_bytes())
-            .and_then(|()| file.sync_data())
-            .context("writing the journal")
-    }
 }

@@ -46,8 +46,8 @@ pub struct DbArguments {
 enum DbCommand {
     #[command(flatten)]
     Store(StoreCommand),
-    /// Submit the executed payloads of an export to another, running chain, in their order. They
-    /// get new IDs and times there.
+    /// Submit the raw payloads of an export to another, running chain, in their order. They get
+    /// new IDs and times there. An export with events of the intake is refused.
     Import(import::ImportArguments),
 }
 

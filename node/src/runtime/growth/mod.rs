@@ -83,6 +83,7 @@ impl Meter {
             days_until_full,
             conversion: *conversion,
             search_paused: false,
+            pending_tail: None,
         })
     }
 }

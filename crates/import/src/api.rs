@@ -1,0 +1,64 @@
+//! The requests of a resubmission at a node's control port. All bodies have the canonical encoding.
+//!
+//! An entry names its sender, so the control key alone must not be able to write one. A node takes
+//! only the payloads of its own [`Plan`](crate::plan::Plan), and only with the admins' signatures.
+
+use borsh::{BorshDeserialize, BorshSerialize};
+use cretoai_types::{AdminSignatures, Hash, Payload, TaggedHasher, signing_message};
+
+/// A POST computes the plan for the node's tail, and returns an `Option<Plan>`. A node deletes a
+/// tail that the ledger shows to be resubmitted.
+pub const PLAN_PATH: &str = "/v1/tail/plan";
+/// A POST takes a [`Request`], and returns the number of its leading payloads that have executed as
+/// a `u64`. The others have expired. The status is 503 while that is undecided.
+pub const RESUBMIT_PATH: &str = "/v1/tail/resubmit";
+
+/// The records whose resubmission the admins authorize.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
+pub struct Records {
+    /// The old chain.
+    pub chain_id: Hash,
+    /// The first sequence.
+    pub first: u64,
+    /// The last sequence.
+    pub last: u64,
+}
+
+impl Records {
+    /// Returns the bytes that the admins of the chain `target` sign.
+    #[must_use]
+    pub fn message(&self, target: Hash) -> Vec<u8> {
+        signing_message(TaggedHasher::new("creto resubmit v1").with(&target).with(self).finish())
+    }
+}
+
+impl std::fmt::Display for Records {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "records {} to {} of chain {}", self.first, self.last, self.chain_id)
+    }
+}
+
+/// One step of a resubmission.
+#[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
+pub enum Step {
+    /// Records the start in the ledger.
+    Start,
+    /// Submits consecutive payloads of the plan.
+    Submit {
+        /// The position of the first one in the plan.
+        offset: u64,
+        /// The payloads, with their new keys, validities and parts.
+        payloads: Vec<Payload>,
+    },
+    /// Records the end in the ledger.
+    Finish,
+}
+
+/// A step with its authority.
+#[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
+pub struct Request {
+    /// The admins' signatures of [`Records::message`].
+    pub signatures: AdminSignatures,
+    /// The step.
+    pub step: Step,
+}

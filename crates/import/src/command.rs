@@ -1,0 +1,215 @@
+//! `resubmit`: writes the events of a restored chain's tail into the new chain.
+//!
+//! No single node is believed. The plan, which includes orders for the admin to sign, and the
+//! result of each batch count only once a weak quorum of the validators has given them.
+
+use crate::{
+    api::{PLAN_PATH, RESUBMIT_PATH, Request, Step},
+    journal::{Journal, Origin, VALIDITY},
+    plan::{Plan, parts_of, with_parts},
+};
+use anyhow::{Context, Result, anyhow, ensure};
+use clap::Args;
+use cretoai_client::Server;
+use cretoai_control::{
+    archive::{ArchiveClient, MAX_TAIL},
+    clock::unix_ms,
+    keys::MlDsa87,
+};
+use cretoai_erasure::{Order, SignedOrder};
+use cretoai_erasure_cli::{AdminKey, ControlPorts, Deployment};
+use cretoai_types::{AdminSignatures, Hash, Payload, decode, encode};
+use std::{
+    collections::BTreeMap,
+    fmt::Display,
+    io::Write,
+    path::{Path, PathBuf},
+    time::Duration,
+};
+use tokio::time::{Instant, sleep};
+
+/// The most payloads in a batch.
+const BATCH_PAYLOADS: usize = 256;
+/// The most bytes of payloads in a batch. The control port takes bodies of 1 MiB.
+const BATCH_BYTES: usize = 512 << 10;
+/// A plan also has the payloads' old positions, and the parts from before the checkpoint.
+const MAX_PLAN: usize = 8 * MAX_TAIL;
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(120);
+const RETRY_INTERVAL: Duration = Duration::from_millis(250);
+/// How long to wait for a node that has not executed the end of the resubmission yet.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The arguments of `resubmit`.
+#[derive(Debug, Args)]
+pub struct ResubmitArguments {
+    /// The file that maps each old ID, position and time to the new ID. An interrupted run resumes
+    /// from it [default: tail-CHAIN-SEQUENCE.imported].
+    #[arg(long, value_name = "FILE")]
+    journal: Option<PathBuf>,
+    /// Start again although the journal of an interrupted run is lost. The events of that run are
+    /// then stored twice.
+    #[arg(long)]
+    restart: bool,
+    /// First give the nodes this file from `cretoai-backup export-tail`. The default is the tail
+    /// that the restore gave them.
+    #[arg(long, value_name = "FILE")]
+    tail: Option<PathBuf>,
+}
+
+fn print(text: impl Display) -> Result<()> {
+    Ok(writeln!(std::io::stdout(), "{text}")?)
+}
+
+/// Runs `resubmit`.
+///
+/// # Errors
+/// The message says what to do. The same command resumes an interrupted run.
+pub async fn resubmit(deployment: &impl Deployment, arguments: &ResubmitArguments) -> Result<()> {
+    let ports = ControlPorts::connect(deployment).await?;
+    if let Some(file) = &arguments.tail {
+        send_tail(deployment, &ports, file).await?;
+    }
+    let Some(plan) = agreed_plan(&ports).await? else {
+        return print("the nodes have no tail that waits to be resubmitted");
+    };
+    let (chain_id, records, key) = (ports.chain_id, plan.records, deployment.admin_key().await?);
+    let signatures = sign(&ports, &key, &records.message(chain_id)).await?;
+    let request = |step| encode(&Request { signatures: signatures.clone(), step });
+    let default = format!("tail-{:.16}-{}.imported", chain_id.to_string(), records.first);
+    let path = arguments.journal.clone().unwrap_or_else(|| default.into());
+    ensure!(
+        !plan.is_started || arguments.restart || path.try_exists()?,
+        "an earlier run may have resubmitted a part of {records}, and {} does not exist; name its \
+         journal with --journal, or accept duplicates with --restart",
+        path.display()
+    );
+    let mut journal = Journal::open(&path, chain_id)?;
+    let run = async {
+        for order in &plan.orders {
+            let order = Order { time_ms: unix_ms(), ..order.clone() };
+            let signatures = sign(&ports, &key, &order.message(chain_id)).await?;
+            print(format_args!("repeating the erasure order: {order}"))?;
+            let body = SignedOrder { chain_id, order, signatures }.encode();
+            agreed(&ports, cretoai_erasure::PATH, &body, ports.confirmations).await?;
+        }
+        agreed(&ports, RESUBMIT_PATH, &request(Step::Start), 1).await?;
+        let mut ids = Vec::new();
+        while ids.len() < plan.payloads.len() {
+            let offset = ids.len() as u64;
+            let submit = async |payloads: &[Payload]| {
+                let body = request(Step::Submit { offset, payloads: payloads.to_vec() });
+                let executed = agreed(&ports, RESUBMIT_PATH, &body, ports.confirmations).await?;
+                Ok(usize::try_from(decode::<u64>(&executed)?)?)
+            };
+            ids.extend(journal.import(next_batch(&plan, &ids), submit).await?);
+        }
+        for (Origin { id, sequence, index, .. }, why) in &plan.skipped {
+            print(format_args!("skipped {id} at {sequence}-{index}: {why}"))?;
+        }
+        agreed(&ports, RESUBMIT_PATH, &request(Step::Finish), 1).await
+    };
+    run.await.context("the resubmission is incomplete; the same command resumes it")?;
+    let deadline = Instant::now() + CATCH_UP_TIMEOUT;
+    while !plans(&ports).await.0.is_empty() {
+        ensure!(Instant::now() < deadline, "a node has not seen the end yet; run this again");
+        sleep(RETRY_INTERVAL).await;
+    }
+    print(format_args!(
+        "resubmitted {} payloads of {records}, and skipped {}; {} maps the old IDs to the new",
+        plan.payloads.len(),
+        plan.skipped.len(),
+        path.display()
+    ))
+}
+
+async fn send_tail(deployment: &impl Deployment, ports: &ControlPorts, file: &Path) -> Result<()> {
+    let tail = std::fs::read(file).with_context(|| format!("reading {}", file.display()))?;
+    let (_, control) = deployment.credentials().await?;
+    for (address, fingerprint, _) in &ports.validators {
+        let node = ArchiveClient::new(control.clone(), *address, *fingerprint);
+        ensure!(node.put_tail(tail.clone().into()).await?, "upgrade {address} to 0.7 or later");
+    }
+    Ok(())
+}
+
+async fn sign(ports: &ControlPorts, key: &AdminKey, message: &[u8]) -> Result<AdminSignatures> {
+    let own = (0..).zip(&ports.admins.keys).find(|(_, admin)| *admin == key.public_key());
+    let (position, _) = own.context("the key is not an admin key of the restored chain")?;
+    let signatures = vec![(position, key.sign(message).await?)];
+    let verified = ports.admins.verify(message, &signatures, &MlDsa87);
+    verified.context("a tail must be resubmitted before other owners join the chain")?;
+    Ok(signatures)
+}
+
+/// Returns the payloads that follow those with the new `ids`. An entry with parts starts a batch,
+/// because it must name their new IDs, and must not execute without them.
+fn next_batch(plan: &Plan, ids: &[Hash]) -> Vec<(Origin, Payload)> {
+    let (mut batch, mut bytes) = (Vec::new(), 0);
+    for (old, payload) in plan.payloads.iter().skip(ids.len()).take(BATCH_PAYLOADS) {
+        let parts = parts_of(payload).len();
+        bytes += payload.encoded_len();
+        if !batch.is_empty() && (parts > 0 || bytes > BATCH_BYTES) {
+            break;
+        }
+        let data = with_parts(payload, &ids[ids.len().saturating_sub(parts)..]);
+        batch.push((old.clone(), Payload { data, topic: payload.topic.clone(), ..*payload }));
+    }
+    batch
+}
+
+async fn post(node: &Server, path: &str, body: &[u8]) -> Result<Vec<u8>> {
+    Ok(node.post(path, body.to_vec(), MAX_PLAN, REQUEST_TIMEOUT).await?.success()?.body.into())
+}
+
+/// Sends a request to the validators in turn, until `needed` of them give the same response.
+async fn agreed(ports: &ControlPorts, path: &str, body: &[u8], needed: usize) -> Result<Vec<u8>> {
+    let deadline = Instant::now() + VALIDITY;
+    loop {
+        let mut counts = BTreeMap::<Vec<u8>, usize>::new();
+        let mut failure = anyhow!("fewer than {needed} validators give the same response");
+        for (.., node) in &ports.validators {
+            match post(node, path, body).await {
+                Ok(response) if counts.get(&response).unwrap_or(&0) + 1 >= needed => {
+                    return Ok(response);
+                }
+                Ok(response) => *counts.entry(response).or_default() += 1,
+                Err(error) => failure = error,
+            }
+        }
+        ensure!(Instant::now() < deadline, failure);
+        sleep(RETRY_INTERVAL).await;
+    }
+}
+
+/// Returns the distinct plans, each with the number of validators that have it, and the errors.
+async fn plans(ports: &ControlPorts) -> (Vec<(Plan, usize)>, Vec<anyhow::Error>) {
+    let (mut plans, mut errors) = (Vec::<(Plan, usize)>::new(), Vec::new());
+    for (.., node) in &ports.validators {
+        match post(node, PLAN_PATH, &[]).await.and_then(|body| Ok(decode(&body)?)) {
+            Ok(Some(plan)) => match plans.iter_mut().find(|(known, _)| *known == plan) {
+                Some((_, count)) => *count += 1,
+                None => plans.push((plan, 1)),
+            },
+            Ok(None) => {}
+            Err(error) => errors.push(error),
+        }
+    }
+    (plans, errors)
+}
+
+/// Returns the plan of a weak quorum, or `None` if no validator has a tail.
+async fn agreed_plan(ports: &ControlPorts) -> Result<Option<Plan>> {
+    let ((plans, mut errors), needed) = (plans(ports).await, ports.confirmations);
+    if plans.is_empty() && errors.is_empty() && ports.validators.len() >= needed {
+        return Ok(None);
+    }
+    let confirmed = plans.into_iter().filter(|(_, count)| *count >= needed).map(|(plan, _)| plan);
+    let newest = confirmed.max_by_key(|plan| (plan.records.first, plan.is_started));
+    newest.map(Some).ok_or_else(|| {
+        let cause = errors.pop().map(|error| format!(" ({error:#})")).unwrap_or_default();
+        anyhow!(
+            "fewer than {needed} validators have the same tail{cause}; run this again once all are \
+             ready, or pass --tail with a file from `cretoai-backup export-tail`"
+        )
+    })
+}

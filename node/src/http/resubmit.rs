@@ -1,0 +1,277 @@
+//! The resubmission of an ancestor's tail at port 9000. See [`cretoai_import::api`].
+//!
+//! Its start and its end are entries of `creto.admin`. The ledger itself therefore tells whether a
+//! tail has been resubmitted, whatever has become of the journal.
+
+use super::{ApiError, ServerState, body::body, client_api};
+use crate::{
+    backup::tail::TailFile,
+    runtime::handle::{Lookup, NodeHandle, Place, Unreadable},
+    sync::lock,
+};
+use axum::{
+    Router,
+    body::Bytes,
+    extract::{DefaultBodyLimit, State, rejection::BytesRejection},
+    http::StatusCode,
+    routing::{post, put},
+};
+use cretoai_archive::{Tail, VerifiedTail};
+use cretoai_control::{
+    admin::ADMIN_TOPIC,
+    archive::{MAX_TAIL, RESTORE_TAIL_PATH},
+    keys::MlDsa87,
+    report::PendingTail,
+};
+use cretoai_entry::{Content, Entry, Metadata, Stored};
+use cretoai_import::{
+    api::{PLAN_PATH, RESUBMIT_PATH, Records, Request, Step},
+    journal::Origin,
+    plan::{Plan, Restored, orders_of},
+};
+use cretoai_types::{Hash, Payload, Sequence, Topic, VALIDITY_WINDOW_MS, decode, encode};
+use serde::{Deserialize, Serialize};
+use std::{fmt::Display, sync::Arc, time::Duration};
+
+/// The sender of the entries that record a resubmission.
+const SENDER: &str = "creto.resubmit";
+/// How long a request waits for its payloads.
+const OUTCOME_TIMEOUT: Duration = Duration::from_secs(5);
+
+#[derive(Clone, Copy, PartialEq, Serialize, Deserialize)]
+enum Action {
+    #[serde(rename = "resubmit.start")]
+    Start,
+    #[serde(rename = "resubmit.finish")]
+    Finish,
+}
+
+/// The event that records a step. `target` is the old chain, and the sequences are its own.
+#[derive(Serialize, Deserialize)]
+struct Event {
+    action: Action,
+    target: String,
+    first: u64,
+    last: u64,
+    payloads: usize,
+    skipped: usize,
+}
+
+pub(super) fn routes() -> Router<Arc<ServerState>> {
+    Router::new()
+        .route(RESTORE_TAIL_PATH, put(put_tail).layer(DefaultBodyLimit::max(MAX_TAIL)))
+        .route(PLAN_PATH, post(plan))
+        .route(RESUBMIT_PATH, post(resubmit))
+}
+
+fn internal(error: impl Display) -> ApiError {
+    ApiError::internal(format!("{error:#}"))
+}
+
+fn bad_tail(why: impl Into<String>) -> ApiError {
+    ApiError::new(StatusCode::BAD_REQUEST, "bad_tail", why.into())
+}
+
+fn no_chain() -> ApiError {
+    ApiError::not_ready("this node runs no chain yet")
+}
+
+fn ledger(server: &ServerState) -> Result<&dyn NodeHandle, ApiError> {
+    server.ledger().map(Arc::as_ref).ok_or_else(no_chain)
+}
+
+/// Runs `work` on a thread that may block.
+async fn blocking<T: Send + 'static>(
+    server: &Arc<ServerState>,
+    work: impl FnOnce(&ServerState, &TailFile) -> Result<T, ApiError> + Send + 'static,
+) -> Result<T, ApiError> {
+    let server = Arc::clone(server);
+    let work = move || work(&server, server.archive().ok_or_else(no_chain)?.tail_file());
+    tokio::task::spawn_blocking(work).await.map_err(internal)?
+}
+
+fn verify<'a>(file: &TailFile, tail: &'a Tail) -> Result<VerifiedTail<'a>, ApiError> {
+    let ancestor = file.ancestor(tail.chain_id).map_err(internal)?;
+    let ancestor = ancestor.ok_or_else(|| {
+        bad_tail(format!("this ledger does not continue chain {}", tail.chain_id))
+    })?;
+    tail.verify(&ancestor, &MlDsa87)
+        .ok_or_else(|| bad_tail("no record of the tail verifies from the restored checkpoint"))
+}
+
+async fn put_tail(
+    State(server): State<Arc<ServerState>>,
+    bytes: Result<Bytes, BytesRejection>,
+) -> Result<StatusCode, ApiError> {
+    let bytes = body(bytes)?;
+    blocking(&server, move |_, file| {
+        let tail = decode(&bytes).map_err(|error| bad_tail(format!("it is no tail: {error}")))?;
+        let VerifiedTail { first, last, .. } = verify(file, &tail)?;
+        let mut plan = lock(&file.plan);
+        if file.pending().is_some_and(|pending| pending.first != first) {
+            return Err(bad_tail("the tail of another restore is pending; resubmit that first"));
+        }
+        if file.pending().is_none_or(|pending| pending.last <= last) {
+            *plan = None;
+            file.write(PendingTail { first, last }, &bytes).map_err(internal)?;
+        }
+        Ok(StatusCode::NO_CONTENT)
+    })
+    .await
+}
+
+async fn plan(State(server): State<Arc<ServerState>>) -> Result<Vec<u8>, ApiError> {
+    blocking(&server, |server, file| {
+        let mut plan = lock(&file.plan);
+        *plan = compute_plan(ledger(server)?, file)?;
+        Ok(encode(&*plan))
+    })
+    .await
+}
+
+fn compute_plan(ledger: &dyn NodeHandle, file: &TailFile) -> Result<Option<Arc<Plan>>, ApiError> {
+    let Some(tail) = file.read().map_err(internal)? else { return Ok(None) };
+    let (verified, chain_id) = (verify(file, &tail)?, tail.chain_id);
+    let mut events = recorded_events(ledger, Sequence(verified.first))?;
+    events.retain(|event| event.target == chain_id.to_string());
+    let finished = events.iter().filter(|event| event.action == Action::Finish);
+    let first = finished.map(|event| event.last.saturating_add(1)).fold(verified.first, u64::max);
+    if first > verified.last {
+        return file.remove().map(|()| None).map_err(internal);
+    }
+    // Retention may have deleted the events of an earlier run.
+    let is_started = events.iter().any(|it| it.first == first) || ledger.first().0 > verified.first;
+    let records = Records { chain_id, first, last: verified.last };
+    let orders = orders_of(&verified, chain_id, &tail.validators, &MlDsa87);
+    let plan = Plan::new(&verified, records, orders, &*ledger.masks()?, |id| restored(ledger, id))?;
+    Ok(Some(Arc::new(Plan { is_started, ..plan })))
+}
+
+fn restored(ledger: &dyn NodeHandle, id: Hash) -> Result<Restored, Unreadable> {
+    Ok(match ledger.lookup(&id)?.filter(|found| found.execution().is_some()) {
+        Some(Lookup::Final { place: Place { sequence, index, time_ms, .. }, payload }) => {
+            let old = Origin { id: id.to_string(), sequence: sequence.0, index, time_ms };
+            Restored::Present(old, payload)
+        }
+        Some(_) => Restored::Hidden,
+        None => Restored::Absent,
+    })
+}
+
+/// Returns the events of all resubmissions in the records from `from` on.
+fn recorded_events(ledger: &dyn NodeHandle, from: Sequence) -> Result<Vec<Event>, ApiError> {
+    let (topic, mut events) = (Topic::new(ADMIN_TOPIC).map_err(internal)?, Vec::new());
+    let mut from = from.max(ledger.first());
+    while let Some(sequence) = ledger.first_of(&topic, from)? {
+        ledger.executed(sequence, None, &mut |executed| {
+            if executed.payload.topic.as_ref() == Some(&topic)
+                && let Some(Stored::Entry(Entry {
+                    metadata, content: Content::Inline(event), ..
+                })) = cretoai_entry::read(&executed.payload.data)
+                && metadata.sender == SENDER
+            {
+                events.extend(serde_json::from_slice::<Event>(&event));
+            }
+        })?;
+        from = sequence.next();
+    }
+    Ok(events)
+}
+
+/// Returns the plan, if the admins have signed it and it has the payloads of `request`.
+fn authorize(
+    server: &ServerState,
+    file: &TailFile,
+    request: &Request,
+) -> Result<Arc<Plan>, ApiError> {
+    let (ledger, mut cached) = (ledger(server)?, lock(&file.plan));
+    if cached.is_none() {
+        *cached = compute_plan(ledger, file)?;
+    }
+    let absent = || ApiError::new(StatusCode::CONFLICT, "no_tail", "this node has no pending tail");
+    let plan = cached.clone().ok_or_else(absent)?;
+    let (chain_id, validators) = server.chain_id().zip(ledger.validators()).ok_or_else(no_chain)?;
+    let message = plan.records.message(chain_id);
+    let signed = validators.admins.verify(&message, &request.signatures, &MlDsa87);
+    signed.map_err(|why| ApiError::new(StatusCode::FORBIDDEN, "not_signed", why.to_string()))?;
+    match &request.step {
+        Step::Submit { offset, payloads } if !plan.contains(*offset, payloads) => {
+            Err(bad_tail("these payloads are not those of the tail"))
+        }
+        _ => Ok(plan),
+    }
+}
+
+async fn resubmit(
+    State(server): State<Arc<ServerState>>,
+    bytes: Result<Bytes, BytesRejection>,
+) -> Result<Vec<u8>, ApiError> {
+    let request: Request = decode(&body(bytes)?).map_err(|error| bad_tail(error.to_string()))?;
+    let (plan, request) =
+        blocking(&server, |server, file| Ok((authorize(server, file, &request)?, request))).await?;
+    let action = match request.step {
+        Step::Submit { payloads, .. } => {
+            return Ok(encode(&(submit(&server, payloads.into()).await? as u64)));
+        }
+        Step::Start => Action::Start,
+        Step::Finish => Action::Finish,
+    };
+    let Records { chain_id, first, last } = plan.records;
+    let (payloads, skipped) = (plan.payloads.len(), plan.skipped.len());
+    let event = Event { action, target: chain_id.to_string(), first, last, payloads, skipped };
+    let metadata = Metadata {
+        id: format!("{}-0", hex::encode(rand::random::<[u8; 12]>())),
+        sender: SENDER.to_owned(),
+        content_type: "application/json".to_owned(),
+        ..Metadata::default()
+    };
+    let entry = metadata.inline(&serde_json::to_vec(&event).map_err(internal)?);
+    let entry = entry.ok_or_else(|| internal("the event does not fit into a payload"))?;
+    client_api::log(server, ADMIN_TOPIC, entry).await?;
+    Ok(encode(&0_u64))
+}
+
+/// Returns the number of leading `payloads` that have executed, once the others never can.
+async fn submit(server: &Arc<ServerState>, payloads: Arc<[Payload]>) -> Result<usize, ApiError> {
+    let poll = |all: Arc<[Payload]>| blocking(server, move |server, _| progress(server, &all));
+    let (executed, is_final) = poll(Arc::clone(&payloads)).await?;
+    if is_final {
+        return Ok(executed);
+    }
+    // One lane keeps their order, provided that none follows a payload which was refused.
+    let (ledger, rest) = (ledger(server)?, payloads[executed..].iter().cloned());
+    let tickets = Vec::from_iter(rest.map_while(|payload| ledger.submit(payload, None).ok()));
+    // Only a decision shows that a payload has expired.
+    ledger.move_time();
+    let outcomes = futures::future::join_all(tickets.into_iter().map(|ticket| ticket.outcome));
+    drop(tokio::time::timeout(OUTCOME_TIMEOUT, outcomes).await);
+    let (executed, is_final) = poll(payloads).await?;
+    is_final.then_some(executed).ok_or_else(|| {
+        ApiError::not_ready(
+            "the payloads are not final; check the quorum, the disks and the clocks",
+        )
+    })
+}
+
+/// Returns the number of leading `payloads` that have executed, and whether that number is final.
+fn progress(server: &ServerState, payloads: &[Payload]) -> Result<(usize, bool), ApiError> {
+    let (ledger, chain_id) = (ledger(server)?, server.chain_id().ok_or_else(no_chain)?);
+    // The time is read first, so the lookups find whatever executed before it.
+    let chain_time_ms = ledger.chain_time_ms();
+    for (executed, payload) in payloads.iter().enumerate() {
+        let found = ledger.lookup_valid_until(&payload.id(chain_id), payload.valid_until_ms)?;
+        if found.is_some_and(|found| found.execution().is_some()) {
+            continue;
+        }
+        let has_expired = chain_time_ms > payload.valid_until_ms;
+        let earliest_ms = payload.valid_until_ms.saturating_sub(VALIDITY_WINDOW_MS);
+        if let Some(first) = ledger.pruned().filter(|_| has_expired)
+            && ledger.time_of(first)?.is_none_or(|time_ms| time_ms >= earliest_ms)
+        {
+            return Err(ApiError::pruned("payloads", first)
+                .fix("to accept duplicates, pass --restart and a new --journal"));
+        }
+        return Ok((executed, has_expired));
+    }
+    Ok((payloads.len(), true))
+}
