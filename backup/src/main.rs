@@ -3,11 +3,13 @@
 mod commands {
     pub mod archive;
     pub mod bundle;
+    pub mod export_tail;
     pub mod extract;
     pub mod inventory;
     pub mod ledgers;
     pub mod network;
     pub mod orders;
+    pub mod proxy;
     pub mod restore;
     pub mod serve;
     pub mod source;
@@ -33,7 +35,7 @@ use cretoai_backup::{
     rollback::Relatives,
     verify::Reread,
 };
-use cretoai_control::{archive::ArchiveClient, keys::SecretKey};
+use cretoai_control::{archive::ArchiveClient, client::ControlClient, keys::SecretKey};
 use cretoai_serve::{logging, threads};
 use cretoai_types::{EpochPin, Hash};
 use jiff::{SignedDuration, Timestamp};
@@ -149,6 +151,12 @@ enum Command {
         #[arg(long)]
         include_hidden: bool,
     },
+    /// Write the final records after a backup's checkpoint into a file for `resubmit --tail`. The
+    /// file is not encrypted.
+    ExportTail(commands::export_tail::Arguments),
+    /// Serve reads of the bucket on loopback, for `kubectl creto restore`.
+    #[command(hide = true)]
+    Proxy(commands::proxy::Arguments),
     /// Upload a backup from a file to a bucket. With another key than before it gets another id. If
     /// it was encrypted before, it needs a key.
     Import {
@@ -386,10 +394,12 @@ async fn run(command: Command) -> Result<Value> {
             let repository = arguments.place.open()?;
             let key = key(&arguments.reader)?;
             let reader = key.public_key().fingerprint();
-            let node = ArchiveClient::new(key, arguments.node, arguments.node_key);
+            let node = ArchiveClient::new(key.clone(), arguments.node, arguments.node_key);
             commands::network::await_policies(&node).await;
             let opened_at = arguments.opened_at.unwrap_or_else(|| repository.now());
+            let mut executed = 0;
             if arguments.open {
+                executed = ControlClient::new(&key)?.identify(arguments.node).await?.1.sequence;
                 node.open(reader).await?;
             }
             let subject = Subject {
@@ -403,7 +413,7 @@ async fn run(command: Command) -> Result<Value> {
             if let Err(error) = node.close().await {
                 tracing::warn!(%error, "the node's archive stays open for ten minutes");
             }
-            let mut result = json!(created?);
+            let mut result = json!(created?.naming_records_up_to(executed));
             if let Some(list) = client_list()? {
                 repository.put_client_list(&list).await?;
             }
@@ -500,6 +510,8 @@ async fn run(command: Command) -> Result<Value> {
             let bytes = file::export(&repository, &id, &file).await?;
             json!({ "id": id, "file": file, "bytes": bytes, "warning": warning })
         }
+        Command::ExportTail(arguments) => commands::export_tail::run(arguments).await?,
+        Command::Proxy(arguments) => commands::proxy::run(arguments).await?,
         Command::Import { bucket, file } => {
             let (_, manifest) = file::inspect(&file)?;
             let id = file::import(&repository(&bucket, manifest.chain_id)?, &file).await?;

@@ -37,6 +37,8 @@ use tokio_tungstenite::{
 
 /// A value that must never leave the cluster.
 const SECRET: &str = "correct-horse-battery-staple";
+/// The listing of a bucket without backups.
+const LISTING: &str = "<ListBucketResult></ListBucketResult>";
 const PODS: &str = "/api/v1/namespaces/team/pods";
 const CLUSTER: &str = "/apis/cretoai.io/v1alpha1/namespaces/team/cretoclusters/prod";
 
@@ -78,6 +80,7 @@ impl Server {
             "/version" => json!({ "major": "1", "minor": "34" }),
             "/api/v1/pods" => list(vec![json!({
                 "metadata": { "name": "creto-operator-1", "namespace": "creto-system" },
+                "spec": self.parts["operator"],
             })]),
             "/apis/coordination.k8s.io/v1/namespaces/creto-system/leases/creto-operator" => json!({
                 "metadata": { "name": "creto-operator" },
@@ -102,6 +105,11 @@ impl Server {
             "/apis/apps/v1/namespaces/team/deployments/prod-archiver" => {
                 self.parts.get("archiver")?.clone()
             }
+            "/api/v1/namespaces/team/pods/creto-relay-1" => {
+                let state = json!({ "running": {} });
+                json!({ "status": { "containerStatuses": [{ "name": "main", "state": state }] } })
+            }
+            "/api/v1/namespaces/team/serviceaccounts/backups" => self.parts.get("account")?.clone(),
             "/api/v1/namespaces/team/pods/prod-archive-1" => {
                 let state = json!({ "terminated": { "exitCode": self.parts["exitCode"] } });
                 json!({ "status": { "containerStatuses": [{ "name": "main", "state": state }] } })
@@ -165,6 +173,7 @@ impl Server {
     fn of_port(&self, pod: &str, port: u16, request: &str) -> Option<String> {
         match (port, request.split(' ').nth(1)?) {
             (8080, "/v1/status") => Some(self.parts["nodes"].get(number(pod)?)?.to_string()),
+            (3128, _) => Some(LISTING.into()),
             (9090, "/metrics") => Some("cretoai_ready 1\n".into()),
             _ => None,
         }
@@ -195,7 +204,10 @@ async fn forward(
         let asked = socket.next().await.unwrap().unwrap();
         let answer = match server.of_port(&pod, port, asked.to_text().unwrap()) {
             Some(body) => {
-                let head = format!("HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n", body.len());
+                let head = format!(
+                    "HTTP/1.1 200 OK\r\nconnection: close\r\ncontent-length: {}\r\n\r\n",
+                    body.len()
+                );
                 message(0, (head + &body).as_bytes())
             }
             None => message(1, b"connection refused"),
@@ -255,6 +267,9 @@ async fn answer(
         Method::PATCH => Json(server.parts["cluster"].clone()).into_response(),
         Method::POST if body["metadata"]["generateName"] == "prod-archive-" => {
             Json(json!({ "metadata": { "name": "prod-archive-1" } })).into_response()
+        }
+        Method::POST if body["metadata"]["generateName"] == "creto-relay-" => {
+            Json(json!({ "metadata": { "name": "creto-relay-1" } })).into_response()
         }
         Method::POST if !path.ends_with("/eviction") => Json(body).into_response(),
         _ => Json(json!({ "kind": "Status", "status": "Success" })).into_response(),
@@ -754,6 +769,53 @@ async fn restore_checks_the_bucket_and_then_creates_the_namespace_and_the_secret
     let recovery = &new["spec"]["bootstrap"]["recovery"];
     assert_eq!(recovery["destination"]["s3"]["credentialsSecret"], secret["metadata"]["name"]);
     assert_eq!(recovery["id"], "latest");
+}
+
+#[tokio::test]
+async fn bucket_without_local_credentials_is_read_in_a_pod_with_the_destinations_identity() {
+    let world = World::new(None, |parts| {
+        let destination = json!({ "gcs": { "bucket": "chains" }, "serviceAccountName": "backups", "instanceMetadata": true });
+        parts["cluster"]["spec"]["backup"] = json!({ "destination": destination });
+        parts["account"] = json!({ "metadata": { "name": "backups" } });
+        let env = json!([{ "name": "CRETO_NODE_IMAGE", "value": "node:1" }]);
+        parts["operator"] = json!({ "containers": [{ "name": "operator", "env": env }] });
+    })
+    .await;
+    let passphrase = [("CRETO_RECOVERY_PASSPHRASE", "x")];
+    let saved = world.run_with(&["recovery-file", "prod"], &passphrase).await;
+    assert!(saved.status.success(), "{saved:?}");
+    let mut parts = world.server.parts.clone();
+    parts["cluster"] = Value::Null;
+    parts.as_object_mut().unwrap().remove("account");
+    let lost = World::new(None, |own| *own = parts).await;
+    let file = format!("--recovery-file={}/prod.recovery.age", world.folder.path().display());
+    let output = lost.run_with(&["restore", &file], &passphrase).await;
+    // Only the pod can have told that the bucket is empty.
+    assert!(String::from_utf8_lossy(&output.stderr).contains("no verified backup"), "{output:?}");
+    let writes = lost.writes();
+    let [(_, _, account), (_, _, pod), (Method::DELETE, ..)] = writes.as_slice() else {
+        panic!("{writes:?}")
+    };
+    assert_eq!(pod["spec"]["serviceAccountName"], account["metadata"]["name"]);
+    let env = [("CRETO_BACKUP_BUCKET", "gs://chains"), ("CRETO_BACKUP_INSTANCE_METADATA", "true")];
+    let env = env.map(|(name, value)| json!({ "name": name, "value": value }));
+    let container = &pod["spec"]["containers"][0];
+    assert_eq!((&container["image"], &container["env"]), (&json!("node:1"), &json!(env)));
+
+    let list = ["restore", "--list", "--bucket=gs://chains", "--relay-image=node:2"];
+    lost.refused(&[&list[..], &["--dry-run"]].concat()).await;
+    assert_eq!(lost.writes(), []);
+    lost.done(&list).await;
+    assert_eq!(lost.writes()[0].2["spec"]["containers"][0]["image"], "node:2");
+}
+
+#[tokio::test]
+async fn restore_reads_the_credentials_file_that_its_error_asks_for() {
+    let (world, variable) = (whole().await, "GOOGLE_APPLICATION_CREDENTIALS");
+    let list = ["restore", "--list", "--bucket=gs://chains"];
+    assert!(world.refused(&list).await.contains(variable));
+    let output = world.run_with(&list, &[(variable, "absent-login.json")]).await;
+    assert!(String::from_utf8_lossy(&output.stderr).contains("absent-login.json"), "{output:?}");
 }
 
 #[tokio::test]

@@ -127,6 +127,9 @@ impl Archiver {
                     self.repository.put_cutoff(cutoff).await?;
                     info!(sequence = cutoff.sequence, "records expired");
                     (self.state().has_expired_segments, moved) = (true, Some(cutoff.clone()));
+                    if let Err(error) = self.repository.remove_expired_tails(&self.cluster).await {
+                        tracing::warn!(%error, "expired tails stay until the next cutoff");
+                    }
                 }
                 Step::RemoveAncestors => {
                     let inventory = Inventory::open(&self.repository).await?;

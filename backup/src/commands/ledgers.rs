@@ -1,23 +1,29 @@
 //! `cretoai-backup ledgers`.
 
 use crate::repository;
-use anyhow::Result;
+use anyhow::{Context, Result};
 use clap::Args;
 use cretoai_backup::{
     bucket::Bucket,
     environment::Environment,
+    history::LATEST,
     manifest::owner,
     repository::Repository,
-    rollback::{ancestors, archived_end},
+    restore::{Request, run_preflight},
+    rollback::{Family, archived_end},
 };
 use cretoai_types::Hash;
 use serde_json::{Value, json};
-use std::{cmp::Reverse, time::Duration};
+use std::{cmp::Reverse, collections::BTreeSet, time::Duration};
 
 /// The most chains in the result, which has to fit into a termination message and a condition.
 const MAX_LISTED: usize = 12;
 /// A bootstrap waits for the result, so an unreachable bucket is reported early.
 const RETRY: Duration = Duration::from_secs(20);
+/// The preflight of a large ledger must not hold the result up for longer than this.
+const PREFLIGHT_TIMEOUT: Duration = Duration::from_secs(60);
+/// The most characters of its error in the result.
+const MAX_ERROR: usize = 300;
 
 #[derive(Args)]
 pub struct Arguments {
@@ -37,7 +43,7 @@ pub async fn run(Arguments { bucket, cluster, except }: Arguments) -> Result<Val
     let chains = Repository::chains(&*store, &bucket.bucket, &bucket.prefix).await?;
     let mut found = Vec::new();
     for chain in chains.into_iter().filter(|chain| !except.contains(chain)) {
-        let directory = repository(&bucket, chain)?;
+        let directory = repository(&bucket, chain)?.narrowed();
         let backups = directory.backups().await?;
         let readable = || backups.iter().filter_map(|backup| backup.manifest.as_ref().ok());
         let own = || readable().filter(|summary| owner(&summary.cluster) == cluster);
@@ -54,8 +60,8 @@ pub async fn run(Arguments { bucket, cluster, except }: Arguments) -> Result<Val
     let mut continued = Vec::new();
     if found.len() > 1 {
         let chains = found.iter().map(|(_, chain, _)| Ok((*chain, repository(&bucket, *chain)?)));
-        match ancestors(&chains.collect::<Result<Vec<_>>>()?).await {
-            Ok(ancestors) => continued = ancestors,
+        match Family::read(&chains.collect::<Result<Vec<_>>>()?).await {
+            Ok(family) => continued = family.ancestors(),
             Err(error) => tracing::warn!(%error, "cannot tell which chains are continued"),
         }
     }
@@ -77,5 +83,24 @@ pub async fn run(Arguments { bucket, cluster, except }: Arguments) -> Result<Val
         ledger
     });
     let omitted = found.len().saturating_sub(MAX_LISTED);
-    Ok(json!({ "ledgers": ledgers.collect::<Vec<_>>(), "omitted": omitted }))
+    let mut result = json!({ "ledgers": ledgers.collect::<Vec<_>>(), "omitted": omitted });
+    if let Some((_, chain, _)) = found.first() {
+        result["restore"] = preflight(&bucket, *chain, except).await.unwrap_or_else(|error| {
+            json!({ "error": format!("{error:#}").chars().take(MAX_ERROR).collect::<String>() })
+        });
+    }
+    Ok(result)
+}
+
+/// Returns what a restore of `chain` would deliver now, and the codes of its warnings.
+async fn preflight(bucket: &Bucket, chain: Hash, abandoned: Vec<Hash>) -> Result<Value> {
+    let request = Request { id: LATEST.into(), abandoned, ..Request::default() };
+    let open = async || bucket.repository_with(chain, &Environment::of_process());
+    let outcome = tokio::time::timeout(PREFLIGHT_TIMEOUT, run_preflight(open, &request, |_| ()));
+    let (approval, found) = outcome.await.context("the preflight has not finished")??.approved()?;
+    let warnings = approval.warnings.into_iter().chain(found.tail_warnings("resubmit"));
+    let codes = BTreeSet::from_iter(warnings.map(|warning| warning.code));
+    Ok(
+        json!({ "first": found.records.start(), "last": found.records.end(), "warningCodes": codes }),
+    )
 }

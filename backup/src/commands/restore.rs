@@ -1,17 +1,17 @@
 //! `cretoai-backup restore`.
 
-use crate::{Place, key, repository};
-use anyhow::{Context, Result, bail, ensure};
+use crate::{Place, key};
+use anyhow::{Context, Result, ensure};
 use clap::Args;
 use cretoai_backup::{
-    BackupError,
     bootstrap::NewChain,
     environment::Environment,
     point::{Point, parse_timestamp},
-    repository::Repository,
-    restore::{End, Request, preflight},
-    rollback::{Abandoned, descend, later_chains, newer_backup},
-    timeline::{Retained, TimelineView},
+    restore::{
+        Approval, Delivered, End, Form, Intent, Preflight, Request, Warning, run_preflight, sinks,
+    },
+    rollback::Abandoned,
+    timeline::Retained,
     verify::Verified,
 };
 use cretoai_control::archive::ArchiveClient;
@@ -135,6 +135,25 @@ impl Arguments {
             end: self.end,
             wait: self.wait,
             starts_after_hidden: self.start_after_hidden,
+            intent: Intent {
+                form: if self.directory.is_some() { Form::Directory } else { Form::Nodes },
+                rolls_back: self.roll_back,
+                ..Intent::default()
+            },
+            cluster: self.cluster.clone(),
+            requested_at: self.requested_at,
+            ..Request::default()
+        }
+    }
+
+    /// Returns the command that resubmits a tail into the restored chain.
+    fn resubmit_command(&self) -> String {
+        match (&self.directory, self.cluster.as_deref().and_then(|name| name.split_once('/'))) {
+            (Some(directory), _) => format!("cretoai-node resubmit --dir {}", directory.display()),
+            (None, Some((namespace, name))) => {
+                format!("kubectl creto resubmit {name} -n {namespace}")
+            }
+            (None, None) => "cretoai-node resubmit".to_owned(),
         }
     }
 }
@@ -173,9 +192,6 @@ async fn bootstrap(arguments: &Arguments, directory: &Path) -> Result<Value> {
             (repeated(chain.saved_result()?, &arguments.selection(), sequence)?, signed)
         }
         None => {
-            if !arguments.roll_back {
-                check_not_continued(&arguments.place).await?;
-            }
             let mut nodes = Vec::new();
             let open = async || {
                 nodes = chain.open_restore(old).await?;
@@ -223,128 +239,63 @@ fn repeated(saved: Option<Value>, requested: &str, sequence: u64) -> Result<Valu
     Ok(saved)
 }
 
-/// Refuses a chain ID that an earlier restore has superseded.
-async fn check_not_continued(place: &Place) -> Result<()> {
-    let bucket = &place.bucket;
-    let store = bucket.open_with(&Environment::of_process())?;
-    let chains = Repository::chains(&*store, &bucket.bucket, &bucket.prefix).await?;
-    let chains = chains.into_iter().map(|chain| Ok((chain, repository(bucket, chain)?)));
-    let chains = chains.collect::<Result<Vec<_>>>()?;
-    let later = later_chains(&chains, place.chain_id).await?;
-    if let Some(fork) = later.fork {
-        bail!(
-            "{fork}; pass the chain to restore as --chain-id, with --roll-back if another one \
-             continues it"
-        );
-    }
-    if let Some(next) = later.successors.last() {
-        bail!(
-            "chain {} continues this chain; if your records confirm that ID, pass it as \
-             --chain-id, or leave its records out with --roll-back",
-            next.chain_id
-        );
-    }
-    Ok(())
-}
-
 /// Checks the backup, and then copies it into `nodes`. Also returns the fields of the result that
 /// name what the restore leaves out.
 async fn copy(
     arguments: &Arguments,
     nodes: impl AsyncFnOnce() -> Result<Vec<ArchiveClient>>,
 ) -> Result<(Verified, Value)> {
-    let (Arguments { place, id, cluster, .. }, request) = (arguments, arguments.request());
-    let on_wait = |lack: &str| tracing::info!(lack, "waiting for the bucket");
-    let found = preflight(async || place.open_for_content().await, &request, on_wait).await?;
-    let mut newer = None;
-    if let Some(cluster) = cluster {
-        let made_at = found.timeline.manifest.made_at;
-        // A restore by ID alone is all that 0.1 had, and may be repeated: it only warns.
-        let requested_at = arguments.requested_at.or((id == "latest").then_some(Timestamp::MIN));
-        newer = check_rollback(place, cluster, made_at, requested_at).await?;
-    }
-    found.check(&request)?;
-    let missing = found.missing_warning().inspect(|missing| tracing::warn!("{missing}"));
-    let abandoned = abandoned_records(place, &found.timeline).await?;
-    abandoned.iter().for_each(|abandoned| tracing::warn!("{abandoned}"));
-    let mut restored = Box::pin(found.restore(nodes().await?)).await?;
+    let request = arguments.request();
+    let (approval, found) = preflight(&arguments.place, &request).await?;
+    let genesis = found.timeline.lineage.0.last().map(|chain| &chain.genesis.genesis);
+    let parent = genesis.and_then(|genesis| Some(genesis.origin.as_ref()?.chain_id));
+    let tail = found.tail.as_ref().map(|tail| tail.records);
+    let mut warnings = found.tail_warnings(&arguments.resubmit_command());
+    warnings.extend(approval.warnings);
+    warnings.iter().for_each(|Warning { code, message, .. }| tracing::warn!(code, "{message}"));
+    approval.abandoned.iter().for_each(|abandoned| tracing::warn!("{abandoned}"));
+    let Delivered { mut restored, warning, .. } = found.deliver(&sinks(nodes().await?)).await?;
     let only_copy = request.only_copy_warning(restored.first.unwrap_or(1));
-    let warnings = [
-        ("missing_records", missing),
-        ("other", restored.warning.take()),
-        ("only_copy", only_copy),
-    ];
-    let (codes, warnings): (Vec<_>, Vec<_>) =
-        warnings.into_iter().filter_map(|(code, warning)| Some((code, warning?))).unzip();
-    restored.warning = (!warnings.is_empty()).then(|| warnings.join("; "));
-    let abandoned = abandoned.iter().map(|Abandoned { chain_id, records, .. }| {
+    warnings.extend(warning);
+    warnings.extend(restored.warning.take().map(|message| Warning::new("other", message)));
+    warnings.extend(only_copy.map(|message| Warning::new("only_copy", message)));
+    // Kubernetes keeps 4096 bytes of a Job's result, so only the log names every chain of a kind.
+    let (mut codes, mut messages) = (Vec::new(), Vec::new());
+    for Warning { code, message, .. } in warnings {
+        if !codes.contains(&code) {
+            codes.push(code);
+            messages.push(message);
+        }
+    }
+    restored.warning = (!messages.is_empty()).then(|| messages.join("; "));
+    let abandoned = approval.abandoned.iter().filter(|it| Some(it.chain_id) == parent);
+    let abandoned = Vec::from_iter(abandoned.map(|Abandoned { chain_id, records, .. }| {
         json!({ "chainId": chain_id.to_string(), "first": records.start(), "last": records.end() })
+    }));
+    let result = json!({
+        "newerBackup": approval.newer_backup,
+        "abandoned": abandoned,
+        "warningCodes": codes,
+        "tail": tail,
     });
-    let abandoned = Vec::from_iter(abandoned);
-    Ok((restored, json!({ "newerBackup": newer, "abandoned": abandoned, "warningCodes": codes })))
+    Ok((restored, result))
 }
 
-/// Returns the records that the chain's parent has in the bucket after the restore point.
-async fn abandoned_records(place: &Place, timeline: &TimelineView) -> Result<Vec<Abandoned>> {
-    let origin = timeline.lineage.0.last().and_then(|chain| chain.genesis.genesis.origin.as_ref());
-    let Some(parent) = origin.map(|origin| origin.chain_id) else { return Ok(Vec::new()) };
-    let chains = [(parent, repository(&place.bucket, parent)?), (place.chain_id, place.open()?)];
-    // The restore itself does not need the parent's directory.
-    let descent = descend(&chains).await.unwrap_or_else(|error| {
-        tracing::warn!(%error, "cannot tell whether the parent chain has later records");
-        None
-    });
-    Ok(descent.map(|descent| descent.abandoned).unwrap_or_default())
-}
-
-/// Refuses to discard a chain that `cluster` had after the restore was requested. Returns a backup
-/// that is newer than the restored one.
-async fn check_rollback(
-    place: &Place,
-    cluster: &str,
-    made_at: Timestamp,
-    requested_at: Option<Timestamp>,
-) -> Result<Option<String>> {
-    let bucket = &place.bucket;
-    let store = bucket.open_with(&Environment::of_process())?;
-    let chains = match Repository::chains(&*store, &bucket.bucket, &bucket.prefix).await {
-        // Credentials for a restore may allow reading alone.
-        Err(error) if error.is_forbidden() => {
-            tracing::warn!(%error, "cannot list the bucket, so a rollback goes unnoticed");
-            return Ok(None);
-        }
-        chains => chains?,
+/// Runs the preflight of `request`, with the keys and the other chains that `place` names.
+pub async fn preflight(place: &Place, request: &Request) -> Result<(Approval, Preflight)> {
+    let request = Request {
+        abandoned: place.abandoned.clone(),
+        unrelated: place.unrelated.clone(),
+        related: place.related.clone(),
+        ..request.clone()
     };
-    let others = chains.into_iter().filter(|chain| *chain != place.chain_id);
-    let others = others.map(|chain| Ok((chain, repository(bucket, chain)?)));
-    let mut chains = others.collect::<Result<Vec<_>>>()?;
-    chains.push((place.chain_id, place.open()?));
-    let later = later_chains(&chains, place.chain_id).await?;
-    let select = |is_wanted: &dyn Fn(&Hash) -> bool| -> Vec<Repository> {
-        let kept = chains.iter().filter(|(chain, _)| is_wanted(chain));
-        kept.map(|(_, repository)| repository.clone()).collect()
+    let open = async || {
+        let repository =
+            place.bucket.repository_with(place.chain_id, &Environment::of_process())?;
+        Ok(repository.with_trust(place.trust()))
     };
-    // A successor is later whenever it was backed up, and an ancestor never is.
-    let successors = select(&|chain| later.successors.iter().any(|next| next.chain_id == *chain));
-    let others = select(&|chain| *chain != place.chain_id && !later.ancestors.contains(chain));
-    if let Some(requested_at) = requested_at {
-        for (chains, since) in [(&successors, requested_at), (&others, requested_at.max(made_at))] {
-            if let Some(backup) = newer_backup(chains, cluster, since).await? {
-                let fork = later.fork.as_ref().map(|fork| format!(" ({fork})")).unwrap_or_default();
-                return Err(BackupError::Rollback(backup + &fork).into());
-            }
-        }
-    }
-    // Leaving out a chain that started empty beside this one is no rollback, if that was requested.
-    let is_waived = |chain: &Hash| {
-        later.ancestors.contains(chain)
-            || (requested_at.is_some() && later.unrelated.contains(chain))
-    };
-    let newer = newer_backup(&select(&|chain| !is_waived(chain)), cluster, made_at).await?;
-    match newer {
-        None => Ok(newer_backup(&successors, cluster, Timestamp::MIN).await?),
-        newer => Ok(newer),
-    }
+    let on_wait = |lack: &str| tracing::info!(lack, "waiting for the bucket");
+    Ok(run_preflight(open, &request, on_wait).await?.approved()?)
 }
 
 #[cfg(test)]

@@ -3,7 +3,9 @@
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use cretoai_archive::{BlockEncoder, ChainProof, Frame, Increment, Lineage, OrderedVertex};
+use cretoai_archive::{
+    BlockEncoder, ChainProof, Frame, Increment, Lineage, OrderedVertex, Tail, TailRecord,
+};
 use cretoai_backup::{
     BackupError,
     archiver::LiveSource,
@@ -13,9 +15,10 @@ use cretoai_backup::{
 };
 use cretoai_control::{archive::ArchiveInfo, client::ControlError, keys::SecretKey};
 use cretoai_types::{
-    AdminPolicy, CheckedVertex, CheckpointCertificate, CheckpointState, Domain, Epoch, EpochPin,
-    EpochStep, Genesis, GenesisMember, Hash, NodeId, Origin, Outcome, Payload, Proposal, Record,
-    Sequence, SignedGenesis, Tip, Topic, Validators, View, encode, outcome_leaves, outcomes_root,
+    AdminPolicy, Certificate, CheckedVertex, CheckpointCertificate, CheckpointState, Domain, Epoch,
+    EpochPin, EpochStep, Genesis, GenesisMember, Hash, NodeId, Origin, Outcome, Payload, Phase,
+    Proposal, Record, Sequence, SignedGenesis, Tip, Topic, Validators, Version, View, encode,
+    outcome_leaves, outcomes_root,
 };
 use jiff::{SignedDuration, Timestamp};
 use std::sync::{
@@ -36,6 +39,8 @@ pub struct Chain {
     pub topic: Option<Topic>,
     /// Record n is n milliseconds later than this.
     pub start_ms: u64,
+    /// What the node has after its checkpoint.
+    pub tail: Option<Tail>,
     key: SecretKey,
     validators: Validators,
     tip: Tip,
@@ -73,6 +78,7 @@ impl Chain {
             is_raised: false,
             topic: None,
             start_ms: 1_000,
+            tail: None,
             key,
             validators,
             tip,
@@ -109,6 +115,7 @@ impl Chain {
             tip: Tip::default(),
             proof,
             ancestors,
+            tail: None,
             ..self.clone()
         }
     }
@@ -155,6 +162,33 @@ impl Chain {
         self.proof.checkpoint = Some(self.checkpoint(None));
         self.keep(self.checkpoint(None));
         self
+    }
+
+    /// Returns a node that has further records with commit certificates, and no checkpoint for them.
+    #[allow(dead_code, reason = "the benchmark of scale does not need it")]
+    pub fn survivor(&self, records: u64) -> Self {
+        let later = self.clone().grow(records, 0).records.split_off(self.records.len());
+        let executed = Sequence(self.records.len() as u64 + records);
+        let records = later.into_iter().map(|(domain, frames)| {
+            let Frame::Record(Record { proposal, .. }) = frames[0].clone() else { panic!() };
+            let (epoch, sequence, digest) =
+                (domain.epoch, proposal.sequence, proposal.digest(&domain));
+            let mut certificate = Certificate {
+                epoch,
+                phase: Phase::Commit,
+                view: View(0),
+                sequence,
+                digest,
+                votes: vec![],
+            };
+            let message = certificate.ballot(NodeId(0), NodeId(0)).signing_message(self.id);
+            certificate.votes.push((NodeId(0), self.key.sign(&message)));
+            let vertices = frames.into_iter().filter_map(Frame::into_vertex).collect();
+            TailRecord { proposal, vertices, certificate: Some(certificate) }
+        });
+        let (validators, records) = (self.validators.clone(), records.collect());
+        let tail = Tail { version: Version, chain_id: self.id, executed, validators, records };
+        Self { tail: Some(tail), ..self.clone() }
     }
 
     /// Raises the chain to protocol 3, in a new epoch.
@@ -264,6 +298,10 @@ impl Chain {
 impl ArchiveSource for Chain {
     async fn lineage(&self) -> Result<Bytes, ControlError> {
         Ok(encode(&Lineage(self.ancestors.iter().chain([&self.proof]).cloned().collect())).into())
+    }
+
+    async fn tail(&self) -> Result<Option<Bytes>, ControlError> {
+        Ok(self.tail.as_ref().map(|tail| encode(tail).into()))
     }
 
     async fn records(&self, from: u64) -> Result<Bytes, ControlError> {

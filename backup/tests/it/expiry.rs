@@ -403,3 +403,16 @@ async fn restored_chain_inherits_the_cutoff_and_a_clone_keeps_its_own_records() 
         }
     }
 }
+
+#[tokio::test]
+async fn tail_stays_until_its_last_record_expires() {
+    let world = World::new().await;
+    for records in [2, 3] {
+        let survivor = Chain::raised().rotate(2).grow(2, 0).survivor(records);
+        survivor.backup(&world.repository, "prod").await.unwrap();
+    }
+    let copies = |name| world.mock.state().objects.keys().filter(|it| it.contains(name)).count();
+    assert_eq!(["5-6-6-", "5-7-7-"].map(copies), [2, 2]);
+    world.expire().await.unwrap();
+    assert_eq!(["5-6-6-", "5-7-7-"].map(copies), [0, 2]);
+}

@@ -11,7 +11,7 @@ use cretoai_backup::{
     point::Point,
     reader::Reader,
     repository::Repository,
-    restore::{End, Preflight, Request, preflight},
+    restore::{End, Preflight, Request, preflight, run_preflight},
     rollback::{Relatives, archived_end},
 };
 use cretoai_erasure::Verb;
@@ -36,13 +36,8 @@ fn latest() -> Request {
 
 /// Checks a restore as the command does.
 async fn check(mock: &Mock, chain: &Chain, request: &Request) -> Result<Preflight, BackupError> {
-    let open = async || {
-        let repository = open(mock, chain);
-        Relatives::new(&repository, chain.id, &[]).apply_orders().await?;
-        Ok(repository)
-    };
-    let found = preflight(open, request, |_| ()).await?;
-    found.check(request).map(|()| found)
+    let outcome = run_preflight(async || Ok(open(mock, chain)), request, |_| ()).await?;
+    Ok(outcome.approved()?.1)
 }
 
 /// A backup with records 1 to 4 in two objects, and an increment for each of 5, 6 and 7.

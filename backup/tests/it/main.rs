@@ -26,7 +26,9 @@ mod lifecycle;
 mod mock;
 mod network;
 mod orphans;
+mod preflight;
 mod process;
+mod proxy;
 mod reader;
 mod repair;
 mod retention;
@@ -37,6 +39,7 @@ mod servers;
 mod slow_bucket;
 mod slow_nodes;
 mod sparse;
+mod tails;
 
 use chain::Chain;
 use cretoai_backup::{

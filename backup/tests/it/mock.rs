@@ -49,9 +49,13 @@ pub struct State {
     /// The number of requests for Object Lock that get SlowDown. If set, later ones succeed.
     pub slow_locks: Option<usize>,
     pub requests: usize,
+    /// The number of those requests that were listings.
+    pub listings: usize,
     pub latency: Duration,
     /// Use the page size of real servers.
     pub has_long_pages: bool,
+    /// List ETags, as real servers do. They are constant, so the test must not change an object.
+    pub lists_e_tags: bool,
     /// The number of writes and deletes after which every request is refused.
     pub writes_left: Option<usize>,
 }
@@ -187,6 +191,7 @@ fn token(head: &Parts, body: &[u8]) -> Option<Response<Bytes>> {
 impl State {
     fn store(&mut self, head: &Parts, body: Bytes) -> Response<Bytes> {
         self.requests += 1;
+        self.listings += usize::from(head.uri.query().is_some_and(|it| it.contains("list-type")));
         match &mut self.writes_left {
             Some(0) => return error(403, "AccessDenied"),
             Some(left) if ["PUT", "DELETE"].contains(&head.method.as_str()) => *left -= 1,
@@ -281,9 +286,10 @@ impl State {
         let size = if self.has_long_pages { 1000 } else { PAGE };
         let page: Vec<_> = self.objects.iter().filter(matches).take(size).collect();
         let mut xml = String::from("<ListBucketResult>");
+        let e_tag = if self.lists_e_tags { "<ETag>\"1\"</ETag>" } else { "" };
         for (key, content) in &page {
             xml += &format!(
-                "<Contents><Key>{key}</Key><Size>{}</Size>\
+                "<Contents><Key>{key}</Key><Size>{}</Size>{e_tag}\
                  <LastModified>2025-01-01T00:00:00Z</LastModified></Contents>",
                 content.len()
             );

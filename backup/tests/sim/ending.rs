@@ -89,6 +89,11 @@ impl Simulation {
             let reread = Reread { period: SignedDuration::from_hours(7 * 24), limit: None };
             self.verify_latest(reread, &self.normal());
             self.scheduler.settle().await;
+        }
+        // In a third of the runs, one node turns out to have survived.
+        if !self.stops() && self.shared.lock().ledger.end().is_multiple_of(3) {
+            self.shared.lock().buckets[index] = healthy;
+            self.back_up_survivor().await;
             self.stops();
         }
     }

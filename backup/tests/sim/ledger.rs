@@ -4,13 +4,14 @@ use aws_lc_rs::{
     encoding::AsRawBytes,
     signature::{KeyPair, ML_DSA_87_SIGNING, PqdsaKeyPair},
 };
-use cretoai_archive::{BlockEncoder, BlockVersion, ChainProof, Frame, Lineage};
+use cretoai_archive::{BlockEncoder, BlockVersion, ChainProof, Frame, Lineage, Tail, TailRecord};
 use cretoai_erasure::{Order, SignedOrder};
 use cretoai_mldsa::{ExpandedKey, SECRET_KEY};
 use cretoai_types::{
-    AdminPolicy, CheckedVertex, CheckpointCertificate, CheckpointState, Domain, Epoch, EpochStep,
-    Genesis, GenesisMember, Hash, NodeId, Origin, Outcome, Payload, Proposal, PublicKey, Record,
-    Sequence, Signature, SignedGenesis, Signer, Tip, View, outcome_leaves, outcomes_root,
+    AdminPolicy, Certificate, CheckedVertex, CheckpointCertificate, CheckpointState, Domain, Epoch,
+    EpochStep, Genesis, GenesisMember, Hash, NodeId, Origin, Outcome, Payload, Phase, Proposal,
+    PublicKey, Record, Sequence, Signature, SignedGenesis, Signer, Tip, Version, View,
+    outcome_leaves, outcomes_root,
 };
 use std::{collections::BTreeMap, sync::LazyLock};
 
@@ -196,6 +197,35 @@ impl Ledger {
         let certificate =
             last.certificate.insert(CheckpointCertificate { state, signatures }).clone();
         self.epochs.extend(next.map(|validators| EpochStep { certificate, validators }));
+    }
+
+    /// Returns two further records that have commit certificates, and no checkpoint.
+    pub fn tail(&self) -> Tail {
+        let (mut longer, first) = (self.clone(), self.genesis.genesis.validators());
+        longer.append(2, "audit", EVENT, 0);
+        let records = longer.entries[self.entries.len()..].iter().map(|entry| {
+            let (proposal, epoch) = (entry.record.proposal.clone(), entry.domain.epoch);
+            let (sequence, digest) = (proposal.sequence, proposal.digest(&entry.domain));
+            let mut certificate = Certificate {
+                epoch,
+                phase: Phase::Commit,
+                view: View(0),
+                sequence,
+                digest,
+                votes: vec![],
+            };
+            let message = certificate.ballot(NodeId(0), NodeId(0)).signing_message(self.chain_id);
+            certificate.votes.push((NodeId(0), validator_key(epoch).sign(&message)));
+            let vertices = Vec::from_iter(entry.vertex.clone().into_vertex());
+            TailRecord { proposal, vertices, certificate: Some(certificate) }
+        });
+        Tail {
+            version: Version,
+            chain_id: self.chain_id,
+            executed: Sequence(longer.end()),
+            validators: self.epochs.last().map_or(first, |step| step.validators.clone()),
+            records: records.collect(),
+        }
     }
 
     pub fn encode_order(&self, order: Order, is_signed: bool) -> Vec<u8> {

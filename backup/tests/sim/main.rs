@@ -12,6 +12,7 @@ mod ending;
 mod erasure;
 mod faults;
 mod ledger;
+mod lost_quorum;
 mod mutants;
 mod node;
 mod old_chain;

@@ -81,6 +81,7 @@ const MUTANTS: &[(Guard, &[Fault], u64)] = &[
     (Guard::ArchiverScrubs, &[ArchiverOnly, LongPause], 3),
     (Guard::OperatorWatermarkExpires, &[WithOperator, LongPause], 0),
     (Guard::PruneKeepsHeld, &[Hold], 0),
+    (Guard::TailIsStoredTwice, &[Brief], 0),
 ];
 
 /// Returns each guard with the number of seeds in which its condition has held, the rarest first.

@@ -44,6 +44,8 @@ pub enum Health {
 pub struct Node {
     pub first: u64,
     pub health: Health,
+    /// Whether it has survived the loss of the quorum, with records that no checkpoint covers.
+    pub has_tail: bool,
     /// By source.
     pub watermarks: [Option<(Watermark, Instant)>; 2],
     /// The IDs of the archive that it prunes against. They are on its volume.
@@ -57,6 +59,7 @@ impl Node {
         Self {
             first,
             health: Health::Up,
+            has_tail: false,
             watermarks: [None, None],
             archive: BTreeSet::new(),
             first_mount_point: None,
@@ -246,6 +249,11 @@ impl ArchiveSource for Client {
             Some(ArchiveInfo { blocks: true, first, end: self.opened_at, requires_archived: true })
         };
         self.request("info", |world| Ok(info(world.nodes[self.node].first))).await
+    }
+
+    async fn tail(&self) -> Result<Option<Bytes>, ControlError> {
+        let world = self.process.shared.lock();
+        Ok(world.nodes[self.node].has_tail.then(|| encode(&world.ledger.tail()).into()))
     }
 
     async fn records(&self, from: u64) -> Result<Bytes, ControlError> {

@@ -3,10 +3,11 @@
 use crate::{
     ledger::Ledger,
     node::Node,
+    programs::latest,
     scenario::Simulation,
     violation::{Actor, Cause, Invariant},
 };
-use cretoai_backup::rollback::descend;
+use cretoai_backup::{BackupError, restore::run_preflight, rollback::Family};
 use std::{
     mem::{replace, take},
     time::Duration,
@@ -33,10 +34,14 @@ impl Simulation {
         let writes = self.rng.percent(50);
         if self.back_up_abandoned(old, first, writes).await && is_backed_up {
             let job = self.job((Actor::Restore, "descend"), &self.normal(), async move |_, new| {
-                Ok(descend(&[(old_id, new.of_chain(old_id)), (new_id, new)]).await?)
+                let stale =
+                    run_preflight(async || Ok(new.of_chain(old_id)), &latest(), |_| ()).await?;
+                let is_refused = matches!(stale.decision, Err(BackupError::Rollback(_)));
+                let family = Family::read(&[(old_id, new.of_chain(old_id)), (new_id, new)]).await?;
+                Ok((family.descend(&[old_id, new_id]).await?.unwrap(), is_refused))
             });
-            let descent = self.finish(job).await.unwrap().unwrap();
-            if (descent.newest, descent.fork.is_some()) != (new_id, writes) {
+            let (descent, is_refused) = self.finish(job).await.unwrap();
+            if !is_refused || (descent.newest, descent.fork.is_some()) != (new_id, writes) {
                 let kind = (Invariant::Contained, Actor::Restore, Cause::WrongDescent);
                 self.shared.lock().violate(kind, format_args!("{descent:?}"));
             }

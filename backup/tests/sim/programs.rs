@@ -16,15 +16,15 @@ use cretoai_backup::{
     archiver::Archiver,
     create::Subject,
     history::{LATEST, resolve},
-    inventory::{accept_loss, forget_order, rebuild},
+    inventory::{forget_order, rebuild},
     jobs::{self, Report, Verification},
     key::BackupKey,
     point::Point,
     prune::{Retention, Tracked, prune_tracked},
     reader::Reader,
     repair::{Options, repair},
-    repository::{Paging, Repository},
-    restore::{open_view, restore_view},
+    repository::Repository,
+    restore::{Request, run_preflight},
     timeline::Retained,
     verify::Reread,
 };
@@ -34,7 +34,7 @@ use std::{
     cell::RefCell, collections::BTreeSet, ops::RangeInclusive, rc::Rc, sync::Arc, time::Duration,
 };
 
-const CLUSTER: &str = "prod";
+pub const CLUSTER: &str = "prod";
 const MAX_LAG: Duration = Duration::from_secs(60);
 const EXPIRY_DELAY: Duration = Duration::from_hours(6);
 
@@ -58,6 +58,12 @@ pub struct RunningArchiver {
 pub struct RunningReader {
     pub process: Process,
     reader: Arc<Reader>,
+}
+
+/// The request of the operator's Job. The administrator accepts a start after hidden entries.
+pub fn latest() -> Request {
+    let cluster = Some(CLUSTER.into());
+    Request { id: LATEST.into(), cluster, starts_after_hidden: true, ..Request::default() }
 }
 
 pub fn backup_key(number: u8) -> BackupKey {
@@ -246,7 +252,7 @@ impl Simulation {
     pub fn accept_loss(&mut self, records: RangeInclusive<u64>) -> Outcome<()> {
         let command = format!("accept-loss {records:?}");
         self.job((Actor::Repair, &command), &self.normal(), async |process, repository| {
-            accept_loss(&repository, records.clone()).await?;
+            jobs::accept_loss(&repository, records.clone()).await?;
             let mut world = process.shared.lock();
             world.accepted.extend(records.clone());
             world.ever_accepted.extend(records);
@@ -312,12 +318,11 @@ impl Simulation {
         let outcome =
             self.job((Actor::Restore, &command), launch, async move |process, repository| {
                 let node = EmptyNode { process: process.clone(), records: Arc::default() };
-                let (timeline, nodes) = (
-                    open_view(&repository, LATEST, None, Paging::Lazy).await?,
-                    vec![Box::new(node.clone()) as _],
-                );
                 let retained = Retained { max_age: None, max_size };
-                let result = restore_view(&repository, timeline, named, retained, nodes).await?;
+                let request = Request { point: named, retained, ..latest() };
+                let open = async || Ok(repository.clone());
+                let (_, found) = run_preflight(open, &request, |_| ()).await?.approved()?;
+                let result = found.deliver(&[Box::new(node.clone())]).await?.restored;
                 let (stated, held) =
                     (result.first.unwrap_or(1)..=result.sequence, node.records.lock().unwrap());
                 process.log(format_args!("restored {stated:?}"));

@@ -17,6 +17,55 @@
 use crate::ranges::Records;
 use alloc::vec::Vec;
 
+/// What another chain below the same prefix is to the chain at hand.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Relation {
+    /// The chain at hand continues it.
+    Ancestor,
+    /// It continues the chain at hand, under the same cluster name.
+    Successor,
+    /// It continues the chain at hand under another cluster name, as a rehearsal does.
+    Copy,
+    /// It may be a successor, but its genesis is lost or needs another key.
+    Unreadable,
+    /// A person has given it up.
+    Abandoned,
+    /// Neither chain continues the other. They may have an ancestor in common.
+    Unrelated,
+}
+
+/// What is known about another chain.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Evidence {
+    /// Whether the geneses of the chain at hand name it.
+    pub is_ancestor: bool,
+    /// Whether a person has given it up.
+    pub is_abandoned: bool,
+    /// Whether its geneses name the chain at hand. It is `None` if they cannot be read.
+    pub continues: Option<bool>,
+    /// Whether both have the same cluster name, or both have none.
+    pub is_namesake: bool,
+    /// Whether it has a backup from after the start of the chain at hand, as each successor has.
+    pub is_recent: bool,
+}
+
+impl Relation {
+    /// Classifies another chain.
+    #[must_use]
+    pub const fn of(evidence: Evidence) -> Self {
+        match evidence {
+            Evidence { is_ancestor: true, .. } => Self::Ancestor,
+            Evidence { is_abandoned: true, .. } => Self::Abandoned,
+            Evidence { continues: Some(true), is_namesake: true, .. } => Self::Successor,
+            Evidence { continues: Some(true), .. } => Self::Copy,
+            Evidence { continues: None, is_namesake: true, is_recent: true, .. } => {
+                Self::Unreadable
+            }
+            _ => Self::Unrelated,
+        }
+    }
+}
+
 /// The restore that has continued a chain, as the genesis of the new chain states it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Restore<Id> {
@@ -96,6 +145,25 @@ mod tests {
     fn outcome(chains: &[Chain<char>]) -> Option<Outcome> {
         let Descent { newest, abandoned, rivals } = decide(chains)?;
         Some((newest.id, abandoned, rivals.iter().map(|rival| rival.id).collect()))
+    }
+
+    #[test]
+    fn each_chain_has_one_relation() {
+        use Relation::{Abandoned, Ancestor, Copy, Successor, Unreadable, Unrelated};
+        // The columns are another name and the same name, each with an old and a recent backup.
+        for (continues, row) in [
+            (Some(true), [Copy, Copy, Successor, Successor]),
+            (Some(false), [Unrelated; 4]),
+            (None, [Unrelated, Unrelated, Unrelated, Unreadable]),
+        ] {
+            for (column, expected) in row.into_iter().enumerate() {
+                let (is_namesake, is_recent) = (column >= 2, column % 2 == 1);
+                let plain = Evidence { continues, is_namesake, is_recent, ..Evidence::default() };
+                let abandoned = Evidence { is_abandoned: true, ..plain };
+                let all = [plain, abandoned, Evidence { is_ancestor: true, ..abandoned }];
+                assert_eq!(all.map(Relation::of), [expected, Abandoned, Ancestor]);
+            }
+        }
     }
 
     #[test]

@@ -10,10 +10,11 @@
 //! | [`backup`] | Does a backup count? |
 //! | [`copies`] | What follows from a failed read of something that is stored twice? |
 //! | [`create`] | Which objects does a new backup keep? |
-//! | [`descent`] | Which of several restored chains continues the ledger? |
+//! | [`descent`] | How are two chains related, and which continues the ledger? |
 //! | [`evidence`] | May an object be deleted? |
 //! | [`expiry`] | Up to which record does the archive expire, and in which steps? |
 //! | [`map`] | Which object supplies a record, and where are the holes? |
+//! | [`preflight`] | May a restore leave these chains and records out? |
 //! | [`prune`] | Which backups, increments and objects may go? |
 //! | [`ranges`] | Do some ranges of records cover another one? |
 //! | [`repair`] | What can be repaired, and what does a person have to decide? |
@@ -36,6 +37,7 @@ pub mod descent;
 pub mod evidence;
 pub mod expiry;
 pub mod map;
+pub mod preflight;
 pub mod prune;
 pub mod ranges;
 pub mod repair;

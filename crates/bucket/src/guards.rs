@@ -134,6 +134,8 @@ pub enum Guard {
     OperatorWatermarkExpires,
     /// Prune leaves a backup that is held.
     PruneKeepsHeld,
+    /// A tail has two copies.
+    TailIsStoredTwice,
 }
 
 thread_local! {

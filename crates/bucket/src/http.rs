@@ -48,7 +48,7 @@ const MAX_ANSWER: u64 = 16 << 20;
 
 /// The most bytes that the object of a request has, as an extension of that request.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Most(pub(crate) u64);
+pub struct Most(pub u64);
 
 /// The body of a 403 to a listing. `object_store` has a type for that status only if the request is
 /// for one object.

@@ -18,6 +18,8 @@
 //! | [`drill`] | reads the whole ledger, and proves it in an extract |
 //! | [`source`] | reads archived records for the API |
 //! | [`restore`] | brings a backup into empty nodes |
+//! | [`rollback`] | the other chains below the prefix, and their relations |
+//! | [`tail`] | the final records that no checkpoint covers, after a lost quorum |
 //! | [`point`] | finds the place in a backup up to which it is restored |
 //! | [`prune`] | removes old backups, and objects whose records are elsewhere |
 //! | [`watermark`] | the evidence with which a program lets the nodes prune |
@@ -62,6 +64,7 @@ pub mod rollback;
 mod s3;
 pub mod source;
 mod span;
+pub mod tail;
 pub mod timeline;
 mod trust;
 pub mod verify;

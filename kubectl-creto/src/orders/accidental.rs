@@ -4,7 +4,10 @@
 //! have all its records, and its keys are in a recovery file. The genesis is deleted first, so a
 //! repeated run can tell that those steps are done.
 
-use super::{Trial, bucket::Reader};
+use super::{
+    Trial,
+    bucket::{Reader, Route},
+};
 use crate::{
     access::{Scope, limited},
     error::Error,
@@ -13,7 +16,10 @@ use crate::{
     status::condition,
 };
 use age::secrecy::SecretString;
-use cretoai_bucket::{history::LATEST, restore::restore};
+use cretoai_bucket::{
+    history::LATEST,
+    restore::{Request, run_preflight},
+};
 use cretoai_crds::{Backup, CretoCluster, conditions::kind};
 use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim, Secret};
 use kube::{
@@ -129,15 +135,21 @@ async fn drain(scope: &Scope, trial: Trial, cluster: &CretoCluster) -> Result<Cr
 }
 
 /// Replays the chain of `file` from the bucket, which must have the records 1 to `sequence`.
-async fn verify(file: &RecoveryFile, sequence: u64, proxy: Option<&str>) -> Result<(), String> {
+async fn verify(file: &RecoveryFile, sequence: u64, proxy: Option<&Route>) -> Result<(), String> {
     let backup = file.spec.backup.as_ref().ok_or("it has no backups")?;
     let reader = Reader::with(&backup.destination, &file.secrets, &file.config_maps)
         .through(proxy)
         .patient();
     let chain = file.chain_id.parse().map_err(|_| "its ID is malformed")?;
-    let repository = reader.repository(chain).map_err(|error| error.to_string())?;
-    let verified = restore(&repository, LATEST, None, None, Vec::new()).await;
-    let verified = verified.map_err(|error| error.to_string())?;
+    let replay = async {
+        // This chain started empty, so it shares no record with another one.
+        let mut unrelated = reader.chains().await?;
+        unrelated.retain(|other| *other != chain);
+        let request = Request { id: LATEST.into(), unrelated, ..Request::default() };
+        let outcome = run_preflight(async || reader.repository(chain), &request, |_| ()).await?;
+        outcome.approved()?.1.restore(Vec::new()).await
+    };
+    let verified = Box::pin(replay).await.map_err(|error| error.to_string())?;
     let (first, last) = (verified.first.unwrap_or(1), verified.sequence);
     if first > 1 || last < sequence {
         return Err(format!("the bucket has only records {first} to {last} of {sequence}"));
@@ -188,7 +200,7 @@ pub(super) async fn retire(
     trial: Trial,
     (cluster, chain): (&CretoCluster, &str),
     (path, passphrase): (&Path, &SecretString),
-    proxy: Option<&str>,
+    proxy: Option<&Route>,
 ) -> Result<(), Error> {
     let (name, saved) = (cluster.name_any(), path.with_added_extension(format!("{chain:.8}")));
     let (config_maps, genesis) = (scope.api::<ConfigMap>(), format!("{name}-genesis"));

@@ -1,15 +1,14 @@
 //! Reads a destination's bucket from this machine, so that a restore is checked before anything is
 //! created. The restore itself runs in the cluster and verifies everything again.
 
-use crate::access::{Scope, limited};
 use cretoai_bucket::{
     BackupError,
     bucket::Bucket,
-    environment::Environment,
+    environment::{Environment, INSTANCE_METADATA},
     increment::continued_to,
     key::{OLD_KEYS, VARIABLE as KEY},
     repository::Repository,
-    rollback::{Descent, LaterChains, descend, later_chains},
+    rollback::Family,
 };
 use cretoai_crds::Destination;
 use cretoai_types::Hash;
@@ -24,6 +23,25 @@ const TIMEOUT: Duration = Duration::from_secs(3);
 /// `object_store` has no error variants for these.
 const UNREACHABLE: [&str; 5] =
     ["(Connect)", "cannot be reached", "does not resolve", "timed out", "took longer than"];
+
+/// The starts of the variables from which the stores take credentials, such as a login's file.
+const IDENTITY_VARIABLES: [&str; 5] =
+    ["AWS_", "AZURE_", "GOOGLE_", "IDENTITY_ENDPOINT", INSTANCE_METADATA];
+
+/// Whether a request has got no response at all. A refusal is a response.
+pub fn is_unreachable(error: &BackupError) -> bool {
+    let text = error.to_string();
+    UNREACHABLE.iter().any(|sign| text.contains(sign)) && !text.contains("invalid peer cert")
+}
+
+/// The local end of a pod through which a bucket is read.
+#[derive(Clone)]
+pub enum Route {
+    /// An S3 endpoint that reads with the destination's identity, and the token that it requires.
+    Proxy { url: String, token: String },
+    /// An HTTP proxy into the cluster's network, for this machine's credentials.
+    Tunnel { url: String },
+}
 
 /// The destination's credentials and encryption key in this process's environment.
 pub fn local_credentials(destination: &Destination) -> BTreeMap<String, String> {
@@ -41,26 +59,17 @@ pub struct Reader {
 }
 
 impl Reader {
-    /// Takes the credentials from the destination's Secrets, or else from this process. It never
-    /// uses instance metadata.
-    pub async fn new(scope: &Scope, destination: &Destination) -> Self {
-        let store = destination.store();
-        let (mut secrets, mut config_maps) = (Vec::new(), Vec::new());
-        for name in
-            store.credentials_secret.into_iter().chain(destination.encryption_secret.as_deref())
-        {
-            secrets.extend(limited("reading a Secret", scope.api().get(name)).await);
-        }
-        if let Some(name) = store.ca_config_map {
-            config_maps.extend(limited("reading the CA", scope.api().get(name)).await);
-        }
-        Self::with(destination, &secrets, &config_maps)
-    }
-
-    /// Like [`Self::new`], from these objects. Any of the Secrets may add to the key ring.
+    /// Takes the credentials from the destination's Secrets, or else from this process. Any of the
+    /// Secrets may add to the key ring.
     pub fn with(destination: &Destination, saved: &[Secret], config_maps: &[ConfigMap]) -> Self {
         let (store, s3) = (destination.store(), destination.s3.as_ref());
         let mut variables = local_credentials(destination);
+        variables.extend(std::env::vars_os().filter_map(|(name, value)| {
+            let name = name.into_string().ok()?;
+            let is_wanted = IDENTITY_VARIABLES.iter().any(|start| name.starts_with(start))
+                || name.to_uppercase().ends_with("_PROXY");
+            is_wanted.then_some((name, value.into_string().ok()?))
+        }));
         let secrets = [store.credentials_secret, destination.encryption_secret.as_deref()];
         for (name, is_key) in secrets.into_iter().zip([false, true]) {
             let Some(secret) = saved.iter().find(|it| name == Some(&it.name_any())) else {
@@ -105,11 +114,6 @@ impl Reader {
         };
         let account = destination.azure.as_ref().map(|azure| azure.account.clone());
         variables.extend(account.map(|account| ("AZURE_STORAGE_ACCOUNT".to_owned(), account)));
-        variables.extend(std::env::vars_os().filter_map(|(name, value)| {
-            let name =
-                name.into_string().ok().filter(|it| it.to_uppercase().ends_with("_PROXY"))?;
-            Some((name, value.into_string().ok()?))
-        }));
         Self { bucket, variables, _ca: ca }
     }
 
@@ -117,24 +121,28 @@ impl Reader {
         self.variables.iter().collect()
     }
 
-    /// Uses `proxy`, if there is one, instead of the proxies of this machine.
-    pub fn through(mut self, proxy: Option<&str>) -> Self {
-        if let Some(proxy) = proxy {
-            self.variables.retain(|name, _| !name.to_uppercase().ends_with("_PROXY"));
-            self.variables.insert("ALL_PROXY".into(), proxy.into());
+    /// Reads through a pod, if there is a `route`.
+    pub fn through(mut self, route: Option<&Route>) -> Self {
+        let Some(route) = route else { return self };
+        self.variables.retain(|name, _| !name.to_uppercase().ends_with("_PROXY"));
+        match route {
+            Route::Tunnel { url } => drop(self.variables.insert("ALL_PROXY".into(), url.clone())),
+            Route::Proxy { url, token } => {
+                // The pod presents any store as S3, and uses its own credentials.
+                let name = self.bucket.bucket.rsplit('/').next().unwrap_or_default().to_owned();
+                self.bucket = Bucket {
+                    bucket: name,
+                    endpoint: Some(url.clone()),
+                    ca: None,
+                    virtual_hosted: false,
+                    access_key_id: token.clone(),
+                    secret_access_key: token.clone(),
+                    session_token: None,
+                    ..self.bucket
+                };
+            }
         }
-        self
-    }
-
-    /// Whether a request gets no response at all. A refusal is a response.
-    pub async fn is_unreachable(&self) -> bool {
-        let Ok(store) = self.bucket.open_with(&self.environment()) else { return false };
-        let listed = Repository::chains(&*store, &self.bucket.bucket, &self.bucket.prefix).await;
-        listed.is_err_and(|error| {
-            let text = error.to_string();
-            UNREACHABLE.iter().any(|sign| text.contains(sign))
-                && !text.contains("invalid peer cert")
-        })
+        self.patient()
     }
 
     pub fn repository(&self, chain: Hash) -> Result<Repository, BackupError> {
@@ -153,29 +161,20 @@ impl Reader {
         Repository::chains(&*store, &self.bucket.bucket, &self.bucket.prefix).await
     }
 
-    /// The chains that a restore of `chain` would leave out, apart from the `abandoned` ones.
-    pub async fn later(&self, chain: Hash, abandoned: &[Hash]) -> Result<LaterChains, BackupError> {
-        let mut chains = self.chains().await?;
-        chains.retain(|other| *other == chain || !abandoned.contains(other));
-        later_chains(&self.repositories(&chains)?, chain).await
-    }
-
-    /// Decides which of these chains continues the ledger.
-    pub async fn descend(&self, chains: &[Hash]) -> Result<Option<Descent>, BackupError> {
-        descend(&self.repositories(chains)?).await
-    }
-
-    fn repositories(&self, chains: &[Hash]) -> Result<Vec<(Hash, Repository)>, BackupError> {
-        chains.iter().map(|chain| Ok((*chain, self.repository(*chain)?))).collect()
+    /// Reads all chains of the bucket.
+    pub async fn family(&self) -> Result<Family, BackupError> {
+        let chains = self.chains().await?.into_iter();
+        let chains = chains.map(|chain| Ok((chain, self.repository(chain)?)));
+        Family::read(&chains.collect::<Result<Vec<_>, BackupError>>()?).await
     }
 
     /// The verified backups of each chain, one in a line.
     pub async fn list(&self) -> Result<String, BackupError> {
-        let mut text = String::new();
+        let (mut text, family) = (String::new(), self.family().await?);
         for chain in self.chains().await? {
             let repository = self.repository(chain)?;
             writeln!(text, "chain {chain}").unwrap_or_default();
-            if let Some(next) = self.later(chain, &[]).await?.successors.last() {
+            if let Some(next) = family.successors(chain).last() {
                 writeln!(text, "  continued by {}", next.chain_id).unwrap_or_default();
             }
             let (mut key, mut increments) = (None, repository.increments(None).await?);

@@ -6,41 +6,35 @@ use cretoai_bucket::{
     history::LATEST,
     point::Point,
     repository::{Paging, Repository},
-    restore::{Preflight, Request, open_view, preflight},
-    rollback::Relatives,
+    restore::{Approval, Preflight, Request, Warning, open_view, run_preflight},
     timeline::{Retained, TimelineView},
 };
 use cretoai_crds::{CretoClusterSpec, Recovery};
 use cretoai_types::Hash;
 use k8s_openapi::jiff::SignedDuration;
-use std::{cell::Cell, time::Duration};
 
 /// What the bucket has for a restore.
 pub(super) struct Inspection {
     /// The bytes that each volume needs.
     pub(super) bytes: u64,
-    /// Names the records that the bucket lacks.
-    pub(super) missing: Option<String>,
-}
-
-/// How to treat a bucket that lacks something.
-#[derive(Clone, Copy)]
-pub(super) struct Patience {
-    /// How long to wait for it.
-    pub(super) wait: Duration,
-    /// Whether the bucket is a replica, so that a failed check is not left to the Job.
-    pub(super) is_replica: bool,
+    /// What the user has to confirm.
+    pub(super) questions: Vec<String>,
+    /// Whether the Job may find a later chain, which it leaves out only for a newer request.
+    pub(super) has_later_chain: bool,
+    /// Whether the nodes get a tail.
+    pub(super) has_tail: bool,
 }
 
 fn hash(text: Option<&String>) -> Option<Hash> {
     text?.parse().ok()
 }
 
-/// The request that the Job of a cluster with this `spec` will make.
+/// The request that the Job of a cluster with this `spec` will make, with the intent and the wait
+/// that are `given`.
 fn request(
     recovery: &Recovery,
     spec: &CretoClusterSpec,
-    wait: Duration,
+    given: Request,
 ) -> Result<Request, BackupError> {
     let (kept, bytes) =
         (spec.storage.records.as_ref(), |mib: i32| u64::from(mib.unsigned_abs()) << 20);
@@ -48,6 +42,10 @@ fn request(
         kept.and_then(|it| it.max_age_hours).map(|it| SignedDuration::from_hours(it.into()));
     let sequence = recovery.sequence.map(|sequence| Point::Sequence(sequence.unsigned_abs()));
     let end = recovery.end.as_deref().map(str::parse).transpose();
+    let variables = spec.backup.iter().flat_map(|backup| &backup.env);
+    let lists = variables.filter(|it| it.name == "CRETO_UNRELATED_CHAINS").flat_map(|it| &it.value);
+    let unrelated = lists.flat_map(|list| list.split(',')).filter_map(|id| id.parse().ok());
+    let abandoned = spec.backup.iter().flat_map(|backup| &backup.abandoned_chains);
     Ok(Request {
         id: recovery.id.clone().unwrap_or_else(|| LATEST.into()),
         chain_hash: hash(recovery.chain_hash.as_ref()),
@@ -55,27 +53,21 @@ fn request(
         retained: Retained { max_age, max_size: kept.and_then(|it| it.max_size_mb).map(bytes) },
         newest: recovery.newest_mb.map(bytes),
         end: end.map_err(|why: &str| BackupError::Settings(why.into()))?,
-        wait,
         starts_after_hidden: recovery.start_after_hidden == Some(true),
+        unrelated: unrelated.collect(),
+        abandoned: abandoned.filter_map(|id| id.parse().ok()).collect(),
+        ..given
     })
 }
 
-/// The other chains, as the Job of a cluster with this `spec` will see them.
-fn relatives(repository: &Repository, chain: Hash, spec: &CretoClusterSpec) -> Relatives {
-    let variables = spec.backup.iter().flat_map(|backup| &backup.env);
-    let lists = variables.filter(|it| it.name == "CRETO_UNRELATED_CHAINS").flat_map(|it| &it.value);
-    let unrelated = lists.flat_map(|list| list.split(',')).filter_map(|id| id.parse().ok());
-    let abandoned = spec.backup.iter().flat_map(|backup| &backup.abandoned_chains);
-    Relatives::new(repository, chain, &Vec::from_iter(unrelated))
-        .with_abandoned(&Vec::from_iter(abandoned.filter_map(|id| id.parse().ok())))
-}
-
-/// Checks the backup in the bucket, and prints what the nodes will get.
+/// Checks the backup in the bucket, and prints what the nodes will get. `resubmit` is the command
+/// that resubmits a tail.
 pub(super) async fn inspect(
     reader: &Reader,
     recovery: &Recovery,
     spec: &CretoClusterSpec,
-    Patience { wait, is_replica }: Patience,
+    given: Request,
+    resubmit: &str,
 ) -> Result<Inspection, BackupError> {
     let unchecked =
         |why: String| BackupError::Bucket { action: "opening", object: "it".into(), why };
@@ -83,58 +75,48 @@ pub(super) async fn inspect(
         return Err(unchecked("the backup has no valid chain ID".into()));
     };
     reader.repository(chain).map_err(|error| unchecked(error.to_string()))?;
-    let request = request(recovery, spec, wait)?;
-    let is_strict = is_replica || request.needs_whole_history() || !wait.is_zero();
-    let is_refused = Cell::new(false);
-    let open_with_orders = async || {
-        let repository = reader.repository(chain)?;
-        let mut others = relatives(&repository, chain, spec);
-        let Err(error) = Box::pin(others.apply_orders()).await else { return Ok(repository) };
-        match Box::pin(others.find_unreadable()).await {
-            // The Job would fail for ever. Any other error may be this machine's alone.
-            Ok(Some(other)) => {
-                is_refused.set(true);
-                Err(unreadable_orders(other))
-            }
-            Err(error) if !is_strict => Err(error),
-            _ => {
-                eprintln!(
-                    "warning: the erasure orders of later chains are left to the Job: {error}"
-                );
-                Ok(repository)
-            }
-        }
-    };
+    let request = request(recovery, spec, given)?;
+    let is_strict =
+        request.intent.is_replica || request.needs_whole_history() || !request.wait.is_zero();
     let on_wait = |lack: &str| eprintln!("waiting: {lack}");
-    let found = match Box::pin(preflight(&open_with_orders, &request, on_wait)).await {
-        Err(error) if is_strict || is_refused.get() => return Err(error),
+    let outcome =
+        Box::pin(run_preflight(async || reader.repository(chain), &request, on_wait)).await?;
+    let Approval { mut warnings, abandoned, has_later_chain, .. } = outcome.decision?;
+    let found = match outcome.contents {
+        Err(error) if is_strict => return Err(error),
         found => found,
     };
-    let bytes = measure(reader, chain, &request, found.as_ref().ok()).await?;
-    let found = match found {
-        Ok(found) => found,
-        Err(error) => {
-            eprintln!("warning: the restore's Job may fail: {error}");
-            return Ok(Inspection { bytes, missing: None });
+    let (bytes, mut has_tail) =
+        (measure(reader, chain, &request, found.as_ref().ok()).await?, false);
+    match found {
+        Ok(found) => {
+            let (first, last) = (*found.records.start(), found.records.end());
+            eprintln!("the nodes get records {first} to {last}");
+            warnings
+                .extend(request.only_copy_warning(first).map(|it| Warning::new("only_copy", it)));
+            warnings.extend(found.tail_warnings(resubmit));
+            has_tail = found.tail.is_some_and(|tail| tail.encoded.is_some());
         }
-    };
-    found.check(&request)?;
-    let (first, last, missing) =
-        (*found.records.start(), found.records.end(), found.missing_warning());
-    eprintln!("the nodes get records {first} to {last}");
-    for warning in missing.iter().chain(&request.only_copy_warning(first)) {
-        eprintln!("warning: {warning}");
+        Err(error) => eprintln!("warning: the restore's Job may fail: {error}"),
     }
-    Ok(Inspection { bytes, missing })
-}
-
-fn unreadable_orders(chain: Hash) -> BackupError {
-    BackupError::Settings(format!(
-        "chain {chain} has the same name and erasure orders that no known key reads, so this \
-         restore may publish what it has hidden. Use a recovery file that has its key. Or list \
-         it in spec.backup.abandonedChains of a CretoCluster, and restore into that one with \
-         --recovery-file (without --drill), or beside it with --like"
-    ))
+    abandoned.iter().for_each(|abandoned| eprintln!("warning: {abandoned}"));
+    let mut questions = Vec::new();
+    for Warning { code, message, needs_confirmation, .. } in warnings {
+        let advice = match code {
+            "missing_records" => {
+                " The replica may be lagging. Pass --wait to give it time, or --sequence to stop \
+                 before the hole."
+            }
+            "unreadable_chain" => " Clients that it has revoked return. A newer file may read it.",
+            _ => "",
+        };
+        if needs_confirmation {
+            questions.push(format!("Warning: {message}.{advice}"));
+        } else {
+            eprintln!("warning: {message} [{code}]");
+        }
+    }
+    Ok(Inspection { bytes, questions, has_later_chain, has_tail })
 }
 
 /// Returns the bytes that each volume needs. It opens the timeline only if `found` will not do.

@@ -1,9 +1,9 @@
 //! `kubectl creto restore --recovery-file`: recreates a cluster so that its clients resume
 //! unchanged.
 //!
-//! Everything is checked before anything but a relay is created, and the restore request comes
-//! last, so a run that fails can be repeated. A CretoCluster that exists keeps its spec, which its
-//! manifest owns.
+//! Everything is checked before anything is created, apart from a pod that reads the bucket and
+//! what that needs. The restore request comes last, so a run that fails can be repeated. A
+//! CretoCluster that exists keeps its spec, which its manifest owns.
 
 use super::{
     accidental,
@@ -14,12 +14,11 @@ use super::{
         check_unchanged, client_list, create_missing, is_regenerated, value, write_secrets,
     },
     inspect::{Inspection, inspect},
-    relay::Relay,
+    namespace::prepare_namespace,
     restore::{
-        Restore, check_not_continued, check_reader, continued, continued_in_place,
-        prepare_namespace, recovery, secret, volume_size,
+        Restore, check_reader, continued, continued_in_place, recovery, secret, volume_size,
     },
-    source::Connector,
+    source::{Connector, Pods},
     status_of,
 };
 use crate::{
@@ -27,7 +26,10 @@ use crate::{
     error::Error,
     recovery_file::{Manifest, RecoveryFile, failed},
 };
-use cretoai_bucket::rollback::LaterChains;
+use cretoai_bucket::{
+    restore::{Form, Intent},
+    rollback::Family,
+};
 use cretoai_crds::{
     Backup, Bootstrap, CretoCluster, GatewayTokens, Recovery,
     client_list::{ClientList, LIST_KEY, SEED_KEY, TOKENS_KEY, list_secret, seed_secret},
@@ -43,15 +45,11 @@ use std::{io::IsTerminal, path::Path};
 
 /// The file's chain and those that restores of the same cluster have made of it, the newest last.
 /// Also returns the chains that only claim to be among them.
-async fn lineage(
-    reader: &Reader,
-    file: &RecoveryFile,
-    scope: &Scope,
-) -> Result<[Vec<Hash>; 2], Error> {
+fn lineage(family: &Family, file: &RecoveryFile, scope: &Scope) -> Result<[Vec<Hash>; 2], Error> {
     let first = file.chain_id.parse().map_err(failed)?;
     let own = [&file.namespace, &scope.namespace].map(|it| format!("{it}/{}", file.name));
     let (mut authentic, mut claimed) = (vec![first], Vec::new());
-    for later in reader.later(first, &[]).await.map_err(failed)?.successors {
+    for later in family.successors(first) {
         if own.contains(&later.cluster) {
             if later.is_authentic { &mut authentic } else { &mut claimed }.push(later.chain_id);
         }
@@ -62,11 +60,11 @@ async fn lineage(
 /// Returns the chain that continues the ledger among `chains`. A fork is an error, unless the user
 /// has `named` a chain.
 async fn newest_chain(
-    reader: &Reader,
+    family: &Family,
     chains: &[Hash],
     named: Option<Hash>,
 ) -> Result<Option<Hash>, Error> {
-    let Some(descent) = reader.descend(chains).await.map_err(failed)? else { return Ok(None) };
+    let Some(descent) = family.descend(chains).await.map_err(failed)? else { return Ok(None) };
     match (&descent.fork, named) {
         (Some(fork), None) => {
             return Err(failed(format!(
@@ -168,33 +166,6 @@ async fn clients(
     Ok(Some(list.encode(&seed)))
 }
 
-/// The questions to confirm before newer chains of the same name are left out. A script that rolls
-/// back has accepted the loss of newer records, so an unreadable chain only gets a warning there.
-fn questions(wanted: &Restore, later: &LaterChains, is_copy: bool) -> Vec<String> {
-    let accepts_all = wanted.rolls_back() && wanted.clients_from_file;
-    let unreadable = later.unreadable.iter().filter(|_| !accepts_all).map(|chain| {
-        format!(
-            "Chain {chain} has the same name and backups which this file cannot read. If it \
-             continues this ledger under a newer key, use a newer file: its records and \
-             revocations are left out."
-        )
-    });
-    let mut unreadable: Vec<String> = unreadable.collect();
-    if wanted.rolls_back() && !std::io::stdin().is_terminal() {
-        for warning in std::mem::take(&mut unreadable) {
-            eprintln!("warning: {warning}");
-        }
-    }
-    let unrelated = later.unrelated.iter().filter(|_| !wanted.rolls_back() && !is_copy);
-    let unrelated = unrelated.map(|chain| {
-        format!(
-            "Chain {chain} has the same name and newer backups, but does not continue this ledger. \
-             It stays in the bucket, and its records are left out."
-        )
-    });
-    unreadable.into_iter().chain(unrelated).collect()
-}
-
 /// The resource for a namespace that has none. Each volume needs `needed` bytes.
 fn from_file(
     wanted: &Restore,
@@ -274,20 +245,17 @@ fn is_running(cluster: &CretoCluster) -> bool {
 
 /// Restores the cluster of the recovery file at `path`.
 pub async fn recover(scope: &Scope, wanted: &Restore, path: &Path) -> Result<(), Error> {
-    let mut relay = None;
-    let result = recover_with(scope, wanted, path, &mut relay).await;
-    if let Some(relay) = relay {
-        relay.stop().await;
-    }
+    let mut pods = Pods::default();
+    let result = recover_with(scope, wanted, path, &mut pods).await;
+    pods.delete().await;
     result
 }
 
-/// Sets `relay` if it has to start one.
 async fn recover_with(
     scope: &Scope,
     wanted: &Restore,
     path: &Path,
-    relay: &mut Option<Relay>,
+    pods: &mut Pods,
 ) -> Result<(), Error> {
     let (mut file, passphrase) = RecoveryFile::read(path)?;
     let (scope, name, trial) = (&scope.or_within(&file.namespace), file.name.clone(), wanted.trial);
@@ -327,14 +295,16 @@ async fn recover_with(
     let waiting = waiting.flat_map(|cluster| &cluster.spec.backup).next();
     let is_standby = waiting.is_some_and(|backup| backup.standby.is_some());
     let waiting = waiting.map(|backup| &backup.destination);
-    let mut connector = Connector { scope, wanted, spec, secrets, config_maps };
+    let mut connector = Connector::new(scope, wanted.connect_options(), spec, pods);
+    (connector.secrets, connector.config_maps) = (secrets, config_maps);
+    connector.service_accounts.clone_from(&file.service_accounts);
+    connector.credentials.clone_from(&credentials);
     let saved_chain = file.chain_id.parse().map_err(failed)?;
-    let (destination, reader) =
-        connector.choose((&saved, saved_chain), flags, waiting, relay).await?;
+    let (destination, reader) = connector.choose((&saved, saved_chain), flags, waiting).await?;
     // In a failback, the file's own destination has become the replica.
     let is_replica = is_standby || destination.place() != saved.place();
-    let proxy = relay.as_ref().map(|relay| relay.url.as_str());
-    let [mut chains, claimed] = lineage(&reader, &file, scope).await?;
+    let (route, family) = (connector.route, reader.family().await.map_err(failed)?);
+    let [mut chains, claimed] = lineage(&family, &file, scope)?;
     let named = wanted.named_chain().and_then(|id| id.parse::<Hash>().ok());
     let backup = existing.as_ref().map_or(&file.spec, |cluster| &cluster.spec).backup.as_ref();
     let abandoned = backup.iter().flat_map(|backup| &backup.abandoned_chains);
@@ -347,7 +317,7 @@ async fn recover_with(
             unknown
         }
         None => {
-            let newest = newest_chain(&reader, &candidates, named).await?;
+            let newest = newest_chain(&family, &candidates, named).await?;
             newest.or(candidates.last().or(chains.last()).copied()).unwrap_or(Hash::ZERO)
         }
     };
@@ -363,38 +333,28 @@ async fn recover_with(
     let place = destination.place();
     let accident =
         running.map(|cluster| accidental::check(cluster, &own, (&place, is_copy))).transpose()?;
-    let later = reader.later(if wanted.rolls_back() { newest } else { chain }, &abandoned).await;
-    let mut later = later.map_err(failed)?;
-    let settles_fork = named.zip(later.fork.as_ref()).is_some_and(|(id, fork)| fork.involves(id));
-    if !wanted.rolls_back() && !settles_fork {
-        check_not_continued(&later).map_err(failed)?;
-    }
-    let overrules = running.is_some()
-        || settles_fork
-        || !abandoned.is_empty()
-        || !later.unreadable.is_empty()
-        || !later.unrelated.is_empty();
-    // An ancestor that has returned needs no confirmation: its successor wins.
-    later.unrelated.retain(|chain| !later.ancestors.contains(chain));
-    if let Some((running, _)) = &accident {
-        later.unreadable.retain(|chain| chain.to_string() != *running);
-        later.unrelated.retain(|chain| chain.to_string() != *running);
-    }
     let mut recovery = recovery(wanted, None, Some(&destination))?;
     (recovery.chain_id, recovery.destination) = (Some(chain.to_string()), Some(destination));
     recovery.requested_at.take_if(|_| !wanted.rolls_back());
     eprintln!("restoring chain {chain}");
-    let family = [&later.ancestors[..], &[chain]].concat();
-    if let Some(descent) = reader.descend(&family).await.map_err(failed)?
-        && descent.newest == chain
-    {
-        descent.abandoned.iter().for_each(|abandoned| eprintln!("warning: {abandoned}"));
-    }
     let mut spec = existing.as_ref().map_or(&file.spec, |cluster| &cluster.spec).clone();
     // The Job of a drill gets none of these settings.
     spec.backup.take_if(|_| wanted.drill);
-    let inspection = inspect(&reader, &recovery, &spec, wanted.patience(is_replica)).await;
-    let Inspection { bytes: needed, missing } = inspection.map_err(failed)?;
+    let mut request = wanted.request(Intent {
+        form: Form::RecoveryFile,
+        rolls_back: wanted.rolls_back(),
+        // A script that rolls back cannot be asked.
+        accepts_old_clients: wanted.clients_from_file || !std::io::stdin().is_terminal(),
+        names_chain: named.is_some(),
+        is_copy,
+        is_replica,
+    });
+    request.waived.extend(accident.iter().filter_map(|(chain, _)| chain.parse::<Hash>().ok()));
+    request.waived.extend(abandoned.iter().filter(|_| wanted.drill));
+    let resubmit = format!("kubectl creto resubmit {name}{}", scope.flags());
+    let Inspection { bytes: needed, mut questions, has_later_chain, has_tail } =
+        inspect(&reader, &recovery, &spec, request, &resubmit).await.map_err(failed)?;
+    let overrules = running.is_some() || !abandoned.is_empty() || has_later_chain;
     let list = clients(scope, wanted, &mut file, (&reader, &kept), (chain, &chains)).await?;
     let (mut new, manifest) = match &existing {
         Some(live) => {
@@ -413,13 +373,6 @@ async fn recover_with(
         eprintln!("takes over the witnessed anchor log of chain {chain}");
     }
     check_reader(&new.spec).map_err(failed)?;
-    let mut questions = questions(wanted, &later, is_copy);
-    questions.extend(missing.filter(|_| is_replica).map(|missing| {
-        format!(
-            "The replica may be lagging: {missing}. Pass --wait to give it time, or --sequence to \
-             stop before the hole. Otherwise the nodes get only the records named above."
-        )
-    }));
     questions.extend(accident.iter().map(|(_, question)| question.clone()));
     if !questions.is_empty() {
         confirm(wanted.yes, trial, &questions.join("\n"))?;
@@ -432,7 +385,8 @@ async fn recover_with(
         if trial.dry_run {
             return trial.done(&format!("cretocluster/{name} replaced"), "");
         }
-        accidental::retire(scope, trial, (cluster, chain), (path, &passphrase), proxy).await?;
+        accidental::retire(scope, trial, (cluster, chain), (path, &passphrase), route.as_ref())
+            .await?;
     }
     if let Some(bootstrap) = new.spec.bootstrap.as_mut().filter(|_| overrules) {
         // The Job refuses to leave out a backup that is newer than the request.
@@ -440,7 +394,7 @@ async fn recover_with(
         bootstrap.recovery.requested_at = Timestamp::from_second(now + 1).ok().map(Time);
     }
     let mut verb = "created";
-    if prepare_namespace(scope, wanted, credentials).await? {
+    if prepare_namespace(scope, wanted.trial, credentials).await? {
         let secrets = file.secrets.iter_mut().map(|secret| &mut secret.metadata);
         let config_maps = file.config_maps.iter_mut().map(|map| &mut map.metadata);
         let accounts = file.service_accounts.iter_mut().map(|account| &mut account.metadata);
@@ -478,7 +432,9 @@ async fn recover_with(
     }
     if !wanted.drill {
         // With --end, the restore was refused unless the bucket has every record of the chain.
-        if wanted.end.is_none() {
+        if has_tail {
+            eprintln!("Once the cluster is ready, write the last events with `{resubmit}`.");
+        } else if wanted.end.is_none() {
             eprintln!("Entries after the last restored record are lost, even acknowledged ones.");
         }
         eprintln!(

@@ -1,107 +1,25 @@
-//! Reads a bucket that only the cluster can reach.
+//! The client of `cretoai-operator relay`, which lends this machine only the network of a pod.
 //!
-//! A temporary pod runs `cretoai-operator relay`, and a local HTTP proxy forwards each connection
-//! to it. Credentials and backup keys stay on this machine.
+//! It serves scripts that pass the operator's image as `--relay-image`, and images before 0.7. A
+//! local HTTP proxy forwards each connection to the pod.
 
-use super::{
-    existing::{create_missing, value},
-    restore::{Restore, prepare_namespace},
-    temporary_pod,
-};
-use crate::{
-    access::{Scope, limited},
-    error::Error,
-    seen::OPERATOR,
-};
+use super::existing::value;
+use crate::access::limited;
 use cretoai_crds::{CretoClusterSpec, RELAY_PORT};
 use http::Uri;
 use hyper_util::client::proxy::matcher::Matcher;
 use k8s_openapi::api::core::v1::{Pod, Secret};
-use kube::{Api, ResourceExt, api::ListParams};
-use serde_json::json;
-use std::{io, net::Ipv4Addr, sync::Arc};
+use kube::Api;
+use std::{io, sync::Arc};
 use tokio::{
     io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader, copy_bidirectional},
     net::{TcpListener, TcpStream},
 };
 
 const MAX_HEAD_BYTES: u64 = 64 << 10;
-/// The pod ends by itself if this command is killed.
-const DEADLINE_SECONDS: i64 = 24 * 3600;
-
-/// A running relay.
-pub(super) struct Relay {
-    scope: Scope,
-    pod: String,
-    /// The URL of the local proxy.
-    pub(super) url: String,
-}
-
-impl Relay {
-    /// Starts a pod that is placed like the Jobs of `spec`.
-    pub(super) async fn start(
-        scope: &Scope,
-        wanted: &Restore,
-        spec: &CretoClusterSpec,
-        secrets: &[Secret],
-    ) -> Result<Self, Error> {
-        let image = match &wanted.relay_image {
-            Some(image) => image.clone(),
-            None => operator_image(scope).await?,
-        };
-        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
-        let url = format!("http://{}", listener.local_addr()?);
-        prepare_namespace(scope, wanted, None).await?;
-        let is_needed =
-            |secret: &&Secret| spec.pod_template.image_pull_secrets.contains(&secret.name_any());
-        for mut secret in secrets.iter().filter(is_needed).cloned() {
-            spec.inherited_metadata.add_to(&mut secret.metadata);
-            create_missing(scope, wanted.trial, &mut secret).await?;
-        }
-        let mut pod = temporary_pod::manifest(spec, "creto-relay-", &image, "relay");
-        // Egress policies for the bucket select this label.
-        pod["metadata"]["labels"]["app.kubernetes.io/name"] = json!("cretoai-backup");
-        pod["spec"]["activeDeadlineSeconds"] = json!(DEADLINE_SECONDS);
-        if let Some(resources) = spec.backup.as_ref().and_then(|backup| backup.resources.as_ref()) {
-            pod["spec"]["containers"][0]["resources"] = json!(resources);
-        }
-        for (field, value) in json!(spec.placement)["jobs"].as_object().into_iter().flatten() {
-            pod["spec"][field] = value.clone();
-        }
-        let pod = temporary_pod::start(scope, pod).await?;
-        eprintln!("reading the bucket through pod/{pod}");
-        tokio::spawn(serve(listener, scope.api(), pod.clone(), Arc::new(proxies(spec, secrets))));
-        Ok(Self { scope: scope.clone(), pod, url })
-    }
-
-    pub(super) async fn stop(self) {
-        temporary_pod::delete(&self.scope, &self.pod).await;
-    }
-}
-
-/// The image of the operator. Anybody can label a pod, so the candidates have to agree.
-async fn operator_image(scope: &Scope) -> Result<String, Error> {
-    let (api, selector) =
-        (Api::<Pod>::all(scope.client.clone()), ListParams::default().labels(OPERATOR));
-    let pods =
-        limited("looking for the operator's image, without --relay-image", api.list(&selector))
-            .await?;
-    let containers = pods.into_iter().filter_map(|pod| pod.spec).flat_map(|spec| spec.containers);
-    let mut images: Vec<String> = containers
-        .filter(|container| container.name == "operator")
-        .filter_map(|container| container.image)
-        .collect();
-    images.dedup();
-    match images.as_slice() {
-        [image] => Ok(image.clone()),
-        _ => Err(Error::Connect(format!(
-            "the operator's image is not clear from {images:?}; pass --relay-image"
-        ))),
-    }
-}
 
 /// The proxies of `spec.backup.env`, which the cluster's own pods use.
-fn proxies(spec: &CretoClusterSpec, secrets: &[Secret]) -> Matcher {
+pub(super) fn proxies(spec: &CretoClusterSpec, secrets: &[Secret]) -> Matcher {
     let variable = |name: &str| {
         let mut all = spec.backup.iter().flat_map(|backup| &backup.env);
         let Some(found) = all.find(|variable| variable.name.eq_ignore_ascii_case(name)) else {
@@ -122,7 +40,12 @@ fn proxies(spec: &CretoClusterSpec, secrets: &[Secret]) -> Matcher {
         .build()
 }
 
-async fn serve(listener: TcpListener, api: Api<Pod>, pod: String, proxies: Arc<Matcher>) {
+pub(super) async fn serve(
+    listener: TcpListener,
+    api: Api<Pod>,
+    pod: String,
+    proxies: Arc<Matcher>,
+) {
     while let Ok((stream, _)) = listener.accept().await {
         let (api, pod, proxies) = (api.clone(), pod.clone(), Arc::clone(&proxies));
         tokio::spawn(async move {
@@ -184,6 +107,7 @@ mod tests {
     #![allow(clippy::unwrap_used)]
 
     use super::*;
+    use serde_json::json;
 
     #[test]
     fn request_takes_the_route_of_the_clusters_own_pods() {

@@ -2,10 +2,12 @@
 
 use super::{
     Trial,
-    bucket::{Reader, local_credentials},
+    bucket::local_credentials,
     destination::Location,
-    inspect::{Patience, inspect},
+    inspect::inspect,
+    namespace::prepare_namespace,
     ownership::hand_over,
+    source::{ConnectOptions, Connector, Pods},
     status_of,
 };
 use crate::{
@@ -14,22 +16,22 @@ use crate::{
 };
 use cretoai_args::duration::age;
 use cretoai_bucket::{
-    BackupError, history::LATEST, key::VARIABLE as KEY, point::parse_timestamp, restore::End,
-    rollback::LaterChains,
+    BackupError,
+    history::LATEST,
+    key::VARIABLE as KEY,
+    point::parse_timestamp,
+    restore::{End, Form, Intent, Request},
 };
 use cretoai_crds::{
     Bootstrap, CretoBackup, CretoBackupStatus, CretoCluster, CretoClusterSpec, Destination,
     Recovery, Rotation,
 };
 use k8s_openapi::{
-    api::core::v1::{Namespace, Secret},
+    api::core::v1::Secret,
     apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time},
     jiff::{SignedDuration, Timestamp},
 };
-use kube::{
-    Api, ResourceExt,
-    api::{ListParams, Patch},
-};
+use kube::{ResourceExt, api::ListParams};
 
 /// From what to what.
 #[derive(clap::Args, Clone, Debug)]
@@ -50,10 +52,9 @@ pub struct Restore {
     /// Keeps a seed, CA or tokens file of the namespace that differs from the saved one.
     #[arg(long, requires = "recovery_file", help_heading = "From a recovery file")]
     pub keep_secrets: bool,
-    /// The image of the pod that reads the bucket if this machine cannot reach it. The default is
-    /// that of the running operator.
-    #[arg(long, value_name = "IMAGE", requires = "recovery_file")]
-    #[arg(help_heading = "From a recovery file")]
+    /// The image of the pod that reads the bucket if this machine cannot. The default is the
+    /// operator's node image. The operator's own image lends only the cluster's network.
+    #[arg(long, value_name = "IMAGE")]
     pub relay_image: Option<String>,
     /// Rehearse a recovery: restore a copy without backups, read the whole ledger from the bucket,
     /// verify an extract across it, and print a verdict. Exits with 1 if a part fails.
@@ -138,13 +139,23 @@ pub struct Restore {
 }
 
 impl Restore {
+    pub(super) fn connect_options(&self) -> ConnectOptions {
+        ConnectOptions {
+            trial: self.trial,
+            relay_image: self.relay_image.clone(),
+            credentials_from_env: self.location.credentials_from_env,
+            has_recovery_file: self.recovery_file.is_some(),
+        }
+    }
+
     /// The chain that --chain-id or --end names.
     pub(super) fn named_chain(&self) -> Option<String> {
         self.chain_id.clone().or(self.end.map(|end| end.chain_id.to_string()))
     }
 
-    pub(super) fn patience(&self, is_replica: bool) -> Patience {
-        Patience { wait: self.wait.unwrap_or_default().unsigned_abs(), is_replica }
+    /// Returns the part of the preflight's request that the new cluster's spec does not have.
+    pub(super) fn request(&self, intent: Intent) -> Request {
+        Request { intent, wait: self.wait.unwrap_or_default().unsigned_abs(), ..Request::default() }
     }
 
     /// Whether the user asks for less than all that the bucket has.
@@ -157,43 +168,43 @@ impl Restore {
     }
 }
 
-/// Refuses a chain that a newer one continues.
-pub(super) fn check_not_continued(later: &LaterChains) -> Result<(), BackupError> {
-    let Some(next) = later.successors.last() else { return Ok(()) };
-    let fork = later.fork.as_ref().map(|fork| format!("{fork}; ")).unwrap_or_default();
-    Err(BackupError::Settings(format!(
-        "{fork}chain {} of {} continues this chain; if your records confirm that ID, pass it as \
-         --chain-id, or leave its records out with --roll-back",
-        next.chain_id, next.cluster
-    )))
-}
-
-/// Refuses a chain that a newer one continues, or may continue.
-async fn check_newest(reader: &Reader, chain: cretoai_types::Hash) -> Result<(), BackupError> {
-    let later = reader.later(chain, &[]).await?;
-    check_not_continued(&later)?;
-    let Some(other) = later.unreadable.last() else { return Ok(()) };
-    Err(BackupError::Settings(format!(
-        "chain {other} has the same cluster name, but cannot be read, so it may \
-         continue this chain; provide its key, or leave its records out with --roll-back"
-    )))
-}
-
 fn hash(text: &str) -> Result<String, cretoai_types::NotAHash> {
     Ok(text.trim().parse::<cretoai_types::Hash>()?.to_string())
 }
 
 /// Creates the cluster.
 pub async fn restore(scope: &Scope, wanted: &Restore) -> Result<(), Error> {
+    let mut pods = Pods::default();
+    let result = restore_with(scope, wanted, &mut pods).await;
+    pods.delete().await;
+    result
+}
+
+/// Lists the backups in `destination`.
+async fn list(
+    scope: &Scope,
+    wanted: &Restore,
+    destination: &Destination,
+    pods: &mut Pods,
+) -> Result<String, Error> {
+    let spec = with_defaults(Recovery::default())?;
+    let reader =
+        Connector::new(scope, wanted.connect_options(), &spec, pods).connect(destination).await?;
+    reader
+        .list()
+        .await
+        .map_err(|why| Error::NoBackup { name: wanted.from.clone(), why: why.to_string() })
+}
+
+async fn restore_with(scope: &Scope, wanted: &Restore, pods: &mut Pods) -> Result<(), Error> {
     let failed = |why: String| Error::NoBackup { name: wanted.from.clone(), why };
     if let Some(destination) = wanted.location.destination().filter(|_| wanted.list) {
-        let listed = Reader::new(scope, &destination).await.list().await;
-        print!("{}", listed.map_err(|error| failed(error.to_string()))?);
+        print!("{}", list(scope, wanted, &destination, pods).await?);
         return Ok(());
     }
     let archiving = archiving_chain(scope, wanted).await;
     let backup = match (wanted.named_chain(), &archiving) {
-        (None, None) => Some(verified(scope, wanted).await?),
+        (None, None) => Some(verified(scope, wanted, pods).await?),
         _ => None,
     };
     let like = wanted.like.as_ref().or(backup.as_ref().map(|backup| &backup.spec.cluster));
@@ -221,18 +232,11 @@ pub async fn restore(scope: &Scope, wanted: &Restore) -> Result<(), Error> {
     }
     let destination = recovery.destination.get_or_insert_default();
     let secret = secret(wanted, &wanted.new, destination).map_err(failed)?;
-    let reader = Reader::new(scope, &recovery.destination.clone().unwrap_or_default()).await;
-    let chain = recovery.chain_id.as_ref().and_then(|id| id.parse().ok());
     let is_live = like.iter().flat_map(|it| &it.status).any(|it| it.chain_id == recovery.chain_id);
-    if let Some(chain) = chain.filter(|_| !is_live && !wanted.rolls_back()) {
-        // The restore's Job then checks too, in case this machine cannot.
-        recovery.requested_at = None;
-        if reader.repository(chain).is_ok()
-            && let Err(BackupError::Settings(why)) = check_newest(&reader, chain).await
-        {
-            return Err(failed(why));
-        }
-    }
+    // A copy of a chain that still runs rolls nothing back.
+    let rolls_back = is_live || wanted.rolls_back();
+    // Without a time, the restore's Job checks too, in case this machine cannot.
+    recovery.requested_at.take_if(|_| !rolls_back);
     let mut spec = match &like {
         Some(like) => continued(like, recovery.clone()),
         None => with_defaults(recovery.clone())?,
@@ -240,7 +244,13 @@ pub async fn restore(scope: &Scope, wanted: &Restore) -> Result<(), Error> {
     spec.replicas = wanted.replicas.unwrap_or(spec.replicas);
     let is_partial = recovery.sequence.is_some() || recovery.time.is_some();
     check_reader(&spec).map_err(failed)?;
-    let needed = match inspect(&reader, &recovery, &spec, wanted.patience(false)).await {
+    let mut connector = Connector::new(scope, wanted.connect_options(), &spec, pods);
+    connector.credentials.clone_from(&secret);
+    let reader = connector.connect(&recovery.destination.clone().unwrap_or_default()).await?;
+    let request =
+        wanted.request(Intent { form: Form::NewCluster, rolls_back, ..Intent::default() });
+    let resubmit = format!("kubectl creto resubmit {}{}", wanted.new, scope.flags());
+    let needed = match inspect(&reader, &recovery, &spec, request, &resubmit).await {
         Ok(inspection) => Some(inspection.bytes),
         // This machine may lack the credentials or the route that the restore's Job has.
         Err(
@@ -259,7 +269,7 @@ pub async fn restore(scope: &Scope, wanted: &Restore) -> Result<(), Error> {
     spec.storage.size =
         volume_size(size, needed.unwrap_or_default(), is_partial).map_err(failed)?;
     let new = CretoCluster::new(&wanted.new, spec);
-    if !prepare_namespace(scope, wanted, secret).await? {
+    if !prepare_namespace(scope, wanted.trial, secret).await? {
         let what = format!("namespace/{} and cretocluster/{} created", scope.namespace, wanted.new);
         return wanted.trial.done(&what, &status_of(scope, &wanted.new));
     }
@@ -372,34 +382,8 @@ pub(super) fn volume_size(
     }
 }
 
-/// Creates the namespace if it is gone, and applies the Secret. Returns whether the namespace
-/// exists now, which it does not after a dry run.
-pub(super) async fn prepare_namespace(
-    scope: &Scope,
-    wanted: &Restore,
-    secret: Option<Secret>,
-) -> Result<bool, Error> {
-    let (api, name) = (Api::<Namespace>::all(scope.client.clone()), &scope.namespace);
-    // A user may lack the right to read namespaces.
-    if matches!(limited("reading the namespace", api.get_opt(name)).await, Ok(None)) {
-        let metadata = ObjectMeta { name: Some(name.clone()), ..ObjectMeta::default() };
-        let namespace = Namespace { metadata, ..Namespace::default() };
-        limited("creating the namespace", api.create(&wanted.trial.post(), &namespace)).await?;
-        if wanted.trial.dry_run {
-            return Ok(false);
-        }
-        eprintln!("namespace/{name} created");
-    }
-    if let Some(secret) = secret {
-        let (api, name) = (scope.api::<Secret>(), secret.name_any());
-        let (parameters, patch) = (wanted.trial.patch(), Patch::Apply(&secret));
-        limited(&format!("applying Secret {name}"), api.patch(&name, &parameters, &patch)).await?;
-    }
-    Ok(true)
-}
-
 /// The verified CretoBackup that --from names.
-async fn verified(scope: &Scope, wanted: &Restore) -> Result<CretoBackup, Error> {
+async fn verified(scope: &Scope, wanted: &Restore, pods: &mut Pods) -> Result<CretoBackup, Error> {
     let (api, name) = (scope.api::<CretoBackup>(), wanted.from.as_str());
     let found = match limited("reading the CretoBackup", api.get_opt(name)).await? {
         Some(backup) => Ok(backup),
@@ -420,7 +404,7 @@ async fn verified(scope: &Scope, wanted: &Restore) -> Result<CretoBackup, Error>
         Err(why) => why,
     };
     if let Some(destination) = wanted.location.destination()
-        && let Ok(listed) = Reader::new(scope, &destination).await.list().await
+        && let Ok(listed) = list(scope, wanted, &destination, pods).await
     {
         why = format!("{why}. Compare these with your records:\n{}", listed.trim_end());
     }

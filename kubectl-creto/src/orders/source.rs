@@ -1,45 +1,101 @@
-//! Chooses the bucket from which a recovery file is restored.
+//! Chooses the bucket that a restore reads, and gets access to it.
 //!
-//! The file names the bucket of the lost region, which may be gone too. So the location flags come
+//! A recovery file names the bucket of the lost region, which may be gone too. So the flags come
 //! first, then the destination of a waiting CretoCluster if that has the file's chain, and then the
 //! file's own. The backup key always comes from the file, unless a flag names another.
 
-use super::{bucket::Reader, relay::Relay, restore::Restore};
+use super::{
+    Trial,
+    bucket::{Reader, Route, is_unreachable},
+    bucket_pod::{self, image_of_operator, node_image},
+    existing::create_missing,
+    namespace::prepare_namespace,
+    relay, temporary_pod,
+};
 use crate::{
     access::{Scope, limited},
     error::Error,
     recovery_file::failed,
 };
+use cretoai_client::Naming;
 use cretoai_crds::{CretoClusterSpec, Destination};
 use cretoai_types::Hash;
-use k8s_openapi::api::core::v1::{ConfigMap, Secret};
-use kube::ResourceExt;
+use k8s_openapi::api::core::v1::{ConfigMap, Secret, ServiceAccount};
+use kube::{Resource, ResourceExt};
+use serde_json::Value;
+use std::{net::Ipv4Addr, time::Duration};
+use tokio::net::TcpListener;
+
+/// The temporary pods that a command has started.
+#[derive(Default)]
+pub(super) struct Pods(Vec<(Scope, String)>);
+
+impl Pods {
+    pub(super) async fn delete(self) {
+        for (scope, pod) in self.0 {
+            temporary_pod::delete(&scope, &pod).await;
+        }
+    }
+}
+
+/// The flags of a restore that decide how it reaches the bucket.
+pub(super) struct ConnectOptions {
+    pub(super) trial: Trial,
+    pub(super) relay_image: Option<String>,
+    pub(super) credentials_from_env: bool,
+    pub(super) has_recovery_file: bool,
+}
 
 /// What gives access to a bucket.
 pub(super) struct Connector<'a> {
     pub(super) scope: &'a Scope,
-    pub(super) wanted: &'a Restore,
-    /// The spec that places a relay.
+    options: ConnectOptions,
+    /// The spec that places a temporary pod.
     pub(super) spec: &'a CretoClusterSpec,
     /// Of two objects with one name, the first counts.
     pub(super) secrets: Vec<Secret>,
     pub(super) config_maps: Vec<ConfigMap>,
+    pub(super) service_accounts: Vec<ServiceAccount>,
+    /// The Secret for --credentials-from-env.
+    pub(super) credentials: Option<Secret>,
+    /// The way to the last bucket that was connected, unless this machine reads it.
+    pub(super) route: Option<Route>,
+    pods: &'a mut Pods,
 }
 
-impl Connector<'_> {
+impl<'a> Connector<'a> {
+    /// Returns a connector that knows only the objects in the namespace.
+    pub(super) const fn new(
+        scope: &'a Scope,
+        options: ConnectOptions,
+        spec: &'a CretoClusterSpec,
+        pods: &'a mut Pods,
+    ) -> Self {
+        Self {
+            scope,
+            options,
+            spec,
+            secrets: Vec::new(),
+            config_maps: Vec::new(),
+            service_accounts: Vec::new(),
+            credentials: None,
+            route: None,
+            pods,
+        }
+    }
+
     /// Returns the bucket to restore `chain` from, with its reader. `saved` is the destination of
-    /// the file. Sets `relay` if it has to start one.
+    /// the file.
     pub(super) async fn choose(
         &mut self,
         (saved, chain): (&Destination, Hash),
         flags: Option<Destination>,
         waiting: Option<&Destination>,
-        relay: &mut Option<Relay>,
     ) -> Result<(Destination, Reader), Error> {
         let encryption_secret = saved.encryption_secret.clone();
         let waiting = waiting.map(|waiting| Destination { encryption_secret, ..waiting.clone() });
         if let Some(waiting) = waiting.filter(|waiting| flags.is_none() && waiting != saved) {
-            let (reader, place) = (self.connect(&waiting, relay).await?, waiting.place());
+            let (reader, place) = (self.connect(&waiting).await?.patient(), waiting.place());
             match reader.chains().await {
                 Ok(chains) if chains.contains(&chain) => {
                     eprintln!("reading {place}, the destination of the waiting CretoCluster");
@@ -58,42 +114,125 @@ impl Connector<'_> {
             eprintln!("reading {}, the destination of the recovery file", saved.place());
         }
         let destination = flags.unwrap_or_else(|| saved.clone());
-        let reader = self.connect(&destination, relay).await?;
+        let reader = self.connect(&destination).await?.patient();
         Ok((destination, reader))
     }
 
-    async fn connect(
-        &mut self,
-        destination: &Destination,
-        relay: &mut Option<Relay>,
-    ) -> Result<Reader, Error> {
+    /// Returns a reader of `destination`. If this machine cannot list it, that reads through a pod.
+    pub(super) async fn connect(&mut self, destination: &Destination) -> Result<Reader, Error> {
         let (scope, store) = (self.scope, destination.store());
         // The objects for another bucket are in the namespace, and not in the file.
-        let stored =
-            store.credentials_secret.filter(|_| !self.wanted.location.credentials_from_env);
+        let stored = store.credentials_secret.filter(|_| !self.options.credentials_from_env);
         for name in stored.into_iter().chain(destination.encryption_secret.as_deref()) {
             if self.secrets.iter().all(|secret| secret.name_any() != name) {
-                self.secrets.extend(limited("reading a Secret", scope.api().get_opt(name)).await?);
+                let read = limited("reading a Secret", scope.api().get_opt(name)).await;
+                self.secrets.extend(self.if_allowed(read)?);
             }
         }
         if let Some(name) = store.ca_config_map
             && self.config_maps.iter().all(|map| map.name_any() != name)
         {
-            self.config_maps.extend(limited("reading the CA", scope.api().get_opt(name)).await?);
+            let read = limited("reading the CA", scope.api().get_opt(name)).await;
+            self.config_maps.extend(self.if_allowed(read)?);
         }
         let reader = Reader::with(destination, &self.secrets, &self.config_maps);
-        if !reader.is_unreachable().await {
-            return Ok(reader.patient());
-        }
-        eprintln!("this machine cannot reach {}", destination.place());
-        if self.wanted.trial.dry_run {
+        self.route = None;
+        let Err(error) = reader.chains().await else { return Ok(reader) };
+        eprintln!("this machine cannot read {}: {error}", destination.place());
+        if self.options.trial.dry_run {
             eprintln!("without --dry-run, a temporary pod reads it");
-        } else if relay.is_none() {
-            match Relay::start(scope, self.wanted, self.spec, &self.secrets).await {
-                Ok(started) => *relay = Some(started),
-                Err(error) => eprintln!("warning: cannot read it through the cluster: {error}"),
+            return Ok(reader);
+        }
+        let mut route = self.start_proxy(destination).await;
+        if let Some(why) = route.as_ref().err().filter(|_| is_unreachable(&error)) {
+            eprintln!("warning: cannot read it with the cluster's identity: {why}");
+            route = self.start_tunnel().await;
+        }
+        match route {
+            Ok(route) => self.route = Some(route),
+            Err(why) => eprintln!("warning: cannot read it through the cluster: {why}"),
+        }
+        Ok(reader.through(self.route.as_ref()))
+    }
+
+    /// Without a recovery file, the user needs no right to read Secrets, because the Job checks too.
+    fn if_allowed<K>(&self, read: Result<Option<K>, Error>) -> Result<Option<K>, Error> {
+        match read {
+            Err(error) if !self.options.has_recovery_file => {
+                eprintln!("warning: {error}");
+                Ok(None)
+            }
+            read => read,
+        }
+    }
+
+    /// Starts a pod with the destination's identity, and checks that it can list the bucket.
+    async fn start_proxy(&mut self, destination: &Destination) -> Result<Route, Error> {
+        let image = match &self.options.relay_image {
+            Some(image) => image.clone(),
+            // The spec may pin an image that is older than the operator's.
+            None => image_of_operator(self.scope, node_image)
+                .await
+                .or_else(|error| self.spec.image.clone().ok_or(error))?,
+        };
+        let token = Hash::of_bytes(&Naming::valid_for(Duration::ZERO).key).to_string();
+        let manifest = bucket_pod::proxy_manifest(self.spec, destination, &image, &token);
+        let (listener, url, pod) = self.start_pod(manifest, destination).await?;
+        tokio::spawn(bucket_pod::forward(listener, self.scope.clone(), pod.clone()));
+        let route = Route::Proxy { url, token };
+        let listed = Reader::with(destination, &[], &[]).through(Some(&route)).chains().await;
+        listed.map(|_| route).map_err(|error| Error::Connect(format!("pod/{pod}: {error}")))
+    }
+
+    async fn start_tunnel(&mut self) -> Result<Route, Error> {
+        let image = match &self.options.relay_image {
+            Some(image) => image.clone(),
+            None => image_of_operator(self.scope, |operator| operator.image).await?,
+        };
+        let manifest = bucket_pod::manifest(self.spec, &image, "relay");
+        let (listener, url, pod) = self.start_pod(manifest, &Destination::default()).await?;
+        let proxies = relay::proxies(self.spec, &self.secrets).into();
+        tokio::spawn(relay::serve(listener, self.scope.api(), pod, proxies));
+        Ok(Route::Tunnel { url })
+    }
+
+    /// Creates what a pod for `destination` needs, and starts it. Returns a local listener for it,
+    /// the URL of that, and the pod's name.
+    async fn start_pod(
+        &mut self,
+        manifest: Value,
+        destination: &Destination,
+    ) -> Result<(TcpListener, String, String), Error> {
+        let (scope, spec, trial, store) =
+            (self.scope, self.spec, self.options.trial, destination.store());
+        prepare_namespace(scope, trial, self.credentials.clone()).await?;
+        let variables = spec.backup.iter().flat_map(|backup| &backup.env);
+        let needed = variables.flat_map(|it| &it.value_from).map(|it| &it.secret_key_ref.name);
+        let needed = needed.chain(&spec.pod_template.image_pull_secrets).map(String::as_str);
+        for name in needed.chain(store.credentials_secret) {
+            if let Some(mut secret) = saved(&self.secrets, Some(name), spec) {
+                create_missing(scope, trial, &mut secret).await?;
             }
         }
-        Ok(reader.through(relay.as_ref().map(|relay| relay.url.as_str())).patient())
+        if let Some(mut ca) = saved(&self.config_maps, store.ca_config_map, spec) {
+            create_missing(scope, trial, &mut ca).await?;
+        }
+        let account = destination.service_account_name.as_deref();
+        if let Some(mut account) = saved(&self.service_accounts, account, spec) {
+            create_missing(scope, trial, &mut account).await?;
+        }
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
+        let url = format!("http://{}", listener.local_addr()?);
+        let pod = temporary_pod::start(scope, manifest).await?;
+        eprintln!("reading the bucket through pod/{pod}");
+        self.pods.0.push((scope.clone(), pod.clone()));
+        Ok((listener, url, pod))
     }
+}
+
+/// Returns the object with this name, with the metadata that the cluster's objects inherit.
+fn saved<K: Resource + Clone>(all: &[K], name: Option<&str>, spec: &CretoClusterSpec) -> Option<K> {
+    let mut object = all.iter().find(|object| name == Some(&object.name_any()))?.clone();
+    spec.inherited_metadata.add_to(object.meta_mut());
+    Some(object)
 }

@@ -289,6 +289,10 @@ fn about_reason(seen: &Seen, account: &Account, reason: &str) -> Option<Step> {
             format!("kubectl edit creto {name}{flags}"),
             "correct spec.bootstrap.recovery as the message above says; the restore is retried",
         ),
+        "TailPending" => Step::new(
+            format!("kubectl creto resubmit {name}{flags}"),
+            "writes the last events of the old chain into the restored ledger",
+        ),
         "BootstrapLeft" | "ShortRestore" => Step::new(
             format!(
                 "kubectl patch creto {name}{flags} --type merge -p \

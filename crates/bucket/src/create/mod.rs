@@ -18,6 +18,7 @@ use crate::{
     manifest::{Manifest, Object, VERSION_3, is_merged},
     repository::{Repository, note_of},
     reuse::{Writer, known},
+    tail::TailRecords,
     verify::check_snapshot,
     view::{ManifestView, Part},
 };
@@ -67,6 +68,10 @@ pub trait ArchiveSource: Sync {
     async fn snapshot(&self) -> Result<Option<Bytes>, ControlError> {
         Ok(None)
     }
+    /// The encoded tail, if the archive lacks records that were final when it was opened.
+    async fn tail(&self) -> Result<Option<Bytes>, ControlError> {
+        Ok(None)
+    }
     /// The time by which the node may fall behind the least rate before a backup gives it up.
     fn grace(&self) -> Duration {
         GRACE
@@ -93,6 +98,10 @@ impl ArchiveSource for ArchiveClient {
 
     async fn snapshot(&self) -> Result<Option<Bytes>, ControlError> {
         Self::snapshot(self).await
+    }
+
+    async fn tail(&self) -> Result<Option<Bytes>, ControlError> {
+        Self::tail(self).await
     }
 }
 
@@ -135,9 +144,27 @@ pub struct Created {
     /// The epoch whose validators signed the end of the backup, as a pin.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub signed_by: Option<String>,
+    /// The final records after its last sequence, if the chain could sign no checkpoint for them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub tail: Option<TailRecords>,
     /// Problems with the bucket that did not prevent the backup.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
+}
+
+impl Created {
+    /// Names the records that the node had `executed` before the backup, and of which it has
+    /// supplied no tail. A node before 0.7 never does.
+    #[must_use]
+    pub fn naming_records_up_to(mut self, executed: u64) -> Self {
+        let tail = TailRecords { first: self.sequence + 1, last: self.sequence, executed };
+        if let Some(warning) = tail.unproved_warning().filter(|_| self.tail.is_none()) {
+            warn!("{warning}");
+            self.warnings.push(warning);
+            self.tail = Some(tail);
+        }
+        self
+    }
 }
 
 /// Reads the archive of `node` and makes a backup of it in `repository`.
@@ -262,13 +289,23 @@ async fn attempt(
         // The marks of the objects that were rewritten are obsolete.
         repository.recheck_unreadable().await?;
     }
+    // The tail precedes the manifest, so that no restore finds the backup without it.
+    let tail = Box::pin(store_tail(node, repository, &lineage)).await?;
     let id = repository.publish_view(&manifest).await?;
     info!(id, sequence = manifest.sequence, "backup created");
     let lost = known.lost.map(|lost| match manifest.start {
         None => format!("replaced a lost object: {lost}"),
         Some(_) => format!("an object was lost: {lost}"),
     });
-    let mut warnings = Vec::from_iter(lost);
+    let stored =
+        tail.filter(|tail| tail.first <= tail.last).map(|TailRecords { first, last, .. }| {
+            format!(
+                "no checkpoint covers the final records {first} to {last}, so they are stored as a \
+             tail; after a restore, `resubmit` writes their events"
+            )
+        });
+    let unproved = tail.and_then(TailRecords::unproved_warning);
+    let mut warnings = Vec::from_iter([unproved, stored, lost].into_iter().flatten());
     warnings.extend(manifest.start.filter(|start| start.sequence > expired).map(|_| {
         format!("the backup starts at sequence {}; earlier records are pruned", manifest.first())
     }));
@@ -292,9 +329,23 @@ async fn attempt(
         expired: (expired > 0).then_some(expired),
         restore_size: manifest.restore_size(),
         signed_by,
+        tail,
         warnings,
     };
     Ok(Outcome { created, lock_warning })
+}
+
+/// Stores the node's tail, if it has one. `lineage` must have been verified.
+async fn store_tail(
+    node: &dyn ArchiveSource,
+    repository: &Repository,
+    lineage: &Lineage,
+) -> Result<Option<TailRecords>, BackupError> {
+    let Some((encoded, chain)) = tried(|| node.tail()).await?.zip(lineage.0.last()) else {
+        return Ok(None);
+    };
+    let tail = decode(&encoded).map_err(|why| BackupError::Archive(format!("its tail: {why}")))?;
+    repository.put_tail(chain, tail).await.map(Some)
 }
 
 /// Copies reused segments to the current key, so that a backup needs only one key even if the nodes

@@ -128,6 +128,12 @@ impl Orders {
         all.filter(|(chain, _)| *chain == chain_id).map(|(_, sequence)| sequence).max()
     }
 
+    /// Whether a chain that has the record `end` has recorded an order after it.
+    pub(crate) fn has_later_than(&self, end: u64) -> bool {
+        let mut sharing = self.ends.iter().filter(|(_, shared)| **shared >= end);
+        sharing.any(|(chain_id, _)| self.last_recorded_by(*chain_id) > Some(end))
+    }
+
     /// Returns the readable orders that are kept, or that one of `chains` has recorded.
     pub(crate) fn kept_or_recorded_by(&self, chains: &[Hash]) -> Self {
         let mut readable = self.readable.clone();

@@ -91,6 +91,7 @@ impl Inventory {
             let expired =
                 Expired::of_ancestor(chain.end, sequence, cutoff.before_ms.min(before_ms));
             due.extend(chain.expired_paths(expired, &used).await?);
+            due.extend(chain.directory.expired_tails(expired).await?);
         }
         if !due.is_empty() {
             self.check_ancestors_unused().await?;

@@ -350,6 +350,7 @@ pub(super) async fn copy_with(
     others.extend(inventory.metadata_paths().await?.into_iter().map(|path| {
         let name = path.filename().unwrap_or_default().trim_start_matches(COPY);
         let content = parse_revision(name).map(|(_, object)| object);
+        let content = content.or_else(|| Some(crate::tail::TailName::parse(name)?.object));
         (path, content.filter(|object| from.decrypts(object.key)))
     }));
     let (other_objects, has_all_others) = transfer.copy_readable(others).await?;

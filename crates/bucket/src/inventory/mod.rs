@@ -338,11 +338,11 @@ impl Inventory {
         Ok(paths)
     }
 
-    /// Returns the paths of the documents and the start markers of all chains.
+    /// Returns the paths of the documents, the tails and the start markers of all chains.
     async fn metadata_paths(&self) -> Result<Vec<Path>, BackupError> {
         let mut paths = Vec::new();
         for Chain { directory, .. } in &self.chains {
-            for name in DOCUMENTS.into_iter().chain([duty::MARKERS]) {
+            for name in DOCUMENTS.into_iter().chain([duty::MARKERS, crate::tail::TAILS]) {
                 let listed = directory.list(name).await?;
                 paths.extend(listed.into_iter().map(|(_, found)| found.location));
             }

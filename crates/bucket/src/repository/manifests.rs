@@ -240,7 +240,9 @@ impl Repository {
         let ids: Vec<&str> = e_tags.keys().copied().collect();
         let mut backups = Vec::new();
         // A superseded backup is the only one left if its successor was lost.
-        let (hidden, newest) = (self.hidden().await?, ids.iter().rfind(|id| marks.contains(**id)));
+        let (mut hidden, newest) =
+            (self.hidden().await?, ids.iter().rfind(|id| marks.contains(**id)));
+        hidden.extend(self.omit(&catalog, &marks));
         for &id in ids.iter().filter(|id| Some(*id) == newest || !hidden.contains(**id)) {
             let verified = marks.contains(id);
             let manifest = match self.listed_manifest(id, e_tags[id], paging).await {

@@ -11,6 +11,7 @@
 //! PREFIX/CHAIN/verified/ID        there once the backup was verified; holds the re-read cursor
 //! PREFIX/CHAIN/damaged/ID         there once a verification found an object lost or damaged
 //! PREFIX/CHAIN/continuous/NAME    an increment, compressed and encrypted like an object
+//! PREFIX/CHAIN/tails/NAME         the final records after a backup's checkpoint, likewise
 //! PREFIX/CHAIN/clients/NAME       a revision of the client list, likewise
 //! PREFIX/CHAIN/summaries/NAME     the search summary of an object, encrypted with its key
 //! PREFIX/CHAIN/filters/NAME       the merged filter of many summaries, encrypted likewise
@@ -33,8 +34,8 @@
 //! PREFIX/anchors/CHAIN/...        the anchor log that the chain started
 //! ```
 //!
-//! In `pages`, `identity`, `inventory`, `cutoffs`, `losses`, `erasures` and `clients`, `copy-NAME`
-//! repeats `NAME`.
+//! In `pages`, `identity`, `inventory`, `cutoffs`, `losses`, `erasures`, `tails` and `clients`,
+//! `copy-NAME` repeats `NAME`.
 
 mod anchors;
 mod catalog;
@@ -48,6 +49,7 @@ mod listing;
 mod manifest_cache;
 mod manifests;
 mod markers;
+mod narrowed;
 mod object_index;
 mod objects;
 mod page_index;
@@ -121,6 +123,8 @@ struct Thresholds {
     sparse_segments: usize,
     /// The age up to which a verified backup of any size may stand in for a listing.
     assumed_age: Duration,
+    /// The number of a cluster's backups up to which a narrowed view reads them all.
+    backups: usize,
 }
 
 impl Thresholds {
@@ -129,6 +133,7 @@ impl Thresholds {
         reused_objects: 5_000,
         sparse_segments: 5_000,
         assumed_age: Duration::ZERO,
+        backups: 16,
     };
 }
 
@@ -196,6 +201,8 @@ pub struct Repository {
     replaces_others: bool,
     /// Set in a view without the superseded backups.
     skipped: Option<Arc<superseded::Skipped>>,
+    /// Set in a narrowed view.
+    narrowed: Option<Arc<Mutex<narrowed::State>>>,
 }
 
 impl Repository {
@@ -241,6 +248,7 @@ impl Repository {
             allows_plaintext: false,
             replaces_others: false,
             skipped: None,
+            narrowed: None,
         }
     }
 
@@ -249,8 +257,13 @@ impl Repository {
     #[must_use]
     pub fn scaled_down(self) -> Self {
         let assumed_age = Duration::from_hours(48);
-        let thresholds =
-            Thresholds { page_segments: 2, reused_objects: 8, sparse_segments: 1, assumed_age };
+        let thresholds = Thresholds {
+            page_segments: 2,
+            reused_objects: 8,
+            sparse_segments: 1,
+            assumed_age,
+            backups: 3,
+        };
         Self { thresholds, ..self }
     }
 
@@ -392,6 +405,12 @@ impl Repository {
 
     pub(crate) fn path_in(&self, directory: &str, name: &str) -> Path {
         self.root.clone().join(directory).join(name)
+    }
+
+    /// Returns the chain whose directory this is.
+    pub(crate) fn chain_id(&self) -> Result<Hash, BackupError> {
+        let chain_id = self.root.filename().and_then(|name| name.parse().ok());
+        chain_id.ok_or_else(|| BackupError::Settings(format!("{} is no chain", self.location())))
     }
 
     pub(crate) fn is_of_chain(&self, chain_id: &str) -> bool {

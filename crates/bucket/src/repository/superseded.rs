@@ -35,7 +35,7 @@ impl Repository {
 
     /// The view of everything.
     pub fn with_superseded(&self) -> Self {
-        Self { skipped: None, ..self.clone() }
+        Self { skipped: None, ..self.widened() }
     }
 
     /// Makes this view list only the increments from the sequence `first` on.
@@ -58,6 +58,7 @@ impl Repository {
     /// Whether this view left out a backup when it last listed them. It sends no request.
     pub(crate) fn hides_backups(&self) -> bool {
         self.skipped.as_ref().is_some_and(|it| it.has_backups.load(Ordering::Relaxed))
+            || self.omitted_up_to().is_some()
     }
 
     /// Removes the marks of backups that are gone. A retention policy releases a mark later than

@@ -19,7 +19,8 @@ async fn usable_backups(
     repository: &Repository,
     timeline: &TimelineView,
 ) -> Result<Vec<(String, Summary)>, BackupError> {
-    let backups = repository.counted(&repository.backups_with(Paging::Lazy).await?).await?;
+    let backups = repository.widened().backups_with(Paging::Lazy).await?;
+    let backups = repository.counted(&backups).await?;
     let cluster = owner(&timeline.manifest.cluster);
     let readable =
         backups.into_iter().filter_map(|(backup, _)| Some((backup.id, backup.manifest.ok()?)));

@@ -4,14 +4,19 @@
 //! bucket, this program or another node. An interrupted restore continues at the progress of each
 //! node. `latest` starts after the newest records that have no intact copy, and says so. Any
 //! restore starts after the entries that only the erasure orders which it leaves out hide.
-//! [`preflight()`] tells a person about both beforehand. [`cretoai_archive_rules::restore`] has
-//! the rules.
+//! Every restore starts with [`run_preflight`], which tells a person about both.
+//! [`cretoai_archive_rules::restore`] and [`cretoai_archive_rules::preflight`] have the rules.
 
 mod earlier;
 mod preflight;
+mod released;
 mod source;
+mod verdict;
 
-pub use preflight::{End, Preflight, Request, preflight};
+pub use cretoai_archive_rules::preflight::{Form, Intent};
+pub use preflight::{Delivered, End, Outcome, Preflight, Request, run_preflight};
+pub use released::*;
+pub use verdict::{Approval, Warning};
 
 use crate::{
     BackupError,
@@ -21,7 +26,7 @@ use crate::{
     inventory::timeline_orders,
     point::{Mark, Point},
     repository::{Paging, Repository},
-    timeline::{Retained, Timeline, TimelineView},
+    timeline::{Retained, TimelineView},
     verify::{Check, Verified, expect},
 };
 use async_trait::async_trait;
@@ -49,6 +54,10 @@ pub trait RestoreSink: Send + Sync {
     async fn put_records(&self, records: Bytes) -> Result<Restored, ControlError>;
     /// Sends the next records as segment blocks.
     async fn put_blocks(&self, blocks: Bytes) -> Result<Restored, ControlError>;
+    /// Sends the encoded tail, after all records. Returns false if the node cannot take one.
+    async fn put_tail(&self, _tail: Bytes) -> Result<bool, ControlError> {
+        Ok(false)
+    }
 }
 
 #[async_trait]
@@ -68,52 +77,22 @@ impl RestoreSink for ArchiveClient {
     async fn put_blocks(&self, blocks: Bytes) -> Result<Restored, ControlError> {
         Self::put_blocks(self, blocks).await
     }
+
+    async fn put_tail(&self, tail: Bytes) -> Result<bool, ControlError> {
+        Self::put_tail(self, tail).await
+    }
 }
 
 /// A node, and the last record that it has.
-struct Target {
-    client: Box<dyn RestoreSink>,
+struct Target<'a> {
+    client: &'a dyn RestoreSink,
     sequence: u64,
 }
 
-/// Brings the backup `id` into all `nodes`, whole or up to the last checkpoint before `point`. With
-/// `expected`, the backup must end at that chain hash. Returns what the nodes have then.
-///
-/// # Errors
-/// [`BackupError`]. The same call continues the restore.
-pub async fn restore(
-    repository: &Repository,
-    id: &str,
-    expected: Option<Hash>,
-    point: Option<Point>,
-    nodes: Vec<ArchiveClient>,
-) -> Result<Verified, BackupError> {
-    let timeline = open_view(repository, id, expected, Paging::Lazy).await?;
-    restore_view(repository, timeline, point, Retained::default(), sinks(nodes)).await
-}
-
-fn sinks(nodes: Vec<ArchiveClient>) -> Vec<Box<dyn RestoreSink>> {
+/// Returns the clients of nodes as sinks.
+#[must_use]
+pub fn sinks(nodes: Vec<ArchiveClient>) -> Vec<Box<dyn RestoreSink>> {
     nodes.into_iter().map(|node| Box::new(node) as Box<dyn RestoreSink>).collect()
-}
-
-/// As [`open_view`], with all pages loaded and a placeholder for each gap.
-#[deprecated(note = "placeholders pose as segments; use `open_view`")]
-pub async fn open(
-    repository: &Repository,
-    id: &str,
-    expected: Option<Hash>,
-) -> Result<Timeline, BackupError> {
-    open_view(repository, id, expected, Paging::Eager).await.map(Timeline::of)
-}
-
-/// As [`open_view`], with a placeholder for each page and each gap.
-#[deprecated(note = "placeholders pose as segments; use `open_view`")]
-pub async fn open_lazily(
-    repository: &Repository,
-    id: &str,
-    expected: Option<Hash>,
-) -> Result<Timeline, BackupError> {
-    open_view(repository, id, expected, Paging::Lazy).await.map(Timeline::of)
 }
 
 /// Returns the timeline that a restore of `id` reads. With `expected`, it must end at that chain
@@ -136,46 +115,10 @@ pub async fn open_view(
     Ok(timeline)
 }
 
-/// As [`restore_view`], for a [`Timeline`] and the clients of nodes.
-pub async fn restore_timeline(
-    repository: &Repository,
-    timeline: Timeline,
-    point: Option<Point>,
-    retained: Retained,
-    nodes: Vec<ArchiveClient>,
-) -> Result<Verified, BackupError> {
-    restore_into(repository, timeline, point, retained, sinks(nodes)).await
-}
-
-/// As [`restore_view`], for a [`Timeline`].
-pub async fn restore_into(
-    repository: &Repository,
-    timeline: Timeline,
-    point: Option<Point>,
-    retained: Retained,
-    nodes: Vec<Box<dyn RestoreSink>>,
-) -> Result<Verified, BackupError> {
-    restore_view(repository, timeline.to_view(), point, retained, nodes).await
-}
-
-/// As [`restore`], for any kind of node. It starts at the records that `retained` keeps.
-///
-/// # Errors
-/// [`BackupError`]. The same call continues the restore.
-pub async fn restore_view(
-    repository: &Repository,
-    timeline: TimelineView,
-    point: Option<Point>,
-    retained: Retained,
-    nodes: Vec<Box<dyn RestoreSink>>,
-) -> Result<Verified, BackupError> {
-    execute(Selection::select(repository, timeline, point, retained).await?, nodes).await
-}
-
 /// Sends the selected records to the nodes.
 async fn execute(
     selection: Selection,
-    nodes: Vec<Box<dyn RestoreSink>>,
+    nodes: &[Box<dyn RestoreSink>],
 ) -> Result<Verified, BackupError> {
     let Selection { mut source, mark, checkpoint, first, own_first, retained } = selection;
     let repository = &source.repository.clone();
@@ -185,7 +128,7 @@ async fn execute(
     // A refusal must come before the nodes are bound to this end.
     last_hidden(&orders, first, end)?;
     let lineage = source.timeline.lineage.clone().up_to(checkpoint);
-    let mut targets = try_join_all(nodes.into_iter().map(|node| begin(node, &lineage))).await?;
+    let mut targets = try_join_all(nodes.iter().map(|node| begin(&**node, &lineage))).await?;
     let progress = targets.iter().map(|target| target.sequence);
     let start = Start::new(source.timeline.manifest.first(), first, progress);
     let hidden = last_hidden(&orders, start.exposed, end)?;
@@ -401,7 +344,7 @@ struct PlanScope {
 }
 
 async fn plan_all(
-    targets: &mut [Target],
+    targets: &mut [Target<'_>],
     timeline: &TimelineView,
     scope: PlanScope,
 ) -> Result<(), BackupError> {
@@ -431,7 +374,7 @@ fn last_checkpoint(id: &str, lineage: &Lineage) -> Result<CheckpointCertificate,
 async fn send<'a>(
     source: &'a Source,
     end: u64,
-    mut targets: Vec<Target>,
+    mut targets: Vec<Target<'_>>,
 ) -> Result<Check<'a>, BackupError> {
     let manifest = &source.timeline.manifest;
     let done = targets.iter().map(|target| target.sequence).min().unwrap_or_default();
@@ -470,14 +413,17 @@ fn ends_with_certificate(content: &Content) -> bool {
 }
 
 /// Sends a node the certificates. It responds with its progress.
-async fn begin(client: Box<dyn RestoreSink>, lineage: &Lineage) -> Result<Target, BackupError> {
+async fn begin<'a>(
+    client: &'a dyn RestoreSink,
+    lineage: &Lineage,
+) -> Result<Target<'a>, BackupError> {
     let sequence = client.put_lineage(encode(lineage).into()).await?.sequence;
     Ok(Target { client, sequence })
 }
 
 /// Sends a node the plan. It refuses one that does not fit its volume or its records.
 async fn plan(
-    target: &mut Target,
+    target: &mut Target<'_>,
     timeline: &TimelineView,
     PlanScope { retained, end, hides_entries }: PlanScope,
 ) -> Result<(), BackupError> {
@@ -514,7 +460,11 @@ async fn plan(
 }
 
 /// Sends each node the part of `content` up to `last` that it lacks.
-async fn deliver(targets: &mut [Target], last: u64, content: &Content) -> Result<(), BackupError> {
+async fn deliver(
+    targets: &mut [Target<'_>],
+    last: u64,
+    content: &Content,
+) -> Result<(), BackupError> {
     let behind = targets.iter_mut().filter(|target| target.sequence < last);
     let delivered = behind.map(|target| async move {
         let part = content.clip(target.sequence + 1..=last);

@@ -1,21 +1,28 @@
 //! Checks what a restore would deliver, before any node is bound to it.
 //!
 //! A replica of a bucket receives objects late and in any order, so what it lacks may still arrive.
-//! [`preflight`] therefore repeats its checks for a while. The restore command and the kubectl
-//! plugin both call it, so that they announce and refuse the same things.
+//! [`run_preflight`] therefore repeats its checks for a while. The command, the plugin, a drill, a
+//! standby and the simulator all call it, so that they announce and refuse the same things.
 
-use super::{Selection, execute, last_hidden, open_view, sinks};
+use super::{
+    Approval, Intent, RestoreSink, Selection, Warning, execute, last_hidden, open_view, sinks,
+    verdict::Findings,
+};
 use crate::{
     BackupError,
     inventory::{Inventory, timeline_orders},
     point::Point,
     repository::{Paging, Repository},
+    rollback::Relatives,
+    tail::FoundTail,
     timeline::{Retained, TimelineView},
     verify::Verified,
 };
 use cretoai_archive_rules::restore::{Observation, Plan, plan};
 use cretoai_control::archive::ArchiveClient;
 use cretoai_types::Hash;
+use futures::future::try_join_all;
+use jiff::Timestamp;
 use std::{fmt, ops::RangeInclusive, str::FromStr, time::Duration};
 use tokio::time::{Instant, sleep};
 use tracing::warn;
@@ -69,6 +76,21 @@ pub struct Request {
     pub wait: Duration,
     /// Accepts that the nodes start after an entry whose erasure order the restore leaves out.
     pub starts_after_hidden: bool,
+    /// The form of the restore, and what the user accepts.
+    pub intent: Intent,
+    /// The name of the new cluster, whose later backups can show that the request is stale.
+    pub cluster: Option<String>,
+    /// The time of the request. Without one, only a request for `latest` can be stale.
+    pub requested_at: Option<Timestamp>,
+    /// The chains that the user has given up.
+    pub abandoned: Vec<Hash>,
+    /// The chains that share no record with this one, and are not read.
+    pub unrelated: Vec<Hash>,
+    /// The chains to read if the credentials cannot list the prefix.
+    pub related: Vec<Hash>,
+    /// The chains whose records the user has agreed elsewhere to leave out, such as one that
+    /// started empty and is replaced. Unlike an abandoned one, each must have readable orders.
+    pub waived: Vec<Hash>,
 }
 
 impl Request {
@@ -107,19 +129,29 @@ pub struct Preflight {
     pub records: RangeInclusive<u64>,
     /// The records that the restore needs and the bucket lacks, oldest first.
     pub missing: Vec<RangeInclusive<u64>>,
+    /// The final records after the restored ones, which a chain without a quorum has left.
+    pub tail: Option<FoundTail>,
+    /// Whether an order in the bucket may hide events of the tail, or their resubmitted copies.
+    /// The nodes then do not get the tail.
+    pub may_hide_tail: bool,
     /// The last record with an entry that the nodes would not know to hide, unless an earlier
     /// restore has already left out the order. The restore only warns of that.
-    hidden: Option<u64>,
+    pub(super) hidden: Option<u64>,
     selection: Selection,
 }
 
+/// What the nodes have after a restore.
+#[non_exhaustive]
+pub struct Delivered {
+    /// Their records.
+    pub restored: Verified,
+    /// Set if a node has not taken the tail.
+    pub warning: Option<Warning>,
+}
+
 impl Preflight {
-    async fn run(repository: Repository, request: &Request) -> Result<Self, Failure> {
-        let timeline = open_view(&repository, &request.id, request.chain_hash, Paging::Lazy).await;
-        let timeline = timeline.map_err(Failure::of_search)?;
-        let selection =
-            Selection::select(&repository, timeline.clone(), request.point, request.limits())
-                .await?;
+    async fn read(mut repository: Repository, request: &Request) -> Result<Self, Failure> {
+        let (timeline, selection) = select(&mut repository, request).await?;
         let selected = &selection.source.timeline;
         let (first, last) = (selection.first, selection.checkpoint.state.sequence.0);
         let chain_id = selected.manifest.chain_id;
@@ -161,15 +193,69 @@ impl Preflight {
             hidden_earlier: orders.kept_or_recorded_by(&ancestors).last_hidden_by_discarded(1)?,
             last_order: orders.last_recorded_by(chain_id).filter(|_| wants_all),
         });
-        Ok(Self { repository, timeline, records, missing, hidden: unaccepted, selection })
+        // A restore to a point leaves the later records out on purpose.
+        let mut tail = None;
+        if let Some(chain) =
+            selected.lineage.0.last().filter(|_| selected.is_listed && request.point.is_none())
+        {
+            tail = repository.find_tail(chain, wants_all).await?;
+        }
+        let (hidden, may_hide_tail) = (unaccepted, orders.has_later_than(last));
+        Ok(Self { repository, timeline, records, missing, tail, may_hide_tail, hidden, selection })
     }
 
-    /// Sends the records that were selected to the nodes.
+    /// As [`Self::deliver`], for the clients of nodes.
+    ///
+    /// # Errors
+    /// The same.
+    pub async fn restore(self, nodes: Vec<ArchiveClient>) -> Result<Verified, BackupError> {
+        Ok(self.deliver(&sinks(nodes)).await?.restored)
+    }
+
+    /// Sends the records that were selected to the nodes, and then the tail.
     ///
     /// # Errors
     /// [`BackupError`]. The same request continues the restore.
-    pub async fn restore(self, nodes: Vec<ArchiveClient>) -> Result<Verified, BackupError> {
-        execute(self.selection, sinks(nodes)).await
+    pub async fn deliver(self, nodes: &[Box<dyn RestoreSink>]) -> Result<Delivered, BackupError> {
+        let tail = self.tail.and_then(|tail| tail.encoded).filter(|_| !self.may_hide_tail);
+        let (restored, mut warning) = (Box::pin(execute(self.selection, nodes)).await?, None);
+        if let Some(tail) = tail
+            && try_join_all(nodes.iter().map(|node| node.put_tail(tail.clone())))
+                .await?
+                .contains(&false)
+        {
+            let message = "a node before 0.7 cannot take the tail; upgrade it, and give `resubmit \
+                           --tail` the file from `cretoai-backup export-tail`";
+            warning = Some(Warning::new("tail_withheld", message.to_owned()));
+        }
+        Ok(Delivered { restored, warning })
+    }
+
+    /// Names the final records after the restored ones. `command` is the one that resubmits them.
+    #[must_use]
+    pub fn tail_warnings(&self, command: &str) -> Vec<Warning> {
+        let Some(FoundTail { records, encoded, has_orders }) = &self.tail else {
+            return Vec::new();
+        };
+        let lacks = format!(
+            "the restored chain lacks the final records {} to {}",
+            records.first, records.last
+        );
+        let proved = encoded.as_ref().map(|_| {
+            if self.may_hide_tail {
+                let message = format!(
+                    "{lacks}, and a later erasure order may hide their events; to write them all \
+                     the same, run `cretoai-backup export-tail`, and `{command} --tail FILE`"
+                );
+                return Warning::new("tail_withheld", message);
+            }
+            let orders = if *has_orders { " and apply their erasure orders" } else { "" };
+            let message =
+                format!("{lacks}; once it runs, write their events{orders} with `{command}`");
+            Warning::new("tail_pending", message)
+        });
+        let unproved = records.unproved_warning().map(|text| Warning::new("tail_unproved", text));
+        proved.into_iter().chain(unproved).collect()
     }
 
     /// Names the missing records, and the last sequence before them.
@@ -187,42 +273,36 @@ impl Preflight {
             oldest.start() - 1
         ))
     }
+}
 
-    /// Refuses a restore that would lose something that `request` has not given up.
-    ///
-    /// # Errors
-    /// [`BackupError::Settings`], with the choices.
-    pub fn check(&self, request: &Request) -> Result<(), BackupError> {
-        let refuse = |why: String| Err(BackupError::Settings(why));
-        let found =
-            End { chain_id: self.timeline.manifest.chain_id, sequence: *self.records.end() };
-        if let Some(end) = request.end {
-            if end != found {
-                return refuse(format!(
-                    "the bucket ends at {found}, and not at {end}; if the chain has run since, \
-                     stop it and pass its new end"
-                ));
-            }
-            if let Some(missing) = self.missing_warning() {
-                return refuse(format!(
-                    "{missing}; give a replica time to catch up with --wait, run `cretoai-backup \
-                     repair`, or accept the loss without --end"
-                ));
-            }
-        }
-        match self.hidden {
-            Some(hidden) if !request.starts_after_hidden => refuse(format!(
-                "this restore leaves out the erasure order for an entry of record {hidden}, so \
-                     the nodes would publish it again. Restore a chain and a point that have the \
-                     order, or a point before the hidden entries. Or pass --start-after-hidden \
-                     (spec.bootstrap.recovery.startAfterHidden): the nodes then get only records \
-                     {} to {}, and only a history reader serves the older ones",
-                self.records.start(),
-                self.records.end()
-            )),
-            _ => Ok(()),
-        }
+/// Opens the requested backup, and selects its records. A narrowed `repository` is widened unless
+/// the backups that it omits could not change the result.
+async fn select(
+    repository: &mut Repository,
+    request: &Request,
+) -> Result<(TimelineView, Selection), Failure> {
+    let select = async |repository: &Repository| {
+        let timeline = open_view(repository, &request.id, request.chain_hash, Paging::Lazy).await;
+        let timeline = timeline.map_err(Failure::of_search)?;
+        let selection =
+            Selection::select(repository, timeline.clone(), request.point, request.limits());
+        Ok::<_, Failure>((timeline, selection.await?))
+    };
+    let selected = Box::pin(select(repository)).await;
+    let reached = match &selected {
+        Ok((timeline, _)) if !timeline.is_latest => u64::MAX,
+        // A backup that ends at the confirmed chain hash would be preferred to a longer one.
+        Ok((timeline, _)) if repository.trust().confirmed.is_some() && !timeline.is_confirmed => 0,
+        Ok((_, selection)) => selection.source.timeline.manifest.sequence,
+        Err(Failure { error: BackupError::Gap { sequence, .. }, .. }) => *sequence,
+        Err(_) => 0,
+    };
+    if repository.omitted_up_to().is_none_or(|omitted| omitted <= reached) {
+        return selected;
     }
+    drop(selected);
+    *repository = repository.widened();
+    Box::pin(select(repository)).await
 }
 
 /// Lists the ledger's holes up to the timeline's end, each with whether its loss was accepted.
@@ -266,27 +346,54 @@ impl From<BackupError> for Failure {
     }
 }
 
-/// Finds out what `request` would restore. While the bucket lacks something, it tells `on_wait` and
-/// tries again, for at most [`Request::wait`]. `open` must return a repository with empty caches.
-/// The caller then has to [`Preflight::check`] the result.
+/// The result of [`run_preflight`].
+#[non_exhaustive]
+pub struct Outcome {
+    /// The approval with its warnings, or the refusal.
+    pub decision: Result<Approval, BackupError>,
+    /// What the restore would deliver. If that is an error, the decision covers only other chains.
+    pub contents: Result<Preflight, BackupError>,
+}
+
+impl Outcome {
+    /// Returns the restore, if it may go on.
+    ///
+    /// # Errors
+    /// The refusal, or else the reason why the backup cannot be read.
+    pub fn approved(self) -> Result<(Approval, Preflight), BackupError> {
+        Ok((self.decision?, self.contents?))
+    }
+}
+
+/// Finds out what `request` would restore, and decides whether it may. While the bucket lacks
+/// something, it tells `on_wait` and tries again, for at most [`Request::wait`]. `open` must return
+/// a repository with empty caches.
 ///
 /// # Errors
-/// Those of the last attempt.
-pub async fn preflight(
+/// Those of `open`.
+pub async fn run_preflight(
     open: impl AsyncFn() -> Result<Repository, BackupError>,
     request: &Request,
     on_wait: impl Fn(&str),
-) -> Result<Preflight, BackupError> {
+) -> Result<Outcome, BackupError> {
     let (started, mut told) = (Instant::now(), String::new());
     loop {
-        let result = Box::pin(Preflight::run(open().await?, request)).await;
+        let repository = open().await?.narrowed();
+        let chain_id = repository.chain_id()?;
+        let mut relatives = Relatives::new(&repository, chain_id, &request.unrelated)
+            .with_abandoned(&request.abandoned)
+            .with_related(&request.related);
+        let findings = Box::pin(Findings::read(&mut relatives, chain_id, request)).await;
+        let result = Box::pin(Preflight::read(repository, request)).await;
         let lack = match &result {
             Ok(preflight) => preflight.missing_warning(),
             Err(failure) => failure.may_be_lag.then(|| failure.error.to_string()),
         };
         let left = request.wait.saturating_sub(started.elapsed());
         let Some(lack) = lack.filter(|_| !left.is_zero()) else {
-            return result.map_err(|failure| failure.error);
+            let contents = result.map_err(|failure| failure.error);
+            let decision = findings.judge(relatives.family(), contents.as_ref().ok(), request);
+            return Ok(Outcome { decision, contents });
         };
         if lack != told {
             on_wait(&lack);

@@ -112,7 +112,7 @@ impl Source {
         for _ in 0..MAX_COPIES {
             let inventory = match cached.take() {
                 Some(inventory) => inventory,
-                None => Inventory::open(&self.repository).await?,
+                None => Inventory::open(&self.repository.widened()).await?,
             };
             match inventory.read(first, part).await {
                 // The object is marked now, so the next inventory avoids it.
@@ -196,7 +196,7 @@ impl Source {
         if !self.timeline.is_latest || self.timeline.is_confirmed {
             return found;
         }
-        let backups = self.repository.backups_with(Paging::Lazy).await?;
+        let backups = self.repository.widened().backups_with(Paging::Lazy).await?;
         let backups = self.repository.counted(&backups).await?;
         let ends = backups.iter().flat_map(|(backup, _)| {
             backup.manifest.iter().map(|summary| (summary.sequence, &backup.id))

@@ -15,7 +15,10 @@
 //! For example, B continues record 100 of A, and hides an entry of record 7. A later restore C
 //! rolls back to record 90 of A. The readers of both A and C withhold that entry.
 
-use super::{BackedUp, Origins, Successor};
+use super::{
+    Family, Successor,
+    family::{BackedUp, Origins},
+};
 use crate::{
     BackupError,
     erasure::Orders,
@@ -25,18 +28,16 @@ use crate::{
     repository::{BlindSpot, ERASURES, Paging, Repository},
     timeline::TimelineView,
 };
-use cretoai_archive_rules::descent::Restore;
+use cretoai_archive_rules::{
+    descent::{Relation, Restore},
+    preflight::Other,
+};
 use cretoai_types::Hash;
 use std::collections::BTreeMap;
 use tracing::warn;
 
-/// What the newest verified backup of a chain says about it.
-struct Chain {
-    cluster: String,
-    /// The time of that backup, in Unix milliseconds.
-    backed_up_ms: u64,
-    origins: Option<Origins>,
-}
+/// The chains that a scan could not read, or the error of its listing.
+pub(crate) type Scan = Result<Vec<(Hash, BackupError)>, BackupError>;
 
 /// The place at which a relative leaves this chain's history.
 #[derive(Debug, PartialEq, Eq)]
@@ -86,11 +87,9 @@ impl Branch {
 pub struct Relatives {
     repository: Repository,
     chain_id: Hash,
-    chains: BTreeMap<Hash, Chain>,
+    family: Family,
     /// The chains that a person has declared to have no record in common with this one.
     unrelated: Vec<Hash>,
-    /// The chains that a person has given up.
-    abandoned: Vec<Hash>,
     /// The orders of each relative, with the names of the objects that they were read from.
     orders: BTreeMap<Hash, (Vec<String>, Orders)>,
     /// The chains that a person has named, for credentials that cannot list the prefix.
@@ -104,9 +103,8 @@ impl Relatives {
         Self {
             repository: repository.clone(),
             chain_id,
-            chains: BTreeMap::new(),
+            family: Family::default(),
             unrelated: unrelated.to_vec(),
-            abandoned: Vec::new(),
             orders: BTreeMap::new(),
             related: Vec::new(),
         }
@@ -116,7 +114,7 @@ impl Relatives {
     /// one that is known to be a relative still apply.
     #[must_use]
     pub fn with_abandoned(self, abandoned: &[Hash]) -> Self {
-        Self { abandoned: abandoned.to_vec(), ..self }
+        Self { family: Family { abandoned: abandoned.to_vec(), ..self.family }, ..self }
     }
 
     /// Follows these chains if the prefix cannot be listed. Their orders must be readable.
@@ -125,12 +123,13 @@ impl Relatives {
         Self { related: related.to_vec(), ..self }
     }
 
-    fn own_origins(&self) -> Option<&Origins> {
-        self.chains.get(&self.chain_id)?.origins.as_ref()
+    /// Returns the chains of the last scan.
+    pub(crate) const fn family(&self) -> &Family {
+        &self.family
     }
 
     fn own_restores(&self) -> &[Restore<Hash>] {
-        self.own_origins().map_or(&[], |origins| &origins.restores)
+        self.family.chains.get(&self.chain_id).map_or(&[], BackedUp::restores)
     }
 
     fn is_ancestor(&self, chain_id: Hash) -> bool {
@@ -141,18 +140,8 @@ impl Relatives {
         Branch::of((self.chain_id, self.own_restores()), (chain_id, &origins.restores))
     }
 
-    /// Whether a chain whose genesis cannot be read may continue this one, as under a new key.
-    fn may_continue(&self, chain_id: Hash, chain: &Chain) -> bool {
-        // Several ledgers without a name may share a prefix, each with its own key.
-        chain.origins.is_none()
-            && !chain.cluster.is_empty()
-            && self.chains.get(&self.chain_id).is_some_and(|own| own.cluster == chain.cluster)
-            && self.own_origins().is_some_and(|own| chain.backed_up_ms > own.created_ms)
-            && !self.is_ancestor(chain_id)
-    }
-
     /// Whether reading a chain again could not tell more.
-    fn is_settled(&self, chain_id: Hash, chain: &Chain) -> bool {
+    fn is_settled(&self, chain_id: Hash, chain: &BackedUp) -> bool {
         match &chain.origins {
             Some(origins) => {
                 origins.is_authentic
@@ -161,13 +150,18 @@ impl Relatives {
             }
             None => {
                 self.is_ancestor(chain_id)
-                    || self.chains.get(&self.chain_id).is_some_and(|it| it.cluster != chain.cluster)
+                    || self
+                        .family
+                        .chains
+                        .get(&self.chain_id)
+                        .is_some_and(|it| it.cluster() != chain.cluster())
             }
         }
     }
 
-    /// Reads the chains that are not settled, and returns those that failed.
-    async fn scan(&mut self) -> Result<Vec<(Hash, BackupError)>, BackupError> {
+    /// Reads the chains that are not settled, and returns those that failed. A chain that is
+    /// alone below its prefix is read only if the caller `needs_own`.
+    pub(crate) async fn scan(&mut self, needs_own: bool) -> Scan {
         let mut listed = match self.repository.all_chains().await {
             Err(error) if error.is_forbidden() && !self.related.is_empty() => {
                 Vec::from_iter(self.related.iter().copied().chain([self.chain_id]))
@@ -175,23 +169,22 @@ impl Relatives {
             listed => listed?,
         };
         listed.retain(|chain_id| !self.unrelated.contains(chain_id));
-        self.chains.retain(|chain_id, _| listed.contains(chain_id));
-        if listed.iter().all(|chain_id| *chain_id == self.chain_id) {
+        self.family.chains.retain(|chain_id, _| listed.contains(chain_id));
+        if !needs_own && listed.iter().all(|chain_id| *chain_id == self.chain_id) {
             return Ok(Vec::new());
         }
         let mut failed = Vec::new();
         for chain_id in listed {
-            if self.chains.get(&chain_id).is_some_and(|chain| self.is_settled(chain_id, chain)) {
+            if self
+                .family
+                .chains
+                .get(&chain_id)
+                .is_some_and(|chain| self.is_settled(chain_id, chain))
+            {
                 continue;
             }
             match BackedUp::read(chain_id, &self.repository.of_chain(chain_id)).await {
-                Ok(Some(read)) => {
-                    let cluster = read.cluster().to_owned();
-                    let backed_up_ms = read.summary.made_at.as_millisecond().unsigned_abs();
-                    let chain = Chain { cluster, backed_up_ms, origins: read.origins };
-                    self.chains.insert(chain_id, chain);
-                }
-                Ok(None) => {}
+                Ok(read) => self.family.chains.extend(read.map(|chain| (chain_id, chain))),
                 Err(error) => failed.push((chain_id, error)),
             }
         }
@@ -205,21 +198,25 @@ impl Relatives {
     /// # Errors
     /// The bucket failed or refused a read, so that an empty result could be wrong.
     pub async fn successors(&mut self, cluster: &str) -> Result<Vec<Successor>, BackupError> {
-        let failed = self.scan().await?;
-        let namesakes = self.chains.iter().filter(|(_, chain)| chain.cluster == cluster);
-        let successors = Vec::from_iter(namesakes.filter_map(|(&chain_id, chain)| {
-            let is_authentic = match &chain.origins {
-                Some(origins) if origins.restores.iter().any(|it| it.parent == self.chain_id) => {
-                    // Manifests are not authenticated, so a writer of the bucket could relabel a
-                    // copy. The operator also puts NAMESPACE/NAME into the genesis.
-                    let is_relabelled = origins.name.contains('/') && origins.name != cluster;
-                    origins.is_authentic && !is_relabelled && !cluster.is_empty()
-                }
-                None if self.may_continue(chain_id, chain) => false,
-                _ => return None,
-            };
-            Some(Successor { chain_id, cluster: cluster.to_owned(), is_authentic })
-        }));
+        let failed = self.scan(false).await?;
+        let others = self.family.relations(self.chain_id).into_iter();
+        let successors =
+            Vec::from_iter(others.filter_map(|Other { id: chain_id, relation, .. }| {
+                let chain =
+                    self.family.chains.get(&chain_id).filter(|chain| chain.cluster() == cluster)?;
+                let is_authentic = match (relation, &chain.origins) {
+                    // This chain may have no backup under the name `cluster` yet.
+                    (Relation::Successor | Relation::Copy, Some(origins)) => {
+                        // Manifests are not authenticated, so a writer of the bucket could relabel a
+                        // copy. The operator also puts NAMESPACE/NAME into the genesis.
+                        let is_relabelled = origins.name.contains('/') && origins.name != cluster;
+                        origins.is_authentic && !is_relabelled && !cluster.is_empty()
+                    }
+                    (Relation::Unreadable, _) if !cluster.is_empty() => false,
+                    _ => return None,
+                };
+                Some(Successor { chain_id, cluster: cluster.to_owned(), is_authentic })
+            }));
         match failed.into_iter().next() {
             Some((_, error)) if !successors.iter().any(|next| next.is_authentic) => Err(error),
             _ => Ok(successors),
@@ -232,7 +229,16 @@ impl Relatives {
     /// # Errors
     /// The orders of a chain that may be a relative cannot be read.
     pub async fn apply_orders(&mut self) -> Result<Vec<String>, BackupError> {
-        let failed = match self.scan().await {
+        let scan = self.scan(false).await;
+        self.apply_orders_after(scan).await
+    }
+
+    /// As [`Self::apply_orders`], for a caller that has just scanned.
+    pub(crate) async fn apply_orders_after(
+        &mut self,
+        scan: Scan,
+    ) -> Result<Vec<String>, BackupError> {
+        let failed = match scan {
             Err(error) if error.is_forbidden() => {
                 self.repository.set_blind_spot(BlindSpot::LaterChains, Some(&error));
                 return Ok(Vec::new());
@@ -246,7 +252,7 @@ impl Relatives {
             } else if error.is_forbidden() {
                 // Credentials may be limited to the chain's own directory, so this is no error.
                 refusal = Some(error);
-            } else if self.chains.contains_key(&chain_id) {
+            } else if self.family.chains.contains_key(&chain_id) {
                 // What an earlier scan has read still stands.
                 warn!(%error, %chain_id, "cannot read a chain again");
             } else if chain_id == self.chain_id
@@ -267,9 +273,10 @@ impl Relatives {
                 ),
             });
         }
-        let branches = Vec::from_iter(self.chains.iter().filter_map(|(&chain_id, chain)| {
-            Some((chain_id, self.branch(chain_id, chain.origins.as_ref()?)?))
-        }));
+        let branches =
+            Vec::from_iter(self.family.chains.iter().filter_map(|(&chain_id, chain)| {
+                Some((chain_id, self.branch(chain_id, chain.origins.as_ref()?)?))
+            }));
         let (mut all, mut all_names) = (Orders::default(), Vec::new());
         for (chain_id, branch) in branches {
             let names = self.order_names(chain_id, &branch.chains).await?;
@@ -294,15 +301,16 @@ impl Relatives {
     /// # Errors
     /// [`BackupError::Bucket`].
     pub async fn find_unreadable(&mut self) -> Result<Option<Hash>, BackupError> {
-        self.scan().await?;
+        self.scan(false).await?;
         self.first_unreadable().await
     }
 
     /// Applies rule 3 to the chains of the last scan.
-    async fn first_unreadable(&self) -> Result<Option<Hash>, BackupError> {
-        for (&chain_id, chain) in &self.chains {
-            if self.may_continue(chain_id, chain)
-                && !self.abandoned.contains(&chain_id)
+    pub(crate) async fn first_unreadable(&self) -> Result<Option<Hash>, BackupError> {
+        for Other { id: chain_id, relation, .. } in self.family.relations(self.chain_id) {
+            // Several ledgers without a name may share a prefix, each with its own key.
+            if relation == Relation::Unreadable
+                && !self.family.cluster(chain_id).is_empty()
                 && !self.order_names(chain_id, &[chain_id]).await?.is_empty()
             {
                 return Ok(Some(chain_id));
@@ -324,7 +332,7 @@ impl Relatives {
     }
 
     async fn is_copy(&self, chain_id: Hash, branch: &Branch) -> Result<bool, BackupError> {
-        let cluster = |id: Hash| self.chains.get(&id).map(|chain| &chain.cluster);
+        let cluster = |id: Hash| self.family.chains.get(&id).map(BackedUp::cluster);
         let is_namesake = |id: Hash| {
             cluster(id).is_some_and(|name| !name.is_empty()) && cluster(id) == cluster(chain_id)
         };

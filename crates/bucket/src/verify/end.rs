@@ -108,8 +108,9 @@ pub(crate) async fn unverified_end(repository: &Repository) -> Result<u64, Backu
     repository.visit_manifests(Paging::Sparse, look).await?;
     let is_unnamed =
         |object: &Object, _| !named.contains(&object.hash) && repository.decrypts(object.key);
-    for object in repository.listing().await?.select(is_unnamed).into_iter().rev().take(MAX_UNNAMED)
-    {
+    // The objects of omitted backups look unnamed too, but those of a later backup are newer.
+    let limit = if repository.omitted_up_to().is_some() { 2 } else { MAX_UNNAMED };
+    for object in repository.listing().await?.select(is_unnamed).into_iter().rev().take(limit) {
         let bytes = match repository.get_unsized(&object).await {
             Err(error) if error.is_unreadable() => continue,
             bytes => bytes?,

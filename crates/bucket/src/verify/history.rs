@@ -114,7 +114,7 @@ pub(crate) async fn check(
     let trust = repository.trust();
     let own = read_lineage(repository, id, &manifest.lineage).await?;
     trust.check_pin(&format!("backup {id}"), &own)?;
-    if trust.confirmed == Some(manifest.chain_hash) {
+    if trust.confirmed == Some(manifest.chain_hash) || repository.has_compared(id) {
         return Ok(());
     }
     let mut earlier = Vec::new();
@@ -155,6 +155,7 @@ pub(crate) async fn check(
             compared => drop(compared?),
         }
     }
+    repository.note_compared(id);
     Ok(())
 }
 

@@ -1,0 +1,79 @@
+//! The final records that a backup without a quorum stores after its checkpoint.
+
+use crate::{
+    KEEP_ONE, bucket, chain::Chain, erasure::order, in_memory, mock::Mock, retention::command,
+};
+use cretoai_backup::{
+    jobs::copy,
+    point::Point,
+    prune::prune,
+    repository::Repository,
+    restore::{Request, run_preflight},
+    tail::TailRecords,
+};
+use cretoai_erasure::Verb;
+
+/// Returns the first, the last proved and the last executed record of the tail, and the warnings.
+async fn found(
+    repository: &Repository,
+    id: &str,
+    point: Option<Point>,
+) -> Option<([u64; 3], Vec<&'static str>)> {
+    let request = Request { id: id.into(), point, ..Request::default() };
+    let outcome = run_preflight(async || Ok(repository.clone()), &request, |_| ()).await;
+    let (_, found) = outcome.unwrap().approved().unwrap();
+    let codes = found.tail_warnings("").iter().map(|warning| warning.code).collect();
+    let TailRecords { first, last, executed } = found.tail?.records;
+    Some(([first, last, executed], codes))
+}
+
+#[tokio::test]
+async fn restore_takes_the_longest_proved_tail_and_names_the_rest() {
+    let mut chain = Chain::raised();
+    let (repository, mut longer) = (in_memory(&chain), chain.grow(2, 0).survivor(5));
+    longer.tail.as_mut().unwrap().records[4].certificate = None;
+    let created = longer.backup(&repository, "prod").await.unwrap();
+    assert_eq!((created.sequence, created.warnings.len()), (2, 2));
+    assert_eq!(created.tail, Some(TailRecords { first: 3, last: 6, executed: 7 }));
+    let id = chain.survivor(2).verified_backup(&repository, "prod").await;
+    let codes = vec!["tail_pending", "tail_unproved"];
+    assert_eq!(found(&repository, &id, None).await, Some(([3, 6, 7], codes.clone())));
+    assert_eq!(found(&repository, &id, Some(Point::Sequence(2))).await, None);
+
+    // Another survivor has a later checkpoint. The tail outlasts its own backup, and a move.
+    let id = chain.grow(1, 0).verified_backup(&repository, "prod").await;
+    assert!(!prune(&repository, KEEP_ONE, Some(&id), &[]).await.backups.is_empty());
+    let moved = in_memory(&chain);
+    copy(&repository, &moved).await.unwrap();
+    assert_eq!(found(&moved, "latest", None).await, Some(([4, 6, 7], codes)));
+
+    chain.grow(4, 0).verified_backup(&moved, "prod").await;
+    assert_eq!(found(&moved, "latest", None).await, None, "the quorum has returned");
+}
+
+#[tokio::test]
+async fn damaged_tail_is_named_and_not_exported() {
+    let (mock, mut chain) = (Mock::start("access-key").await, Chain::raised());
+    let repository = bucket("chains", &mock.url).repository(chain.id).unwrap();
+    chain.grow(2, 0).survivor(3).verified_backup(&repository, "prod").await;
+    let directory = tempfile::tempdir().unwrap();
+    for (damaged, last, code) in [("/tails/3", 5, "tail_pending"), ("/tails/", 2, "tail_unproved")]
+    {
+        for (_, content) in mock.state().objects.iter_mut().filter(|it| it.0.contains(damaged)) {
+            content.truncate(9);
+        }
+        assert_eq!(found(&repository, "latest", None).await, Some(([3, last, 5], vec![code])));
+        let file = directory.path().join(code);
+        let exported = command(&mock, &chain, &["export-tail", file.to_str().unwrap()]).await;
+        assert_eq!((exported.is_ok(), file.exists()), (last == 5, last == 5), "{exported:?}");
+    }
+}
+
+#[tokio::test]
+async fn tail_is_withheld_if_a_later_order_may_hide_its_events() {
+    let mut chain = Chain::raised();
+    let repository = in_memory(&chain);
+    let id = chain.grow(2, 0).survivor(3).verified_backup(&repository, "prod").await;
+    order(chain.grow(3, 0).raise(), Verb::Hide, 4).verified_backup(&repository, "prod").await;
+    assert_eq!(found(&repository, &id, None).await, Some(([3, 5, 5], vec!["tail_withheld"])));
+}

@@ -1,0 +1,42 @@
+//! The chain loses its quorum, and a survivor is backed up.
+
+use crate::{
+    bucket::Harm,
+    node::Node,
+    programs::latest,
+    scenario::Simulation,
+    violation::{Actor, Cause, Invariant},
+};
+use cretoai_backup::restore::run_preflight;
+use std::time::Duration;
+
+impl Simulation {
+    /// The survivor's tail must outlast a later backup without one, its prune, and one lost object.
+    pub async fn back_up_survivor(&mut self) {
+        for has_tail in [true, false] {
+            self.shared.lock().nodes = vec![Node { has_tail, ..Node::new(1) }];
+            let backup = self.back_up(0, &self.normal());
+            if self.finish(backup).await.is_err() {
+                return;
+            }
+            tokio::time::advance(Duration::from_hours(25)).await;
+        }
+        let end = self.shared.with(|world| {
+            let (bucket, tails) = (world.destination, format!("{}/tails/", world.ledger.chain_id));
+            let first = world.buckets[bucket].listed(&tails).map(|(path, _)| path.clone()).next();
+            if let Some(path) = first {
+                world.damage(bucket, &path, Harm::Lost);
+            }
+            world.ledger.end()
+        });
+        let job = self.job((Actor::Restore, "preflight"), &self.normal(), async |_, repository| {
+            let outcome = run_preflight(async || Ok(repository.clone()), &latest(), |_| ()).await?;
+            Ok(outcome.approved()?.1.tail.map(|tail| tail.records.last))
+        });
+        let last = self.finish(job).await;
+        if last.as_ref().ok() != Some(&Some(end + 2)) {
+            let kind = (Invariant::LastCopy, Actor::Restore, Cause::NoCopy);
+            self.shared.lock().violate(kind, format_args!("the tail ends with {last:?}"));
+        }
+    }
+}

@@ -1,0 +1,110 @@
+//! The functions of earlier releases. No program of this one calls them, because they leave the
+//! decision of [`run_preflight`] to their callers.
+
+use super::{
+    Preflight, Request, RestoreSink, Selection, execute, open_view, run_preflight, sinks,
+    verdict::Findings,
+};
+use crate::{
+    BackupError,
+    point::Point,
+    repository::{Paging, Repository},
+    timeline::{Retained, Timeline, TimelineView},
+    verify::Verified,
+};
+use cretoai_control::archive::ArchiveClient;
+use cretoai_types::Hash;
+
+/// Brings the backup `id` into all `nodes`, whole or up to the last checkpoint before `point`. With
+/// `expected`, the backup must end at that chain hash. Returns what the nodes have then.
+///
+/// # Errors
+/// [`BackupError`]. The same call continues the restore.
+pub async fn restore(
+    repository: &Repository,
+    id: &str,
+    expected: Option<Hash>,
+    point: Option<Point>,
+    nodes: Vec<ArchiveClient>,
+) -> Result<Verified, BackupError> {
+    let timeline = open_view(repository, id, expected, Paging::Lazy).await?;
+    restore_view(repository, timeline, point, Retained::default(), sinks(nodes)).await
+}
+
+/// As [`open_view`], with all pages loaded and a placeholder for each gap.
+#[deprecated(note = "placeholders pose as segments; use `open_view`")]
+pub async fn open(
+    repository: &Repository,
+    id: &str,
+    expected: Option<Hash>,
+) -> Result<Timeline, BackupError> {
+    open_view(repository, id, expected, Paging::Eager).await.map(Timeline::of)
+}
+
+/// As [`open_view`], with a placeholder for each page and each gap.
+#[deprecated(note = "placeholders pose as segments; use `open_view`")]
+pub async fn open_lazily(
+    repository: &Repository,
+    id: &str,
+    expected: Option<Hash>,
+) -> Result<Timeline, BackupError> {
+    open_view(repository, id, expected, Paging::Lazy).await.map(Timeline::of)
+}
+
+/// As [`restore_view`], for a [`Timeline`] and the clients of nodes.
+pub async fn restore_timeline(
+    repository: &Repository,
+    timeline: Timeline,
+    point: Option<Point>,
+    retained: Retained,
+    nodes: Vec<ArchiveClient>,
+) -> Result<Verified, BackupError> {
+    restore_into(repository, timeline, point, retained, sinks(nodes)).await
+}
+
+/// As [`restore_view`], for a [`Timeline`].
+pub async fn restore_into(
+    repository: &Repository,
+    timeline: Timeline,
+    point: Option<Point>,
+    retained: Retained,
+    nodes: Vec<Box<dyn RestoreSink>>,
+) -> Result<Verified, BackupError> {
+    restore_view(repository, timeline.to_view(), point, retained, nodes).await
+}
+
+/// As [`restore`], for any kind of node. It starts at the records that `retained` keeps.
+///
+/// # Errors
+/// [`BackupError`]. The same call continues the restore.
+pub async fn restore_view(
+    repository: &Repository,
+    timeline: TimelineView,
+    point: Option<Point>,
+    retained: Retained,
+    nodes: Vec<Box<dyn RestoreSink>>,
+) -> Result<Verified, BackupError> {
+    execute(Selection::select(repository, timeline, point, retained).await?, &nodes).await
+}
+
+/// As [`run_preflight`], without its decision. The caller has to [`Preflight::check`] the result.
+///
+/// # Errors
+/// Those of the last attempt.
+pub async fn preflight(
+    open: impl AsyncFn() -> Result<Repository, BackupError>,
+    request: &Request,
+    on_wait: impl Fn(&str),
+) -> Result<Preflight, BackupError> {
+    run_preflight(open, request, on_wait).await?.contents
+}
+
+impl Preflight {
+    /// Refuses a restore that would lose records of its own chain that `request` has not given up.
+    ///
+    /// # Errors
+    /// [`BackupError::Settings`], with the choices.
+    pub fn check(&self, request: &Request) -> Result<(), BackupError> {
+        Findings::default().judge(&Default::default(), Some(self), request).map(drop)
+    }
+}
