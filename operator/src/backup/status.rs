@@ -97,9 +97,9 @@ fn record(
                 checked.archive.as_ref().map(|archive| archive.replaces_others);
             status.archive_ids =
                 checked.archive.into_iter().flat_map(|archive| archive.ids).collect();
-            let notes = checked.missing_records.into_iter();
+            let notes = checked.missing_records.into_iter().chain(created.warnings);
             let notes = notes.chain(checked.pruned.trouble().or(kept));
-            let notes = notes.chain(reread_overdue(status)).chain(created.warnings);
+            let notes = notes.chain(reread_overdue(status));
             let notes = notes.reduce(|all, next| format!("{all}; {next}"));
             status.message = notes.as_deref().map(shorten);
         }

@@ -259,7 +259,9 @@ pub fn choose(
             let was_tried = tried.iter().any(|upload| upload.node == status.name);
             let leads = has_quorum && status.leader.as_deref() == Some(status.name.as_str());
             let (has_all, has_room) = (status.first <= 1, !status.storage_low);
-            (!was_tried, has_all, has_room, !leads, status.stable, status.sequence)
+            // Without a quorum, the records after the checkpoint are backed up as a tail.
+            let newest = if has_quorum { 0 } else { status.sequence };
+            (!was_tried, has_all, newest, has_room, !leads, status.stable, status.sequence)
         })?;
     Some(Source {
         pod: status.name.clone(),

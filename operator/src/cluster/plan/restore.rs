@@ -32,6 +32,9 @@ use std::time::Duration;
 
 /// How long a finished Job stays before it is retried.
 const RETRY_DELAY: Duration = Duration::from_secs(60);
+/// The codes of a Job's warnings that mean no rollback. The nodes themselves report a pending tail.
+const HARMLESS_WARNINGS: [&str; 4] =
+    ["abandoned_chain", "copied_chain", "tail_pending", "unrelated_chain"];
 
 /// The end of the old chain, and a warning if the restore leaves something out.
 pub(crate) type Complete = (Origin, Option<RestoreWarning>);
@@ -249,9 +252,13 @@ fn warning(ran: Option<&Run>) -> Option<RestoreWarning> {
              payloads, stop the clients and restore that backup instead"
         )
     });
-    let omitted = result["warning"].as_str().map(str::to_owned);
-    let is_only_short =
-        newer.is_none() && result["warningCodes"] == serde_json::json!(["only_copy"]);
+    let codes = result["warningCodes"].as_array().map(|codes| {
+        let codes = codes.iter().filter_map(serde_json::Value::as_str);
+        Vec::from_iter(codes.filter(|code| !HARMLESS_WARNINGS.contains(code)))
+    });
+    let is_harmless = newer.is_none() && codes.as_ref().is_some_and(Vec::is_empty);
+    let omitted = result["warning"].as_str().filter(|_| !is_harmless).map(str::to_owned);
+    let is_only_short = newer.is_none() && codes.is_some_and(|codes| codes == ["only_copy"]);
     let message = newer.into_iter().chain(omitted).reduce(|all, next| format!("{all}; {next}"))?;
     Some(RestoreWarning { message, is_only_short })
 }
@@ -466,6 +473,10 @@ mod tests {
         for (codes, is_only_short) in [("", true), (r#""missing_records","#, false)] {
             let result = format!(r#"{{"warning":"why","warningCodes":[{codes}"only_copy"]}}"#);
             assert_eq!(warning(&result).unwrap().is_only_short, is_only_short, "{result}");
+        }
+        for (code, is_rollback) in [("tail_pending", false), ("tail_unproved", true)] {
+            let result = format!(r#"{{"warning":"why","warningCodes":["{code}"]}}"#);
+            assert_eq!(warning(&result).is_some(), is_rollback, "{result}");
         }
         assert_eq!((warning(r#"{"newerBackup":null}"#), warning("{}")), (None, None));
     }

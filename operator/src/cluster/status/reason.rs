@@ -128,6 +128,8 @@ pub enum Reason {
     RolledBack,
     /// The restore gave the nodes only the newest records, as its request asked.
     ShortRestore,
+    /// The last events of the restored chain wait for `kubectl creto resubmit`.
+    TailPending,
     /// A Node with pods of the cluster does not respond.
     HostLost,
     /// The backup destination holds another ledger of this cluster.
@@ -214,6 +216,7 @@ impl Reason {
             Self::SharedIssuer => "SharedIssuer",
             Self::RolledBack => "RolledBack",
             Self::ShortRestore => "ShortRestore",
+            Self::TailPending => "TailPending",
             Self::HostLost => "HostLost",
             Self::LedgerFound => "LedgerFound",
             Self::WaitingForRestore => "WaitingForRestore",

@@ -44,6 +44,14 @@ pub(super) fn warning(
     if let Some((reason, message)) = restore_warning(cluster, assessment) {
         return Finding { kind: condition::CONFIG_WARNING, status: "True", reason, message };
     }
+    if let Some(tail) = assessment.storage.iter().find_map(|storage| storage.pending_tail) {
+        let message = format!(
+            "the ledger lacks the events of the old chain's final records {} to {}; write them \
+             with `kubectl creto resubmit {} -n {}`",
+            tail.first, tail.last, cluster.names.cluster, cluster.names.namespace
+        );
+        warnings.push((Reason::TailPending, message));
+    }
     warnings.extend(applied.operator_conflict.clone().map(|note| (Reason::OperatorConflict, note)));
     warnings.extend(cluster.ownership_fault.clone().map(|fault| (Reason::SpecNotOwned, fault)));
     warnings.extend(assessment.missing_class.as_ref().map(|class| {

@@ -56,6 +56,7 @@ pub fn transitions(
         (condition::CONFIG_WARNING, Reason::SharedIssuer, true),
         (condition::CONFIG_WARNING, Reason::RolledBack, true),
         (condition::CONFIG_WARNING, Reason::ShortRestore, true),
+        (condition::CONFIG_WARNING, Reason::TailPending, true),
         (condition::HIBERNATED, Reason::Hibernated, false),
     ] {
         let with = |status| of(status, kind).filter(|(_, found, _)| found == reason.as_str());

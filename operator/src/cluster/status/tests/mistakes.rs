@@ -122,3 +122,21 @@ fn short_restore_is_called_a_rollback_only_if_it_omits_something_else() {
         assert_eq!(is(&status_now(&world), condition::CONFIG_WARNING), ("True", reason, "why"));
     }
 }
+
+#[test]
+fn tail_is_named_for_as_long_as_a_node_reports_it() {
+    use cretoai_control::report::{PendingTail, StorageStatus};
+    let mut world = World::alive(4);
+    for pending_tail in [Some(PendingTail { first: 65, last: 94 }), None] {
+        let storage = vec![
+            StorageStatus::default(),
+            StorageStatus { pending_tail, ..StorageStatus::default() },
+        ];
+        let assessment = Assessment { storage, ..world.plan().assessment };
+        let status = derive(&world.view().cluster, &assessment, &Applied::default(), world.now());
+        let (_, reason, message) = is(&status, condition::CONFIG_WARNING);
+        let is_named = (reason == "TailPending", message.contains("65 to 94"));
+        assert_eq!(is_named, (pending_tail.is_some(), pending_tail.is_some()));
+        world.resource.status = Some(status);
+    }
+}
