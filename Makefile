@@ -1,7 +1,7 @@
 # Each target runs a script that documents itself, installs what it needs, and may be run again.
 .DEFAULT_GOAL := help
 .PHONY: $(shell sed -n 's/^\([a-z0-9-]*\):.*\#\#.*/\1/p' $(lastword $(MAKEFILE_LIST)))
-quickstart demo demo-shell demo-down docker-demo e2e hosts platform failover failover-time clients compatibility robustness: export CRETO_PROFILE ?= dev
+quickstart demo demo-shell demo-down docker-demo e2e hosts drills platform failover failover-time clients compatibility robustness: export CRETO_PROFILE ?= dev
 TEST_BINARIES := CRETO_ROCKSDB=$${CRETO_ROCKSDB:-prebuilt} scripts/build/binaries
 TESTS := env -u CRETO_IMAGE_REPOSITORY -u COSIGN_KEY -u COSIGN_PRIVATE_KEY -u COSIGN_PASSWORD scripts/check/tests
 .NOTPARALLEL:
@@ -179,6 +179,10 @@ nat: ## nodes behind NATs, a TURN relay and multicast DNS; needs root (3 min)
 
 hosts: ## four Nodes with NetworkPolicies: a drain, lost hosts, full volumes, restores; needs root and Go (20 min)
 	@scripts/long/hosts
+
+drills: ## each case of docs/how-to/disaster-recovery.md with four validators under load; needs root and Go
+	@scripts/long/hosts -o python_files=drills.py
+	@VALIDATORS=4 scripts/long/failover
 
 platform: ## a namespace with strict policies, a new storage class, each kill of the operator; needs root (15 min)
 	@scripts/cargo test -p cretoai-operator --lib -- --ignored no_single_kill

@@ -11,6 +11,7 @@ from datetime import datetime
 from pathlib import Path
 from typing import Any
 
+from manual import commands
 from region import MAX_LAG_SECONDS, Region, run
 from replication import Replication
 from shipper import Client, Shipper
@@ -185,7 +186,9 @@ def test_failover_loses_only_the_lag(
                 key, content = in_transit.popitem()
                 west.bucket.request("PUT", key, body=content)
 
-        output = restore(west, "--newest", "1", "--wait", "2m", on_wait=deliver_late_increment)
+        [command] = commands("The region", MIB=1)
+        flags = command[command.index(RECOVERY_FILE) + 1 :]
+        output = restore(west, *flags, on_wait=deliver_late_increment)
         assert not in_transit, "the command has to name the missing records, and wait for them"
         shipper.client.address = west.gateway()
         resumed = await_acknowledgement(west, shipper)

@@ -7,6 +7,7 @@ import time
 from base64 import b64decode
 from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager
+from datetime import datetime
 from http.client import HTTPException, HTTPSConnection
 from threading import Event, Thread
 from typing import Any
@@ -50,6 +51,10 @@ def condition(kind: str) -> tuple[str, str]:
     """Returns the status and the message of a condition, which are empty if it is absent."""
     found = [one for one in status().get("conditions", []) if one["type"] == kind]
     return (found[0]["status"], found[0]["message"]) if found else ("", "")
+
+
+def archived_until() -> float:
+    return datetime.fromisoformat(status()["archive"]["archivedUntil"]).timestamp()
 
 
 def report() -> str:

@@ -7,7 +7,6 @@ import subprocess
 import sys
 import time
 from base64 import b64encode
-from datetime import datetime
 from pathlib import Path
 
 import pytest
@@ -15,6 +14,7 @@ from harness import ROOT
 from ledger import (
     NAMESPACE,
     Client,
+    archived_until,
     condition,
     get,
     hosts,
@@ -24,7 +24,6 @@ from ledger import (
     pods,
     report,
     run,
-    status,
     until,
 )
 
@@ -69,10 +68,6 @@ def reachable(pod, targets):
 
 def targets(selector, port, protocol="tcp"):
     return {f"{protocol}:{pod['status']['podIP']}:{port}" for pod in pods(selector)}
-
-
-def archived_until():
-    return datetime.fromisoformat(status()["archive"]["archivedUntil"]).timestamp()
 
 
 def next_command(start):

@@ -1,0 +1,259 @@
+"""Nodes are lost under load, and the ledger is recovered with the commands of the manual.
+
+CRETO_MOMENTS=N adds N seeded moments, with two or three lost nodes, with and without an archiver.
+"""
+
+import json
+import os
+import random
+import re
+import signal
+import subprocess
+import time
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager, suppress
+from hashlib import sha256
+from http.client import HTTPException
+from pathlib import Path
+from threading import Event, Thread
+from typing import Any
+
+import pytest
+from conftest import BINARIES, GATEWAY, HOST, Lab, get
+from harness import preloadable, request, wait_for
+from manual import commands
+
+NEW_HOSTS = [f"127.0.80.{number}" for number in range(51, 55)]
+
+
+def status(host: str) -> Any:
+    return json.loads(get(f"http://{host}:8080/v1/status") or "{}")
+
+
+def entries(host: str, topic: str = "audit") -> list[Any]:
+    found, cursor = [], ""
+    while True:
+        url = f"http://{host}:8080/v1/entries?topic={topic}&order=asc&from=1&limit=1000{cursor}"
+        page = request("GET", url, {}).json()
+        found += page["entries"]
+        if not page.get("next"):
+            return found
+        cursor = f"&cursor={page['next']}"
+
+
+def events(listed: list[Any]) -> list[tuple[str, ...]]:
+    return [(entry["subject"], entry["sender"], entry["sha256"]) for entry in listed]
+
+
+class Disaster:
+    """Four nodes with a gateway. Their clocks are set back, so that a restore need not wait."""
+
+    def __init__(self, lab: Lab, monkeypatch: pytest.MonkeyPatch) -> None:
+        self.lab, self.monkeypatch = lab, monkeypatch
+        self.acknowledged: list[str] = []
+        self.requests = 0
+        Path("bucket").mkdir()
+        monkeypatch.setenv("LD_PRELOAD", str(preloadable("clock.c", Path.cwd())))
+        monkeypatch.setenv("SECONDS_AGO", "200")
+        monkeypatch.setenv("CRETO_BACKUP_BUCKET", f"file://{Path('bucket').resolve()}")
+        monkeypatch.setenv("CRETO_BACKUP_KEY", "5e" * 32)
+        lab.init(4)
+        digest = sha256(b"token").hexdigest()
+        roles = ["submit", "read", "extract"]
+        Path("tokens").write_text(f"[[token]]\nname = 'app'\nsha256 = '{digest}'\nroles = {roles}")
+        flags = [f"--node=node-{nth}=https://{host}:8080" for nth, host in enumerate(lab.hosts)]
+        flags += [f"--listen={HOST}:8000", f"--metrics-listen={HOST}:8001", "--tokens=tokens"]
+        Path("key").write_bytes(os.urandom(32))
+        lab.spawn("gateway", "cretoai-api", "--genesis=chain/genesis", "--key=key", *flags)
+        log, fingerprint = Path("gateway.log"), re.compile("loaded the key.*?([0-9a-f]{64})")
+        wait_for("the gateway's key", lambda: bool(fingerprint.search(log.read_text())))
+        for nth in range(4):
+            Path(f"chain/node-{nth}/gateway").write_text(fingerprint.findall(log.read_text())[0])
+            lab.start_node(nth)
+        wait_for("the nodes", lambda: all(status(host).get("ready") for host in lab.hosts))
+        lab.run("cretoai-node", "protocol", "3", "--dir=chain")
+        wait_for("the gateway", lambda: bool(get(f"http://{HOST}:8001/ready")))
+
+    def ship(self, topic: str = "audit") -> None:
+        """Sends five events. In every tenth request, one of them needs parts."""
+        self.requests += 1
+        batch = [{"subject": f"{self.requests}-{nth}"} for nth in range(5)]
+        batch[0]["text"] = "a" * (140_000 if self.requests % 10 == 0 else 1)
+        headers = {"Content-Type": "application/x-ndjson", "Authorization": "Bearer token"}
+        url, body = f"{GATEWAY}/v1/intake/{topic}?ids=true", "\n".join(map(json.dumps, batch))
+        with suppress(OSError, HTTPException):
+            response = request("POST", url, headers, body, 3)
+            if response.status == 200 and topic == "audit":
+                self.acknowledged += response.json()["ids"]
+
+    @contextmanager
+    def load(self) -> Iterator[None]:
+        def write() -> None:
+            while not stop.wait(0.03):
+                self.ship()
+
+        stop, thread = Event(), Thread(target=write)
+        thread.start()
+        try:
+            yield
+        finally:
+            stop.set()
+            thread.join()
+
+    def back_up(self, host: str) -> Any:
+        known = {"OLD": self.lab.chain_id, "SURVIVOR": host, "KEY": status(host)["keyFingerprint"]}
+        heading = "The quorum, without Kubernetes"
+        created = json.loads(self.lab.run(*commands(heading, **known)[0]))
+        self.lab.run(*commands(heading, **known, BACKUP=created["id"])[1])
+        return created
+
+    def entries_of(self, host: str) -> list[Any]:
+        """Restarts a survivor so that it serves others than the gateway, and lists its entries."""
+        nth, last = self.lab.hosts.index(host), status(host)["sequence"]
+        self.lab.kill(f"node-{nth}")
+        Path(f"chain/node-{nth}/gateway").unlink()
+        self.lab.start_node(nth)
+        url = f"http://{host}:8080/v1/entries?topic=audit&from=1&limit=1"
+        wait_for("the survivor", lambda: json.loads(get(url) or "{}").get("to", 0) >= last)
+        return entries(host)
+
+    def start_new_node(self, nth: int) -> None:
+        flags = f"--config=new/node-{nth}/node.toml", f"--api-listen={NEW_HOSTS[nth]}:8080"
+        self.lab.spawn(f"new-{nth}", "cretoai-node", "run", *flags)
+
+    def restore(self) -> tuple[Any, list[str]]:
+        """Returns the result of the restore, and the command that follows it."""
+        self.lab.kill(*self.lab.running)
+        self.monkeypatch.delenv("SECONDS_AGO")
+        known = {"OLD": self.lab.chain_id, "HOSTS": ",".join(NEW_HOSTS)}
+        init, _, restore, resubmit = commands("Restore without Kubernetes", **known)
+        # All nodes share this machine, so each keeps its data in its own directory.
+        self.lab.run(*(word for word in init if not word.startswith("--data-dir")))
+        for nth in range(4):
+            self.start_new_node(nth)
+        return json.loads(self.lab.run(*restore)), resubmit
+
+
+def pending_tail(host: str) -> Any:
+    wait_for("the storage status", lambda: "storage" in status(host) and status(host)["ready"])
+    return status(host)["storage"].get("pendingTail")
+
+
+def restored_entries(expected: int) -> list[Any]:
+    with suppress(TimeoutError):
+        wait_for("the search index", lambda: len(entries(NEW_HOSTS[0])) >= expected)
+    return entries(NEW_HOSTS[0])
+
+
+def check_extracts(lab: Lab, host: str) -> None:
+    for server in (GATEWAY, f"http://{host}:8080"):
+        flags = f"--server={server}", "--token=token", "--topic=audit", "-ojson"
+        result = lab.attempt("cretoai", "extract", *flags)
+        assert result.returncode == 0, result.stderr
+        last = json.loads(result.stdout)["lastSequence"]
+        assert last == status(host)["sequence"] or "lacks a quorum" in result.stderr
+
+
+def check_refusals(lab: Lab, resubmit: list[str]) -> None:
+    """Neither an import, nor another file, nor the old admin writes anything."""
+    before = status(NEW_HOSTS[0])["sequence"]
+    lab.run("cretoai-node", "db", "--config=chain/node-0/node.toml", "export", "export")
+    server = f"--server=http://{NEW_HOSTS[0]}:8080"
+    refusal = lab.attempt("cretoai-node", "db", "import", server, "export")
+    assert refusal.returncode == 1 and "resubmit" in refusal.stderr, refusal.stderr
+    export = "cretoai-backup", "export-tail", f"--chain-id={lab.chain_id}", "--include-hidden"
+    lab.run(*export, "tail")
+    own = Path("tail").read_bytes()
+    Path("foreign").write_bytes(own.replace(bytes.fromhex(lab.chain_id), bytes(32)))
+    for flag in ("--tail=export", "--tail=foreign", "--admin-key=chain/admin/admin.key"):
+        assert lab.attempt(*resubmit, flag).returncode == 1, flag
+    assert status(NEW_HOSTS[0])["sequence"] == before and not list(Path().glob("*.imported"))
+
+
+def test_events_of_two_survivors_reach_the_restored_ledger_once(
+    lab: Lab, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    disaster = Disaster(lab, monkeypatch)
+    disaster.ship("leak")
+    disaster.ship()
+    wait_for("a checkpoint", lambda: status(HOST)["stable"] == status(HOST)["sequence"])
+    Path("token").write_text("token")
+    gateway = f"--server={GATEWAY}", "--token-file=token"
+    lab.run("cretoai-node", "erase", "plan", *gateway, "--all", "--topic=leak")
+
+    def stop_with_a_tail() -> bool:
+        """A slow machine pauses, which causes checkpoints. So the moment is tried out first."""
+        for name in ("node-2", "node-3"):
+            lab.running[name].send_signal(signal.SIGSTOP)
+        time.sleep(0.3)
+        nodes = [status(host) for host in lab.hosts[:2]]
+        has_tail = all(node["sequence"] - node["stable"] >= 3 for node in nodes)
+        for name in ("node-2", "node-3"):
+            lab.running[name].send_signal(signal.SIGKILL if has_tail else signal.SIGCONT)
+        return has_tail
+
+    with disaster.load():
+        wait_for("a large event", lambda: disaster.requests > 10)
+        lab.run("cretoai-node", "erase", "hide", "--dir=chain", "--no-bucket", *gateway)
+        wait_for("a tail", stop_with_a_tail)
+    host = max(lab.hosts[:2], key=lambda host: status(host)["sequence"])
+    held, created, survivor = disaster.entries_of(host), disaster.back_up(host), status(host)
+    tail = {"first": survivor["stable"] + 1, "last": survivor["sequence"]}
+    assert created["tail"] == tail | {"executed": tail["last"]} and created["warnings"]
+    check_extracts(lab, host)
+
+    result, resubmit = disaster.restore()
+    assert result["warningCodes"] == ["tail_pending"] and " ".join(resubmit) in result["warning"]
+    check_refusals(lab, resubmit)
+    lab.kill("new-0")
+    disaster.start_new_node(0)
+    assert pending_tail(NEW_HOSTS[0]) == tail
+
+    with subprocess.Popen([BINARIES / resubmit[0], *resubmit[1:]]) as killed:
+        while killed.poll() is None and not any(map(os.path.getsize, Path().glob("*.imported"))):
+            time.sleep(0.005)
+        killed.kill()
+    [journal] = Path().glob("*.imported")
+    lab.attempt(*resubmit, "--journal=another")
+    for flags in ([], [], ["--tail=tail", "--journal=another"]):
+        print(lab.run(*resubmit, *flags))
+
+    restored = restored_entries(len(held))
+    assert events(restored) == events(held)
+    lines = [json.loads(line) for line in journal.read_text().splitlines()]
+    new_ids = {line["old"]["id"]: line["id"] for line in lines}
+    assert [new_ids.get(old["id"], old["id"]) for old in held] == [new["id"] for new in restored]
+    assert not entries(NEW_HOSTS[0], "leak") and not any(map(pending_tail, NEW_HOSTS))
+    assert "resubmit.finish" in json.dumps(entries(NEW_HOSTS[0], "creto.admin")[-1])
+    # The verifier assembles each large event from its parts.
+    lab.run("cretoai", "extract", f"--server=http://{NEW_HOSTS[0]}:8080", "--topic=audit")
+    lab.run("cretoai", "verify", "audit.extract", "--genesis=new/genesis", "--entries=proved")
+    large = sum(entry["size"] > 140_000 for entry in held)
+    assert Path("proved").read_text().count("a" * 140_000) == large > 0
+
+
+@pytest.mark.parametrize("seed", range(int(os.environ.get("CRETO_MOMENTS", 0))))
+def test_moment(lab: Lab, monkeypatch: pytest.MonkeyPatch, seed: int) -> None:
+    disaster, moment = Disaster(lab, monkeypatch), random.Random(seed)
+    if seed % 2:
+        flags = [f"--node={host}:9000" for host in lab.hosts] + [f"--chain-id={lab.chain_id}"]
+        flags += ["--reader=chain/control/control.key", "--max-lag=5s"]
+        lab.spawn("archiver", "cretoai-backup", "archive", *flags)
+    lost, requests = moment.sample(range(4), 2 + seed // 2 % 2), moment.randrange(5, 90)
+    with disaster.load():
+        wait_for("the moment", lambda: disaster.requests >= requests)
+        lab.kill(*(f"node-{nth}" for nth in lost), "gateway")
+    survivors = [host for nth, host in enumerate(lab.hosts) if nth not in lost]
+    with ThreadPoolExecutor() as pool:
+        list(pool.map(disaster.back_up, survivors))
+    held = max(map(disaster.entries_of, survivors), key=len)
+    result, resubmit = disaster.restore()
+    assert result["warningCodes"] in ([], ["tail_pending"])
+    for _ in range(2):
+        lab.run(*resubmit)
+    # The archiver may have got later records from a lost node.
+    restored = events(restored_entries(len(held)))
+    assert restored[: len(held)] == events(held) and len(set(restored)) == len(restored)
+    on_no_survivor = set(disaster.acknowledged) - {entry["id"] for entry in held}
+    print(f"tail {result['tail']}, {len(held)} events, {len(on_no_survivor)} on no survivor")

@@ -1,0 +1,16 @@
+"""Reads the commands of the recovery page, so that tests run what the manual says."""
+
+import re
+import shlex
+from pathlib import Path
+from string import Template
+
+PAGE = Path(__file__).resolve().parents[2] / "docs/how-to/disaster-recovery.md"
+
+
+def commands(heading: str, **variables: object) -> list[list[str]]:
+    """Returns the words of each command between a heading and the next one."""
+    _, section = re.split(rf"^#+ {re.escape(heading)}\n", PAGE.read_text(), flags=re.MULTILINE)
+    text = section.partition("\n#")[0].replace("\\\n", "")
+    lines = re.findall(r"^ *\$ (.*)", text, re.MULTILINE)
+    return [shlex.split(Template(line).safe_substitute(variables), comments=True) for line in lines]
