@@ -413,7 +413,7 @@ async fn run(command: Command) -> Result<Value> {
             if let Err(error) = node.close().await {
                 tracing::warn!(%error, "the node's archive stays open for ten minutes");
             }
-            let mut result = json!(created?.naming_records_up_to(executed));
+            let mut result = json!(created?.naming_records_up_to(executed, &repository).await?);
             if let Some(list) = client_list()? {
                 repository.put_client_list(&list).await?;
             }

@@ -87,10 +87,10 @@ def test_quorum(writer: Writer) -> None:
         kubectl("delete", "pod", "prod-2", "prod-3", "--grace-period=1")
         until("lost quorum", lambda: condition("Ready")[0] == "False")
     follow("The quorum")
-    for journal in Path().glob("*.imported"):
-        lines = map(json.loads, journal.read_text().splitlines())
-        new_ids = {line["old"]["id"]: line["id"] for line in lines}
-        writer.acknowledged = {new_ids.get(old, old) for old in writer.acknowledged}
+    [journal] = Path().glob("*.imported")
+    lines = map(json.loads, journal.read_text().splitlines())
+    new_ids = {line["old"]["id"]: line["id"] for line in lines}
+    writer.acknowledged = {new_ids.get(old, old) for old in writer.acknowledged}
     finish_restore(writer)
     until("end of the reminder", lambda: "resubmit" not in condition("ConfigWarning")[1])
 

@@ -77,3 +77,32 @@ async fn tail_is_withheld_if_a_later_order_may_hide_its_events() {
     order(chain.grow(3, 0).raise(), Verb::Hide, 4).verified_backup(&repository, "prod").await;
     assert_eq!(found(&repository, &id, None).await, Some(([3, 5, 5], vec!["tail_withheld"])));
 }
+
+#[tokio::test]
+async fn records_of_a_node_that_supplies_no_tail_are_named_by_the_restore() {
+    let mut chain = Chain::raised();
+    let repository = in_memory(&chain);
+    let created = chain.grow(2, 0).backup(&repository, "prod").await.unwrap();
+    let id = created.naming_records_up_to(5, &repository).await.unwrap().id;
+    assert_eq!(found(&repository, &id, None).await, Some(([3, 2, 5], vec!["tail_unproved"])));
+}
+
+#[tokio::test]
+async fn second_restore_and_restore_to_a_point_name_the_tail_that_they_leave_out() {
+    let mut chain = Chain::raised();
+    let old = in_memory(&chain);
+    let mut survivor = chain.grow(2, 0).clone();
+    survivor.topic = Some(cretoai_erasure::TOPIC.parse().unwrap());
+    survivor.survivor(3).verified_backup(&old, "prod").await;
+    let mut restored = chain.restored();
+    let new = old.of_chain(restored.id);
+    restored.grow(2, 0).verified_backup(&new, "prod").await;
+    for (repository, point, code) in
+        [(old, Some(Point::Sequence(2)), "tail_orders"), (new, None, "tail_of_ancestor")]
+    {
+        let request = Request { id: "latest".into(), point, ..Request::default() };
+        let outcome = run_preflight(async || Ok(repository.clone()), &request, |_| ()).await;
+        let warnings = outcome.unwrap().contents.unwrap().tail_warnings("");
+        assert_eq!(Vec::from_iter(warnings.iter().map(|warning| warning.code)), [code]);
+    }
+}

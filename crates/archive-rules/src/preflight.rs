@@ -193,7 +193,7 @@ fn action_for<Id>(other: &Other<Id>, is_in_fork: bool, intent: Intent) -> Option
         Relation::Unrelated if other.is_namesake && other.is_newer => {
             when(has_file && !rolls_back && !intent.is_copy, Action::Confirm)
         }
-        Relation::Abandoned if other.is_newer => Action::Warn,
+        Relation::Abandoned => Action::Warn,
         _ => return None,
     })
 }

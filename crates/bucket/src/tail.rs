@@ -90,7 +90,25 @@ impl Repository {
         let (last, time_ms) = verified.map_or((end, now_ms), |it| (it.last, it.time_ms));
         let (first, executed) = (end + 1, tail.executed.0.max(last));
         tail.records.retain(|record| record.proposal.sequence <= Sequence(last));
-        let content = Bytes::from(encode(&tail));
+        self.write_tail(TailRecords { first, last, executed }, time_ms, encode(&tail).into()).await
+    }
+
+    /// Stores only the name of a tail that a node has not supplied, so that a restore can name it.
+    pub(crate) async fn put_unproved(
+        &self,
+        records: TailRecords,
+    ) -> Result<TailRecords, BackupError> {
+        let now_ms = self.now().as_millisecond().unsigned_abs();
+        self.write_tail(records, now_ms, Bytes::from_static(b"unproved")).await
+    }
+
+    async fn write_tail(
+        &self,
+        records: TailRecords,
+        time_ms: u64,
+        content: Bytes,
+    ) -> Result<TailRecords, BackupError> {
+        let TailRecords { first, last, executed } = records;
         let object = self.describe(&content);
         let name =
             format!("{first}-{last}-{executed}-{time_ms}-{}-{}", object.bytes, object.name());
@@ -101,7 +119,7 @@ impl Repository {
                 self.get_at(path, &object).await?;
             }
         }
-        Ok(TailRecords { first, last, executed })
+        Ok(records)
     }
 
     async fn tails(&self) -> Result<Vec<(TailName, String)>, BackupError> {

@@ -70,7 +70,10 @@ pub async fn resubmit(deployment: &impl Deployment, arguments: &ResubmitArgument
         send_tail(deployment, &ports, file).await?;
     }
     let Some(plan) = agreed_plan(&ports).await? else {
-        return print("the nodes have no tail that waits to be resubmitted");
+        return print(
+            "the nodes have no tail that waits to be resubmitted; if the restore could not give them \
+             one, pass --tail with the file from `cretoai-backup export-tail`",
+        );
     };
     let (chain_id, records, key) = (ports.chain_id, plan.records, deployment.admin_key().await?);
     let signatures = sign(&ports, &key, &records.message(chain_id)).await?;

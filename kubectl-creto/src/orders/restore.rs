@@ -145,6 +145,8 @@ impl Restore {
             relay_image: self.relay_image.clone(),
             credentials_from_env: self.location.credentials_from_env,
             has_recovery_file: self.recovery_file.is_some(),
+            may_start_pod: true,
+            may_create_namespace: true,
         }
     }
 
@@ -188,8 +190,11 @@ async fn list(
     pods: &mut Pods,
 ) -> Result<String, Error> {
     let spec = with_defaults(Recovery::default())?;
-    let reader =
-        Connector::new(scope, wanted.connect_options(), &spec, pods).connect(destination).await?;
+    // A listing leaves nothing behind, so it stores no credentials for a pod.
+    let may_start_pod = wanted.list && !wanted.location.credentials_from_env;
+    let options =
+        ConnectOptions { may_start_pod, may_create_namespace: false, ..wanted.connect_options() };
+    let reader = Connector::new(scope, options, &spec, pods).connect(destination).await?;
     reader
         .list()
         .await

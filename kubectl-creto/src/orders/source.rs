@@ -44,6 +44,8 @@ pub(super) struct ConnectOptions {
     pub(super) relay_image: Option<String>,
     pub(super) credentials_from_env: bool,
     pub(super) has_recovery_file: bool,
+    pub(super) may_start_pod: bool,
+    pub(super) may_create_namespace: bool,
 }
 
 /// What gives access to a bucket.
@@ -137,6 +139,9 @@ impl<'a> Connector<'a> {
         }
         let reader = Reader::with(destination, &self.secrets, &self.config_maps);
         self.route = None;
+        if !self.options.may_start_pod {
+            return Ok(reader);
+        }
         let Err(error) = reader.chains().await else { return Ok(reader) };
         eprintln!("this machine cannot read {}: {error}", destination.place());
         if self.options.trial.dry_run {
@@ -205,7 +210,9 @@ impl<'a> Connector<'a> {
     ) -> Result<(TcpListener, String, String), Error> {
         let (scope, spec, trial, store) =
             (self.scope, self.spec, self.options.trial, destination.store());
-        prepare_namespace(scope, trial, self.credentials.clone()).await?;
+        if self.options.may_create_namespace {
+            prepare_namespace(scope, trial, self.credentials.clone()).await?;
+        }
         let variables = spec.backup.iter().flat_map(|backup| &backup.env);
         let needed = variables.flat_map(|it| &it.value_from).map(|it| &it.secret_key_ref.name);
         let needed = needed.chain(&spec.pod_template.image_pull_secrets).map(String::as_str);

@@ -68,7 +68,7 @@ async fn create_job(client: &Client, job: &Job) -> Result<(), StepError> {
 pub(super) async fn upload(
     context: &Context,
     builder: &JobBuilder<'_>,
-    UploadPlan { number, sources, reaches }: UploadPlan,
+    UploadPlan { number, sources, reaches, has_quorum }: UploadPlan,
     control: Option<SecretKey>,
 ) -> Result<String, StepError> {
     let cluster = builder.cluster;
@@ -86,7 +86,10 @@ pub(super) async fn upload(
     let (seen, nodes) = observe::chain(context, cluster).await?;
     let nodes = Vec::from_iter(nodes.iter().map(|(_, status)| status));
     let sizes = (seen.view.quorum().w, seen.view.pods.len());
-    let witness = Witness::new(&nodes, sizes, seen.view.epoch.as_deref(), end);
+    let mut witness = Witness::new(&nodes, sizes, seen.view.epoch.as_deref(), end);
+    if !has_quorum {
+        witness.note_survivors(&nodes);
+    }
 
     let mut job = builder.upload(number, &source);
     job.annotations_mut().insert(REACHES.into(), reaches.to_string());

@@ -58,6 +58,8 @@ pub(super) struct UploadPlan {
     pub(super) sources: Vec<Source>,
     /// The sequence that the backup has to reach.
     pub(super) reaches: i64,
+    /// Without a quorum, each survivor may have other final records.
+    pub(super) has_quorum: bool,
 }
 
 /// What the Jobs of a backup have achieved.
@@ -217,7 +219,7 @@ pub(super) fn upload(
     });
     let last = cluster.status.last_backup.as_ref().map_or(0, |backup| backup.sequence);
     let reaches = progress::checkpoint(nodes, view.quorum().w).max(last);
-    UploadPlan { number, sources: sources.collect(), reaches }
+    UploadPlan { number, has_quorum, sources: sources.collect(), reaches }
 }
 
 /// Whether a finished backup has to delete this Job: a suspended one never reaches its TTL.

@@ -21,6 +21,9 @@ pub(super) struct Witness {
     end: Option<(u64, String)>,
     /// The current epoch as a pin, and the sequence after which it began.
     epoch: Option<(String, u64)>,
+    /// Without a quorum, the highest sequence that any survivor reports, and that survivor.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    furthest: Option<(u64, String)>,
 }
 
 impl Witness {
@@ -52,7 +55,32 @@ impl Witness {
         Self {
             end: end.and_then(agreed),
             epoch: epoch.filter(is_current).map(|epoch| (pin(epoch), epoch.opened_at.0)),
+            furthest: None,
         }
+    }
+
+    /// Notes how far the survivors of a lost quorum are, because the backup reads only one of them.
+    pub(super) fn note_survivors(&mut self, nodes: &[&NodeStatus]) {
+        self.furthest = nodes.iter().map(|node| (node.sequence, node.name.clone())).max();
+    }
+
+    /// Returns the upload with a warning, if a survivor has reported records that it lacks.
+    fn with_lacking_records(&self, run: &Run) -> Option<Run> {
+        let (Run::Succeeded(result), Some((executed, node))) = (run, &self.furthest) else {
+            return None;
+        };
+        let mut created: Created = serde_json::from_str(result).ok()?;
+        let last = created.tail.map_or(created.sequence.unsigned_abs(), |tail| tail.last);
+        let warning = format!(
+            "{node} reports the final records {} to {executed}, and this backup has no proof of \
+             them; keep its volume, and back up again",
+            last.saturating_add(1)
+        );
+        if last >= *executed || created.warnings.contains(&warning) {
+            return None;
+        }
+        created.warnings.insert(0, warning);
+        Some(Run::Succeeded(serde_json::json!(created).to_string()))
     }
 
     /// Whether the backup is of the real chain, if the evidence decides that.
@@ -78,7 +106,7 @@ impl Witness {
                 created.id, created.sequence
             ));
         }
-        run
+        self.with_lacking_records(&run).unwrap_or(run)
     }
 }
 
@@ -99,6 +127,20 @@ mod tests {
     }
 
     #[test]
+    fn records_that_only_another_survivor_has_are_named_once() {
+        let mut witness = Witness::default();
+        witness.note_survivors(&[&report("a", 80, "x"), &report("b", 94, "y")]);
+        for (last, named) in [(None, "65 to 94"), (Some(80), "81 to 94"), (Some(94), "")] {
+            let mut result = json!(created(64, "z", None));
+            result["tail"] = json!(last.map(|last| json!({ "last": last })));
+            let run = witness.judge(witness.judge(Run::Succeeded(result.to_string())));
+            let Run::Succeeded(result) = run else { panic!("{run:?}") };
+            let count = result.matches(&format!("b reports the final records {named}")).count();
+            assert_eq!(count, usize::from(!named.is_empty()), "{result}");
+        }
+    }
+
+    #[test]
     fn chain_hash_needs_w_validators() {
         let nodes = [report("a", 9, "fork"), report("b", 9, "real"), report("c", 10, "real")];
         let verdict = |nodes: &[NodeStatus], hash: &str| {
@@ -112,7 +154,7 @@ mod tests {
 
     #[test]
     fn backup_past_the_start_of_the_current_epoch_needs_its_signatures() {
-        let witness = Witness { end: None, epoch: Some(("3:real".into(), 12)) };
+        let witness = Witness { epoch: Some(("3:real".into(), 12)), ..Witness::default() };
         for (sequence, signed_by, verdict) in [
             (500, Some("3:real"), Some(true)),
             (31, Some("0:founder"), Some(false)),

@@ -62,8 +62,8 @@ fn other_chain_is_named_by_every_form() {
             (Copy, _, true) => ("WW RW RW rW", "copied_chain"),
             (Unreadable, ..) => ("WW WW RW Cc", "unreadable_chain"),
             (Unrelated, true, true) => ("WW WW WW cW", "unrelated_chain"),
-            (Abandoned, _, true) => ("WW WW WW WW", "abandoned_chain"),
-            (Ancestor | Copy | Unrelated | Abandoned, ..) => ("-- -- -- --", ""),
+            (Abandoned, ..) => ("WW WW WW WW", "abandoned_chain"),
+            (Ancestor | Copy | Unrelated, ..) => ("-- -- -- --", ""),
         };
         let chains = Chains { others: vec![other], is_in_fork, ..Chains::default() };
         check(&chains, Holes::default(), row, |intent| match other.relation {

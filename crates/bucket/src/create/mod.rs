@@ -101,7 +101,13 @@ impl ArchiveSource for ArchiveClient {
     }
 
     async fn tail(&self) -> Result<Option<Bytes>, ControlError> {
-        Self::tail(self).await
+        let tail = Self::tail(self).await?;
+        if tail.is_none() {
+            // A closed archive refuses the request just as a node before 0.7 does. Only an open
+            // one still serves its lineage.
+            Self::lineage(self).await?;
+        }
+        Ok(tail)
     }
 }
 
@@ -155,15 +161,21 @@ pub struct Created {
 impl Created {
     /// Names the records that the node had `executed` before the backup, and of which it has
     /// supplied no tail. A node before 0.7 never does.
-    #[must_use]
-    pub fn naming_records_up_to(mut self, executed: u64) -> Self {
+    ///
+    /// # Errors
+    /// [`BackupError::Bucket`].
+    pub async fn naming_records_up_to(
+        mut self,
+        executed: u64,
+        repository: &Repository,
+    ) -> Result<Self, BackupError> {
         let tail = TailRecords { first: self.sequence + 1, last: self.sequence, executed };
         if let Some(warning) = tail.unproved_warning().filter(|_| self.tail.is_none()) {
             warn!("{warning}");
             self.warnings.push(warning);
-            self.tail = Some(tail);
+            self.tail = Some(repository.put_unproved(tail).await?);
         }
-        self
+        Ok(self)
     }
 }
 

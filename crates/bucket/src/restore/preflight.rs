@@ -134,6 +134,8 @@ pub struct Preflight {
     /// Whether an order in the bucket may hide events of the tail, or their resubmitted copies.
     /// The nodes then do not get the tail.
     pub may_hide_tail: bool,
+    /// The warnings about tails that the nodes do not get.
+    tail_notes: Vec<Warning>,
     /// The last record with an entry that the nodes would not know to hide, unless an earlier
     /// restore has already left out the order. The restore only warns of that.
     pub(super) hidden: Option<u64>,
@@ -193,15 +195,32 @@ impl Preflight {
             hidden_earlier: orders.kept_or_recorded_by(&ancestors).last_hidden_by_discarded(1)?,
             last_order: orders.last_recorded_by(chain_id).filter(|_| wants_all),
         });
-        // A restore to a point leaves the later records out on purpose.
+        let (hidden, may_hide_tail) = (unaccepted, orders.has_later_than(last));
+        let mut tail_notes = Box::pin(other_tails(&repository, selected)).await?;
         let mut tail = None;
-        if let Some(chain) =
-            selected.lineage.0.last().filter(|_| selected.is_listed && request.point.is_none())
-        {
+        let whole = if request.point.is_some() { &timeline } else { selected };
+        if let Some(chain) = whole.lineage.0.last().filter(|_| whole.is_listed) {
             tail = repository.find_tail(chain, wants_all).await?;
         }
-        let (hidden, may_hide_tail) = (unaccepted, orders.has_later_than(last));
-        Ok(Self { repository, timeline, records, missing, tail, may_hide_tail, hidden, selection })
+        let is_left_out = may_hide_tail || request.point.is_some();
+        if is_left_out && tail.as_ref().is_some_and(|tail| tail.has_orders) {
+            let message = "the tail that is left out has erasure orders, so the entries that they \
+                           hide are served until you hide them again";
+            tail_notes.push(Warning::new("tail_orders", message.to_owned()));
+        }
+        // A restore to a point leaves the later records out on purpose.
+        let tail = tail.filter(|_| request.point.is_none());
+        Ok(Self {
+            repository,
+            timeline,
+            records,
+            missing,
+            tail,
+            may_hide_tail,
+            tail_notes,
+            hidden,
+            selection,
+        })
     }
 
     /// As [`Self::deliver`], for the clients of nodes.
@@ -235,10 +254,10 @@ impl Preflight {
     #[must_use]
     pub fn tail_warnings(&self, command: &str) -> Vec<Warning> {
         let Some(FoundTail { records, encoded, has_orders }) = &self.tail else {
-            return Vec::new();
+            return self.tail_notes.clone();
         };
         let lacks = format!(
-            "the restored chain lacks the final records {} to {}",
+            "the restore ends before the final records {} to {}",
             records.first, records.last
         );
         let proved = encoded.as_ref().map(|_| {
@@ -249,13 +268,13 @@ impl Preflight {
                 );
                 return Warning::new("tail_withheld", message);
             }
-            let orders = if *has_orders { " and apply their erasure orders" } else { "" };
+            let orders = if *has_orders { " and applies their erasure orders" } else { "" };
             let message =
-                format!("{lacks}; once it runs, write their events{orders} with `{command}`");
+                format!("{lacks}; once the chain runs, `{command}` writes their events{orders}");
             Warning::new("tail_pending", message)
         });
         let unproved = records.unproved_warning().map(|text| Warning::new("tail_unproved", text));
-        proved.into_iter().chain(unproved).collect()
+        proved.into_iter().chain(unproved).chain(self.tail_notes.clone()).collect()
     }
 
     /// Names the missing records, and the last sequence before them.
@@ -303,6 +322,41 @@ async fn select(
     drop(selected);
     *repository = repository.widened();
     Box::pin(select(repository)).await
+}
+
+/// Names the tails that earlier restores have left. Only the nodes can tell whether they have been
+/// resubmitted.
+async fn other_tails(
+    repository: &Repository,
+    timeline: &TimelineView,
+) -> Result<Vec<Warning>, BackupError> {
+    if !timeline.is_listed {
+        let message = "the bucket cannot be listed, so a tail goes unnoticed; after a lost quorum, \
+                       give `resubmit --tail` the file from `cretoai-backup export-tail`";
+        return Ok(vec![Warning::new("tail_unchecked", message.to_owned())]);
+    }
+    let mut warnings = Vec::new();
+    for ancestor in timeline.lineage.0.iter().rev().skip(1) {
+        let chain_id = ancestor.genesis.genesis.chain_id();
+        let tail = match repository.of_chain(chain_id).find_tail(ancestor, false).await {
+            // Credentials may be limited to the running chain's directory.
+            Err(error) if error.is_forbidden() => {
+                warn!(%error, %chain_id, "cannot look for the tail of an ancestor");
+                continue;
+            }
+            tail => tail?,
+        };
+        if let Some(FoundTail { records, encoded: Some(_), .. }) = tail {
+            let message = format!(
+                "an earlier restore ended before the final records {} to {}; unless they have been \
+                 resubmitted, give `resubmit --tail` the file from `cretoai-backup export-tail \
+                 --chain-id {chain_id}`",
+                records.first, records.last
+            );
+            warnings.push(Warning::new("tail_of_ancestor", message));
+        }
+    }
+    Ok(warnings)
 }
 
 /// Lists the ledger's holes up to the timeline's end, each with whether its loss was accepted.

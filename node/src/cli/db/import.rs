@@ -80,7 +80,10 @@ pub(super) fn run(arguments: &ImportArguments) -> anyhow::Result<()> {
         progress.tell(done, total, "payloads");
         runtime.block_on(journal.import(vec![(old, payload)], &submit_all)).map(drop)
     })
-    .context("the import is incomplete; the same command resumes it")?;
+    .context(
+        "the import is incomplete; the same command resumes it, unless the server reserves a topic \
+         of the file, which only a restore of a backup can bring back",
+    )?;
     print(&format!(
         "chain {chain_id} has all {total} payloads, in their order; {} maps the old IDs to the \
          new\n",

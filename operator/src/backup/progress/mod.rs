@@ -29,6 +29,13 @@ pub struct Upload {
     pub is_lost: bool,
 }
 
+/// The tail that a backup without a quorum has stored.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]
+pub struct Tail {
+    /// The last record that a certificate proves.
+    pub last: u64,
+}
+
 /// The result that `cretoai-backup create` printed.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -60,6 +67,9 @@ pub struct Created {
     /// The minimum size of a volume that restores it.
     #[serde(default)]
     pub restore_size: Option<i64>,
+    /// The final records after its last sequence, from 0.7.0 on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tail: Option<Tail>,
     /// The version of the program.
     #[serde(default)]
     pub version: Option<String>,
@@ -261,7 +271,7 @@ pub fn choose(
             let (has_all, has_room) = (status.first <= 1, !status.storage_low);
             // Without a quorum, the records after the checkpoint are backed up as a tail.
             let newest = if has_quorum { 0 } else { status.sequence };
-            (!was_tried, has_all, newest, has_room, !leads, status.stable, status.sequence)
+            (!was_tried, newest, has_all, has_room, !leads, status.stable, status.sequence)
         })?;
     Some(Source {
         pod: status.name.clone(),
