@@ -211,6 +211,7 @@ impl Breakage {
             Self::Engine(Mutant::StallResented) => return scenes::short_stall(seed),
             Self::Engine(Mutant::SlowLinkIgnored) => return scenes::narrow_link(seed),
             Self::Engine(Mutant::CopiesFillLink) => return scenes::needed_on_a_slow_link(seed),
+            Self::Engine(Mutant::ResendsConstant) => return scenes::starved_member(seed),
             Self::Engine(Mutant::ForgersHeard) => return scenes::forged_votes(seed),
             Self::Engine(Mutant::FailuresRemembered) => return scenes::old_failures(seed),
             Self::Engine(Mutant::RenewedKeyUnmarked) => return scenes::renewed_key(seed),

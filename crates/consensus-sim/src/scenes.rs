@@ -208,6 +208,35 @@ pub fn narrow_link(seed: u64) -> Result<(), Broken> {
     }
 }
 
+/// One member sends heartbeats, but takes 20 s to get to what it receives. The others send it few
+/// copies of the vertex and the certificate that it lacks, and it catches up once it is fast again.
+///
+/// # Errors
+/// The rule that is broken.
+pub fn starved_member(seed: u64) -> Result<(), Broken> {
+    const STARVED: usize = 3;
+    const MOST_BYTES: u64 = 1_000_000;
+    let mut world = World::new(Scenario::lan(4, seed, 0, 0));
+    world.run_until(200_000)?;
+    (0..STARVED).for_each(|other| world.network.slow((other, STARVED), 20_000_000));
+    world.submit_sized(0, 100)?;
+    world.run_until(4_000_000)?;
+    // Only a narrow link counts its bytes.
+    world.network.narrow(STARVED, u64::MAX);
+    world.run_until(9_000_000)?;
+    let bytes = world.network.bytes(STARVED);
+    if bytes > MOST_BYTES {
+        return Err(format!("copies: a starved member was sent {bytes} bytes within 5 s"));
+    }
+    world.network.heal();
+    world.run_until(12_000_000)?;
+    let executed = world.machines[STARVED].engine.as_ref().map(|engine| engine.executed());
+    if executed != Some(world.length()) {
+        return Err(format!("repair: the member is still at {executed:?} after 3 s"));
+    }
+    Ok(())
+}
+
 /// One member is down, so every decision needs the one whose link takes 10 Mbit/s. What clients
 /// submit is four fifths of that, and the member has each vertex soon after it was sealed.
 ///

@@ -118,6 +118,7 @@ mod switch {
         HolderNeverFails: "a holder that did not answer a request is not asked next",
         SlowLinkIgnored: "holders that a slow link makes late have more time",
         CopiesFillLink: "copies of late vertices leave room on a slow link",
+        ResendsConstant: "resends to a peer that makes no progress back off",
         TimeStandsStill: "the time of the chain does not stand still",
         GapNotFetched: "vertices that found no place are fetched from their author",
         SealedBeforePause: "an author seals as late as the next proposal allows",

@@ -30,6 +30,11 @@ fn a_validator_with_a_renewed_key_votes_after_every_start() {
 }
 
 #[test]
+fn starved_member_gets_few_copies_and_catches_up() {
+    (0..4).for_each(|seed| scenes::starved_member(seed).unwrap());
+}
+
+#[test]
 fn a_seed_always_gives_the_same_run() {
     for seed in 0..12 {
         let run = || {

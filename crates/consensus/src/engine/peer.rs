@@ -6,20 +6,32 @@ use super::{
     token_bucket::TokenBucket,
 };
 use crate::message::{Status, ViewChange};
-use cretoai_types::{ExtendedHead, Height, Sequence, Signature, Tip, Vote};
+use cretoai_types::{ExtendedHead, Height, Sequence, Signature, Tip, Vote, mutants::mutant};
 use std::{sync::Arc, time::Duration};
 
+/// The interval between resends doubles at most this often.
+const MAX_DOUBLINGS: u32 = 3;
+/// Doubling takes no interval beyond this.
+const MAX_BACKOFF: Duration = Duration::from_secs(2);
+
 /// The timing of one kind of repair, which is repeated while a peer makes no progress.
+///
+/// A channel loses nothing unless it breaks, so a late peer is most likely short of CPU or
+/// bandwidth, and each copy makes it later. The interval therefore doubles with each resend, until
+/// the peer progresses or reconnects: 100, 200, 400, and then always 800 ms.
 #[derive(Debug, Default)]
 pub(super) struct Standstill {
     /// The time since which the peer has reported the same.
     since: Duration,
     resent: Option<Duration>,
+    /// The number of resends since the peer's last progress.
+    resends: u32,
 }
 
 impl Standstill {
     pub(super) fn moved(&mut self, now: Duration) {
         self.since = now;
+        self.resends = 0;
     }
 
     pub(super) fn forget(&mut self) {
@@ -28,12 +40,22 @@ impl Standstill {
 
     pub(super) fn resent(&mut self, now: Duration) {
         self.resent = Some(now);
+        self.resends = self.resends.saturating_add(1);
     }
 
-    /// Whether it has lasted, and nothing was sent again for as long.
+    /// The time from the last resend to the next, if the first one waited for `patience`.
+    pub(super) fn backoff(&self, patience: Duration) -> Duration {
+        if mutant!(ResendsConstant) {
+            return patience;
+        }
+        let doubled = patience.saturating_mul(1 << self.resends.min(MAX_DOUBLINGS));
+        doubled.min(MAX_BACKOFF).max(patience)
+    }
+
+    /// Whether the standstill has lasted for `patience`, and the backoff has passed.
     pub(super) fn is_due(&self, now: Duration, patience: Duration) -> bool {
-        let waited = |since: Duration| now.saturating_sub(since) >= patience;
-        waited(self.since) && self.resent.is_none_or(waited)
+        now.saturating_sub(self.since) >= patience
+            && self.resent.is_none_or(|at| now.saturating_sub(at) >= self.backoff(patience))
     }
 }
 

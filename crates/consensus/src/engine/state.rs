@@ -22,7 +22,7 @@ use super::{
         budget::Budget, checkpoints::Checkpoints, dedup::RecentIds, fast_path::FastPath,
         round::Round,
     },
-    peer::Peer,
+    peer::{Peer, Standstill},
     signing_state::{Mark, SigningState},
     sync::{catch_up::CatchUp, snapshot::Joining},
     token_bucket::TokenBucket,
@@ -283,7 +283,7 @@ pub(super) struct Peers {
     /// The sequences that nodes report, even nodes of other epochs.
     pub(super) reported: BTreeMap<NodeId, Sequence>,
     /// When a node was shown the end of its epoch.
-    pub(super) shown: BTreeMap<NodeId, Duration>,
+    pub(super) shown: BTreeMap<NodeId, Standstill>,
 }
 
 impl Peers {

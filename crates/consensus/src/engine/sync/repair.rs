@@ -8,7 +8,7 @@
 //! once. A vertex that is late although no channel broke is most likely still on its way, over a
 //! slow link, and copies would make it later. So the peer gets few of them again, and not before
 //! the time in which a slow link brings them. The same holds for messages that have a quorum's
-//! signatures.
+//! signatures. Every kind of resend backs off while the peer stands still.
 
 use crate::{
     engine::{
@@ -78,6 +78,7 @@ impl Engine {
             peer.gap = Gap::default();
         }
         self.view.resends.remove(&peer);
+        self.peers.shown.remove(&peer);
         // The new channel begins with an acknowledgement and a heartbeat.
         self.process.last_status = None;
     }
@@ -159,12 +160,12 @@ impl Engine {
             .peers
             .shown
             .get(&to)
-            .is_some_and(|told| now.at.saturating_sub(*told) < self.timing.patience);
+            .is_some_and(|shown| !shown.is_due(now.at, self.timing.patience));
         if !waits || !known || told || mutant!(RepairOff) {
             return;
         }
         if let Some(certificate) = self.epoch.opened_by.clone() {
-            self.peers.shown.insert(to, now.at);
+            self.peers.shown.entry(to).or_default().resent(now.at);
             self.send(Recipient::One(to), Message::Stable(certificate));
         }
     }
@@ -195,7 +196,8 @@ impl Engine {
             peer.progress.resent(now.at);
         }
         if let Some(first @ (Message::NewView(_) | Message::ViewChange(_))) = messages.first() {
-            self.view.resends.insert(to, now.at + time_of(encode(first).len()));
+            let backoff = peer.progress.backoff(time_of(encode(first).len()));
+            self.view.resends.insert(to, now.at + backoff);
         }
         if let Some(last) = vertices.last() {
             peer.lane.resent(now.at);

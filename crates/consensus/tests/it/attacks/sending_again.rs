@@ -25,7 +25,7 @@ fn large_vertices_are_sent_again_after_a_break_and_else_as_a_slow_link_takes_the
         }
     }
     let copies = honest.sent_again(2) - VERTICES;
-    assert!((8..=11).contains(&copies), "{copies} copies within 10 s");
+    assert!((4..=6).contains(&copies), "{copies} copies within 10 s");
 
     honest.engine.handle(honest.now(), Input::Connected(NodeId(2)));
     let before = honest.sent_again(2);
@@ -57,6 +57,26 @@ fn a_vertex_has_time_to_arrive_before_it_is_sent_again() {
         status(&mut honest, 0);
         honest.pass(100 * MS);
         status(&mut honest, 1);
+    }
+}
+
+#[test]
+fn resends_back_off_up_to_a_cap_until_the_member_reconnects() {
+    let mut honest = Honest::start(1);
+    honest.hear(2, honest.status(vec![nothing(); 4]));
+    honest.engine.handle(honest.now(), Input::Submit(payload(1, 100)));
+    honest.pass(20 * MS);
+    for _ in 0..2 {
+        let mut times_ms = Vec::new();
+        for step in 0..64 {
+            let before = honest.sent_again(2);
+            honest.hear(2, honest.status(vec![nothing(); 4]));
+            honest.pass(50 * MS);
+            times_ms.extend((honest.sent_again(2) > before).then_some(step * 50));
+        }
+        let gaps_ms: Vec<_> = times_ms.windows(2).map(|pair| pair[1] - pair[0]).collect();
+        assert_eq!(gaps_ms, [200, 400, 800, 800, 800]);
+        honest.engine.handle(honest.now(), Input::Connected(NodeId(2)));
     }
 }
 
@@ -132,7 +152,7 @@ fn what_a_quorum_signed_is_sent_again_no_faster_than_a_slow_link_takes_it() {
     let new_views = copies(|message| matches!(message, Message::NewView(_)));
     let checkpoints = copies(|message| matches!(message, Message::Stable(_)));
     // Each has 100 KB.
-    assert_eq!((new_views, checkpoints), (5, 4), "copies within 2 s");
+    assert_eq!((new_views, checkpoints), (2, 2), "copies within 2 s");
 }
 
 #[test]
