@@ -4,7 +4,7 @@
 //! hold their last copy. Only a proven Byzantine one is waited for no longer than
 //! [`STALL_TIMEOUT`], because its replacement waits for the backfill.
 
-use super::history::{Fetcher, MIN_BACKOFF, PEER_TIME, POLL, throttled};
+use super::history::{Fetcher, MIN_BACKOFF, PEER_TIME, POLL};
 use crate::storage::{Backfill, CertificateGap, PeerLacksRecords};
 use anyhow::{anyhow, ensure};
 use cretoai_types::{Genesis, NodeId};
@@ -16,6 +16,8 @@ use std::{
 use tokio::time::sleep;
 
 const MAX_BACKOFF: Duration = Duration::from_secs(30);
+/// The pause after a step that needs no peer. The thread can stop or heal a segment in it.
+const LOCAL_STEP_PAUSE: Duration = Duration::from_millis(5);
 /// How long a backfill yields to the replay of the records after its snapshot.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(60);
 /// A backfill without progress for this long is stalled. A peer restarts in less.
@@ -56,7 +58,10 @@ impl Fetcher {
             Some(backfill) if backfill.request().is_some() => {
                 self.ask_peers(genesis, backfill, is_stalled).await?
             }
-            Some(backfill) => throttled(|| backfill.step(&self.storage, &[])).await?,
+            Some(backfill) => {
+                backfill.step(&self.storage, &[])?;
+                sleep(LOCAL_STEP_PAUSE).await;
+            }
             None if self.storage.backfill_status().is_some() => {
                 self.wait_for_catch_up(genesis).await?;
                 tracing::info!("copying the records before the snapshot from the other validators");

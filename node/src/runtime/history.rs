@@ -109,7 +109,7 @@ impl Fetcher {
     ) -> anyhow::Result<T> {
         ensure!(self.storage.free_bytes()? >= free, "less than {} MiB are free", free >> 20);
         let response = self.transport.fetch_history(peer, request).await?;
-        throttled(|| step(&response)).await
+        step(&response)
     }
 
     async fn heal_all(&self) {
@@ -216,14 +216,6 @@ impl Fetcher {
         }
         Err(anyhow!("the peers are too slow"))
     }
-}
-
-/// Runs `work` and then sleeps for as long, so that the thread uses at most half of a CPU.
-pub(super) async fn throttled<T>(work: impl FnOnce() -> T) -> T {
-    let began = Instant::now();
-    let result = work();
-    tokio::time::sleep(began.elapsed()).await;
-    result
 }
 
 /// The sources of one attempt to heal a segment.

@@ -268,7 +268,7 @@ fn whole_ends(answer: &[u8]) -> Vec<EpochStep> {
 /// The configuration for asking a node with any key. It sends no more than an answer, even if this
 /// node has not begun to read.
 fn client(key: &SecretKey) -> Result<quinn::ClientConfig, TransportError> {
-    quic::client(key, Expect::Any, EPOCHS_ALPN, MAX_ANSWER as u32)
+    quic::client(key, Expect::Any, &[EPOCHS_ALPN], MAX_ANSWER as u32)
 }
 
 async fn take_turns(shared: Arc<Shared>) {

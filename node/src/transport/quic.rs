@@ -2,7 +2,7 @@
 //! few MiB, and timers that notice a dead member within three seconds.
 
 use super::{
-    ALPN, EPOCHS_ALPN, HISTORY_ALPN, TransportError,
+    ALPN, EPOCHS_ALPN, HISTORY_ALPN, HISTORY_KEEP_ALIVE_ALPN, TransportError,
     nat::stun::Stun,
     socket::{LONGEST_PACKET, Socket as MembersSocket},
 };
@@ -64,7 +64,9 @@ pub(super) fn endpoint(
     members: Arc<dyn Admit>,
 ) -> Result<(quinn::Endpoint, Stun), TransportError> {
     let mut server = tls::server_config(key, members.clone(), ALPN)?;
-    server.alpn_protocols.extend([EPOCHS_ALPN.to_vec(), HISTORY_ALPN.to_vec()]);
+    server
+        .alpn_protocols
+        .extend([EPOCHS_ALPN, HISTORY_KEEP_ALIVE_ALPN, HISTORY_ALPN].map(Vec::from));
     let server = QuicServerConfig::with_initial(Arc::new(server), initial_suite()?)
         .map_err(|e| TransportError::Quic(e.to_string()))?;
     let mut server = quinn::ServerConfig::with_crypto(Arc::new(server));
@@ -74,7 +76,7 @@ pub(super) fn endpoint(
         .max_incoming(128)
         .incoming_buffer_size(64 << 10)
         .incoming_buffer_size_total(4 << 20);
-    let client = client(key, Expect::AnyOf(members), ALPN, CONNECTION_WINDOW)?;
+    let client = client(key, Expect::AnyOf(members), &[ALPN], CONNECTION_WINDOW)?;
 
     let socket = socket(listen)?;
     // The key of stateless resets is derived from the node's own: after a crash it can tell its
@@ -109,10 +111,11 @@ pub(super) fn endpoint(
 pub(super) fn client(
     key: &SecretKey,
     expect: Expect,
-    alpn: &[u8],
+    protocols: &[&[u8]],
     unread: u32,
 ) -> Result<quinn::ClientConfig, TransportError> {
-    let client = tls::client_config(key, expect, alpn)?;
+    let mut client = tls::client_config(key, expect, ALPN)?;
+    client.alpn_protocols = protocols.iter().map(|name| name.to_vec()).collect();
     let client = QuicClientConfig::with_initial(Arc::new(client), initial_suite()?)
         .map_err(|e| TransportError::Quic(e.to_string()))?;
     let mut client = quinn::ClientConfig::new(Arc::new(client));
