@@ -276,6 +276,10 @@ impl ServerState {
         }
         let chain_id = self.chain_id();
         let waiting_for = match chain_id {
+            None if self.identification.pod_uid.is_empty() => {
+                "waiting for a genesis; create a chain with `cretoai-node init`, or copy the \
+                 genesis of an existing one into this node's data directory and restart it"
+            }
             None => "waiting for the operator to attest this pod and hand it the genesis",
             Some(_) => "opening the ledger, which may take minutes after an upgrade",
         };

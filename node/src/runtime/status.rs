@@ -379,12 +379,13 @@ impl Snapshot {
     /// Whether the others may have decided records that this node lacks, beyond the usual delay.
     ///
     /// A node that has just started knows nothing of that until a correct member has reported. For
-    /// example, it may have missed a day while it was down, and now start before its peers.
+    /// example, it may have missed a day while it was down, and now start before its peers. A node
+    /// that hears no quorum cannot tell whether the others are down or decide without it.
     pub(super) fn may_be_behind(&self) -> bool {
-        let Quorum { n, w, .. } = self.validators.quorum();
+        let Quorum { n, q, w, .. } = self.validators.quorum();
         let is_alone = n == 1 && self.own.is_some();
         let is_informed = self.role == engine::Role::Validator || self.peers.len() >= w;
-        !(is_alone || is_informed) || self.decisions_behind().is_some()
+        !(is_alone || is_informed) || self.participating() < q || self.decisions_behind().is_some()
     }
 
     /// How far a correct member is ahead, if that is more than the usual delay.
@@ -647,6 +648,18 @@ mod tests {
             heard.executed = Sequence(snapshot.sequence.0 + CAUGHT_UP + 1);
         }
         assert!(snapshot.may_be_behind());
+    }
+
+    #[test]
+    fn validator_may_be_behind_while_it_hears_no_quorum() {
+        let (mut snapshot, _) = setting();
+        let long_ago = Instant::now() - std::time::Duration::from_millis(2 * HEARD_WITHIN_MS);
+        snapshot.peers.values_mut().for_each(|heard| heard.at = long_ago);
+        for peer in [1, 2] {
+            assert!(snapshot.may_be_behind());
+            says(&mut snapshot, peer, true, unix_ms());
+        }
+        assert!(!snapshot.may_be_behind());
     }
 
     #[test]
