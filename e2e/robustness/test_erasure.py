@@ -46,6 +46,7 @@ METADATA = {
     "/v1/records": "from={sequence}&limit=1",
     "/v1/stream": "from={sequence}",
     "/v1/sources": RANGE,
+    "/v1/tips": "",
     **dict.fromkeys(["/v1/anchors", "/v1/anchors/{sequence}", "/v1/epochs", "/v1/erasures"], ""),
     **dict.fromkeys(["/v1/evidence", "/v1/evidence/{number}", "/v1/genesis", "/v1/status"], ""),
     **dict.fromkeys(["/v1/queries", "/v1/validators", "/v1/vertices/{author}/{height}"], ""),

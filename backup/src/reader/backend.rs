@@ -6,8 +6,8 @@ use cretoai_client::api::{NodeStatus, RecordPage, VertexView};
 use cretoai_entry::SourceList;
 use cretoai_erasure::Masks;
 use cretoai_http_api::{
-    Answer, ApiError, EPOCHS_BYTES, Found, Located, Lookup, ReadBackend, Search, cancel_on_drop,
-    epoch_page, unknown_payload,
+    Answer, ApiError, EPOCHS_BYTES, Found, LinkedVertex, Located, Lookup, ReadBackend, Search,
+    cancel_on_drop, epoch_page, unknown_payload,
 };
 use cretoai_ledger::{Receipted, RecordData, is_hidden};
 use cretoai_search::Scanned;
@@ -230,6 +230,12 @@ impl ReadBackend for BucketBackend {
     fn vertex(&self, lane: NodeId, height: Height) -> Answer<'_, Option<VertexView>> {
         self.read(move |scan| {
             Ok(scan.vertex(lane, height)?.map(|found| found.into_view(lane, height)))
+        })
+    }
+
+    fn linked_vertex(&self, lane: NodeId, height: Height) -> Answer<'_, Option<LinkedVertex>> {
+        self.read(move |scan| {
+            Ok(scan.vertex(lane, height)?.map(|found| LinkedVertex::new(found, lane, height)))
         })
     }
 

@@ -601,6 +601,23 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/v1/tips": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /** Lists the newest ordered vertex of each lane. */
+        get: operations["list_tips"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/v1/validators": {
         parameters: {
             query?: never;
@@ -1129,6 +1146,8 @@ export interface components {
             /** @description Whether that view has begun. Until then a view change is in progress. */
             active?: boolean;
             backfill?: components["schemas"]["BackfillStatus"] | null;
+            /** @description Whether the server may lack the newest records, and therefore reports no absence. */
+            catchingUp?: boolean;
             /** @description The chain hash after that sequence, 64 hex digits. */
             chainHash: string;
             /** @description The chain id, 64 hex digits, once there is a genesis. */
@@ -1538,6 +1557,16 @@ export interface components {
              */
             usedBytes: number;
         };
+        /** @description The tips of the DAG after one record. */
+        TipList: {
+            /**
+             * Format: int64
+             * @description The newest record that the server has.
+             */
+            sequence: number;
+            /** @description The newest ordered vertex of each validator of that record's epoch that has one. */
+            tips: components["schemas"]["VertexLink"][];
+        };
         /** @description The validators of an epoch. */
         ValidatorList: {
             /**
@@ -1570,6 +1599,21 @@ export interface components {
             /** @description The value, cut to 512 bytes. */
             value: string;
         };
+        /** @description A reference to a vertex, which is served at `/v1/vertices/{author}/{height}`. */
+        VertexLink: {
+            /**
+             * Format: int32
+             * @description The id of the validator in whose lane the vertex is.
+             */
+            author: number;
+            /**
+             * Format: int64
+             * @description The vertex's height in that lane.
+             */
+            height: number;
+            /** @description The vertex's hash, 64 hexadecimal digits. */
+            id: string;
+        };
         /** @description A vertex that a decision ordered. */
         VertexView: {
             /**
@@ -1584,6 +1628,12 @@ export interface components {
             height: number;
             /** @description Its id, 64 hexadecimal digits. */
             id: string;
+            /**
+             * @description The newest vertices of other lanes that the author held. Absent if the vertex was read from
+             *     servers of 0.6 or earlier.
+             */
+            links?: components["schemas"]["VertexLink"][] | null;
+            parent?: components["schemas"]["VertexLink"] | null;
             /** @description Its payloads, in order, with their positions in the decision. */
             payloads: components["schemas"]["OrderedPayload"][];
             /**
@@ -4270,6 +4320,55 @@ export interface operations {
             410: {
                 headers: {
                     "X-Creto-Outcome"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The server is not ready, overloaded, or about to stop */
+            503: {
+                headers: {
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    list_tips: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The tips, in order of their authors */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["TipList"];
+                };
+            };
+            /** @description The server does not have it, or not yet */
+            404: {
+                headers: {
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The server failed */
+            500: {
+                headers: {
                     [name: string]: unknown;
                 };
                 content: {

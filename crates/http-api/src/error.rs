@@ -135,6 +135,12 @@ impl ApiError {
             .retry_after_ms(1_000)
     }
 
+    /// The server did not find something, but may lack the record that has it.
+    #[must_use]
+    pub fn catching_up() -> Self {
+        Self::not_ready("this server is catching up, and may still lack the record that is needed")
+    }
+
     /// The server's disk has too little free space for payloads.
     pub fn no_space(detail: impl Into<String>) -> Self {
         Self::new(StatusCode::INSUFFICIENT_STORAGE, "no_space", detail)

@@ -27,7 +27,7 @@ use axum::{
     routing::{get, head, post},
 };
 use cretoai_entry::{Delivery, IntakeResult, Metadata, clip_subject};
-use cretoai_intake::{BATCH_KEY_PREFIX, Events, Rejection, charset, split};
+use cretoai_intake::{BATCH_KEY_PREFIX, Encoding, Events, Rejection, charset, split};
 use cretoai_serve::{Caller, Charge};
 use cretoai_types::SignedGenesis;
 use serde::Deserialize;
@@ -39,6 +39,8 @@ use utoipa_axum::{router::OpenApiRouter, routes};
 const DECODER_WAIT: Duration = Duration::from_secs(3);
 /// The approximate size of an envelope without its event.
 const ENVELOPE_BYTES: usize = 512;
+/// An uncompressed body up to this size is split in less time than another thread takes to wake.
+const INLINE_BYTES: usize = 4 << 10;
 
 impl Capacity {
     /// Decompresses and splits a body, and charges its events in place of `received`.
@@ -46,14 +48,19 @@ impl Capacity {
         &self,
         caller: Caller,
         received: Charge,
+        is_small: bool,
         decode: impl FnOnce() -> Result<Events, Rejection> + Send + 'static,
     ) -> Result<(Events, Charge), ApiError> {
         let busy = || ApiError::overloaded("the intake has reached its memory limit");
-        let permit = timeout(DECODER_WAIT, Arc::clone(&self.decoders).acquire_owned()).await;
-        let permit = permit.map_err(|_| busy())?.map_err(|_| busy())?;
-        // The permit stays with the work, even if the client disconnects.
-        let decoded = tokio::task::spawn_blocking(move || (decode(), permit)).await;
-        let (events, _permit) = decoded.map_err(|e| ApiError::internal(e.to_string()))?;
+        let (events, _permit) = if is_small {
+            (decode(), None)
+        } else {
+            let permit = timeout(DECODER_WAIT, Arc::clone(&self.decoders).acquire_owned()).await;
+            let permit = permit.map_err(|_| busy())?.map_err(|_| busy())?;
+            // The permit stays with the work, even if the client disconnects.
+            let decoded = tokio::task::spawn_blocking(move || (decode(), Some(permit))).await;
+            decoded.map_err(|e| ApiError::internal(e.to_string()))?
+        };
         let events = events.map_err(rejected)?;
         drop(received);
         // A window exists up to three times: as payloads, and twice on its way to the ledger.
@@ -188,10 +195,13 @@ async fn ingest(api: &WriteApi, shipper: &Shipper, request: Request) -> Result<R
         Err(error) if error.code() == "empty" => Bytes::new(),
         body => body?,
     };
+    // This comes after the upload, because an unread body would close the connection.
+    api.live.admit_entries()?;
+    let is_small = encoding == Encoding::Identity && body.len() <= INLINE_BYTES;
     let salt = rule.salt.clone();
     let decode = move || split(&format, encoding.decode(body)?, charset.as_deref(), &rule);
     let (Events { content_type, mut events, opaque, .. }, charge) =
-        api.intake.decode(caller, received, decode).await?;
+        api.intake.decode(caller, received, is_small, decode).await?;
     let lists_absent = query.list_absent == Some(true);
     if lists_absent && events.len() > WINDOW_PAYLOADS {
         let detail = format!("with listAbsent, a request has at most {WINDOW_PAYLOADS} events");

@@ -1,6 +1,6 @@
 //! The interface of port 8080 to the ledger behind it.
 
-use crate::{ApiError, Found, IntakeMetrics, Search, commit::resubmit_until_final};
+use crate::{ApiError, Found, IntakeMetrics, LinkedVertex, Search, commit::resubmit_until_final};
 use axum::http::StatusCode;
 use cretoai_client::api::{EvidenceList, NodeStatus, Place, RecordPage, VertexView};
 use cretoai_control::report::NodeReport;
@@ -94,6 +94,11 @@ pub trait ReadBackend: Send + Sync {
     /// The vertex at this height of a lane, if a record that is kept ordered it.
     fn vertex(&self, lane: NodeId, height: Height) -> Answer<'_, Option<VertexView>>;
 
+    /// [`Self::vertex`] with its parent and links. The default knows neither.
+    fn linked_vertex(&self, lane: NodeId, height: Height) -> Answer<'_, Option<LinkedVertex>> {
+        self.vertex(lane, height).map(|found| Ok(found?.map(LinkedVertex::from))).boxed()
+    }
+
     /// The signed genesis of the chain, in its one encoding.
     ///
     /// # Errors
@@ -176,6 +181,15 @@ pub trait WriteBackend: Send + Sync {
     /// Submits entries in order, and returns their ids once all executed. Fails after `timeout`.
     fn commit<'a>(&'a self, payloads: &'a [Payload], timeout: Duration) -> Answer<'a, Vec<Hash>> {
         resubmit_until_final(self, payloads, timeout).boxed()
+    }
+
+    /// Checks that the caller may start an intake request. [`Self::commit`] should refuse no window
+    /// for overload afterwards, because each retry would store the earlier windows again.
+    ///
+    /// # Errors
+    /// The server is overloaded.
+    fn admit_entries(&self) -> Result<(), ApiError> {
+        Ok(())
     }
 
     /// The topics that are reserved for the intake.

@@ -3,7 +3,7 @@
 //!
 //! The document is made from the handlers. `docs/openapi.json` is a copy that a test compares.
 
-use crate::{ApiError, caching::tagged};
+use crate::{ApiError, caching::tagged, linked_vertex::Edges};
 use axum::{
     Router,
     body::Bytes,
@@ -147,6 +147,20 @@ fn describe_node(document: &mut Written) {
                 status.properties.extend(fields.properties);
             }
         }
+        let catching_up = ObjectBuilder::new().schema_type(Type::Boolean).description(Some(
+            "Whether the server may lack the newest records, and therefore reports no absence.",
+        ));
+        status.properties.insert("catchingUp".to_owned(), catching_up.into());
+    }
+}
+
+/// Adds the edges of a vertex to `VertexView`, the name that generated clients use.
+fn describe_vertex(document: &mut Written) {
+    let schemas = &mut document.components.get_or_insert_default().schemas;
+    if let Some(RefOr::T(Schema::Object(vertex))) = schemas.get_mut("VertexView")
+        && let RefOr::T(Schema::Object(edges)) = Edges::schema()
+    {
+        vertex.properties.extend(edges.properties);
     }
 }
 
@@ -202,6 +216,7 @@ fn describe_gateway(document: &mut Written) {
 fn text(mut document: Written, description: Description) -> String {
     description.title.clone_into(&mut document.info.title);
     describe_node(&mut document);
+    describe_vertex(&mut document);
     describe_entry(&mut document);
     describe_notices(&mut document);
     describe_gateway(&mut document);

@@ -1,5 +1,4 @@
-//! The chain in order: a page of records, a stream that goes on as the chain does, one record, and
-//! one vertex.
+//! The chain in order: a page of records, a stream that goes on as the chain does, and one record.
 //!
 //! The rule: a stream holds one page of records at most, and reads the next one when its reader has
 //! taken it. A slow reader is therefore slowed down and misses nothing. A reader that was away
@@ -27,7 +26,7 @@ use axum::{
     http::{HeaderMap, HeaderName, HeaderValue, StatusCode, Uri, header},
     response::{IntoResponse, Response},
 };
-use cretoai_client::api::{RecordPage, RecordView, VertexView};
+use cretoai_client::api::{RecordPage, RecordView};
 use cretoai_serve::Caller;
 use cretoai_types::{Sequence, Topic};
 use futures::{StreamExt, stream};
@@ -63,11 +62,7 @@ const BUFFERING: HeaderName = HeaderName::from_static("x-accel-buffering");
 
 /// The paths with their documents.
 pub(crate) fn documented() -> OpenApiRouter<Arc<Shared>> {
-    OpenApiRouter::new()
-        .routes(routes!(list))
-        .routes(routes!(follow))
-        .routes(routes!(one_record))
-        .routes(routes!(one_vertex))
+    OpenApiRouter::new().routes(routes!(list)).routes(routes!(follow)).routes(routes!(one_record))
 }
 
 #[derive(Debug, Deserialize, IntoParams)]
@@ -116,7 +111,11 @@ fn narrow(page: &mut RecordPage, topics: Option<&TopicGrant>, wanted: Option<&To
 /// Refuses to begin at a record that is pruned here. The answer would otherwise leave it out
 /// without a word. Ask for the first record before this, because retention may delete more between
 /// the two questions.
-fn is_kept(api: &Api, field: &'static str, from: Option<Sequence>) -> Result<(), ApiError> {
+pub(crate) fn is_kept(
+    api: &Api,
+    field: &'static str,
+    from: Option<Sequence>,
+) -> Result<(), ApiError> {
     match api.ledger.pruned()?.filter(|first| from.is_some_and(|from| from < *first)) {
         Some(first) => Err(api.ledger.pruned_error(field, first)),
         None => Ok(()),
@@ -184,7 +183,7 @@ async fn list(
 }
 
 /// JSON that a client need not read again.
-fn with_tag(
+pub(crate) fn with_tag(
     api: &Api,
     caller: Option<Extension<Caller>>,
     value: &impl Serialize,
@@ -232,10 +231,12 @@ async fn one_record(
 ) -> Result<Response, ApiError> {
     let wanted = path_sequence(text)?;
     check_retained(&api, wanted)?;
+    let is_behind = api.ledger.is_catching_up()?;
     let mut page = api.ledger.records(wanted, 1, None).await?;
     narrow(&mut page, topics.as_deref(), None);
     match page.records.first() {
         Some(record) => with_tag(&api, caller, record),
+        None if is_behind => Err(ApiError::catching_up()),
         None => {
             let detail = format!("record {wanted} is not decided yet");
             Err(ApiError::new(StatusCode::NOT_FOUND, "unknown_record", detail)
@@ -243,51 +244,6 @@ async fn one_record(
                 .fix("GET /v1/status shows the newest sequence"))
         }
     }
-}
-
-/// Returns the vertex at a height of a validator's lane, once a record ordered it.
-#[utoipa::path(
-    get,
-    path = "/v1/vertices/{author}/{height}",
-    tag = "records",
-    params(
-        ("author" = String, Path, pattern = "^[0-9]{1,9}$", example = "0",
-            description = "The id of the validator that sealed it"),
-        ("height" = String, Path, pattern = "^[1-9][0-9]{0,17}$", example = "1",
-            description = "Its height in the lane of this validator, from 1"),
-    ),
-    responses(
-        (status = 200, description = "The vertex, with the outcomes of its payloads",
-            body = VertexView, headers(("ETag" = String))),
-        (status = 304, description = "Not modified"),
-        Refusal<400>, Refusal<404>, Refusal<410>, Refusal<500>, Refusal<503>,
-    )
-)]
-async fn one_vertex(
-    api: Api,
-    place: Result<Path<(String, String)>, PathRejection>,
-    caller: Option<Extension<Caller>>,
-    topics: Option<Extension<TopicGrant>>,
-) -> Result<Response, ApiError> {
-    let Path((author, height)) = place.map_err(bad_path)?;
-    let (lane, height) = vertex(&format!("{author}/{height}"))?;
-    let ordered = api.ledger.ordered(lane, height).await?;
-    is_kept(&api, "height", Some(ordered))?;
-    let newest = *api.ledger.newest()?.borrow();
-    let found = match newest {
-        Some(newest) if ordered <= newest => api.ledger.vertex(lane, height).await?,
-        _ => None,
-    };
-    let Some(mut found) = found else {
-        // Retention may have deleted its record during the read.
-        is_kept(&api, "height", Some(ordered))?;
-        let detail = format!("no record has ordered a vertex {lane}/{height}");
-        return Err(ApiError::new(StatusCode::NOT_FOUND, "unknown_vertex", detail)
-            .field("height")
-            .fix("GET /v1/records shows in `lanes` how far each lane is ordered"));
-    };
-    found.payloads.retain(|payload| allowed(topics.as_deref(), payload.topic.as_deref()));
-    with_tag(&api, caller, &found)
 }
 
 /// Follows the chain: server-sent events, one for each record, in order.

@@ -1,8 +1,8 @@
-//! The binary form of a batch, in which a gateway relays its entries to a node.
+//! The binary form of a batch, in which a gateway relays payloads to a node.
 //!
 //! The body is the canonical encoding of a list of payloads. The gateway learns their outcomes from
-//! the records, so the response is an empty 202, or the first refusal. A node offers this form with
-//! [`ACCEPT_POST`] in its response to a relayed JSON batch.
+//! the records, so the response is an empty 202, or the first refusal with [`ACCEPTED`]. A node
+//! offers this form with [`ACCEPT_POST`] in its response to a relayed JSON batch.
 
 use crate::{
     ApiError,
@@ -14,7 +14,7 @@ use crate::{
 };
 use axum::{
     extract::Request,
-    http::{HeaderName, StatusCode},
+    http::{HeaderName, HeaderValue, StatusCode},
 };
 use cretoai_serve::Caller;
 use cretoai_types::{Payload, decode};
@@ -24,6 +24,9 @@ use std::time::Duration;
 pub const PAYLOAD_LIST: &str = "application/vnd.creto.payloads";
 /// The header in which a node names [`PAYLOAD_LIST`].
 pub const ACCEPT_POST: HeaderName = HeaderName::from_static("accept-post");
+/// The header of a refusal that has one digit for each payload: `110` says that the first two were
+/// accepted. Nodes of 0.6 also accept a part of a batch, but do not say which.
+pub const ACCEPTED: HeaderName = HeaderName::from_static("x-creto-accepted");
 
 fn parse(body: &[u8], now_ms: u64) -> Result<Vec<Payload>, String> {
     // The count comes first, and bounds the memory that decoding takes.
@@ -55,7 +58,13 @@ pub(crate) async fn submit(
     })?;
     payloads.iter().try_for_each(|it| writer.check(it.topic.as_ref(), &it.data))?;
     let results = api.live.submit_all(payloads, Duration::ZERO).await;
-    results.into_iter().find_map(Result::err).map_or(Ok(StatusCode::ACCEPTED), Err)
+    let Some(refusal) = results.iter().find_map(|result| result.as_ref().err()) else {
+        return Ok(StatusCode::ACCEPTED);
+    };
+    let digits: String =
+        results.iter().map(|result| if result.is_ok() { '1' } else { '0' }).collect();
+    let digits = HeaderValue::try_from(digits).map_err(|e| ApiError::internal(e.to_string()))?;
+    Err(refusal.clone().header(ACCEPTED, digits))
 }
 
 #[cfg(test)]

@@ -3,29 +3,27 @@
 use crate::{
     ApiError, Backends, Description, Layered, ReadBackend, anchor_log, anchors, batch,
     caching::marked,
-    counts, entry_stream, epochs, erasures, event, evidence, export, extracts, intake,
+    counts, dag, entry_stream, epochs, erasures, event, evidence, export, extracts, intake,
     is_intake_path, lookup, named_queries, openapi, page, proposals, receipts, records,
     request::{Api, OpenBackends, Shared, WriteApi},
-    scan, search, sources, submit,
+    scan, search, sources, status, submit,
 };
 use axum::{
-    Json, Router,
+    Router,
     extract::Request,
     http::Extensions,
     response::{IntoResponse, Response},
 };
-use cretoai_client::api::NodeStatus;
-use cretoai_control::report::NodeReport;
 use futures::{FutureExt, future::ready};
 use std::sync::Arc;
-use utoipa_axum::{router::OpenApiRouter, routes};
+use utoipa_axum::router::OpenApiRouter;
 
 const PATHS: &str = "POST /v1/payloads, POST /v1/payloads:batch, GET /v1/payloads/{id}, GET \
     /v1/receipts/{id}, GET /v1/records, GET /v1/records/{sequence}, GET /v1/stream, GET \
     /v1/vertices/{author}/{height}, GET /v1/evidence, GET /v1/evidence/{number}, GET /v1/genesis, \
     POST /v1/intake/{topic}, GET /v1/entries, GET /v1/entries/{id}, GET /v1/stream/entries, \
     GET /v1/sources, GET /v1/counts, GET /v1/export, GET /v1/scan, GET /v1/erasures, \
-    GET /v1/queries, \
+    GET /v1/queries, GET /v1/tips, \
     GET /v1/extracts/{topic}, GET /v1/records/{sequence}/proposal, POST /services/collector, \
     GET /v1/anchors, GET /v1/anchors/{sequence}, POST /v1/periods:close, \
     GET /v1/epochs, GET /v1/validators, GET /v1/status, GET /openapi.json, GET /docs and GET /";
@@ -71,6 +69,7 @@ fn documented() -> OpenApiRouter<Arc<Shared>> {
         .merge(anchors::documented())
         .merge(anchor_log::documented())
         .merge(records::documented())
+        .merge(dag::documented())
         .merge(intake::documented())
         .merge(search::documented())
         .merge(sources::documented())
@@ -83,7 +82,7 @@ fn documented() -> OpenApiRouter<Arc<Shared>> {
         .merge(evidence::documented())
         .merge(epochs::documented())
         .merge(erasures::documented())
-        .routes(routes!(status))
+        .merge(status::documented())
 }
 
 fn layered(paths: Router<Arc<Shared>>, shared: Shared) -> Layered {
@@ -109,18 +108,4 @@ fn unrouted(api: Api, request: Request, error: ApiError) -> Response {
         Some(metrics) => metrics.refuse(&request, error),
         None => error.into_response(),
     }
-}
-
-/// Returns the status that this server reports. No other server confirms it.
-#[utoipa::path(
-    get,
-    path = "/v1/status",
-    tag = "status",
-    responses(
-        (status = 200, description = "The server's role and progress, and the thing it waits for",
-            body = NodeStatus),
-    ),
-)]
-async fn status(api: Api) -> Json<NodeReport> {
-    Json(api.ledger.report())
 }

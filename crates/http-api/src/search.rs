@@ -104,7 +104,7 @@ impl Held {
 
     /// Every page needs this warning, because clients take `complete: false` alone for pruning.
     pub(crate) fn warning(self) -> Option<Notice> {
-        let message = "this node is catching up, and may lack the newest records";
+        let message = "this server is catching up, and may lack the newest records";
         (!self.has_end).then(|| Notice::new("catching_up", message))
     }
 }

@@ -46,8 +46,16 @@ pub async fn sender_state(
         grant.restrict(&mut search);
     }
     let last = retry_from_first(|| async {
-        let search = Search { from: ledger.first()?.0, ..search.clone() };
-        Ok(if search.is_empty() { None } else { ledger.search(search).await?.entries.pop() })
+        let mut search = Search { from: ledger.first()?.0, ..search.clone() };
+        while !search.is_empty() {
+            // A page may end by time before its first match.
+            let mut page = ledger.search(search.clone()).await?;
+            if page.next.is_none() || !page.entries.is_empty() {
+                return Ok(page.entries.pop());
+            }
+            search.cursor = page.next;
+        }
+        Ok(None)
     })
     .await?;
     let last_ms = last.map(|entry| entry.time_ms);

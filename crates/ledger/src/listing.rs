@@ -4,7 +4,7 @@ use crate::record::{Head, RecordData, Selection};
 use cretoai_client::api::{
     OrderedPayload, OutcomeWord, RecordPage, RecordView, VertexView, executed_at,
 };
-use cretoai_types::{Epoch, Hash, Height, NodeId, OutcomeLeaf, Sequence, Topic};
+use cretoai_types::{Epoch, Hash, Height, Link, NodeId, OutcomeLeaf, Sequence, Topic};
 use std::ops::ControlFlow;
 
 /// A page of records ends after the record that brings it to so many payloads.
@@ -41,6 +41,10 @@ pub struct OrderedVertex {
     pub sequence: Sequence,
     /// Its id.
     pub id: Hash,
+    /// The id of its author's previous vertex, or [`Hash::ZERO`] at height 1.
+    pub parent: Hash,
+    /// The newest vertices of other lanes that its author held.
+    pub links: Vec<Link>,
     /// The time of sealing as its author claims it, Unix milliseconds.
     pub timestamp_ms: u64,
     /// The outcomes of its payloads, in order.
@@ -102,6 +106,8 @@ pub fn ordered_vertex<R: RecordData>(
         found = Some(OrderedVertex {
             sequence: record.proposal.sequence,
             id: vertex.header.id(&domain),
+            parent: vertex.header.parent,
+            links: vertex.header.links.clone(),
             timestamp_ms: vertex.header.timestamp_ms,
             outcomes: vertex.iter().map(|payload| payload.leaf(domain.chain_id)).collect(),
         });

@@ -12,8 +12,9 @@ use cretoai_control::report::NodeReport;
 use cretoai_entry::SourceList;
 use cretoai_erasure::Masks;
 use cretoai_http_api::{
-    Answer, Backends, Description, EPOCHS_BYTES, Found, IntakeMetrics, Layered, Located, Progress,
-    ReadBackend, Search, Submitted, WriteBackend, api_router, cancel_on_drop, unknown_payload,
+    Answer, Backends, Description, EPOCHS_BYTES, Found, IntakeMetrics, Layered, LinkedVertex,
+    Located, Progress, ReadBackend, Search, Submitted, WriteBackend, api_router, cancel_on_drop,
+    unknown_payload,
 };
 use cretoai_intake::Rules;
 use cretoai_ledger::{Receipted, RecordPager};
@@ -449,9 +450,13 @@ impl ReadBackend for LocalBackend {
     }
 
     fn vertex(&self, lane: NodeId, height: Height) -> Answer<'_, Option<VertexView>> {
+        self.linked_vertex(lane, height).map(|found| Ok(found?.map(|vertex| vertex.view))).boxed()
+    }
+
+    fn linked_vertex(&self, lane: NodeId, height: Height) -> Answer<'_, Option<LinkedVertex>> {
         self.read(move |ledger| {
             let found = ledger.vertex(lane, height)?;
-            Ok(found.map(|vertex| vertex.into_view(lane, height)))
+            Ok(found.map(|vertex| LinkedVertex::new(vertex, lane, height)))
         })
         .boxed()
     }

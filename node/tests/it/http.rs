@@ -299,6 +299,8 @@ impl Ledger for Fake {
         Ok(found.map(|decided| OrderedVertex {
             sequence,
             id: decided.chain_hash,
+            parent: Hash::ZERO,
+            links: Vec::new(),
             timestamp_ms: decided.time_ms,
             outcomes: decided.outcomes.clone(),
         }))

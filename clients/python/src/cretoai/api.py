@@ -776,6 +776,25 @@ class ValueCount(TypedDict):
     """
 
 
+class VertexLink(TypedDict):
+    """
+    A reference to a vertex, which is served at `/v1/vertices/{author}/{height}`.
+    """
+
+    author: int
+    """
+    The id of the validator in whose lane the vertex is.
+    """
+    height: int
+    """
+    The vertex's height in that lane.
+    """
+    id: str
+    """
+    The vertex's hash, 64 hexadecimal digits.
+    """
+
+
 class Batch(TypedDict):
     """
     Several payloads.
@@ -878,6 +897,10 @@ class NodeStatus(TypedDict):
     Whether that view has begun. Until then a view change is in progress.
     """
     backfill: NotRequired[BackfillStatus | None]
+    catchingUp: NotRequired[bool]
+    """
+    Whether the server may lack the newest records, and therefore reports no absence.
+    """
     chainHash: str
     """
     The chain hash after that sequence, 64 hex digits.
@@ -1069,6 +1092,21 @@ class RecordView(TypedDict):
     """
 
 
+class TipList(TypedDict):
+    """
+    The tips of the DAG after one record.
+    """
+
+    sequence: int
+    """
+    The newest record that the server has.
+    """
+    tips: list[VertexLink]
+    """
+    The newest ordered vertex of each validator of that record's epoch that has one.
+    """
+
+
 class ValidatorList(TypedDict):
     """
     The validators of an epoch.
@@ -1101,6 +1139,12 @@ class VertexView(TypedDict):
     """
     Its id, 64 hexadecimal digits.
     """
+    links: NotRequired[list[VertexLink] | None]
+    """
+    The newest vertices of other lanes that the author held. Absent if the vertex was read from
+    servers of 0.6 or earlier.
+    """
+    parent: NotRequired[VertexLink | None]
     payloads: list[OrderedPayload]
     """
     Its payloads, in order, with their positions in the decision.
