@@ -21,6 +21,7 @@ const SECONDS: &[f64] =
 pub struct Metrics {
     registry: Registry,
     requests: IntCounterVec,
+    write_requests: IntCounterVec,
     seconds: Histogram,
     connections: IntGaugeVec,
     refused_connections: IntCounterVec,
@@ -50,6 +51,13 @@ pub struct Metrics {
     pub(crate) retiring_token: IntGaugeVec,
     /// Submissions that were sent to one more node.
     pub(crate) repeated: IntCounter,
+    /// The attempts of the relay, and the payloads in the first attempt of each batch.
+    pub(crate) relay_batches: IntCounter,
+    pub(crate) relay_payloads: IntCounter,
+    /// The newest sequence of each node.
+    pub(crate) node_sequence: IntGaugeVec,
+    /// Nodes that follow a quorum.
+    pub(crate) current: IntGauge,
     /// Nodes whose streams are open.
     pub(crate) followed: IntGauge,
     /// The newest proved epoch.
@@ -74,6 +82,11 @@ impl Metrics {
             registry.register(Box::new(counters.clone()))?;
             Ok::<_, prometheus::Error>(counters)
         };
+        let counter = |name: &str, help: &str| {
+            let counter = IntCounter::new(name, help)?;
+            registry.register(Box::new(counter.clone()))?;
+            Ok::<_, prometheus::Error>(counter)
+        };
         let gauge = |name: &str, help: &str| {
             let gauge = IntGauge::new(name, help)?;
             registry.register(Box::new(gauge.clone()))?;
@@ -93,16 +106,14 @@ impl Metrics {
             Opts::new("cretoai_api_connections", "Open connections; at most 4096 at port 8080");
         let connections = IntGaugeVec::new(connections, &["port"])?;
         registry.register(Box::new(connections.clone()))?;
-        let repeated = IntCounter::new(
+        let repeated = counter(
             "cretoai_api_repeated_submissions_total",
             "Submissions that were sent to one more node, because they were not final yet",
         )?;
-        registry.register(Box::new(repeated.clone()))?;
-        let log_lines_dropped = IntCounter::new(
+        let log_lines_dropped = counter(
             "cretoai_api_log_lines_dropped_total",
             "Lines of the log that were dropped because they could not be written",
         )?;
-        registry.register(Box::new(log_lines_dropped.clone()))?;
         let reload_failures = counters(
             "cretoai_api_reload_failures_total",
             "Failed reloads; the last valid content stays in use",
@@ -177,6 +188,11 @@ impl Metrics {
                 "Requests by response status",
                 &["status"],
             )?,
+            write_requests: counters(
+                "cretoai_api_write_requests_total",
+                "POST requests by response status",
+                &["status"],
+            )?,
             seconds,
             connections,
             refused_connections: counters(
@@ -210,6 +226,23 @@ impl Metrics {
             log_lines_dropped,
             ready: gauge("cretoai_api_ready", "1 while this gateway serves clients")?,
             repeated,
+            relay_batches: counter(
+                "cretoai_api_relay_batches_total",
+                "Batches that were sent to a node, including hedges and retries",
+            )?,
+            relay_payloads: counter(
+                "cretoai_api_relay_payloads_total",
+                "Payloads that were sent to their first node",
+            )?,
+            node_sequence: gauges(
+                "cretoai_api_node_sequence",
+                "Newest sequence that a node has streamed, capped at the agreed one",
+                &["validator"],
+            )?,
+            current: gauge(
+                "cretoai_api_current_nodes",
+                "Nodes that follow a quorum; reads warn while they are fewer than a weak quorum",
+            )?,
             followed: gauge("cretoai_api_followed_nodes", "Nodes whose records are followed")?,
             epoch: gauge("cretoai_api_epoch", "Newest epoch that this gateway has proved")?,
             sequence: gauge("cretoai_api_sequence", "Newest sequence that enough nodes agree on")?,
@@ -223,7 +256,10 @@ impl Metrics {
     }
 
     /// A request was answered.
-    pub(crate) fn answered(&self, status: StatusCode, after: Duration) {
+    pub(crate) fn answered(&self, status: StatusCode, is_write: bool, after: Duration) {
+        if is_write {
+            self.write_requests.with_label_values(&[status.as_str()]).inc();
+        }
         self.requests.with_label_values(&[status.as_str()]).inc();
         self.seconds.observe(after.as_secs_f64());
     }

@@ -122,6 +122,12 @@ async fn metrics(State(probes): State<Arc<Probes>>) -> Result<impl IntoResponse,
     probes.metrics.ready.set(i64::from(probes.hindrance().is_none()));
     let warnings = probes.tokens.as_ref().map_or(0, |tokens| tokens.get().warnings.len());
     probes.metrics.config_warnings.set(i64::try_from(warnings).unwrap_or(i64::MAX));
+    probes.metrics.current.set(i64::try_from(probes.chain.current_nodes()).unwrap_or(i64::MAX));
+    probes.metrics.node_sequence.reset();
+    for peer in probes.chain.peers() {
+        let sequence = i64::try_from(peer.sequence).unwrap_or(i64::MAX);
+        probes.metrics.node_sequence.with_label_values(&[peer.name]).set(sequence);
+    }
     probes.metrics.retiring_token.reset();
     for (client, used) in probes.retiring() {
         probes.metrics.retiring_token.with_label_values(&[client]).set(used.into());

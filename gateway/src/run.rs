@@ -50,11 +50,17 @@ use std::{
     },
     time::Duration,
 };
-use tokio::{sync::watch, task::JoinSet};
+use tokio::{
+    sync::{mpsc, watch},
+    task::JoinSet,
+};
 
 /// Connections at a time: of clients, of Prometheus and probes.
 const CLIENTS: usize = 4_096;
 const PROBES: usize = 128;
+/// The concurrent requests of one address. All clients may be behind one load balancer, and 10,000
+/// requests a second that wait 300 ms for finality are 3,000 at a time.
+const ADDRESS_SHARE: usize = CLIENTS * 3 / 4;
 /// How long requests at work may go on when the ports close.
 const DRAIN: Duration = Duration::from_secs(10);
 /// How often Prometheus is told of the certificate, which may have been renewed.
@@ -323,7 +329,8 @@ pub async fn run_until(
     // Nodes accept an entry with a sender only from a gateway that proves its key.
     let sender = if key.is_some() { "creto.gateway" } else { cretoai_entry::ANONYMOUS };
     let addresses = Addresses { template: arguments.node_address, named, key };
-    let chain = Chain::new(signed.genesis, addresses.clone(), Arc::clone(&metrics))?;
+    let (agreed, records) = mpsc::unbounded_channel();
+    let chain = Chain::new(signed.genesis, addresses.clone(), Arc::clone(&metrics), agreed)?;
 
     let mut tasks = JoinSet::new();
     let is_unpinned = arguments.pin.is_none() && arguments.pin_file.is_none();
@@ -353,6 +360,7 @@ pub async fn run_until(
         tasks.spawn(renew(Arc::clone(&keys), Arc::clone(tokens), Arc::clone(&metrics)));
     }
     let limits = Limits {
+        share: ADDRESS_SHARE,
         drain: DRAIN,
         first_byte: Limits::CLIENT_HANDSHAKE,
         handshake: Limits::CLIENT_HANDSHAKE,
@@ -382,6 +390,7 @@ pub async fn run_until(
     let redaction = Redaction { hides_names: rules.digest_topics().next().is_some() };
     let settings = Settings { name: arguments.name.clone(), genesis: bytes, rules, anchor_log };
     let backend = Arc::new(QuorumBackend::new(Arc::clone(&chain), Arc::clone(&metrics), settings));
+    tasks.spawn(Arc::clone(&backend.relay).run(Arc::clone(&chain), records, Arc::clone(&metrics)));
     let access_record = arguments.access_record.map(|mode| {
         let queue = EntryQueue::new(backend.clone(), sender, arguments.name);
         let record = Arc::new(AccessRecord::new(mode, redaction, queue));

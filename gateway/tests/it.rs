@@ -12,6 +12,7 @@ mod extracts;
 mod history;
 mod partial_history;
 mod process;
+mod relay;
 mod scans;
 mod world;
 
@@ -674,16 +675,6 @@ fn batch(colon: &str, wait_ms: u32) -> Request<Bytes> {
         .header("content-type", "application/json")
         .body(format!("{{\"payloads\":[{payloads}]}}").into())
         .unwrap()
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_payloads_of_a_batch_come_to_a_node_a_few_at_a_time() {
-    let world = World::new([Manner::Busy; 4]).await;
-    let (_, gateway) = gateway(&world, &[]).await;
-    let server = server(gateway.clients);
-    let answer = server.call(batch(":", 20_000), Duration::from_secs(30)).await.unwrap();
-    assert_eq!(answer.status, 200, "{}", answer.message());
-    assert!(!world.was_crowded(), "each payload needs a connection");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -210,11 +210,14 @@ impl Guard {
         };
         let charged = holder.at(address(request));
         request.extensions_mut().insert(charged);
-        let (guard, topics) = (Arc::clone(self), holder.topics.clone());
-        request.extensions_mut().insert(Rights(Arc::new(move || {
-            let now = guard.holder(&shown);
-            now.is_ok_and(|now| now.roles.contains(&role) && now.topics == topics)
-        })));
+        // Only streams check their rights again, and writes are most requests.
+        if role != Role::Submit {
+            let (guard, topics) = (Arc::clone(self), holder.topics.clone());
+            request.extensions_mut().insert(Rights(Arc::new(move || {
+                let now = guard.holder(&shown);
+                now.is_ok_and(|now| now.roles.contains(&role) && now.topics == topics)
+            })));
+        }
         let hides_record = self.access_record.is_some() && role != Role::Submit;
         let default = hides_record.then_some(TopicGrant::AllExcept(RECORD_TOPICS));
         if let Some(grant) = holder.topics.or(default) {
@@ -273,6 +276,7 @@ pub(crate) async fn guard(guard: Arc<Guard>, api: Layered, request: Request) -> 
     let began = Instant::now();
     let origin = guard.cors.as_ref().map(|cors| cors.allowed_origin(&request));
     let preflight = guard.cors.as_ref().and_then(|cors| cors.preflight(&request));
+    let is_write = request.method() == Method::POST;
     let is_status = request.method() == Method::GET && request.uri().path() == "/v1/status";
     let mut response = match preflight {
         Some(response) => response,
@@ -292,6 +296,6 @@ pub(crate) async fn guard(guard: Arc<Guard>, api: Layered, request: Request) -> 
         // The port would close under a later request on this connection.
         response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
     }
-    guard.metrics.answered(response.status(), began.elapsed());
+    guard.metrics.answered(response.status(), is_write, began.elapsed());
     response
 }

@@ -15,7 +15,8 @@ use cretoai_client::{
 use cretoai_entry::SourceList;
 use cretoai_erasure::Masks;
 use cretoai_http_api::{
-    Answer, ApiError, Found, Located, ReadBackend, Search, history::records_lost, unknown_payload,
+    Answer, ApiError, Found, LinkedVertex, Located, ReadBackend, Search, history::records_lost,
+    unknown_payload,
 };
 use cretoai_search::{Pager, Scan, Scanned};
 use cretoai_types::{
@@ -23,7 +24,7 @@ use cretoai_types::{
     decode,
 };
 use cretoai_verify::extract::{Cursor, Page, Scope};
-use futures::FutureExt;
+use futures::{FutureExt, future::BoxFuture};
 use std::{
     num::NonZeroU64,
     sync::{Arc, OnceLock},
@@ -108,7 +109,19 @@ impl TieredBackend {
         }
     }
 
-    async fn archived_vertex(&self, lane: NodeId, height: Height) -> Result<VertexView, ApiError> {
+    /// Returns the refusal for a payload that neither the nodes nor the archive have.
+    pub(super) fn absent(&self, id: &Hash) -> ApiError {
+        if self.live.chain.is_catching_up() {
+            return ApiError::catching_up();
+        }
+        unknown_payload(self, id)
+    }
+
+    async fn archived_vertex(
+        &self,
+        lane: NodeId,
+        height: Height,
+    ) -> Result<LinkedVertex, ApiError> {
         let response = self.history.get(&format!("/v1/vertices/{lane}/{height}")).await?;
         if has_code(&response, "unknown_vertex") {
             return Err(self.pruned_error("vertex", self.first()?));
@@ -133,6 +146,10 @@ impl ReadBackend for TieredBackend {
         true
     }
 
+    fn is_catching_up(&self) -> Result<bool, ApiError> {
+        self.live.is_catching_up()
+    }
+
     fn sources(&self, search: Search, interval_ms: Option<NonZeroU64>) -> Answer<'_, SourceList> {
         async move {
             self.route(search.from, |boundary| self.count_sources(&search, interval_ms, boundary.0))
@@ -144,7 +161,20 @@ impl ReadBackend for TieredBackend {
     fn lookup(&self, id: Hash, valid_until_ms: Option<u64>) -> Answer<'_, Located> {
         async move {
             let found = self.find_payload(id, valid_until_ms).await?;
-            Ok(found.map_or_else(|| Located::Absent(unknown_payload(self, &id)), Located::Found))
+            Ok(found.map_or_else(|| Located::Absent(self.absent(&id)), Located::Found))
+        }
+        .boxed()
+    }
+
+    fn hidden_payload(&self, id: Hash) -> BoxFuture<'_, ApiError> {
+        async move {
+            // Nodes that are catching up refuse an unknown id, so this looks one up.
+            if self.live.chain.is_catching_up()
+                && let Err(error) = self.find_payload(Hash::of_bytes(&id.0), None).await
+            {
+                return error;
+            }
+            self.absent(&id)
         }
         .boxed()
     }
@@ -265,7 +295,7 @@ impl ReadBackend for TieredBackend {
         async move {
             match self.live.ordered(lane, height).await {
                 Err(error) if error.code() == "pruned" => {
-                    Ok(Sequence(self.archived_vertex(lane, height).await?.sequence))
+                    Ok(Sequence(self.archived_vertex(lane, height).await?.view.sequence))
                 }
                 result => result,
             }
@@ -274,8 +304,12 @@ impl ReadBackend for TieredBackend {
     }
 
     fn vertex(&self, lane: NodeId, height: Height) -> Answer<'_, Option<VertexView>> {
+        self.linked_vertex(lane, height).map(|found| Ok(found?.map(|vertex| vertex.view))).boxed()
+    }
+
+    fn linked_vertex(&self, lane: NodeId, height: Height) -> Answer<'_, Option<LinkedVertex>> {
         async move {
-            match self.live.vertex(lane, height).await {
+            match self.live.linked_vertex(lane, height).await {
                 Err(error) if error.code() == "pruned" => {
                     self.archived_vertex(lane, height).await.map(Some)
                 }

@@ -3,7 +3,7 @@
 use super::{TieredBackend, backend::has_code, client::unavailable};
 use crate::quorum::backend::{NEXT, Proved};
 use cretoai_client::{Answer, api::PayloadStatus};
-use cretoai_http_api::{ApiError, Lookup, ReadBackend, unknown_payload};
+use cretoai_http_api::{ApiError, Lookup, ReadBackend};
 use cretoai_types::{Hash, Outcome, Receipt, Sequence, VALIDITY_WINDOW_MS};
 use futures::future::{Either, TryFutureExt, select};
 use std::time::Duration;
@@ -73,7 +73,7 @@ impl TieredBackend {
             Proved::Absent { since } => since,
         };
         let response = self.archived_payload(&path, searched, None).await?;
-        parse_receipt(response.ok_or_else(|| unknown_payload(self, &id))?)
+        parse_receipt(response.ok_or_else(|| self.absent(&id))?)
     }
 
     /// Asks the reader for a payload that the nodes do not know, unless they have all records in

@@ -11,19 +11,16 @@
 //! | what came before a restore | `w` nodes give the same answer, because the ids are the old chain's |
 //! | records, proposals, vertices, evidence, searches, extracts | `w` nodes give the same answer |
 
-use super::{follower::Chain, members::Node};
+use super::{follower::Chain, members::Node, relay::Relay, spans};
 use crate::metrics::Metrics;
 use axum::http::StatusCode;
-use cretoai_client::{
-    Naming, Submission,
-    api::{EvidenceList, NodeStatus, RecordPage, VertexView},
-};
-use cretoai_control::api::{PeerStatus, QuorumStatus, Role};
+use cretoai_client::api::{EvidenceList, NodeStatus, RecordPage, VertexView};
+use cretoai_control::api::{QuorumStatus, Role};
 use cretoai_entry::SourceList;
 use cretoai_erasure::Masks;
 use cretoai_http_api::{
-    Answer, ApiError, EPOCHS_BYTES, Found, IntakeMetrics, Located, Lookup, PAGE_PAYLOADS, Progress,
-    ReadBackend, Search, Submitted, WriteBackend,
+    Answer, ApiError, EPOCHS_BYTES, Found, IntakeMetrics, LinkedVertex, Located, Lookup,
+    PAGE_PAYLOADS, ReadBackend, Search, Submitted, WriteBackend,
 };
 use cretoai_intake::Rules;
 use cretoai_search::{Scan, Scanned};
@@ -43,18 +40,18 @@ use std::{
     },
     time::Duration,
 };
-use tokio::{sync::watch, time::sleep};
+use tokio::sync::watch;
 
 /// How long a node may take before the next one gets the same request.
 pub(crate) const NEXT: Duration = Duration::from_millis(250);
 /// How long a node may take for anything but a submission.
 pub(super) const READ: Duration = Duration::from_secs(3);
-/// How long submissions go on once the gateway stops. Those that wait for no outcome have ended by
-/// then. The port cuts the others off after ten seconds.
-const LAST_PAYLOADS: Duration = Duration::from_secs(3);
-/// The memory that a payload takes beside its bytes while its client waits: the nodes that it may
-/// go to, and a request to each.
-const OVERHEAD: usize = 16 << 10;
+/// The memory that a payload takes beside its bytes while its client waits: its state in the relay,
+/// and its result.
+const OVERHEAD: usize = 2 << 10;
+
+/// The reason for a refusal at the entrance of the relay.
+pub(super) const QUEUE_FULL: &str = "too many payloads of this client are queued at this gateway";
 
 /// A ledger that believes only equal answers of `w` nodes, as one request uses it.
 #[derive(Clone)]
@@ -63,7 +60,8 @@ pub(crate) struct QuorumBackend {
     pub(super) metrics: Arc<Metrics>,
     settings: Arc<Settings>,
     turn: Arc<AtomicUsize>,
-    client: Option<IpAddr>,
+    pub(crate) relay: Arc<Relay>,
+    pub(super) client: Option<IpAddr>,
 }
 
 /// The result of a lookup.
@@ -96,7 +94,8 @@ pub(crate) struct Settings {
 
 impl QuorumBackend {
     pub(crate) fn new(chain: Arc<Chain>, metrics: Arc<Metrics>, settings: Settings) -> Self {
-        Self { chain, metrics, settings: Arc::new(settings), turn: Arc::default(), client: None }
+        let (settings, relay) = (Arc::new(settings), Arc::new(Relay::new()));
+        Self { chain, metrics, settings, relay, turn: Arc::default(), client: None }
     }
 
     /// Returns a backend that names `client` to the nodes. They see all requests come from the
@@ -107,18 +106,16 @@ impl QuorumBackend {
 
     /// Returns the refusal for a payload that `w` nodes lack in the records from `since` on.
     fn absent(&self, id: &Hash, since: Sequence) -> ApiError {
+        if self.chain.is_catching_up() {
+            return ApiError::catching_up();
+        }
         let (unknown, since) = (ApiError::unknown_payload(id), since.max(self.chain.first()));
         if since > Sequence(1) { unknown.for_want_of_records(since) } else { unknown }
     }
 
     /// The nodes in the order in which this request asks them. The next one begins elsewhere.
     pub(super) fn nodes(&self) -> Vec<Node> {
-        self.nodes_from(self.turn.fetch_add(1, Ordering::Relaxed))
-    }
-
-    /// The nodes in the order of this turn, each asked for the request's client.
-    pub(super) fn nodes_from(&self, turn: usize) -> Vec<Node> {
-        let nodes = self.chain.nodes(turn);
+        let nodes = self.chain.nodes(self.turn.fetch_add(1, Ordering::Relaxed));
         let Some(client) = self.client else { return nodes };
         let ask = |node: Node| Node { server: node.server.on_behalf_of(client), ..node };
         nodes.into_iter().map(ask).collect()
@@ -144,27 +141,29 @@ impl WriteBackend for QuorumBackend {
 
     fn submit(&self, payload: Payload, wait: Duration) -> Answer<'_, Submitted> {
         async move {
-            let id = payload.id(self.chain.id);
-            let submission = submission(payload);
-            let newest = *self.chain.newest().borrow();
-            newest.ok_or_else(|| ApiError::not_ready("this gateway is stopping"))?;
-            let starts = || ApiError::not_ready("this gateway does not follow the chain yet");
-            let mut expected = self.chain.expect(&id).ok_or_else(starts)?;
-            // No node may have the payload yet, and it would be wrong to call it pending.
-            let stopped = async {
-                self.chain.stopped().await;
-                sleep(LAST_PAYLOADS).await;
-            };
-            let progress = tokio::select! {
-                biased;
-                place = expected.place() => Progress::Ordered(place),
-                sent = self.send(&submission, wait) => sent?,
-                // The port closes soon, and the client needs an answer to go on elsewhere.
-                () = stopped => Progress::Pending,
-            };
-            Ok(Submitted { id, progress })
+            let result = self.submit_payloads(vec![payload], wait).await?.next();
+            result.ok_or_else(|| ApiError::internal("a payload got no result"))?
         }
         .boxed()
+    }
+
+    fn submit_all(
+        &self,
+        payloads: Vec<Payload>,
+        wait: Duration,
+    ) -> BoxFuture<'_, Vec<Result<Submitted, ApiError>>> {
+        async move {
+            let count = payloads.len();
+            match self.submit_payloads(payloads, wait).await {
+                Ok(results) => results.collect(),
+                Err(refusal) => vec![Err(refusal); count],
+            }
+        }
+        .boxed()
+    }
+
+    fn admit_entries(&self) -> Result<(), ApiError> {
+        if self.relay.admits(self.client) { Ok(()) } else { Err(ApiError::overloaded(QUEUE_FULL)) }
     }
 
     fn commit<'a>(&'a self, payloads: &'a [Payload], timeout: Duration) -> Answer<'a, Vec<Hash>> {
@@ -214,7 +213,7 @@ impl WriteBackend for QuorumBackend {
 
 impl ReadBackend for QuorumBackend {
     fn search(&self, search: Search) -> Answer<'_, Found> {
-        self.find_entries(search).boxed()
+        spans::search(search, |span| self.find_entries(span)).boxed()
     }
 
     fn scan(&self, scan: Scan) -> Answer<'_, Scanned> {
@@ -225,8 +224,13 @@ impl ReadBackend for QuorumBackend {
         true
     }
 
+    fn is_catching_up(&self) -> Result<bool, ApiError> {
+        Ok(self.chain.is_catching_up())
+    }
+
     fn sources(&self, search: Search, interval_ms: Option<NonZeroU64>) -> Answer<'_, SourceList> {
-        self.count_sources(search, interval_ms).boxed()
+        spans::sources(search, interval_ms, move |span| self.count_sources(span, interval_ms))
+            .boxed()
     }
 
     fn lookup(&self, id: Hash, valid_until_ms: Option<u64>) -> Answer<'_, Located> {
@@ -371,6 +375,20 @@ impl ReadBackend for QuorumBackend {
         .boxed()
     }
 
+    fn linked_vertex(&self, lane: NodeId, height: Height) -> Answer<'_, Option<LinkedVertex>> {
+        async move {
+            let path = format!("/v1/vertices/{lane}/{height}");
+            match self.read::<LinkedVertex>(&path, |vertex, _| Some(vertex)).await {
+                // Nodes of 0.6 send no edges, so they agree with newer ones only on the rest.
+                Err(error) if error.code() == "no_agreement" => {
+                    Ok(self.vertex(lane, height).await?.map(LinkedVertex::from))
+                }
+                result => result.map(Some),
+            }
+        }
+        .boxed()
+    }
+
     fn genesis(&self) -> Result<Vec<u8>, ApiError> {
         Ok(self.settings.genesis.clone())
     }
@@ -390,17 +408,11 @@ impl ReadBackend for QuorumBackend {
 
     /// A gateway follows the chain without a vote, as a learner does.
     fn status(&self) -> NodeStatus {
-        let (members, followed) = (self.chain.members(), self.chain.followed());
+        let members = self.chain.members();
         let (head, hindrance) = (self.chain.head(), self.chain.hindrance());
         let quorum = members.validators.quorum();
         let count = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);
         let sequence = self.chain.sequence();
-        let peer = |node: &Node| PeerStatus {
-            name: node.name.clone(),
-            connected: followed.contains(&node.id),
-            sequence,
-            last_seen_ms: None,
-        };
         NodeStatus {
             name: self.settings.name.clone(),
             role: Role::Learner,
@@ -415,20 +427,13 @@ impl ReadBackend for QuorumBackend {
                 required: count(quorum.q),
                 fault_tolerance: count(quorum.f),
             }),
-            peers: members.nodes.iter().map(peer).collect(),
+            peers: self.chain.peers(),
             version: env!("CARGO_PKG_VERSION").into(),
             ready: hindrance.is_none(),
             waiting_for: hindrance.unwrap_or_default(),
             ..NodeStatus::default()
         }
     }
-}
-
-/// A payload as it is sent to nodes.
-pub(super) fn submission(payload: Payload) -> Submission {
-    let naming = Naming::of(&payload);
-    let topic = payload.topic.map(|topic| topic.as_str().to_owned());
-    Submission { data: payload.data.into(), topic, naming }
 }
 
 /// The refusal when nodes of an older release ignore the parameter `vertex` of a list.

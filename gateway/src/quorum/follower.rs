@@ -4,26 +4,28 @@
 //! The gateway is a learner: it stores no records, and begins at the newest sequence that `w`
 //! validators report.
 
+mod ranking;
 mod stream;
 
 use super::{
     agreement::{Belief, Heard},
     clock::{Clock, ahead_ms},
     epochs::{Distrust, EpochSync, Refreshed, Steps},
+    health::Health,
     members::{Addresses, Members, MembersError, Node},
     pages::Pages,
 };
 use crate::metrics::Metrics;
-use cretoai_client::api::{NodeStatus, OutcomeWord, Place, RecordPage, RecordView};
+use cretoai_client::api::{NodeStatus, RecordPage, RecordView};
 use cretoai_control::api::Role;
 use cretoai_erasure::Masks;
-use cretoai_http_api::PAGE_PAYLOADS;
+use cretoai_http_api::{PAGE_PAYLOADS, ServerStatus};
 use cretoai_types::{
     Epoch, EpochChain, EpochStep, Genesis, Hash, Member, NodeId, Payload, Sequence, Topic, believed,
 };
 use futures::future::join_all;
 use std::{
-    collections::{BTreeMap, BTreeSet, HashMap},
+    collections::{BTreeMap, BTreeSet},
     ops::RangeInclusive,
     sync::{
         Arc, Mutex, MutexGuard, PoisonError,
@@ -33,7 +35,7 @@ use std::{
 };
 use stream::{Followers, Parser};
 use tokio::{
-    sync::{Notify, oneshot, watch},
+    sync::{Notify, mpsc::UnboundedSender, watch},
     time::{sleep, sleep_until},
 };
 
@@ -42,20 +44,14 @@ const ANSWER: Duration = Duration::from_secs(2);
 /// The pause between the end of a stream and the next try, at first and at most.
 const AGAIN: Duration = Duration::from_millis(50);
 const AGAIN_LATER: Duration = Duration::from_secs(2);
-/// A node that failed is asked last for so long.
-const AVOIDED: Duration = Duration::from_secs(5);
 /// The interval between looks for a new epoch that no record announced.
 const LOOK: Duration = Duration::from_secs(60);
 
 /// The gateway's present knowledge of the chain.
 struct State {
     belief: Belief,
-    /// Clients that wait for a payload, by its id.
-    waiting: HashMap<String, Vec<oneshot::Sender<Place>>>,
     /// The nodes whose streams are open.
     followed: BTreeSet<NodeId>,
-    /// When a node failed last.
-    failed: BTreeMap<NodeId, Instant>,
     /// Nodes whose lies are already in the log.
     named: BTreeSet<NodeId>,
 }
@@ -83,6 +79,9 @@ pub(crate) struct Chain {
     pub(super) masks: watch::Sender<Option<(RangeInclusive<u64>, Arc<Masks>)>>,
     parser: Parser,
     state: Mutex<Option<State>>,
+    health: Mutex<Health>,
+    /// Takes each agreed record to the relay, in order.
+    agreed: UnboundedSender<Arc<RecordView>>,
     /// The nodes that run another chain, each with the id of that chain.
     elsewhere: Mutex<BTreeMap<NodeId, String>>,
     /// The nodes that continue a closed epoch past its end. They are not asked.
@@ -97,48 +96,13 @@ pub(crate) struct Chain {
     wake: Notify,
 }
 
-/// The place of a client that waits for a payload.
-pub(crate) struct Expected<'a> {
-    chain: &'a Chain,
-    id: String,
-    place: oneshot::Receiver<Place>,
-}
-
-impl Expected<'_> {
-    /// The payload's place, once a believed record has it.
-    pub(crate) async fn place(&mut self) -> Place {
-        match (&mut self.place).await {
-            Ok(place) => place,
-            // Its sender stays until there is a place.
-            Err(_) => std::future::pending().await,
-        }
-    }
-}
-
-impl Drop for Expected<'_> {
-    fn drop(&mut self) {
-        // Its entry was removed when the place was sent.
-        if self.place.is_terminated() {
-            return;
-        }
-        self.place.close();
-        if let Some(state) = &mut *self.chain.state()
-            && let Some(clients) = state.waiting.get_mut(&self.id)
-        {
-            clients.retain(|client| !client.is_closed());
-            if clients.is_empty() {
-                state.waiting.remove(&self.id);
-            }
-        }
-    }
-}
-
 impl Chain {
     /// The chain of a genesis that was verified.
     pub(crate) fn new(
         genesis: Genesis,
         addresses: Addresses,
         metrics: Arc<Metrics>,
+        agreed: UnboundedSender<Arc<RecordView>>,
     ) -> Result<Arc<Self>, MembersError> {
         let members = Members::new(genesis.validators(), &addresses);
         // There is nobody to follow, and the error says what to set.
@@ -162,6 +126,8 @@ impl Chain {
             parser: Parser::default(),
             forked: Mutex::default(),
             state: Mutex::new(None),
+            health: Mutex::default(),
+            agreed,
             elsewhere: Mutex::default(),
             newest: watch::Sender::new(Some(Sequence(0))),
             first: AtomicU64::new(0),
@@ -254,6 +220,11 @@ impl Chain {
         self.newest.send_replace(None);
     }
 
+    /// Whether [`Self::stop`] was called.
+    pub(crate) fn is_stopped(&self) -> bool {
+        self.newest.borrow().is_none()
+    }
+
     /// Waits until the gateway stops.
     pub(crate) async fn stopped(&self) {
         // An error means that the gateway is gone.
@@ -276,7 +247,8 @@ impl Chain {
             return Some(distrust.to_string());
         }
         let members = self.members();
-        let (followed, w, n) = (self.followed().len(), members.w(), members.validators.quorum().n);
+        let followed = self.state().as_ref().map_or(0, |state| state.followed.len());
+        let (w, n) = (members.w(), members.validators.quorum().n);
         if followed >= w {
             return None;
         }
@@ -328,56 +300,8 @@ impl Chain {
         (RecordPage { records, next, newest: None }, state.belief.first())
     }
 
-    /// The nodes in the order in which this request should ask them. Nodes that answer come first,
-    /// and each gets its turn.
-    pub(crate) fn nodes(&self, turn: usize) -> Vec<Node> {
-        let mut nodes = self.members().nodes.clone();
-        let forked = self.forked();
-        nodes.retain(|node| !forked.contains(&node.id));
-        drop(forked);
-        let by = turn % nodes.len().max(1);
-        nodes.rotate_left(by);
-        if let Some(state) = &*self.state() {
-            nodes.sort_by_key(|node| {
-                let failed = state.failed.get(&node.id).is_some_and(|at| at.elapsed() < AVOIDED);
-                failed || !state.followed.contains(&node.id)
-            });
-        }
-        nodes
-    }
-
-    /// A node did not answer.
-    pub(crate) fn failed(&self, node: NodeId) {
-        if let Some(state) = &mut *self.state() {
-            state.failed.insert(node, Instant::now());
-        }
-    }
-
-    /// Waits for a payload from now on.
-    pub(crate) fn expect(&self, id: &Hash) -> Option<Expected<'_>> {
-        let (sender, place) = oneshot::channel();
-        let id = id.to_string();
-        self.state().as_mut()?.waiting.entry(id.clone()).or_default().push(sender);
-        Some(Expected { chain: self, id, place })
-    }
-
     /// Applies the changes after a node's report.
     fn believe(&self, state: &mut State, heard: &Heard) {
-        for record in &heard.believed {
-            for payload in &record.payloads {
-                // Its lane orders it again.
-                if payload.outcome == OutcomeWord::Crowded {
-                    continue;
-                }
-                let Some(clients) = state.waiting.remove(&payload.id) else { continue };
-                let Some(place) = record.place(payload) else { continue };
-                for client in clients {
-                    if client.send(place).is_err() {
-                        tracing::trace!("a client did not wait for its outcome");
-                    }
-                }
-            }
-        }
         for liar in &heard.liars {
             self.metrics.dissent(*liar);
             if state.named.insert(*liar) {
@@ -392,6 +316,11 @@ impl Chain {
             self.newest.send_if_modified(|newest| {
                 newest.as_mut().map(|newest| *newest = Sequence(record.sequence)).is_some()
             });
+        }
+        // This comes last, so that a client's next read includes its acknowledged write.
+        for record in &heard.believed {
+            // An error means that the gateway is gone.
+            drop(self.agreed.send(Arc::clone(record)));
         }
         if state.belief.epoch_ended() {
             self.wake.notify_one();
@@ -499,7 +428,9 @@ impl Chain {
     async fn status_of(&self, node: &Node) -> Option<(Option<i64>, NodeStatus)> {
         let response = node.server.get("/v1/status", ANSWER).await.ok()?;
         let ahead = ahead_ms(&response);
-        let status: NodeStatus = response.json().ok()?;
+        let response: ServerStatus = response.json().ok()?;
+        self.note_status(node.id, &response);
+        let status = response.report.status;
         let end = self.epoch_chain().end(Epoch(status.epoch)).map(|end| end.sequence.0);
         let is_own = status.chain_id == Some(self.id.to_string());
         if is_own && end.is_some_and(|end| status.sequence > end) {
@@ -560,6 +491,7 @@ impl Chain {
             let told = statuses.iter().map(|status| status.sequence);
             if let Some(newest) = believed(told, members.w()) {
                 tracing::info!(sequence = newest, answered = statuses.len(), "follows the chain");
+                self.metrics.sequence.set(i64::try_from(newest).unwrap_or(i64::MAX));
                 let belief = Belief::new(&members.validators, newest.saturating_add(1));
                 match &mut *self.state() {
                     Some(state) => {
@@ -570,9 +502,7 @@ impl Chain {
                     none => {
                         *none = Some(State {
                             belief,
-                            waiting: HashMap::new(),
                             followed: BTreeSet::new(),
-                            failed: BTreeMap::new(),
                             named: BTreeSet::new(),
                         });
                     }
@@ -605,7 +535,8 @@ mod tests {
         let genesis = Genesis::new("chain", AdminPolicy::one(key.clone()), members, 1);
         let named = (0..known).map(|id| (format!("prod-{id}"), format!("http://127.0.0.1:1{id}")));
         let addresses = Addresses { named: named.collect(), ..Addresses::default() };
-        Chain::new(genesis, addresses, Arc::new(Metrics::new().unwrap())).unwrap()
+        let (agreed, _) = tokio::sync::mpsc::unbounded_channel();
+        Chain::new(genesis, addresses, Arc::new(Metrics::new().unwrap()), agreed).unwrap()
     }
 
     #[tokio::test]

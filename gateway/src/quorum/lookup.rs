@@ -1,15 +1,14 @@
 //! Quorum reads of one payload: its position, and whether it can still execute.
 
 use super::{
-    backend::{NEXT, QuorumBackend, READ, Searched, submission},
+    backend::{NEXT, QuorumBackend, READ, Searched},
     members::Node,
     read::{ROUND, ROUNDS, disagree},
-    submit::repeat,
     verdict::{Known, Report, Tally, Verdict},
 };
 use axum::http::{Request, StatusCode, header::ACCEPT, request::Builder};
 use bytes::Bytes;
-use cretoai_client::{Answer, agree, api::PayloadStatus};
+use cretoai_client::{Answer, Naming, Submission, agree, api::PayloadStatus};
 use cretoai_control::report::NodeReport;
 use cretoai_http_api::{ApiError, Lookup, ReadBackend, history::HistoryRange};
 use cretoai_types::{Hash, Payload, Sequence};
@@ -26,6 +25,8 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 /// How long a lookup waits for nodes that its verdict does not depend on.
 const GRACE: Duration = Duration::from_millis(500);
+/// The largest response to a repeated submission. A lying node could otherwise fill the memory.
+const REPEAT_BYTES: usize = 64 << 10;
 
 /// The bytes that nodes gave for a payload, by the id that they have in this chain.
 type Given = Mutex<BTreeMap<Hash, Payload>>;
@@ -53,6 +54,23 @@ impl Wanted {
         let request = request_within(&format!("/v1/payloads/{}", self.id), self.valid_until_ms);
         node.server.call(request.body(Bytes::new()).ok()?, READ).await.ok()
     }
+}
+
+/// A payload as it is sent to nodes.
+fn submission(payload: Payload) -> Submission {
+    let naming = Naming::of(&payload);
+    let topic = payload.topic.map(|topic| topic.as_str().to_owned());
+    Submission { data: payload.data.into(), topic, naming }
+}
+
+/// A node's answer to a submission whose time is over.
+async fn repeat(node: &Node, submission: &Submission) -> Option<Answer> {
+    let mut request = submission.request(Duration::ZERO).ok()?;
+    // Only the intake gets this far with an envelope.
+    if cretoai_entry::is_reserved(&submission.data) {
+        request.headers_mut().insert(cretoai_http_api::RELAYED, 1.into());
+    }
+    node.server.exchange(request, REPEAT_BYTES, READ).await.ok()
 }
 
 impl QuorumBackend {

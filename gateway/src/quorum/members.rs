@@ -10,11 +10,8 @@ use std::{
     sync::{Arc, atomic::AtomicBool},
     time::Duration,
 };
-use tokio::{net::lookup_host, sync::Semaphore, time::timeout};
+use tokio::{net::lookup_host, time::timeout};
 
-/// The most payloads on their way to one node. Each of them needs a connection of its own, and a
-/// batch would open hundreds at once. A node answers within some milliseconds.
-const SUBMISSIONS: usize = 64;
 /// The timeout of a DNS query, and the most addresses that are taken from its response.
 const RESOLVE: Duration = Duration::from_secs(2);
 const PODS: usize = 64;
@@ -82,8 +79,7 @@ impl Addresses {
     pub(crate) fn node(&self, member: &Member) -> Result<Node, MembersError> {
         let Member { id, name, key, .. } = member.clone();
         let server = self.server(&name, Expect::Key(key.clone()))?;
-        let submissions = Arc::new(Semaphore::new(SUBMISSIONS));
-        Ok(Node { id, name, key, server, submissions, accepts_binary: Arc::default() })
+        Ok(Node { id, name, key, server, accepts_binary: Arc::default() })
     }
 }
 
@@ -125,8 +121,6 @@ pub(crate) struct Node {
     pub(crate) name: String,
     pub(crate) key: PublicKey,
     pub(crate) server: Server,
-    /// The places for payloads on their way.
-    pub(crate) submissions: Arc<Semaphore>,
     /// Whether it has offered to take binary batches.
     pub(crate) accepts_binary: Arc<AtomicBool>,
 }

@@ -71,8 +71,8 @@ pub enum Manner {
     Slow,
     /// The node tells the outcome of a payload a tenth of a second after the records do.
     Late,
-    /// The node takes 20 ms to take a payload in.
-    Busy,
+    /// The node is full for payloads whose last byte is odd.
+    RefusesOdd,
     /// The node never answers a question for a receipt.
     Withholds,
     /// The node gives the receipt of the last copy of a payload.
@@ -151,10 +151,8 @@ struct Shared {
     connections: Mutex<BTreeSet<SocketAddr>>,
     /// The nodes that got payloads, by their position.
     chosen: Mutex<BTreeSet<usize>>,
-    /// The payloads on their way into busy nodes, each after the position of its node.
-    coming: Mutex<BTreeSet<(usize, Hash)>>,
-    /// Whether more than 64 payloads came to a busy node at once.
-    crowded: AtomicBool,
+    /// The content type of each request with payloads.
+    posts: Mutex<Vec<String>>,
 }
 
 pub fn key(seed: u8) -> SecretKey {
@@ -173,7 +171,6 @@ impl Shared {
         let origin = self.origins.iter().find(|origin| sequence <= origin.sequence());
         let chain_id = origin.map_or_else(|| self.genesis.chain_id(), |origin| origin.chain_id);
         let id = payload.id(chain_id);
-        self.coming.lock().unwrap().retain(|(_, coming)| *coming != id);
         let before = chain.iter().find(|decided| decided.view.payloads[0].id == id.to_string());
         let outcome = match before {
             // The time of a record is its sequence.
@@ -231,19 +228,6 @@ impl Shared {
         drop(chain);
         self.newest.send_replace(Some(sequence));
         place
-    }
-
-    /// Notes that a payload comes to a busy node. Once any node has it decided, the gateway waits
-    /// for no other one, so it counts no more.
-    fn take_in(&self, node: usize, id: Hash) {
-        let chain = self.chain.lock().unwrap();
-        if chain.iter().any(|decided| decided.receipt.leaf.payload == id) {
-            return;
-        }
-        let mut coming = self.coming.lock().unwrap();
-        coming.insert((node, id));
-        let at_once = coming.iter().filter(|(at, _)| *at == node).count();
-        self.crowded.fetch_or(at_once > 64, Ordering::SeqCst);
     }
 }
 
@@ -344,10 +328,8 @@ impl Ledger for Node {
                         Err(_) => return Ok(Submitted { id, progress: Progress::Pending }),
                     }
                 }
-                Manner::Busy => {
-                    self.shared.take_in(self.index, id);
-                    tokio::time::sleep(Duration::from_millis(20)).await;
-                    self.shared.decide(payload)
+                Manner::RefusesOdd if payload.data.last().unwrap() % 2 == 1 => {
+                    return Err(ApiError::full("this node is full", 1_000));
                 }
                 Manner::Overloaded => {
                     tokio::time::sleep(Duration::from_millis(1_200)).await;
@@ -575,6 +557,8 @@ async fn dated(
         && request.method() == Method::POST
     {
         shared.connections.lock().unwrap().insert(*from);
+        let form = request.headers()["content-type"].to_str().unwrap();
+        shared.posts.lock().unwrap().push(form.to_owned());
     }
     let mut answer = next.run(request).await;
     let date = httpdate::fmt_http_date(UNIX_EPOCH + Duration::from_millis(shared.time_ms()));
@@ -710,8 +694,7 @@ impl World {
             clients: Mutex::default(),
             connections: Mutex::default(),
             chosen: Mutex::default(),
-            coming: Mutex::default(),
-            crowded: AtomicBool::new(false),
+            posts: Mutex::default(),
         });
         let (mut addresses, mut served) = (Vec::new(), Vec::new());
         for (index, manner) in manners.into_iter().enumerate() {
@@ -901,9 +884,9 @@ impl World {
         std::mem::take(&mut *self.shared.chosen.lock().unwrap())
     }
 
-    /// Whether more than 64 payloads came to a busy node at once.
-    pub fn was_crowded(&self) -> bool {
-        self.shared.crowded.load(Ordering::SeqCst)
+    /// The content type of each request with payloads since the last question.
+    pub fn posts(&self) -> Vec<String> {
+        std::mem::take(&mut *self.shared.posts.lock().unwrap())
     }
 
     /// Makes the nodes delete all records before this one.

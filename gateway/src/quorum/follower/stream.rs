@@ -1,7 +1,7 @@
 //! The record stream of each validator, reopened with exponential backoff.
 
 use super::{AGAIN, AGAIN_LATER, ANSWER, Chain};
-use crate::quorum::members::Node;
+use crate::quorum::{health::FRESH, members::Node};
 use cretoai_client::{Error, api::RecordView};
 use cretoai_types::{NodeId, PublicKey};
 use futures::FutureExt;
@@ -69,9 +69,13 @@ impl Chain {
         let path = format!("/v1/stream?from={from}");
         match node.server.events(&path, ANSWER).await {
             Ok(events) => {
+                self.health().of(node.id).opened_stream(from);
                 self.mark(node, true);
                 let began = Instant::now();
-                let goes_on = self.hear(node, from, events).await;
+                let goes_on = tokio::select! {
+                    goes_on = self.hear(node, from, events) => goes_on,
+                    never = self.poll_status(node) => match never {},
+                };
                 (goes_on, began.elapsed())
             }
             Err(error) => {
@@ -115,6 +119,8 @@ impl Chain {
                 self.metrics.dissent(node.id);
                 return false;
             }
+            let age = Duration::from_millis(self.clock.time_ms().abs_diff(record.time_ms));
+            self.health().of(node.id).streamed(Instant::now(), expected, age < FRESH);
             let mut newest = self.newest();
             while !self.has_room(node.id, expected, bytes) {
                 // An error means that the gateway stops.

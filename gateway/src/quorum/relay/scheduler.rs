@@ -1,0 +1,413 @@
+//! Decides which payloads go to which node, and when a request has its result.
+//!
+//! A batch holds whole requests of one client, in the order of their arrival. Each further attempt
+//! carries those of its payloads that still need one, in the same order.
+
+use super::{
+    delivery::{Delivery, Kind, NodeSet, Reply, Verdict},
+    hedging::{Hedging, MIN_HEDGE_DELAY},
+    links::Links,
+    queue::{Client, Queue, RequestId, weight},
+};
+use crate::quorum::health::Ranked;
+use cretoai_client::api::Place;
+use cretoai_types::{Hash, NodeId, Payload};
+use std::{
+    collections::{BTreeMap, BTreeSet, HashMap, hash_map::Entry},
+    sync::Arc,
+    time::Duration,
+};
+use tokio::{sync::oneshot, time::Instant};
+
+/// The interval at which deadlines and slow batches are checked, so that no request needs a timer.
+const TICK: Duration = Duration::from_millis(20);
+/// The time beyond its wait that a submission has to find a node that accepts it.
+const ACCEPT_TIMEOUT: Duration = Duration::from_secs(2);
+/// The least time between two attempts of a batch at one node.
+const BACKOFF: Duration = Duration::from_millis(200);
+
+type BatchId = u64;
+/// A payload, by its request and its position there.
+type Slot = (RequestId, usize);
+/// The id of each payload of a request, with its verdict.
+pub(crate) type Verdicts = Vec<(Hash, Verdict)>;
+
+/// The payloads of one request. There is at least one.
+pub(crate) struct Write {
+    pub(crate) client: Client,
+    pub(crate) kind: Kind,
+    pub(crate) payloads: Vec<Payload>,
+    pub(crate) ids: Vec<Hash>,
+    /// How long the client waits for their outcomes.
+    pub(crate) wait: Duration,
+}
+
+struct Request {
+    write: Arc<Write>,
+    weight: usize,
+    deliveries: Vec<Delivery>,
+    /// The number of deliveries without a verdict.
+    undecided: usize,
+    /// From this time on, a node's acceptance is a sufficient result.
+    wait_until: Instant,
+    deadline: Instant,
+    batch: Option<BatchId>,
+    reply: oneshot::Sender<Verdicts>,
+}
+
+struct Batch {
+    client: Client,
+    requests: Vec<RequestId>,
+    /// The number of those requests that have not ended.
+    unfinished: usize,
+    /// The nodes in the order of preference, each with the start of its last attempt.
+    nodes: Vec<(NodeId, Option<Instant>)>,
+    sent_at: Instant,
+    attempts: u32,
+}
+
+impl Batch {
+    const fn all_nodes(&self) -> NodeSet {
+        (1 << self.nodes.len()) - 1
+    }
+}
+
+/// Why a payload is sent again.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Cause {
+    Failover,
+    Timeout,
+    Hedge,
+}
+
+/// One request to a node. The caller must pass it to [`Scheduler::responded`] in the end.
+pub(super) struct Attempt {
+    pub(super) node: NodeId,
+    pub(super) client: Client,
+    pub(super) is_retry: bool,
+    batch: BatchId,
+    /// The node's position in the batch's list.
+    position: usize,
+    started: Instant,
+    slots: Vec<(Slot, Arc<Write>)>,
+}
+
+impl Attempt {
+    pub(super) fn payloads(&self) -> Vec<&Payload> {
+        self.slots.iter().map(|((_, index), write)| &write.payloads[*index]).collect()
+    }
+}
+
+pub(super) struct Scheduler {
+    queue: Queue,
+    links: Links,
+    hedging: Hedging,
+    requests: BTreeMap<RequestId, Request>,
+    batches: BTreeMap<BatchId, Batch>,
+    /// The requests that wait for each payload. A client's retry may overlap its first request.
+    waiting: HashMap<Hash, Vec<Slot>>,
+    /// The batches that the next poll considers for another attempt.
+    to_retry: BTreeSet<BatchId>,
+    /// The batches whose next attempt waits for a connection to one of these nodes.
+    blocked: BTreeMap<BatchId, (Client, Vec<NodeId>)>,
+    last_id: u64,
+    next_tick: Instant,
+}
+
+impl Scheduler {
+    pub(super) fn new(now: Instant) -> Self {
+        Self {
+            queue: Queue::default(),
+            links: Links::default(),
+            hedging: Hedging::new(now),
+            requests: BTreeMap::new(),
+            batches: BTreeMap::new(),
+            waiting: HashMap::new(),
+            to_retry: BTreeSet::new(),
+            blocked: BTreeMap::new(),
+            last_id: 0,
+            next_tick: now,
+        }
+    }
+
+    pub(super) fn is_idle(&self) -> bool {
+        self.requests.is_empty()
+    }
+
+    pub(super) fn admits(&self, now: Instant, client: Client) -> bool {
+        self.queue.admits(now, client)
+    }
+
+    /// Queues a request. Returns its number, and whether [`Self::poll`] has new work.
+    pub(super) fn enqueue(
+        &mut self,
+        now: Instant,
+        write: Write,
+        reply: oneshot::Sender<Verdicts>,
+    ) -> (RequestId, bool) {
+        self.last_id += 1;
+        let (id, weight) = (self.last_id, write.payloads.iter().map(weight).sum());
+        for (index, payload) in write.ids.iter().enumerate() {
+            self.waiting.entry(*payload).or_default().push((id, index));
+        }
+        let needs_poll = self.queue.push(now, write.client, id, weight);
+        let grace = if write.kind == Kind::Payloads { ACCEPT_TIMEOUT } else { Duration::ZERO };
+        let request = Request {
+            weight,
+            deliveries: write.ids.iter().map(|_| Delivery::default()).collect(),
+            undecided: write.ids.len(),
+            wait_until: now + write.wait,
+            deadline: now + write.wait + grace,
+            batch: None,
+            reply,
+            write: Arc::new(write),
+        };
+        self.requests.insert(id, request);
+        (id, needs_poll)
+    }
+
+    /// Ends a request with what is known of its payloads. Returns its batch if that ends too.
+    fn remove(&mut self, id: RequestId) -> Option<Batch> {
+        let Request { write, weight, deliveries, batch, reply, .. } = self.requests.remove(&id)?;
+        self.queue.remove(write.client, id, weight);
+        let verdicts = deliveries.into_iter().map(Delivery::into_verdict);
+        let verdicts: Verdicts = write.ids.iter().copied().zip(verdicts).collect();
+        for (payload, verdict) in &verdicts {
+            if !matches!(verdict, Verdict::Ordered(_))
+                && let Entry::Occupied(mut slots) = self.waiting.entry(*payload)
+            {
+                slots.get_mut().retain(|(request, _)| *request != id);
+                if slots.get().is_empty() {
+                    slots.remove();
+                }
+            }
+        }
+        // The client may have left.
+        drop(reply.send(verdicts));
+        let unfinished = &mut self.batches.get_mut(&batch?)?.unfinished;
+        *unfinished -= 1;
+        if *unfinished > 0 {
+            return None;
+        }
+        self.blocked.remove(&batch?);
+        self.batches.remove(&batch?)
+    }
+
+    /// Ends a request now. Its open attempts continue.
+    pub(super) fn finish(&mut self, id: RequestId) {
+        self.remove(id);
+    }
+
+    /// Shortens the waits of all submissions. Those of entries are short anyway.
+    pub(super) fn end_waits_at(&mut self, end: Instant) {
+        for request in self.requests.values_mut().filter(|one| one.write.kind == Kind::Payloads) {
+            request.deadline = request.deadline.min(end);
+        }
+    }
+
+    /// Applies the payloads of an agreed record.
+    pub(super) fn ordered(&mut self, now: Instant, places: &[(Hash, Place)]) {
+        for (payload, place) in places {
+            for (id, index) in self.waiting.remove(payload).unwrap_or_default() {
+                let Some(request) = self.requests.get_mut(&id) else { continue };
+                let earlier = request.deliveries[index].verdict.replace(Verdict::Ordered(*place));
+                request.undecided -= usize::from(earlier.is_none());
+                if request.undecided == 0
+                    && let Some(batch) = self.remove(id)
+                {
+                    self.hedging.observe_finality(now - batch.sent_at);
+                }
+            }
+        }
+    }
+
+    /// Applies the end of an attempt, with one reply for each of its payloads.
+    pub(super) fn responded(&mut self, now: Instant, attempt: &Attempt, replies: Vec<Reply>) {
+        self.links.close(attempt.node, attempt.client, attempt.started);
+        let Some(batch) = self.batches.get(&attempt.batch) else { return };
+        if replies.iter().any(|reply| *reply != Reply::Accepted) {
+            self.to_retry.insert(attempt.batch);
+        }
+        for (((id, index), write), reply) in attempt.slots.iter().zip(replies) {
+            if let Some(request) = self.requests.get_mut(id) {
+                request.deliveries[*index].replied(1 << attempt.position, reply, write.kind);
+            }
+        }
+        batch.requests.clone().into_iter().for_each(|id| self.conclude(now, id));
+    }
+
+    /// Ends a request if each payload has a verdict, or if its deadline has passed.
+    fn conclude(&mut self, now: Instant, id: RequestId) {
+        let Some(request) = self.requests.get_mut(&id) else { return };
+        if let Some(batch) = request.batch.and_then(|batch| self.batches.get(&batch)) {
+            let (all, is_wait_over) = (batch.all_nodes(), now >= request.wait_until);
+            for delivery in request.deliveries.iter_mut().filter(|one| one.verdict.is_none()) {
+                delivery.verdict = delivery.conclusion(all, is_wait_over);
+                request.undecided -= usize::from(delivery.verdict.is_some());
+            }
+        }
+        if request.undecided == 0 || now >= request.deadline {
+            self.finish(id);
+        }
+    }
+
+    /// Returns the attempts to start, and when to poll again unless something else happens first.
+    /// Up to `faults` of the ranked nodes may be Byzantine.
+    pub(super) fn poll(
+        &mut self,
+        now: Instant,
+        ranking: &[Ranked],
+        faults: usize,
+    ) -> (Vec<Attempt>, Option<Instant>) {
+        if now >= self.next_tick {
+            self.tick(now);
+        }
+        // Retries get the free connections first, so that new batches cannot starve them.
+        let mut attempts = Vec::new();
+        for id in self.blocked.keys().copied().collect::<Vec<_>>() {
+            let (client, nodes) = &self.blocked[&id];
+            if nodes.iter().any(|node| self.links.has_room_for(*node, *client)) {
+                attempts.extend(self.retry(now, id, faults as u32));
+            }
+        }
+        for id in std::mem::take(&mut self.to_retry) {
+            attempts.extend(self.retry(now, id, faults as u32));
+        }
+        let (nodes, usable) = self.links.preference(now, ranking, faults);
+        while let Some(attempt) = self.start_batch(now, &nodes, usable) {
+            attempts.push(attempt);
+        }
+        let next = self.queue.next_ready(now).map_or(self.next_tick, |at| at.min(self.next_tick));
+        (attempts, (!self.is_idle()).then_some(next))
+    }
+
+    fn tick(&mut self, now: Instant) {
+        self.next_tick = now + TICK;
+        self.hedging.earn(now, 0);
+        let due = self.requests.iter().filter(|(_, one)| now >= one.wait_until.min(one.deadline));
+        for id in due.map(|(id, _)| *id).collect::<Vec<_>>() {
+            self.conclude(now, id);
+        }
+        let slow = self.batches.iter().take_while(|(_, one)| now - one.sent_at >= MIN_HEDGE_DELAY);
+        self.to_retry.extend(slow.map(|(id, _)| *id));
+    }
+
+    /// Sends the next batch of the queue to one of the first `usable` nodes.
+    fn start_batch(&mut self, now: Instant, nodes: &[NodeId], usable: usize) -> Option<Attempt> {
+        let usable = &nodes[..usable];
+        usable.iter().find(|node| self.links.has_room(**node))?;
+        let route = |client| usable.iter().position(|node| self.links.has_room_for(*node, client));
+        let (client, position, requests) = self.queue.pop(now, route)?;
+        self.last_id += 1;
+        let mut slots = Vec::new();
+        for id in &requests {
+            let Some(request) = self.requests.get_mut(id) else { continue };
+            request.batch = Some(self.last_id);
+            self.hedging.earn(now, request.weight);
+            let all = request.deliveries.iter().enumerate();
+            slots.extend(all.filter(|(_, one)| one.verdict.is_none()).map(|(at, _)| (*id, at)));
+        }
+        let (nodes, unfinished) =
+            (nodes.iter().map(|node| (*node, None)).collect(), requests.len());
+        let batch = Batch { client, requests, unfinished, nodes, sent_at: now, attempts: 0 };
+        self.batches.insert(self.last_id, batch);
+        self.start_attempt(now, self.last_id, position, slots)
+    }
+
+    /// Lists the payloads of a batch that need another attempt, each with the nodes that may get it.
+    fn due(&self, now: Instant, batch: &Batch, faults: u32) -> Vec<(Slot, Cause, NodeSet)> {
+        let (all, timeout) = (batch.all_nodes(), self.hedging.timeout(faults));
+        // Without a quorum nothing becomes final, so each round of hedges waits longer.
+        let round = 1 + (batch.attempts - 1) / batch.nodes.len() as u32;
+        let mut due = Vec::new();
+        for id in &batch.requests {
+            let Some(request) = self.requests.get(id) else { continue };
+            let hedge_delay = self.hedging.delay(request.write.kind).map(|delay| delay * round);
+            for (index, delivery) in request.deliveries.iter().enumerate() {
+                if delivery.verdict.is_some() || delivery.is_exhausted(all) {
+                    continue;
+                }
+                let Delivery { tried, open, accepted, needs_failover, sent_at, .. } = *delivery;
+                let (waited, holders) = (now - sent_at.unwrap_or(now), accepted | open);
+                // Where no node may be Byzantine, one may still restart and lose the payload.
+                let has_few_holders = holders.count_ones() <= faults.max(1) && holders != all;
+                let (cause, excluded) = if needs_failover && accepted == 0 {
+                    (Cause::Failover, open)
+                } else if has_few_holders && waited >= timeout {
+                    (Cause::Timeout, holders)
+                } else if has_few_holders && needs_failover && tried != all {
+                    (Cause::Failover, tried)
+                } else if hedge_delay.is_some_and(|delay| waited >= delay) {
+                    (Cause::Hedge, if holders == all { open } else { holders })
+                } else {
+                    continue;
+                };
+                due.push(((*id, index), cause, all & !excluded));
+            }
+        }
+        due
+    }
+
+    /// Starts another attempt of a batch if one is due, at the node that was tried longest ago.
+    fn retry(&mut self, now: Instant, id: BatchId, faults: u32) -> Option<Attempt> {
+        self.blocked.remove(&id);
+        let batch = self.batches.get(&id)?;
+        let mut due = self.due(now, batch, faults);
+        let wanted = due.iter().fold(0, |all, (.., nodes)| all | nodes);
+        let candidates = batch.nodes.iter().enumerate().filter(|(position, (_, tried))| {
+            wanted & (1 << position) != 0 && tried.is_none_or(|at| now - at >= BACKOFF)
+        });
+        let free = candidates
+            .clone()
+            .filter(|(_, (node, _))| self.links.has_room_for(*node, batch.client));
+        let Some((position, _)) = free.min_by_key(|(_, (_, tried))| *tried) else {
+            let busy: Vec<NodeId> = candidates.map(|(_, (node, _))| *node).collect();
+            if !busy.is_empty() {
+                self.blocked.insert(id, (batch.client, busy));
+            }
+            return None;
+        };
+        due.retain(|(.., nodes)| nodes & (1 << position) != 0);
+        let mut slow: NodeSet = 0;
+        for ((request, index), cause, _) in &due {
+            let Request { write, deliveries, .. } = self.requests.get(request)?;
+            if *cause != Cause::Failover {
+                slow |= deliveries[*index].accepted | deliveries[*index].open;
+            }
+            if *cause == Cause::Hedge {
+                self.hedging.spend(weight(&write.payloads[*index]));
+            }
+        }
+        for (_, (node, _)) in batch.nodes.iter().enumerate().filter(|(at, _)| slow & (1 << at) != 0)
+        {
+            self.links.penalize(*node, now);
+        }
+        self.start_attempt(now, id, position, due.into_iter().map(|(slot, ..)| slot).collect())
+    }
+
+    fn start_attempt(
+        &mut self,
+        now: Instant,
+        id: BatchId,
+        position: usize,
+        slots: Vec<Slot>,
+    ) -> Option<Attempt> {
+        let batch = self.batches.get_mut(&id)?;
+        let (node, client, is_retry) = (batch.nodes[position].0, batch.client, batch.attempts > 0);
+        batch.nodes[position].1 = Some(now);
+        batch.attempts += 1;
+        self.links.open(node, client, now);
+        let sent = |slot: Slot| {
+            let request = self.requests.get_mut(&slot.0)?;
+            request.deliveries[slot.1].sent(now, 1 << position);
+            Some((slot, Arc::clone(&request.write)))
+        };
+        let slots = slots.into_iter().filter_map(sent).collect();
+        Some(Attempt { node, client, is_retry, batch: id, position, started: now, slots })
+    }
+
+    #[cfg(test)]
+    pub(super) fn holds_nothing(&self) -> bool {
+        self.queue.is_empty() && self.batches.len() + self.waiting.len() + self.blocked.len() == 0
+    }
+}

@@ -1,0 +1,433 @@
+//! The scheduler on a virtual clock, before nodes that are slow, refuse or lie.
+//!
+//! Every run checks the rules that hold whatever the nodes do: see `World::start` and
+//! `World::collect`. The tests add the counts of requests and copies.
+
+#![allow(clippy::unwrap_used)]
+
+use super::{
+    delivery::{Kind, Refusal, Reply, Verdict},
+    links::CONNECTIONS,
+    queue::{CAPACITY, Client, RequestId, WINDOW},
+    scheduler::{Attempt, Scheduler, Verdicts, Write},
+};
+use crate::quorum::health::Ranked;
+use Behaviour::{Breaks, Dead, Drops, Frozen, Full, Honest, Random, Slow};
+use cretoai_client::api::Place;
+use cretoai_test_support::seeds;
+use cretoai_types::{Hash, NodeId, Outcome, Payload, Sequence};
+use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
+use std::{
+    collections::{BTreeMap, BTreeSet, VecDeque},
+    sync::Arc,
+    time::Duration,
+};
+use tokio::{sync::oneshot, time::Instant};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Behaviour {
+    Honest,
+    /// It takes 1.5 s to accept a batch.
+    Slow,
+    /// It accepts everything and orders nothing.
+    Drops,
+    /// Its requests time out.
+    Frozen,
+    Full,
+    Dead,
+    /// It gets the batch, and then the connection breaks.
+    Breaks,
+    /// It accepts, drops or refuses each payload at random.
+    Random,
+}
+
+const FAULTS: [Behaviour; 7] = [Slow, Drops, Frozen, Full, Dead, Breaks, Random];
+
+/// What has happened to one payload.
+#[derive(Default)]
+struct Trace {
+    client: Client,
+    copies: usize,
+    open: usize,
+    refused_by: BTreeSet<NodeId>,
+    may_be_held: bool,
+    /// The verdict, and the milliseconds that it took.
+    result: Option<(Verdict, u64)>,
+}
+
+struct World {
+    scheduler: Scheduler,
+    rng: StdRng,
+    nodes: Vec<Behaviour>,
+    epoch: Instant,
+    now_ms: u64,
+    /// The scheduler is polled only when it has asked for that, so a lost wakeup fails a test.
+    next_poll: Option<Instant>,
+    /// The chain orders this many copies in 10 ms, each `finality_ms` after its arrival or later.
+    capacity: usize,
+    finality_ms: u64,
+    /// A payload that every node refuses.
+    invalid: Option<usize>,
+    open: Vec<(u64, Attempt)>,
+    unordered: VecDeque<(u64, usize)>,
+    requests: BTreeMap<RequestId, (u64, Kind, oneshot::Receiver<Verdicts>)>,
+    traces: Vec<Trace>,
+    attempts: usize,
+}
+
+fn id_of(number: usize) -> Hash {
+    let mut id = Hash::ZERO;
+    id.0[..8].copy_from_slice(&(number as u64).to_le_bytes());
+    id
+}
+
+fn numbers(attempt: &Attempt) -> Vec<usize> {
+    attempt.payloads().iter().map(|payload| payload.valid_until_ms as usize).collect()
+}
+
+fn refused(is_transient: bool) -> Reply {
+    Reply::Refused(Arc::new(Refusal { status: 503, detail: String::new(), is_transient }))
+}
+
+impl World {
+    fn new(seed: u64, nodes: &[Behaviour]) -> Self {
+        let epoch = Instant::now();
+        Self {
+            scheduler: Scheduler::new(epoch),
+            rng: StdRng::seed_from_u64(seed),
+            nodes: nodes.to_vec(),
+            epoch,
+            now_ms: 0,
+            next_poll: None,
+            capacity: usize::MAX,
+            finality_ms: 30,
+            invalid: None,
+            open: Vec::new(),
+            unordered: VecDeque::new(),
+            requests: BTreeMap::new(),
+            traces: Vec::new(),
+            attempts: 0,
+        }
+    }
+
+    fn now(&self) -> Instant {
+        self.epoch + Duration::from_millis(self.now_ms)
+    }
+
+    /// Submits payloads of 512 bytes, unless the client's queue is full.
+    fn write(&mut self, client: u8, kind: Kind, count: usize, wait_ms: u64) -> Option<RequestId> {
+        let client = Some([10, 0, 0, client].into());
+        if !self.scheduler.admits(self.now(), client) {
+            return None;
+        }
+        let numbers = self.traces.len()..self.traces.len() + count;
+        self.traces.resize_with(numbers.end, || Trace { client, ..Trace::default() });
+        let payload = |number| Payload {
+            key: [0; 16],
+            valid_until_ms: number as u64,
+            topic: None,
+            data: vec![0; 512],
+        };
+        let (ids, payloads) = numbers.map(|number| (id_of(number), payload(number))).unzip();
+        let write = Write { client, kind, payloads, ids, wait: Duration::from_millis(wait_ms) };
+        let (reply, verdicts) = oneshot::channel();
+        let (id, needs_poll) = self.scheduler.enqueue(self.now(), write, reply);
+        self.requests.insert(id, (self.now_ms, kind, verdicts));
+        if needs_poll {
+            self.poll();
+        }
+        Some(id)
+    }
+
+    /// All nodes have the same rank, as if the faulty ones streamed every record.
+    fn poll(&mut self) {
+        let count = self.nodes.len();
+        let node = |nth| NodeId(((nth + self.now_ms as usize / 50) % count) as u32);
+        let ranking: Vec<_> = (0..count).map(|nth| Ranked { id: node(nth), lags: false }).collect();
+        let (attempts, next_poll) = self.scheduler.poll(self.now(), &ranking, (count - 1) / 3);
+        self.next_poll = next_poll;
+        attempts.into_iter().for_each(|attempt| self.start(attempt));
+    }
+
+    fn start(&mut self, attempt: Attempt) {
+        let numbers = numbers(&attempt);
+        assert!(!numbers.is_empty() && numbers.is_sorted(), "a batch keeps its order");
+        for number in numbers {
+            let trace = &mut self.traces[number];
+            assert_eq!(trace.client, attempt.client, "a batch has one client's payloads");
+            assert!(trace.result.is_none(), "nothing is sent after its verdict");
+            trace.copies += 1;
+            trace.open += 1;
+        }
+        let open = self.open.iter().filter(|(_, other)| other.node == attempt.node);
+        assert!(open.count() < CONNECTIONS);
+        let takes_ms = match self.nodes[attempt.node.0 as usize] {
+            Slow => 1_500,
+            Frozen => 7_000,
+            Random => self.rng.random_range(1..400),
+            _ => self.rng.random_range(1..3),
+        };
+        self.attempts += 1;
+        self.open.push((self.now_ms + takes_ms, attempt));
+    }
+
+    fn reply(&mut self, node: NodeId, number: usize) -> Reply {
+        let behaviour = match self.nodes[node.0 as usize] {
+            _ if self.invalid == Some(number) => Dead,
+            Random => *[Honest, Drops, Full, Dead].choose(&mut self.rng).unwrap(),
+            behaviour => behaviour,
+        };
+        if matches!(behaviour, Honest | Slow | Breaks) {
+            self.unordered.push_back((self.now_ms + self.finality_ms, number));
+        }
+        let trace = &mut self.traces[number];
+        trace.open -= 1;
+        if matches!(behaviour, Full | Dead) {
+            trace.refused_by.insert(node);
+            return refused(behaviour == Full);
+        }
+        trace.may_be_held = true;
+        if matches!(behaviour, Frozen | Breaks) { Reply::Unknown } else { Reply::Accepted }
+    }
+
+    fn decide(&mut self) {
+        let ready = self.unordered.iter().take_while(|(at, _)| *at <= self.now_ms);
+        let count = ready.take(self.capacity).count();
+        let (sequence, chain_hash, outcome) = (Sequence(1), Hash::ZERO, Outcome::Executed);
+        let place = Place { sequence, index: 0, chain_hash, time_ms: 0, outcome };
+        let places: Vec<_> =
+            self.unordered.drain(..count).map(|(_, n)| (id_of(n), place)).collect();
+        if !places.is_empty() {
+            self.scheduler.ordered(self.now(), &places);
+            self.poll();
+        }
+    }
+
+    fn collect(&mut self) {
+        self.requests.retain(|_, (since, kind, verdicts)| {
+            let Ok(verdicts) = verdicts.try_recv() else { return true };
+            for (id, verdict) in verdicts {
+                let number = u64::from_le_bytes(*id.0.first_chunk().unwrap());
+                let trace = &mut self.traces[number as usize];
+                if matches!(verdict, Verdict::Refused(_)) {
+                    assert_eq!((trace.open, trace.refused_by.len()), (0, self.nodes.len()));
+                    assert!(!trace.may_be_held || *kind == Kind::Entries);
+                }
+                assert_eq!(verdict == Verdict::NotSent, trace.copies == 0);
+                trace.result = Some((verdict, self.now_ms - *since));
+            }
+            false
+        });
+    }
+
+    fn pass(&mut self, ms: u64) {
+        for _ in 0..ms {
+            self.now_ms += 1;
+            while let Some(at) = self.open.iter().position(|(end, _)| *end <= self.now_ms) {
+                let (_, attempt) = self.open.remove(at);
+                let replies = numbers(&attempt).into_iter().map(|n| self.reply(attempt.node, n));
+                let replies = replies.collect();
+                self.scheduler.responded(self.now(), &attempt, replies);
+                self.poll();
+            }
+            if self.next_poll.is_some_and(|at| at <= self.now()) {
+                self.poll();
+            }
+            if self.now_ms.is_multiple_of(10) {
+                self.decide();
+                self.collect();
+            }
+        }
+    }
+
+    /// Runs until every request has ended.
+    fn drain(&mut self) {
+        let deadline = self.now_ms + 7_100;
+        while !self.requests.is_empty() {
+            assert!(self.now_ms < deadline, "a request has outlived its deadline");
+            self.pass(10);
+        }
+        assert!(self.scheduler.holds_nothing());
+    }
+
+    fn random_traffic(&mut self, waits_ms: &[u64]) {
+        for _ in 0..60 {
+            let kind = if self.rng.random() { Kind::Payloads } else { Kind::Entries };
+            let (client, pause) = (self.rng.random_range(0..12), self.rng.random_range(0..20));
+            let count = *[1, 1, 1, 5, 100].choose(&mut self.rng).unwrap();
+            let wait_ms = *waits_ms.choose(&mut self.rng).unwrap();
+            self.write(client, kind, count, wait_ms).unwrap();
+            self.pass(pause);
+        }
+    }
+
+    fn copies(&self) -> usize {
+        self.traces.iter().map(|trace| trace.copies).sum()
+    }
+
+    /// One letter for the verdict on each payload.
+    fn verdicts(&self) -> String {
+        let letter = |trace: &Trace| match trace.result {
+            Some((Verdict::Ordered(_), _)) => 'o',
+            Some((Verdict::Pending, _)) => 'p',
+            Some((Verdict::Refused(_), _)) => 'r',
+            Some((Verdict::Unknown, _)) => '?',
+            Some((Verdict::NotSent, _)) | None => '-',
+        };
+        self.traces.iter().map(letter).collect()
+    }
+
+    fn is_all_final(&self) -> bool {
+        self.verdicts().chars().all(|letter| letter == 'o')
+    }
+}
+
+#[test]
+fn idle_relay_sends_at_once_and_a_batch_stays_a_batch() {
+    let mut world = World::new(0, &[Honest; 4]);
+    for (sent, count) in [1, 256, 1_024].into_iter().enumerate() {
+        world.write(0, Kind::Payloads, count, 5_000);
+        assert_eq!((world.attempts, world.copies()), (sent + 1, world.traces.len()));
+        world.drain();
+    }
+    assert!(world.is_all_final() && world.attempts == 3);
+}
+
+#[test]
+fn single_requests_share_batches_and_are_sent_once() {
+    for (clients, most_attempts) in [(1, 260), (100, 2_200)] {
+        let mut world = World::new(0, &[Honest; 4]);
+        world.finality_ms = 100;
+        for number in 0..10_000_u64 {
+            world.write((number % clients) as u8, Kind::Payloads, 1, 5_000).unwrap();
+            world.pass(u64::from(number % 10 == 9));
+        }
+        world.drain();
+        assert!(world.is_all_final() && world.copies() == 10_000);
+        assert!(world.attempts <= most_attempts, "{} requests", world.attempts);
+    }
+}
+
+#[test]
+fn flood_keeps_the_throughput_is_bounded_and_spares_a_light_client() {
+    let mut world = World::new(0, &[Honest; 4]);
+    world.capacity = 120;
+    let (mut light, mut refusals) = (Vec::new(), 0);
+    for step in 0..400 {
+        refusals += usize::from(world.write(0, Kind::Payloads, 256, 5_000).is_none());
+        if step % 10 == 0 {
+            light.push(world.traces.len());
+            world.write(1, Kind::Payloads, 1, 5_000).unwrap();
+        }
+        world.pass(10);
+        assert!(world.requests.len() * 256 * 1_536 <= CAPACITY + WINDOW);
+    }
+    world.drain();
+    assert!(refusals > 0 && world.is_all_final());
+    let could_order = world.now_ms as usize / 10 * world.capacity;
+    assert!(world.traces.len() * 10 >= could_order * 9, "{} of {could_order}", world.traces.len());
+    for number in light {
+        let (_, took_ms) = world.traces[number].result.clone().unwrap();
+        assert!(took_ms < 1_000, "{took_ms} ms");
+    }
+}
+
+#[test]
+fn hedges_keep_to_their_budget_when_every_batch_is_slow() {
+    let mut world = World::new(0, &[Honest; 4]);
+    world.finality_ms = 900;
+    for _ in 0..100 {
+        world.write(0, Kind::Payloads, 80, 5_000).unwrap();
+        world.pass(10);
+    }
+    world.drain();
+    assert!((8_001..9_300).contains(&world.copies()), "{} copies", world.copies());
+}
+
+#[test]
+fn retries_reach_a_correct_node_although_the_budget_is_spent() {
+    let mut world = World::new(0, &[Drops, Drops, Honest, Honest, Honest, Honest, Honest]);
+    for client in 0..6 {
+        world.write(client, Kind::Entries, 1_024, 5_000).unwrap();
+        world.write(client, Kind::Payloads, 256, 5_000).unwrap();
+    }
+    world.drain();
+    assert!(world.is_all_final());
+    assert!(world.traces.iter().all(|trace| trace.copies <= 3));
+}
+
+#[test]
+fn node_that_drops_payloads_is_avoided_after_the_first() {
+    let mut world = World::new(0, &[Drops, Honest, Honest, Honest]);
+    for _ in 0..40 {
+        world.write(0, Kind::Entries, 1, 5_000);
+        world.drain();
+    }
+    assert_eq!(world.copies(), 41);
+}
+
+#[test]
+fn one_refused_payload_fails_no_other_and_is_retried_alone() {
+    let mut world = World::new(0, &[Honest; 4]);
+    world.invalid = Some(1);
+    world.write(0, Kind::Payloads, 3, 5_000);
+    world.drain();
+    assert_eq!((world.verdicts().as_str(), world.copies()), ("oro", 6));
+}
+
+#[test]
+fn verdict_follows_the_evidence() {
+    for (nodes, kind, wait_ms, expected) in [
+        ([Full; 4], Kind::Payloads, 5_000, "r"),
+        ([Dead; 4], Kind::Entries, 5_000, "r"),
+        ([Honest; 4], Kind::Payloads, 0, "p"),
+        ([Slow, Full, Full, Full], Kind::Payloads, 5_000, "o"),
+        ([Slow, Dead, Dead, Dead], Kind::Entries, 5_000, "o"),
+        ([Drops, Full, Full, Full], Kind::Payloads, 5_000, "p"),
+        ([Frozen, Full, Full, Full], Kind::Payloads, 0, "?"),
+        ([Breaks, Full, Full, Full], Kind::Payloads, 5_000, "?"),
+    ] {
+        let mut world = World::new(0, &nodes);
+        world.write(0, kind, 1, wait_ms);
+        world.drain();
+        assert_eq!(world.verdicts(), expected, "{nodes:?} {kind:?}");
+    }
+}
+
+#[test]
+fn entries_wait_for_busy_nodes_with_a_backoff() {
+    let mut world = World::new(0, &[Full; 4]);
+    world.write(0, Kind::Entries, 1, 5_000);
+    world.pass(2_000);
+    world.nodes[2] = Honest;
+    world.drain();
+    assert!(world.is_all_final() && world.attempts <= 44, "{} requests", world.attempts);
+}
+
+#[test]
+fn up_to_f_faulty_nodes_only_delay_payloads_explored() {
+    for seed in seeds(40, 400) {
+        let faults = 1 + seed as usize % 2;
+        let mut world = World::new(seed, &vec![Honest; 3 * faults + 1]);
+        for _ in 0..faults {
+            let node = world.rng.random_range(0..world.nodes.len());
+            world.nodes[node] = *FAULTS.choose(&mut world.rng).unwrap();
+        }
+        world.random_traffic(&[5_000]);
+        world.drain();
+        assert!(world.is_all_final(), "seed {seed}: {:?}", world.nodes);
+    }
+}
+
+#[test]
+fn any_faults_and_cancellations_cause_no_false_refusal_and_no_leak_explored() {
+    for seed in seeds(15, 100) {
+        let mut world = World::new(seed, &[Honest; 4]);
+        for _ in 0..2 {
+            world.nodes.fill_with(|| *FAULTS.choose(&mut world.rng).unwrap());
+            world.random_traffic(&[0, 300, 5_000]);
+            world.requests.keys().step_by(5).for_each(|id| world.scheduler.finish(*id));
+        }
+        world.drain();
+    }
+}
