@@ -372,6 +372,41 @@ groups:
           description: None has been ready for 2 minutes.
           runbook_url: docs/runbooks/GatewayNotReady.md
 
+      # Each gateway counts by itself, so that a healthy one hides no other. Writes have their own
+      # share, because successful reads may far outnumber them. A burst leaves the window
+      # before the alert fires.
+      - alert: GatewayRequestsFail
+        expr: >-
+          sum by (namespace, creto, pod) (rate(cretoai_api_requests_total{status=~"5.."}[2m]))
+            / sum by (namespace, creto, pod) (rate(cretoai_api_requests_total[2m])) > 0.1
+          or
+          sum by (namespace, creto, pod) (rate(cretoai_api_write_requests_total{status=~"5.."}[2m]))
+            / sum by (namespace, creto, pod) (rate(cretoai_api_write_requests_total[2m])) > 0.1
+        for: 3m
+        labels:
+          severity: critical
+        annotations:
+          summary: Requests fail at gateway {{ $labels.namespace }}/{{ $labels.pod }}
+          description: Over 10% of its requests, or of its writes, have failed for 3 minutes.
+          runbook_url: docs/runbooks/GatewayRequestsFail.md
+
+      # The lag is measured in time, because a quiet chain may take hours to decide 64 records.
+      - alert: GatewayNodeLags
+        expr: >-
+          count by (namespace, creto, validator) (
+            max by (namespace, creto, pod, validator) (cretoai_api_node_sequence)
+              < on (namespace, creto, pod) group_left
+            max by (namespace, creto, pod) (cretoai_api_sequence offset 1m)
+          )
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: '{{ $labels.validator }} lags at a gateway of
+            {{ $labels.namespace }}/{{ $labels.creto }}'
+          description: Its stream of records has been over a minute behind for 5 minutes.
+          runbook_url: docs/runbooks/GatewayNodeLags.md
+
       # A client that reloads its Secret stops using the old token within two minutes.
       - alert: RetiringTokenInUse
         expr: max by (namespace, creto, client) (cretoai_api_retiring_token_in_use) == 1

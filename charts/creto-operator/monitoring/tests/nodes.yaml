@@ -1090,6 +1090,61 @@ tests:
               description: 'None has been ready for 2 minutes.'
               runbook_url: 'docs/runbooks/GatewayNotReady.md'
               summary: 'No gateway of n/prod serves clients'
+  - name: after a burst all requests fail at gateway a, only the writes at b, and few at c
+    interval: 30s
+    input_series:
+      - series: 'cretoai_api_requests_total{namespace="n", creto="p", pod="a", status="503"}'
+        values: '0x4 50x15 50+13x20'
+      - series: 'cretoai_api_requests_total{namespace="n", creto="p", pod="b", status="200"}'
+        values: '0+900x40'
+      - series: 'cretoai_api_requests_total{namespace="n", creto="p", pod="b", status="503"}'
+        values: '0x20 0+5x20'
+      - series: 'cretoai_api_write_requests_total{namespace="n", creto="p", pod="b", status="503"}'
+        values: '0x20 0+5x20'
+      - series: 'cretoai_api_requests_total{namespace="n", creto="p", pod="c", status="200"}'
+        values: '0+100x40'
+      - series: 'cretoai_api_requests_total{namespace="n", creto="p", pod="c", status="404"}'
+        values: '0+100x40'
+      - series: 'cretoai_api_requests_total{namespace="n", creto="p", pod="c", status="503"}'
+        values: '0+5x40'
+    alert_rule_test:
+      - eval_time: 6m
+        alertname: GatewayRequestsFail
+        exp_alerts: []
+      - eval_time: 15m
+        alertname: GatewayRequestsFail
+        exp_alerts:
+          - exp_labels: { namespace: 'n', creto: 'p', pod: 'a', severity: 'critical' }
+            exp_annotations:
+              description: 'Over 10% of its requests, or of its writes, have failed for 3 minutes.'
+              runbook_url: 'docs/runbooks/GatewayRequestsFail.md'
+              summary: 'Requests fail at gateway n/a'
+          - exp_labels: { namespace: 'n', creto: 'p', pod: 'b', severity: 'critical' }
+            exp_annotations:
+              description: 'Over 10% of its requests, or of its writes, have failed for 3 minutes.'
+              runbook_url: 'docs/runbooks/GatewayRequestsFail.md'
+              summary: 'Requests fail at gateway n/b'
+  - name: one node is always a record behind, and another stops on a quiet chain
+    interval: 1m
+    input_series:
+      - series: 'cretoai_api_sequence{namespace="n", creto="p", pod="a"}'
+        values: '1+2x30'
+      - series: 'cretoai_api_node_sequence{namespace="n", creto="p", pod="a", validator="p-0"}'
+        values: '0+2x30'
+      - series: 'cretoai_api_node_sequence{namespace="n", creto="p", pod="a", validator="p-1"}'
+        values: '1+2x10 21x20'
+    alert_rule_test:
+      - eval_time: 14m
+        alertname: GatewayNodeLags
+        exp_alerts: []
+      - eval_time: 18m
+        alertname: GatewayNodeLags
+        exp_alerts:
+          - exp_labels: { namespace: 'n', creto: 'p', validator: 'p-1', severity: 'warning' }
+            exp_annotations:
+              description: 'Its stream of records has been over a minute behind for 5 minutes.'
+              runbook_url: 'docs/runbooks/GatewayNodeLags.md'
+              summary: 'p-1 lags at a gateway of n/p'
   - name: a new certificate that does not belong to its key
     interval: 1m
     input_series:
