@@ -75,8 +75,8 @@ class Cluster(ProcessGroup):
         self.paused: set[str] = set()
 
     def initialize(self) -> None:
-        clock = ROOT / "e2e/harness/clock.c"
-        subprocess.run(["cc", "-shared", "-fPIC", clock, "-o", self.clock], check=True)
+        sources = ROOT / "e2e/harness/clock.c", ROOT / "e2e/robustness/grey.c"
+        subprocess.run(["cc", "-shared", "-fPIC", *sources, "-o", self.clock], check=True)
         (self.directory / "history.key").write_bytes(os.urandom(32))
         self.initialize_nodes()
 
@@ -186,7 +186,9 @@ class Cluster(ProcessGroup):
         for name in names:
             program, *arguments = self.command(name)
             path = shutil.which(program) if name == "s3" else BINARIES / program
-            self.launch(name, [str(path), *arguments], self.environment(program) | variables)
+            faults = {"ISOLATED_FILE": f"{name}.isolated", "HUNG_FILE": f"{name}.hung"}
+            env = self.environment(program) | faults | variables
+            self.launch(name, [str(path), *arguments], env)
 
     def restart(self, *names: str, **variables: str) -> None:
         self.kill(*names)
@@ -195,6 +197,16 @@ class Cluster(ProcessGroup):
     def pause(self, name: str, is_paused: bool) -> None:
         self.processes[name].send_signal(signal.SIGSTOP if is_paused else signal.SIGCONT)
         (self.paused.add if is_paused else self.paused.discard)(name)
+
+    @contextmanager
+    def grey_failure(self, node: str, kind: str) -> Iterator[None]:
+        """Cuts a node's links to its peers (`isolated`), or hangs its disk (`hung`)."""
+        switch = self.directory / f"{node}.{kind}"
+        switch.touch()
+        try:
+            yield
+        finally:
+            switch.unlink()
 
     def is_running(self, name: str) -> bool:
         return name in self.processes and name not in self.paused

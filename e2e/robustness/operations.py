@@ -14,7 +14,7 @@ from datetime import UTC, datetime
 from random import Random
 from typing import Any
 
-from cluster import ARCHIVER, NODES, READER, SERVICES, Cluster, status_of
+from cluster import ARCHIVER, GATEWAY, NODES, READER, SERVICES, Cluster, status_of
 from faults import ALL, Faults, Records
 from harness import wait_for
 from model import TOPICS, Event, require
@@ -468,3 +468,31 @@ def accepted_loss(run: Run) -> Iterator[str]:
     cluster.bucket.put(key, content)
     cluster.restart("reader")
     yield f"{key} is back"
+
+
+def require_named_as_lagging(run: Run, node: str) -> None:
+    """Writes must go on, and both the node and the gateway must say that it is behind."""
+    run.traffic.write(4)
+    wait_for("its own warning", lambda: bool(run.cluster.node_status(node).get("catchingUp")))
+    status = status_of(f"{GATEWAY}/v1/status")
+    [shown] = [peer["sequence"] for peer in status["peers"] if peer["name"] == node]
+    require(shown < status["sequence"], f"the gateway shows {node} as current")
+
+
+@operation
+def isolated_node(run: Run) -> Iterator[str]:
+    """The node loses its peers, but the gateway and the archiver still reach it."""
+    with run.cluster.grey_failure(node := run.node(), "isolated"):
+        require_named_as_lagging(run, node)
+        yield node
+    run.cluster.await_nodes("the nodes", lambda status: status.get("ready"))
+
+
+@operation
+def hung_disk(run: Run) -> Iterator[str]:
+    with run.cluster.grey_failure(node := run.node(), "hung"):
+        require_named_as_lagging(run, node)
+        yield node
+    # A node exits once its disk has hung for a minute.
+    run.cluster.restart(node)
+    run.cluster.await_nodes("the nodes", lambda status: status.get("ready"))

@@ -88,7 +88,16 @@ class Reads:
         return self.persist(path, attempt, records)
 
     def get(self, path: str, records: Records = ALL) -> Any:
-        return json.loads(self.download(path, records))
+        def attempt() -> Any:
+            if (response := self.ledger.get(path)).status != 200:
+                raise refusal_of(path, response)
+            page = json.loads(response.body)
+            # On a busy host, the nodes may miss each other's heartbeats for a moment.
+            if "catching_up" in page.get("warningCodes", []):
+                raise Refusal(path, "not_ready", page["warning"])
+            return page
+
+        return self.persist(path, attempt, records)
 
     def start_of(self, path: str, page: Any) -> int:
         require(page["complete"] or self.model.expiry_ms, f"{path} starts at {page['from']}")
