@@ -217,8 +217,8 @@ bench-flood: ## the cost to clients of a member that floods forged votes (2 min)
 compare: ## Creto beside etcd and CometBFT under the same load (3 min)
 	@scripts/bench/run compare
 
-streams: ## 50 stream readers while a node is killed; the latency that a gateway adds (3 min)
-	@scripts/bench/run streams && scripts/bench/run gateway
+streams: ## 50 stream readers while a node is killed (1 min)
+	@scripts/bench/run streams
 
 fleet: ## the operator with 500 idle clusters (6 min)
 	@scripts/long/fleet

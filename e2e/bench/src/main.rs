@@ -12,7 +12,6 @@ mod gateway;
 mod history;
 mod lists;
 mod nodes;
-mod peak;
 mod relay;
 mod report;
 mod restart;
@@ -30,7 +29,7 @@ use cretoai_e2e::{
 };
 use futures::TryFutureExt;
 use nodes::{COUNT, Nodes, Programs};
-use report::{Line, Run, line};
+use report::{Run, line};
 use std::{
     net::SocketAddr,
     path::{Path, PathBuf},
@@ -107,7 +106,7 @@ pub struct Arguments {
     /// The records that the chain has before they begin. Each takes 2 KB on the disk.
     #[arg(long, default_value_t = 0)]
     records: u64,
-    /// Mebibytes in the store of `scripts/bench/run restart`.
+    /// Mebibytes in the store of `scripts/bench/run restart` and `backfill`.
     #[arg(
         long,
         default_value_t = 1_024,
@@ -184,12 +183,8 @@ pub async fn run(arguments: &Arguments) -> Result<()> {
     }
 }
 
-/// Measures the rates in turn, up to the first one for which `ends` holds, and reports them.
-async fn run_rates(
-    arguments: &Arguments,
-    folder: &Path,
-    ends: fn(&Line) -> bool,
-) -> Result<Vec<Line>> {
+/// Measures the rates in turn, and reports them.
+async fn run_rates(arguments: &Arguments, folder: &Path) -> Result<()> {
     let estimate =
         arguments.rates.len() as u32 * arguments.runs * (arguments.seconds + arguments.warmup + 6);
     println!(
@@ -215,13 +210,9 @@ async fn run_rates(
             runs.push(run);
         }
         lines.push(line(rate, &runs));
-        if lines.last().is_some_and(ends) {
-            break;
-        }
     }
     std::fs::remove_dir_all(folder).unwrap_or_default();
-    report::write(arguments, &lines, &runs)?;
-    Ok(lines)
+    report::write(arguments, &lines, &runs)
 }
 
 fn describe(run: &Run) -> String {

@@ -278,7 +278,7 @@ impl<'a> Nodes<'a> {
 
     /// Their names as validators.
     pub fn names(&self) -> impl Iterator<Item = String> {
-        (0..COUNT).map(name)
+        (0..self.children.len()).map(name)
     }
 
     /// The folder with all of their data.

@@ -5,6 +5,7 @@
 //! an error, and a part that fails does not stop the others.
 
 mod age;
+mod backfill;
 mod backups;
 mod before;
 mod entries;
@@ -16,6 +17,7 @@ mod scale;
 mod search;
 pub(super) mod table;
 mod trail;
+mod writes;
 
 use super::{
     Arguments, describe, measure,
@@ -46,8 +48,14 @@ pub enum Part {
     Rates,
     /// The specification's figures, with three nodes and with four.
     Specification,
-    /// The highest of --rates that the nodes carry.
-    HighestRate,
+    /// Throughput and p99 at each of --rates, at the nodes and through a gateway, and overload.
+    WriteCurve,
+    /// Single requests at --high-rate through a gateway, for four times --seconds.
+    WriteSustained,
+    /// CPU per write through a gateway, against the nodes' own and the old binaries.
+    WriteCost,
+    /// The backfill of --store-mb against its replay, under --low-rate.
+    Backfill,
     /// Creto, etcd and CometBFT in turn, from --others.
     Compare,
     /// The cost to clients of a member that floods forged votes.
@@ -56,8 +64,6 @@ pub enum Part {
     Strangers,
     /// Many readers, half of them slow, while a node is killed.
     Streams,
-    /// The latency that a gateway adds.
-    Gateway,
     /// The time until a killed node has caught up.
     Restart,
     /// Lists and lookups in a large store, and the time to open it.
@@ -173,18 +179,18 @@ pub async fn run(arguments: &Arguments, directory: &Path) -> Result<()> {
         let result = match part {
             Part::Trail => trail::run(&bench).await,
             Part::Search => search::run(&bench).await,
-            Part::Rates => crate::run_rates(arguments, scratch, |_| false).await.map(drop),
+            Part::Rates => crate::run_rates(arguments, scratch).await,
             Part::Specification => crate::specification::run(arguments, scratch).await,
-            Part::HighestRate => crate::peak::run(arguments, scratch).await,
+            Part::WriteCurve => writes::curve(&bench).await,
+            Part::WriteSustained => writes::sustained(&bench).await,
+            Part::WriteCost => writes::cost(&bench).await,
+            Part::Backfill => backfill::run(&bench).await,
             Part::Compare => crate::compare::run(arguments, &options.others, scratch).await,
             Part::Flood => {
                 crate::flood::run(arguments, &bench.binary("cretoai-byzantine"), scratch).await
             }
             Part::Strangers => crate::strangers::run(arguments, scratch).await,
             Part::Streams => crate::streams::run(arguments, scratch).await,
-            Part::Gateway => {
-                crate::gateway::run(arguments, &bench.binary("cretoai-api"), scratch).await
-            }
             Part::Restart => crate::restart::run(arguments, scratch).await,
             Part::Lists => crate::lists::run(arguments, scratch).await,
             Part::Backup => crate::backup::run(arguments, &options.s3_server, scratch).await,

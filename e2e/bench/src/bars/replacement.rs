@@ -17,7 +17,7 @@ use cretoai_e2e::load;
 use std::time::{Duration, Instant};
 
 /// A snapshot is taken every 30 s, and served 61 s later.
-const SNAPSHOT_AGE: Duration = Duration::from_secs(100);
+pub(super) const SNAPSHOT_AGE: Duration = Duration::from_secs(100);
 const REPLACEMENT_TIMEOUT_SECONDS: u32 = 600;
 /// The measurement of a backfill ends after this time, or after so many records.
 const BACKFILL_TIME: Duration = Duration::from_secs(45);

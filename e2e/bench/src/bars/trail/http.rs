@@ -41,7 +41,7 @@ pub(super) async fn creto(bench: &Bench<'_>, release: Release) -> Result<Figures
     let measured = async {
         let token = Some(format!("bench-{:032x}", rand::random::<u128>()));
         let binary = node.with_file_name("cretoai-api");
-        let mut gateway = gateway::start(&binary, &nodes, token.as_deref()).await?;
+        let mut gateway = gateway::start(&binary, &nodes, token.as_slice(), None).await?;
         let url = format!("http://{}:{API_PORT}", gateway::ADDRESS);
         let server = Server::new(&url, &Credentials { token, authorities: None })?;
         let insert = format!("/v1/intake/{TOPIC}");
