@@ -1,5 +1,5 @@
 // Preloaded into a node for the faults that leave its TCP ports alive. While the file that
-// ISOLATED_FILE names exists, it loses all datagrams. While that of HUNG_FILE does, no sync returns.
+// ISOLATED_FILE names exists, it loses all datagrams. While that of HUNG_FILE does, syncs hang.
 #define _GNU_SOURCE
 #include <stdlib.h>
 #include <sys/socket.h>
@@ -17,7 +17,8 @@ ssize_t sendmsg(int socket, const struct msghdr *message, int flags) {
     return syscall(SYS_sendmsg, socket, message, flags);
 }
 
-int recvmmsg(int socket, struct mmsghdr *messages, unsigned count, int flags, struct timespec *wait) {
+int recvmmsg(int socket, struct mmsghdr *messages, unsigned count, int flags,
+             struct timespec *wait) {
     for (;;) {
         int received = syscall(SYS_recvmmsg, socket, messages, count, flags, wait);
         if (received <= 0 || !is_on("ISOLATED_FILE")) return received;

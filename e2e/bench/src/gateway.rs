@@ -18,8 +18,8 @@ use tokio::process::{Child, Command};
 pub const ADDRESS: Ipv4Addr = Ipv4Addr::new(127, 0, 9, 9);
 const PATIENCE: Duration = Duration::from_secs(20);
 
-/// Starts a gateway that requires one of the tokens, and waits until it serves. The nodes then serve
-/// nobody else. `tls` has the gateway's certificate and its key, as PEM.
+/// Starts a gateway that requires one of the tokens, and waits until it serves. The nodes then
+/// serve nobody else. `tls` has the gateway's certificate and its key, as PEM.
 pub async fn start(
     program: &Path,
     nodes: &Nodes<'_>,

@@ -8,15 +8,10 @@ use anyhow::{Context, Result, ensure};
 use cretoai_control::api::encode_base64;
 use futures::{StreamExt, TryStreamExt, stream, stream::FuturesUnordered};
 use rand::RngCore;
-use std::{
-    collections::VecDeque,
-    net::{IpAddr, SocketAddr},
-    ops::Range,
-    time::Duration,
-};
+use std::{collections::VecDeque, net::SocketAddr, ops::Range, time::Duration};
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt},
-    net::TcpSocket,
+    net::TcpStream,
     time::{Instant, MissedTickBehavior, interval},
 };
 use tokio_rustls::TlsConnector;
@@ -119,7 +114,6 @@ pub(super) struct Load {
     pub(super) form: Form,
     /// Payloads per second.
     pub(super) rate: u32,
-    pub(super) source: IpAddr,
     pub(super) targets: Vec<SocketAddr>,
     pub(super) tls: Option<TlsConnector>,
     /// The requests use these in turn.
@@ -149,9 +143,7 @@ pub(super) struct Client {
 
 impl Load {
     async fn connect(&self, nth: usize) -> Result<Connection> {
-        let socket = TcpSocket::new_v4()?;
-        socket.bind(SocketAddr::new(self.source, 0))?;
-        let tcp = socket.connect(self.targets[nth % self.targets.len()]).await?;
+        let tcp = TcpStream::connect(self.targets[nth % self.targets.len()]).await?;
         tcp.set_nodelay(true)?;
         let socket: Box<dyn Socket> = match &self.tls {
             Some(tls) => Box::new(tls.connect(HOST.try_into()?, tcp).await?),

@@ -24,7 +24,8 @@ pub(super) async fn curve(bench: &Bench<'_>) -> Result<()> {
             *peak = peak.max(load.throughput);
             points.push(json!({
                 "system": trial.path(), "rate": rate, "throughput": load.throughput,
-                "p50Ms": load.p50_ms, "p99Ms": load.p99_ms, "nodesCpu": cpu_us * load.throughput / 1e6,
+                "p50Ms": load.p50_ms, "p99Ms": load.p99_ms,
+                "nodesCpu": cpu_us * load.throughput / 1e6,
             }));
         }
     }

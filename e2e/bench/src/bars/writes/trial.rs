@@ -41,7 +41,7 @@ pub(super) struct Trial {
     /// Payloads per second.
     pub(super) rate: u32,
     pub(super) seconds: u32,
-    /// Whether another client, with its own address and token, writes beside the load.
+    /// Whether another client, at the same address with its own token, writes beside the load.
     pub(super) has_bystander: bool,
 }
 
@@ -165,7 +165,6 @@ impl Trial {
         let mut load = Load {
             form,
             rate,
-            source: [127, 0, 9, 200].into(),
             targets: nodes.api_addresses(),
             tls: None,
             tokens: (0..=self.tokens).map(token).collect(),
@@ -177,10 +176,9 @@ impl Trial {
             (gateway, load.tls, load.max_connections) =
                 (Some(child), Some(tls), GATEWAY_CONNECTIONS);
             load.targets = vec![SocketAddr::new(gateway::ADDRESS.into(), API_PORT)];
-            let (source, tokens) = ([127, 0, 9, 201].into(), load.tokens.split_off(self.tokens));
+            let tokens = load.tokens.split_off(self.tokens);
             let (form, rate) = (Form::Payload, BYSTANDER_RATE);
-            bystander =
-                self.has_bystander.then(|| Load { form, rate, source, tokens, ..load.clone() });
+            bystander = self.has_bystander.then(|| Load { form, rate, tokens, ..load.clone() });
         }
         let gateway_pid = gateway.as_ref().and_then(Child::id);
         let times = [bench.arguments.warmup, self.seconds].map(|s| Duration::from_secs(s.into()));
