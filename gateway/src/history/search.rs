@@ -119,8 +119,16 @@ impl TieredBackend {
             if last + 1 == cursors.len() {
                 found.next = None;
             } else {
-                let shorter = Search { limit: last + 1, ..unchecked };
-                unevaluated = self.live.search(shorter).await?.unevaluated;
+                let mut rest = Search { limit: last + 1, ..unchecked };
+                unevaluated = 0;
+                // A page may end by time before its limit.
+                while rest.limit > 0 {
+                    let page = self.live.search(rest.clone()).await?;
+                    unevaluated += page.unevaluated;
+                    rest.limit =
+                        page.next.map_or(0, |_| rest.limit.saturating_sub(page.entries.len()));
+                    rest.cursor = page.next;
+                }
             }
         }
         let unevaluated = unevaluated + found.unevaluated;

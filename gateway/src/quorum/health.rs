@@ -29,6 +29,8 @@ pub(crate) struct Ranked {
     pub(crate) id: NodeId,
     /// Whether other nodes have a better rank.
     pub(crate) lags: bool,
+    /// Whether it is down or follows no quorum. A healthy node also lags, for a moment.
+    pub(crate) is_sick: bool,
 }
 
 #[derive(Default)]
@@ -127,7 +129,10 @@ impl Health {
         for equals in nodes.chunk_by_mut(|one, next| one.0 == next.0) {
             equals.rotate_left(turn % equals.len());
         }
-        nodes.iter().map(|&(rank, id)| Ranked { id, lags: rank != nodes[0].0 }).collect()
+        nodes
+            .iter()
+            .map(|&(rank, id)| Ranked { id, lags: rank != nodes[0].0, is_sick: rank.0 || rank.2 })
+            .collect()
     }
 }
 

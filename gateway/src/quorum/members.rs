@@ -7,8 +7,8 @@ use hyper::Uri;
 use std::{
     collections::BTreeMap,
     str::FromStr,
-    sync::{Arc, atomic::AtomicBool},
-    time::Duration,
+    sync::{Arc, Mutex},
+    time::{Duration, Instant},
 };
 use tokio::{net::lookup_host, time::timeout};
 
@@ -79,7 +79,7 @@ impl Addresses {
     pub(crate) fn node(&self, member: &Member) -> Result<Node, MembersError> {
         let Member { id, name, key, .. } = member.clone();
         let server = self.server(&name, Expect::Key(key.clone()))?;
-        Ok(Node { id, name, key, server, accepts_binary: Arc::default() })
+        Ok(Node { id, name, key, server, binary_from: Arc::default() })
     }
 }
 
@@ -121,8 +121,8 @@ pub(crate) struct Node {
     pub(crate) name: String,
     pub(crate) key: PublicKey,
     pub(crate) server: Server,
-    /// Whether it has offered to take binary batches.
-    pub(crate) accepts_binary: Arc<AtomicBool>,
+    /// The time from which it gets binary batches, if it has offered to take them.
+    pub(crate) binary_from: Arc<Mutex<Option<Instant>>>,
 }
 
 /// The reason why the validators cannot be reached.

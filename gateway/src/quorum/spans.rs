@@ -12,10 +12,10 @@ use tokio::time::{Instant, timeout};
 
 /// The records of the first span, and the fewest of a later one.
 const MIN_SPAN: u64 = 4_096;
-const MAX_GROWTH: f64 = 8.0;
-/// The time that a span should take. After 250 ms the gateway would also ask another node.
-const SPAN_TIME: Duration = Duration::from_millis(150);
-/// A grown span is abandoned after this time. It may have run from quiet years into a busy one.
+const MAX_GROWTH: f64 = 4.0;
+/// The time that a span should take beyond the fastest one.
+const SPAN_TIME: Duration = Duration::from_millis(200);
+/// A grown span is abandoned if it takes this much longer. It may have reached a busy period.
 const SPAN_TIMEOUT: Duration = Duration::from_secs(1);
 /// A page starts no further span after this time, or with this many bytes of events.
 const PAGE_TIME: Duration = Duration::from_secs(1);
@@ -25,11 +25,13 @@ const PAGE_BYTES: usize = 2 << 20;
 struct Spans {
     left: RangeInclusive<u64>,
     size: u64,
+    /// The time of the fastest span. Distance or load cost that much whatever the size.
+    overhead: Duration,
 }
 
 impl Spans {
     fn of(search: &Search) -> Self {
-        Self { left: Pager::new(search).records(), size: MIN_SPAN }
+        Self { left: Pager::new(search).records(), size: MIN_SPAN, overhead: Duration::MAX }
     }
 
     fn is_single(&self) -> bool {
@@ -50,16 +52,17 @@ impl Spans {
                 (first, last.min(first.saturating_add(self.size - 1)))
             };
             let started = Instant::now();
-            let limit = if self.size > MIN_SPAN { SPAN_TIMEOUT } else { Duration::MAX };
+            let limit =
+                if self.size > MIN_SPAN { SPAN_TIMEOUT + self.overhead } else { Duration::MAX };
             let Ok(result) = timeout(limit, read(Search { from, to, ..search.clone() })).await
             else {
                 self.size = MIN_SPAN;
                 continue;
             };
-            let factor = SPAN_TIME.div_duration_f64(started.elapsed());
-            // Over a long distance no span is that fast, so only one near the timeout shrinks.
-            let least = if started.elapsed() < SPAN_TIMEOUT / 3 { 2.0 } else { 0.0 };
-            self.size = MIN_SPAN.max((self.size as f64 * factor.clamp(least, MAX_GROWTH)) as u64);
+            let elapsed = started.elapsed();
+            self.overhead = self.overhead.min(elapsed);
+            let factor = SPAN_TIME.div_duration_f64(elapsed - self.overhead).min(MAX_GROWTH);
+            self.size = MIN_SPAN.max((self.size as f64 * factor) as u64);
             // Sequences start at 1.
             self.left = if search.descending {
                 first.max(1)..=from.saturating_sub(1)
@@ -164,6 +167,16 @@ mod tests {
             }
             assert_eq!(found, MATCHES);
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn spans_grow_although_every_request_is_slow() {
+        let count = |span: Search| async move {
+            tokio::time::sleep(Duration::from_millis(400)).await;
+            Ok(Census::new(&span, None).finish())
+        };
+        let all = Search { from: 1, to: 10_000_000, ..Search::default() };
+        timeout(READ, sources(all, None, count)).await.unwrap().unwrap();
     }
 
     #[tokio::test(start_paused = true)]

@@ -37,14 +37,9 @@ async fn partly_refused_batch_has_exact_results_in_json_and_in_binary() {
     let world = World::new([Manner::RefusesOdd; 4]).await;
     let (_, gateway) = gateway(&world, &[]).await;
     follows(&gateway, 4).await;
-    for _ in 0..200 {
-        world.posts();
+    // The refused payloads go to every node, and each offers the binary form in its response.
+    for form in ["application/json", PAYLOAD_LIST] {
         assert_eq!(submit_batch(&gateway, 4).await, [200, 429, 200, 429]);
-        if world.posts()[0] == PAYLOAD_LIST {
-            return;
-        }
-        // A node that accepts a whole batch gets the next one in the binary form.
-        assert_eq!(submit_batch(&gateway, 1).await, [200]);
+        assert_eq!(world.posts()[0], form);
     }
-    panic!("the relay never used the binary form");
 }

@@ -115,8 +115,8 @@ impl Delivery {
     }
 
     /// Returns the verdict for a request that ends now.
-    pub(super) fn into_verdict(self) -> Verdict {
-        match self.verdict {
+    pub(super) fn verdict_now(&self) -> Verdict {
+        match self.verdict.clone() {
             Some(verdict) => verdict,
             None if self.tried == 0 => Verdict::NotSent,
             None if self.accepted != 0 || self.failed == 0 => Verdict::Pending,

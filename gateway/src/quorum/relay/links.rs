@@ -66,7 +66,8 @@ impl Links {
             link.avoided_until.is_some_and(|until| now < until)
                 || link.open.first().is_some_and(|(_, at)| now - *at >= MIN_HEDGE_DELAY)
         };
-        let class = |node: &Ranked| (node.lags, self.0.get(&node.id).is_some_and(is_slow));
+        let class =
+            |node: &Ranked| (node.is_sick, self.0.get(&node.id).is_some_and(is_slow), node.lags);
         let mut nodes = ranking.to_vec();
         nodes.sort_by_key(class);
         let best =

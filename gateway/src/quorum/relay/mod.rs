@@ -127,7 +127,9 @@ impl Relay {
                     }
                 }
                 Some(()) = attempts.next() => {}
-                () = &mut stopped => self.scheduler().end_waits_at(Instant::now() + SHUTDOWN_TIMEOUT),
+                () = &mut stopped => {
+                    self.scheduler().end_waits_at(Instant::now() + SHUTDOWN_TIMEOUT);
+                }
                 () = self.wake.notified() => {}
                 () = &mut timer, if next_poll.is_some() => {}
             }

@@ -21,7 +21,7 @@ use tokio::{sync::oneshot, time::Instant};
 
 /// The interval at which deadlines and slow batches are checked, so that no request needs a timer.
 const TICK: Duration = Duration::from_millis(20);
-/// The time beyond its wait that a submission has to find a node that accepts it.
+/// The time that a submission has to find a node, both after its wait and after its first attempt.
 const ACCEPT_TIMEOUT: Duration = Duration::from_secs(2);
 /// The least time between two attempts of a batch at one node.
 const BACKOFF: Duration = Duration::from_millis(200);
@@ -52,7 +52,8 @@ struct Request {
     wait_until: Instant,
     deadline: Instant,
     batch: Option<BatchId>,
-    reply: oneshot::Sender<Verdicts>,
+    /// `None` once the client has its result.
+    reply: Option<oneshot::Sender<Verdicts>>,
 }
 
 struct Batch {
@@ -112,6 +113,7 @@ pub(super) struct Scheduler {
     blocked: BTreeMap<BatchId, (Client, Vec<NodeId>)>,
     last_id: u64,
     next_tick: Instant,
+    is_stopping: bool,
 }
 
 impl Scheduler {
@@ -127,6 +129,7 @@ impl Scheduler {
             blocked: BTreeMap::new(),
             last_id: 0,
             next_tick: now,
+            is_stopping: false,
         }
     }
 
@@ -159,21 +162,42 @@ impl Scheduler {
             wait_until: now + write.wait,
             deadline: now + write.wait + grace,
             batch: None,
-            reply,
+            reply: Some(reply),
             write: Arc::new(write),
         };
         self.requests.insert(id, request);
         (id, needs_poll)
     }
 
-    /// Ends a request with what is known of its payloads. Returns its batch if that ends too.
+    /// Whether a node may hold a payload through any request, such as an earlier try of its client.
+    fn may_be_held(&self, payload: &Hash) -> bool {
+        self.waiting.get(payload).into_iter().flatten().any(|(id, index)| {
+            let delivery = self.requests.get(id).map(|request| &request.deliveries[*index]);
+            delivery.is_some_and(|delivery| (delivery.accepted | delivery.open) != 0)
+        })
+    }
+
+    /// Tells a client what is known of its payloads, unless it has been told.
+    fn respond(&mut self, id: RequestId) {
+        let reply = self.requests.get_mut(&id).and_then(|request| request.reply.take());
+        let Some((reply, request)) = reply.zip(self.requests.get(&id)) else { return };
+        let verdict = |(payload, delivery): (&Hash, &Delivery)| match delivery.verdict_now() {
+            Verdict::Refused(_) | Verdict::NotSent if self.may_be_held(payload) => {
+                (*payload, Verdict::Unknown)
+            }
+            verdict => (*payload, verdict),
+        };
+        // The client may have left.
+        drop(reply.send(request.write.ids.iter().zip(&request.deliveries).map(verdict).collect()));
+    }
+
+    /// Ends a request. Returns its batch if that ends too.
     fn remove(&mut self, id: RequestId) -> Option<Batch> {
-        let Request { write, weight, deliveries, batch, reply, .. } = self.requests.remove(&id)?;
+        self.respond(id);
+        let Request { write, weight, deliveries, batch, .. } = self.requests.remove(&id)?;
         self.queue.remove(write.client, id, weight);
-        let verdicts = deliveries.into_iter().map(Delivery::into_verdict);
-        let verdicts: Verdicts = write.ids.iter().copied().zip(verdicts).collect();
-        for (payload, verdict) in &verdicts {
-            if !matches!(verdict, Verdict::Ordered(_))
+        for (payload, delivery) in write.ids.iter().zip(deliveries) {
+            if !matches!(delivery.verdict, Some(Verdict::Ordered(_)))
                 && let Entry::Occupied(mut slots) = self.waiting.entry(*payload)
             {
                 slots.get_mut().retain(|(request, _)| *request != id);
@@ -182,8 +206,6 @@ impl Scheduler {
                 }
             }
         }
-        // The client may have left.
-        drop(reply.send(verdicts));
         let unfinished = &mut self.batches.get_mut(&batch?)?.unfinished;
         *unfinished -= 1;
         if *unfinished > 0 {
@@ -200,6 +222,7 @@ impl Scheduler {
 
     /// Shortens the waits of all submissions. Those of entries are short anyway.
     pub(super) fn end_waits_at(&mut self, end: Instant) {
+        self.is_stopping = true;
         for request in self.requests.values_mut().filter(|one| one.write.kind == Kind::Payloads) {
             request.deadline = request.deadline.min(end);
         }
@@ -246,7 +269,22 @@ impl Scheduler {
                 request.undecided -= usize::from(delivery.verdict.is_some());
             }
         }
-        if request.undecided == 0 || now >= request.deadline {
+        if now >= request.deadline {
+            return self.finish(id);
+        }
+        if request.undecided > 0 {
+            return;
+        }
+        self.respond(id);
+        // Pending payloads stay until they are final or their deadline passes. Otherwise a client
+        // that does not wait would bypass the window, and one lying node could drop its payloads.
+        let Some(request) = self.requests.get_mut(&id) else { return };
+        request.wait_until = request.deadline;
+        for delivery in &mut request.deliveries {
+            let pending = delivery.verdict.take_if(|verdict| *verdict == Verdict::Pending);
+            request.undecided += usize::from(pending.is_some());
+        }
+        if request.undecided == 0 {
             self.finish(id);
         }
     }
@@ -303,6 +341,10 @@ impl Scheduler {
         for id in &requests {
             let Some(request) = self.requests.get_mut(id) else { continue };
             request.batch = Some(self.last_id);
+            // After a long time in the queue, it would be called pending before a node has replied.
+            if request.write.kind == Kind::Payloads && !self.is_stopping {
+                request.deadline = request.deadline.max(now + ACCEPT_TIMEOUT);
+            }
             self.hedging.earn(now, request.weight);
             let all = request.deliveries.iter().enumerate();
             slots.extend(all.filter(|(_, one)| one.verdict.is_none()).map(|(at, _)| (*id, at)));
@@ -314,7 +356,7 @@ impl Scheduler {
         self.start_attempt(now, self.last_id, position, slots)
     }
 
-    /// Lists the payloads of a batch that need another attempt, each with the nodes that may get it.
+    /// Lists the payloads of a batch that need another attempt, each with its possible nodes.
     fn due(&self, now: Instant, batch: &Batch, faults: u32) -> Vec<(Slot, Cause, NodeSet)> {
         let (all, timeout) = (batch.all_nodes(), self.hedging.timeout(faults));
         // Without a quorum nothing becomes final, so each round of hedges waits longer.

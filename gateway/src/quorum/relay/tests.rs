@@ -8,7 +8,7 @@
 use super::{
     delivery::{Kind, Refusal, Reply, Verdict},
     links::CONNECTIONS,
-    queue::{CAPACITY, Client, RequestId, WINDOW},
+    queue::{CAPACITY, Client, MAX_REQUESTS, RequestId, WINDOW},
     scheduler::{Attempt, Scheduler, Verdicts, Write},
 };
 use crate::quorum::health::Ranked;
@@ -143,7 +143,8 @@ impl World {
     fn poll(&mut self) {
         let count = self.nodes.len();
         let node = |nth| NodeId(((nth + self.now_ms as usize / 50) % count) as u32);
-        let ranking: Vec<_> = (0..count).map(|nth| Ranked { id: node(nth), lags: false }).collect();
+        let ranking: Vec<_> =
+            (0..count).map(|nth| Ranked { id: node(nth), lags: false, is_sick: false }).collect();
         let (attempts, next_poll) = self.scheduler.poll(self.now(), &ranking, (count - 1) / 3);
         self.next_poll = next_poll;
         attempts.into_iter().for_each(|attempt| self.start(attempt));
@@ -155,7 +156,8 @@ impl World {
         for number in numbers {
             let trace = &mut self.traces[number];
             assert_eq!(trace.client, attempt.client, "a batch has one client's payloads");
-            assert!(trace.result.is_none(), "nothing is sent after its verdict");
+            let is_open = matches!(trace.result, None | Some((Verdict::Pending, _)));
+            assert!(is_open, "only a pending payload is sent after its verdict");
             trace.copies += 1;
             trace.open += 1;
         }
@@ -242,8 +244,8 @@ impl World {
 
     /// Runs until every request has ended.
     fn drain(&mut self) {
-        let deadline = self.now_ms + 7_100;
-        while !self.requests.is_empty() {
+        let deadline = self.now_ms + 9_100;
+        while !self.requests.is_empty() || !self.scheduler.is_idle() {
             assert!(self.now_ms < deadline, "a request has outlived its deadline");
             self.pass(10);
         }
@@ -330,6 +332,51 @@ fn flood_keeps_the_throughput_is_bounded_and_spares_a_light_client() {
         let (_, took_ms) = world.traces[number].result.clone().unwrap();
         assert!(took_ms < 1_000, "{took_ms} ms");
     }
+}
+
+#[test]
+fn flood_that_does_not_wait_keeps_to_the_window() {
+    let mut world = World::new(0, &[Honest; 4]);
+    world.capacity = 120;
+    for _ in 0..150 {
+        world.write(0, Kind::Payloads, 256, 0);
+        world.pass(10);
+        assert!(world.unordered.len() * 1_536 <= WINDOW * 3 / 2);
+    }
+}
+
+#[test]
+fn flood_of_single_requests_leaves_room_for_another_client() {
+    let mut world = World::new(0, &[Honest; 4]);
+    while world.write(0, Kind::Payloads, 1, 5_000).is_some() {}
+    assert_eq!(world.requests.len(), MAX_REQUESTS);
+    assert!((0..10).all(|_| world.write(1, Kind::Payloads, 1, 5_000).is_some()));
+}
+
+#[test]
+fn request_that_was_queued_for_long_still_waits_for_a_reply() {
+    let mut world = World::new(0, &[Slow]);
+    // The first two take the client's connections.
+    for _ in 0..3 {
+        world.write(0, Kind::Payloads, 1, 0);
+        world.pass(10);
+    }
+    world.invalid = Some(2);
+    world.drain();
+    assert_eq!(world.verdicts(), "ppr");
+}
+
+#[test]
+fn retry_is_not_refused_while_a_node_holds_the_first_try() {
+    let mut world = World::new(0, &[Drops; 4]);
+    world.write(0, Kind::Payloads, 1, 5_000);
+    world.pass(10);
+    world.nodes.fill(Full);
+    // The next payload gets the same number, and so the same id.
+    world.traces.clear();
+    world.write(0, Kind::Payloads, 1, 5_000);
+    world.pass(50);
+    assert_eq!(world.verdicts(), "?");
 }
 
 #[test]

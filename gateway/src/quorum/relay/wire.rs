@@ -16,8 +16,8 @@ use cretoai_control::api::encode_base64;
 use cretoai_http_api::{ACCEPT_POST, ACCEPTED, PAYLOAD_LIST, RELAYED};
 use cretoai_types::{NodeId, Payload, encode};
 use std::{
-    sync::{Arc, atomic::Ordering::Relaxed},
-    time::Duration,
+    sync::{Arc, PoisonError},
+    time::{Duration, Instant},
 };
 
 /// The most payloads in a request of each form, and their most bytes. A node reads 4 MiB.
@@ -28,6 +28,9 @@ const RESPONSE_BYTES: usize = 1 << 20;
 /// The most characters of a node's message that each refused payload repeats.
 const DETAIL_CHARS: usize = 600;
 const TIMEOUT: Duration = Duration::from_secs(7);
+/// How long a node gets JSON after it has left open which part of a binary batch it accepted. Each
+/// payload with an unknown outcome costs a lookup at nodes that are overloaded already.
+const JSON_PERIOD: Duration = Duration::from_secs(60);
 
 fn refused(status: u16, detail: &str, is_transient: bool) -> Reply {
     let detail = detail.chars().take(DETAIL_CHARS).collect();
@@ -123,21 +126,27 @@ async fn post(node: &Node, client: Client, form: &str, body: Vec<u8>) -> Result<
 
 /// Sends as many of the payloads as fit into one request, and returns their replies.
 async fn send_some(node: &Node, client: Client, all: &[&Payload]) -> Result<Vec<Reply>, Error> {
-    if node.accepts_binary.load(Relaxed) {
+    let binary_from = || node.binary_from.lock().unwrap_or_else(PoisonError::into_inner);
+    let is_binary = binary_from().is_some_and(|from| from <= Instant::now());
+    if is_binary {
         let payloads = prefix(all, BINARY_LIMITS);
         let response = post(node, client, PAYLOAD_LIST, encode(&payloads)).await?;
         if let Some(replies) = binary_replies(&response, payloads.len()) {
-            node.accepts_binary.fetch_and(!replies.contains(&Reply::Unknown), Relaxed);
+            if replies.contains(&Reply::Unknown) {
+                *binary_from() = Some(Instant::now() + JSON_PERIOD);
+            }
             return Ok(replies);
         }
     }
-    // Every release takes JSON, and gives a result for each payload. So the relay keeps to JSON
-    // while a node is busy that does not say which part of a binary batch it accepts.
+    // Every release takes JSON, and gives a result for each payload.
     let payloads = prefix(all, JSON_LIMITS);
     let response = post(node, client, "application/json", json_batch(payloads)?).await?;
     let replies = json_replies(&response, payloads.len());
-    let is_offered = response.header(ACCEPT_POST.as_str()) == Some(PAYLOAD_LIST);
-    node.accepts_binary.store(is_offered && !replies.iter().any(is_busy), Relaxed);
+    if response.header(ACCEPT_POST.as_str()) == Some(PAYLOAD_LIST) {
+        binary_from().get_or_insert_with(Instant::now);
+    } else if response.status.is_success() {
+        *binary_from() = None;
+    }
     Ok(replies)
 }
 
