@@ -17,6 +17,7 @@ mod run;
 mod senders;
 mod text;
 mod tls;
+mod upstream_runtime;
 
 pub use auth::access_record::AccessRecordMode;
 pub use metrics::Metrics;

@@ -29,6 +29,7 @@ use crate::{
         members::{Addresses, NamedAddress},
     },
     senders, tls,
+    upstream_runtime::UpstreamRuntime,
 };
 use anyhow::{Context, Result, bail};
 use axum::{body::Body, http::Extensions};
@@ -332,6 +333,7 @@ pub async fn run_until(
     let (agreed, records) = mpsc::unbounded_channel();
     let chain = Chain::new(signed.genesis, addresses.clone(), Arc::clone(&metrics), agreed)?;
 
+    let upstream = UpstreamRuntime::start().context("starting the thread of the relay")?;
     let mut tasks = JoinSet::new();
     let is_unpinned = arguments.pin.is_none() && arguments.pin_file.is_none();
     if is_unpinned && chain.genesis.validators().quorum().q == 1 {
@@ -390,7 +392,8 @@ pub async fn run_until(
     let redaction = Redaction { hides_names: rules.digest_topics().next().is_some() };
     let settings = Settings { name: arguments.name.clone(), genesis: bytes, rules, anchor_log };
     let backend = Arc::new(QuorumBackend::new(Arc::clone(&chain), Arc::clone(&metrics), settings));
-    tasks.spawn(Arc::clone(&backend.relay).run(Arc::clone(&chain), records, Arc::clone(&metrics)));
+    let relay = Arc::clone(&backend.relay).run(Arc::clone(&chain), records, Arc::clone(&metrics));
+    tasks.spawn_on(relay, &upstream.handle);
     let access_record = arguments.access_record.map(|mode| {
         let queue = EntryQueue::new(backend.clone(), sender, arguments.name);
         let record = Arc::new(AccessRecord::new(mode, redaction, queue));
@@ -488,7 +491,7 @@ pub async fn run_until(
     ports.spawn(serve(clients, "8080", api, own, Arc::clone(&metrics), closing.clone()));
     let (probes_router, own) = (probes::router(probes).into(), hosts(bound.metrics));
     ports.spawn(serve(probes_port, "9090", probes_router, own, metrics, closing));
-    tasks.spawn(Arc::clone(&chain).follow(epochs));
+    tasks.spawn_on(Arc::clone(&chain).follow(epochs), &upstream.handle);
     let Listening { clients, metrics } = &bound;
     tracing::info!(%clients, %metrics, chain = %chain.id, "listening");
     listening(bound);

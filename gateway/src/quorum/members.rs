@@ -79,7 +79,8 @@ impl Addresses {
     pub(crate) fn node(&self, member: &Member) -> Result<Node, MembersError> {
         let Member { id, name, key, .. } = member.clone();
         let server = self.server(&name, Expect::Key(key.clone()))?;
-        Ok(Node { id, name, key, server, binary_from: Arc::default() })
+        let upstream = self.server(&name, Expect::Key(key.clone()))?;
+        Ok(Node { id, name, key, server, upstream, binary_from: Arc::default() })
     }
 }
 
@@ -121,6 +122,9 @@ pub(crate) struct Node {
     pub(crate) name: String,
     pub(crate) key: PublicKey,
     pub(crate) server: Server,
+    /// The same server with a pool for the upstream runtime alone, because a connection runs on the
+    /// runtime that opened it.
+    pub(crate) upstream: Server,
     /// The time from which it gets binary batches, if it has offered to take them.
     pub(crate) binary_from: Arc<Mutex<Option<Instant>>>,
 }

@@ -47,7 +47,7 @@ impl Chain {
                 ((now - last_current) / 16).clamp(AGAIN, POLL_INTERVAL)
             };
             sleep(pause).await;
-            match node.server.get("/v1/status", ANSWER).await.and_then(|status| status.json()) {
+            match node.upstream.get("/v1/status", ANSWER).await.and_then(|status| status.json()) {
                 Ok(status) => self.note_status(node.id, &status),
                 Err(error) => tracing::debug!(node = %node.name, %error, "a status poll failed"),
             }

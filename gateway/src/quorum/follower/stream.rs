@@ -67,7 +67,7 @@ impl Chain {
         }
         let from = self.state().as_ref().map_or(1, |state| state.belief.next());
         let path = format!("/v1/stream?from={from}");
-        match node.server.events(&path, ANSWER).await {
+        match node.upstream.events(&path, ANSWER).await {
             Ok(events) => {
                 self.health().of(node.id).opened_stream(from);
                 self.mark(node, true);

@@ -121,7 +121,7 @@ async fn post(node: &Node, client: Client, form: &str, body: Vec<u8>) -> Result<
         request = request.header(CLIENT_ADDRESS, client.to_string());
     }
     let request = request.body(body.into()).map_err(|error| Error::Request(error.to_string()))?;
-    node.server.exchange(request, RESPONSE_BYTES, TIMEOUT).await
+    node.upstream.exchange(request, RESPONSE_BYTES, TIMEOUT).await
 }
 
 /// Sends as many of the payloads as fit into one request, and returns their replies.
