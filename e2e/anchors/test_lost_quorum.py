@@ -22,7 +22,7 @@ from typing import Any
 import pytest
 from conftest import BINARIES, GATEWAY, HOST, Lab, get
 from harness import preloadable, request, wait_for
-from manual import commands
+from harness.manual import commands
 
 NEW_HOSTS = [f"127.0.80.{number}" for number in range(51, 55)]
 
@@ -124,7 +124,7 @@ class Disaster:
 
     def restore(self) -> tuple[Any, list[str]]:
         """Returns the result of the restore, and the command that follows it."""
-        self.lab.kill(*self.lab.running)
+        self.lab.kill(*self.lab.processes)
         self.monkeypatch.delenv("SECONDS_AGO")
         known = {"OLD": self.lab.chain_id, "HOSTS": ",".join(NEW_HOSTS)}
         init, _, restore, resubmit = commands("Restore without Kubernetes", **known)
@@ -185,12 +185,12 @@ def test_events_of_two_survivors_reach_the_restored_ledger_once(
     def stop_with_a_tail() -> bool:
         """A slow machine pauses, which causes checkpoints. So the moment is tried out first."""
         for name in ("node-2", "node-3"):
-            lab.running[name].send_signal(signal.SIGSTOP)
+            lab.processes[name].send_signal(signal.SIGSTOP)
         time.sleep(0.3)
         nodes = [status(host) for host in lab.hosts[:2]]
         has_tail = all(node["sequence"] - node["stable"] >= 3 for node in nodes)
         for name in ("node-2", "node-3"):
-            lab.running[name].send_signal(signal.SIGKILL if has_tail else signal.SIGCONT)
+            lab.processes[name].send_signal(signal.SIGKILL if has_tail else signal.SIGCONT)
         return has_tail
 
     with disaster.load():

@@ -11,7 +11,7 @@ from datetime import datetime
 from pathlib import Path
 from typing import Any
 
-from manual import commands
+from harness.manual import commands
 from region import MAX_LAG_SECONDS, Region, run
 from replication import Replication
 from shipper import Client, Shipper

@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from harness.manual import commands
 from ledger import (
     NAMESPACE,
     Writer,
@@ -22,7 +23,6 @@ from ledger import (
     status,
     until,
 )
-from manual import commands
 
 
 @pytest.fixture(autouse=True)
