@@ -39,8 +39,7 @@ pub struct Arguments {
 
 pub async fn run(Arguments { bucket, cluster, except }: Arguments) -> Result<Value> {
     let bucket = Bucket { retry: RETRY, ..bucket };
-    let store = bucket.open_with(&Environment::of_process())?;
-    let chains = Repository::chains(&*store, &bucket.bucket, &bucket.prefix).await?;
+    let chains = bucket.chains(&Environment::of_process()).await?;
     let mut found = Vec::new();
     for chain in chains.into_iter().filter(|chain| !except.contains(chain)) {
         let directory = repository(&bucket, chain)?.narrowed();

@@ -55,7 +55,7 @@ type Failure = (StatusCode, String);
 pub async fn run(Arguments { bucket, port, token_hash }: Arguments) -> Result<Value> {
     let bucket = Bucket { retry: RETRY, ..bucket };
     let store = bucket.open_with(&Environment::of_process())?;
-    let proxy = Arc::new(Proxy { store, prefix: bucket.prefix.into(), token_hash });
+    let proxy = Arc::new(Proxy { store, prefix: bucket.location()?.1.into(), token_hash });
     let router = Router::new()
         .route("/{bucket}", get(list))
         .route("/{bucket}/{*key}", get(read))

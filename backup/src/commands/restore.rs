@@ -3,6 +3,7 @@
 use crate::{Place, key};
 use anyhow::{Context, Result, ensure};
 use clap::Args;
+use cretoai_args::duration;
 use cretoai_backup::{
     bootstrap::NewChain,
     environment::Environment,
@@ -46,7 +47,7 @@ pub struct Arguments {
     #[arg(conflicts_with_all = ["sequence", "time", "chain_hash"])]
     end: Option<End>,
     /// How long to wait for objects that the bucket lacks, such as 5m. A replica may get them.
-    #[arg(long, value_name = "DURATION", default_value = "0s", value_parser = duration)]
+    #[arg(long, value_name = "DURATION", default_value = "0s", value_parser = duration::parse)]
     wait: Duration,
     /// Restore only about this many MiB of the newest records, after checking that the bucket lists
     /// the others. It then has their only copy, and a history reader has to serve them.
@@ -71,6 +72,7 @@ pub struct Arguments {
     requested_at: Option<Timestamp>,
     /// Skip the segments that are this much older than the last record, such as 720h.
     #[arg(long, env = "CRETO_RESTORE_MAX_AGE", value_name = "DURATION")]
+    #[arg(value_parser = duration::signed)]
     max_age: Option<SignedDuration>,
     /// Skip the oldest segments beyond this size.
     #[arg(long, env = "CRETO_RESTORE_MAX_SIZE", value_name = "MIB")]
@@ -97,11 +99,6 @@ fn node(text: &str) -> Result<(SocketAddr, Hash), String> {
 /// Also returns the text, because `2h` is another time whenever the command is repeated.
 fn time(text: &str) -> Result<(String, Timestamp), String> {
     Ok((text.to_owned(), parse_timestamp(text)?))
-}
-
-fn duration(text: &str) -> Result<Duration, &'static str> {
-    let parsed = text.parse::<SignedDuration>().ok().and_then(|parsed| parsed.try_into().ok());
-    parsed.ok_or("use a duration such as 90s or 5m")
 }
 
 impl Arguments {

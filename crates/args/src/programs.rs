@@ -40,7 +40,15 @@ pub const PLUGIN: Program = Program {
         ("Validator commands", &["restart", "rotate", "replace", "migrate-storage", "rejoin"]),
         (
             "Backup commands",
-            &["backup", "check", "repair", "restore", "recovery-file", "release-fields"],
+            &[
+                "backup",
+                "check",
+                "repair",
+                "restore",
+                "resubmit",
+                "recovery-file",
+                "release-fields",
+            ],
         ),
         ("Admin commands", &["erase", "ceremony", "protocol"]),
     ],
@@ -52,7 +60,7 @@ pub const NODE: Program = Program {
     purpose: "runs a validator, and administers a chain without Kubernetes",
     groups: &[
         ("Setup commands", &["dev", "init", "run"]),
-        ("Admin commands", &["members", "protocol", "erase"]),
+        ("Admin commands", &["members", "protocol", "erase", "resubmit"]),
         ("Maintenance commands", &["health", "ready", "keys", "db", "verify", "version"]),
     ],
 };
@@ -68,7 +76,7 @@ pub const BACKUP: Program = Program {
             "Repair commands",
             &["check", "repair", "undelete", "rebuild", "accept-loss", "forget-order"],
         ),
-        ("Migration commands", &["copy", "adopt", "export", "import"]),
+        ("Migration commands", &["copy", "adopt", "export", "export-tail", "import"]),
         ("Read commands", &["extract", "bundle", "anchors", "serve"]),
     ],
 };

@@ -157,8 +157,7 @@ impl Reader {
 
     /// The chains that have a directory in the bucket.
     pub async fn chains(&self) -> Result<Vec<Hash>, BackupError> {
-        let store = self.bucket.open_with(&self.environment())?;
-        Repository::chains(&*store, &self.bucket.bucket, &self.bucket.prefix).await
+        self.bucket.chains(&self.environment()).await
     }
 
     /// Reads all chains of the bucket.
