@@ -567,7 +567,10 @@ async fn list(bucket: &Bucket, chain: Option<Hash>) -> Result<Value> {
 /// out the content of entries look at these chains.
 fn is_ignored(command: &[&str], flag: &str) -> bool {
     matches!(flag, "related-chain" | "unrelated-chain" | "abandoned-chain")
-        && !matches!(command, ["restore" | "extract" | "bundle" | "serve" | "export"])
+        && !matches!(
+            command,
+            ["restore" | "extract" | "bundle" | "serve" | "export" | "export-tail"]
+        )
 }
 
 fn main() -> ExitCode {

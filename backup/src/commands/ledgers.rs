@@ -8,7 +8,6 @@ use cretoai_backup::{
     environment::Environment,
     history::LATEST,
     manifest::owner,
-    repository::Repository,
     restore::{Request, run_preflight},
     rollback::{Family, archived_end},
 };
