@@ -284,8 +284,9 @@ impl Check<'_> {
             self.refuse_hidden()?;
         } else if files.iter().any(|file| file.new > 0) {
             eprintln!(
-                "cretoai: warning: the topic may have hidden entries; any that another machine or \
-                 a shipper has stored are published again if the files have them"
+                "cretoai: warning: the topic may have hidden entries; they are published again if \
+                 the files have them in a changed form, as after a spreadsheet has saved them, or \
+                 if another machine or a shipper has stored them"
             );
         }
         Ok(())

@@ -131,8 +131,11 @@ impl<'a> Ledger<'a> {
                 Err(error) => return Err(error.into()),
             }
         }
-        // Hidden entries have their own checks and messages.
-        if entries.warning_codes() != ["hidden_entries"] {
+        // Hidden entries have their own checks and messages. A period in the future, as after a
+        // batch that is still valid, lacks nothing.
+        let is_harmless =
+            |code: &String| matches!(code.as_str(), "hidden_entries" | "future_period");
+        if !entries.warning_codes().iter().all(is_harmless) {
             self.warnings.borrow_mut().extend(entries.warning().map(printable));
         }
         let may_hide = entries.warning_codes().iter().any(|code| match code.as_str() {
