@@ -142,7 +142,11 @@ pub async fn restored(lab: &mut Lab) -> Result<String> {
     ensure!(last == INTERVAL as i64, "restored up to {last}, not to the checkpoint at {INTERVAL}");
     all_hold(&new, &known).await?;
     for payload in &wrong {
-        let found = new.node(&new.pod(0)).await?.read(&payload.id).await?;
+        // A node responds with 503 for an unknown payload whenever its peers are late.
+        let found = until(Duration::from_secs(30), "a node that has caught up", || async {
+            new.node(&new.pod(0)).await?.read(&payload.id).await.map(Ok)
+        })
+        .await?;
         ensure!(found.is_none(), "payload {} came back from after sequence {last}", payload.id);
     }
     prove(lab, &new, &known, &genesis).await?;

@@ -473,9 +473,16 @@ async fn outage(
             );
         }
     }
-    let mut client = Client::new(*survivors.first().context("no survivor")?);
-    for Accepted { id, .. } in &pending {
-        ensure!(client.read(id).await?.is_none(), "payload {id} is final without a quorum");
+    for survivor in survivors {
+        let mut client = Client::new(*survivor);
+        for Accepted { id, .. } in &pending {
+            // Without a quorum, a node cannot call a payload absent that another one has accepted.
+            let status = client.get(&format!("/v1/payloads/{id}")).await?.status;
+            ensure!(
+                matches!(status, StatusCode::ACCEPTED | StatusCode::SERVICE_UNAVAILABLE),
+                "without a quorum, {survivor} responds with {status} for payload {id}"
+            );
+        }
     }
     let (message, noticed) = told.context("the status did not say that the quorum is lost")?;
     Ok((pending, message, noticed))
