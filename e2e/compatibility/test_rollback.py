@@ -26,6 +26,9 @@ print(cretoai.verify(*(open(path, "rb").read() for path in sys.argv[1:])).payloa
 STRICT_REPORT = """
 import sys, warnings, cretoai
 warnings.simplefilter("error")
+# These queries get advice, which a client reports in a category of its own from 0.6 on.
+if hasattr(cretoai, "QueryAdvice"):
+    warnings.simplefilter("ignore", cretoai.QueryAdvice)
 with cretoai.Client(sys.argv[1]) as ledger:
     for query in sys.argv[2:]:
         assert len(list(ledger.search(query=query))) == ledger.count(query=query).total > 0
