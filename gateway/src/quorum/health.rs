@@ -2,8 +2,8 @@
 //!
 //! An open stream says nothing of a node's health, because keep-alives continue while the node is
 //! cut off from its peers or waits for its disk. The newest sequence that it has streamed shows all
-//! such faults. That sequence is capped at the confirmed one, so a liar gains no rank by running
-//! ahead.
+//! such faults. That sequence is capped at the confirmed one, so a Byzantine node gains no rank
+//! by running ahead.
 //!
 //! A silent stream may also mean an idle chain. Only the node can tell the two apart, so the
 //! gateway polls its status too.

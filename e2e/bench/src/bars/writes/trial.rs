@@ -114,7 +114,7 @@ async fn offer(
         };
         let counters = join(counters_at(measured.start), counters_at(measured.end));
         let runs = join_all(clients.into_iter().map(|client| client.run(start, measured.clone())));
-        // Tokio's budget would make the set of open requests poll each of them in vain.
+        // Tokio's budget would make the set of open requests poll each of them needlessly.
         let (tallies, (before, after)) = join(tokio::task::unconstrained(runs), counters).await;
         anyhow::Ok((tallies, [before?, after?]))
     };
