@@ -173,8 +173,8 @@ pub(crate) struct Reader<'a> {
 pub(crate) struct Ending {
     /// Its compression, encoding and layout, for people.
     pub(crate) description: String,
-    /// The SHA-256 of the file as it is stored, in hexadecimal.
-    pub(crate) sha256: String,
+    /// The SHA-256 of the file as it is stored, in hexadecimal. [`Reader::reopen`] omits it.
+    pub(crate) sha256: Option<String>,
     /// Whether an unterminated last record was left out.
     pub(crate) has_tail: bool,
 }
@@ -185,6 +185,11 @@ impl<'a> Reader<'a> {
         let format =
             settings.flags.format.map_or_else(|| detect(input, &opened.head, settings), Ok)?;
         Ok(Self { format, opened, settings })
+    }
+
+    /// Opens a file whose SHA-256 is known. Computing that costs more than splitting its events.
+    pub(crate) fn reopen(input: &Input, settings: &'a Settings) -> Result<Self> {
+        Self::open(input, settings).inspect(|reader| reader.opened.skip_sha256())
     }
 
     pub(crate) fn read(self, sink: Sink<'_>) -> Result<Ending> {

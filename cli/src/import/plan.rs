@@ -12,7 +12,7 @@ use super::{
     scan::{Chunk, Fingerprint, chunks},
 };
 use crate::source::{Doubt, Format, Input, Reader, Reading, Settings, Tail};
-use anyhow::{Result, bail};
+use anyhow::{Context, Result, bail};
 use cretoai_entry::sha256;
 use cretoai_search::Fields;
 use std::{
@@ -202,7 +202,7 @@ fn read(
         input,
         format,
         description: ending.description,
-        sha256: ending.sha256,
+        sha256: ending.sha256.context("the file was read without its SHA-256")?,
         new: fingerprint.count,
         fingerprint,
         chunks: digests,

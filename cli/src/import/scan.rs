@@ -75,7 +75,7 @@ impl Running {
         if self.buffer.len() >= HASHED_BYTES {
             let whole = self.buffer.len() / HASHED_BYTES * HASHED_BYTES;
             self.hasher.update(&self.buffer[..whole]);
-            self.buffer = self.buffer.split_off(whole);
+            self.buffer.drain(..whole);
         }
         self.count += 1;
         if self.count.is_power_of_two() {
@@ -100,7 +100,8 @@ pub(super) fn chunks(
         let is_full =
             chunk.ends.len() == CHUNK_EVENTS || chunk.data.len() + event.len() > CHUNK_BYTES;
         if is_full && !chunk.ends.is_empty() {
-            let next = Chunk { first: running.count, ..Chunk::default() };
+            let data = Vec::with_capacity(chunk.data.capacity().min(CHUNK_BYTES));
+            let next = Chunk { first: running.count, data, ..Chunk::default() };
             take(Chunk { digest: running.digest(), ..std::mem::replace(&mut chunk, next) })?;
         }
         chunk.data.extend_from_slice(event);

@@ -52,7 +52,7 @@ fn read(files: &[File], settings: &Settings, out: &mpsc::Sender<Result<Message>>
                 ensure!(expected.next() == Some(&chunk.digest), changed);
                 send(Message::Chunk(chunk))
             };
-            let read = Reader::open(&file.input, settings)
+            let read = Reader::reopen(&file.input, settings)
                 .and_then(|reader| chunks(reader, |_, _| {}, take));
             let (fingerprint, _) = read.with_context(|| file.input.name.clone())?;
             ensure!(fingerprint == file.fingerprint, "{}: {changed}", file.input.name);
@@ -362,39 +362,41 @@ pub(super) async fn run(
     let mut is_reading = true;
     while is_reading || !flights.is_empty() {
         let finished = tokio::select! {
-                    Some(batch) = flights.next() => {
-                        let batch = batch?;
-                        progress.add(batch.event_count());
-                        recorded += u64::from(is_file_entry(&batch));
-                        (!is_file_entry(&batch)).then_some(batch.source)
-                    }
-                    message = messages.recv(), if is_reading && flights.len() < concurrency.into() => {
-                        match message.transpose()? {
-                            Some(Message::Start(number)) => {
-                                let file = &files[number];
-                                current = sender.register(file)?;
-        for id in &file.earlier_imports { sender.remember(current, file.covered, id)?; }
-                                sender.cover(current, file, file.covered..file.next)?;
-                                open.insert(current, (file, 1));
-                                None
-                            }
-                            Some(Message::Chunk(chunk)) => {
-                                let (file, waits) = open.get_mut(&current).context("no file is open")?;
-                                let chunk = Rc::new(chunk);
-                                for batch in sender.batches(current, &chunk, file)? {
-                                    flights.push(sender.deliver(batch, Rc::clone(&chunk), file.format));
-                                    *waits += 1;
-                                }
-                                None
-                            }
-                            Some(Message::End) => Some(current),
-                            None => {
-                                is_reading = false;
-                                None
-                            }
+            Some(batch) = flights.next() => {
+                let batch = batch?;
+                progress.add(batch.event_count());
+                recorded += u64::from(is_file_entry(&batch));
+                (!is_file_entry(&batch)).then_some(batch.source)
+            }
+            message = messages.recv(), if is_reading && flights.len() < concurrency.into() => {
+                match message.transpose()? {
+                    Some(Message::Start(number)) => {
+                        let file = &files[number];
+                        current = sender.register(file)?;
+                        for id in &file.earlier_imports {
+                            sender.remember(current, file.covered, id)?;
                         }
+                        sender.cover(current, file, file.covered..file.next)?;
+                        open.insert(current, (file, 1));
+                        None
                     }
-                };
+                    Some(Message::Chunk(chunk)) => {
+                        let (file, waits) = open.get_mut(&current).context("no file is open")?;
+                        let chunk = Rc::new(chunk);
+                        for batch in sender.batches(current, &chunk, file)? {
+                            flights.push(sender.deliver(batch, Rc::clone(&chunk), file.format));
+                            *waits += 1;
+                        }
+                        None
+                    }
+                    Some(Message::End) => Some(current),
+                    None => {
+                        is_reading = false;
+                        None
+                    }
+                }
+            }
+        };
         if let Some(source) = finished
             && let Some((file, waits)) = open.remove(&source)
         {

@@ -55,7 +55,7 @@ pub(super) fn reread(
     mut visit: impl FnMut(u64, &[u8], String),
 ) -> Result<()> {
     let mut number = 0;
-    Reader::open(&file.input, settings)?.read(&mut |event| {
+    Reader::reopen(&file.input, settings)?.read(&mut |event| {
         visit(number, event, sha256(event));
         number += 1;
         Ok(())

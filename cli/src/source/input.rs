@@ -112,15 +112,17 @@ pub(crate) fn list(paths: &[PathBuf], excluded: &[String]) -> Result<Vec<Input>>
     Ok(inputs)
 }
 
-/// A file that digests what is read from it.
+/// A file that digests what is read from it, as long as it has a context.
 #[derive(Clone)]
-struct Digested(Rc<RefCell<(io::Take<File>, digest::Context)>>);
+struct Digested(Rc<RefCell<(io::Take<File>, Option<digest::Context>)>>);
 
 impl Read for Digested {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let (file, digest) = &mut *self.0.borrow_mut();
         let size = file.read(buffer)?;
-        digest.update(&buffer[..size]);
+        if let Some(digest) = digest {
+            digest.update(&buffer[..size]);
+        }
         Ok(size)
     }
 }
@@ -183,9 +185,13 @@ pub(super) struct Opened {
 }
 
 impl Opened {
-    pub(super) fn sha256(&mut self) -> io::Result<String> {
+    pub(super) fn skip_sha256(&self) {
+        self.file.0.borrow_mut().1 = None;
+    }
+
+    pub(super) fn sha256(&mut self) -> io::Result<Option<String>> {
         io::copy(&mut self.file, &mut io::sink())?;
-        Ok(hex::encode(self.file.0.borrow().1.clone().finish()))
+        Ok(self.file.0.borrow_mut().1.take().map(|digest| hex::encode(digest.finish())))
     }
 }
 
@@ -200,7 +206,7 @@ impl Input {
     /// Opens the file, and removes its compression.
     fn decompress(&self) -> Result<Decompressed> {
         let file = File::open(self.copy.as_deref().map_or(&*self.path, NamedTempFile::path))?;
-        let state = (file.take(self.size), digest::Context::new(&digest::SHA256));
+        let state = (file.take(self.size), Some(digest::Context::new(&digest::SHA256)));
         let (file, mut layers) = (Digested(Rc::new(RefCell::new(state))), Vec::new());
         let (mut start, mut stream) = peek(Box::new(file.clone()), 512)?;
         // Firehose compresses what CloudWatch has compressed.

@@ -24,7 +24,7 @@ fn events(arguments: &str, content: impl AsRef<[u8]>) -> Result<Vec<String>> {
         found.push(String::from_utf8_lossy(event).into_owned());
         Ok(())
     })?;
-    assert_eq!(ending.sha256, cretoai_entry::sha256(content.as_ref()));
+    assert_eq!(ending.sha256, Some(cretoai_entry::sha256(content.as_ref())));
     Ok(found)
 }
 
