@@ -43,6 +43,8 @@ const ROWS: usize = 258;
 const WEIGHTS: usize = 259;
 const WORDS: usize = 260;
 const MAX_BLOCK_BYTES: u32 = 256 << 20;
+/// The largest block of sources that stays in memory, compressed. That is about 60 sources.
+const MAX_CACHED_BYTES: usize = 2 << 10;
 /// The longest list inside a shard. The length 0 stands for a span.
 const INLINE_BYTES: usize = 64;
 
@@ -329,12 +331,14 @@ fn next_term<'a>(shard: &mut &'a [u8]) -> io::Result<([u8; 3], u8, &'a [u8])> {
     Ok((fingerprint, length, value))
 }
 
-/// A stored summary. Only its extent is in memory.
+/// A stored summary. Only its extent, and optionally the totals of its sources, are in memory.
 pub struct Summary<S> {
     /// Its bytes.
     pub storage: S,
     extent: Extent,
     version: u8,
+    /// The compressed block of sources, if it is cached.
+    sources: Option<Box<[u8]>>,
 }
 
 impl<S: ReadAt> Summary<S> {
@@ -350,7 +354,25 @@ impl<S: ReadAt> Summary<S> {
         if !MAGIC.starts_with(&encoding) || !(FIRST_VERSION..=9).contains(&version) {
             return Err(damaged());
         }
-        Ok(Self { extent: borsh::from_slice(&slot(&storage, EXTENT)?)?, storage, version })
+        let extent = borsh::from_slice(&slot(&storage, EXTENT)?)?;
+        Ok(Self { storage, extent, version, sources: None })
+    }
+
+    /// Keeps the totals of the sources in memory, unless there are many.
+    ///
+    /// The list of sources has no pages and needs the totals of every summary. Among 50,000 files,
+    /// reading them from a disk would outlast any timeout.
+    ///
+    /// # Errors
+    /// The totals cannot be read.
+    pub fn with_cached_sources(self) -> io::Result<Self> {
+        let block = lz4_flex::compress_prepend_size(&slot(&self.storage, SOURCES)?);
+        Ok(Self { sources: (block.len() <= MAX_CACHED_BYTES).then(|| block[..].into()), ..self })
+    }
+
+    fn totals(&self) -> io::Result<Vec<(Origin, Count, Span)>> {
+        let read = || slot(&self.storage, SOURCES);
+        borsh::from_slice(&self.sources.as_deref().map_or_else(read, decompress)?)
     }
 
     /// The hashes of all terms and keys for which [`Part::postings`] finds something.
@@ -409,8 +431,7 @@ impl<S: ReadAt> Part for Summary<S> {
     }
 
     fn topics(&self) -> io::Result<BTreeSet<String>> {
-        let totals: Vec<(Origin, Count, Span)> = borsh::from_slice(&slot(&self.storage, SOURCES)?)?;
-        Ok(totals.into_iter().map(|((topic, _), ..)| topic).collect())
+        Ok(self.totals()?.into_iter().map(|((topic, _), ..)| topic).collect())
     }
 
     fn weights(&self, records: &RangeInclusive<u64>) -> io::Result<Vec<(u64, u64)>> {
@@ -472,8 +493,7 @@ impl<S: ReadAt> Part for Summary<S> {
     fn count(&self, records: &RangeInclusive<u64>, census: &mut Census<'_>) -> io::Result<()> {
         let is_whole = *records.start() <= self.extent.start
             && self.extent.end <= records.end().saturating_add(1);
-        let totals: Vec<(Origin, Count, Span)> = borsh::from_slice(&slot(&self.storage, SOURCES)?)?;
-        for (origin, total, span) in totals {
+        for (origin, total, span) in self.totals()? {
             if is_whole && census.bucket(total.first_ms) == census.bucket(total.last_ms) {
                 census.add(&origin, total);
             } else if census.wants(&origin) {

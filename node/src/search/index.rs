@@ -38,7 +38,8 @@ fn identity_of(file: &File) -> io::Result<Identity> {
 }
 
 fn open_summary(path: PathBuf) -> io::Result<Summary<SummaryFile>> {
-    Summary::open(SummaryFile { identity: identity_of(&File::open(&path)?)?, path })
+    Summary::open(SummaryFile { identity: identity_of(&File::open(&path)?)?, path })?
+        .with_cached_sources()
 }
 
 impl ReadAt for SummaryFile {

@@ -572,3 +572,48 @@ fn summaries_of_other_profiles_are_scanned_until_they_are_rebuilt() {
     }
     assert_eq!(files(&index).len(), 3);
 }
+
+#[test]
+fn sources_of_whole_files_are_listed_from_memory() {
+    let (directory, records) = (tempfile::tempdir().unwrap(), Records::new(1, 1, 200));
+    let index = open(directory.path());
+    settle(&index, &records);
+    assert!(files(&index).len() > 3);
+    files(&index).iter().for_each(|file| std::fs::remove_file(file).unwrap());
+    let list = index.sources(&records, &records.everything(), None).unwrap();
+    let entries: u64 = list.sources.iter().map(|source| source.entries).sum();
+    assert_eq!(entries as usize, records.scan(&records.everything()).len());
+}
+
+#[cfg(target_os = "linux")]
+#[test]
+#[ignore = "a benchmark"]
+fn time_among_50_000_index_files() {
+    use rustix::fs::{Advice, fadvise};
+
+    let (directory, records) = (tempfile::tempdir().unwrap(), Records::new(1, 1, 50_000));
+    let index = open(directory.path());
+    for sequence in records.first..=records.newest {
+        let mut builder = cretoai_search::Builder::new(sequence, [0; 32]);
+        let mut record = builder.record();
+        let hash = records.read(sequence, None, &mut |entry| record.add(entry)).unwrap();
+        builder.push(sequence, hash, record);
+        index::store(&index.directory, &builder, &records.masks).unwrap();
+    }
+    settle(&index, &records);
+    rustix::fs::syncfs(std::fs::File::open(directory.path()).unwrap()).unwrap();
+    for file in files(&index) {
+        fadvise(std::fs::File::open(file).unwrap(), 0, None, Advice::DontNeed).unwrap();
+    }
+    let rare = Search { subject: Some("absent".into()), ..records.everything() };
+    for cache in ["cold", "warm"] {
+        let started = std::time::Instant::now();
+        assert_eq!(index.sources(&records, &records.everything(), None).unwrap().sources.len(), 9);
+        let sources = started.elapsed();
+        assert_eq!(index.search(&records, &rare).unwrap().entries, []);
+        let (search, count) = (started.elapsed() - sources, files(&index).len());
+        println!(
+            "{count} files, {cache}: sources {sources:.2?}, all pages of a search {search:.2?}"
+        );
+    }
+}
