@@ -18,10 +18,11 @@ action: [operationName, OperationName, {value: Sign-in activity}]
 result:
   path: [status.errorCode, resultType, ResultType]
   # 50105 lacks an assignment, and 5300x fail Conditional Access. 50140 asks "Stay signed in?",
-  # and 5007x ask for a second factor or for its registration.
+  # 5007x ask for a second factor or for its registration, 50097 for the device's credentials,
+  # and 50125 for the details of a password reset.
   map: {'0': success, '50105': denied, '53000': denied, '53001': denied, '53002': denied,
     '53003': denied, '50140': '', '50072': '', '50074': '', '50076': '', '50079': '',
-    Success: success, '*': failure}
+    '50097': '', '50125': '', Success: success, '*': failure}
 target: [appDisplayName, AppDisplayName, resourceDisplayName, ResourceDisplayName]
 address: [ipAddress, callerIpAddress, IPAddress]
 time: [time, createdDateTime, CreatedDateTime, TimeGenerated]

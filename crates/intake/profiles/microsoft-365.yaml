@@ -8,8 +8,8 @@ zone: UTC
 actor: [[UserId, UserKey]]
 action: Operation
 result:
-  # Entra asks for a second factor, so the sign-in has no result yet.
-  - {when: {ErrorNumber: ['50072', '50074', '50076', '50079']}, value: ''}
+  # Entra asks for a second factor or another step, so the sign-in has no result yet.
+  - {when: {ErrorNumber: ['50072', '50074', '50076', '50079', '50097', '50125']}, value: ''}
   # For a sign-in, ResultStatus only describes the HTTP exchange.
   - {when: {Operation: UserLoginFailed}, value: failure}
   - {when: {ErrorNumber: '50140'}, value: ''}
