@@ -47,8 +47,7 @@ impl Api {
 
     /// Whether an order hides an entry of a topic, or the orders cannot be read.
     pub(crate) async fn may_have_hidden(&self, topic: &Topic) -> bool {
-        let masks = async { self.ledger.masks(self.ledger.first()?).await };
-        masks.await.map_or(true, |masks| masks.topics(1..=u64::MAX).any(|it| it == topic.as_str()))
+        !matches!(self.ledger.has_hidden_entries(topic).await, Ok(false))
     }
 
     /// Warns if the topics and records of a search have hidden entries. It must not depend on any

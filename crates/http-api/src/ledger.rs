@@ -65,6 +65,14 @@ pub trait ReadBackend: Send + Sync {
         ready(Ok(Arc::default())).boxed()
     }
 
+    /// Whether an order hides an entry of a topic, even one whose record is pruned.
+    fn has_hidden_entries<'a>(&'a self, topic: &'a Topic) -> Answer<'a, bool> {
+        async move {
+            Ok(self.masks(self.first()?).await?.topics(1..=u64::MAX).any(|it| it == topic.as_str()))
+        }
+        .boxed()
+    }
+
     /// The receipt of a payload. It may be short if [`Self::epochs`] has its epochs.
     fn receipt(&self, id: Hash) -> Answer<'_, Box<Receipt>>;
 

@@ -256,6 +256,10 @@ impl ReadBackend for QuorumBackend {
         self.agreed_masks(from).boxed()
     }
 
+    fn has_hidden_entries<'a>(&'a self, topic: &'a Topic) -> Answer<'a, bool> {
+        self.is_topic_hidden(topic).boxed()
+    }
+
     fn receipt(&self, id: Hash) -> Answer<'_, Box<Receipt>> {
         async move {
             match self.proof(id).await? {

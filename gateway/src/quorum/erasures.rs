@@ -8,15 +8,41 @@ use cretoai_http_api::ApiError;
 use cretoai_types::{PROTOCOL_3, Sequence, Topic};
 use std::sync::Arc;
 
+fn parse_orders(response: Answer) -> Option<OrderList> {
+    match response.problem() {
+        // A release without this route holds no order.
+        Some(problem) if problem.code == "no_such_path" => Some(OrderList::default()),
+        _ => response.json().ok(),
+    }
+}
+
 impl QuorumBackend {
+    fn cannot_have_orders(&self) -> bool {
+        // A restored chain has its ancestor's orders at any protocol version.
+        self.chain.members().validators.protocol < PROTOCOL_3 && self.chain.genesis.origin.is_none()
+    }
+
+    /// Whether any order hides an entry of a topic.
+    ///
+    /// Nodes keep the orders of pruned records, and an import needs them, or an overlapping file
+    /// would publish a hidden event again. A node that joined later lacks some of those orders, so
+    /// the nodes only have to agree on the result.
+    pub(super) async fn is_topic_hidden(&self, topic: &Topic) -> Result<bool, ApiError> {
+        let hides = |masks: &Masks| masks.topics(1..=u64::MAX).any(|it| it == topic.as_str());
+        let first = self.chain.first();
+        if first <= Sequence(1) || self.cannot_have_orders() {
+            return Ok(hides(&*self.agreed_masks(first).await?));
+        }
+        let parse = |response| Some(hides(&Masks::from_iter(parse_orders(response)?.orders)));
+        let path = format!("{PATH}?to={}", self.chain.sequence());
+        self.read_with(&path, parse, |is_hidden, _| Some(is_hidden)).await
+    }
+
     /// Returns the masks of the orders from `from` on. It asks the nodes only if the records that
     /// the gateway has followed do not show that the last result still holds.
     pub(super) async fn agreed_masks(&self, from: Sequence) -> Result<Arc<Masks>, ApiError> {
         let (chain, to) = (&self.chain, self.chain.sequence());
-        // A restored chain has its ancestor's orders at any protocol version.
-        let has_none =
-            chain.members().validators.protocol < PROTOCOL_3 && chain.genesis.origin.is_none();
-        if has_none || from.0 > to {
+        if self.cannot_have_orders() || from.0 > to {
             return Ok(Arc::default());
         }
         let topic = Topic::new(TOPIC).map_err(|error| ApiError::internal(error.to_string()))?;
@@ -30,13 +56,8 @@ impl QuorumBackend {
             if next > to || (kept <= next && newer.records.is_empty() && newer.next > to) {
                 (start, masks)
             } else {
-                let parse = |response: Answer| match response.problem() {
-                    // A release without this route holds no order.
-                    Some(problem) if problem.code == "no_such_path" => Some(OrderList::default()),
-                    _ => response.json().ok(),
-                };
                 let path = format!("{PATH}?from={from}&to={to}");
-                let list = self.read_with(&path, parse, |list, _| Some(list)).await?;
+                let list = self.read_with(&path, parse_orders, |list, _| Some(list)).await?;
                 (from.0, Arc::new(list.orders.into_iter().collect()))
             };
         chain.masks.send_replace(Some((start..=to, Arc::clone(&masks))));

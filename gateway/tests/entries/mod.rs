@@ -120,3 +120,19 @@ async fn rate_limit_is_503_at_the_intake() {
         }
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn import_is_told_of_hidden_entries_whose_order_is_pruned() {
+    // A restored chain may have orders at any protocol version.
+    let world = World::restored([Honest; 4], &[1]).await;
+    (0..9).for_each(|number| world.decide(number));
+    world.prune(5);
+    world.keep_pruned_order("audit");
+    let (client, gateway) = gateway(&world, &[]).await;
+    crate::follows(&gateway, 4).await;
+    for (topic, expected) in [("audit", Some("true")), ("other", None)] {
+        let path = format!("/v1/intake/{topic}?listAbsent=true");
+        let response = client.post(&path, "application/json", "[]".into()).await.unwrap();
+        assert_eq!(response.success().unwrap().header("x-creto-hidden"), expected, "{topic}");
+    }
+}

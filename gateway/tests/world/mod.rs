@@ -7,7 +7,7 @@ use axum::{
     extract::{ConnectInfo, State},
     http::{Method, Request, StatusCode, header::DATE},
     middleware::{Next, from_fn_with_state},
-    response::Response,
+    response::{IntoResponse, Response},
 };
 use clap::Parser;
 use cretoai_client::{
@@ -20,6 +20,7 @@ use cretoai_client::{
 use cretoai_control::report::NodeReport;
 use cretoai_control::{api::Role, keys::SecretKey, tls::server_config};
 use cretoai_entry::EntryView;
+use cretoai_erasure::{Order, OrderList, Reason, RecordedOrder, Target, Verb};
 use cretoai_gateway::{Arguments, Listening, run_until};
 use cretoai_http_api::{
     Answer, ApiError, Description, Found, Ledger, Lookup, PAGE_PAYLOADS, Progress, Search,
@@ -139,6 +140,8 @@ struct Shared {
     older: AtomicBool,
     /// Without it, the nodes know no scans.
     scans: Mutex<Option<ScanHandler>>,
+    /// The erasure orders of pruned records, which a node lists only without `from`.
+    pruned_orders: Mutex<OrderList>,
     /// Whether a proposal waits for a quorum.
     lacks_quorum: AtomicBool,
     /// How many more questions about payloads come to nodes that have not executed them yet.
@@ -688,6 +691,7 @@ impl World {
             hesitation: AtomicU64::new(0),
             older: AtomicBool::new(false),
             scans: Mutex::default(),
+            pruned_orders: Mutex::default(),
             lacks_quorum: AtomicBool::new(false),
             behind: Mutex::default(),
             unreadable: Mutex::default(),
@@ -707,6 +711,10 @@ impl World {
             let answer = move |request: Request<Body>| match &*state.scans.lock().unwrap() {
                 Some(handler) if request.uri().path() == "/v1/scan" => {
                     std::future::ready(handler(index, &request)).boxed()
+                }
+                _ if request.uri().to_string().contains("/v1/erasures?to=") => {
+                    let orders = axum::Json(&*state.pruned_orders.lock().unwrap()).into_response();
+                    std::future::ready(orders).boxed()
                 }
                 _ => node.answer(request).boxed(),
             };
@@ -892,6 +900,14 @@ impl World {
     /// Makes the nodes delete all records before this one.
     pub fn prune(&self, first: u64) {
         self.shared.first.store(first, Ordering::SeqCst);
+    }
+
+    /// Gives the nodes an order of record 2, which hides the entry of record 1.
+    pub fn keep_pruned_order(&self, topic: &str) {
+        let targets = vec![Target::new(topic, [(1, 0)])];
+        let order = Order { time_ms: 1, verb: Verb::Hide, reason: Reason::Secret, targets };
+        let recorded = RecordedOrder { sequence: 2, recorded_ms: 1, order };
+        self.shared.pruned_orders.lock().unwrap().orders.push(recorded);
     }
 
     pub fn serve_scans(
