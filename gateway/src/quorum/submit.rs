@@ -40,16 +40,19 @@ impl QuorumBackend {
         if self.chain.is_stopped() {
             return Err(ApiError::not_ready("this gateway is stopping"));
         }
-        if !self.relay.admits(self.client) {
-            return Err(queue_full());
-        }
         let ids = match &payloads[..] {
             [single] => vec![single.id(self.chain.id)],
             all => Payload::ids(all, self.chain.id),
         };
-        let write = Write { client: self.client, kind: Kind::Payloads, payloads, ids, wait };
-        let verdicts = self.relay.write(write).await?.into_iter();
-        Ok(verdicts.map(|(id, verdict)| Ok(Submitted { id, progress: progress(verdict)? })))
+        let verdicts = if self.relay.admits(self.client) {
+            let write = Write { client: self.client, kind: Kind::Payloads, payloads, ids, wait };
+            self.relay.write(write).await?
+        } else {
+            self.relay.refuse(ids)
+        };
+        Ok(verdicts
+            .into_iter()
+            .map(|(id, verdict)| Ok(Submitted { id, progress: progress(verdict)? })))
     }
 
     /// Relays entries, and returns their ids once `w` nodes report that all of them executed.

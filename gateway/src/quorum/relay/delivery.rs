@@ -51,7 +51,7 @@ pub(crate) enum Verdict {
     Unknown,
     /// Every node refused it. This is the last refusal.
     Refused(Arc<Refusal>),
-    /// The wait ended in the queue.
+    /// The queue was full, or the wait ended there.
     NotSent,
 }
 

@@ -76,9 +76,14 @@ impl Relay {
         self.scheduler.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Whether a client's queue has room. Ask before any work is spent on its request.
+    /// Whether a client's queue has room.
     pub(super) fn admits(&self, client: Client) -> bool {
         self.scheduler().admits(Instant::now(), client)
+    }
+
+    /// Returns the verdicts for a request that was not admitted.
+    pub(super) fn refuse(&self, ids: Vec<Hash>) -> Verdicts {
+        self.scheduler().refuse(ids)
     }
 
     /// Queues the payloads of an admitted request, and waits for the verdict on each.

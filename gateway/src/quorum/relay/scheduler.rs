@@ -107,6 +107,8 @@ pub(super) struct Scheduler {
     batches: BTreeMap<BatchId, Batch>,
     /// The requests that wait for each payload. A client's retry may overlap its first request.
     waiting: HashMap<Hash, Vec<Slot>>,
+    /// The number of open attempts for each payload whose request has ended without an outcome.
+    abandoned: HashMap<Hash, u32>,
     /// The batches that the next poll considers for another attempt.
     to_retry: BTreeSet<BatchId>,
     /// The batches whose next attempt waits for a connection to one of these nodes.
@@ -125,6 +127,7 @@ impl Scheduler {
             requests: BTreeMap::new(),
             batches: BTreeMap::new(),
             waiting: HashMap::new(),
+            abandoned: HashMap::new(),
             to_retry: BTreeSet::new(),
             blocked: BTreeMap::new(),
             last_id: 0,
@@ -139,6 +142,16 @@ impl Scheduler {
 
     pub(super) fn admits(&self, now: Instant, client: Client) -> bool {
         self.queue.admits(now, client)
+    }
+
+    /// Returns the verdicts for a request that was not admitted. A retry is not called refused
+    /// while its first try may execute, or its client might store the bytes again under a new key.
+    pub(super) fn refuse(&self, ids: Vec<Hash>) -> Verdicts {
+        let verdict = |id| {
+            let may_execute = self.waiting.contains_key(&id) || self.abandoned.contains_key(&id);
+            (id, if may_execute { Verdict::Unknown } else { Verdict::NotSent })
+        };
+        ids.into_iter().map(verdict).collect()
     }
 
     /// Queues a request. Returns its number, and whether [`Self::poll`] has new work.
@@ -171,10 +184,11 @@ impl Scheduler {
 
     /// Whether a node may hold a payload through any request, such as an earlier try of its client.
     fn may_be_held(&self, payload: &Hash) -> bool {
-        self.waiting.get(payload).into_iter().flatten().any(|(id, index)| {
-            let delivery = self.requests.get(id).map(|request| &request.deliveries[*index]);
-            delivery.is_some_and(|delivery| (delivery.accepted | delivery.open) != 0)
-        })
+        self.abandoned.contains_key(payload)
+            || self.waiting.get(payload).into_iter().flatten().any(|(id, index)| {
+                let delivery = self.requests.get(id).map(|request| &request.deliveries[*index]);
+                delivery.is_some_and(|delivery| (delivery.accepted | delivery.open) != 0)
+            })
     }
 
     /// Tells a client what is known of its payloads, unless it has been told.
@@ -203,6 +217,9 @@ impl Scheduler {
                 slots.get_mut().retain(|(request, _)| *request != id);
                 if slots.get().is_empty() {
                     slots.remove();
+                }
+                if delivery.open != 0 {
+                    *self.abandoned.entry(*payload).or_default() += delivery.open.count_ones();
                 }
             }
         }
@@ -247,6 +264,7 @@ impl Scheduler {
     /// Applies the end of an attempt, with one reply for each of its payloads.
     pub(super) fn responded(&mut self, now: Instant, attempt: &Attempt, replies: Vec<Reply>) {
         self.links.close(attempt.node, attempt.client, attempt.started);
+        self.forget_abandoned(attempt);
         let Some(batch) = self.batches.get(&attempt.batch) else { return };
         if replies.iter().any(|reply| *reply != Reply::Accepted) {
             self.to_retry.insert(attempt.batch);
@@ -257,6 +275,19 @@ impl Scheduler {
             }
         }
         batch.requests.clone().into_iter().for_each(|id| self.conclude(now, id));
+    }
+
+    fn forget_abandoned(&mut self, ended: &Attempt) {
+        for ((id, index), write) in &ended.slots {
+            if let Some(open) = self.abandoned.get_mut(&write.ids[*index])
+                && !self.requests.contains_key(id)
+            {
+                *open -= 1;
+                if *open == 0 {
+                    self.abandoned.remove(&write.ids[*index]);
+                }
+            }
+        }
     }
 
     /// Ends a request if each payload has a verdict, or if its deadline has passed.
@@ -450,6 +481,8 @@ impl Scheduler {
 
     #[cfg(test)]
     pub(super) fn holds_nothing(&self) -> bool {
-        self.queue.is_empty() && self.batches.len() + self.waiting.len() + self.blocked.len() == 0
+        self.queue.is_empty()
+            && self.abandoned.is_empty()
+            && self.batches.len() + self.waiting.len() + self.blocked.len() == 0
     }
 }

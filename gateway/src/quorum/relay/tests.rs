@@ -249,6 +249,9 @@ impl World {
             assert!(self.now_ms < deadline, "a request has outlived its deadline");
             self.pass(10);
         }
+        while !self.open.is_empty() {
+            self.pass(10);
+        }
         assert!(self.scheduler.holds_nothing());
     }
 
@@ -377,6 +380,25 @@ fn retry_is_not_refused_while_a_node_holds_the_first_try() {
     world.write(0, Kind::Payloads, 1, 5_000);
     world.pass(50);
     assert_eq!(world.verdicts(), "?");
+}
+
+#[test]
+fn full_queue_refuses_no_retry_of_a_payload_in_it() {
+    let mut world = World::new(0, &[Honest; 4]);
+    while world.write(0, Kind::Payloads, 1, 5_000).is_some() {}
+    let (queued, new) = (id_of(0), id_of(MAX_REQUESTS));
+    let verdicts = world.scheduler.refuse(vec![queued, new]);
+    assert_eq!(verdicts, [(queued, Verdict::Unknown), (new, Verdict::NotSent)]);
+}
+
+#[test]
+fn retry_is_not_refused_while_an_attempt_of_a_cancelled_request_is_open() {
+    let mut world = World::new(0, &[Slow; 4]);
+    let request = world.write(0, Kind::Payloads, 1, 5_000).unwrap();
+    world.pass(10);
+    world.scheduler.finish(request);
+    assert_eq!(world.scheduler.refuse(vec![id_of(0)]), [(id_of(0), Verdict::Unknown)]);
+    world.drain();
 }
 
 #[test]
