@@ -294,6 +294,9 @@ async fn first_page(download: &mut ExtractDownload, options: &Options) -> Result
              ones are final too, but the chain lacks a quorum"
         );
     }
+    if download.is_server_behind() {
+        eprintln!("cretoai: warning: the server is catching up, and may lack the newest records");
+    }
     Ok(page?.context("the extract has no header")?.into())
 }
 

@@ -224,6 +224,9 @@ def test_period_counts_the_events_without_a_time_and_mixed_topics_get_no_note(la
     assert result.stdout == "1\n" and "leaves out 4 events" in result.stderr
     counts = client.count(query="actor:ada AND eventTime:>=2020-05-01", syntax="lucene")
     assert (counts.total, counts.missing_event_time) == (1, 3)
+    for limit in [], ["--limit=5"]:
+        found = lab.attempt("cretoai", "-s", NODE, "search", "--event-since=2020-05-01", *limit)
+        assert "omits 4 events without an event time" in found.stderr
 
     ingest("shop", ['{"order": 1}'])
     assert lab.attempt(*count, "actor:ada").stderr == ""

@@ -7,6 +7,7 @@ from cluster import GATEWAY, GATEWAY_STATUS, NODES, Cluster, listen, status_of
 from harness import body_of, request, wait_for
 
 SICK = "node-3"
+QUERY_UP = 'cretoai_api_query_up{query="audit"}'
 
 
 class Nodes(Cluster):
@@ -17,7 +18,7 @@ class Nodes(Cluster):
             return super().command(name)
         flags = [f"--node={node}={url_of(node)}" for node in NODES]
         flags += [f"--listen={listen(GATEWAY)}", f"--metrics-listen={listen(GATEWAY_STATUS)}"]
-        return ["cretoai-api", "--genesis=chain/genesis", *flags]
+        return ["cretoai-api", "--genesis=chain/genesis", "--queries=queries.toml", *flags]
 
 
 def url_of(node):
@@ -53,6 +54,7 @@ def await_complete(server):
 def cluster(tmp_path):
     nodes = Nodes(tmp_path, 0)
     nodes.initialize()
+    (tmp_path / "queries.toml").write_text('[[query]]\nname = "audit"\nq = "topic:audit"\n')
     try:
         nodes.start(*NODES)
         nodes.await_nodes("the nodes", lambda status: status.get("ready"))
@@ -100,7 +102,11 @@ def test_gateway_that_restarts_beside_a_stale_node_reports_no_absence(cluster):
 
 def test_two_survivors_serve_searches_counts_and_exports_with_a_warning(cluster):
     cluster.await_nodes("the record", lambda status: status["sequence"])
+    wait_for("the named query", lambda: metric(QUERY_UP) == 1)
+    for server in url_of("node-0"), url_of("node-1"):
+        wait_for("a proof", lambda server=server: get(server, "/v1/extracts/audit").status == 200)
     cluster.kill("node-2", "node-3")
+    wait_for("the named query to be down", lambda: metric(QUERY_UP) == 0)
     for server in url_of("node-0"), GATEWAY:
         wait_for("the warning", lambda server=server: warns(server))
         assert len(get(server, "/v1/entries?topic=audit").json()["entries"]) == 1
@@ -108,6 +114,7 @@ def test_two_survivors_serve_searches_counts_and_exports_with_a_warning(cluster)
         export = get(server, "/v1/export?topic=audit")
         assert len(export.body.splitlines()) == 1
         assert export.headers["X-Creto-Warning-Codes"] == "catching_up"
+        assert get(server, "/v1/extracts/audit").headers["X-Creto-Warning-Codes"] == "catching_up"
         assert get(server, "/v1/entries?to=1").json()["complete"]
         for route in "payloads", "receipts":
             assert get(server, f"/v1/{route}/{'0' * 64}").status == 503

@@ -92,7 +92,9 @@ async function load(path, from) {
     page.complete === false && "This server lacks some records of this period.",
   ];
   showMessage("entries-note", notes.filter(Boolean).join(" "));
-  const notices = [page.warning, page.advice].filter(Boolean).map((text) => `Note: ${text}.`);
+  // The totals have the same remark, with the number for the whole period.
+  const advice = String(page.adviceCodes) !== "missing_event_time" && page.advice;
+  const notices = [page.warning, advice].filter(Boolean).map((text) => `Note: ${text}.`);
   showMessage("entries-warning", notices.join(" "));
   // The page asks for a token itself.
   showFailure(failure?.problem?.status === 401 ? undefined : failure);

@@ -32,10 +32,16 @@ pub(crate) struct FirstPage<'a> {
     /// Whether it is a page of `/v1/entries`. Every release reports a future period as a warning
     /// there, and programs rely on it. In a count or an export it is advice.
     pub(crate) is_listing: bool,
+    /// Whether it is a count, which reports the events without an event time by itself.
+    pub(crate) is_count: bool,
 }
 
 pub(crate) fn future_period() -> Notice {
     Notice::new("future_period", "the period starts in the future")
+}
+
+pub(crate) fn catching_up() -> Notice {
+    Notice::new("catching_up", "this server is catching up, and may lack the newest records")
 }
 
 /// The warnings about entries that the backend has left out of one page.
@@ -107,6 +113,9 @@ impl Api {
         if !page.has_from && self.has_scans() {
             let (matches, deadline) = (page.matches.as_deref(), page.started + DEADLINE);
             advice.extend(self.probe(search, page.is_empty, matches, deadline).await);
+            if !page.is_count {
+                advice.extend(self.untimed_advice(search, deadline).await);
+            }
         }
         warnings.extend(self.hidden_warning(search).await);
         warnings.extend(hidden_topic(search, &self.rules()).map(|topic| {

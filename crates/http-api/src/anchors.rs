@@ -81,9 +81,10 @@ async fn anchor(
     } else {
         let sequence = path_sequence(text)?;
         check_retained(&api, sequence)?;
+        let absence = api.absence()?;
         let record = api.ledger.records(sequence, 1, None).await?.records.pop();
         let record = record.filter(|it| it.sequence == sequence.0);
-        (sequence, executed_in(&record.ok_or_else(|| ApiError::unknown_record(sequence))?))
+        (sequence, executed_in(&record.ok_or_else(|| absence(ApiError::unknown_record(sequence)))?))
     };
     let receipt = match payload {
         Some(id) => Some(await_receipt(&api, id).await?).filter(|it| it.sequence == sequence),

@@ -117,6 +117,7 @@ async fn count(
         is_empty,
         matches: (is_empty && scanned.next.is_none()).then(Vec::new),
         is_listing: false,
+        is_count: true,
     };
     api.explain(&search, first, &mut notices).await;
     notices.assign_to(&mut counts);

@@ -96,7 +96,7 @@ async fn one_vertex(
 ) -> Result<Response, ApiError> {
     let Path((author, height)) = place.map_err(bad_path)?;
     let (lane, height) = vertex(&format!("{author}/{height}"))?;
-    let is_behind = api.ledger.is_catching_up()?;
+    let absence = api.absence()?;
     let ordered = api.ledger.ordered(lane, height).await?;
     is_kept(&api, "height", Some(ordered))?;
     let newest = *api.ledger.newest()?.borrow();
@@ -107,13 +107,12 @@ async fn one_vertex(
     let Some(mut found) = found else {
         // Retention may have deleted its record during the read.
         is_kept(&api, "height", Some(ordered))?;
-        if is_behind {
-            return Err(ApiError::catching_up());
-        }
         let detail = format!("no record has ordered a vertex {lane}/{height}");
-        return Err(ApiError::new(StatusCode::NOT_FOUND, "unknown_vertex", detail)
-            .field("height")
-            .fix("GET /v1/records shows in `lanes` how far each lane is ordered"));
+        return Err(absence(
+            ApiError::new(StatusCode::NOT_FOUND, "unknown_vertex", detail)
+                .field("height")
+                .fix("GET /v1/records shows in `lanes` how far each lane is ordered"),
+        ));
     };
     found.view.payloads.retain(|payload| allowed(topics.as_deref(), payload.topic.as_deref()));
     with_tag(&api, caller, &found)

@@ -86,13 +86,16 @@ async fn one_evidence(
     let list_them = "GET /v1/evidence lists them, starting at 0";
     let number = number("number", &text, 0..=LARGEST).map_err(|error| error.fix(list_them))?;
     let first = usize::try_from(number).unwrap_or(usize::MAX);
+    let absence = api.absence()?;
     let list = api.live.evidence(first, 1).await?;
     let total = list.total;
     let Some(item) = list.items.into_iter().next() else {
         let detail = format!("there is no evidence {number}; the chain counted {total} in all");
-        return Err(ApiError::new(StatusCode::NOT_FOUND, "unknown_evidence", detail)
-            .field("number")
-            .fix(list_them));
+        return Err(absence(
+            ApiError::new(StatusCode::NOT_FOUND, "unknown_evidence", detail)
+                .field("number")
+                .fix(list_them),
+        ));
     };
     let tag = format!("\"{}-{number}\"", item.chain_id);
     let mut head = HeaderMap::new();

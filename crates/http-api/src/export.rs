@@ -159,6 +159,7 @@ async fn export_entries(
         is_empty,
         matches: None,
         is_listing: false,
+        is_count: false,
     };
     let mut notices = omissions(None, 0, first.0.is_other_version);
     notices.warnings.extend(held.warning());

@@ -3,6 +3,7 @@
 
 use crate::{
     ApiError, TopicGrant,
+    advice::catching_up,
     cancel::end_with_caller,
     epochs::own_genesis,
     history::HistoryFault,
@@ -193,13 +194,19 @@ async fn first_page(
         first = reach_back(api, bounds, first, opening.map_or(kept, |last| last.next().max(kept)))
             .await?;
     }
+    let is_behind = api.ledger.is_catching_up()?;
     let newest = *api.ledger.newest()?.borrow();
     let newest = newest.ok_or_else(|| ApiError::not_ready("this server is stopping"))?;
     let end = match until {
         Some(until) => api.ledger.first_since(start, until).await?,
         None => newest.next(),
     };
-    let (record, id) = last_record(api, start, end).await?;
+    let (record, id) = match last_record(api, start, end).await {
+        Err(error) if is_behind && error.code() == "period_not_reached" => {
+            return Err(ApiError::catching_up());
+        }
+        found => found?,
+    };
     let wanted = record.sequence;
     let is_old = unix_ms().saturating_sub(record.time_ms) > STALLED_AFTER_MS;
     let (record, mut receipt) = if wanted < end.0 && is_old {
@@ -214,6 +221,8 @@ async fn first_page(
             record.sequence
         );
         notices.warnings.push(Notice::new("unproved_records", message));
+    } else if is_behind && wanted < end.0 {
+        notices.warnings.push(catching_up());
     }
     if receipt.sequence.0 != record.sequence || chains.iter().all(|it| it.opening() >= first) {
         return Err(ApiError::not_ready("this server cannot prove all records of the period yet"));

@@ -6,7 +6,7 @@
 use crate::{
     ApiError, cancel_on_drop,
     request::Api,
-    scan_loop::{FIRST_BUDGET, scaled},
+    scan_loop::{FIRST_BUDGET, scaled, untimed_events, untimed_scan},
 };
 use cretoai_entry::{EntryView, Lacking};
 use cretoai_search::{Goal, Listing, Notice, Query, Scan, Scanned, Search, Selection, Syntax};
@@ -50,6 +50,23 @@ impl Api {
             self.scan(&Scan { search: probe, goal: Goal::Entries, budget }).await?.entries
         };
         Ok(entries.pop().map(EntryView::from))
+    }
+
+    /// Says how many events a period by event time leaves out because they name no time. A count
+    /// has a member for that, and a search or an export gets this advice.
+    pub(crate) async fn untimed_advice(
+        &self,
+        search: &Search,
+        deadline: Instant,
+    ) -> Option<Notice> {
+        let search = Search { descending: false, ..search.missing_event_time()? };
+        let scan = untimed_scan(search.clone(), scaled(SAMPLE_BUDGET, &search));
+        let page = timeout_at(deadline, self.scan(&scan)).await.ok()?.ok()?;
+        let count = Some(untimed_events(&page.counts)).filter(|count| *count > 0)?;
+        let bound = if page.next.is_some() { "at least " } else { "" };
+        let events = if count == 1 { "event" } else { "events" };
+        let message = format!("the period omits {bound}{count} {events} without an event time");
+        Some(Notice::new("missing_event_time", message))
     }
 
     /// Lets `describe` look at an entry and its whole event.

@@ -46,13 +46,14 @@ async fn proposal(
 ) -> Result<Response, ApiError> {
     let sequence = path_sequence(text)?;
     check_retained(&api, sequence)?;
+    let absence = api.absence()?;
     let newest = *api.ledger.newest()?.borrow();
     let newest = newest.ok_or_else(|| ApiError::not_ready("this server is stopping"))?;
     let found = if sequence <= newest { api.ledger.proposal(sequence).await? } else { None };
     let Some(proposal) = found else {
         // Retention may have deleted the record during the read.
         check_retained(&api, sequence)?;
-        return Err(ApiError::unknown_record(sequence).field("sequence"));
+        return Err(absence(ApiError::unknown_record(sequence).field("sequence")));
     };
     let bytes = encode(&proposal);
     let kind = [(header::CONTENT_TYPE, "application/octet-stream")];

@@ -231,17 +231,18 @@ async fn one_record(
 ) -> Result<Response, ApiError> {
     let wanted = path_sequence(text)?;
     check_retained(&api, wanted)?;
-    let is_behind = api.ledger.is_catching_up()?;
+    let absence = api.absence()?;
     let mut page = api.ledger.records(wanted, 1, None).await?;
     narrow(&mut page, topics.as_deref(), None);
     match page.records.first() {
         Some(record) => with_tag(&api, caller, record),
-        None if is_behind => Err(ApiError::catching_up()),
         None => {
             let detail = format!("record {wanted} is not decided yet");
-            Err(ApiError::new(StatusCode::NOT_FOUND, "unknown_record", detail)
-                .field("sequence")
-                .fix("GET /v1/status shows the newest sequence"))
+            Err(absence(
+                ApiError::new(StatusCode::NOT_FOUND, "unknown_record", detail)
+                    .field("sequence")
+                    .fix("GET /v1/status shows the newest sequence"),
+            ))
         }
     }
 }

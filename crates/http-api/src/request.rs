@@ -57,6 +57,15 @@ impl Api {
         Self { shared: Arc::clone(shared), ledger, writes, is_unpaced: false }
     }
 
+    /// Returns the function that turns "not found" into the response. A server that is catching up
+    /// reports no absence. Call this before the read, because the server may catch up during it.
+    pub(crate) fn absence(&self) -> Result<fn(ApiError) -> ApiError, ApiError> {
+        if self.ledger.is_catching_up()? {
+            return Ok(|_| ApiError::catching_up());
+        }
+        Ok(|not_found| not_found)
+    }
+
     /// Returns the context for a streamed body, which outlives its request. All streams count as
     /// one caller, and see the archive as it grows.
     pub(crate) fn detached(&self) -> Self {

@@ -45,6 +45,19 @@ pub fn next_budget(Scan { search, budget, .. }: &Scan, elapsed: Duration) -> u64
     ((*budget as f64 * factor) as u64).clamp(scaled(MIN_BUDGET, search), MAX_BUDGET)
 }
 
+/// The scan whose counts [`untimed_events`] reads.
+pub(crate) fn untimed_scan(search: Search, budget: u64) -> Scan {
+    let goal = Goal::Counts(Grouping { by: vec![Field::Action], ..Grouping::default() });
+    Scan { search, goal, budget }
+}
+
+/// The entry of an imported file names no time either, but it is no event of the log.
+pub(crate) fn untimed_events(counts: &Counts) -> u64 {
+    let mut actions = counts.fields.iter().flat_map(|field| &field.values);
+    let files = actions.find(|one| one.value == IMPORT_ACTION).map_or(0, |one| one.count);
+    counts.total.saturating_sub(files)
+}
+
 impl Api {
     pub(crate) async fn scan(&self, scan: &Scan) -> Result<Scanned, ApiError> {
         if scan.search.is_empty() {
@@ -124,11 +137,8 @@ impl Api {
     /// Counts one page, and the matches of `untimed` in exactly the same records.
     async fn scan_with_untimed(&self, scan: &Scan, untimed: &Search) -> Result<Scanned, ApiError> {
         let mut scan = scan.clone();
-        let mut left_out = Scan {
-            search: Search { cursor: scan.search.cursor, ..untimed.clone() },
-            goal: Goal::Counts(Grouping { by: vec![Field::Action], ..Grouping::default() }),
-            budget: scan.budget,
-        };
+        let mut left_out =
+            untimed_scan(Search { cursor: scan.search.cursor, ..untimed.clone() }, scan.budget);
         // The budget may end the two pages at different records. The longer is then counted again.
         let mut next = None;
         let (mut page, left_out) = loop {
@@ -141,9 +151,7 @@ impl Api {
                 None => break (page, other.counts),
             }
         };
-        let mut actions = left_out.fields.iter().flat_map(|field| &field.values);
-        let files = actions.find(|one| one.value == IMPORT_ACTION).map_or(0, |one| one.count);
-        page.counts.missing_event_time = left_out.total.saturating_sub(files);
+        page.counts.missing_event_time = untimed_events(&left_out);
         Ok(Scanned { next, ..page })
     }
 

@@ -5,7 +5,7 @@
 
 use crate::{
     ApiError, TopicGrant,
-    advice::{FirstPage, omissions},
+    advice::{FirstPage, catching_up, omissions},
     cancel::end_with_caller,
     filter::{Filter, bad},
     matches::{Described, Matches, unevaluated_error},
@@ -104,8 +104,7 @@ impl Held {
 
     /// Every page needs this warning, because clients take `complete: false` alone for pruning.
     pub(crate) fn warning(self) -> Option<Notice> {
-        let message = "this server is catching up, and may lack the newest records";
-        (!self.has_end).then(|| Notice::new("catching_up", message))
+        (!self.has_end).then(catching_up)
     }
 }
 
@@ -209,6 +208,7 @@ impl Api {
                 is_empty,
                 matches: next.is_none().then(|| entries.iter().map(|it| &it.entry).collect()),
                 is_listing: true,
+                is_count: false,
             };
             self.explain(&search, first, &mut notices).await;
         }

@@ -132,7 +132,7 @@ impl NamedQueries {
             let capacity = MAX_COUNTS_OF_QUERY.min(MAX_COUNTS / grouped.max(1));
             let (mut is_behind, mut failure) = (false, None);
             for query in queries.iter() {
-                self.publish_health(&queries, &metrics);
+                self.publish_health(&queries, &open(), &metrics);
                 match self.advance(query, &open(), capacity).await {
                     Ok(is_current) => is_behind |= !is_current,
                     Err(error) => failure = Some(format!("{}: {}", query.name, error.code())),
@@ -144,7 +144,7 @@ impl NamedQueries {
             }
             self.publish_counts(&metrics);
             self.publish_groups(&metrics);
-            self.publish_health(&queries, &metrics);
+            self.publish_health(&queries, &open(), &metrics);
             if let Some(error) = failure.as_ref().filter(|_| !has_failed) {
                 tracing::warn!(error, "counting named queries failed; retrying");
             }
@@ -266,10 +266,13 @@ impl NamedQueries {
         self.queries.without_values.send_replace(without.map(|(name, _)| name.clone()).collect());
     }
 
-    fn publish_health(&self, queries: &[NamedQuery], metrics: &Metrics) {
+    fn publish_health(&self, queries: &[NamedQuery], backends: &Backends, metrics: &Metrics) {
         let now_ms = unix_ms();
+        // A gateway that is catching up has counted all that it has, which may not be all.
+        let is_current = matches!(backends.reads.is_catching_up(), Ok(false));
         for NamedQuery { name, by, .. } in queries {
-            let is_up = self.counters.get(name).is_some_and(|counter| counter.is_up(now_ms))
+            let is_up = is_current
+                && self.counters.get(name).is_some_and(|counter| counter.is_up(now_ms))
                 && (by.is_none() || self.groups.get(name).is_some_and(|it| it.is_up(now_ms)));
             metrics.query_up.with_label_values(&[name]).set(is_up.into());
         }

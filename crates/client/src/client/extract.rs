@@ -16,6 +16,7 @@ pub struct ExtractDownload {
     is_complete: bool,
     close_error: Option<Error>,
     has_unproved_records: bool,
+    is_server_behind: bool,
 }
 
 /// Parses a cursor into its sequence, its frame and the last sequence of the extract.
@@ -58,6 +59,12 @@ impl ExtractDownload {
         self.query.remove("until");
     }
 
+    /// Whether the first page came from a server that may lack the newest records of the period.
+    #[must_use]
+    pub const fn is_server_behind(&self) -> bool {
+        self.is_server_behind
+    }
+
     /// Returns the next page, and waits for a server that lags behind the others.
     ///
     /// # Errors
@@ -84,6 +91,7 @@ impl ExtractDownload {
         if self.cursor.is_none() {
             let codes = response.header("x-creto-warning-codes").unwrap_or_default();
             self.has_unproved_records = codes.split(',').any(|code| code == "unproved_records");
+            self.is_server_behind = codes.split(',').any(|code| code == "catching_up");
         }
         let bytes = response.octets()?;
         (self.is_complete, self.cursor) = (next.is_none(), next);
@@ -124,6 +132,7 @@ impl Client {
             is_complete: false,
             close_error,
             has_unproved_records: false,
+            is_server_behind: false,
         })
     }
 

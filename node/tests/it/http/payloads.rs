@@ -240,8 +240,10 @@ async fn node_that_is_catching_up_serves_what_it_has_and_reports_no_absence() {
     fake.is_catching_up.store(true, Ordering::SeqCst);
     let known = format!("/v1/payloads/{}", id.as_str().unwrap());
     assert_eq!(get(ports.clients, &known, "").await.status, 200);
-    for route in ["payloads", "entries", "receipts"] {
-        let path = format!("/v1/{route}/{}", "0".repeat(64));
+    let by_id = ["payloads", "entries", "receipts"].map(|kind| format!("{kind}/{:064}", 0));
+    let by_number = ["records/999", "records/999/proposal", "anchors/999", "evidence/999"];
+    for route in by_id.iter().map(String::as_str).chain(by_number) {
+        let path = format!("/v1/{route}");
         let (status, code, _) = get(ports.clients, &path, "").await.error();
         assert_eq!((status, code.as_str()), (503, "not_ready"), "{route}");
     }
