@@ -59,9 +59,9 @@ use tokio::{
 /// Connections at a time: of clients, of Prometheus and probes.
 const CLIENTS: usize = 4_096;
 const PROBES: usize = 128;
-/// The concurrent requests of one address. All clients may be behind one load balancer, and 10,000
-/// requests a second that wait 300 ms for finality are 3,000 at a time.
-const ADDRESS_SHARE: usize = CLIENTS * 3 / 4;
+/// The concurrent requests of one address. All clients may be behind one load balancer, so this
+/// leaves room for the light ones once the relay refuses the heavy ones.
+const ADDRESS_SHARE: usize = crate::quorum::relay::MAX_REQUESTS + 200;
 /// How long requests at work may go on when the ports close.
 const DRAIN: Duration = Duration::from_secs(10);
 /// How often Prometheus is told of the certificate, which may have been renewed.

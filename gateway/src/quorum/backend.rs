@@ -11,7 +11,12 @@
 //! | what came before a restore | `w` nodes give the same answer, because the ids are the old chain's |
 //! | records, proposals, vertices, evidence, searches, extracts | `w` nodes give the same answer |
 
-use super::{follower::Chain, members::Node, relay::Relay, spans};
+use super::{
+    follower::Chain,
+    members::Node,
+    relay::{OpenRequest, Relay},
+    spans,
+};
 use crate::metrics::Metrics;
 use axum::http::StatusCode;
 use cretoai_client::api::{EvidenceList, NodeStatus, RecordPage, VertexView};
@@ -62,6 +67,8 @@ pub(crate) struct QuorumBackend {
     turn: Arc<AtomicUsize>,
     pub(crate) relay: Arc<Relay>,
     pub(super) client: Option<IpAddr>,
+    /// Counts the client's request for as long as its handler has this backend.
+    _request: Option<Arc<OpenRequest>>,
 }
 
 /// The result of a lookup.
@@ -95,13 +102,15 @@ pub(crate) struct Settings {
 impl QuorumBackend {
     pub(crate) fn new(chain: Arc<Chain>, metrics: Arc<Metrics>, settings: Settings) -> Self {
         let (settings, relay) = (Arc::new(settings), Arc::new(Relay::new()));
-        Self { chain, metrics, settings, relay, turn: Arc::default(), client: None }
+        Self { chain, metrics, settings, relay, turn: Arc::default(), client: None, _request: None }
     }
 
     /// Returns a backend that names `client` to the nodes. They see all requests come from the
     /// gateway's address, so one client could otherwise use up the limits of that address.
     pub(crate) fn for_client(&self, client: Option<Caller>) -> Self {
-        Self { client: client.map(IpAddr::from), ..self.clone() }
+        let client = client.map(IpAddr::from);
+        let request = client.is_some().then(|| Arc::new(self.relay.concurrency.open(client)));
+        Self { client, _request: request, ..self.clone() }
     }
 
     /// Returns the refusal for a payload that `w` nodes lack in the records from `since` on.

@@ -11,8 +11,10 @@
 //! | `hedging` | when a slow batch is copied to another node |
 //! | `links` | the open requests at each node |
 //! | `scheduler` | joins these four; it does no I/O, and takes the time as an argument |
+//! | `concurrency` | each client's share of the port's concurrent requests |
 //! | `wire` | one attempt over HTTP |
 
+mod concurrency;
 mod delivery;
 mod hedging;
 mod links;
@@ -22,11 +24,14 @@ mod scheduler;
 mod tests;
 mod wire;
 
+pub(crate) use concurrency::MAX_REQUESTS;
+pub(super) use concurrency::OpenRequest;
 pub(super) use delivery::{Kind, Refusal, Verdict};
 pub(super) use scheduler::Write;
 
 use super::follower::Chain;
 use crate::metrics::Metrics;
+use concurrency::Concurrency;
 use cretoai_client::api::{OutcomeWord, Place, RecordView};
 use cretoai_http_api::ApiError;
 use cretoai_types::{Hash, Sequence};
@@ -54,6 +59,7 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(3);
 pub(crate) struct Relay {
     scheduler: Mutex<Scheduler>,
     wake: Notify,
+    pub(super) concurrency: Concurrency,
 }
 
 /// Withdraws a request whose client has left, because its memory is no longer charged to anyone.
@@ -69,16 +75,20 @@ impl Drop for CancelOnDrop<'_> {
 
 impl Relay {
     pub(crate) fn new() -> Self {
-        Self { scheduler: Mutex::new(Scheduler::new(Instant::now())), wake: Notify::new() }
+        Self {
+            scheduler: Mutex::new(Scheduler::new(Instant::now())),
+            wake: Notify::new(),
+            concurrency: Concurrency::default(),
+        }
     }
 
     fn scheduler(&self) -> MutexGuard<'_, Scheduler> {
         self.scheduler.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Whether a client's queue has room.
+    /// Whether a client is within its share of the requests and of the queue.
     pub(super) fn admits(&self, client: Client) -> bool {
-        self.scheduler().admits(Instant::now(), client)
+        self.concurrency.admits(client) && self.scheduler().admits(Instant::now(), client)
     }
 
     /// Returns the verdicts for a request that was not admitted.

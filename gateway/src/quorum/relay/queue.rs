@@ -25,17 +25,14 @@ const BATCH_WEIGHT: usize = 1 << 20;
 pub(super) const WINDOW: usize = 12 << 20;
 /// The queued weight that the active clients share equally. A single one gets half.
 pub(super) const CAPACITY: usize = 32 << 20;
-/// With this many unfinished requests, only clients with few of them may add more. The port's limit
-/// for one address is a little higher, and would refuse all clients behind a load balancer alike.
-pub(super) const MAX_REQUESTS: usize = 2_800;
 /// A client whose full batch has waited this long may add no more. On a slow chain its share of
 /// the capacity would end in timeouts.
 const MAX_DELAY: Duration = Duration::from_secs(1);
 /// While a client has payloads at the nodes, its next batch gathers for this long per active
 /// client, within the two bounds. A request costs as much as dozens of payloads in it.
-const LINGER_PER_CLIENT: Duration = Duration::from_micros(500);
+const LINGER_PER_CLIENT: Duration = Duration::from_millis(1);
 const MIN_LINGER: Duration = Duration::from_millis(4);
-const MAX_LINGER: Duration = Duration::from_millis(50);
+const MAX_LINGER: Duration = Duration::from_millis(100);
 
 pub(super) const fn weight(payload: &Payload) -> usize {
     PAYLOAD_WEIGHT + payload.data.len()
@@ -46,8 +43,6 @@ struct ClientQueue {
     requests: BTreeMap<RequestId, (usize, Instant)>,
     queued: usize,
     in_flight: usize,
-    /// The number of requests, queued or in flight.
-    unfinished: usize,
     last_batch: Instant,
 }
 
@@ -58,7 +53,6 @@ pub(super) struct Queue {
     /// The clients that have queued requests, in the order of their turns.
     turns: VecDeque<Client>,
     in_flight: usize,
-    unfinished: usize,
 }
 
 impl Queue {
@@ -66,11 +60,7 @@ impl Queue {
         self.clients.get(&client).is_none_or(|own| {
             let is_late = own.requests.values().next().is_some_and(|(_, at)| now - *at > MAX_DELAY);
             let share = CAPACITY / self.clients.len().max(2);
-            let has_many = own.unfinished * self.clients.len() * 2 >= MAX_REQUESTS;
-            let is_full = own.queued >= share
-                || (is_late && own.queued >= BATCH_WEIGHT)
-                || (has_many && self.unfinished >= MAX_REQUESTS);
-            !is_full
+            own.queued < if is_late { share.min(BATCH_WEIGHT) } else { share }
         })
     }
 
@@ -82,13 +72,8 @@ impl Queue {
         id: RequestId,
         weight: usize,
     ) -> bool {
-        let empty = || ClientQueue {
-            requests: BTreeMap::new(),
-            queued: 0,
-            in_flight: 0,
-            unfinished: 0,
-            last_batch: now,
-        };
+        let empty =
+            || ClientQueue { requests: BTreeMap::new(), queued: 0, in_flight: 0, last_batch: now };
         let own = self.clients.entry(client).or_insert_with(empty);
         let before = own.queued;
         if before == 0 {
@@ -96,8 +81,6 @@ impl Queue {
         }
         own.requests.insert(id, (weight, now));
         own.queued += weight;
-        own.unfinished += 1;
-        self.unfinished += 1;
         before == 0 || (before < BATCH_WEIGHT && own.queued >= BATCH_WEIGHT)
     }
 
@@ -113,9 +96,7 @@ impl Queue {
             own.in_flight -= weight;
             self.in_flight -= weight;
         }
-        own.unfinished -= 1;
-        self.unfinished -= 1;
-        if own.unfinished == 0 {
+        if own.queued + own.in_flight == 0 {
             self.clients.remove(&client);
         }
     }

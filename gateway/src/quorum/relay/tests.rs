@@ -8,7 +8,7 @@
 use super::{
     delivery::{Kind, Refusal, Reply, Verdict},
     links::CONNECTIONS,
-    queue::{CAPACITY, Client, MAX_REQUESTS, RequestId, WINDOW},
+    queue::{CAPACITY, Client, RequestId, WINDOW},
     scheduler::{Attempt, Scheduler, Verdicts, Write},
 };
 use crate::quorum::health::Ranked;
@@ -349,14 +349,6 @@ fn flood_that_does_not_wait_keeps_to_the_window() {
 }
 
 #[test]
-fn flood_of_single_requests_leaves_room_for_another_client() {
-    let mut world = World::new(0, &[Honest; 4]);
-    while world.write(0, Kind::Payloads, 1, 5_000).is_some() {}
-    assert_eq!(world.requests.len(), MAX_REQUESTS);
-    assert!((0..10).all(|_| world.write(1, Kind::Payloads, 1, 5_000).is_some()));
-}
-
-#[test]
 fn request_that_was_queued_for_long_still_waits_for_a_reply() {
     let mut world = World::new(0, &[Slow]);
     // The first two take the client's connections.
@@ -385,8 +377,8 @@ fn retry_is_not_refused_while_a_node_holds_the_first_try() {
 #[test]
 fn full_queue_refuses_no_retry_of_a_payload_in_it() {
     let mut world = World::new(0, &[Honest; 4]);
-    while world.write(0, Kind::Payloads, 1, 5_000).is_some() {}
-    let (queued, new) = (id_of(0), id_of(MAX_REQUESTS));
+    while world.write(0, Kind::Payloads, 256, 5_000).is_some() {}
+    let (queued, new) = (id_of(0), id_of(world.traces.len()));
     let verdicts = world.scheduler.refuse(vec![queued, new]);
     assert_eq!(verdicts, [(queued, Verdict::Unknown), (new, Verdict::NotSent)]);
 }

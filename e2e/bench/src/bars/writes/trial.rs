@@ -25,7 +25,7 @@ use tokio_rustls::{
     rustls::{ClientConfig, RootCertStore, crypto::aws_lc_rs},
 };
 
-/// A node admits 1,024 concurrent requests of one address, and a gateway 3,072.
+/// A node admits 1,024 concurrent requests of one address, and a gateway 3,800.
 const NODE_CONNECTIONS: usize = 1_500;
 const GATEWAY_CONNECTIONS: usize = 3_900;
 /// The requests per second of a client beside the load.
