@@ -5,6 +5,9 @@ fixture `writer` compares the ledger with what was acknowledged.
 """
 
 import json
+import os
+import socket
+import subprocess
 import time
 from pathlib import Path
 from typing import Any
@@ -33,8 +36,8 @@ def recovery_file(writer: Writer, tmp_path: Path, monkeypatch: pytest.MonkeyPatc
 
 
 def execute(command: list[str]) -> None:
-    print("$", *command)
-    print(run(*command, f"--namespace={NAMESPACE}"))
+    print("$", *command, flush=True)
+    subprocess.run([*command, f"--namespace={NAMESPACE}"], check=True, timeout=600)
 
 
 def follow(heading: str, **variables: str) -> None:
@@ -65,42 +68,58 @@ def test_volume(writer: Writer) -> None:
         execute(wait)
 
 
-def test_backup_key(writer: Writer) -> None:
-    ring = get("secret", "prod-backup-keyring")["data"]
-    with writer.writing():
-        kubectl("delete", "secret", "prod-backup-key")
-        until("new key", lambda: get("secret", "prod-backup-keyring")["data"] != ring)
-        follow("The backup key")
-
-
-def test_bucket(manifest: Any, writer: Writer) -> None:
-    """The old objects are abandoned in place. The later restores read only the new prefix."""
-    old = manifest.resource["spec"]["backup"]["destination"]["s3"]
-    lost = f"{old['endpoint']}/{old['bucket']}"
-    with writer.writing():
-        follow("The bucket", LOST=lost, BUCKET=old["bucket"], PREFIX="second")
-
-
 def test_quorum(writer: Writer) -> None:
     with writer.writing():
         kubectl("delete", "pvc", "data-prod-2", "data-prod-3", "--wait=false")
         kubectl("delete", "pod", "prod-2", "prod-3", "--grace-period=1")
         until("lost quorum", lambda: condition("Ready")[0] == "False")
     follow("The quorum")
-    [journal] = Path().glob("*.imported")
-    lines = map(json.loads, journal.read_text().splitlines())
-    new_ids = {line["old"]["id"]: line["id"] for line in lines}
-    writer.acknowledged = {new_ids.get(old, old) for old in writer.acknowledged}
+    # There is no tail, and so no journal, if the last record happens to have a checkpoint.
+    for journal in Path().glob("*.imported"):
+        lines = map(json.loads, journal.read_text().splitlines())
+        new_ids = {line["old"]["id"]: line["id"] for line in lines}
+        writer.acknowledged = {new_ids.get(old, old) for old in writer.acknowledged}
     finish_restore(writer)
     until("end of the reminder", lambda: "resubmit" not in condition("ConfigWarning")[1])
 
 
 def test_namespace(writer: Writer) -> None:
+    """The admin's machine cannot reach the bucket, so the restore has to read it in a pod."""
     with writer.writing():
         archived, written = set(writer.acknowledged), time.time()
         until("archive", lambda: archived_until() > written + 2)
         run("kubectl", "delete", "namespace", NAMESPACE)
-    follow("The namespace")
+    with socket.socket() as closed, pytest.MonkeyPatch.context() as environment:
+        closed.bind(("127.0.0.1", 0))
+        environment.setenv("HTTP_PROXY", f"http://127.0.0.1:{closed.getsockname()[1]}")
+        environment.setenv("NO_PROXY", "localhost")
+        follow("The namespace")
+    assert "creto-relay-" in kubectl("get", "events")
     after_last_upload = writer.acknowledged - archived
     finish_restore(writer)
     writer.acknowledged -= writer.missing() & after_last_upload
+
+
+def s3_status(method: str, url: str) -> int:
+    flags = ["--silent", "--noproxy", "*", "--aws-sigv4", "aws:amz:us-east-1:s3"]
+    flags += ["--user", f"{os.environ['AWS_ACCESS_KEY_ID']}:{os.environ['AWS_SECRET_ACCESS_KEY']}"]
+    flags += ["--header", "x-amz-content-sha256: UNSIGNED-PAYLOAD", "--output", os.devnull]
+    return int(run("curl", *flags, "--write-out", "%{http_code}", "--request", method, url))
+
+
+def test_bucket(manifest: Any, writer: Writer) -> None:
+    old = manifest.resource["spec"]["backup"]["destination"]["s3"]
+    lost = f"{old['endpoint']}/{old['bucket']}"
+    with writer.writing():
+        # Unlike AWS, SeaweedFS deletes a bucket together with its objects.
+        until("lost bucket", lambda: s3_status("DELETE", lost) == 404, 60)
+        assert s3_status("PUT", f"{old['endpoint']}/second") == 200
+        follow("The bucket", LOST=lost, BUCKET="second", PREFIX="ledgers")
+
+
+def test_backup_key(writer: Writer) -> None:
+    ring = get("secret", "prod-backup-keyring")["data"]
+    with writer.writing():
+        kubectl("delete", "secret", "prod-backup-key")
+        until("new key", lambda: get("secret", "prod-backup-keyring")["data"] != ring)
+        follow("The backup key")

@@ -42,6 +42,8 @@ worker_init() {
     mount -t tmpfs -o mode=755 tmpfs /run
     mount -t tmpfs -o mode=755 tmpfs /var/log
     mount --bind "$worker_run/kubelet" /var/lib/kubelet
+    # A kubelet deletes the logs of the pods that it does not know.
+    mount --bind "$worker_run/pod-logs" "$run/pod-logs"
     local file
     for file in "$run"/sysctl/*; do mount --bind "$file" "/proc/sys/$(basename "$file" | tr . /)"; done
     hostname "$worker"
