@@ -596,3 +596,29 @@ async fn application_logs_and_asks_who_did_what_and_who_is_silent() {
     );
     assert_eq!(summary.unwrap().payloads, 1);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn db_import_writes_nothing_if_the_gateway_refuses_a_later_topic() {
+    let cluster = cluster().await;
+    let file = cluster.volume.path().join("export");
+    for (topic, token, is_taken) in
+        [("orders", "root", false), ("free", "shop", false), ("free", "root", true)]
+    {
+        let payloads = [(0, "any"), (1, topic)].map(|(index, topic)| {
+            json!({
+                "id": topic, "index": index, "outcome": "executed", "topic": topic,
+                "validUntil": 1, "data": "YQ==",
+            })
+        });
+        let line = json!({
+            "sequence": 1, "epoch": 0, "chainHash": "", "timeMs": 1, "payloads": payloads,
+        });
+        std::fs::write(&file, line.to_string()).unwrap();
+        let mut import = crate::init::command();
+        import.args(["db", "import", "--token", token]).arg(&file);
+        let output = import.arg(format!("--server=http://{}", cluster.gateway)).output().unwrap();
+        // A payload is journaled before it is sent.
+        let has_journal = file.with_added_extension("imported").exists();
+        assert_eq!((output.status.success(), has_journal), (is_taken, is_taken), "{output:?}");
+    }
+}

@@ -15,6 +15,7 @@ use cretoai_erasure::TOPIC;
 use cretoai_import::journal::{Journal, Origin, VALIDITY};
 use cretoai_types::{Hash, Payload, Topic};
 use std::{
+    collections::BTreeSet,
     fs::File,
     io::{BufRead, BufReader},
     path::{Path, PathBuf},
@@ -40,7 +41,7 @@ pub(super) struct ImportArguments {
 pub(super) fn run(arguments: &ImportArguments) -> anyhow::Result<()> {
     let file = &arguments.file;
     // A first pass finds a bad line before anything is submitted.
-    let mut total = 0;
+    let (mut total, mut topics) = (0, BTreeSet::new());
     let hidden = for_each_payload(file, |old, payload| {
         ensure!(
             !cretoai_entry::is_reserved(&payload.data),
@@ -51,6 +52,7 @@ pub(super) fn run(arguments: &ImportArguments) -> anyhow::Result<()> {
             file.display()
         );
         total += 1;
+        topics.insert(payload.topic.map(String::from));
         Ok(())
     })?;
     if hidden > 0 {
@@ -62,6 +64,9 @@ pub(super) fn run(arguments: &ImportArguments) -> anyhow::Result<()> {
     let status: NodeStatus = runtime.block_on(client.get("/v1/status"))?.json()?;
     let chain_id = status.chain_id.and_then(|id| id.parse().ok());
     let chain_id: Hash = chain_id.context("the server has no chain yet")?;
+    for topic in topics {
+        runtime.block_on(check_topic(&client, topic))?;
+    }
 
     let path = arguments.journal.clone().unwrap_or_else(|| file.with_added_extension("imported"));
     let mut journal = Journal::open(&path, chain_id)?;
@@ -80,15 +85,35 @@ pub(super) fn run(arguments: &ImportArguments) -> anyhow::Result<()> {
         progress.tell(done, total, "payloads");
         runtime.block_on(journal.import(vec![(old, payload)], &submit_all)).map(drop)
     })
-    .context(
-        "the import is incomplete; the same command resumes it, unless the server reserves a topic \
-         of the file, which only a restore of a backup can bring back",
-    )?;
+    .context("the import is incomplete; the same command resumes it")?;
     print(&format!(
         "chain {chain_id} has all {total} payloads, in their order; {} maps the old IDs to the \
          new\n",
         path.display()
     ))
+}
+
+/// Fails if the server refuses this caller's raw payloads in `topic`.
+///
+/// No route lists the reserved topics. A server checks the topic of a submission before its data
+/// and its validity, so this sends one that has the form of an entry and has expired. No release
+/// stores that, and the code of the refusal tells whether the topic has passed.
+async fn check_topic(client: &Client, topic: Option<String>) -> anyhow::Result<()> {
+    let data = br#"{"type":"ai.creto.entry.v1"}"#.to_vec().into();
+    let probe = Submission { data, topic, naming: Naming { key: [0; 16], valid_until_ms: 1 } };
+    let Err(error) = client.submit(&probe, false, VALIDITY).await else { return Ok(()) };
+    let advice = match &error {
+        Error::Refused { code, .. } if code == "reserved_topic" => {
+            "the server reserves a topic of the file, so nothing was written; lift its intake rule \
+             during the import, or restore a backup of the old chain with `cretoai-backup restore`"
+        }
+        Error::Refused { status, .. } if [401, 403].contains(&status.as_u16()) => {
+            "nothing was written; pass a --token that may submit to every topic of the file"
+        }
+        Error::Refused { .. } if !error.is_passing() => return Ok(()),
+        _ => "the topics of the file could not be checked, so nothing was written",
+    };
+    Err(error).context(advice)
 }
 
 async fn submit(client: &Client, payload: &Payload) -> anyhow::Result<()> {
