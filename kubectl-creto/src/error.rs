@@ -200,6 +200,16 @@ pub enum Error {
     /// There is no way to the gateway, or the command that used it failed.
     #[error("{0}")]
     Connect(String),
+    /// A temporary pod has failed.
+    #[error("pod/{name} has ended with exit code {code}: {log}")]
+    PodExited {
+        /// The pod.
+        name: String,
+        /// The exit code of its container.
+        code: i32,
+        /// Its output.
+        log: String,
+    },
     /// No further validator can be moved to another storage class.
     #[error("cannot move the volumes: {0}")]
     Migration(String),

@@ -106,7 +106,13 @@ impl Server {
                 self.parts.get("archiver")?.clone()
             }
             "/api/v1/namespaces/team/pods/creto-relay-1" => {
-                let state = json!({ "running": {} });
+                let (_, _, pod) = self.writes.lock().unwrap().last()?.clone();
+                // Only a node image has the program, and containerd reports its absence as 128.
+                let state = if pod["spec"]["containers"][0]["image"].as_str()?.contains("node:") {
+                    json!({ "running": {} })
+                } else {
+                    json!({ "terminated": { "exitCode": 128 } })
+                };
                 json!({ "status": { "containerStatuses": [{ "name": "main", "state": state }] } })
             }
             "/api/v1/namespaces/team/serviceaccounts/backups" => self.parts.get("account")?.clone(),
@@ -807,6 +813,18 @@ async fn bucket_without_local_credentials_is_read_in_a_pod_with_the_destinations
     assert_eq!(lost.writes(), []);
     lost.done(&list).await;
     assert_eq!(lost.writes()[0].2["spec"]["containers"][0]["image"], "node:2");
+}
+
+#[tokio::test]
+async fn operators_image_as_relay_image_gives_way_to_the_node_image_of_its_registry() {
+    let (world, image) = (whole().await, "--relay-image=mirror.test/cretoai-operator:0.6.0");
+    world.done(&["restore", "--list", "--bucket=gs://chains", image]).await;
+    let writes = world.writes();
+    let [_, (Method::DELETE, ..), (_, _, pod), (Method::DELETE, ..)] = writes.as_slice() else {
+        panic!("{writes:?}")
+    };
+    let expected = concat!("mirror.test/cretoai-node:", env!("CARGO_PKG_VERSION"));
+    assert_eq!(pod["spec"]["containers"][0]["image"], expected);
 }
 
 #[tokio::test]

@@ -1,4 +1,5 @@
-//! `cretoai-operator relay`: gives `kubectl creto restore` the network of a pod.
+//! `cretoai-operator relay`: gives `kubectl creto restore` of releases before 0.7 the network of a
+//! pod. Later plugins run `cretoai-backup proxy` instead.
 //!
 //! A client sends `HOST:PORT` and a line feed. The response is an empty line, after which bytes
 //! pass unchanged, or a line with the error. The relay listens on loopback, so only a

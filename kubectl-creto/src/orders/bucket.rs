@@ -20,27 +20,17 @@ use tempfile::NamedTempFile;
 /// The retry period and response timeout. The endpoint may be reachable only inside the cluster.
 const TIMEOUT: Duration = Duration::from_secs(3);
 
-/// `object_store` has no error variants for these.
-const UNREACHABLE: [&str; 5] =
-    ["(Connect)", "cannot be reached", "does not resolve", "timed out", "took longer than"];
-
 /// The starts of the variables from which the stores take credentials, such as a login's file.
 const IDENTITY_VARIABLES: [&str; 5] =
     ["AWS_", "AZURE_", "GOOGLE_", "IDENTITY_ENDPOINT", INSTANCE_METADATA];
 
-/// Whether a request has got no response at all. A refusal is a response.
-pub fn is_unreachable(error: &BackupError) -> bool {
-    let text = error.to_string();
-    UNREACHABLE.iter().any(|sign| text.contains(sign)) && !text.contains("invalid peer cert")
-}
-
 /// The local end of a pod through which a bucket is read.
 #[derive(Clone)]
-pub enum Route {
-    /// An S3 endpoint that reads with the destination's identity, and the token that it requires.
-    Proxy { url: String, token: String },
-    /// An HTTP proxy into the cluster's network, for this machine's credentials.
-    Tunnel { url: String },
+pub struct Route {
+    /// An S3 endpoint that reads with the destination's identity.
+    pub url: String,
+    /// The token that it requires.
+    pub token: String,
 }
 
 /// The destination's credentials and encryption key in this process's environment.
@@ -123,25 +113,20 @@ impl Reader {
 
     /// Reads through a pod, if there is a `route`.
     pub fn through(mut self, route: Option<&Route>) -> Self {
-        let Some(route) = route else { return self };
+        let Some(Route { url, token }) = route else { return self };
         self.variables.retain(|name, _| !name.to_uppercase().ends_with("_PROXY"));
-        match route {
-            Route::Tunnel { url } => drop(self.variables.insert("ALL_PROXY".into(), url.clone())),
-            Route::Proxy { url, token } => {
-                // The pod presents any store as S3, and uses its own credentials.
-                let name = self.bucket.bucket.rsplit('/').next().unwrap_or_default().to_owned();
-                self.bucket = Bucket {
-                    bucket: name,
-                    endpoint: Some(url.clone()),
-                    ca: None,
-                    virtual_hosted: false,
-                    access_key_id: token.clone(),
-                    secret_access_key: token.clone(),
-                    session_token: None,
-                    ..self.bucket
-                };
-            }
-        }
+        // The pod presents any store as S3, and uses its own credentials.
+        let name = self.bucket.bucket.rsplit('/').next().unwrap_or_default().to_owned();
+        self.bucket = Bucket {
+            bucket: name,
+            endpoint: Some(url.clone()),
+            ca: None,
+            virtual_hosted: false,
+            access_key_id: token.clone(),
+            secret_access_key: token.clone(),
+            session_token: None,
+            ..self.bucket
+        };
         self.patient()
     }
 

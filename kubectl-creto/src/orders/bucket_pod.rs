@@ -21,8 +21,8 @@ use tokio::net::TcpListener;
 const DEADLINE_SECONDS: i64 = 24 * 3600;
 
 /// Returns a pod that is placed like the Jobs of `spec`.
-pub(super) fn manifest(spec: &CretoClusterSpec, image: &str, argument: &str) -> Value {
-    let mut pod = temporary_pod::manifest(spec, "creto-relay-", image, argument);
+fn placed(spec: &CretoClusterSpec, image: &str) -> Value {
+    let mut pod = temporary_pod::manifest(spec, "creto-relay-", image, "proxy");
     // Egress policies for the bucket select this label.
     pod["metadata"]["labels"]["app.kubernetes.io/name"] = json!("cretoai-backup");
     pod["spec"]["activeDeadlineSeconds"] = json!(DEADLINE_SECONDS);
@@ -36,13 +36,13 @@ pub(super) fn manifest(spec: &CretoClusterSpec, image: &str, argument: &str) -> 
 }
 
 /// Returns a pod that serves reads of `destination` to the holder of `token`.
-pub(super) fn proxy_manifest(
+pub(super) fn manifest(
     spec: &CretoClusterSpec,
     destination: &Destination,
     image: &str,
     token: &str,
 ) -> Value {
-    let mut pod = manifest(spec, image, "proxy");
+    let mut pod = placed(spec, image);
     let container = &mut pod["spec"]["containers"][0];
     let hash = Hash::of_bytes(token.as_bytes());
     container["command"] = json!(["/usr/bin/cretoai-backup"]);
@@ -92,29 +92,48 @@ fn variables(spec: &CretoClusterSpec, destination: &Destination) -> Vec<Value> {
     all
 }
 
-/// Returns the image that `select` finds in the operator's container. Anybody can label a pod, so
-/// the candidates have to agree.
-pub(super) async fn image_of_operator(
+/// Returns the images to try, in order, until one has the proxy. `named` is that of --relay-image.
+///
+/// Scripts for releases before 0.7 name the operator's image, and a cluster may still run such a
+/// release. The last resort is therefore this release's node image in the same registry.
+pub(super) async fn images(
     scope: &Scope,
-    select: fn(Container) -> Option<String>,
-) -> Result<String, Error> {
+    spec: &CretoClusterSpec,
+    named: Option<&str>,
+) -> Vec<String> {
+    let default = default_image(scope).await;
+    let mut images = Vec::from_iter(named.map(str::to_owned));
+    // The spec may pin an image that is older than the operator's.
+    images.extend(default.iter().chain(&spec.image).cloned());
+    if let Some(error) = default.err().filter(|_| images.is_empty()) {
+        eprintln!("warning: no pod can read it, unless --relay-image names a node image: {error}");
+    }
+    let mut split = images.iter().filter_map(|image| image.rsplit_once('/'));
+    let own = split
+        .find(|(_, name)| name.starts_with("cretoai-"))
+        .map(|(registry, _)| format!("{registry}/cretoai-node:{}", env!("CARGO_PKG_VERSION")));
+    images.extend(own);
+    images.dedup();
+    images
+}
+
+/// Returns the operator's default image of nodes. Anybody can label a pod, so the candidates have
+/// to agree.
+async fn default_image(scope: &Scope) -> Result<String, Error> {
     let (api, selector) =
         (Api::<Pod>::all(scope.client.clone()), ListParams::default().labels(OPERATOR));
     let pods = limited("looking for the operator's images", api.list(&selector)).await?;
     let containers = pods.into_iter().filter_map(|pod| pod.spec).flat_map(|spec| spec.containers);
     let mut images =
-        Vec::from_iter(containers.filter(|it| it.name == "operator").filter_map(select));
+        Vec::from_iter(containers.filter(|it| it.name == "operator").filter_map(node_image));
     images.dedup();
     match images.as_slice() {
         [image] => Ok(image.clone()),
-        _ => Err(Error::Connect(format!(
-            "the image is not clear from {images:?}; pass --relay-image"
-        ))),
+        _ => Err(Error::Connect(format!("the operators name the node images {images:?}"))),
     }
 }
 
-/// Returns the operator's default image of nodes.
-pub(super) fn node_image(operator: Container) -> Option<String> {
+fn node_image(operator: Container) -> Option<String> {
     operator.env?.into_iter().find(|variable| variable.name == "CRETO_NODE_IMAGE")?.value
 }
 

@@ -23,7 +23,6 @@ mod ownership;
 mod protocol;
 mod recover;
 mod rejoin;
-mod relay;
 mod replace;
 mod restart;
 mod restore;

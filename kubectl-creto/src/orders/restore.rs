@@ -53,7 +53,7 @@ pub struct Restore {
     #[arg(long, requires = "recovery_file", help_heading = "From a recovery file")]
     pub keep_secrets: bool,
     /// The image of the pod that reads the bucket if this machine cannot. The default is the
-    /// operator's node image. The operator's own image lends only the cluster's network.
+    /// operator's node image, which also takes the place of an image that cannot read buckets.
     #[arg(long, value_name = "IMAGE")]
     pub relay_image: Option<String>,
     /// Rehearse a recovery: restore a copy without backups, read the whole ledger from the bucket,

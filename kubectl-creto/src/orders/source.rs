@@ -6,11 +6,11 @@
 
 use super::{
     Trial,
-    bucket::{Reader, Route, is_unreachable},
-    bucket_pod::{self, image_of_operator, node_image},
+    bucket::{Reader, Route},
+    bucket_pod,
     existing::create_missing,
     namespace::prepare_namespace,
-    relay, temporary_pod,
+    temporary_pod,
 };
 use crate::{
     access::{Scope, limited},
@@ -148,14 +148,20 @@ impl<'a> Connector<'a> {
             eprintln!("without --dry-run, a temporary pod reads it");
             return Ok(reader);
         }
-        let mut route = self.start_proxy(destination).await;
-        if let Some(why) = route.as_ref().err().filter(|_| is_unreachable(&error)) {
-            eprintln!("warning: cannot read it with the cluster's identity: {why}");
-            route = self.start_tunnel().await;
-        }
-        match route {
-            Ok(route) => self.route = Some(route),
-            Err(why) => eprintln!("warning: cannot read it through the cluster: {why}"),
+        let named = self.options.relay_image.as_deref();
+        for image in bucket_pod::images(scope, self.spec, named).await {
+            match self.start_proxy(destination, &image).await {
+                Ok(route) => self.route = Some(route),
+                // The proxy itself fails with 1. Any other code comes from an image without it.
+                Err(Error::PodExited { code, .. }) if code != 1 => {
+                    eprintln!(
+                        "warning: {image} is no node image of 0.7 or later: exit code {code}"
+                    );
+                    continue;
+                }
+                Err(why) => eprintln!("warning: cannot read it through the cluster: {why}"),
+            }
+            break;
         }
         Ok(reader.through(self.route.as_ref()))
     }
@@ -172,33 +178,23 @@ impl<'a> Connector<'a> {
     }
 
     /// Starts a pod with the destination's identity, and checks that it can list the bucket.
-    async fn start_proxy(&mut self, destination: &Destination) -> Result<Route, Error> {
-        let image = match &self.options.relay_image {
-            Some(image) => image.clone(),
-            // The spec may pin an image that is older than the operator's.
-            None => image_of_operator(self.scope, node_image)
-                .await
-                .or_else(|error| self.spec.image.clone().ok_or(error))?,
-        };
+    async fn start_proxy(
+        &mut self,
+        destination: &Destination,
+        image: &str,
+    ) -> Result<Route, Error> {
         let token = Hash::of_bytes(&Naming::valid_for(Duration::ZERO).key).to_string();
-        let manifest = bucket_pod::proxy_manifest(self.spec, destination, &image, &token);
+        let manifest = bucket_pod::manifest(self.spec, destination, image, &token);
         let (listener, url, pod) = self.start_pod(manifest, destination).await?;
         tokio::spawn(bucket_pod::forward(listener, self.scope.clone(), pod.clone()));
-        let route = Route::Proxy { url, token };
-        let listed = Reader::with(destination, &[], &[]).through(Some(&route)).chains().await;
-        listed.map(|_| route).map_err(|error| Error::Connect(format!("pod/{pod}: {error}")))
-    }
-
-    async fn start_tunnel(&mut self) -> Result<Route, Error> {
-        let image = match &self.options.relay_image {
-            Some(image) => image.clone(),
-            None => image_of_operator(self.scope, |operator| operator.image).await?,
-        };
-        let manifest = bucket_pod::manifest(self.spec, &image, "relay");
-        let (listener, url, pod) = self.start_pod(manifest, &Destination::default()).await?;
-        let proxies = relay::proxies(self.spec, &self.secrets).into();
-        tokio::spawn(relay::serve(listener, self.scope.api(), pod, proxies));
-        Ok(Route::Tunnel { url })
+        let route = Route { url, token };
+        let reader = Reader::with(destination, &[], &[]).through(Some(&route));
+        tokio::select! {
+            listed = reader.chains() => {
+                listed.map(|_| route).map_err(|error| Error::Connect(format!("pod/{pod}: {error}")))
+            }
+            error = temporary_pod::failure(self.scope, &pod) => Err(error),
+        }
     }
 
     /// Creates what a pod for `destination` needs, and starts it. Returns a local listener for it,

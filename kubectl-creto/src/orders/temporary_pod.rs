@@ -66,13 +66,32 @@ pub(super) async fn start(scope: &Scope, manifest: Value) -> Result<String, Erro
     let name = create(scope, manifest).await?;
     let why = match wait_for_start(scope, &name).await {
         Ok(None | Some(0)) => return Ok(name),
-        Ok(Some(code)) => Error::Connect(format!(
-            "pod/{name} does not start: exit code {code}; its image may be older than this plugin"
-        )),
+        Ok(Some(code)) => exited(scope, &name, code).await,
         Err(error) => error,
     };
     delete(scope, &name).await;
     Err(why)
+}
+
+/// Waits until a pod that should keep running has ended, and returns that as an error.
+pub(super) async fn failure(scope: &Scope, name: &str) -> Error {
+    loop {
+        sleep(POLL_INTERVAL).await;
+        if let Ok(Some(code)) = wait_for_start(scope, name).await {
+            return exited(scope, name, code).await;
+        }
+    }
+}
+
+async fn exited(scope: &Scope, name: &str, code: i32) -> Error {
+    let log = log(scope, name).await.unwrap_or_else(|error| error.to_string());
+    Error::PodExited { name: name.to_owned(), code, log: log.trim_end().to_owned() }
+}
+
+async fn log(scope: &Scope, name: &str) -> Result<String, Error> {
+    let parameters = LogParams { container: Some(CONTAINER.into()), ..LogParams::default() };
+    let what = format!("reading the log of {name}");
+    limited(&what, scope.api::<Pod>().logs(name, &parameters)).await
 }
 
 /// Runs the pod to its end, and deletes it. Returns its exit code and its output.
@@ -97,9 +116,7 @@ pub(super) async fn run(scope: &Scope, manifest: Value) -> Result<(i32, String),
             code => code?,
         };
     };
-    let parameters = LogParams { container: Some(CONTAINER.into()), ..LogParams::default() };
-    let what = format!("reading the log of {name}");
-    let output = limited(&what, scope.api::<Pod>().logs(&name, &parameters)).await?;
+    let output = log(scope, &name).await?;
     delete(scope, &name).await;
     Ok((code, output))
 }
