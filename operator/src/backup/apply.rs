@@ -88,7 +88,7 @@ pub(super) async fn upload(
     let sizes = (seen.view.quorum().w, seen.view.pods.len());
     let mut witness = Witness::new(&nodes, sizes, seen.view.epoch.as_deref(), end);
     if !has_quorum {
-        witness.note_survivors(&nodes);
+        witness.survivors = nodes.iter().map(|node| (node.name.clone(), node.sequence)).collect();
     }
 
     let mut job = builder.upload(number, &source);

@@ -12,6 +12,7 @@ mod plan;
 mod progress;
 pub mod reconcile;
 mod status;
+mod survivors;
 mod witness;
 
 #[cfg(test)]

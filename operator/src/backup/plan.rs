@@ -3,6 +3,7 @@
 use super::{
     observe::Snapshot,
     progress::{self, Created, MOST_TRIES, Next, Upload},
+    survivors,
     witness::Witness,
 };
 use crate::{
@@ -206,15 +207,13 @@ pub(super) fn upload(
 ) -> UploadPlan {
     let (cluster, number) = (&view.cluster, tried.len());
     let has_quorum = cluster.condition(QUORUM).is_none_or(|quorum| quorum.status != "False");
-    let eligible = progress::sources(nodes, has_quorum, |name| {
+    let mut eligible = progress::sources(nodes, has_quorum, |name| {
         let history = cluster.names.ordinal(name).and_then(|at| view.histories.get(&at));
         history.is_some_and(|history| history.backfill_percent.is_some())
     });
-    let mut tried = tried.to_vec();
-    let sources = eligible.iter().map_while(|_| {
-        let source = progress::choose(&eligible, &tried, has_quorum)?;
-        let (node, run) = (source.pod.clone(), Run::Failed(String::new()));
-        tried.push(Upload { node, run, check: None, is_lost: false });
+    let sources = std::iter::from_fn(|| {
+        let source = progress::choose(&eligible, tried, has_quorum)?;
+        eligible.retain(|(_, status)| status.name != source.pod);
         Some(source)
     });
     let last = cluster.status.last_backup.as_ref().map_or(0, |backup| backup.sequence);
@@ -284,8 +283,10 @@ fn attempts(builder: &JobBuilder<'_>, snapshot: &Snapshot) -> Attempts {
     }));
     let newest = jobs.last().and_then(|[upload, _]| Some(&(*upload)?.job));
     let destination = newest.and_then(|job| annotation(job, PLACE));
+    let witnesses = jobs.iter().filter_map(|[upload, _]| annotation(&(*upload)?.job, WITNESS));
+    let reported = Vec::from_iter(witnesses.flat_map(|witness: Witness| witness.survivors));
     Attempts {
-        next: progress::next(&uploads),
+        next: survivors::next(&uploads, &reported),
         uploads,
         witness: newest.and_then(|job| annotation(job, WITNESS)).unwrap_or_default(),
         destination: destination.unwrap_or_else(|| builder.destination.clone()),
@@ -329,6 +330,9 @@ fn against_pruning(
         Some(format!("as long as CretoCluster {name} is being restored"))
     } else if cluster.has_unsaved_key() {
         Some("until `kubectl creto recovery-file` has saved the backup key".to_owned())
+    } else if !witness.survivors.is_empty() {
+        // The backups of several survivors must not prune each other.
+        Some("while the chain has no quorum".to_owned())
     } else if witness.verdict(created) != Some(true) {
         Some("because the live validators did not confirm its chain hash".to_owned())
     } else if !held(&snapshot.backups).is_empty() && created.version.is_none() {

@@ -10,7 +10,7 @@ use cretoai_control::api::NodeStatus;
 use cretoai_roster::epoch::ProvenEpoch;
 use cretoai_types::EpochPin;
 use serde::{Deserialize, Serialize};
-use std::cmp::Ordering;
+use std::{cmp::Ordering, collections::BTreeMap};
 
 /// The validators' evidence, stored on the upload's Job.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
@@ -21,9 +21,9 @@ pub(super) struct Witness {
     end: Option<(u64, String)>,
     /// The current epoch as a pin, and the sequence after which it began.
     epoch: Option<(String, u64)>,
-    /// Without a quorum, the highest sequence that any survivor reports, and that survivor.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    furthest: Option<(u64, String)>,
+    /// Without a quorum, the last sequence that each survivor reports.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) survivors: BTreeMap<String, u64>,
 }
 
 impl Witness {
@@ -55,32 +55,8 @@ impl Witness {
         Self {
             end: end.and_then(agreed),
             epoch: epoch.filter(is_current).map(|epoch| (pin(epoch), epoch.opened_at.0)),
-            furthest: None,
+            survivors: BTreeMap::new(),
         }
-    }
-
-    /// Notes how far the survivors of a lost quorum are, because the backup reads only one of them.
-    pub(super) fn note_survivors(&mut self, nodes: &[&NodeStatus]) {
-        self.furthest = nodes.iter().map(|node| (node.sequence, node.name.clone())).max();
-    }
-
-    /// Returns the upload with a warning, if a survivor has reported records that it lacks.
-    fn with_lacking_records(&self, run: &Run) -> Option<Run> {
-        let (Run::Succeeded(result), Some((executed, node))) = (run, &self.furthest) else {
-            return None;
-        };
-        let mut created: Created = serde_json::from_str(result).ok()?;
-        let last = created.tail.map_or(created.sequence.unsigned_abs(), |tail| tail.last);
-        let warning = format!(
-            "{node} reports the final records {} to {executed}, and this backup has no proof of \
-             them; keep its volume, and back up again",
-            last.saturating_add(1)
-        );
-        if last >= *executed || created.warnings.contains(&warning) {
-            return None;
-        }
-        created.warnings.insert(0, warning);
-        Some(Run::Succeeded(serde_json::json!(created).to_string()))
     }
 
     /// Whether the backup is of the real chain, if the evidence decides that.
@@ -106,7 +82,7 @@ impl Witness {
                 created.id, created.sequence
             ));
         }
-        self.with_lacking_records(&run).unwrap_or(run)
+        run
     }
 }
 
@@ -124,20 +100,6 @@ mod tests {
             "newData": 1, "signedBy": signed_by,
         });
         serde_json::from_value(created).unwrap()
-    }
-
-    #[test]
-    fn records_that_only_another_survivor_has_are_named_once() {
-        let mut witness = Witness::default();
-        witness.note_survivors(&[&report("a", 80, "x"), &report("b", 94, "y")]);
-        for (last, named) in [(None, "65 to 94"), (Some(80), "81 to 94"), (Some(94), "")] {
-            let mut result = json!(created(64, "z", None));
-            result["tail"] = json!(last.map(|last| json!({ "last": last })));
-            let run = witness.judge(witness.judge(Run::Succeeded(result.to_string())));
-            let Run::Succeeded(result) = run else { panic!("{run:?}") };
-            let count = result.matches(&format!("b reports the final records {named}")).count();
-            assert_eq!(count, usize::from(!named.is_empty()), "{result}");
-        }
     }
 
     #[test]

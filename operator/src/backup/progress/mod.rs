@@ -271,7 +271,14 @@ pub fn choose(
             let (has_all, has_room) = (status.first <= 1, !status.storage_low);
             // Without a quorum, the records after the checkpoint are backed up as a tail.
             let newest = if has_quorum { 0 } else { status.sequence };
-            (!was_tried, newest, has_all, has_room, !leads, status.stable, status.sequence)
+            // A node whose volume was lost has returned without a chain.
+            let has_records = has_quorum || status.sequence > 0;
+            let is_read = !has_quorum
+                && tried.iter().any(|upload| {
+                    upload.node == status.name && matches!(upload.check, Some(Run::Succeeded(_)))
+                });
+            let turn = (has_records, !is_read, !was_tried);
+            (turn, newest, has_all, has_room, !leads, status.stable, status.sequence)
         })?;
     Some(Source {
         pod: status.name.clone(),
