@@ -19,6 +19,20 @@ pub(super) fn schedule_fault(cluster: &Cluster) -> Option<String> {
     backup.chain(windows).find_map(|(field, text)| schedule::fault(field, text))
 }
 
+/// Ends the reminder of a tail where it precedes the restore's own warning. That warning is stored
+/// only in the condition, and has to outlast the reminder.
+const AFTER_REMINDER: &str = "; the restore also warns: ";
+
+/// Names the tail that the nodes have yet to resubmit.
+fn tail_reminder(cluster: &Cluster, assessment: &Assessment) -> Option<String> {
+    let tail = assessment.storage.iter().find_map(|storage| storage.pending_tail)?;
+    Some(format!(
+        "the ledger lacks the events of the old chain's final records {} to {}; write them with \
+         `kubectl creto resubmit {} -n {}`",
+        tail.first, tail.last, cluster.names.cluster, cluster.names.namespace
+    ))
+}
+
 /// What the restore has left out. Only its Job can tell, so the warning is kept until
 /// `spec.bootstrap` is removed.
 fn restore_warning(cluster: &Cluster, assessment: &Assessment) -> Option<(Reason, String)> {
@@ -26,7 +40,8 @@ fn restore_warning(cluster: &Cluster, assessment: &Assessment) -> Option<(Reason
     let Some(warning) = &assessment.restore_warning else {
         let before = cluster.condition(condition::CONFIG_WARNING)?;
         let mut reasons = [Reason::RolledBack, Reason::ShortRestore].into_iter();
-        return Some((reasons.find(|it| it.as_str() == before.reason)?, before.message.clone()));
+        let own = before.message.rsplit(AFTER_REMINDER).next()?;
+        return Some((reasons.find(|it| it.as_str() == before.reason)?, own.to_owned()));
     };
     let reason = if warning.is_only_short { Reason::ShortRestore } else { Reason::RolledBack };
     Some((reason, warning.message.clone()))
@@ -41,17 +56,12 @@ pub(super) fn warning(
 ) -> Finding {
     let mut warnings = Vec::new();
     let before = find(&cluster.status.conditions, condition::CONFIG_WARNING);
-    if let Some((reason, message)) = restore_warning(cluster, assessment) {
+    let reminder = tail_reminder(cluster, assessment);
+    if let Some((reason, own)) = restore_warning(cluster, assessment) {
+        let message = reminder.map(|text| text + AFTER_REMINDER).unwrap_or_default() + &own;
         return Finding { kind: condition::CONFIG_WARNING, status: "True", reason, message };
     }
-    if let Some(tail) = assessment.storage.iter().find_map(|storage| storage.pending_tail) {
-        let message = format!(
-            "the ledger lacks the events of the old chain's final records {} to {}; write them \
-             with `kubectl creto resubmit {} -n {}`",
-            tail.first, tail.last, cluster.names.cluster, cluster.names.namespace
-        );
-        warnings.push((Reason::TailPending, message));
-    }
+    warnings.extend(reminder.map(|message| (Reason::TailPending, message)));
     warnings.extend(applied.operator_conflict.clone().map(|note| (Reason::OperatorConflict, note)));
     warnings.extend(cluster.ownership_fault.clone().map(|fault| (Reason::SpecNotOwned, fault)));
     warnings.extend(assessment.missing_class.as_ref().map(|class| {

@@ -140,3 +140,22 @@ fn tail_is_named_for_as_long_as_a_node_reports_it() {
         world.resource.status = Some(status);
     }
 }
+
+#[test]
+fn warning_of_the_restore_neither_masks_the_reminder_of_a_tail_nor_ends_with_it() {
+    use cretoai_control::report::{PendingTail, StorageStatus};
+    let (mut world, tail) = (World::alive(4), Some(PendingTail { first: 65, last: 94 }));
+    let recovery = json!({ "recovery": { "backup": "monday", "newestMb": 256 } });
+    world.resource.spec.bootstrap = serde_json::from_value(recovery).unwrap();
+    let mut warning = Some(RestoreWarning { message: "why".into(), is_only_short: true });
+    for pending_tail in [None, tail, tail, None] {
+        let storage = vec![StorageStatus { pending_tail, ..StorageStatus::default() }];
+        let assessment =
+            Assessment { storage, restore_warning: warning.take(), ..world.plan().assessment };
+        let status = derive(&world.view().cluster, &assessment, &Applied::default(), world.now());
+        let (_, reason, message) = is(&status, condition::CONFIG_WARNING);
+        assert!(reason == "ShortRestore" && message.ends_with("why"), "{message}");
+        assert_eq!(message.matches("65 to 94").count(), usize::from(pending_tail.is_some()));
+        world.resource.status = Some(status);
+    }
+}
