@@ -92,3 +92,19 @@ fn payload_outside_its_validity_does_not_execute_in_the_last_record() {
     let (chain, tail) = survivor(120_000);
     assert_eq!(verified(&chain, &tail).map(|(last, ids)| (last, ids.len())), Some((5, 12)));
 }
+
+#[test]
+#[ignore = "writes crates/consensus-fuzz/seeds: run it when the format changes"]
+fn writes_the_seed_of_the_fuzz_target() {
+    let seeds = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../consensus-fuzz/seeds");
+    let (chain, mut tail) = survivor(30_000);
+    // Signatures are large, and a mutation of them reaches no new code.
+    tail.records[..2].iter_mut().for_each(|record| record.certificate = None);
+    for (vertex, _) in tail.records.iter_mut().flat_map(|record| &mut record.vertices) {
+        *vertex = vertex.clone().unsigned();
+    }
+    assert!(verified(&chain, &tail).is_some());
+    std::fs::create_dir_all(seeds.join("decode_tail")).unwrap();
+    std::fs::write(seeds.join("decode_tail/00"), cretoai_types::encode(&tail)).unwrap();
+    std::fs::write(seeds.join("decode_tail.chain"), cretoai_types::encode(&chain)).unwrap();
+}
