@@ -11,7 +11,7 @@ use cretoai_backup::{
     point::Point,
     reader::Reader,
     repository::Repository,
-    restore::{End, Preflight, Request, preflight, run_preflight},
+    restore::{End, Preflight, Request, run_preflight},
     rollback::{Relatives, archived_end},
 };
 use cretoai_erasure::Verb;
@@ -87,7 +87,8 @@ async fn restore_names_the_last_complete_sequence_or_waits_for_a_late_increment(
 
     let patient = Request { wait: Duration::from_secs(60), ..latest() };
     let deliver = |_: &str| mock.state().objects.extend(late.take());
-    let found = preflight(async || Ok(open(&mock, &chain)), &patient, deliver).await.unwrap();
+    let outcome = run_preflight(async || Ok(open(&mock, &chain)), &patient, deliver).await;
+    let (_, found) = outcome.unwrap().approved().unwrap();
     assert_eq!((found.missing, found.records), (vec![], 1..=7));
 }
 
@@ -129,7 +130,8 @@ async fn restore_waits_for_a_first_backup_but_not_for_a_point_that_leaves_no_rec
     let waits = async |chain: &Chain, point| {
         let request = Request { wait: Duration::from_secs(2), point, ..latest() };
         let (open, has_waited) = (async || Ok(open(&mock, chain)), RefCell::new(false));
-        assert!(preflight(open, &request, |_| _ = has_waited.replace(true)).await.is_err());
+        let outcome = run_preflight(open, &request, |_| _ = has_waited.replace(true)).await;
+        assert!(outcome.and_then(|outcome| outcome.contents).is_err());
         has_waited.take()
     };
     assert!(waits(&chain, None).await);
@@ -364,8 +366,8 @@ async fn restore_waits_for_the_record_of_an_order_that_arrived_first() {
 
     let patient = Request { wait: Duration::from_secs(60), ..latest() };
     let deliver = |_: &str| mock.state().objects.clone_from(&complete);
-    let found = preflight(async || Ok(open(&mock, &chain)), &patient, deliver).await.unwrap();
-    found.check(&patient).unwrap();
+    let outcome = run_preflight(async || Ok(open(&mock, &chain)), &patient, deliver).await;
+    let (_, found) = outcome.unwrap().approved().unwrap();
     assert_eq!((found.missing, found.records), (vec![], 1..=6));
 }
 

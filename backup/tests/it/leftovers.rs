@@ -16,9 +16,9 @@ use cretoai_backup::{
     inventory::{Inventory, accept_loss, copy},
     prune::prune_at,
     repository::{Paging, Repository},
-    restore::{open_view, restore_view},
+    restore::{Request, RestoreSink, run_preflight},
     timeline::{Retained, TimelineView},
-    verify::{Reread, verify_with, verify_within},
+    verify::{Reread, Verified, verify_with, verify_within},
 };
 use jiff::{SignedDuration, Timestamp};
 use object_store::{ObjectStoreExt, memory::InMemory, path::Path};
@@ -41,16 +41,21 @@ async fn prune_after(repository: &Repository, now: Timestamp) {
     assert_eq!(prune_at(repository, KEEP_ONE, None, <_>::default(), now).await.failure, None);
 }
 
+/// Restores into a node that has the records up to `progress`.
+async fn resume(repository: &Repository, retained: Retained, progress: u64) -> Verified {
+    let request = Request { id: "latest".into(), retained, ..Request::default() };
+    let outcome = run_preflight(async || Ok(repository.clone()), &request, |_| ()).await;
+    let node: Box<dyn RestoreSink> = Box::new(OldNode(progress));
+    outcome.unwrap().approved().unwrap().1.deliver(&[node]).await.unwrap().restored
+}
+
 #[tokio::test]
 async fn resumed_restore_continues_the_nodes_although_retention_now_starts_later() {
     let (store, chain, _) = backed_up(4).await;
     let (repository, retained) =
         (store.process(&chain), Retained { max_age: None, max_size: Some(1) });
     for (progress, first) in [(0, 4), (1, 2)] {
-        let timeline = open_view(&repository, "latest", None, Paging::Sparse).await.unwrap();
-        let node = Box::new(OldNode(progress));
-        let result = restore_view(&repository, timeline, None, retained, vec![node]).await;
-        assert_eq!(result.unwrap().first, Some(first));
+        assert_eq!(resume(&repository, retained, progress).await.first, Some(first));
     }
 }
 
@@ -313,8 +318,6 @@ async fn timeline_crosses_a_lost_increment_but_not_an_invalid_one() {
 #[tokio::test]
 async fn repeated_restore_names_its_time_although_the_nodes_have_all_records() {
     let (store, chain, _) = backed_up(4).await;
-    let (repository, node) = (store.process(&chain), Box::new(OldNode(4)));
-    let timeline = open_view(&repository, "latest", None, Paging::Sparse).await.unwrap();
-    let result = restore_view(&repository, timeline, None, Retained::default(), vec![node]).await;
-    assert_eq!(result.unwrap().time, Timestamp::from_millisecond(1_004).ok());
+    let restored = resume(&store.process(&chain), Retained::default(), 4).await;
+    assert_eq!(restored.time, Timestamp::from_millisecond(1_004).ok());
 }

@@ -80,6 +80,7 @@ async fn list_does_not_call_a_backup_with_an_expired_object_verified() {
 }
 
 #[tokio::test]
+#[allow(deprecated, reason = "the functions of earlier releases must keep working")]
 async fn newer_backup_of_the_restored_cluster_is_found_in_any_chain() {
     use cretoai_backup::rollback::newer_backup;
     let mut chain = crate::chain::Chain::new();

@@ -1,4 +1,5 @@
 //! A restore manifest that is applied again after the restored cluster has lived on.
+#![allow(deprecated, reason = "the functions of earlier releases must keep working")]
 
 use crate::{bucket, chain::Chain, continuous::Cluster, mock::Mock, retention::command};
 use cretoai_backup::{

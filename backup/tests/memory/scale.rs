@@ -9,7 +9,7 @@ use cretoai_backup::{
     point::Point,
     prune::{Retention, Tracked},
     repository::{Paging, Repository},
-    restore::{open_view, restore_view},
+    restore::{self, open_view},
     timeline::Retained,
     verify::Reread,
 };
@@ -248,11 +248,12 @@ async fn costs(count: u64) -> Vec<Cost> {
     };
     store.measure("daily backup: verify and prune", daily).await;
     store.measure("reader's start", async { Catalog::open(&process()).await.unwrap() }).await;
+    #[allow(deprecated, reason = "this measures the search for a point, without the listing")]
     let restore = async {
         let (repository, point) = (process(), Some(Point::Sequence(count + 2)));
         let timeline = open_view(&repository, "latest", None, Paging::Lazy).await.unwrap();
         let newest = Retained { max_age: None, max_size: Some(1) };
-        restore_view(&repository, timeline, point, newest, Vec::new()).await.unwrap()
+        restore::restore_view(&repository, timeline, point, newest, Vec::new()).await.unwrap()
     };
     store.measure("restore point", restore).await;
 

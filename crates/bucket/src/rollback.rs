@@ -10,7 +10,7 @@ mod released;
 
 pub use family::Family;
 pub use relatives::Relatives;
-pub use released::{LaterChains, ancestors, descend, later_chains, newer_backup, successors};
+pub use released::*;
 
 use crate::{
     BackupError,

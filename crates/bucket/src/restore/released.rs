@@ -1,5 +1,5 @@
-//! The functions of earlier releases. No program of this one calls them, because they leave the
-//! decision of [`run_preflight`] to their callers.
+//! The functions of earlier releases, which stay for the programs that were written against them.
+//! They leave the decision of [`run_preflight`] to their callers.
 
 use super::{
     Preflight, Request, RestoreSink, Selection, execute, open_view, run_preflight, sinks,
@@ -27,8 +27,9 @@ pub async fn restore(
     point: Option<Point>,
     nodes: Vec<ArchiveClient>,
 ) -> Result<Verified, BackupError> {
-    let timeline = open_view(repository, id, expected, Paging::Lazy).await?;
-    restore_view(repository, timeline, point, Retained::default(), sinks(nodes)).await
+    let request = Request { id: id.to_owned(), chain_hash: expected, point, ..Request::default() };
+    let open = || std::future::ready(Ok(repository.clone()));
+    Box::pin(run_preflight(open, &request, |_| ())).await?.contents?.restore(nodes).await
 }
 
 /// As [`open_view`], with all pages loaded and a placeholder for each gap.
@@ -52,6 +53,7 @@ pub async fn open_lazily(
 }
 
 /// As [`restore_view`], for a [`Timeline`] and the clients of nodes.
+#[deprecated(note = "it skips the decision about other chains; use `run_preflight`")]
 pub async fn restore_timeline(
     repository: &Repository,
     timeline: Timeline,
@@ -59,10 +61,12 @@ pub async fn restore_timeline(
     retained: Retained,
     nodes: Vec<ArchiveClient>,
 ) -> Result<Verified, BackupError> {
-    restore_into(repository, timeline, point, retained, sinks(nodes)).await
+    let selection = Selection::select(repository, timeline.to_view(), point, retained).await?;
+    execute(selection, &sinks(nodes)).await
 }
 
 /// As [`restore_view`], for a [`Timeline`].
+#[deprecated(note = "it skips the decision about other chains; use `run_preflight`")]
 pub async fn restore_into(
     repository: &Repository,
     timeline: Timeline,
@@ -70,13 +74,14 @@ pub async fn restore_into(
     retained: Retained,
     nodes: Vec<Box<dyn RestoreSink>>,
 ) -> Result<Verified, BackupError> {
-    restore_view(repository, timeline.to_view(), point, retained, nodes).await
+    execute(Selection::select(repository, timeline.to_view(), point, retained).await?, &nodes).await
 }
 
 /// As [`restore`], for any kind of node. It starts at the records that `retained` keeps.
 ///
 /// # Errors
 /// [`BackupError`]. The same call continues the restore.
+#[deprecated(note = "it skips the decision about other chains; use `run_preflight`")]
 pub async fn restore_view(
     repository: &Repository,
     timeline: TimelineView,
@@ -91,6 +96,7 @@ pub async fn restore_view(
 ///
 /// # Errors
 /// Those of the last attempt.
+#[deprecated(note = "it skips the decision about other chains; use `run_preflight`")]
 pub async fn preflight(
     open: impl AsyncFn() -> Result<Repository, BackupError>,
     request: &Request,
@@ -104,6 +110,7 @@ impl Preflight {
     ///
     /// # Errors
     /// [`BackupError::Settings`], with the choices.
+    #[deprecated(note = "it skips the decision about other chains; use `run_preflight`")]
     pub fn check(&self, request: &Request) -> Result<(), BackupError> {
         Findings::default().judge(&Default::default(), Some(self), request).map(drop)
     }

@@ -29,6 +29,7 @@ pub struct LaterChains {
 ///
 /// # Errors
 /// [`BackupError::Bucket`].
+#[deprecated(note = "it reads all chains again; use `Family`")]
 pub async fn newer_backup(
     repositories: &[Repository],
     cluster: &str,
@@ -47,6 +48,7 @@ pub async fn newer_backup(
 ///
 /// # Errors
 /// [`BackupError::Bucket`].
+#[deprecated(note = "it reads all chains again; use `Family`")]
 pub async fn descend(repositories: &[(Hash, Repository)]) -> Result<Option<Descent>, BackupError> {
     let chain_ids = Vec::from_iter(repositories.iter().map(|(chain_id, _)| *chain_id));
     Family::read(repositories).await?.descend(&chain_ids).await
@@ -56,6 +58,7 @@ pub async fn descend(repositories: &[(Hash, Repository)]) -> Result<Option<Desce
 ///
 /// # Errors
 /// [`BackupError::Bucket`].
+#[deprecated(note = "it reads all chains again; use `Family`")]
 pub async fn ancestors(repositories: &[(Hash, Repository)]) -> Result<Vec<Hash>, BackupError> {
     Ok(Family::read(repositories).await?.ancestors())
 }
@@ -64,6 +67,7 @@ pub async fn ancestors(repositories: &[(Hash, Repository)]) -> Result<Vec<Hash>,
 ///
 /// # Errors
 /// [`BackupError::Bucket`].
+#[deprecated(note = "it reads all chains again; use `Family`")]
 pub async fn successors(
     repositories: &[(Hash, Repository)],
     chain: Hash,
@@ -75,6 +79,7 @@ pub async fn successors(
 ///
 /// # Errors
 /// [`BackupError::Bucket`].
+#[deprecated(note = "it reads all chains again; use `Family`")]
 pub async fn later_chains(
     repositories: &[(Hash, Repository)],
     chain: Hash,
