@@ -250,6 +250,7 @@ pub(crate) async fn run_with_intake<R: Runtime>(
     };
     let mut indexing = JoinSet::new();
     if let Some(node) = &node {
+        crate::http::remove_resubmitted(&server, node.clone()).await;
         server.set_ledger(node.clone());
         indexing.spawn(Arc::clone(&index).follow(node.clone()));
         tracing::info!(chain_id = %server.chain_id().unwrap_or_default(), "serving");

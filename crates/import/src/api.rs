@@ -6,8 +6,8 @@
 use borsh::{BorshDeserialize, BorshSerialize};
 use cretoai_types::{AdminSignatures, Hash, Payload, TaggedHasher, signing_message};
 
-/// A POST computes the plan for the node's tail, and returns an `Option<Plan>`. A node deletes a
-/// tail that the ledger shows to be resubmitted.
+/// A POST computes the plan for the node's oldest tail, and returns an `Option<Plan>`. A node
+/// deletes a tail that the ledger shows to be resubmitted.
 pub const PLAN_PATH: &str = "/v1/tail/plan";
 /// A POST takes a [`Request`], and returns the number of its leading payloads that have executed as
 /// a `u64`. The others have expired. The status is 503 while that is undecided.

@@ -7,6 +7,7 @@ use crate::{
     api::{PLAN_PATH, RESUBMIT_PATH, Request, Step},
     journal::{Journal, Origin, VALIDITY},
     plan::{Plan, parts_of, with_parts},
+    signing::sign,
 };
 use anyhow::{Context, Result, anyhow, ensure};
 use clap::Args;
@@ -14,11 +15,9 @@ use cretoai_client::Server;
 use cretoai_control::{
     archive::{ArchiveClient, MAX_TAIL},
     clock::unix_ms,
-    keys::MlDsa87,
 };
-use cretoai_erasure::{Order, SignedOrder};
 use cretoai_erasure_cli::{AdminKey, ControlPorts, Deployment};
-use cretoai_types::{AdminSignatures, Hash, Payload, decode, encode};
+use cretoai_types::{Hash, Payload, decode, encode};
 use std::{
     collections::BTreeMap,
     fmt::Display,
@@ -50,10 +49,21 @@ pub struct ResubmitArguments {
     /// then stored twice.
     #[arg(long)]
     restart: bool,
+    /// The file that collects the signatures, if several admins must sign
+    /// [default: tail-CHAIN-SEQUENCE.signatures].
+    #[arg(long, value_name = "FILE")]
+    signatures: Option<PathBuf>,
     /// First give the nodes this file from `cretoai-backup export-tail`. The default is the tail
     /// that the restore gave them.
     #[arg(long, value_name = "FILE")]
     tail: Option<PathBuf>,
+}
+
+impl ResubmitArguments {
+    /// Returns the journal of a tail that follows another one, if --journal names that of the first.
+    fn later_journal(&self, plan: &Plan) -> Option<PathBuf> {
+        Some(self.journal.as_ref()?.with_added_extension(plan.records.first.to_string()))
+    }
 }
 
 fn print(text: impl Display) -> Result<()> {
@@ -75,11 +85,36 @@ pub async fn resubmit(deployment: &impl Deployment, arguments: &ResubmitArgument
              one, pass --tail with the file from `cretoai-backup export-tail`",
         );
     };
-    let (chain_id, records, key) = (ports.chain_id, plan.records, deployment.admin_key().await?);
-    let signatures = sign(&ports, &key, &records.message(chain_id)).await?;
+    let key = deployment.admin_key().await?;
+    let mut next = resubmit_one(&ports, &key, &plan, arguments).await?;
+    while let Some(plan) = next {
+        // The other flags are about the first tail alone.
+        let journal = arguments.later_journal(&plan);
+        let later = ResubmitArguments { journal, restart: false, signatures: None, tail: None };
+        next = resubmit_one(&ports, &key, &plan, &later).await?;
+    }
+    Ok(())
+}
+
+/// Resubmits one tail. Returns the plan of the next one, if several restores have each left a tail.
+async fn resubmit_one(
+    ports: &ControlPorts,
+    key: &AdminKey,
+    plan: &Plan,
+    arguments: &ResubmitArguments,
+) -> Result<Option<Plan>> {
+    let (chain_id, records) = (ports.chain_id, plan.records);
+    let stem = PathBuf::from(format!("tail-{:.16}-{}", chain_id.to_string(), records.first));
+    let draft = arguments.signatures.clone().unwrap_or_else(|| stem.with_extension("signatures"));
+    let resumed = arguments.later_journal(plan).filter(|path| path.exists());
+    let path =
+        resumed.or(arguments.journal.clone()).unwrap_or_else(|| stem.with_extension("imported"));
+    for order in &plan.orders {
+        print(format_args!("the tail has an erasure order to repeat: {order}"))?;
+    }
+    let (signatures, orders) =
+        sign(plan, (chain_id, &ports.admins), key, &draft, unix_ms()).await?;
     let request = |step| encode(&Request { signatures: signatures.clone(), step });
-    let default = format!("tail-{:.16}-{}.imported", chain_id.to_string(), records.first);
-    let path = arguments.journal.clone().unwrap_or_else(|| default.into());
     ensure!(
         !plan.is_started || arguments.restart || path.try_exists()?,
         "an earlier run may have resubmitted a part of {records}, and {} does not exist; name its \
@@ -88,41 +123,42 @@ pub async fn resubmit(deployment: &impl Deployment, arguments: &ResubmitArgument
     );
     let mut journal = Journal::open(&path, chain_id)?;
     let run = async {
-        for order in &plan.orders {
-            let order = Order { time_ms: unix_ms(), ..order.clone() };
-            let signatures = sign(&ports, &key, &order.message(chain_id)).await?;
-            print(format_args!("repeating the erasure order: {order}"))?;
-            let body = SignedOrder { chain_id, order, signatures }.encode();
-            agreed(&ports, cretoai_erasure::PATH, &body, ports.confirmations).await?;
+        for order in &orders {
+            agreed(ports, cretoai_erasure::PATH, &order.encode(), ports.confirmations).await?;
         }
-        agreed(&ports, RESUBMIT_PATH, &request(Step::Start), 1).await?;
+        agreed(ports, RESUBMIT_PATH, &request(Step::Start), 1).await?;
         let mut ids = Vec::new();
         while ids.len() < plan.payloads.len() {
             let offset = ids.len() as u64;
             let submit = async |payloads: &[Payload]| {
                 let body = request(Step::Submit { offset, payloads: payloads.to_vec() });
-                let executed = agreed(&ports, RESUBMIT_PATH, &body, ports.confirmations).await?;
+                let executed = agreed(ports, RESUBMIT_PATH, &body, ports.confirmations).await?;
                 Ok(usize::try_from(decode::<u64>(&executed)?)?)
             };
-            ids.extend(journal.import(next_batch(&plan, &ids), submit).await?);
+            ids.extend(journal.import(next_batch(plan, &ids), submit).await?);
         }
         for (Origin { id, sequence, index, .. }, why) in &plan.skipped {
             print(format_args!("skipped {id} at {sequence}-{index}: {why}"))?;
         }
-        agreed(&ports, RESUBMIT_PATH, &request(Step::Finish), 1).await
+        agreed(ports, RESUBMIT_PATH, &request(Step::Finish), 1).await
     };
     run.await.context("the resubmission is incomplete; the same command resumes it")?;
     let deadline = Instant::now() + CATCH_UP_TIMEOUT;
-    while !plans(&ports).await.0.is_empty() {
+    let has_more = loop {
+        let (left, _) = plans(ports).await;
+        if left.iter().all(|(plan, _)| plan.records != records) {
+            break !left.is_empty();
+        }
         ensure!(Instant::now() < deadline, "a node has not seen the end yet; run this again");
         sleep(RETRY_INTERVAL).await;
-    }
+    };
     print(format_args!(
         "resubmitted {} payloads of {records}, and skipped {}; {} maps the old IDs to the new",
         plan.payloads.len(),
         plan.skipped.len(),
         path.display()
-    ))
+    ))?;
+    if has_more { agreed_plan(ports).await } else { Ok(None) }
 }
 
 async fn send_tail(deployment: &impl Deployment, ports: &ControlPorts, file: &Path) -> Result<()> {
@@ -133,15 +169,6 @@ async fn send_tail(deployment: &impl Deployment, ports: &ControlPorts, file: &Pa
         ensure!(node.put_tail(tail.clone().into()).await?, "upgrade {address} to 0.7 or later");
     }
     Ok(())
-}
-
-async fn sign(ports: &ControlPorts, key: &AdminKey, message: &[u8]) -> Result<AdminSignatures> {
-    let own = (0..).zip(&ports.admins.keys).find(|(_, admin)| *admin == key.public_key());
-    let (position, _) = own.context("the key is not an admin key of the restored chain")?;
-    let signatures = vec![(position, key.sign(message).await?)];
-    let verified = ports.admins.verify(message, &signatures, &MlDsa87);
-    verified.context("a tail must be resubmitted before other owners join the chain")?;
-    Ok(signatures)
 }
 
 /// Returns the payloads that follow those with the new `ids`. An entry with parts starts a batch,

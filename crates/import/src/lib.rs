@@ -11,3 +11,4 @@ pub mod api;
 pub mod command;
 pub mod journal;
 pub mod plan;
+mod signing;

@@ -127,14 +127,26 @@ pub fn orders_of(
     orders.collect()
 }
 
-/// Returns what `orders` would change in the records before `first`, given the `current` masks.
-/// Later sequences name other records now, and a later order of the new chain prevails.
-fn missing_orders(mut orders: Vec<RecordedOrder>, first: u64, current: &Masks) -> Vec<Order> {
+/// Cuts the orders of a tail to the records before its `first`, because later sequences name other
+/// records in the new chain.
+#[must_use]
+pub fn before_tail(mut orders: Vec<RecordedOrder>, first: u64) -> Vec<RecordedOrder> {
     let end = (first.saturating_sub(1), u32::MAX);
-    for target in orders.iter_mut().flat_map(|recorded| &mut recorded.order.targets) {
-        target.spans.retain(|span| span.first <= end);
-        target.spans.iter_mut().for_each(|span| span.last = span.last.min(end));
-    }
+    orders.retain_mut(|RecordedOrder { order, .. }| {
+        order.targets.retain_mut(|target| {
+            target.spans.retain(|span| span.first <= end);
+            target.spans.iter_mut().for_each(|span| span.last = span.last.min(end));
+            !target.spans.is_empty()
+        });
+        !order.targets.is_empty()
+    });
+    orders
+}
+
+/// Returns what `orders` would change in the records before `first`, given the `current` masks. A
+/// later order of the new chain prevails.
+fn missing_orders(orders: Vec<RecordedOrder>, first: u64, current: &Masks) -> Vec<Order> {
+    let orders = before_tail(orders, first);
     let (before, after) = (current.hidden(), current.with(orders.clone()).hidden());
     let missing = orders.into_iter().flat_map(|RecordedOrder { order, .. }| {
         let changed = match order.verb {

@@ -4,9 +4,10 @@
 //! |---|---|
 //! | `erasure/orders` | the valid orders, also those whose records were pruned since |
 //! | `erasure/scanned` | the range of records that was searched for them |
+//! | `erasure/tails` | the tails of ancestors that wait to be resubmitted, with their orders |
 //!
-//! Readers find new orders through the topic index, so that no write verifies a signature. The rows
-//! only spare a restart that work, and are derived again if they are absent.
+//! Readers find new orders through the topic index, so that no write verifies a signature. The first
+//! two rows only spare a restart that work, and are derived again if they are absent.
 
 use crate::{CONSENSUS, FORMAT, Storage, StorageError, sync::lock};
 use cretoai_control::keys::MlDsa87;
@@ -15,17 +16,24 @@ use cretoai_ledger::{RecordData, RecordSource, erasure_orders};
 use cretoai_types::{Genesis, Sequence, Topic, encode};
 use rocksdb::WriteBatch;
 use std::{
+    collections::BTreeMap,
     ops::Range,
     sync::{Arc, atomic::Ordering},
 };
 
 const ORDERS: &[u8] = b"erasure/orders";
 const SCANNED: &[u8] = b"erasure/scanned";
+const TAILS: &[u8] = b"erasure/tails";
+
+/// Maps the first sequence of each pending tail to its last sequence and its orders.
+type Tails = BTreeMap<u64, (u64, Vec<RecordedOrder>)>;
 
 /// The masks of all orders in a range of records.
 #[derive(Clone)]
 pub(crate) struct ScannedOrders {
     masks: Arc<Masks>,
+    /// The same masks, with the orders of the pending tails.
+    effective: Arc<Masks>,
     records: Range<u64>,
 }
 
@@ -49,7 +57,7 @@ impl Storage {
         let is_current = known.records.start <= first.0 && last < known.records.end;
         let current =
             if is_current { known } else { self.scan_orders(genesis, known, first, newest)? };
-        Ok(Arc::clone(&cached.insert(current).masks))
+        Ok(Arc::clone(&cached.insert(current).effective))
     }
 
     /// Returns the masks of all orders that the store holds, without writing to it.
@@ -57,16 +65,43 @@ impl Storage {
     /// # Errors
     /// As [`Self::masks`].
     pub fn read_masks(&self, genesis: &Genesis) -> Result<Masks, StorageError> {
-        let ScannedOrders { masks, records } = self.saved_orders()?;
+        let ScannedOrders { effective: masks, records, .. } = self.saved_orders()?;
         let held = self.first()?.0..self.state(genesis)?.sequence.0 + 1;
         let (found, _) = self.orders_outside(genesis, &records, held)?;
         Ok(masks.orders().iter().cloned().chain(found).collect())
     }
 
+    /// Returns the last sequence and the orders of each pending tail, by its first sequence.
+    ///
+    /// # Errors
+    /// When the store cannot be read.
+    pub fn pending_tails(&self) -> Result<Tails, StorageError> {
+        Ok(self.get(CONSENSUS, TAILS)?.unwrap_or_default())
+    }
+
+    /// Replaces the pending tails durably. Their orders are in no record of this ledger, but they
+    /// are part of its masks, so that a restore reveals nothing that the old chain has hidden.
+    ///
+    /// # Errors
+    /// When the store cannot be written.
+    pub fn set_pending_tails(&self, tails: &Tails) -> Result<(), StorageError> {
+        let (mut cached, mut batch) = (lock(&self.erasure), WriteBatch::default());
+        self.put(&mut batch, CONSENSUS, TAILS, &encode(tails))?;
+        *cached = None;
+        self.commit(batch, true)
+    }
+
+    fn with_pending_orders(&self, masks: &Arc<Masks>) -> Result<Arc<Masks>, StorageError> {
+        let tails = self.pending_tails()?.into_values();
+        let orders = Vec::from_iter(tails.flat_map(|(_, orders)| orders));
+        Ok(if orders.is_empty() { Arc::clone(masks) } else { Arc::new(masks.with(orders)) })
+    }
+
     fn saved_orders(&self) -> Result<ScannedOrders, StorageError> {
         let orders: Option<Vec<RecordedOrder>> = self.get(CONSENSUS, ORDERS)?;
         let masks = Arc::new(orders.into_iter().flatten().collect());
-        Ok(ScannedOrders { masks, records: self.get(CONSENSUS, SCANNED)?.unwrap_or_default() })
+        let records = self.get(CONSENSUS, SCANNED)?.unwrap_or_default();
+        Ok(ScannedOrders { effective: self.with_pending_orders(&masks)?, masks, records })
     }
 
     /// Returns the orders in the records that were not `scanned`, and whether any record was read.
@@ -96,7 +131,7 @@ impl Storage {
     fn scan_orders(
         &self,
         genesis: &Genesis,
-        ScannedOrders { mut masks, records }: ScannedOrders,
+        ScannedOrders { mut masks, mut effective, records }: ScannedOrders,
         first: Sequence,
         newest: Sequence,
     ) -> Result<ScannedOrders, StorageError> {
@@ -110,13 +145,14 @@ impl Storage {
             // Releases that ignore orders must not open the store, also after a restore.
             self.raise_format(FORMAT)?;
             masks = Arc::new(masks.with(found));
+            effective = self.with_pending_orders(&masks)?;
             self.put(&mut batch, CONSENSUS, ORDERS, &encode(&masks.orders()))?;
         }
         if has_read {
             self.put(&mut batch, CONSENSUS, SCANNED, &encode(&records))?;
             self.commit_alike(batch)?;
         }
-        Ok(ScannedOrders { masks, records })
+        Ok(ScannedOrders { masks, effective, records })
     }
 
     fn orders_at(

@@ -9,7 +9,7 @@
 use super::{
     increment::Archiver,
     response::{Pacer, Response, write_blocks},
-    tail::{self, TailFile},
+    tail::{self, PendingTails},
 };
 use crate::{
     metrics::Metrics,
@@ -127,7 +127,7 @@ pub struct Archive {
     opened: Mutex<Option<Opened>>,
     answers: Arc<Semaphore>,
     archiver: Arc<Archiver>,
-    tail_file: TailFile,
+    tails: PendingTails,
 }
 
 impl Archive {
@@ -150,13 +150,13 @@ impl Archive {
         }
         let answers = Arc::new(Semaphore::new(ANSWERS));
         let archiver = Arc::new(Archiver::new(Arc::clone(&storage), Arc::clone(&metrics)));
-        let (opened, tail_file) = (Mutex::default(), TailFile::open(Arc::clone(&storage)));
-        Self { storage, metrics, folder, reserve, opened, answers, archiver, tail_file }
+        let (opened, tails) = (Mutex::default(), PendingTails::open(Arc::clone(&storage)));
+        Self { storage, metrics, folder, reserve, opened, answers, archiver, tails }
     }
 
-    /// The tail of an ancestor, which does not depend on an open archive.
-    pub const fn tail_file(&self) -> &TailFile {
-        &self.tail_file
+    /// The tails of ancestors, which do not depend on an open archive.
+    pub const fn tails(&self) -> &PendingTails {
+        &self.tails
     }
 
     /// Adds the tail to the open archive, if that ends before the sequence `wanted`. Blocks.

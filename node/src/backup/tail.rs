@@ -1,4 +1,4 @@
-//! Reads this chain's tail for a backup, and keeps an ancestor's tail until it is resubmitted.
+//! Reads this chain's tail for a backup, and keeps ancestors' tails until they are resubmitted.
 
 use crate::{
     storage::{Storage, StorageError},
@@ -6,12 +6,12 @@ use crate::{
 };
 use anyhow::Context;
 use cretoai_archive::{ChainProof, Tail, TailRecord};
-use cretoai_control::{archive::MAX_TAIL, files::sync_directory, report::PendingTail};
+use cretoai_control::{archive::MAX_TAIL, files, report::PendingTail};
+use cretoai_erasure::RecordedOrder;
 use cretoai_import::plan::Plan;
-use cretoai_types::{Genesis, Hash, Proof, Sequence, Version, decode, encode};
+use cretoai_types::{Genesis, Hash, Proof, Sequence, Version, decode};
 use std::{
-    fs::{self, File},
-    io::{self, ErrorKind, Read, Write},
+    fs,
     path::PathBuf,
     sync::{Arc, Mutex},
 };
@@ -53,33 +53,43 @@ fn read_record(storage: &Storage, sequence: Sequence) -> Result<Option<TailRecor
     Ok(Some(TailRecord { proposal: stored.record.proposal, vertices, certificate }))
 }
 
-/// The file beside the database in which a tail waits. It starts with the tail's first and last
-/// sequence. The bucket has the same tail, so this is never its only copy.
-pub struct TailFile {
+/// The tails that wait to be resubmitted, at most one for each ancestor. The store lists them, and
+/// each has a file beside it. The bucket has the same tails, so a file is never the only copy.
+pub struct PendingTails {
     storage: Arc<Storage>,
-    path: PathBuf,
-    pending: Mutex<Option<PendingTail>>,
-    /// The last plan that was computed for it. Its lock is also held while the file changes.
+    oldest: Mutex<Option<PendingTail>>,
+    /// The last plan that was computed. Its lock is also held while a tail is added or removed.
     pub(crate) plan: Mutex<Option<Arc<Plan>>>,
 }
 
-impl TailFile {
+impl PendingTails {
     pub(super) fn open(storage: Arc<Storage>) -> Self {
-        let (path, mut head) = (storage.path().with_added_extension("tail"), [0; 16]);
-        let pending = match File::open(&path).and_then(|mut file| file.read_exact(&mut head)) {
-            Ok(()) => decode(&head).ok().map(|(first, last)| PendingTail { first, last }),
-            Err(error) if error.kind() == ErrorKind::NotFound => None,
-            Err(error) => {
-                tracing::warn!(path = %path.display(), %error, "cannot read the pending tail");
-                None
-            }
-        };
-        Self { storage, path, pending: Mutex::new(pending), plan: Mutex::default() }
+        let tails = Self { storage, oldest: Mutex::default(), plan: Mutex::default() };
+        if let Err(error) = tails.refresh() {
+            tracing::warn!(%error, "cannot list the pending tails");
+        }
+        tails
     }
 
-    /// Returns the records that wait. It never waits for the disk.
-    pub fn pending(&self) -> Option<PendingTail> {
-        *lock(&self.pending)
+    /// Returns the records that are to be resubmitted next. It never waits for the disk.
+    pub fn oldest(&self) -> Option<PendingTail> {
+        *lock(&self.oldest)
+    }
+
+    /// Lists the tails, oldest first.
+    pub(crate) fn list(&self) -> Result<Vec<PendingTail>, StorageError> {
+        let tails = self.storage.pending_tails()?.into_iter();
+        Ok(tails.map(|(first, (last, _))| PendingTail { first, last }).collect())
+    }
+
+    fn refresh(&self) -> Result<(), StorageError> {
+        let oldest = self.list()?.first().copied();
+        *lock(&self.oldest) = oldest;
+        Ok(())
+    }
+
+    fn path(&self, first: u64) -> PathBuf {
+        self.storage.path().with_added_extension(format!("{first}.tail"))
     }
 
     /// Returns the certificates of an ancestor, up to the checkpoint at which it was restored.
@@ -94,31 +104,32 @@ impl TailFile {
         Ok(ancestors.into_iter().find(|chain| chain.genesis.genesis.chain_id() == chain_id))
     }
 
-    /// Replaces the file atomically with an encoded tail that has these `records`.
-    pub(crate) fn write(&self, records: PendingTail, tail: &[u8]) -> io::Result<()> {
-        let temporary = self.path.with_added_extension("tmp");
-        let mut file = File::create(&temporary)?;
-        file.write_all(&encode(&(records.first, records.last)))?;
-        file.write_all(tail)?;
-        file.sync_all()?;
-        fs::rename(temporary, &self.path)?;
-        *lock(&self.pending) = Some(records);
-        sync_directory(&std::path::absolute(&self.path)?.with_file_name("."))
+    /// Keeps an encoded tail, unless a longer one starts at the same record. Its `orders` apply
+    /// from now on.
+    pub(crate) fn insert(
+        &self,
+        PendingTail { first, last }: PendingTail,
+        orders: Vec<RecordedOrder>,
+        tail: &[u8],
+    ) -> anyhow::Result<()> {
+        let mut tails = self.storage.pending_tails()?;
+        if tails.insert(first, (last, orders)).is_none_or(|(known, _)| known <= last) {
+            files::replace(&self.path(first), tail)?;
+            self.storage.set_pending_tails(&tails)?;
+        }
+        Ok(self.refresh()?)
     }
 
-    pub(crate) fn read(&self) -> anyhow::Result<Option<Tail>> {
-        let reading = || format!("reading {}", self.path.display());
-        let bytes = match fs::read(&self.path) {
-            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
-            bytes => bytes.with_context(reading)?,
-        };
-        let (_, _, tail): (u64, u64, Tail) = decode(&bytes).with_context(reading)?;
-        Ok(Some(tail))
+    pub(crate) fn read(&self, first: u64) -> anyhow::Result<Tail> {
+        let reading = || format!("reading {}", self.path(first).display());
+        decode(&fs::read(self.path(first)).with_context(reading)?).with_context(reading)
     }
 
-    pub(crate) fn remove(&self) -> io::Result<()> {
-        fs::remove_file(&self.path)?;
-        *lock(&self.pending) = None;
-        Ok(())
+    pub(crate) fn remove(&self, first: u64) -> anyhow::Result<()> {
+        let mut tails = self.storage.pending_tails()?;
+        tails.remove(&first);
+        self.storage.set_pending_tails(&tails)?;
+        self.refresh()?;
+        Ok(fs::remove_file(self.path(first))?)
     }
 }

@@ -22,6 +22,7 @@ pub mod server_state;
 use crate::{runtime::handle::Unreadable, storage::StorageError};
 use axum::http::StatusCode;
 pub use cretoai_http_api::ApiError;
+pub(crate) use resubmit::remove_resubmitted;
 pub use serve::{Listening, ServeError};
 pub use server_state::ServerState;
 

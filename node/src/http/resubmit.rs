@@ -5,7 +5,7 @@
 
 use super::{ApiError, ServerState, body::body, client_api};
 use crate::{
-    backup::tail::TailFile,
+    backup::tail::PendingTails,
     runtime::handle::{Lookup, NodeHandle, Place, Unreadable},
     sync::lock,
 };
@@ -24,10 +24,11 @@ use cretoai_control::{
     report::PendingTail,
 };
 use cretoai_entry::{Content, Entry, Metadata, Stored};
+use cretoai_erasure::Masks;
 use cretoai_import::{
     api::{PLAN_PATH, RESUBMIT_PATH, Records, Request, Step},
     journal::Origin,
-    plan::{Plan, Restored, orders_of},
+    plan::{Plan, Restored, before_tail, orders_of},
 };
 use cretoai_types::{Hash, Payload, Sequence, Topic, VALIDITY_WINDOW_MS, decode, encode};
 use serde::{Deserialize, Serialize};
@@ -83,15 +84,15 @@ fn ledger(server: &ServerState) -> Result<&dyn NodeHandle, ApiError> {
 /// Runs `work` on a thread that may block.
 async fn blocking<T: Send + 'static>(
     server: &Arc<ServerState>,
-    work: impl FnOnce(&ServerState, &TailFile) -> Result<T, ApiError> + Send + 'static,
+    work: impl FnOnce(&ServerState, &PendingTails) -> Result<T, ApiError> + Send + 'static,
 ) -> Result<T, ApiError> {
     let server = Arc::clone(server);
-    let work = move || work(&server, server.archive().ok_or_else(no_chain)?.tail_file());
+    let work = move || work(&server, server.archive().ok_or_else(no_chain)?.tails());
     tokio::task::spawn_blocking(work).await.map_err(internal)?
 }
 
-fn verify<'a>(file: &TailFile, tail: &'a Tail) -> Result<VerifiedTail<'a>, ApiError> {
-    let ancestor = file.ancestor(tail.chain_id).map_err(internal)?;
+fn verify<'a>(tails: &PendingTails, tail: &'a Tail) -> Result<VerifiedTail<'a>, ApiError> {
+    let ancestor = tails.ancestor(tail.chain_id).map_err(internal)?;
     let ancestor = ancestor.ok_or_else(|| {
         bad_tail(format!("this ledger does not continue chain {}", tail.chain_id))
     })?;
@@ -104,46 +105,94 @@ async fn put_tail(
     bytes: Result<Bytes, BytesRejection>,
 ) -> Result<StatusCode, ApiError> {
     let bytes = body(bytes)?;
-    blocking(&server, move |_, file| {
+    blocking(&server, move |_, tails| {
         let tail = decode(&bytes).map_err(|error| bad_tail(format!("it is no tail: {error}")))?;
-        let VerifiedTail { first, last, .. } = verify(file, &tail)?;
-        let mut plan = lock(&file.plan);
-        if file.pending().is_some_and(|pending| pending.first != first) {
-            return Err(bad_tail("the tail of another restore is pending; resubmit that first"));
-        }
-        if file.pending().is_none_or(|pending| pending.last <= last) {
-            *plan = None;
-            file.write(PendingTail { first, last }, &bytes).map_err(internal)?;
-        }
+        let verified @ VerifiedTail { first, last, .. } = verify(tails, &tail)?;
+        let orders = orders_of(&verified, tail.chain_id, &tail.validators, &MlDsa87);
+        let mut plan = lock(&tails.plan);
+        *plan = None;
+        let records = PendingTail { first, last };
+        tails.insert(records, before_tail(orders, first), &bytes).map_err(internal)?;
         Ok(StatusCode::NO_CONTENT)
     })
     .await
 }
 
 async fn plan(State(server): State<Arc<ServerState>>) -> Result<Vec<u8>, ApiError> {
-    blocking(&server, |server, file| {
-        let mut plan = lock(&file.plan);
-        *plan = compute_plan(ledger(server)?, file)?;
+    blocking(&server, |server, tails| {
+        let mut plan = lock(&tails.plan);
+        *plan = compute_plan(ledger(server)?, tails)?;
         Ok(encode(&*plan))
     })
     .await
 }
 
-fn compute_plan(ledger: &dyn NodeHandle, file: &TailFile) -> Result<Option<Arc<Plan>>, ApiError> {
-    let Some(tail) = file.read().map_err(internal)? else { return Ok(None) };
-    let (verified, chain_id) = (verify(file, &tail)?, tail.chain_id);
-    let mut events = recorded_events(ledger, Sequence(verified.first))?;
-    events.retain(|event| event.target == chain_id.to_string());
-    let finished = events.iter().filter(|event| event.action == Action::Finish);
-    let first = finished.map(|event| event.last.saturating_add(1)).fold(verified.first, u64::max);
-    if first > verified.last {
-        return file.remove().map(|()| None).map_err(internal);
+/// Removes the tails that have been resubmitted. A restore cannot tell that of the tail of an
+/// earlier restore, so a node checks it before it reports one as pending.
+pub(crate) async fn remove_resubmitted(server: &Arc<ServerState>, ledger: Arc<dyn NodeHandle>) {
+    let removed = blocking(server, move |_, tails| {
+        let _plan = lock(&tails.plan);
+        oldest_unfinished(&*ledger, tails).map(drop)
+    });
+    if let Err(error) = removed.await {
+        tracing::warn!(?error, "cannot tell whether the pending tails have been resubmitted");
     }
-    // Retention may have deleted the events of an earlier run.
-    let is_started = events.iter().any(|it| it.first == first) || ledger.first().0 > verified.first;
-    let records = Records { chain_id, first, last: verified.last };
-    let orders = orders_of(&verified, chain_id, &tail.validators, &MlDsa87);
-    let plan = Plan::new(&verified, records, orders, &*ledger.masks()?, |id| restored(ledger, id))?;
+}
+
+/// A tail that has not been resubmitted to its end.
+struct Unfinished {
+    tail: Tail,
+    /// The records that are left.
+    records: Records,
+    /// Whether an earlier run may have submitted some of their payloads.
+    is_started: bool,
+}
+
+/// Removes the tails that have been resubmitted, and returns the oldest of the others.
+fn oldest_unfinished(
+    ledger: &dyn NodeHandle,
+    tails: &PendingTails,
+) -> Result<Option<Unfinished>, ApiError> {
+    let pending = tails.list().map_err(internal)?;
+    let Some(from) = pending.first().map(|tail| Sequence(tail.first)) else { return Ok(None) };
+    let (mut events, mut oldest) = (recorded_events(ledger, from)?, None);
+    let mut resubmitted = Vec::new();
+    // A chain may lose its quorum right after a resubmission, which is then in its own tail.
+    for PendingTail { first: start, .. } in pending.into_iter().rev() {
+        let tail = tails.read(start).map_err(internal)?;
+        let (VerifiedTail { last, payloads, .. }, chain_id) =
+            (verify(tails, &tail)?, tail.chain_id);
+        let mut own = events.iter().filter(|event| event.target == chain_id.to_string());
+        let finished = own.clone().filter(|event| event.action == Action::Finish);
+        let first = finished.map(|event| event.last.saturating_add(1)).fold(start, u64::max);
+        // Retention may have deleted the events of an earlier run.
+        let is_started = own.any(|event| event.first == first) || ledger.first().0 > start;
+        events.extend(payloads.into_iter().filter_map(|executed| event_of(executed.payload)));
+        if first > last {
+            resubmitted.push(start);
+        } else {
+            let records = Records { chain_id, first, last };
+            oldest = Some(Unfinished { tail, records, is_started });
+        }
+    }
+    resubmitted.into_iter().rev().try_for_each(|first| tails.remove(first)).map_err(internal)?;
+    Ok(oldest)
+}
+
+fn compute_plan(
+    ledger: &dyn NodeHandle,
+    tails: &PendingTails,
+) -> Result<Option<Arc<Plan>>, ApiError> {
+    let Some(Unfinished { tail, records, is_started }) = oldest_unfinished(ledger, tails)? else {
+        return Ok(None);
+    };
+    let verified = verify(tails, &tail)?;
+    let orders = orders_of(&verified, tail.chain_id, &tail.validators, &MlDsa87);
+    // The node applies the tail's own orders already, but the ledger still lacks them.
+    let (own, masks) = (before_tail(orders.clone(), verified.first), ledger.masks()?);
+    let others = masks.orders().iter().filter(|order| !own.contains(order));
+    let others = Masks::from_iter(others.cloned());
+    let plan = Plan::new(&verified, records, orders, &others, |id| restored(ledger, id))?;
     Ok(Some(Arc::new(Plan { is_started, ..plan })))
 }
 
@@ -158,20 +207,26 @@ fn restored(ledger: &dyn NodeHandle, id: Hash) -> Result<Restored, Unreadable> {
     })
 }
 
+/// Returns the step of a resubmission that a payload records, if it records one.
+fn event_of(payload: &Payload) -> Option<Event> {
+    payload.topic.as_ref().filter(|topic| topic.as_str() == ADMIN_TOPIC)?;
+    match cretoai_entry::read(&payload.data)? {
+        Stored::Entry(Entry { metadata, content: Content::Inline(event), .. })
+            if metadata.sender == SENDER =>
+        {
+            serde_json::from_slice(&event).ok()
+        }
+        _ => None,
+    }
+}
+
 /// Returns the events of all resubmissions in the records from `from` on.
 fn recorded_events(ledger: &dyn NodeHandle, from: Sequence) -> Result<Vec<Event>, ApiError> {
     let (topic, mut events) = (Topic::new(ADMIN_TOPIC).map_err(internal)?, Vec::new());
     let mut from = from.max(ledger.first());
     while let Some(sequence) = ledger.first_of(&topic, from)? {
         ledger.executed(sequence, None, &mut |executed| {
-            if executed.payload.topic.as_ref() == Some(&topic)
-                && let Some(Stored::Entry(Entry {
-                    metadata, content: Content::Inline(event), ..
-                })) = cretoai_entry::read(&executed.payload.data)
-                && metadata.sender == SENDER
-            {
-                events.extend(serde_json::from_slice::<Event>(&event));
-            }
+            events.extend(event_of(executed.payload));
         })?;
         from = sequence.next();
     }
@@ -181,12 +236,12 @@ fn recorded_events(ledger: &dyn NodeHandle, from: Sequence) -> Result<Vec<Event>
 /// Returns the plan, if the admins have signed it and it has the payloads of `request`.
 fn authorize(
     server: &ServerState,
-    file: &TailFile,
+    tails: &PendingTails,
     request: &Request,
 ) -> Result<Arc<Plan>, ApiError> {
-    let (ledger, mut cached) = (ledger(server)?, lock(&file.plan));
+    let (ledger, mut cached) = (ledger(server)?, lock(&tails.plan));
     if cached.is_none() {
-        *cached = compute_plan(ledger, file)?;
+        *cached = compute_plan(ledger, tails)?;
     }
     let absent = || ApiError::new(StatusCode::CONFLICT, "no_tail", "this node has no pending tail");
     let plan = cached.clone().ok_or_else(absent)?;
@@ -208,7 +263,8 @@ async fn resubmit(
 ) -> Result<Vec<u8>, ApiError> {
     let request: Request = decode(&body(bytes)?).map_err(|error| bad_tail(error.to_string()))?;
     let (plan, request) =
-        blocking(&server, |server, file| Ok((authorize(server, file, &request)?, request))).await?;
+        blocking(&server, |server, tails| Ok((authorize(server, tails, &request)?, request)))
+            .await?;
     let action = match request.step {
         Step::Submit { payloads, .. } => {
             return Ok(encode(&(submit(&server, payloads.into()).await? as u64)));
@@ -216,9 +272,29 @@ async fn resubmit(
         Step::Start => Action::Start,
         Step::Finish => Action::Finish,
     };
+    if action == Action::Finish {
+        for event in blocking(&server, |_, tails| finished_within(tails)).await? {
+            record(&server, event).await?;
+        }
+    }
     let Records { chain_id, first, last } = plan.records;
     let (payloads, skipped) = (plan.payloads.len(), plan.skipped.len());
     let event = Event { action, target: chain_id.to_string(), first, last, payloads, skipped };
+    record(&server, event).await?;
+    Ok(encode(&0_u64))
+}
+
+/// Returns the ends of earlier resubmissions that the oldest tail has. The ledger must get them
+/// too, or those earlier tails could be written again.
+fn finished_within(tails: &PendingTails) -> Result<Vec<Event>, ApiError> {
+    let Some(PendingTail { first, .. }) = tails.oldest() else { return Ok(Vec::new()) };
+    let tail = tails.read(first).map_err(internal)?;
+    let payloads = verify(tails, &tail)?.payloads;
+    let events = payloads.iter().filter_map(|executed| event_of(executed.payload));
+    Ok(events.filter(|event| event.action == Action::Finish).collect())
+}
+
+async fn record(server: &Arc<ServerState>, event: Event) -> Result<(), ApiError> {
     let metadata = Metadata {
         id: format!("{}-0", hex::encode(rand::random::<[u8; 12]>())),
         sender: SENDER.to_owned(),
@@ -227,8 +303,8 @@ async fn resubmit(
     };
     let entry = metadata.inline(&serde_json::to_vec(&event).map_err(internal)?);
     let entry = entry.ok_or_else(|| internal("the event does not fit into a payload"))?;
-    client_api::log(server, ADMIN_TOPIC, entry).await?;
-    Ok(encode(&0_u64))
+    client_api::log(Arc::clone(server), ADMIN_TOPIC, entry).await?;
+    Ok(())
 }
 
 /// Returns the number of leading `payloads` that have executed, once the others never can.

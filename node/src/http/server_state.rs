@@ -267,7 +267,7 @@ impl ServerState {
         if let Some(ledger) = self.ledger() {
             let mut report = ledger.report();
             if let Some((storage, archive)) = report.storage.as_mut().zip(self.archive()) {
-                storage.pending_tail = archive.tail_file().pending();
+                storage.pending_tail = archive.tails().oldest();
             }
             return NodeReport {
                 status: NodeStatus { gateway, config, ..report.status },
