@@ -6,9 +6,12 @@ use crate::{
     anchors::{self, LogReport},
     archiver::{Nodes, watermark},
     create::{ArchiveSource, Created, Subject},
-    inventory::{Checked, Copied, Hole, Inventory, Tail, accept_loss_with},
+    inventory::{
+        Checked, CheckedTails, Copied, Hole, Inventory, NeededKey, Tail, accept_loss_with,
+    },
     prune::{Retention, Tracked, prune_tracked},
     repository::{BadCopy, Repository, Rewrite},
+    tail::TailRecords,
     verify::{Reread, verify_with},
 };
 use anyhow::{Result, bail};
@@ -112,7 +115,11 @@ async fn add_to_verification(
         let problem = inventory.maintain_orders().await?.or(inventory.problem());
         let identity = inventory.identity().await?;
         inventory.old_key_notice().iter().for_each(|notice| tracing::warn!("{notice}"));
-        Ok::<_, BackupError>((problem, overdue, Some((identity, inventory.needed_keys()))))
+        Ok::<_, BackupError>((
+            problem,
+            overdue,
+            Some((identity, inventory.needed_keys_with_tails().await?)),
+        ))
     };
     let (problem, overdue, found) = checked
         .await
@@ -165,6 +172,10 @@ pub struct Audit {
     pub archived_to: u64,
     /// The holes after the newest backup.
     pub later_holes: Vec<Hole>,
+    /// The final records after `archived_to`, unless the check was quick.
+    pub tail: Option<TailRecords>,
+    /// The keys that the records and the tails need.
+    pub needed_keys: Vec<NeededKey>,
     /// The inventory that the report describes.
     pub inventory: Inventory,
 }
@@ -192,6 +203,12 @@ pub async fn audit(
     let archived_to =
         tail.as_ref().map_or(inventory.last(), |tail| tail.timeline.manifest.sequence);
     let later_holes = tail.as_ref().map(|tail| tail.holes.clone()).unwrap_or_default();
+    let mut tails = CheckedTails::default();
+    if !is_quick {
+        let latest = tail.as_ref().map(|tail| &tail.timeline.lineage);
+        tails = Box::pin(inventory.check_tails(latest)).await?;
+    }
+    problems.extend(tails.problem);
     if let Some(Tail { timeline, .. }) = tail.filter(|tail| tail.check().is_ok()) {
         if inventory.is_outdated_by(&timeline) {
             let problem = "a backup that could not be read was replaced meanwhile; check again";
@@ -199,11 +216,23 @@ pub async fn audit(
         }
         warning = timeline.unverified_notice(repository).await?;
     }
+    let warnings = warning.into_iter().chain(tails.warnings);
+    let (warning, tail) = (warnings.reduce(|all, next| format!("{all}; {next}")), tails.newest);
     let current = anchor_logs.iter().filter(|log| !log.is_replaced);
     problems.extend(current.filter_map(|log| log.problem.clone()));
     let report = Report { checked: inventory.report(), anchor_logs, problems, warning };
     let failing_objects = repository.failing_objects().await?;
-    Ok(Audit { report, bad_copies, failing_objects, archived_to, later_holes, inventory })
+    let needed_keys = inventory.needed_keys_with_tails().await?;
+    Ok(Audit {
+        needed_keys,
+        report,
+        bad_copies,
+        failing_objects,
+        archived_to,
+        later_holes,
+        tail,
+        inventory,
+    })
 }
 
 /// Returns the sequence of the newest anchor of the inventory's own chain.

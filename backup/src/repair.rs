@@ -203,11 +203,11 @@ impl Observation {
             Err(problem) => repaired.problems.push(problem),
             Ok(audit) => {
                 let holes = all_holes(&audit);
-                let Audit { report, failing_objects, inventory, .. } = audit;
+                let Audit { report, failing_objects, needed_keys, .. } = audit;
                 let decide = |decision| explain(decision, &holes, &failing_objects);
                 repaired.decisions = decisions.iter().map(decide).collect();
                 (repaired.problems, repaired.failing_objects) = (report.problems, failing_objects);
-                repaired.needed_keys = inventory.needed_keys();
+                repaired.needed_keys = needed_keys;
             }
         }
         repaired

@@ -7,6 +7,7 @@ import json
 import os
 import random
 import re
+import shutil
 import signal
 import subprocess
 import time
@@ -49,13 +50,14 @@ def events(listed: list[Any]) -> list[tuple[str, ...]]:
 class Disaster:
     """Four nodes with a gateway. Their clocks are set back, so that a restore need not wait."""
 
-    def __init__(self, lab: Lab, monkeypatch: pytest.MonkeyPatch) -> None:
-        self.lab, self.monkeypatch = lab, monkeypatch
+    def __init__(self, lab: Lab, monkeypatch: pytest.MonkeyPatch, restores: int = 1) -> None:
+        self.lab, self.monkeypatch, self.restores = lab, monkeypatch, restores
+        self.url = GATEWAY
         self.acknowledged: list[str] = []
         self.requests = 0
         Path("bucket").mkdir()
         monkeypatch.setenv("LD_PRELOAD", str(preloadable("clock.c", Path.cwd())))
-        monkeypatch.setenv("SECONDS_AGO", "200")
+        monkeypatch.setenv("SECONDS_AGO", str(200 * restores))
         monkeypatch.setenv("CRETO_BACKUP_BUCKET", f"file://{Path('bucket').resolve()}")
         monkeypatch.setenv("CRETO_BACKUP_KEY", "5e" * 32)
         lab.init(4)
@@ -81,7 +83,7 @@ class Disaster:
         batch = [{"subject": f"{self.requests}-{nth}"} for nth in range(5)]
         batch[0]["text"] = "a" * (140_000 if self.requests % 10 == 0 else 1)
         headers = {"Content-Type": "application/x-ndjson", "Authorization": "Bearer token"}
-        url, body = f"{GATEWAY}/v1/intake/{topic}?ids=true", "\n".join(map(json.dumps, batch))
+        url, body = f"{self.url}/v1/intake/{topic}?ids=true", "\n".join(map(json.dumps, batch))
         with suppress(OSError, HTTPException):
             response = request("POST", url, headers, body, 3)
             if response.status == 200 and topic == "audit":
@@ -125,7 +127,8 @@ class Disaster:
     def restore(self) -> tuple[Any, list[str]]:
         """Returns the result of the restore, and the command that follows it."""
         self.lab.kill(*self.lab.processes)
-        self.monkeypatch.delenv("SECONDS_AGO")
+        self.restores -= 1
+        self.monkeypatch.setenv("SECONDS_AGO", str(200 * self.restores))
         known = {"OLD": self.lab.chain_id, "HOSTS": ",".join(NEW_HOSTS)}
         init, _, restore, resubmit = commands("Restore without Kubernetes", **known)
         # All nodes share this machine, so each keeps its data in its own directory.
@@ -133,6 +136,27 @@ class Disaster:
         for nth in range(4):
             self.start_new_node(nth)
         return json.loads(self.lab.run(*restore)), resubmit
+
+    def restore_again(self) -> tuple[Any, list[str]]:
+        """Backs up the restored chain, and restores it in turn."""
+        shutil.copy("new/genesis", "chain")
+        shutil.copy("new/control/control.key", "chain/control")
+        self.back_up(NEW_HOSTS[0])
+        self.lab.kill(*self.lab.processes)
+        shutil.rmtree("new")
+        return self.restore()
+
+
+def stop_with_a_tail(lab: Lab, prefix: str, hosts: list[str]) -> bool:
+    """A slow machine pauses, which causes checkpoints. So the moment is tried out first."""
+    lost = [lab.processes[f"{prefix}-{nth}"] for nth in (2, 3)]
+    for process in lost:
+        process.send_signal(signal.SIGSTOP)
+    time.sleep(0.3)
+    has_tail = all(node["sequence"] - node["stable"] >= 3 for node in map(status, hosts[:2]))
+    for process in lost:
+        process.send_signal(signal.SIGKILL if has_tail else signal.SIGCONT)
+    return has_tail
 
 
 def pending_tail(host: str) -> Any:
@@ -182,21 +206,10 @@ def test_events_of_two_survivors_reach_the_restored_ledger_once(
     gateway = f"--server={GATEWAY}", "--token-file=token"
     lab.run("cretoai-node", "erase", "plan", *gateway, "--all", "--topic=leak")
 
-    def stop_with_a_tail() -> bool:
-        """A slow machine pauses, which causes checkpoints. So the moment is tried out first."""
-        for name in ("node-2", "node-3"):
-            lab.processes[name].send_signal(signal.SIGSTOP)
-        time.sleep(0.3)
-        nodes = [status(host) for host in lab.hosts[:2]]
-        has_tail = all(node["sequence"] - node["stable"] >= 3 for node in nodes)
-        for name in ("node-2", "node-3"):
-            lab.processes[name].send_signal(signal.SIGKILL if has_tail else signal.SIGCONT)
-        return has_tail
-
     with disaster.load():
         wait_for("a large event", lambda: disaster.requests > 10)
         lab.run("cretoai-node", "erase", "hide", "--dir=chain", "--no-bucket", *gateway)
-        wait_for("a tail", stop_with_a_tail)
+        wait_for("a tail", lambda: stop_with_a_tail(lab, "node", lab.hosts))
     host = max(lab.hosts[:2], key=lambda host: status(host)["sequence"])
     held, created, survivor = disaster.entries_of(host), disaster.back_up(host), status(host)
     tail = {"first": survivor["stable"] + 1, "last": survivor["sequence"]}
@@ -209,6 +222,7 @@ def test_events_of_two_survivors_reach_the_restored_ledger_once(
     lab.kill("new-0")
     disaster.start_new_node(0)
     assert pending_tail(NEW_HOSTS[0]) == tail
+    assert restored_entries(5) and not entries(NEW_HOSTS[0], "leak")
 
     with subprocess.Popen([BINARIES / resubmit[0], *resubmit[1:]]) as killed:
         while killed.poll() is None and not any(map(os.path.getsize, Path().glob("*.imported"))):
@@ -231,6 +245,35 @@ def test_events_of_two_survivors_reach_the_restored_ledger_once(
     lab.run("cretoai", "verify", "audit.extract", "--genesis=new/genesis", "--entries=proved")
     large = sum(entry["size"] > 140_000 for entry in held)
     assert Path("proved").read_text().count("a" * 140_000) == large > 0
+
+
+def test_tails_of_two_restores_are_resubmitted_in_order_and_not_after_a_third(
+    lab: Lab, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    disaster = Disaster(lab, monkeypatch, restores=3)
+    with disaster.load():
+        wait_for("a tail", lambda: stop_with_a_tail(lab, "node", lab.hosts))
+    oldest = events(disaster.entries_of(HOST))
+    first = disaster.back_up(HOST)["tail"]["first"]
+    disaster.restore()
+    disaster.url = f"http://{NEW_HOSTS[0]}:8080"
+    with disaster.load():
+        wait_for("another tail", lambda: stop_with_a_tail(lab, "new", NEW_HOSTS))
+    newer = [event for event in events(entries(NEW_HOSTS[0])) if event not in oldest]
+
+    result, resubmit = disaster.restore_again()
+    assert result["warningCodes"] == ["tail_pending", "tail_inherited"]
+    assert pending_tail(NEW_HOSTS[0])["first"] == first
+    lab.run(*resubmit)
+    restored = events(restored_entries(len(oldest + newer)))
+    for held in (oldest, newer):
+        assert [event for event in restored if event in held] == held
+    assert restored.index(oldest[-1]) < restored.index(newer[-1])
+
+    disaster.restore_again()
+    assert not any(map(pending_tail, NEW_HOSTS))
+    lab.run(*resubmit)
+    assert events(restored_entries(len(restored))) == restored
 
 
 @pytest.mark.parametrize("seed", range(int(os.environ.get("CRETO_MOMENTS", 0))))

@@ -160,16 +160,28 @@ pub async fn run(command: Command) -> Result<Value> {
 
 async fn check(repository: &Repository, is_quick: bool) -> Result<Value> {
     let copies = (!is_quick).then_some(Rewrite::Existing);
-    let Audit { report, bad_copies, failing_objects, archived_to, later_holes, inventory, .. } =
-        jobs::audit(repository, is_quick, copies).await?;
+    let Audit {
+        report,
+        bad_copies,
+        failing_objects,
+        archived_to,
+        later_holes,
+        tail,
+        needed_keys,
+        inventory,
+        ..
+    } = jobs::audit(repository, is_quick, copies).await?;
     let Report { mut checked, anchor_logs, problems, warning } = report;
     checked.holes.extend(later_holes);
     let mut report = json!(checked);
     report["archivedTo"] = json!(archived_to);
     report["anchorLogs"] = json!(anchor_logs);
-    report["neededKeys"] = json!(inventory.needed_keys());
+    report["neededKeys"] = json!(needed_keys);
     report["badCopies"] = json!(bad_copies);
     report["failingObjects"] = json!(failing_objects);
+    if let Some(tail) = tail {
+        report["tail"] = json!(tail);
+    }
     if let Some(warning) = warning {
         report["warning"] = json!(warning);
     }

@@ -4,7 +4,10 @@ use crate::{
     KEEP_ONE, bucket, chain::Chain, erasure::order, in_memory, mock::Mock, retention::command,
 };
 use cretoai_backup::{
-    jobs::copy,
+    bucket::Bucket,
+    inventory::Inventory,
+    jobs::{check, copy},
+    key::BackupKey,
     point::Point,
     prune::prune,
     repository::Repository,
@@ -88,7 +91,7 @@ async fn records_of_a_node_that_supplies_no_tail_are_named_by_the_restore() {
 }
 
 #[tokio::test]
-async fn second_restore_and_restore_to_a_point_name_the_tail_that_they_leave_out() {
+async fn second_restore_inherits_a_tail_and_restore_to_a_point_names_it() {
     let mut chain = Chain::raised();
     let old = in_memory(&chain);
     let mut survivor = chain.grow(2, 0).clone();
@@ -97,12 +100,57 @@ async fn second_restore_and_restore_to_a_point_name_the_tail_that_they_leave_out
     let mut restored = chain.restored();
     let new = old.of_chain(restored.id);
     restored.grow(2, 0).verified_backup(&new, "prod").await;
-    for (repository, point, code) in
-        [(old, Some(Point::Sequence(2)), "tail_orders"), (new, None, "tail_of_ancestor")]
-    {
+    for (repository, point, code) in [
+        (old, Some(Point::Sequence(2)), "tail_orders"),
+        (new.clone(), Some(Point::Sequence(4)), "tail_of_ancestor"),
+        (new, None, "tail_inherited"),
+    ] {
         let request = Request { id: "latest".into(), point, ..Request::default() };
         let outcome = run_preflight(async || Ok(repository.clone()), &request, |_| ()).await;
         let warnings = outcome.unwrap().contents.unwrap().tail_warnings("");
         assert_eq!(Vec::from_iter(warnings.iter().map(|warning| warning.code)), [code]);
+    }
+}
+
+#[tokio::test]
+async fn check_rewrites_a_damaged_copy_of_a_tail_and_fails_without_an_intact_one() {
+    let (mock, mut chain) = (Mock::start("access-key").await, Chain::raised());
+    let repository = bucket("chains", &mock.url).repository(chain.id).unwrap();
+    chain.grow(2, 0).survivor(3).verified_backup(&repository, "prod").await;
+    for (damaged, passes) in [("/tails/3", true), ("/tails/copy-", true), ("/tails/", false)] {
+        for (_, content) in mock.state().objects.iter_mut().filter(|it| it.0.contains(damaged)) {
+            content.truncate(9);
+        }
+        let checked = command(&mock, &chain, &["check"]).await;
+        assert_eq!(checked.is_ok(), passes, "{damaged}: {checked:?}");
+    }
+    chain.survivor(3).verified_backup(&repository, "prod").await;
+    let report = command(&mock, &chain, &["check"]).await.unwrap();
+    assert_eq!(serde_json::from_str::<serde_json::Value>(&report).unwrap()["tail"]["last"], 5);
+}
+
+#[tokio::test]
+async fn tail_of_an_ancestor_needs_its_old_key_only_until_it_is_copied() {
+    let (mock, mut chain) = (Mock::start("access-key").await, Chain::raised());
+    let open = |chain_id, key: &str| {
+        let keyed = Bucket { encryption_key: Some(key.repeat(64)), ..bucket("chains", &mock.url) };
+        keyed.repository(chain_id).unwrap()
+    };
+    let old = open(chain.id, "7");
+    chain.grow(2, 0).survivor(3).verified_backup(&old, "prod").await;
+    let (mut new, old_key) = (chain.restored(), BackupKey::read(&"7".repeat(64)).unwrap());
+    let ring = open(new.id, "8").with_old_keys(vec![old_key]);
+    new.grow(2, 0).verified_backup(&ring, "prod").await;
+    let inventory = Inventory::open(&ring).await.unwrap();
+    for needs_old_key in [true, false] {
+        let keys = inventory.needed_keys_with_tails().await.unwrap();
+        assert_eq!(keys.iter().any(|needed| Some(needed.key) == old.key_id()), needs_old_key);
+        let report = check(&open(new.id, "8"), false).await.unwrap();
+        assert_eq!((report.warning.is_some(), report.problems), (needs_old_key, vec![]));
+        let request = Request { id: "latest".into(), ..Request::default() };
+        let outcome = run_preflight(async || Ok(open(new.id, "8")), &request, |_| ()).await;
+        let code = outcome.unwrap().contents.unwrap().tail_warnings("")[0].code;
+        assert_eq!(code, if needs_old_key { "tail_damaged" } else { "tail_inherited" });
+        inventory.replicate().await.unwrap();
     }
 }

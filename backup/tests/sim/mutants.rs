@@ -82,6 +82,7 @@ const MUTANTS: &[(Guard, &[Fault], u64)] = &[
     (Guard::OperatorWatermarkExpires, &[WithOperator, LongPause], 0),
     (Guard::PruneKeepsHeld, &[Hold], 0),
     (Guard::TailIsStoredTwice, &[Brief], 0),
+    (Guard::TailIsReencrypted, &[Brief], 2),
 ];
 
 /// Returns each guard with the number of seeds in which its condition has held, the rarest first.

@@ -136,6 +136,8 @@ pub enum Guard {
     PruneKeepsHeld,
     /// A tail has two copies.
     TailIsStoredTwice,
+    /// A verification copies the tails to a new key.
+    TailIsReencrypted,
 }
 
 thread_local! {

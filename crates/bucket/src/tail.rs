@@ -4,12 +4,12 @@
 //! it, so it outlives its backup, and earlier releases neither read nor prune it. It is deleted
 //! only when its records expire. [`Tail`] explains how it proves itself.
 
-use crate::{BackupError, manifest::Object, repository::Repository};
+use crate::{BackupError, key::KeyId, manifest::Object, repository::Repository};
 use bytes::Bytes;
 use cretoai_archive::{ChainProof, Tail};
 use cretoai_archive_rules::{evidence::Permit, expiry::Expired};
 use cretoai_control::{archive::MAX_TAIL, keys::MlDsa87};
-use cretoai_types::{Sequence, decode, encode};
+use cretoai_types::{Hash, Sequence, decode, encode};
 use object_store::path::Path;
 use serde::Serialize;
 use tracing::warn;
@@ -52,6 +52,23 @@ pub struct FoundTail {
     pub encoded: Option<Bytes>,
     /// Whether it has a payload in the topic of erasure orders.
     pub has_orders: bool,
+    /// The last record that a backup has proved. If it is after `records.last`, a tail is damaged
+    /// or needs another key.
+    stored: u64,
+}
+
+impl FoundTail {
+    /// Names the records of the chain that a backup has proved, and that can no longer be read.
+    pub(crate) fn damage(&self, chain_id: Hash) -> Option<String> {
+        (self.stored > self.records.last).then(|| {
+            format!(
+                "the tail with records {} to {} of chain {chain_id} is damaged, or needs another \
+                 key; if a node of that chain is left, back it up again",
+                self.records.last + 1,
+                self.stored
+            )
+        })
+    }
 }
 
 /// What the name of a stored tail says.
@@ -146,7 +163,9 @@ impl Repository {
             return Ok(None);
         };
         let records = TailRecords { first: end + 1, last: end, executed };
-        let mut found = FoundTail { records, encoded: None, has_orders: false };
+        let adjacent = tails.iter().filter(|(tail, _)| tail.records.first <= end + 1);
+        let stored = adjacent.map(|(tail, _)| tail.records.last).fold(end, u64::max);
+        let mut found = FoundTail { records, encoded: None, has_orders: false, stored };
         // A name may claim more than its content proves.
         while let Some((TailName { records, object, .. }, name)) = tails.pop()
             && records.last > found.records.last
@@ -169,6 +188,55 @@ impl Repository {
             }
         }
         Ok(Some(found))
+    }
+
+    /// Returns the paths of both copies of each tail that the key ring reads, with its content.
+    pub(crate) async fn tail_pairs(&self) -> Result<Vec<([Path; 2], Object)>, BackupError> {
+        let tails = self.tails().await?.into_iter();
+        let readable = tails.filter(|(tail, _)| self.decrypts(tail.object.key));
+        Ok(readable.map(|(tail, name)| (self.both_paths(TAILS, &name), tail.object)).collect())
+    }
+
+    /// Returns the tails that prove records after `end`, and lack a copy under the current key.
+    async fn tails_of_other_keys(&self, end: u64) -> Result<Vec<(TailName, String)>, BackupError> {
+        let (mut tails, key) = (self.tails().await?, self.key_id());
+        tails.retain(|(TailName { records, .. }, _)| records.last >= records.first.max(end + 1));
+        let current = Vec::from_iter(tails.extract_if(.., |(tail, _)| tail.object.key == key));
+        if !current.is_empty() && !tails.is_empty() {
+            // An interrupted run may have written only one of the two copies.
+            let listed = self.list(TAILS).await?;
+            for (copied, name) in current {
+                if listed.iter().filter(|(copy, _)| copy.ends_with(&name)).count() >= 2 {
+                    tails.retain(|(tail, _)| tail.records != copied.records);
+                }
+            }
+        }
+        Ok(tails)
+    }
+
+    /// Copies the tails after `end` to the current key, so that earlier keys can be retired. The
+    /// originals stay, because a backup under an earlier key may be restored with that key alone.
+    pub(crate) async fn reencrypt_tails(&self, end: u64) -> Result<(), BackupError> {
+        if !crate::guard!(TailIsReencrypted, self.key_id().is_some()) {
+            return Ok(());
+        }
+        for (TailName { records, time_ms, object }, name) in self.tails_of_other_keys(end).await? {
+            match self.read_document(TAILS, &name, &object).await {
+                Ok(content) => _ = self.write_tail(records, time_ms, content).await?,
+                Err(error) if error.is_outage() => return Err(error),
+                Err(error) => warn!(%error, "cannot copy a tail to the current key"),
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the earlier keys that the tails after `end` still need, with their records.
+    pub(crate) async fn tail_keys(
+        &self,
+        end: u64,
+    ) -> Result<Vec<(KeyId, TailRecords)>, BackupError> {
+        let tails = self.tails_of_other_keys(end).await?.into_iter();
+        Ok(tails.filter_map(|(tail, _)| Some((tail.object.key?, tail.records))).collect())
     }
 
     /// Returns the paths of the tails whose records have all expired.

@@ -128,10 +128,11 @@ impl Orders {
         all.filter(|(chain, _)| *chain == chain_id).map(|(_, sequence)| sequence).max()
     }
 
-    /// Whether a chain that has the record `end` has recorded an order after it.
-    pub(crate) fn has_later_than(&self, end: u64) -> bool {
-        let mut sharing = self.ends.iter().filter(|(_, shared)| **shared >= end);
-        sharing.any(|(chain_id, _)| self.last_recorded_by(*chain_id) > Some(end))
+    /// Whether a restore up to `last` leaves out an order of a chain that has the record
+    /// `checkpoint`. That order may hide events of the tail there, or their resubmitted copies.
+    pub(crate) fn may_hide_tail(&self, checkpoint: u64, last: u64) -> bool {
+        let mut sharing = self.ends.iter().filter(|(_, shared)| **shared >= checkpoint);
+        sharing.any(|(chain_id, shared)| self.last_recorded_by(*chain_id) > Some(last.min(*shared)))
     }
 
     /// Returns the readable orders that are kept, or that one of `chains` has recorded.

@@ -147,7 +147,8 @@ impl Inventory {
     }
 
     /// Gives the pages, older manifests, certificates, markers and documents that the ledger needs
-    /// two intact copies. A verification does that for its own backup.
+    /// two intact copies. A verification does that for its own backup. Tails are also copied to
+    /// the current key.
     ///
     /// # Errors
     /// The bucket failed, or refuses writes.
@@ -167,7 +168,7 @@ impl Inventory {
                 }
             }
         }
-        Ok(())
+        Box::pin(self.reencrypt_tails()).await
     }
 
     /// Replays every object, including those marked as unreadable. This needs only read access; with

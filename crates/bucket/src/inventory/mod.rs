@@ -18,6 +18,7 @@ mod rebuild;
 mod receive;
 mod replay;
 mod scrub;
+mod stored_tails;
 mod tail;
 mod walk;
 
@@ -32,6 +33,7 @@ pub use hole::Hole;
 pub(crate) use join::prepend_older_records;
 pub use rebuild::{Rebuild, rebuild};
 pub use receive::{receive, receive_history};
+pub use stored_tails::CheckedTails;
 pub use tail::Tail;
 
 use crate::{

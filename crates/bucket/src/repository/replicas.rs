@@ -173,7 +173,7 @@ impl Repository {
         Ok(pairs)
     }
 
-    /// Returns the documents, the erasure orders and the markers that are stored twice.
+    /// Returns the documents, the erasure orders, the tails and the markers that are stored twice.
     async fn metadata_pairs(&self) -> Result<Pairs, BackupError> {
         let mut pairs = Pairs::new();
         for directory in DOCUMENTS {
@@ -192,6 +192,9 @@ impl Repository {
                 let object = Object { hash, bytes, stored: 0, key };
                 pairs.insert(self.both_paths(ERASURES, &name), Expected::Content(object));
             }
+        }
+        for (paths, object) in self.tail_pairs().await? {
+            pairs.insert(paths, Expected::Content(object));
         }
         for directory in ["inventory", IDENTITY] {
             // The note that a loss was logged is stored once, because logging it again is harmless.

@@ -11,6 +11,7 @@ mod earlier;
 mod preflight;
 mod released;
 mod source;
+mod tails;
 mod verdict;
 
 pub use cretoai_archive_rules::preflight::{Form, Intent};

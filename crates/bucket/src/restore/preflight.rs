@@ -6,6 +6,7 @@
 
 use super::{
     Approval, Intent, RestoreSink, Selection, Warning, execute, last_hidden, open_view, sinks,
+    tails::{AncestorTail, ancestor_tails},
     verdict::Findings,
 };
 use crate::{
@@ -136,6 +137,8 @@ pub struct Preflight {
     pub may_hide_tail: bool,
     /// The warnings about tails that the nodes do not get.
     tail_notes: Vec<Warning>,
+    /// The tails that earlier restores have left, oldest first.
+    ancestor_tails: Vec<AncestorTail>,
     /// The last record with an entry that the nodes would not know to hide, unless an earlier
     /// restore has already left out the order. The restore only warns of that.
     pub(super) hidden: Option<u64>,
@@ -195,8 +198,15 @@ impl Preflight {
             hidden_earlier: orders.kept_or_recorded_by(&ancestors).last_hidden_by_discarded(1)?,
             last_order: orders.last_recorded_by(chain_id).filter(|_| wants_all),
         });
-        let (hidden, may_hide_tail) = (unaccepted, orders.has_later_than(last));
-        let mut tail_notes = Box::pin(other_tails(&repository, selected)).await?;
+        let (hidden, may_hide_tail) = (unaccepted, orders.may_hide_tail(last, last));
+        // The records after a tail show whether it has been resubmitted, so the nodes need them.
+        let is_deliverable = |checkpoint: u64| {
+            request.point.is_none()
+                && first <= checkpoint + 1
+                && !orders.may_hide_tail(checkpoint, last)
+        };
+        let (ancestor_tails, mut tail_notes) =
+            Box::pin(ancestor_tails(&repository, selected, is_deliverable)).await?;
         let mut tail = None;
         let whole = if request.point.is_some() { &timeline } else { selected };
         if let Some(chain) = whole.lineage.0.last().filter(|_| whole.is_listed) {
@@ -218,6 +228,7 @@ impl Preflight {
             tail,
             may_hide_tail,
             tail_notes,
+            ancestor_tails,
             hidden,
             selection,
         })
@@ -231,18 +242,27 @@ impl Preflight {
         Ok(self.deliver(&sinks(nodes)).await?.restored)
     }
 
-    /// Sends the records that were selected to the nodes, and then the tail.
+    /// Sends the records that were selected to the nodes, and then the tails.
     ///
     /// # Errors
     /// [`BackupError`]. The same request continues the restore.
     pub async fn deliver(self, nodes: &[Box<dyn RestoreSink>]) -> Result<Delivered, BackupError> {
         let tail = self.tail.and_then(|tail| tail.encoded).filter(|_| !self.may_hide_tail);
         let (restored, mut warning) = (Box::pin(execute(self.selection, nodes)).await?, None);
-        if let Some(tail) = tail
-            && try_join_all(nodes.iter().map(|node| node.put_tail(tail.clone())))
-                .await?
-                .contains(&false)
-        {
+        let (first, mut is_taken) = (restored.first.unwrap_or(1), true);
+        let mut tails = Vec::from_iter(tail);
+        for ancestor in self.ancestor_tails {
+            match ancestor.encoded.clone() {
+                // A hole has made the nodes start later than the preflight expected.
+                Some(_) if first > ancestor.records.first => warning = Some(ancestor.withheld()),
+                encoded => tails.extend(encoded),
+            }
+        }
+        for tail in tails {
+            let taken = try_join_all(nodes.iter().map(|node| node.put_tail(tail.clone()))).await?;
+            is_taken &= !taken.contains(&false);
+        }
+        if !is_taken {
             let message = "a node before 0.7 cannot take the tail; upgrade it, and give `resubmit \
                            --tail` the file from `cretoai-backup export-tail`";
             warning = Some(Warning::new("tail_withheld", message.to_owned()));
@@ -253,8 +273,10 @@ impl Preflight {
     /// Names the final records after the restored ones. `command` is the one that resubmits them.
     #[must_use]
     pub fn tail_warnings(&self, command: &str) -> Vec<Warning> {
-        let Some(FoundTail { records, encoded, has_orders }) = &self.tail else {
-            return self.tail_notes.clone();
+        let ancestors = self.ancestor_tails.iter().map(|tail| tail.warning(command));
+        let notes = self.tail_notes.iter().cloned().chain(ancestors);
+        let Some(FoundTail { records, encoded, has_orders, .. }) = &self.tail else {
+            return notes.collect();
         };
         let lacks = format!(
             "the restore ends before the final records {} to {}",
@@ -268,13 +290,13 @@ impl Preflight {
                 );
                 return Warning::new("tail_withheld", message);
             }
-            let orders = if *has_orders { " and applies their erasure orders" } else { "" };
+            let orders = if *has_orders { " and repeats their erasure orders" } else { "" };
             let message =
                 format!("{lacks}; once the chain runs, `{command}` writes their events{orders}");
             Warning::new("tail_pending", message)
         });
         let unproved = records.unproved_warning().map(|text| Warning::new("tail_unproved", text));
-        proved.into_iter().chain(unproved).chain(self.tail_notes.clone()).collect()
+        proved.into_iter().chain(unproved).chain(notes).collect()
     }
 
     /// Names the missing records, and the last sequence before them.
@@ -322,41 +344,6 @@ async fn select(
     drop(selected);
     *repository = repository.widened();
     Box::pin(select(repository)).await
-}
-
-/// Names the tails that earlier restores have left. Only the nodes can tell whether they have been
-/// resubmitted.
-async fn other_tails(
-    repository: &Repository,
-    timeline: &TimelineView,
-) -> Result<Vec<Warning>, BackupError> {
-    if !timeline.is_listed {
-        let message = "the bucket cannot be listed, so a tail goes unnoticed; after a lost quorum, \
-                       give `resubmit --tail` the file from `cretoai-backup export-tail`";
-        return Ok(vec![Warning::new("tail_unchecked", message.to_owned())]);
-    }
-    let mut warnings = Vec::new();
-    for ancestor in timeline.lineage.0.iter().rev().skip(1) {
-        let chain_id = ancestor.genesis.genesis.chain_id();
-        let tail = match repository.of_chain(chain_id).find_tail(ancestor, false).await {
-            // Credentials may be limited to the running chain's directory.
-            Err(error) if error.is_forbidden() => {
-                warn!(%error, %chain_id, "cannot look for the tail of an ancestor");
-                continue;
-            }
-            tail => tail?,
-        };
-        if let Some(FoundTail { records, encoded: Some(_), .. }) = tail {
-            let message = format!(
-                "an earlier restore ended before the final records {} to {}; unless they have been \
-                 resubmitted, give `resubmit --tail` the file from `cretoai-backup export-tail \
-                 --chain-id {chain_id}`",
-                records.first, records.last
-            );
-            warnings.push(Warning::new("tail_of_ancestor", message));
-        }
-    }
-    Ok(warnings)
 }
 
 /// Lists the ledger's holes up to the timeline's end, each with whether its loss was accepted.

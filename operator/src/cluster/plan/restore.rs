@@ -33,8 +33,14 @@ use std::time::Duration;
 /// How long a finished Job stays before it is retried.
 const RETRY_DELAY: Duration = Duration::from_secs(60);
 /// The codes of a Job's warnings that mean no rollback. The nodes themselves report a pending tail.
-const HARMLESS_WARNINGS: [&str; 5] =
-    ["abandoned_chain", "copied_chain", "tail_of_ancestor", "tail_pending", "unrelated_chain"];
+const HARMLESS_WARNINGS: [&str; 6] = [
+    "abandoned_chain",
+    "copied_chain",
+    "tail_inherited",
+    "tail_of_ancestor",
+    "tail_pending",
+    "unrelated_chain",
+];
 
 /// The end of the old chain, and a warning if the restore leaves something out.
 pub(crate) type Complete = (Origin, Option<RestoreWarning>);

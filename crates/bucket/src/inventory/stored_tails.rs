@@ -1,0 +1,82 @@
+//! Checks and re-encrypts the [tails](crate::tail) of a ledger's chains.
+
+use super::{Chain, Inventory, NeededKey};
+use crate::{BackupError, tail::TailRecords};
+use cretoai_archive::Lineage;
+use tracing::warn;
+
+/// The state of a ledger's tails.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct CheckedTails {
+    /// The tail that a restore would take.
+    pub newest: Option<TailRecords>,
+    /// Names the records of that tail that can no longer be read.
+    pub problem: Option<String>,
+    /// Names the records without a proof, and the damaged tails of ancestors. The latter are no
+    /// problem, because they may have been resubmitted.
+    pub warnings: Vec<String>,
+}
+
+/// Turns a refusal into `None`, because credentials may be limited to the running chain.
+fn if_allowed<T>(result: Result<T, BackupError>, depth: usize) -> Result<Option<T>, BackupError> {
+    match result {
+        Err(error) if depth > 0 && error.is_forbidden() => {
+            warn!(%error, "cannot access the tails of an ancestor");
+            Ok(None)
+        }
+        result => result.map(Some),
+    }
+}
+
+impl Inventory {
+    /// Reads and verifies the tail of each chain. `latest` has the certificates up to the newest
+    /// increment, if those are known.
+    ///
+    /// # Errors
+    /// [`BackupError::Bucket`].
+    pub async fn check_tails(&self, latest: Option<&Lineage>) -> Result<CheckedTails, BackupError> {
+        let mut checked = CheckedTails::default();
+        let proofs = latest.unwrap_or(&self.lineage).0.iter().rev();
+        for (depth, (proof, chain)) in proofs.zip(&self.chains).enumerate() {
+            let found = if_allowed(chain.directory.find_tail(proof, false).await, depth)?;
+            let Some(tail) = found.flatten() else { continue };
+            let (records, damage) = (tail.records, tail.damage(proof.genesis.genesis.chain_id()));
+            if depth == 0 {
+                (checked.newest, checked.problem) = (Some(records), damage);
+                checked.warnings.extend(records.unproved_warning());
+            } else {
+                checked.warnings.extend(damage);
+            }
+        }
+        Ok(checked)
+    }
+
+    /// Copies the tails of all chains to the current key.
+    pub(super) async fn reencrypt_tails(&self) -> Result<(), BackupError> {
+        for (depth, Chain { directory, end }) in self.chains.iter().enumerate() {
+            if_allowed(directory.reencrypt_tails(*end).await, depth)?;
+        }
+        Ok(())
+    }
+
+    /// As [`Self::needed_keys`], with the earlier keys that only a tail still needs.
+    ///
+    /// # Errors
+    /// [`BackupError::Bucket`].
+    pub async fn needed_keys_with_tails(&self) -> Result<Vec<NeededKey>, BackupError> {
+        let mut keys = self.needed_keys();
+        if self.repository().old_keys().is_empty() {
+            return Ok(keys);
+        }
+        for (depth, Chain { directory, end }) in self.chains.iter().enumerate() {
+            let tails = if_allowed(directory.tail_keys(*end).await, depth)?;
+            for (key, TailRecords { first, last, .. }) in tails.into_iter().flatten() {
+                if keys.iter().all(|needed| needed.key != key) {
+                    keys.push(NeededKey { key, first, last });
+                }
+            }
+        }
+        Ok(keys)
+    }
+}
