@@ -11,7 +11,7 @@ use super::{
 };
 use crate::{
     figures::seconds,
-    k8s::{Cluster, delete_namespace, kubectl, until},
+    k8s::{Cluster, delete_namespace, kubectl, program, until},
     s3::{BUCKET, S3},
 };
 use anyhow::{Context, Result, ensure};
@@ -81,16 +81,8 @@ async fn play(lab: &Lab, s3: &S3) -> Result<String> {
         .args(["restore", "new", "-n", namespace, "--chain-id", &chain, "--credentials-from-env"])
         .args(["--bucket", BUCKET, "--endpoint", &format!("http://{}", s3.address)])
         .args(["--replicas", "1", "--storage-size", "1Gi"])
-        .args(["--relay-image", &lab.settings.node_image.name()])
         .envs(credentials());
-    // Nothing listens at this proxy, so only a pod can read the bucket.
-    let closed = tokio::net::TcpSocket::new_v4()?;
-    closed.bind(([127, 0, 0, 1], 0).into())?;
-    restore.env("HTTP_PROXY", format!("http://{}", closed.local_addr()?));
-    let output = restore.env("NO_PROXY", "localhost").kill_on_drop(true).output().await?;
-    let log = String::from_utf8_lossy(&output.stderr);
-    let is_checked = log.contains("through pod/") && log.contains("the nodes get records");
-    ensure!(output.status.success() && is_checked, "no pod has read the bucket: {log}");
+    program(&mut restore).await?;
     // The default requests do not fit a small host.
     let new = Cluster::new(&lab.client, namespace, "new");
     new.change(&spec(&json!({ "replicas": 1 }))).await?;

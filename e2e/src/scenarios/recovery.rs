@@ -473,7 +473,12 @@ pub(super) async fn play(lab: &Lab, s3: &S3) -> Result<String> {
             cluster.apply(&manifest).await?;
             revoked(lab, &cluster, &leaver).await?;
         } else {
-            program(&mut restore).await?;
+            // Nothing listens at this proxy, so only a pod can read the bucket.
+            let closed = tokio::net::TcpSocket::new_v4()?;
+            closed.bind(([127, 0, 0, 1], 0).into())?;
+            restore.env("HTTP_PROXY", format!("http://{}", closed.local_addr()?));
+            restore.env("NO_PROXY", "localhost").arg("--relay-image");
+            program(restore.arg(lab.settings.node_image.name())).await?;
             tokio::try_join!(operator.operator(&lab.settings), started(&cluster))?;
             temporary.ship_until(200).await?;
             events += 1;
