@@ -60,7 +60,7 @@ pub struct ResubmitArguments {
 }
 
 impl ResubmitArguments {
-    /// Returns the journal of a tail that follows another one, if --journal names that of the first.
+    /// Returns the journal of a tail that follows another, if --journal names that of the first.
     fn later_journal(&self, plan: &Plan) -> Option<PathBuf> {
         Some(self.journal.as_ref()?.with_added_extension(plan.records.first.to_string()))
     }

@@ -6,8 +6,8 @@
 //! | `erasure/scanned` | the range of records that was searched for them |
 //! | `erasure/tails` | the tails of ancestors that wait to be resubmitted, with their orders |
 //!
-//! Readers find new orders through the topic index, so that no write verifies a signature. The first
-//! two rows only spare a restart that work, and are derived again if they are absent.
+//! Readers find new orders through the topic index, so that no write verifies a signature. The
+//! first two rows only spare a restart that work, and are derived again if they are absent.
 
 use crate::{CONSENSUS, FORMAT, Storage, StorageError, sync::lock};
 use cretoai_control::keys::MlDsa87;

@@ -1,7 +1,7 @@
 //! Decides when a backup without a quorum has read enough survivors.
 //!
 //! Each survivor may have other final records, and the one that reports the most may fail or lie.
-//! A backup therefore goes on while a survivor that it has not read reports more than it has proved.
+//! A backup therefore goes on while an unread survivor reports more records than are proved.
 //! Each attempt leaves its tail in the bucket, and a restore takes the longest.
 
 use super::progress::{self, Created, MOST_TRIES, Next, Upload};
