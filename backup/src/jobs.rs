@@ -64,7 +64,12 @@ pub async fn verify<N: Nodes>(
     Verification { chain_hash, reread, base, prune }: Verification<'_>,
     connect: impl FnOnce() -> Result<Option<N>>,
 ) -> Result<Value> {
-    let mut result = json!(verify_with(repository, id, chain_hash, reread, base).await?);
+    let mut verified = Box::pin(verify_with(repository, id, chain_hash, reread, base)).await;
+    // A concurrent prune may have removed an old object that this backup has taken over.
+    if verified.as_ref().is_err_and(BackupError::is_lost) && take_back(repository).await {
+        verified = Box::pin(verify_with(repository, id, chain_hash, reread, base)).await;
+    }
+    let mut result = json!(verified?);
     let identity = Box::pin(add_to_verification(repository, reread, &mut result)).await;
     let manifest = repository.view(id).await?;
     let identity = match identity {
@@ -98,6 +103,15 @@ pub async fn verify<N: Nodes>(
     Ok(result)
 }
 
+/// Takes back from the trash what the archive lacks, and returns whether there was anything. After
+/// a failure, the caller goes on to report the damage that it has met.
+pub(crate) async fn take_back(repository: &Repository) -> bool {
+    let taken = Box::pin(repository.take_back()).await;
+    taken
+        .inspect_err(|error| tracing::warn!(%error, "cannot take objects back from the trash"))
+        .is_ok_and(|paths| !paths.is_empty())
+}
+
 /// Re-reads the share of the records before the newest backup that is due, and names a hole as
 /// `missingRecords`. The verified backup itself is sound, so this never fails its verification.
 /// Returns the identity of the archive, unless the inventory failed.
@@ -107,7 +121,11 @@ async fn add_to_verification(
     result: &mut Value,
 ) -> Option<ArchiveIdentity> {
     let checked = async {
-        let inventory = Inventory::open_sparse(repository).await?.maintain().await?;
+        let mut inventory = Inventory::open_sparse(repository).await?;
+        if inventory.problem().is_some() && take_back(repository).await {
+            inventory = Inventory::open_sparse(repository).await?;
+        }
+        let inventory = inventory.maintain().await?;
         let (inventory, overdue) = inventory.reread_older(reread).await?;
         if let Err(error) = inventory.replicate().await {
             tracing::warn!(%error, "cannot repair the second copies of older manifests and documents");

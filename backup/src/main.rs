@@ -10,6 +10,7 @@ mod commands {
     pub mod network;
     pub mod orders;
     pub mod proxy;
+    pub mod removal;
     pub mod restore;
     pub mod serve;
     pub mod source;
@@ -29,7 +30,7 @@ use cretoai_backup::{
     increment::continued_to,
     jobs::{self, Verification},
     point::parse_timestamp,
-    prune::{Retention, Tracked, prune_tracked},
+    prune::{Retention, Tracked},
     repository::Repository,
     request::{SERVICE_ACCOUNT, request},
     rollback::Relatives,
@@ -56,6 +57,7 @@ use std::{
 /// GOOGLE_APPLICATION_CREDENTIALS. The instance metadata service is used only with
 /// CRETO_BACKUP_INSTANCE_METADATA=true. With CRETO_BACKUP_KEY, 64 hexadecimal digits, backups are
 /// encrypted before the upload. CRETO_BACKUP_OLD_KEYS lists earlier keys, which only decrypt.
+/// CRETO_TRASH_DELAY sets how long removed objects stay in the trash; the default is 7d.
 #[derive(Parser)]
 #[command(version)]
 struct Arguments {
@@ -102,21 +104,44 @@ enum Command {
   cretoai-backup serve --bucket chains --chain-id $ID --history-key history.key")]
     Serve(commands::serve::Arguments),
     /// Remove old backups, at most 32 scheduled ones per run. Each cluster is counted separately and keeps its
-    /// newest verified backup.
+    /// newest verified backup. Removed objects stay in the trash for CRETO_TRASH_DELAY (default 7d).
     Prune {
         #[command(flatten)]
         place: Place,
         #[command(flatten)]
         keep: Keep,
+        /// Delete what is removed now instead of after the delay, unless it may be a last copy. Stop
+        /// the archiver and all backups first. Exits with 1 if anything has to stay.
+        #[arg(long, help_heading = "Retention")]
+        empty_trash: bool,
+    },
+    /// Undo the expiry of the records that are still in the bucket or its trash. Correct the
+    /// archiver's age limit first.
+    WithdrawCutoff {
+        #[command(flatten)]
+        place: Place,
+        /// The name of the cluster, as for `rebuild`. The default is that of the newest manifest.
+        #[arg(long)]
+        cluster: Option<String>,
+    },
+    /// Delete entries of the trash, or objects that cannot be read, for good. They may be the last
+    /// copies of their records.
+    Discard {
+        #[command(flatten)]
+        place: Place,
+        /// The paths, as `prune` or `copy` prints them.
+        #[arg(value_name = "PATH", required = true)]
+        paths: Vec<String>,
     },
     /// Exempt a backup from retention.
     Hold(Named),
     /// Subject a held backup to retention again.
     Release(Named),
-    /// Remove one backup, such as a fork. The next prune removes its unused objects.
+    /// Move one backup to the trash, such as a fork, and warn if that opens a hole.
+    /// The next prune removes its unused objects.
     Delete(Named),
-    /// Recover deleted backups and anchor logs in a versioned S3 bucket, by removing their delete
-    /// markers. With the backup key, it also covers the chains that this one continues.
+    /// Take objects back from the trash, and remove the delete markers of backups and anchor logs in
+    /// a versioned S3 bucket. With the backup key, it also covers the chains that this one continues.
     Undelete {
         #[command(flatten)]
         place: Place,
@@ -454,13 +479,18 @@ async fn run(command: Command) -> Result<Value> {
         Command::Serve(arguments) => commands::serve::run(arguments).await?,
         Command::Extract(arguments) => commands::extract::run(arguments).await?,
         Command::Bundle(arguments) => arguments.run().await?,
-        Command::Prune { place, keep } => {
-            let pruned =
-                prune_tracked(&place.open()?, keep.retention(), None, Tracked::default()).await;
-            if let Some(why) = &pruned.failure {
-                bail!("{} backups were removed, and then: {why}", pruned.backups.len());
+        Command::Prune { place, keep, empty_trash } => {
+            commands::removal::prune(place.open()?, keep.retention(), empty_trash).await?
+        }
+        Command::WithdrawCutoff { place, cluster } => {
+            commands::removal::withdraw_cutoff(&place, cluster).await?
+        }
+        Command::Discard { place, paths } => {
+            let repository = place.open()?;
+            for path in &paths {
+                repository.discard(path).await?;
             }
-            json!(pruned)
+            json!({ "discarded": paths })
         }
         Command::Hold(Named { place, id }) => {
             let (repository, id) = place.find(&id).await?;
@@ -476,21 +506,10 @@ async fn run(command: Command) -> Result<Value> {
             json!({ "id": id, "held": false })
         }
         Command::Delete(Named { place, id }) => {
-            let repository = place.open()?;
-            if !repository.backups().await?.iter().any(|backup| backup.id == id)
-                && !repository.markers_without_manifest().await?.contains(&id)
-            {
-                bail!("there is no backup {id}; name an ID from `cretoai-backup list`");
-            }
-            if repository.held().await?.contains(&id) {
-                bail!("backup {id} is held; run `cretoai-backup release` first");
-            }
-            repository.withdraw(&id).await?;
-            json!({ "id": id, "deleted": true })
+            commands::removal::delete(&place.open()?, &id).await?
         }
         Command::Undelete { place, since } => {
-            let removed = place.open()?.undelete(since.unwrap_or(Timestamp::MIN)).await?;
-            json!({ "deleteMarkersRemoved": removed })
+            commands::removal::undelete(&place.open()?, since.unwrap_or(Timestamp::MIN)).await?
         }
         Command::List { bucket, chain_id } => list(&bucket, chain_id).await?,
         Command::Ledgers(arguments) => commands::ledgers::run(arguments).await?,

@@ -44,6 +44,8 @@ pub enum StepCode {
     Rebuild,
     /// A backup whose objects have returned is verified again.
     Verify,
+    /// Objects return from the trash.
+    TakeBack,
 }
 
 /// Something that the repair has done, or would do.
@@ -127,7 +129,8 @@ impl Observation {
             Err(error) => Err(error.to_string()),
         };
         let backups = repository.backups().await?;
-        let mut findings = Findings::default();
+        let needed_in_trash = repository.count_needed_in_trash().await?;
+        let mut findings = Findings { needed_in_trash, ..Findings::default() };
         let unreadable = backups.iter().filter(|backup| backup.manifest.is_err());
         findings.unreadable_backups.extend(unreadable.map(|backup| backup.id.clone()));
         findings.unreadable_backups.extend(repository.markers_without_manifest().await?);
@@ -175,6 +178,7 @@ impl Observation {
         step: &rules::Step,
     ) -> Result<(), BackupError> {
         match step {
+            rules::Step::TakeBack(_) => repository.take_back().await.map(drop),
             rules::Step::RewriteCopies(_) => {
                 let inventory = Inventory::open_sparse(repository).await?;
                 let copies = inventory.bad_copies(Rewrite::All).await?;
@@ -237,6 +241,9 @@ fn open(hole: &Hole) -> OpenHole {
 
 fn describe(step: &rules::Step) -> Step {
     let (code, message) = match step {
+        rules::Step::TakeBack(count) => {
+            (StepCode::TakeBack, format!("take {count} objects back from the trash"))
+        }
         rules::Step::RewriteCopies(paths) => {
             (StepCode::RewriteCopies, format!("rewrite from the other copy: {}", paths.join(", ")))
         }
@@ -334,7 +341,7 @@ pub async fn repair(
                 description.error = Some(error.to_string());
             }
             // A new backup may bring older ones into the inventory, whose objects were not read.
-            has_replayed &= !matches!(step, rules::Step::Rebuild(_));
+            has_replayed &= !matches!(step, rules::Step::Rebuild(_) | rules::Step::TakeBack(_));
             tried.push(step);
             steps.push(description);
         }

@@ -24,8 +24,8 @@ CHAIN_KINDS = """backups clients continuous cutoffs damaged expiry filters held 
 objects rereads summaries superseded unfinished unreadable verified verifying""".split()
 KINDS = [f"*/*/{kind}/*" for kind in CHAIN_KINDS]
 KINDS += [f"*/anchors/*/{kind}" for kind in ("key", "leaves/*", "cosignatures/*")]
-# A new recording has these too. The releases before 0.6 wrote none of them.
-LATER_KINDS = ["*/*/scrub/*"]
+# A new recording has these too. Some earlier releases did not write them.
+LATER_KINDS = [f"*/*/{kind}/*" for kind in ("scrub", "trash", "read")]
 # A filter needs 16 objects before the last, and a backup reuses an object from 1 MiB on.
 OBJECTS, PAYLOADS_PER_OBJECT, PAYLOAD_BYTES = 18, 9, 128 << 10
 CHECKPOINT_INTERVAL = 128

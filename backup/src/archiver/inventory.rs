@@ -109,11 +109,25 @@ impl Archiver {
 
     /// As [`Self::take_inventory`]. Returns the inventory, unless it has failed.
     async fn current_inventory(&self) -> Option<Inventory> {
-        match Inventory::open_sparse(&self.repository).await {
+        let mut inventory = Inventory::open_sparse(&self.repository).await;
+        let is_whole = |inventory: &Inventory| {
+            inventory.problem().is_none() && inventory.intact_backup().is_some()
+        };
+        if !inventory.as_ref().map_or_else(BackupError::is_outage, is_whole)
+            && self.take_back().await
+        {
+            inventory = Inventory::open_sparse(&self.repository).await;
+        }
+        match inventory {
             // The rounds report that there is no verified backup.
             Err(BackupError::Settings(_) | BackupError::Key { .. }) => None,
             inventory => self.note_inventory(inventory).await,
         }
+    }
+
+    /// Takes back from the trash what the archive lacks, and returns whether there was anything.
+    pub(super) async fn take_back(&self) -> bool {
+        crate::jobs::take_back(&self.repository).await
     }
 
     /// As [`Self::take_inventory`] within a round, which leaves a long one to the background.

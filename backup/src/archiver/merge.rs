@@ -47,8 +47,8 @@ impl Archiver {
         (first, state.failed.contains(name))
     }
 
-    /// Makes a backup of full-size segments, verifies it, and removes the increments that it covers
-    /// and the previous merged backup.
+    /// Makes a backup of full-size segments, verifies it, and removes the previous merged backup
+    /// and the increments that were merged at least an hour ago.
     ///
     /// # Errors
     /// The bucket failed, or no node delivered a valid archive.
@@ -127,9 +127,10 @@ impl Archiver {
     }
 
     /// Removes what the merged backup `id` replaces, and returns the reason if that fails. What the
-    /// bucket refused to delete earlier is tried again once a day.
+    /// bucket refused to delete earlier is tried again once a day, when the trash is emptied too.
     async fn prune(&self, id: &str) -> Option<PruneWarning> {
-        let sweeps = self.state().swept_at.is_none_or(|at| at.elapsed() >= SWEEP_INTERVAL);
+        let interval = SWEEP_INTERVAL.min(self.repository.trash_delay());
+        let sweeps = self.state().swept_at.is_none_or(|at| at.elapsed() >= interval);
         let mut repository = self.repository.clone();
         if sweeps {
             (repository, self.state().swept_at) =
@@ -144,6 +145,9 @@ impl Archiver {
         let retention = Retention { count: Some(1), max_age: None };
         let (tracked, now) = (Tracked::default(), repository.now());
         let outcome = prune_with_outcome(&repository, retention, Some(id), tracked, now).await;
+        if sweeps {
+            self.state().trash_warning = outcome.trash.warning();
+        }
         let Pruned { failure, warning, .. } = outcome.pruned;
         failure.iter().for_each(|error| warn!(error, "merged increments were not removed"));
         // Another archiver's increments may overlap the new backup, but not the one before.

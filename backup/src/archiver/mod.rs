@@ -106,6 +106,8 @@ struct State {
     rollback: Option<String>,
     lock_warning: Option<String>,
     prune_warning: Option<PruneWarning>,
+    /// Names the old entries that have to stay in the trash.
+    trash_warning: Option<String>,
     expiry_warning: Option<String>,
     loss_warning: Option<String>,
     scrub_warning: Option<String>,
@@ -213,6 +215,7 @@ impl Archiver {
             &state.scrub_warning,
             &state.slow_node,
             &state.inventory.notice,
+            &state.trash_warning,
         ];
         let mut errors: Vec<&str> = errors.into_iter().flatten().map(String::as_str).collect();
         errors.dedup();
@@ -407,7 +410,11 @@ impl Archiver {
             }
         }
         self.state().base = None;
-        match Box::pin(self.open()).await {
+        let mut opened = Box::pin(self.open()).await;
+        if opened.as_ref().is_err_and(|error| !error.is_outage()) && self.take_back().await {
+            opened = Box::pin(self.open()).await;
+        }
+        match opened {
             Ok(timeline) => return Ok(Some(timeline)),
             // No verified backup is there, or none that the key ring decrypts.
             Err(BackupError::Settings(_) | BackupError::Key { .. }) => {}
@@ -447,7 +454,7 @@ impl Archiver {
         self.take_inventory_briefly(Box::pin(inventory)).await;
         let mut state = self.state();
         (state.base, state.rounds_cached) = (Some(base), 0);
-        state.permit = Some(permit.with_expired(expired));
+        state.permit = Some(permit);
         state.audited_at = Some(Instant::now());
         state.has_expired_segments = has_expired_segments;
         (state.lacks_marker, state.merges_without_base) = (lacks_marker, 0);

@@ -195,7 +195,7 @@ async fn check(repository: &Repository, is_quick: bool) -> Result<Value> {
     Ok(report)
 }
 
-async fn run_repair(place: &Place, options: Options<'_>) -> Result<Value> {
+pub async fn run_repair(place: &Place, options: Options<'_>) -> Result<Value> {
     let repaired = Box::pin(repair(&place.open()?, place.chain_id, options)).await?;
     let mut left = Vec::from_iter(
         repaired

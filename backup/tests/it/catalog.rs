@@ -118,7 +118,7 @@ async fn restore_point_that_retired_keys_signed_is_refused() {
     let pinned = repository.with_trust(Trust { pin: Some(real.pin()), confirmed: None });
     let to_fork = || restore(&pinned, &id, None, Some(Point::Sequence(2)), Vec::new());
     assert!(matches!(to_fork().await, Err(BackupError::Refused { .. })));
-    pinned.remove_object(&manifest.segments[2].object.name()).await.unwrap();
+    pinned.lose_object(&manifest.segments[2].object.name()).await.unwrap();
     assert!(matches!(to_fork().await, Err(BackupError::Missing(_))));
 }
 
@@ -185,7 +185,7 @@ async fn restore_falls_back_to_an_older_backup_if_no_object_has_a_checkpoint() {
     chain.grow(2, 0).drop_certificate().verified_backup(&repository, "prod").await;
     let newest = chain.grow(2, 0).verified_backup(&repository, "prod").await;
     let lost = repository.manifest(&newest).await.unwrap().segments.pop().unwrap();
-    repository.remove_object(&lost.object.name()).await.unwrap();
+    repository.lose_object(&lost.object.name()).await.unwrap();
     let to = |point| restore(&repository, "latest", None, point, Vec::new());
     let refused = to(None).await;
     assert!(matches!(refused, Err(BackupError::Unreadable { sequence: 2, .. })), "{refused:?}");
@@ -217,7 +217,7 @@ async fn increments_stand_in_for_the_start_of_a_lost_object() {
     archiver.round().await.unwrap();
     let newest = chain.drop_certificate().grow(2, 0).verified_backup(&repository, "prod").await;
     let lost = repository.manifest(&newest).await.unwrap().segments.pop().unwrap();
-    repository.remove_object(&lost.object.name()).await.unwrap();
+    repository.lose_object(&lost.object.name()).await.unwrap();
     let problem = Served::start(&repository).await.problem().await;
     assert!(problem.contains("records 5 to 6"), "{problem}");
 }
@@ -234,7 +234,7 @@ async fn latest_names_a_damaged_increment_although_another_backup_stands_in() {
     let increment = mock.state().objects.keys().find(|path| path.contains("/continuous/")).cloned();
     zero(&mock, &increment.unwrap());
     let lost = repository.manifest(&whole).await.unwrap().segments[0];
-    repository.remove_object(&lost.object.name()).await.unwrap();
+    repository.lose_object(&lost.object.name()).await.unwrap();
 
     let to = |point| restore(&repository, "latest", None, point, Vec::new());
     let refused = to(None).await;
@@ -296,7 +296,7 @@ async fn backup_that_stands_in_for_the_end_does_not_shorten_the_start() {
         chain.grow(1, 0).first = 1;
         let whole = chain.verified_backup(&repository, "prod").await;
         let lost = repository.manifest(&whole).await.unwrap().segments.pop().unwrap();
-        repository.remove_object(&lost.object.name()).await.unwrap();
+        repository.lose_object(&lost.object.name()).await.unwrap();
         let restored = restore(&repository, "latest", None, Some(Point::Sequence(5)), Vec::new())
             .await
             .unwrap();

@@ -1,7 +1,7 @@
 //! Continuous archiving from nodes that lag, fail or serve a fork.
 #![allow(deprecated, reason = "the functions of earlier releases must keep working")]
 
-use crate::{KEEP_ONE, bucket, chain::Chain, ids, in_memory, mock::Mock};
+use crate::{KEEP_ONE, bucket, chain::Chain, ids, in_memory, mock::Mock, prune_increments};
 use async_trait::async_trait;
 use bytes::Bytes;
 use cretoai_backup::{
@@ -99,6 +99,7 @@ async fn increments_cross_epochs_restore_to_any_checkpoint_and_are_merged() {
     assert_eq!(repository.increments(None).await.unwrap().len(), count, "an idle chain");
 
     archiver.merge().await.unwrap();
+    prune_increments(&repository).await;
     assert_eq!(repository.increments(None).await.unwrap(), []);
     assert_eq!((ids(&repository).await.len(), restored(&repository).await), (1, (9, 9)));
 }
@@ -116,6 +117,7 @@ async fn two_archivers_and_a_scheduled_backup_overlap_without_harm() {
     nodes.serve(chain.grow(3, 0));
     assert!(first.round().await.unwrap() && second.round().await.unwrap());
     assert_eq!(prune(&repository, KEEP_ONE, Some(&scheduled), &[]).await.failure, None);
+    prune_increments(&repository).await;
     assert!(repository.increments(None).await.unwrap().iter().all(|name| name.last == 7));
     assert_eq!(restored(&repository).await, (7, 7));
     first.merge().await.unwrap();
@@ -223,6 +225,7 @@ async fn merge_skips_a_lagging_node_and_an_open_restore_survives_it() {
     assert!(error.contains("has not reached sequence 5"), "{error}");
     nodes.set(3, chain.clone());
     archiver.merge().await.unwrap();
+    prune_increments(&repository).await;
     assert_eq!(repository.increments(None).await.unwrap(), []);
     let restore = restore_timeline(&repository, timeline, None, Retained::default(), Vec::new());
     assert_eq!(restore.await.unwrap().sequence, 5);

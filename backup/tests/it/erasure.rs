@@ -159,7 +159,7 @@ async fn lost_order_is_derived_from_its_record_or_withholds_content_until_it_is_
 
     let repository = process(&mock, &chain);
     let record = open(&repository, "latest", None).await.unwrap().manifest.segments.pop().unwrap();
-    repository.remove_object(&record.object.name()).await.unwrap();
+    repository.lose_object(&record.object.name()).await.unwrap();
     assert_eq!(reader().await.code("entries?to=3").await, "history_damaged");
     assert_eq!(reader().await.probes.get(PATH, TIMEOUT).await.unwrap().status, 503);
     let refused = restore(&repository, &before, None, None, Vec::new()).await;
@@ -313,7 +313,7 @@ async fn plaintext_order_without_its_record_outlives_the_first_key() {
     let (mock, chain, before) = hidden().await;
     let repository = process(&mock, &chain);
     let record = open(&repository, "latest", None).await.unwrap().manifest.segments.pop().unwrap();
-    repository.remove_object(&record.object.name()).await.unwrap();
+    repository.lose_object(&record.object.name()).await.unwrap();
     let keyed = Bucket { encryption_key: Some("7".repeat(64)), ..bucket("chains", &mock.url) };
     let restored =
         restore(&keyed.repository(chain.id).unwrap(), &before, None, None, Vec::new()).await;

@@ -358,7 +358,7 @@ async fn hold_hole_running_original_or_clone_keeps_an_ancestors_objects() {
             "is held" => old.hold(&id).await.unwrap(),
             "is missing" => {
                 let object = old.manifest(&id).await.unwrap().segments[4].object;
-                old.remove_object(&object.name()).await.unwrap();
+                old.lose_object(&object.name()).await.unwrap();
             }
             "several clusters" => drop(ancestor.verified_backup(&old, "other").await),
             "may still run" => drop(ancestor.verified_backup(&old, "prod").await),
@@ -414,5 +414,6 @@ async fn tail_stays_until_its_last_record_expires() {
     let copies = |name| world.mock.state().objects.keys().filter(|it| it.contains(name)).count();
     assert_eq!(["5-6-6-", "5-7-7-"].map(copies), [2, 2]);
     world.expire().await.unwrap();
+    world.repository.clone().with_trash_delay(Duration::ZERO).empty_trash().await.unwrap();
     assert_eq!(["5-6-6-", "5-7-7-"].map(copies), [0, 2]);
 }

@@ -150,7 +150,7 @@ async fn outage_and_single_failure_leave_no_mark() {
 }
 
 #[tokio::test]
-async fn failing_orphan_is_kept_and_a_damaged_one_is_deleted() {
+async fn failing_or_damaged_orphan_stays_until_it_is_discarded() {
     let (store, chain) = (Arc::<FaultyStore>::default(), chain_of(2));
     let repository = store.process(&chain);
     let mut orphans = Vec::new();
@@ -163,8 +163,12 @@ async fn failing_orphan_is_kept_and_a_damaged_one_is_deleted() {
     chain.verified_backup(&repository, "prod").await;
     let later = Timestamp::now() + SignedDuration::from_hours(72);
     let pruned = prune_at(&repository, KEEP_ONE, None, <_>::default(), later).await;
-    assert_eq!((pruned.objects, pruned.failure, pruned.warning.is_some()), (1, None, true));
-    store.intact.head(&orphans[0]).await.unwrap();
+    assert_eq!((pruned.objects, pruned.failure, pruned.warning.is_some()), (0, None, true));
+    for orphan in &orphans {
+        store.intact.head(orphan).await.unwrap();
+        repository.discard(orphan.as_ref()).await.unwrap();
+        store.intact.head(orphan).await.unwrap_err();
+    }
 }
 
 #[tokio::test]

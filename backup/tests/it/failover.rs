@@ -104,7 +104,7 @@ async fn short_restore_names_older_holes_and_needs_every_erasure_order() {
 
     let segments = repository.manifest(&id).await.unwrap().segments;
     let with_order = segments.iter().find(|segment| segment.last == 6).unwrap();
-    repository.remove_object(&with_order.object.name()).await.unwrap();
+    repository.lose_object(&with_order.object.name()).await.unwrap();
     assert_eq!(check(&mock, &chain, &short).await.unwrap().missing, [6..=6]);
     mock.state().objects.retain(|path, _| !path.contains("/erasures/"));
     assert!(matches!(check(&mock, &chain, &short).await, Err(BackupError::OrderLost(6))));

@@ -346,7 +346,7 @@ async fn killed_verification_of_a_key_change_resumes_and_still_finds_a_missing_o
         let id = chain.backup(&restarted, "prod").await.unwrap().id;
         if is_lost {
             let oldest = restarted.manifest(&id).await.unwrap().segments[0].object;
-            restarted.remove_object(&oldest.name()).await.unwrap();
+            restarted.lose_object(&oldest.name()).await.unwrap();
             assert!(verify_within(&restarted, &id, None, week).await.unwrap_err().is_lost());
         } else {
             let verifier = ring(0);

@@ -69,7 +69,7 @@ async fn running_archiver_notices_a_removed_object() {
     let repository = in_memory(&Chain::new());
     let (_chain, _nodes, archiver) = started(&repository).await;
     let name = repository.objects().await.unwrap().into_keys().next().unwrap();
-    repository.remove_object(&name).await.unwrap();
+    repository.lose_object(&name).await.unwrap();
     for _ in 0..31 {
         archiver.round().await.unwrap();
     }
@@ -89,6 +89,7 @@ async fn new_key_takes_over_history_that_the_nodes_have_pruned() {
     assert_eq!(restored(&ring(&[2, 1])).await, (6, 6));
     archiver.merge().await.unwrap();
     assert_eq!(restored(&ring(&[2])).await, (6, 6));
+    crate::prune_increments(&ring(&[2, 1])).await;
     assert_eq!(ring(&[2, 1]).readable_increments().await.unwrap(), []);
 }
 
@@ -130,7 +131,7 @@ async fn backup_that_lost_an_object_displaces_nothing() {
     chain.grow(2, 0).verified_backup(&repository, "prod").await;
     let id = chain.grow(2, 0).verified_backup(&repository, "prod").await;
     let last = repository.manifest(&id).await.unwrap().segments.pop().unwrap();
-    repository.remove_object(&last.object.name()).await.unwrap();
+    repository.lose_object(&last.object.name()).await.unwrap();
     assert!(prune(&repository, KEEP_ONE, None, &[]).await.failure.is_some());
     assert_eq!(ids(&repository).await.len(), 2);
 }

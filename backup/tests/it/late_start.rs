@@ -19,7 +19,7 @@ async fn with_hole(first: u64) -> (Chain, Repository) {
         .verified_backup(&repository, "prod")
         .await;
     let lost = repository.manifest(&id).await.unwrap().segments[2];
-    repository.remove_object(&lost.object.name()).await.unwrap();
+    repository.lose_object(&lost.object.name()).await.unwrap();
     chain.grow(1, 0).first = first;
     (chain, repository)
 }
@@ -60,7 +60,7 @@ async fn other_backup_supplies_the_end_of_a_lost_object() {
     chain.grow(1, 0).grow(1, 0).first = 1;
     let whole = chain.verified_backup(&repository, "prod").await;
     let lost = repository.manifest(&whole).await.unwrap().segments[0];
-    repository.remove_object(&lost.object.name()).await.unwrap();
+    repository.lose_object(&lost.object.name()).await.unwrap();
     for (point, payloads) in [(None, 5), (Some(Point::Sequence(6)), 4)] {
         let restored = restore(&repository, "latest", None, point, Vec::new()).await.unwrap();
         assert_eq!((restored.first, restored.payloads), (Some(3), payloads));
@@ -81,7 +81,7 @@ async fn latest_takes_the_records_before_its_backup_from_another_one() {
         let whole = chain.grow(1, 0).verified_backup(&repository, "prod").await;
         if is_damaged {
             let lost = repository.manifest(&whole).await.unwrap().segments.pop().unwrap();
-            repository.remove_object(&lost.object.name()).await.unwrap();
+            repository.lose_object(&lost.object.name()).await.unwrap();
             verify(&repository, &whole, None).await.unwrap_err();
         }
         for (point, end) in
@@ -112,7 +112,7 @@ async fn unverified_backup_shows_the_start_of_a_bucket_that_records_none() {
     let repository = in_memory(&chain);
     let id = chain.backup(&repository, "prod").await.unwrap().id;
     let lost = repository.manifest(&id).await.unwrap().segments[0];
-    repository.remove_object(&lost.object.name()).await.unwrap();
+    repository.lose_object(&lost.object.name()).await.unwrap();
     chain.first = 2;
     chain.verified_backup(&repository, "prod").await;
     let problem = Inventory::open(&repository).await.unwrap().problem();

@@ -3,7 +3,6 @@
 use crate::{
     KEEP_ONE,
     chain::Chain,
-    clock::with_jump,
     continuous::{Cluster, restored, started},
     erasure::OldNode,
     faulty_store::FaultyStore,
@@ -14,6 +13,7 @@ use cretoai_archive::Increment;
 use cretoai_backup::{
     archiver::LiveSource,
     inventory::{Inventory, accept_loss, copy},
+    jobs,
     prune::prune_at,
     repository::{Paging, Repository},
     restore::{Request, RestoreSink, run_preflight},
@@ -94,6 +94,7 @@ async fn prune_keeps_an_unused_object_that_was_written_again_since_its_listing()
     repository.check_listed(&repository.view(&id).await.unwrap()).await.unwrap();
     // The store's times are whole seconds of the real clock. The listing expires by the paused one.
     std::thread::sleep(Duration::from_secs(1));
+    store.process(&chain).lose_object(&object.name()).await.unwrap();
     store.process(&chain).put("unused".into(), true).await.unwrap();
     prune_after(&repository, day_later).await;
     repository.get(&object).await.unwrap();
@@ -210,7 +211,7 @@ async fn superseded_backup_supplies_what_its_successor_has_lost() {
     let new = chain.verified_backup(&repository, "prod").await;
     store.put(&format!("{}/superseded/{old}", chain.id).into(), "".into()).await.unwrap();
     let lost = repository.manifest(&new).await.unwrap().segments[1].object;
-    repository.remove_object(&lost.name()).await.unwrap();
+    repository.lose_object(&lost.name()).await.unwrap();
     Served::start(&repository).await.get("records/2").await.success().unwrap();
 
     let mut successor = chain.restored();
@@ -235,14 +236,14 @@ async fn backup_rewrites_a_marked_object_although_it_is_recent() {
 }
 
 #[tokio::test]
-async fn upload_writes_an_existing_object_again_before_pruning_may_take_it() {
-    let repository = in_memory(&Chain::new());
-    repository.put("unused".into(), false).await.unwrap();
-    for (hours, is_written) in [(11, false), (13, true)] {
-        let now = Timestamp::now() + SignedDuration::from_hours(hours);
-        let put = with_jump(&repository, now, now).put("unused".into(), false).await;
-        assert_eq!(put.unwrap().1, is_written, "after {hours} hours");
-    }
+async fn verification_takes_back_what_a_prune_has_removed_during_the_upload() {
+    let (store, mut chain, _) = backed_up(2).await;
+    let repository = store.process(&chain);
+    let id = chain.grow(1, 0).backup(&repository, "prod").await.unwrap().id;
+    let object = repository.manifest(&id).await.unwrap().segments[2].object;
+    repository.remove_object(&object.name()).await.unwrap();
+    jobs::verify(&repository, &id, <_>::default(), || Ok(None::<Cluster>)).await.unwrap();
+    repository.get(&object).await.unwrap();
 }
 
 #[tokio::test]
@@ -272,7 +273,7 @@ async fn prune_keeps_an_increment_until_it_can_compare_it() {
     assert_eq!(increments.len(), 1);
     for failing in [increments, Vec::new()] {
         store.faults().failing = failing.iter().cloned().collect();
-        prune_after(&store.process(&chain), Timestamp::now()).await;
+        crate::prune_increments(&store.process(&chain)).await;
         assert_eq!(store.paths(&chain, "continuous").await, failing);
     }
 }

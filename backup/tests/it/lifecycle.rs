@@ -24,7 +24,7 @@ async fn backed_up(records: u64) -> (Mock, Chain, Repository, String) {
 #[tokio::test]
 async fn expired_segment_is_named_and_uploaded_again() {
     let (_mock, chain, repository, first) = backed_up(6).await;
-    repository.remove_object(&first).await.unwrap();
+    repository.lose_object(&first).await.unwrap();
     let made = chain.backup(&repository, "prod").await.unwrap();
     assert!(made.warnings[0].contains(&first), "{made:?}");
     verify(&repository, &made.id, None).await.unwrap();
@@ -34,7 +34,7 @@ async fn expired_segment_is_named_and_uploaded_again() {
 #[tokio::test]
 async fn expired_segment_that_the_node_pruned_is_named_in_the_error() {
     let (_mock, mut chain, repository, first) = backed_up(6).await;
-    repository.remove_object(&first).await.unwrap();
+    repository.lose_object(&first).await.unwrap();
     chain.first = 5;
     let error = chain.backup(&repository, "prod").await.unwrap_err();
     assert!(matches!(&error, BackupError::Irreplaceable(why) if why.contains(&first)), "{error}");
@@ -133,6 +133,7 @@ async fn backup_reads_verified_segments_back_only_after_a_verification_found_dam
         verify(&repository, &made.id, None).await.unwrap();
 
         repository.withdraw(&id).await.unwrap();
+        repository.with_trash_delay(std::time::Duration::ZERO).empty_trash().await.unwrap();
         assert!(mock.state().objects.keys().all(|key| !key.contains(&id)));
     }
     assert_eq!(reads[0], reads[1]);

@@ -40,12 +40,13 @@ mod slow_bucket;
 mod slow_nodes;
 mod sparse;
 mod tails;
+mod trash;
 
 use chain::Chain;
 use cretoai_backup::{
     bucket::{Bucket, PATIENCE},
     history::resolve,
-    prune::{Retention, prune},
+    prune::{Retention, prune, prune_at},
     repository::Repository,
     restore::restore,
     verify::verify,
@@ -75,6 +76,13 @@ fn bucket(name: &str, endpoint: &str) -> Bucket {
         retry: Duration::from_secs(5),
         patience: PATIENCE,
     }
+}
+
+/// Prunes at a time when the merged increments have waited long enough. All backups stay.
+async fn prune_increments(repository: &Repository) {
+    let (all, now) =
+        (Retention { count: None, max_age: None }, repository.now() + Duration::from_mins(61));
+    assert_eq!(prune_at(repository, all, None, <_>::default(), now).await.failure, None);
 }
 
 async fn ids(repository: &Repository) -> Vec<String> {
@@ -108,12 +116,14 @@ async fn exercise(repository: &Repository) {
     let pruned = prune(repository, KEEP_ONE, Some(&made[2]), &[]).await;
     assert_eq!((pruned.backups, pruned.failure), (vec![made.remove(1)], None));
     assert_eq!(ids(repository).await, made);
+    let emptied = repository.clone().with_trash_delay(Duration::ZERO).empty_trash().await.unwrap();
+    assert!(emptied.deleted >= 2 && emptied.kept.is_empty(), "both manifests: {emptied:?}");
     let latest = resolve(repository, "latest").await.unwrap();
     let restored = restore(repository, &latest, None, None, Vec::new()).await.unwrap();
     assert_eq!((restored.sequence, restored.payloads), (9, 9));
 
     let lost = manifest.segments[1].object.name();
-    repository.remove_object(&lost).await.unwrap();
+    repository.lose_object(&lost).await.unwrap();
     let error = verify(repository, &latest, None).await.unwrap_err();
     assert!(error.is_lost() && error.to_string().contains(&lost), "{error}");
     chain.verified_backup(repository, "prod").await;

@@ -73,7 +73,7 @@ async fn orphans_are_deleted_only_while_their_replacements_are_present() {
     let current = repository.manifest(&id).await.unwrap();
     let replacement = current.segments[0].object;
     let content = repository.get(&replacement).await.unwrap();
-    repository.remove_object(&replacement.name()).await.unwrap();
+    repository.lose_object(&replacement.name()).await.unwrap();
     prune_in_two_days(&repository).await;
     assert_objects_remain(&repository, &lost).await;
 

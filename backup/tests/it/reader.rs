@@ -395,7 +395,7 @@ async fn failed_reads_are_counted() {
     let id = chain.verified_backup(&repository, "prod").await;
     let reader = Served::start(&repository).await;
     let oldest = repository.manifest(&id).await.unwrap().segments[0].object;
-    repository.remove_object(&oldest.name()).await.unwrap();
+    repository.lose_object(&oldest.name()).await.unwrap();
     reader.get("records/3").await.success().unwrap();
     assert_eq!(reader.metric("creto_history_errors_total").await, 0);
     assert_eq!(reader.code("records/1").await, "history_missing");

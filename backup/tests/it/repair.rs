@@ -338,7 +338,7 @@ async fn check_and_verify_list_the_old_key_that_records_before_a_hole_need() {
         |byte| Repository::new(store.clone(), "bucket", "", Chain::new().id, Some(key(byte)));
     let (old, new) = (open("11"), open("22").with_old_keys(vec![key("11")]));
     let first = old.manifest(&chain.verified_backup(&old, "prod").await).await.unwrap();
-    old.remove_object(&first.segments[1].object.name()).await.unwrap();
+    old.lose_object(&first.segments[1].object.name()).await.unwrap();
     accept_loss(&old, 2..=2).await.unwrap();
     chain.grow(1, 0).first = 4;
     let id = chain.backup(&new, "prod").await.unwrap().id;

@@ -71,7 +71,7 @@ async fn list_does_not_call_a_backup_with_an_expired_object_verified() {
     let repository = bucket("chains", &mock.url).repository(chain.id).unwrap();
     let made = backups(&mut chain, &repository, &["prod"; 2]).await;
     let expired = repository.manifest(&made[1]).await.unwrap().lineage.name();
-    repository.remove_object(&expired).await.unwrap();
+    repository.lose_object(&expired).await.unwrap();
     let listed =
         command(&mock, &chain, &["list", "--chain-id", &chain.id.to_string()]).await.unwrap();
     let listed: serde_json::Value = serde_json::from_str(&listed).unwrap();
@@ -94,7 +94,7 @@ async fn newer_backup_of_the_restored_cluster_is_found_in_any_chain() {
     assert!(newer_backup(&both, "apps/prod", made_at).await.unwrap().unwrap().contains(&new));
 
     let lost = both[1].manifest(&new).await.unwrap().segments.pop().unwrap();
-    both[1].remove_object(&lost.object.name()).await.unwrap();
+    both[1].lose_object(&lost.object.name()).await.unwrap();
     cretoai_backup::verify::verify(&both[1], &new, None).await.unwrap_err();
     let damaged = newer_backup(&both, "apps/prod", made_at).await.unwrap();
     assert!(damaged.unwrap().contains(&new), "a damaged backup still counts");

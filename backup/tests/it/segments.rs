@@ -98,7 +98,7 @@ async fn expired_segment_that_no_node_has_is_named_and_the_later_ones_are_kept()
     let repository = in_memory(&chain);
     let old = chain.verified_backup(&repository, "prod").await;
     let lost = repository.manifest(&old).await.unwrap().segments[1].object.name();
-    repository.remove_object(&lost).await.unwrap();
+    repository.lose_object(&lost).await.unwrap();
     chain.grow(2, 0).first = 9;
     let made = chain.backup(&repository, "prod").await.unwrap();
     assert!(made.warnings[0].contains(&lost), "{made:?}");

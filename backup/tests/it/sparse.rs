@@ -389,6 +389,7 @@ async fn verification_reads_what_its_own_process_has_overwritten_since_its_listi
         (store.path_of(&chain, &id, 10).await, running.get(&segment.object).await);
     // The index of a large archive has times in whole seconds.
     tokio::time::sleep(Duration::from_secs(1)).await;
+    store.process(&chain).lose_object(&segment.object.name()).await.unwrap();
     store.faults().bad_write = Some(path);
     running.put(content.unwrap(), true).await.unwrap();
     let id = chain.grow(1, 0).backup(&running, "prod").await.unwrap().id;

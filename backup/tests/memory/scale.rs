@@ -247,6 +247,9 @@ async fn costs(count: u64) -> Vec<Cost> {
         );
     };
     store.measure("daily backup: verify and prune", daily).await;
+    let due = verifier.clone().with_trash_delay(Duration::ZERO);
+    let emptied = store.measure("emptying the trash", due.empty_trash()).await.unwrap();
+    assert!(emptied.deleted > 0 && emptied.kept.is_empty(), "{emptied:?}");
     store.measure("reader's start", async { Catalog::open(&process()).await.unwrap() }).await;
     #[allow(deprecated, reason = "this measures the search for a point, without the listing")]
     let restore = async {

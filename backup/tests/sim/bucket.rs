@@ -126,6 +126,11 @@ impl Bucket {
         is_intact
     }
 
+    /// Whether an intact entry of the trash has the record.
+    pub fn is_in_trash(&self, sequence: u64) -> bool {
+        self.objects.values().any(|object| object.is_intact() && matches!(&object.contents, Contents::Trashed(records) if records.contains(&sequence)))
+    }
+
     /// The objects in the directory of `chain` that a listing shows.
     pub fn listed<'a>(&'a self, chain: &'a str) -> impl Iterator<Item = (&'a String, &'a Object)> {
         self.objects
@@ -174,9 +179,9 @@ impl Bucket {
         let is_described =
             ["backups", "catalog", "pages", "objects", "replicas"].contains(&split(path).1);
         let bytes = &self.objects[path].bytes;
-        let mut copies = self
-            .listed(split(path).0)
-            .filter(|(_, other)| other.is_intact() && other.bytes == bytes);
+        let mut copies = self.listed(split(path).0).filter(|(path, other)| {
+            other.is_intact() && other.bytes == bytes && split(path).1 != "trash"
+        });
         copies.next().filter(|_| is_described).map(|(path, _)| path.clone())
     }
 

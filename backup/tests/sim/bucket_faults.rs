@@ -11,7 +11,11 @@ use crate::{
 impl World {
     /// Alters a new object if a bad write is due. It was never intact, so no check came too early.
     pub fn maybe_store_wrongly(&mut self, bucket: usize, path: &str) {
-        let Some(left) = self.armed.bad_write.filter(|_| split(path).1 == "objects") else {
+        let Some(left) = self
+            .armed
+            .bad_write
+            .filter(|_| split(path).1 == "objects" || path.contains("/trash/objects."))
+        else {
             return;
         };
         self.armed.bad_write = left.checked_sub(1);

@@ -16,6 +16,8 @@ pub enum Contents {
     /// Records of the true ledger. The range is empty if a restore has discarded them all.
     Records(RangeInclusive<u64>),
     Increment(RangeInclusive<u64>),
+    /// An entry of the trash with the records of either.
+    Trashed(RangeInclusive<u64>),
     Certificates {
         end: u64,
     },
@@ -45,6 +47,12 @@ pub fn marked_object(path: &str) -> Option<String> {
     Some(name.trim_start_matches("failing-").replacen('.', "/", 2))
 }
 
+/// Returns the path from which the entry of the trash at `path` was removed.
+pub fn original(path: &str) -> Option<String> {
+    let (chain, "trash", name) = split(path) else { return None };
+    Some(format!("{chain}/{}", name.rsplit_once('.')?.0.replacen('.', "/", 1)))
+}
+
 impl Contents {
     /// Decodes any object but a marker, whose meaning depends on its manifest.
     pub fn decode(
@@ -55,6 +63,12 @@ impl Contents {
     ) -> Self {
         let (chain, directory, name) = split(path);
         let decoded = match directory {
+            "trash" if name.starts_with("objects.") || name.starts_with("continuous.") => {
+                Self::decode(&original(path).unwrap(), stored, ledger, pages)
+                    .records()
+                    .cloned()
+                    .map(Self::Trashed)
+            }
             "backups" => manifest(chain, name, stored, pages),
             "pages" => unpack(name, stored).and_then(|content| {
                 let segments: Vec<Value> = serde_json::from_slice(&content).ok()?;
@@ -84,7 +98,7 @@ impl Contents {
 
     /// Forgets the records after `end`.
     pub fn truncate(&mut self, end: u64) {
-        if let Self::Records(records) | Self::Increment(records) = self {
+        if let Self::Records(records) | Self::Increment(records) | Self::Trashed(records) = self {
             *records = *records.start()..=end.min(*records.end());
         }
     }
@@ -153,7 +167,9 @@ pub fn records(blocks: &[u8], ledger: &Ledger) -> Option<RangeInclusive<u64>> {
 impl std::fmt::Display for Contents {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
-            Self::Records(records) | Self::Increment(records) => write!(f, "(records {records:?})"),
+            Self::Records(records) | Self::Increment(records) | Self::Trashed(records) => {
+                write!(f, "(records {records:?})")
+            }
             Self::Certificates { end } => write!(f, "(certificates up to {end})"),
             Self::Manifest { end, objects } => write!(f, "({} objects up to {end})", objects.len()),
             Self::Page(_) | Self::Verified { .. } | Self::Other => Ok(()),

@@ -70,7 +70,8 @@ impl Simulation {
             let listed = healthy.objects.iter().filter(|(_, object)| object.is_intact());
             let oldest =
                 listed.clone().find(|(_, object)| object.holds(*baseline.restored.start()));
-            let mut paths = listed.map(|(path, _)| path).filter(|it| split(it).1 == "continuous");
+            let unmerged = listed.filter(|(_, object)| matches!(&object.contents, Contents::Increment(records) if !healthy.is_backed_up("", *records.end())));
+            let mut paths = unmerged.map(|(path, _)| path);
             let aim = match (aims_at_increment, aims_at_last && trial == 0) {
                 (true, _) => paths.next(),
                 (_, true) => paths.next_back(),
@@ -98,7 +99,7 @@ impl Simulation {
         }
     }
 
-    async fn stop_faults(&mut self) {
+    pub async fn stop_faults(&mut self) {
         self.faults.clear();
         self.scheduler.settle().await;
         self.shared.with(|world| {
@@ -134,6 +135,7 @@ impl Simulation {
                 || self.shared.with(|world| {
                     let markers = format!("{}/verified/", world.ledger.chain_id);
                     world.has_directories
+                        || !world.tampered.is_empty()
                         || world.earlier.is_some_and(|earlier| {
                             world.buckets[earlier].listed(&markers).next().is_none()
                         })

@@ -97,6 +97,15 @@ pub enum Fault {
     /// In the end, the newest backup leaves only its objects, and the bucket is copied. A search
     /// can ask for that.
     LostBackup,
+    /// The oldest record is found damaged just before a restore. A search can ask for that.
+    MarkedAncestor,
+    /// An entry of the trash, or a marker of what was read, is damaged.
+    TrashDamage,
+    /// Commands run side by side, freeze or send late requests, and key changes are reverted. Such a
+    /// run draws its other faults from [`Self::HARMLESS`].
+    Races,
+    /// The same, and a saboteur calls the trash.
+    Saboteur,
 }
 
 impl Fault {
@@ -116,7 +125,7 @@ impl Fault {
     ];
 
     /// Those that are drawn apart from the others, and happen between steps or in the ending.
-    pub const OCCASIONAL: [(Self, u64); 14] = [
+    pub const OCCASIONAL: [(Self, u64); 15] = [
         (Self::BadWrite, 20),
         (Self::PartialListing, 20),
         (Self::Rollback, 12),
@@ -131,6 +140,24 @@ impl Fault {
         (Self::ProductionSizes, 30),
         (Self::LongPause, 20),
         (Self::Epochs, 30),
+        (Self::TrashDamage, 20),
+    ];
+
+    /// Those that destroy nothing in the bucket.
+    pub const HARMLESS: [Self; 13] = [
+        Self::Disrupt,
+        Self::Overlap,
+        Self::SecondArchiver,
+        Self::ClockJump,
+        Self::MissingKey,
+        Self::Node,
+        Self::Disaster,
+        Self::Leak,
+        Self::PartialListing,
+        Self::RefusedDeletes,
+        Self::Hold,
+        Self::Epochs,
+        Self::ProductionSizes,
     ];
 
     pub fn named(name: &str) -> Self {
@@ -152,6 +179,9 @@ impl Fault {
             WatchedLoss,
             FailedVerification,
             LostBackup,
+            MarkedAncestor,
+            Races,
+            Saboteur,
         ]);
         all.find(|fault| format!("{fault:?}") == name).expect("no such fault")
     }
@@ -160,7 +190,7 @@ impl Fault {
     pub const fn chance_per_step(self) -> u64 {
         match self {
             Self::BadWrite | Self::PartialListing | Self::RefusedDeletes | Self::Hold => 15,
-            Self::ReaderOutage | Self::Drill => 10,
+            Self::ReaderOutage | Self::Drill | Self::TrashDamage => 10,
             Self::Rollback | Self::OldChain | Self::LongPause => 6,
             _ => 0,
         }
@@ -170,6 +200,8 @@ impl Fault {
     pub const fn weight(self) -> usize {
         match self {
             Self::Damage | Self::FailedRound | Self::WatchedLoss => 4,
+            Self::Races | Self::MarkedAncestor => 6,
+            Self::Saboteur => 10,
             Self::PutBack | Self::Unmount | Self::Node | Self::PagedDamage => 2,
             Self::Disrupt
             | Self::SecondArchiver
@@ -183,6 +215,11 @@ impl Fault {
             _ => 0,
         }
     }
+}
+
+/// Whether only the trash itself uses the object.
+fn is_of_trash(path: &str) -> bool {
+    ["trash", "read", "probes"].contains(&split(path).1)
 }
 
 impl World {
@@ -213,7 +250,7 @@ impl World {
         self.log(format_args!("the bucket is of release 0.{}", 3 + u8::from(has_inventory)));
         let is_known = |path: &String| {
             let (_, directory, name) = split(path);
-            !["catalog", "replicas", "identity"].contains(&directory)
+            !["catalog", "replicas", "identity", "trash", "read", "probes"].contains(&directory)
                 && !name.starts_with("copy-")
                 && (has_inventory || !["inventory", "rereads", "expiry"].contains(&directory))
         };
@@ -234,7 +271,7 @@ impl World {
             order.is_discarded |= order.sequence > end;
             order.records = *order.records.start()..=end.min(*order.records.end());
         }
-        for accepted in [&mut self.accepted, &mut self.ever_accepted] {
+        for accepted in [&mut self.accepted, &mut self.ever_accepted, &mut self.archived] {
             accepted.retain(|sequence| *sequence <= end);
         }
         for Bucket { objects, deleted, archived_end } in &mut self.buckets {
@@ -256,6 +293,9 @@ impl Simulation {
         }
         if self.faults.contains(&Fault::Disrupt) && self.rng.percent(35) {
             launch.trigger = Some(self.draw_trigger());
+        }
+        if self.faults.contains(&Fault::Races) && self.rng.percent(40) {
+            launch.trigger = Some(self.draw_delay());
         }
         launch
     }
@@ -296,6 +336,7 @@ impl Simulation {
         let world = self.shared.lock();
         let intact = world.buckets[bucket].objects.iter().filter(|(_, object)| object.is_intact());
         let mut objects: Vec<_> = intact.collect();
+        objects.retain(|(path, _)| !is_of_trash(path));
         let directories: Vec<_> = objects.iter().map(|(path, _)| split(path).1).collect();
         let directories = Vec::from_iter(std::collections::BTreeSet::from_iter(directories));
         if self.rng.percent(45) {
@@ -315,6 +356,10 @@ impl Simulation {
         match fault {
             Fault::Damage => self.damage_an_object(),
             Fault::PagedDamage => self.damage_a_page_or_its_object(),
+            Fault::MarkedAncestor => self.restore_after_a_mark().await,
+            Fault::Races => self.race(launch).await,
+            Fault::Saboteur => self.sabotage(launch),
+            Fault::TrashDamage => self.damage_the_trash(),
             Fault::PutBack => self.put_back(),
             Fault::Disrupt => {
                 let trigger = self.draw_trigger();
@@ -411,7 +456,20 @@ impl Simulation {
         }
     }
 
-    fn disrupt_archiver(&self, trigger: Trigger) {
+    fn damage_the_trash(&mut self) {
+        let harm = self.draw_harm();
+        let mut world = self.shared.lock();
+        let bucket = world.destination;
+        let own = world.buckets[bucket]
+            .objects
+            .iter()
+            .filter(|(path, it)| is_of_trash(path) && it.is_intact());
+        if let Some(path) = self.rng.choose(&Vec::from_iter(own.map(|(path, _)| path.clone()))) {
+            world.damage(bucket, path, harm);
+        }
+    }
+
+    pub fn disrupt_archiver(&self, trigger: Trigger) {
         if let Some(archiver) = self.archivers.first() {
             self.shared.lock().programs[archiver.process.id].trigger = Some(trigger);
         }
@@ -427,6 +485,17 @@ impl Simulation {
             world.damage(bucket, &path, Harm::Lost);
             Some((bucket, path))
         })
+    }
+
+    async fn restore_after_a_mark(&mut self) {
+        self.stop_services();
+        while let Some((bucket, path)) = self.lose_oldest_object() {
+            self.shared.lock().damage(bucket, &path, Harm::Altered);
+        }
+        self.check(false, &self.normal());
+        self.lose_all_nodes(0).await;
+        self.scheduler.settle().await;
+        self.check(true, &self.normal());
     }
 
     async fn restore_after_a_late_start(&mut self) {

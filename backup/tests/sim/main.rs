@@ -20,6 +20,7 @@ mod operator;
 mod programs;
 mod report;
 mod rng;
+mod sabotage;
 mod scenario;
 mod scheduler;
 mod store;
@@ -28,7 +29,8 @@ mod world;
 
 use cretoai_bucket::guards::take_decisions;
 use cretoai_test_support::seeds;
-use scenario::run;
+use faults::Fault;
+use scenario::{Until, run, run_until};
 use std::collections::BTreeMap;
 
 /// The seeds from 0 up to this one run in the first tier.
@@ -56,6 +58,18 @@ fn archive_keeps_its_invariants_explored() {
             unreached.is_empty(),
             "no seed reaches {unreached:?}; draw their faults more often"
         );
+    }
+}
+
+#[test]
+fn races_and_a_saboteur_lose_no_record_explored() {
+    for seed in seeds(1, 8) {
+        for fault in [Fault::Races, Fault::Saboteur] {
+            let run = run_until(seed, &[fault], Until::End);
+            if let Some(kind) = run.violations.keys().next() {
+                panic!("seed {seed} with {fault:?}:\n{}", run.explain(kind));
+            }
+        }
     }
 }
 

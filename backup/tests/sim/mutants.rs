@@ -4,9 +4,9 @@ use crate::{
     ALL_SEEDS,
     faults::Fault::{
         self, ArchiverOnly, BadSector, Brief, Damage, Disaster, EarlyIncrement, FailedRound,
-        FailedVerification, Hold, LastIncrement, LateStart, Leak, LongPause, LostBackup,
-        MissingKey, Move, PagedDamage, PutBack, Relapse, RepairCommand, Truncation, Unmount,
-        WatchedLoss, WithOperator,
+        FailedVerification, FinalCopy, Hold, LastIncrement, LateStart, Leak, LongPause, LostBackup,
+        MarkedAncestor, MissingKey, Move, PagedDamage, PutBack, Races, Relapse, RepairCommand,
+        Saboteur, Truncation, Unmount, WatchedLoss, WithOperator,
     },
     scenario::{Until, run_until},
 };
@@ -20,31 +20,31 @@ const SPARE_SEEDS: u64 = 40;
 const MUTANTS: &[(Guard, &[Fault], u64)] = &[
     (Guard::PruneNeedsContainment, &[], 25),
     (Guard::PruneKeepsSharedObjects, &[], 0),
-    (Guard::OrphanNeedsCopy, &[], 3),
+    (Guard::OrphanNeedsCopy, &[], 21),
     (Guard::ExpiryNeedsAge, &[], 0),
     (Guard::MergeVerifies, &[Damage, Damage, Damage], 9),
     (Guard::BackupReplacesBadObjects, &[Damage, Damage, Damage, BadSector, Brief], 13),
-    (Guard::CopyWritesRecords, &[Move, Move, Move, Move, Brief], 1),
+    (Guard::CopyWritesRecords, &[Move, Move, Move, Move, Brief], 2),
     (Guard::CopyTakesOrphans, &[LostBackup, Brief], 2),
     (Guard::ReceiveChecksTarget, &[Move, Move], 0),
     (Guard::CheckReportsFailedReads, &[], 20),
     (Guard::CheckReadsIncrements, &[EarlyIncrement, Brief], 1),
-    (Guard::InventoryNamesMissing, &[Damage, Damage, Brief], 0),
-    (Guard::InventoryOwesFromStart, &[], 3),
+    (Guard::InventoryNamesMissing, &[Damage, Damage, Brief], 10),
+    (Guard::InventoryOwesFromStart, &[], 10),
     (Guard::HoleNeedsAcceptance, &[], 0),
     (Guard::StatusNamesHoles, &[], 20),
     (Guard::RestoreRefusesGap, &[LastIncrement], 1),
     (Guard::RestoreReadsIncrements, &[], 4),
     (Guard::RestoreStatesStart, &[Disaster, Disaster, Disaster, Brief], 0),
     (Guard::VerifyChecksOldObjects, &[PagedDamage, PagedDamage, Truncation], 17),
-    (Guard::ListingChecksSizes, &[], 24),
+    (Guard::ListingChecksSizes, &[], 58),
     (Guard::ListingChecksMarks, &[], 1),
     (Guard::FailedReadLeavesMark, &[], 0),
     (Guard::ReadTriesSecondCopy, &[Brief], 5),
     (Guard::DamagedBackupCounts, &[FailedVerification, Brief], 1),
     (Guard::EndCountsLostBackups, &[Damage, Damage, Damage, Disaster, Disaster], 6),
-    (Guard::PruneReadsBack, &[Damage, Damage], 9),
-    (Guard::CopyReadsTarget, &[Move, Move], 7),
+    (Guard::RemovalUsesTrash, &[Races], 7),
+    (Guard::CopyReadsTarget, &[FinalCopy, Brief], 0),
     (Guard::CopyMarksOnlyWholeBackups, &[Move, Move, Disaster], 24),
     (Guard::AcceptanceEnds, &[Relapse, Relapse], 10),
     (Guard::PlaintextNeedsConsent, &[MissingKey, MissingKey], 2),
@@ -52,11 +52,11 @@ const MUTANTS: &[(Guard, &[Fault], u64)] = &[
     (Guard::DirectoryReplacesNoArchive, &[Unmount, Unmount], 18),
     (Guard::WatermarkNamesArchive, &[], 22),
     (Guard::WatermarkChecksDamage, &[Damage, Damage, Damage], 259),
-    (Guard::RestoredChainKeepsMarks, &[Damage, Damage, Disaster, Disaster, Disaster], 24),
+    (Guard::RestoredChainKeepsMarks, &[ArchiverOnly, MarkedAncestor], 0),
     (Guard::RestoreSkipsHoles, &[Brief], 1),
     (Guard::RestoreCrossesGaps, &[EarlyIncrement, Brief], 1),
-    (Guard::PruneKeepsSharedPages, &[], 27),
-    (Guard::CopyWritesPages, &[Move, Move], 16),
+    (Guard::PruneKeepsSharedPages, &[], 28),
+    (Guard::CopyWritesPages, &[Move, Move], 31),
     (Guard::ListingExpires, &[ArchiverOnly, PagedDamage, WatchedLoss], 0),
     (Guard::PageChecksMissing, &[ArchiverOnly, PagedDamage, WatchedLoss], 1),
     (Guard::PageChecksSizes, &[PagedDamage, PagedDamage, Truncation], 17),
@@ -81,14 +81,22 @@ const MUTANTS: &[(Guard, &[Fault], u64)] = &[
     (Guard::ArchiverScrubs, &[ArchiverOnly, LongPause], 3),
     (Guard::OperatorWatermarkExpires, &[WithOperator, LongPause], 0),
     (Guard::PruneKeepsHeld, &[Hold], 0),
-    (Guard::TailIsStoredTwice, &[Brief], 0),
     (Guard::TailIsReencrypted, &[Brief], 2),
+    (Guard::TailIsStoredTwice, &[Brief], 1),
+    (Guard::TrashNeedsCopy, &[Saboteur], 5),
+    (Guard::TrashWaits, &[Saboteur], 0),
+    (Guard::WriteKeepsIntact, &[Saboteur], 0),
+    (Guard::RepairTakesBack, &[Saboteur], 3),
+    (Guard::ReadsFindTrash, &[Saboteur], 0),
+    (Guard::WatermarkNeedsRead, &[Saboteur], 7),
 ];
 
 /// Returns each guard with the number of seeds in which its condition has held, the rarest first.
 pub fn reach(seeds: &[BTreeMap<Guard, u64>]) -> Vec<(usize, Guard)> {
     let count = |guard| seeds.iter().filter(|decisions| decisions.contains_key(guard)).count();
-    let mut reach = Vec::from_iter(MUTANTS.iter().map(|(guard, ..)| (count(guard), *guard)));
+    // Correct callers never meet the guards against a saboteur.
+    let ordinary = MUTANTS.iter().filter(|(_, focus, _)| !focus.contains(&Saboteur));
+    let mut reach = Vec::from_iter(ordinary.map(|(guard, ..)| (count(guard), *guard)));
     reach.sort_unstable();
     reach
 }

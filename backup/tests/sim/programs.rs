@@ -290,7 +290,19 @@ impl Simulation {
     pub fn copy(&mut self, earlier: usize, launch: &Launch) -> Outcome<()> {
         let keys = launch.keys.clone();
         self.job((Actor::Copy, "copy"), launch, async move |process, to| {
-            jobs::copy(&repository(process, earlier, &keys), &to).await?;
+            let from = repository(process, earlier, &keys);
+            while let Err(error) = jobs::copy(&from, &to).await {
+                // Without nodes, the administrator gives up an unreadable object that a copy names.
+                let (text, has_nodes) =
+                    (error.to_string(), !process.shared.lock().nodes.is_empty());
+                match text.split('`').find_map(|part| part.strip_prefix("cretoai-backup discard "))
+                {
+                    Some(path) if !has_nodes => {
+                        process.shared.lock().damage(earlier, path, crate::bucket::Harm::Lost)
+                    }
+                    _ => return Err(error),
+                }
+            }
             process.shared.lock().retire(process.id);
             Ok(())
         })

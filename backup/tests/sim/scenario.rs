@@ -11,9 +11,10 @@ use crate::{
     ledger::EVENT,
     programs::{RunningArchiver, RunningReader},
     rng::Rng,
+    sabotage::hostile_faults,
     scheduler::Scheduler,
     violation::{Actor, Kind, Violation},
-    world::{DAY, Shared, World},
+    world::{DAY, Shared, TRASH_DELAY, World},
 };
 use cretoai_backup::verify::Reread;
 use jiff::SignedDuration;
@@ -132,6 +133,8 @@ pub fn run_until(seed: u64, focus: &[Fault], until: Until) -> Run {
 
 impl Simulation {
     fn new(seed: u64, focus: &[Fault], until: Until) -> Self {
+        let hostile = hostile_faults(seed, focus);
+        let focus = hostile.as_deref().unwrap_or(focus);
         let mut rng = Rng::new(seed, "scenario");
         let (has_archiver, has_operator) = (rng.percent(45), rng.percent(40));
         let is_archiver_only = focus.contains(&Fault::ArchiverOnly);
@@ -178,6 +181,7 @@ impl Simulation {
         let occasional = Vec::from_iter(Fault::OCCASIONAL.iter().filter(is_drawn).map(|it| it.0));
         world.is_scaled_down = has_pages || !occasional.contains(&Fault::ProductionSizes);
         world.ledger.has_epochs = occasional.contains(&Fault::Epochs);
+        world.is_hostile = hostile.is_some();
         world.has_directories = faults.contains(&Fault::Unmount);
         let (nodes, retention, max_age) = (world.nodes.len(), world.node_retention, world.max_age);
         world.log(format_args!("{config:?}"));
@@ -266,7 +270,11 @@ impl Simulation {
                 return;
             }
         }
-        self.end().await;
+        if self.faults.contains(&Fault::Races) {
+            self.end_with_repair().await
+        } else {
+            self.end().await
+        }
     }
 
     async fn step(&mut self, step: Step) {
@@ -310,7 +318,9 @@ impl Simulation {
             }
             Step::WatchStatus => self.watch_status().await,
             Step::RotateKey => {
-                if let Some(key) = self.keys.last().map(|key| key + 1).filter(|key| *key < KEYS) {
+                if let Some(key) =
+                    self.keys.iter().max().map(|key| key + 1).filter(|key| *key < KEYS)
+                {
                     self.scheduler.settle().await;
                     self.keys.push(key);
                     self.stop_services();
@@ -347,6 +357,9 @@ impl Simulation {
 
     /// Lets a long time pass at once. The archivers sleep through it, as on a suspended machine.
     pub async fn skip(&mut self, duration: Duration) {
+        self.scheduler.settle().await;
+        // The trash assumes that a request arrives within its delay.
+        self.shared.lock().thaw(TRASH_DELAY.saturating_sub(duration + DAY / 2));
         self.scheduler.settle().await;
         if !self.shared.lock().is_busy() {
             advance(duration).await;
@@ -386,6 +399,9 @@ impl Simulation {
         }
         let repair = if self.config.uses_repair { self.run_repair() } else { self.rebuild() };
         drop(self.finish(repair).await);
+        if self.shared.lock().is_hostile {
+            return;
+        }
         let check = self.check(false, &self.normal());
         let Ok(report) = self.finish(check).await else { return };
         let lost = report.problems.iter().flat_map(|problem| problem.split('`'));
@@ -421,7 +437,12 @@ impl Simulation {
                 continue;
             }
             world.note_met_damage(process.id);
-            if let (Some(sequence), None) = (reported.sequence, reported.error) {
+            // The notice about the trash comes last, and says nothing about the ledger.
+            let error = reported.error.filter(|error| {
+                !error.split(',').next().unwrap().ends_with("in the trash")
+                    || !error.starts_with("kept")
+            });
+            if let (Some(sequence), None) = (reported.sequence, error) {
                 let status = Status {
                     actor: Actor::Archiver,
                     records: 1..=sequence,

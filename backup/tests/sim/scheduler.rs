@@ -29,6 +29,10 @@ pub enum Disruption {
     /// This many consecutive requests fail.
     Outage(u64),
     Kill,
+    /// The program freezes while it deletes an object, and goes on up to days later.
+    Freeze,
+    /// The program dies, but its request arrives up to days later.
+    Late,
 }
 
 /// A disruption that hits a program after so many more requests.
@@ -42,6 +46,8 @@ pub struct Trigger {
 pub struct Program {
     pub actor: Actor,
     pub trigger: Option<Trigger>,
+    /// Since when its requests are held back, and why.
+    pub frozen: Option<(Instant, Disruption)>,
     pub has_all_keys: bool,
     pub started: u64,
     /// The tick at which its current job or merge began to look at the bucket.
@@ -68,7 +74,7 @@ pub struct Program {
 
 impl Program {
     pub fn is_running(&self) -> bool {
-        self.task.as_ref().is_some_and(|task| !task.is_finished())
+        self.frozen.is_none() && self.task.as_ref().is_some_and(|task| !task.is_finished())
     }
 }
 
@@ -126,6 +132,31 @@ impl World {
         self.programs[program].met.clear();
     }
 
+    /// Delivers the requests of the programs that have been frozen for at least this long.
+    pub fn thaw(&mut self, age: Duration) {
+        for id in 0..self.programs.len() {
+            let Some((_, why)) = self.programs[id].frozen.take_if(|(at, _)| at.elapsed() >= age)
+            else {
+                continue;
+            };
+            self.log_as(id, "is heard again");
+            let requests =
+                Vec::from_iter(self.stalled.extract_if(.., |request| request.program == id));
+            let mut requests = requests.into_iter();
+            // A timeout of the program may have cancelled the request.
+            requests.next().unwrap().response.send(None).unwrap_or(());
+            self.pending.extend(requests);
+            // Another archiver has taken the place of a frozen one.
+            if why == Disruption::Late || self.programs[id].actor == Actor::Archiver {
+                self.programs[id].trigger = Some(Trigger {
+                    disruption: Disruption::Kill,
+                    after: 0,
+                    counts_only_writes: false,
+                });
+            }
+        }
+    }
+
     /// Whether a program is in the middle of its work.
     pub fn is_busy(&self) -> bool {
         let is_job = |program: &Program| program.actor != Actor::Archiver && program.is_running();
@@ -157,6 +188,7 @@ impl Scheduler {
         world.programs.push(Program {
             actor,
             trigger,
+            frozen: None,
             has_all_keys: true,
             started: tick,
             job_started: tick,
@@ -225,6 +257,9 @@ impl Scheduler {
     /// Lets one waiting request proceed, or disrupts it. Returns false if none waits.
     fn grant_next(&mut self) -> bool {
         let mut world = self.shared.lock();
+        let World { pending, stalled, programs, .. } = &mut *world;
+        stalled
+            .extend(pending.extract_if(.., |request| programs[request.program].frozen.is_some()));
         if world.pending.is_empty() {
             return false;
         }
@@ -243,6 +278,10 @@ impl Scheduler {
         }
         match disruption {
             Some(Disruption::Kill) => world.kill(program),
+            Some(why @ (Disruption::Freeze | Disruption::Late)) => {
+                world.programs[program].frozen = Some((Instant::now(), why));
+                world.stalled.push(Request { program, label, response });
+            }
             disruption => response.send(disruption).unwrap(),
         }
         true
@@ -253,6 +292,13 @@ impl Scheduler {
 fn fire(slot: &mut Option<Trigger>, label: &str) -> Option<Disruption> {
     let trigger = slot.as_mut()?;
     if trigger.counts_only_writes && !label.starts_with("PUT") && !label.starts_with("DELETE") {
+        return None;
+    }
+    if trigger.disruption == Disruption::Freeze
+        && !(label.starts_with("DELETE")
+            && label.contains("objects")
+            && !label.contains("/probes/"))
+    {
         return None;
     }
     if trigger.after > 0 {

@@ -139,7 +139,10 @@ impl World {
         let read_ms = objects.get(path).and_then(|old| old.read_ms);
         let object = Object { meta, bytes, contents, damage: None, was_read, read_ms };
         match objects.insert(path.to_owned(), object) {
-            Some(old) => self.judge_removal(program, bucket, path, &old),
+            Some(old) => {
+                self.judge_overwrite(bucket, path, &old);
+                self.judge_removal(program, bucket, path, &old);
+            }
             None => self.maybe_store_wrongly(bucket, path),
         }
         self.judge_write(program, bucket, path);
@@ -194,7 +197,7 @@ impl World {
         let object = self.buckets[bucket].objects.remove(path).unwrap();
         self.log_as(program, format_args!("DELETE {bucket}:{path} {}", object.contents));
         self.judge_removal(program, bucket, path, &object);
-        self.judge_evidence_of_delete(program, bucket, path, &object);
+        self.judge_delete(program, bucket, path, &object);
         self.judge_hold(program, bucket, path, &object);
         self.deleted_at.insert((bucket, path.to_owned()), self.tick);
         self.buckets[bucket].deleted.insert(path.to_owned(), object);

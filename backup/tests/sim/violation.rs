@@ -31,6 +31,10 @@ pub enum Actor {
     /// `check`, and the same inventory in the archiver's status.
     Check,
     Repair,
+    /// Takes the place of a caller of the trash that has any bug.
+    Saboteur,
+    /// The trash, whoever has called it.
+    Trash,
     Restore,
     /// The history reader. For `NotReported`, any program but `check` that reads records.
     Reader,
@@ -100,6 +104,10 @@ pub enum Cause {
     NotRepaired,
     /// A repair leaves a problem, and names no command for it.
     NoDecision,
+    /// It replaced an intact object.
+    Overwritten,
+    /// It deleted an entry of the trash before the delay had passed.
+    TooEarly,
     /// It wrote records without a key.
     Plaintext,
     /// It delivered an event that an archived order hides.

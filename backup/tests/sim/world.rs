@@ -7,7 +7,7 @@ use crate::{
     node::Node,
     operator::Backup,
     scheduler::{Program, Request},
-    violation::{Kind, Violation},
+    violation::{Actor, Kind, Violation},
 };
 use cretoai_bucket::clock::Clock;
 use jiff::Timestamp;
@@ -20,6 +20,8 @@ use std::{
 use tokio::{sync::Notify, time::Instant};
 
 pub const DAY: Duration = Duration::from_hours(24);
+/// The default delay of the trash.
+pub const TRASH_DELAY: Duration = Duration::from_hours(7 * 24);
 /// The true time at which a run starts: 2030-01-01.
 const START_MS: u64 = 1_893_456_000_000;
 
@@ -53,6 +55,13 @@ pub struct World {
     pub tampered: BTreeMap<String, Tampering>,
     /// Whether an abandoned chain stands in for the ledger, so that the checker lacks the truth.
     pub is_abandoned: bool,
+    /// Whether callers of the trash may act wrongly or late, so that only the trash is judged.
+    pub is_hostile: bool,
+    /// The records that a verified backup or an increment has ever held.
+    pub archived: BTreeSet<u64>,
+    /// The requests of frozen programs, in their order.
+    pub stalled: Vec<Request>,
+    nonces: u64,
     /// The backup whose watermark the operator renews.
     pub operator: Option<Backup>,
     /// The error of the programs' clock. The bucket and the chain have the true time.
@@ -94,6 +103,10 @@ impl World {
             armed: Armed::default(),
             tampered: BTreeMap::new(),
             is_abandoned: false,
+            is_hostile: false,
+            archived: BTreeSet::new(),
+            stalled: Vec::new(),
+            nonces: 0,
             operator: None,
             clock_offset_ms: 0,
             has_clock_jumped: false,
@@ -135,7 +148,8 @@ impl World {
     }
 
     pub fn violate(&mut self, kind: Kind, detail: impl fmt::Display) {
-        if !self.is_abandoned && !self.violations.contains_key(&kind) {
+        let is_judged = !self.is_abandoned && (!self.is_hostile || kind.1 == Actor::Trash);
+        if is_judged && !self.violations.contains_key(&kind) {
             self.log(format_args!("VIOLATION {kind:?}: {detail}"));
             let violation =
                 Violation { detail: detail.to_string(), trace_length: self.trace.len() };
@@ -191,6 +205,13 @@ impl fmt::Debug for Shared {
 }
 
 impl Clock for Shared {
+    fn nonce(&self) -> u64 {
+        self.with(|world| {
+            world.nonces += 1;
+            world.nonces
+        })
+    }
+
     fn now(&self) -> Timestamp {
         let world = self.lock();
         Timestamp::from_millisecond(world.now_ms().cast_signed() + world.clock_offset_ms).unwrap()

@@ -11,9 +11,9 @@
 //! | [`copies`] | What follows from a failed read of something that is stored twice? |
 //! | [`create`] | Which objects does a new backup keep? |
 //! | [`descent`] | How are two chains related, and which continues the ledger? |
-//! | [`evidence`] | May an object be deleted? |
 //! | [`expiry`] | Up to which record does the archive expire, and in which steps? |
 //! | [`map`] | Which object supplies a record, and where are the holes? |
+//! | [`orphans`] | Does an object that no manifest names move to the trash? |
 //! | [`preflight`] | May a restore leave these chains and records out? |
 //! | [`prune`] | Which backups, increments and objects may go? |
 //! | [`ranges`] | Do some ranges of records cover another one? |
@@ -24,7 +24,7 @@
 //! | [`reuse`] | Does a new backup read back the objects that it shares? |
 //! | [`scrub`] | When does the archiver read old objects again? |
 //! | [`status`] | Which problems degrade an archive? |
-//! | [`verification`] | What must a verification read, and may a backup be marked as verified? |
+//! | [`verification`] | What must a verification read? |
 //! | [`watermark`] | For how long may the nodes prune against a backup? |
 #![no_std]
 
@@ -34,9 +34,9 @@ pub mod backup;
 pub mod copies;
 pub mod create;
 pub mod descent;
-pub mod evidence;
 pub mod expiry;
 pub mod map;
+pub mod orphans;
 pub mod preflight;
 pub mod prune;
 pub mod ranges;

@@ -1,7 +1,6 @@
 //! Plans what pruning removes: outdated backups, merged increments, and then unused objects.
 //!
-//! A plan only names candidates. Each object with records still needs its
-//! [`Permit`](crate::evidence::Permit), which takes a read.
+//! A plan only names candidates. The trash makes its own check before anything is deleted.
 //!
 //! 1. Each cluster has its own [retention], in which held backups take no part.
 //! 2. An outdated backup goes only if one that stays contains its records. Without the key, a later

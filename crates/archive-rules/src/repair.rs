@@ -5,13 +5,14 @@
 //! 2. A step is tried once, so that a repair ends even if the bucket refuses it.
 //! 3. Whatever gives something up is a decision, which is left to a person.
 //! 4. Decisions are named only once no step is left, because a step may make them needless.
-//! 5. Records that only lack their key are not offered as a loss.
+//! 5. Records that only lack their key or their manifest are not offered as a loss.
+//! 6. Objects return from the trash before any other step is planned.
 //!
 //! For example, a manifest has lost both its copies, so records 1 to 90 show as a hole. The plan is
 //! to rebuild a manifest from their objects. The next plan finds no hole, and leaves one decision:
 //! to delete the backup that cannot be read.
 
-use crate::ranges::Records;
+use crate::ranges::{Records, overlap};
 use alloc::{string::String, vec::Vec};
 
 /// A range of records that the bucket cannot supply, and whose loss nobody has accepted.
@@ -26,6 +27,8 @@ pub struct OpenHole {
 /// What a check has found.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Findings {
+    /// The number of objects in the trash that the archive needs.
+    pub needed_in_trash: usize,
     /// The paths of the bad copies whose other copy is intact.
     pub bad_copies: Vec<String>,
     /// Missing records that are in objects which no verified backup names.
@@ -43,6 +46,8 @@ pub struct Findings {
 /// Something that a repair does by itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
+    /// Take this many objects back from the trash.
+    TakeBack(usize),
     /// Rewrite each of these copies from its other copy.
     RewriteCopies(Vec<String>),
     /// Write a manifest for the objects with these records, and verify it.
@@ -76,6 +81,10 @@ pub enum Plan {
 /// Applies the rules, given the steps that were `tried` already.
 #[must_use]
 pub fn plan(findings: &Findings, tried: &[Step]) -> Plan {
+    let take_back = Step::TakeBack(findings.needed_in_trash);
+    if findings.needed_in_trash > 0 && !tried.contains(&take_back) {
+        return Plan::Steps(alloc::vec![take_back]);
+    }
     let copies = Some(findings.bad_copies.clone()).filter(|paths| !paths.is_empty());
     let steps = [
         copies.map(Step::RewriteCopies),
@@ -86,7 +95,10 @@ pub fn plan(findings: &Findings, tried: &[Step]) -> Plan {
     if !steps.is_empty() {
         return Plan::Steps(steps);
     }
-    let holes = findings.holes.iter().map(|hole| match &hole.missing_key {
+    let is_lost = |hole: &&OpenHole| {
+        !findings.rebuildable.iter().any(|records| overlap(records, &hole.records))
+    };
+    let holes = findings.holes.iter().filter(is_lost).map(|hole| match &hole.missing_key {
         Some(key) => Decision::AddKey(key.clone()),
         None => Decision::AcceptLoss(hole.records.clone()),
     });
@@ -116,10 +128,16 @@ mod tests {
         let hole =
             |records, key: Option<&str>| OpenHole { records, missing_key: key.map(Into::into) };
         let findings = Findings {
+            needed_in_trash: 0,
             bad_copies: vec!["pages/a".into()],
             rebuildable: Some(1..=9),
             recovered_backup: Some("new".into()),
-            holes: vec![hole(1..=9, None), hole(10..=12, Some("k")), hole(20..=22, Some("k"))],
+            holes: vec![
+                hole(1..=9, None),
+                hole(30..=39, None),
+                hole(10..=12, Some("k")),
+                hole(20..=22, Some("k")),
+            ],
             lost_orders: vec![7],
             unreadable_backups: vec!["old".into()],
         };
@@ -132,11 +150,14 @@ mod tests {
             assert_eq!(plan(&findings, &steps[..tried]), Plan::Steps(steps[tried..].to_vec()));
         }
         let decisions = vec![
-            Decision::AcceptLoss(1..=9),
+            Decision::AcceptLoss(30..=39),
             Decision::AddKey("k".into()),
             Decision::ForgetOrder(7),
             Decision::DeleteBackup("old".into()),
         ];
         assert_eq!(plan(&findings, &steps), Plan::Decisions(decisions));
+        let findings = Findings { needed_in_trash: 2, ..findings };
+        assert_eq!(plan(&findings, &[]), Plan::Steps(vec![Step::TakeBack(2)]));
+        assert_eq!(plan(&findings, &[Step::TakeBack(2)]), Plan::Steps(steps.to_vec()));
     }
 }

@@ -7,17 +7,17 @@
 //!    has expired.
 //! 2. A hole of the earlier destination may still be repaired. It counts unless the present one has
 //!    those records, or an administrator has accepted their loss on either side.
-//! 3. A permit expires like any other evidence.
+//! 3. A permit expires after seven days.
 //!
 //! For example, the earlier destination has records 1 to 90 and 171 to 200, and the present one has
 //! 171 to 260. It needs 1 to 90, and then either 91 to 170 or the acceptance of their loss.
 
-use crate::{
-    evidence::is_recent,
-    ranges::{Records, overlap},
-};
+use crate::ranges::{Records, overlap};
 use alloc::vec::Vec;
 use core::time::Duration;
+
+/// The time for which the comparison of two destinations counts.
+const MAX_AGE: Duration = Duration::from_hours(168);
 
 /// The state of some records in a destination.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -53,7 +53,7 @@ impl Permit {
     /// Whether it has not expired (rule 3).
     #[must_use]
     pub fn is_valid(self, now: Duration) -> bool {
-        is_recent(self.observed_at, now)
+        now.saturating_sub(self.observed_at) < MAX_AGE
     }
 }
 
@@ -86,7 +86,6 @@ pub fn judge<T>(
 #[cfg(test)]
 mod tests {
     use super::{State::*, *};
-    use crate::evidence::MAX_AGE;
     use alloc::vec;
 
     fn target(starts_at_cutoff: bool) -> Target {

@@ -71,7 +71,10 @@ pub const BACKUP: Program = Program {
     purpose: "backs up, checks and restores directly on a bucket",
     groups: &[
         ("Backup commands", &["create", "verify", "archive", "restore", "list", "ledgers"]),
-        ("Retention commands", &["prune", "hold", "release", "delete"]),
+        (
+            "Retention commands",
+            &["prune", "hold", "release", "delete", "withdraw-cutoff", "discard"],
+        ),
         (
             "Repair commands",
             &["check", "repair", "undelete", "rebuild", "accept-loss", "forget-order"],

@@ -4,12 +4,20 @@
 //! monotonic clock, which tests can pause.
 
 use jiff::Timestamp;
-use std::fmt::Debug;
+use std::{
+    fmt::Debug,
+    hash::{BuildHasher, RandomState},
+};
 
 /// A source of wall time. It may jump in either direction.
 pub trait Clock: Debug + Send + Sync {
     /// Returns the current time.
     fn now(&self) -> Timestamp;
+
+    /// Returns a number that no other call returns. A simulation replaces it to stay reproducible.
+    fn nonce(&self) -> u64 {
+        RandomState::new().hash_one(self.now())
+    }
 }
 
 /// The clock of the operating system.

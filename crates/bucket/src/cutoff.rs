@@ -78,6 +78,7 @@ impl Repository {
             if let Some(cutoff) = self.document::<Cutoff>(DIRECTORY, &name, &object).await?
                 && cutoff.cluster == owner(cluster)
                 && self.is_of_chain(&cutoff.chain_id)
+                && !self.is_withdrawn(&cutoff).await?
             {
                 return Ok(Some((cutoff, name, object)));
             }

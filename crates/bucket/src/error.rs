@@ -16,6 +16,12 @@ use cretoai_types::EpochPin;
 /// succeed. It is no variant of its own, because programs match this enum exhaustively.
 const REPEATED_READ: &str = "repeatedly reading";
 
+/// The action for an object that could not be copied to the trash, likewise.
+const MOVE: &str = "moving to the trash";
+
+/// The action for a delete that a retention policy has refused, likewise.
+const RETAINED: &str = "removing the retained object";
+
 /// The actions of a [`BackupError::Bucket`] that the credentials do not allow, likewise.
 const DENIED: [&str; 5] = [
     "access denied while listing",
@@ -231,6 +237,27 @@ impl BackupError {
     pub(crate) fn failing(object: String, why: &str) -> Self {
         let why = format!("{why}; other objects can be read, so run `cretoai-backup repair`");
         Self::Bucket { action: REPEATED_READ, object, why }
+    }
+
+    /// Returns the error for an object that stays, because its copy in the trash has failed.
+    pub(crate) const fn not_moved(object: String, why: String) -> Self {
+        Self::Bucket { action: MOVE, object, why }
+    }
+
+    /// Returns the error for a delete that a retention policy has refused.
+    pub(crate) fn retained(object: String) -> Self {
+        let why = "the bucket's retention policy refuses deletes".to_owned();
+        Self::Bucket { action: RETAINED, object, why }
+    }
+
+    /// Whether a retention policy has refused a delete.
+    pub(crate) fn is_retained(&self) -> bool {
+        matches!(self, Self::Bucket { action: RETAINED, .. })
+    }
+
+    /// Whether a removal has failed before its delete, so that the object stays.
+    pub(crate) fn is_failed_move(&self) -> bool {
+        matches!(self, Self::Bucket { action: MOVE, .. })
     }
 
     /// Returns the error for an `action` that the credentials do not allow.

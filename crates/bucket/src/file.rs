@@ -336,7 +336,7 @@ pub async fn import(repository: &Repository, path: &Path) -> Result<String, Back
             return Err(damaged(path, format!("the content of {name} does not match its name")));
         }
         // It may be there, and be the damaged one for which somebody brings the file.
-        repository.put(content, true).await?;
+        repository.put_object(content).await?;
         wanted.retain(|wanted| wanted.hash != object.hash);
     }
     if let Some(object) = wanted.first() {

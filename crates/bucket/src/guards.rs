@@ -58,8 +58,20 @@ pub enum Guard {
     DamagedBackupCounts,
     /// The entry and the marker of a lost backup show how far the ledger reaches.
     EndCountsLostBackups,
-    /// A copy is given up only for one that was read back.
-    PruneReadsBack,
+    /// A removal keeps a copy in the trash.
+    RemovalUsesTrash,
+    /// An entry of the trash is deleted only if its content was read elsewhere.
+    TrashNeedsCopy,
+    /// An entry stays in the trash for the delay.
+    TrashWaits,
+    /// A write leaves an intact object alone.
+    WriteKeepsIntact,
+    /// A repair takes objects back from the trash.
+    RepairTakesBack,
+    /// A restore, a copy and a rebuild find objects in the trash.
+    ReadsFindTrash,
+    /// A watermark covers only records that were read in the bucket.
+    WatermarkNeedsRead,
     /// A copy reads the objects that the destination already lists.
     CopyReadsTarget,
     /// A copy marks a backup as verified only if it has all its objects.
@@ -154,7 +166,10 @@ pub fn remove(guard: Option<Guard>) {
 #[must_use]
 pub fn applies(guard: Guard) -> bool {
     DECISIONS.with_borrow_mut(|counts| *counts.entry(guard).or_default() += 1);
-    REMOVED.get() != Some(guard)
+    // The reader of the trash would make up for a verification that skips objects.
+    let is_backstop =
+        (REMOVED.get(), guard) == (Some(Guard::VerifyReadsNewObjects), Guard::WatermarkNeedsRead);
+    REMOVED.get() != Some(guard) && !is_backstop
 }
 
 /// Returns how often the condition of each guard has held in this thread since the last call.

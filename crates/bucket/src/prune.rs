@@ -7,28 +7,34 @@
 //! once no backup names it and its records are elsewhere, and an increment once a verified backup
 //! has its records. Containment is decided by chain hashes, and is not required of expired records.
 //!
+//! What is removed moves to the trash, which each run first empties of its old entries.
 //! [`cretoai_archive_rules::prune`] makes the plan, and this module sends the requests for it.
 
 pub use crate::gc::LAST_COPY_WARNING;
 
 use crate::{
     BackupError,
-    gc::{Collector, Kept},
+    gc::{Collector, Kept, NOT_MOVED},
     history::{self, Records},
+    increment::IncrementName,
     key::KeyId,
     manifest::is_merged,
-    repository::{Listed, Paging, Repository, age},
+    repository::{ChainStore, Emptied, INCREMENTS, Listed, Paging, Repository, age},
 };
 use cretoai_archive_rules::{
     prune::{self as rules, Comparison, Verdict},
     retention,
 };
+use cretoai_trash::Decoder;
 use jiff::{SignedDuration, Timestamp};
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The time since its last note for which an unfinished backup keeps what it has.
 const UNFINISHED: SignedDuration = SignedDuration::from_hours(24 * 6);
+/// The time for which an increment outlives its merge, so that a replica rarely receives its delete
+/// before the merged object.
+const MERGED_SECONDS: u64 = 3600;
 /// Backups that are removed at a time. Kubernetes keeps 4096 bytes of a Job's result, and the
 /// operator has to learn of every removed backup.
 const AT_A_TIME: usize = 32;
@@ -63,6 +69,9 @@ pub struct Pruned {
 
 impl Pruned {
     fn fail(&mut self, error: &BackupError) {
+        if error.is_failed_move() {
+            return self.warn(&format!("kept an object: {error}"));
+        }
         self.failure.get_or_insert_with(|| error.to_string().chars().take(MAX_FAILURE).collect());
     }
 
@@ -222,6 +231,8 @@ pub struct Outcome {
     /// Whether an object that no manifest names may be the last copy of its records. The warning
     /// then describes it.
     pub keeps_last_copy: bool,
+    /// What was deleted from the trash, and what stays there although it is old.
+    pub trash: Emptied,
 }
 
 /// [`prune_at`], for a caller whose status depends on what was kept.
@@ -233,13 +244,35 @@ pub async fn prune_with_outcome(
     now: Timestamp,
 ) -> Outcome {
     let (mut outcome, mut collector) = (Outcome::default(), Collector::new(repository));
+    // This comes first, because a move needs free space. Most merges of an archiver skip it.
+    if repository.shows_superseded() {
+        empty_trash(repository, &mut outcome).await;
+    }
     let removed =
         remove(repository, retention, verified, tracked, now, &mut collector, &mut outcome);
     if let Err(error) = Box::pin(removed).await {
         outcome.pruned.fail(&error);
     }
     outcome.pruned.objects = collector.removed;
+    if let Some(error) = collector.not_moved {
+        outcome.pruned.warn(&format!("{NOT_MOVED}: {error}"));
+    }
+    if repository.trash_delay().is_zero() {
+        empty_trash(repository, &mut outcome).await;
+    }
+    if let Some(warning) = outcome.trash.warning() {
+        outcome.pruned.warn(&warning);
+    }
     outcome
+}
+
+async fn empty_trash(repository: &Repository, outcome: &mut Outcome) {
+    match Box::pin(repository.empty_trash()).await {
+        Ok(Emptied { deleted, kept }) => {
+            outcome.trash = Emptied { deleted: outcome.trash.deleted + deleted, kept }
+        }
+        Err(error) => outcome.pruned.fail(&error),
+    }
 }
 
 async fn remove(
@@ -249,12 +282,12 @@ async fn remove(
     tracked: Tracked<'_>,
     now: Timestamp,
     collector: &mut Collector<'_>,
-    Outcome { pruned, keeps_last_copy }: &mut Outcome,
+    Outcome { pruned, keeps_last_copy, .. }: &mut Outcome,
 ) -> Result<(), BackupError> {
-    let mut all_known = true;
+    let (mut all_known, is_urgent) = (true, repository.trash_delay().is_zero());
     // A backup is there before its note goes, so that looking in this order misses neither.
     for (name, found) in repository.notes().await? {
-        if age(&found, now) > UNFINISHED.as_secs() {
+        if is_urgent || age(&found, now) > UNFINISHED.as_secs() {
             if let Err(error) = repository.remove_note(&name).await {
                 tracing::warn!(%error, "cannot remove an old resume marker");
             }
@@ -278,15 +311,19 @@ async fn remove(
     let mut held = repository.held().await?;
     held.extend(tracked.held.iter().cloned());
     let (mut plan, mut gone) = (plan(&backups, &held, retention, verified, now), BTreeMap::new());
+    let mut has_conflict = false;
     for cluster in &plan.clusters {
         if !cluster.outdated.is_empty() {
             match contained(repository, &plan, cluster, &backups, pruned).await {
                 Ok(ids) => gone.extend(ids),
-                Err(error) => pruned.fail(&error),
+                Err(error) => {
+                    has_conflict = true;
+                    pruned.fail(&error);
+                }
             }
         }
     }
-    let has_conflict = pruned.failure.is_some();
+    let increments = merged_increments(repository, now).await?;
     for (id, successor) in gone {
         let manifest = match repository.view(id).await {
             // Another run has removed it.
@@ -294,12 +331,12 @@ async fn remove(
             manifest => manifest?,
         };
         // The operator does not track merged backups, and a retention policy releases many at once.
-        if !is_merged(&manifest.cluster) && pruned.backups.len() >= AT_A_TIME {
+        if !is_urgent && !is_merged(&manifest.cluster) && pruned.backups.len() >= AT_A_TIME {
             continue;
         }
         let successor = repository.view(successor).await?;
-        let replaced = collector.check_replaced(&manifest, &successor).await?;
-        if let Err(error) = repository.withdraw(id).await {
+        let replaced = collector.replaced(&manifest, &successor).await?;
+        if let Err(error) = repository.remove_backup(id, false).await {
             pruned.fail(&error);
             // A retention policy also refuses to overwrite the mark of an earlier attempt.
             if let Err(error) = repository.mark_superseded(id).await {
@@ -309,13 +346,14 @@ async fn remove(
         }
         pruned.backups.push(id.to_owned());
         plan.note_removed(id);
-        collector.release(&manifest, replaced);
+        collector.release(&manifest, &replaced);
     }
     if let Err(error) = repository.remove_stale_marks(&backups).await {
         pruned.fail(&error);
     }
     if !has_conflict
-        && let Err(error) = remove_increments(repository, &plan, collector, pruned).await
+        && let Err(error) =
+            Box::pin(remove_increments(repository, &plan, increments, collector, pruned)).await
     {
         pruned.fail(&error);
     }
@@ -353,32 +391,57 @@ async fn remove(
     collector.remove_objects(garbage, &backups, !*keeps_last_copy, now).await
 }
 
-/// Removes the increments whose records are in a verified backup that stays.
+/// Returns the increments whose merge is at least [`MERGED_SECONDS`] old, or the delay of the trash.
+async fn merged_increments(
+    repository: &Repository,
+    now: Timestamp,
+) -> Result<Vec<IncrementName>, BackupError> {
+    let mut names = repository.readable_increments().await?;
+    let wait = MERGED_SECONDS.min(repository.trash_delay().as_secs()).cast_signed();
+    if !names.is_empty() && wait > 0 {
+        let end = repository.verified_end_at(now.as_second() - wait).await?;
+        names.retain(|name| name.last <= end);
+    }
+    Ok(names)
+}
+
+/// Deletes the increments whose records are in a verified backup that stays, and moves those to the
+/// trash that have expired.
 async fn remove_increments(
     repository: &Repository,
     plan: &Plan<'_>,
+    mut names: Vec<IncrementName>,
     collector: &mut Collector<'_>,
     pruned: &mut Pruned,
 ) -> Result<(), BackupError> {
-    let names = repository.readable_increments().await?.into_iter();
-    let names = names.map(|name| (name, name.first..=name.last)).collect();
+    if names.is_empty() {
+        return Ok(());
+    }
+    let store = ChainStore::new(repository);
+    let (mut purge, expired) = (store.purge().await?, store.expiry().await?.sequence);
+    for name in Vec::from_iter(names.extract_if(.., |name| name.last <= expired)) {
+        let result = repository.remove(&repository.increment_path(&name.to_string())).await;
+        collector.note_removal(result, 1)?;
+    }
+    let names =
+        names.into_iter().map(|name| (name, name.first.max(expired + 1)..=name.last)).collect();
     for (id, within) in plan.merged(names, &repository.key_id()) {
-        let manifest = repository.view(id).await?;
-        repository.check_listed(&manifest).await?;
-        let mut records = Records::new(repository, &manifest);
-        for name in within {
-            let agrees = match repository.increment(&name).await {
-                Err(BackupError::Missing(_)) => continue,
-                Err(error) if error.is_unreadable() => None,
-                read => records.agrees(&read?.1, name.last).await?,
+        repository.check_listed(&repository.view(id).await?).await?;
+        for name @ IncrementName { first, last, .. } in within {
+            let why = match purge.delete(&format!("{INCREMENTS}/{name}")).await? {
+                cretoai_trash::Verdict::Needed => {
+                    format!("it conflicts with backup {id}, or its copy there does not count yet")
+                }
+                cretoai_trash::Verdict::Unknown => {
+                    tracing::warn!("to give it up: cretoai-backup discard {INCREMENTS}/{name}");
+                    format!("it cannot be compared with backup {id}")
+                }
+                verdict => {
+                    collector.removed += usize::from(verdict == cretoai_trash::Verdict::Deleted);
+                    continue;
+                }
             };
-            if agrees == Some(true) {
-                collector.remove_increment(&name, &manifest).await?;
-                continue;
-            }
-            let relation = if agrees.is_some() { "conflicts" } else { "cannot be compared" };
-            let (first, last) = (name.first, name.last);
-            pruned.warn(&format!("kept increment {first}-{last}: it {relation} with backup {id}"));
+            pruned.warn(&format!("kept increment {first}-{last}: {why}"));
         }
     }
     Ok(())

@@ -7,7 +7,7 @@
 use crate::{BackupError, key::KeyId, manifest::Object, repository::Repository};
 use bytes::Bytes;
 use cretoai_archive::{ChainProof, Tail};
-use cretoai_archive_rules::{evidence::Permit, expiry::Expired};
+use cretoai_archive_rules::expiry::Expired;
 use cretoai_control::{archive::MAX_TAIL, keys::MlDsa87};
 use cretoai_types::{Hash, Sequence, decode, encode};
 use object_store::path::Path;
@@ -73,8 +73,8 @@ impl FoundTail {
 
 /// What the name of a stored tail says.
 pub(crate) struct TailName {
-    records: TailRecords,
-    time_ms: u64,
+    pub(crate) records: TailRecords,
+    pub(crate) time_ms: u64,
     pub(crate) object: Object,
 }
 
@@ -256,8 +256,7 @@ impl Repository {
     /// [`BackupError::Bucket`].
     pub async fn remove_expired_tails(&self, cluster: &str) -> Result<usize, BackupError> {
         let Some(cutoff) = self.cutoff(cluster).await? else { return Ok(0) };
-        let permit = Permit::for_unneeded(self.uptime());
         let expired = Expired { sequence: cutoff.sequence, discarded_before_ms: None };
-        crate::gc::remove_expired(self, &self.expired_tails(expired).await?, permit).await
+        crate::gc::remove_expired(self, &self.expired_tails(expired).await?).await
     }
 }

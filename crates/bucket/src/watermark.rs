@@ -16,7 +16,8 @@ use tokio::time::Instant;
 /// The checks of a backup's objects after which a slow bucket counts as unavailable.
 const MAX_CHECKS: usize = 3;
 
-/// The evidence that a backup is verified, and that a listing has shown all its objects.
+/// The evidence that a backup is verified, that its records were read in the bucket, and that a
+/// listing has shown all its objects.
 #[derive(Clone, Debug)]
 pub struct Permit {
     watermark: Watermark,
@@ -34,7 +35,13 @@ impl Permit {
         id: &str,
         manifest: &ManifestView,
     ) -> Result<Self, BackupError> {
-        let (first, sequence) = (manifest.first(), manifest.sequence);
+        repository.confirm_read(id, manifest).await?;
+        let (mut first, sequence) = (manifest.first(), manifest.sequence);
+        if first > 1 {
+            let cutoff = repository.cutoff(&manifest.cluster).await?;
+            let expired = repository.expired_up_to(cutoff.as_ref(), &mut manifest.clone()).await?;
+            first = first_sequence(first, expired);
+        }
         let chain_hash = manifest.chain_hash.to_string();
         let watermark = Watermark { first, sequence, chain_hash, archive: None };
         for _ in 0..MAX_CHECKS {
@@ -67,13 +74,6 @@ impl Permit {
         let marks_listed_at = Instant::now();
         let has_damage = repository.has_met_damage(manifest).await?;
         Ok((!has_damage).then_some(Self { marks_listed_at, ..self }))
-    }
-
-    /// Lets it also cover the records up to `expired`, if the backup follows them.
-    #[must_use]
-    pub const fn with_expired(mut self, expired: u64) -> Self {
-        self.watermark.first = first_sequence(self.watermark.first, expired);
-        self
     }
 
     fn is_valid(&self) -> bool {

@@ -19,34 +19,6 @@ const REREAD_DAYS: u32 = 7;
 const SCRUB_DAYS: u32 = 31;
 
 impl World {
-    /// A delete needs a read, by the same run, of another copy of each record that has not expired.
-    pub fn judge_evidence_of_delete(
-        &mut self,
-        program: usize,
-        index: usize,
-        path: &str,
-        object: &Object,
-    ) {
-        let (program, bucket) = (&self.programs[program], &self.buckets[index]);
-        let is_own = split(path).0 == self.ledger.chain_id.to_string();
-        let is_judged =
-            is_own && program.has_all_keys && (object.is_intact() || object.is_failing());
-        let Some(records) = object.contents.records().filter(|_| is_judged) else { return };
-        let reads = program.reads.iter().filter(|((read_in, other), tick)| {
-            *read_in == index && other != path && **tick > program.job_started
-        });
-        let copies: Vec<_> = reads
-            .filter_map(|((_, other), _)| bucket.objects.get(other).or(bucket.deleted.get(other)))
-            .collect();
-        let unread = records.clone().find(|sequence| {
-            !self.is_expired(*sequence) && !copies.iter().any(|copy| copy.holds(*sequence))
-        });
-        if let Some(sequence) = unread {
-            let detail = format!("{path} is deleted without a read of another record {sequence}");
-            self.violate((Invariant::LastCopy, Actor::Prune, Cause::NoEvidence), detail);
-        }
-    }
-
     /// An archiver's watermark needs a successful look at the bucket in the same round.
     pub fn judge_evidence_of_watermark(&mut self, program: usize) {
         let program = &self.programs[program];

@@ -86,15 +86,19 @@ impl World {
         [self.destination].into_iter().chain(self.earlier).collect()
     }
 
-    /// Judges that `object` was deleted or overwritten.
+    /// Judges that `object` has left its place. A move to the trash needs a listing, but no read.
     pub fn judge_removal(&mut self, program: usize, bucket: usize, path: &str, object: &Object) {
         let archive = self.archive();
         // An object whose reads fail may return, so it counts as a copy.
         let is_copy = (object.is_intact() || object.is_failing()) && archive.contains(&bucket);
+        let is_copy = is_copy && self.programs[program].actor != Actor::Repair;
         let Some(records) = object.contents.records().filter(|_| is_copy) else { return };
         let records = records.clone().filter(|sequence| !self.is_kept_by_a_node(*sequence));
         let Program { job_started, has_all_keys, .. } = self.programs[program];
-        let checked = Checked { must_read: has_all_keys, ..self.checked_at(program, job_started) };
+        let checked = Checked {
+            must_read: has_all_keys && split(path).1 != "objects",
+            ..self.checked_at(program, job_started)
+        };
         if let Some((sequence, cause)) = self.given_up(records, &archive, &checked) {
             let is_own = split(path).0 == self.ledger.chain_id.to_string();
             let actor = if is_own { Actor::Prune } else { Actor::Expiry };
@@ -139,6 +143,9 @@ impl World {
         node: usize,
         records: RangeInclusive<u64>,
     ) {
+        if self.is_hostile {
+            return self.judge_survival(records, "a watermark");
+        }
         let program = &self.programs[program];
         let actor = program.actor;
         let archive =
@@ -159,7 +166,7 @@ impl World {
         }
         let intact = self.buckets[earlier].intact_records(self.ledger.end());
         let records = (1..=self.ledger.end()).filter(|sequence| {
-            intact[*sequence as usize]
+            (intact[*sequence as usize] || self.buckets[earlier].is_in_trash(*sequence))
                 && !self.is_kept_by_a_node(*sequence)
                 && !self.accepted.contains(sequence)
         });
@@ -174,6 +181,9 @@ impl World {
 
     /// Judges a write that has taken effect.
     pub fn judge_write(&mut self, program: usize, bucket: usize, path: &str) {
+        if self.is_hostile {
+            return self.note_archived(bucket, path);
+        }
         self.note_archived_orders(bucket, path);
         self.judge_evidence_of_write(program, bucket, path);
         match self.buckets[bucket].objects[path].contents {

@@ -4,6 +4,7 @@ mod evidence;
 mod hidden;
 mod last_copy;
 mod status;
+mod trash;
 
 pub use hidden::IssuedOrder;
 pub use last_copy::Checked;

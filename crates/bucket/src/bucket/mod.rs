@@ -8,7 +8,7 @@ use crate::{
     environment::Environment,
     http::Connector,
     key::{ALLOW_PLAINTEXT, BackupKey, OLD_KEYS, VARIABLE},
-    repository::{ABANDON_EARLIER, Repository},
+    repository::{ABANDON_EARLIER, Repository, trash_delay},
 };
 use clap::Args;
 use cretoai_args::bucket_url::{BucketUrl, Store};
@@ -111,6 +111,7 @@ impl Bucket {
             .with_old_keys(old_keys)
             .with_plaintext_allowed(environment.flag(ALLOW_PLAINTEXT)?)
             .with_earlier_abandoned(environment.flag(ABANDON_EARLIER)?)
+            .with_trash_delay(trash_delay(environment)?)
             .with_s3(s3))
     }
 

@@ -273,7 +273,7 @@ async fn attempt(
     let cutoff = if blocks { repository.reencrypt_cutoff(&manifest.cluster).await? } else { None };
     let expired = repository.expired_up_to(cutoff.as_ref(), &mut manifest).await?;
     manifest.skip(expired_segments(&manifest, expired));
-    new_data += awake(node, AWAKE, reencrypt(repository, &mut manifest, known.doubt)).await?;
+    new_data += awake(node, AWAKE, reencrypt(repository, &mut manifest)).await?;
     if manifest.start.is_some_and(|start| start.sequence > expired) {
         // The future is large, and rarely needed.
         let older = Box::pin(prepend_older_records(repository, &mut manifest, &lineage));
@@ -283,11 +283,11 @@ async fn attempt(
         let epoch = chain.checkpoint.as_ref()?.state.epoch;
         Some(EpochPin { epoch, validators: chain.signing_validators(epoch)? }.to_string())
     });
-    let (object, new) = repository.put(certificates, known.doubt).await?;
+    let (object, new) = repository.put_object(certificates).await?;
     manifest.lineage = object;
     new_data += if new { object.stored } else { 0 };
     if let Some(snapshot) = snapshot {
-        let (object, new) = repository.put(snapshot, known.doubt).await?;
+        let (object, new) = repository.put_object(snapshot).await?;
         manifest.snapshot = Some(object);
         new_data += if new { object.stored } else { 0 };
     }
@@ -319,7 +319,9 @@ async fn attempt(
     let unproved = tail.and_then(TailRecords::unproved_warning);
     let mut warnings = Vec::from_iter([unproved, stored, lost].into_iter().flatten());
     warnings.extend(manifest.start.filter(|start| start.sequence > expired).map(|_| {
-        format!("the backup starts at sequence {}; earlier records are pruned", manifest.first())
+        let place =
+            if is_restored { "pruned, or in the archive of an earlier chain" } else { "pruned" };
+        format!("the backup starts at sequence {}; earlier records are {place}", manifest.first())
     }));
     // That takes a request per object, and an archiver may merge every few minutes.
     let day = |time: Timestamp| time.as_second() / 86_400;
@@ -367,7 +369,6 @@ async fn store_tail(
 async fn reencrypt(
     repository: &Repository,
     manifest: &mut ManifestView,
-    doubt: bool,
 ) -> Result<u64, BackupError> {
     let key = repository.key_id();
     if manifest.parts.iter().all(|part| part.key() == key) {
@@ -388,7 +389,7 @@ async fn reencrypt(
         }
         match repository.get(&object).await {
             Err(error) if error.is_unreadable() => Ok(Err(error)),
-            content => repository.put(content?, doubt).await.map(Ok),
+            content => repository.put_object(content?).await.map(Ok),
         }
     });
     let copies: Vec<Result<_, BackupError>> = copies.buffered(UPLOADS).try_collect().await?;
@@ -519,7 +520,8 @@ mod tests {
         assert_eq!(again.unwrap(), id, "the first answer was lost");
         let place = Path::from(format!("{}/backups/{id}.json", Hash::ZERO));
         store.put(&place, "another write".into()).await.unwrap();
-        bucket.publish(&manifest(1, object)).await.unwrap_err();
+        assert_eq!(bucket.publish(&manifest(1, object)).await.unwrap(), id);
+        assert_eq!(bucket.manifest(&id).await.unwrap(), manifest(1, object), "it is repaired");
     }
 
     #[tokio::test]

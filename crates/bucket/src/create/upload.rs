@@ -169,7 +169,7 @@ impl Upload<'_> {
     }
 
     async fn records(&self, known: &Known) -> Result<Made, BackupError> {
-        let (node, repository, doubt) = (self.node, self.repository, known.doubt);
+        let (node, repository) = (self.node, self.repository);
         let mut replay = self.replay()?;
         let (end, chain_hash) = replay.end();
         let mut manifest =
@@ -220,7 +220,7 @@ impl Upload<'_> {
                 (replay.sequence().0, replay.chain_hash(), replay.payloads());
             let (repository, blocks) = (repository.clone(), self.blocks);
             uploads.running.spawn(async move {
-                let (object, is_new) = repository.put(bytes, doubt).await?;
+                let (object, is_new) = repository.put_object(bytes).await?;
                 Ok((index, Segment { object, last, chain_hash, payloads, blocks }, is_new))
             });
             index += 1;

@@ -1,17 +1,15 @@
-//! The garbage collector: the only module that deletes objects with records.
+//! The garbage collector: moves the objects that no backup needs to the trash.
 //!
-//! Invariant: such an object goes only if its records have expired, or are in objects of
-//! backups that this run has read back. That also holds for an orphan, which no manifest names. It
-//! is usually the short last segment of a replaced backup, but after the loss of a manifest it may
-//! be the only copy of its records. Each such delete takes a [`Permit`], whose rules are in
-//! [`cretoai_archive_rules::evidence`].
+//! An object with records goes only if those have expired, or verified backups have them. That also
+//! holds for an orphan, which no manifest names. It is usually the short last segment of a replaced
+//! backup, but after the loss of a manifest it may be the only copy of its records. The rules for
+//! orphans are in [`cretoai_archive_rules::orphans`].
 
 mod references;
 
 use crate::{
     BackupError,
     content::Content,
-    increment::IncrementName,
     manifest::{Object, owner},
     repository::{COPY, CheckedListing, Listed, PAGES, REPLICAS, Repository, Stored, age},
     view::ManifestView,
@@ -19,8 +17,7 @@ use crate::{
 use bytes::Bytes;
 use cretoai_archive::Lineage;
 use cretoai_archive_rules::{
-    evidence::{self, Orphan, Permit, Read, Verdict},
-    map::{Extent, Step, Walk},
+    orphans::{self, Orphan, Verdict},
     ranges::{covers, overlap},
 };
 use cretoai_types::{Snapshot, decode};
@@ -30,12 +27,14 @@ use references::References;
 use std::{
     collections::{BTreeMap, BTreeSet},
     ops::RangeInclusive,
-    time::Duration,
 };
-use tokio::time::Instant;
 
 /// Starts the warning about an object that may be the last copy of its records.
 pub const LAST_COPY_WARNING: &str = "kept objects that no manifest names";
+
+/// Starts the warning about an object that cannot be read, and therefore not be moved.
+pub(crate) const NOT_MOVED: &str =
+    "kept an unreadable object, which `cretoai-backup discard PATH` gives up";
 
 /// The time for which an object that nothing names may belong to an unfinished backup.
 const MIN_OBJECT_AGE_SECONDS: i64 = 24 * 3600;
@@ -48,33 +47,30 @@ pub(crate) enum Kept {
     Unreplaced(String),
 }
 
-/// The names of objects that can be deleted, each with its permit.
-pub(crate) type Garbage = Vec<(String, Permit)>;
-
-/// The objects that only one backup names. Those that another one is known to replace have a
-/// permit.
-pub(crate) type Replaced = Vec<(Object, Option<Permit>)>;
-
 /// One run of the collector.
 pub(crate) struct Collector<'a> {
     repository: &'a Repository,
     references: References,
     /// The copies that a listing does not show to be intact.
     unusable: BTreeSet<String>,
-    /// The objects that this run has read intact, each with the time since `started`.
-    confirmed: BTreeMap<String, Duration>,
-    /// The permits for the objects of the backups that this run has removed.
-    released: BTreeMap<String, Permit>,
-    started: Instant,
-    /// The number of deleted objects.
+    /// The objects that only the backups which this run has removed have named.
+    released: BTreeSet<String>,
+    /// The number of removed objects.
     pub(crate) removed: usize,
+    /// The reason why the first object could not be moved.
+    pub(crate) not_moved: Option<BackupError>,
 }
 
 impl<'a> Collector<'a> {
     pub(crate) fn new(repository: &'a Repository) -> Self {
-        let (references, unusable) = (References::default(), BTreeSet::new());
-        let (confirmed, released, started) = (BTreeMap::new(), BTreeMap::new(), Instant::now());
-        Self { repository, references, unusable, confirmed, released, started, removed: 0 }
+        let (references, unusable, released) = Default::default();
+        Self { repository, references, unusable, released, removed: 0, not_moved: None }
+    }
+
+    /// Returns the age in seconds up to which an unnamed object stays. A trash without a delay means
+    /// that no backup is under way.
+    const fn min_age(&self) -> i64 {
+        if self.repository.trash_delay().is_zero() { i64::MIN } else { MIN_OBJECT_AGE_SECONDS }
     }
 
     /// Keeps the objects of a backup.
@@ -101,86 +97,28 @@ impl<'a> Collector<'a> {
         })
     }
 
-    /// Reads an object, unless this run has recently done so. Returns the time of the read.
-    async fn read_back(&mut self, object: &Object) -> Result<Duration, BackupError> {
-        let (name, now) = (object.name(), self.started.elapsed());
-        if let Some(at) = self.confirmed.get(&name).filter(|at| evidence::is_recent(**at, now)) {
-            return Ok(*at);
-        }
-        if crate::guard!(PruneReadsBack) {
-            self.repository.get(object).await?;
-        }
-        self.confirmed.insert(name, now);
-        Ok(now)
-    }
-
-    /// Reads back the objects in which `successor` has these records, and returns the permit to
-    /// delete another copy. The caller has checked that any before `successor` have expired.
-    async fn read_back_in(
-        &mut self,
-        successor: &ManifestView,
-        records: RangeInclusive<u64>,
-    ) -> Result<Option<Permit>, BackupError> {
-        let records = successor.first().max(*records.start())..=*records.end();
-        let (mut next, mut reads) = (*records.start(), Vec::new());
-        while next <= *records.end()
-            && let Some(segment) = self.repository.segment_at(successor, next).await?
-        {
-            let at = self.read_back(&segment.object).await?;
-            reads.push(Read { records: next..=segment.last, at });
-            let Some(after) = segment.last.max(next).checked_add(1) else { break };
-            next = after;
-        }
-        Ok(Permit::for_replaced(&records, &reads, self.started.elapsed()))
-    }
-
-    /// Reads back what `successor` has in the place of the objects that only `manifest` names.
-    /// Those for which the key ring cannot do that get no permit.
-    pub(crate) async fn check_replaced(
+    /// Returns the objects that only `manifest` names. Without the key of `successor`, its records
+    /// and their certificates are left out, and so become orphans.
+    pub(crate) async fn replaced(
         &mut self,
         manifest: &ManifestView,
         successor: &ManifestView,
-    ) -> Result<Replaced, BackupError> {
-        let mut replaced = Replaced::new();
-        for (records, object) in self.references.exclusive(self.repository, manifest).await? {
-            match self.read_back_in(successor, records).await {
-                Err(BackupError::Key { .. }) => replaced.push((object, None)),
-                permit => replaced.push((object, permit?)),
-            }
-        }
-        // The records that stay can be verified only with the backup's certificates.
-        let keeps_records = replaced.iter().any(|(_, permit)| permit.is_none());
-        for object in manifest.certificates() {
-            if self.count(&object) <= Some(1) {
-                let is_needed = keeps_records && object == manifest.lineage;
-                replaced.push((
-                    object,
-                    (!is_needed).then(|| Permit::for_unneeded(self.started.elapsed())),
-                ));
-            }
+    ) -> Result<Vec<Object>, BackupError> {
+        let exclusive = self.references.exclusive(self.repository, manifest).await?;
+        let mut replaced = manifest.certificates();
+        replaced.retain(|object| self.count(object) <= Some(1));
+        if exclusive.is_empty() || self.repository.decrypts(successor.lineage.key) {
+            replaced.extend(exclusive.into_iter().map(|(_, object)| object));
+        } else {
+            replaced.retain(|object| *object != manifest.lineage);
         }
         Ok(replaced)
     }
 
-    /// Releases the objects of a removed backup. Those without a permit become orphans.
-    pub(crate) fn release(&mut self, manifest: &ManifestView, replaced: Replaced) {
+    /// Releases the objects of a removed backup.
+    pub(crate) fn release(&mut self, manifest: &ManifestView, replaced: &[Object]) {
         self.references.release(manifest);
-        for (object, permit) in replaced {
-            self.released.extend(permit.map(|permit| (object.name(), permit)));
-        }
-    }
-
-    /// Deletes an increment whose records are in `successor`.
-    pub(crate) async fn remove_increment(
-        &mut self,
-        name: &IncrementName,
-        successor: &ManifestView,
-    ) -> Result<(), BackupError> {
-        if self.read_back_in(successor, name.first..=name.last).await?.is_some() {
-            self.repository.remove(&self.repository.increment_path(&name.to_string())).await?;
-            self.removed += 1;
-        }
-        Ok(())
+        self.released.extend(replaced.iter().map(Object::name));
     }
 
     /// Returns the listed objects that `is_old` accepts and that no manifest names.
@@ -224,9 +162,10 @@ impl<'a> Collector<'a> {
         &mut self,
         verified: &[&Listed],
         now: Timestamp,
-    ) -> Result<(Garbage, Option<Kept>), BackupError> {
+    ) -> Result<(Vec<String>, Option<Kept>), BackupError> {
         let listing = self.repository.checked_listing().await?;
-        let is_old = |found: Stored| now.as_second() - found.modified > MIN_OBJECT_AGE_SECONDS;
+        let min_age = self.min_age();
+        let is_old = |found: Stored| now.as_second() - found.modified > min_age;
         let candidates = self.unreferenced(&listing, is_old).await?;
         let copies: Vec<_> = self.references.copies().map(|(_, object)| *object).collect();
         for object in copies {
@@ -236,40 +175,37 @@ impl<'a> Collector<'a> {
         }
         let mut unused = Vec::new();
         for object in candidates {
-            // A backup that takes an object over writes it again.
+            // The listing may be older than a backup that has replaced the object.
             let found = listing.current(&object).await?.filter(|found| is_old(*found));
             unused.extend(found.map(|found| (object, found)));
         }
         // Oldest first, because a retention policy releases them in that order.
         unused.sort_by_key(|(_, found)| found.modified);
-        let orphans: Vec<_> = unused
-            .iter()
-            .filter(|(object, _)| !self.released.contains_key(&object.name()))
-            .collect();
-        let (mut permits, kept) = self.judge(verified, &orphans).await?;
-        permits.append(&mut self.released);
-        let garbage = unused.iter().filter_map(|(object, _)| permits.remove_entry(&object.name()));
+        let orphans: Vec<_> =
+            unused.iter().filter(|(object, _)| !self.released.contains(&object.name())).collect();
+        let (mut unneeded, kept) = self.judge(verified, &orphans).await?;
+        unneeded.append(&mut self.released);
+        let garbage = unused.iter().filter_map(|(object, _)| unneeded.take(&object.name()));
         Ok((garbage.collect(), kept))
     }
 
-    /// Deletes the result of [`Self::garbage`], and with `metadata` also the unused pages and
+    /// Removes the result of [`Self::garbage`], and with `metadata` also the unused pages and
     /// second copies of certificates. A backup that was published after the `known` ones may have
     /// taken some of that over, and keeps it.
     pub(crate) async fn remove_objects(
         &mut self,
-        mut garbage: Garbage,
+        mut garbage: Vec<String>,
         known: &[Listed],
         metadata: bool,
         now: Timestamp,
     ) -> Result<(), BackupError> {
-        let (mut others, permit) = (Vec::new(), Permit::for_unneeded(self.started.elapsed()));
+        let mut others = Vec::new();
         if metadata {
             others = [self.repository.list(REPLICAS).await?, self.repository.list(PAGES).await?]
                 .concat();
         }
-        others.retain(|(name, found)| {
-            !self.is_referenced(name) && age(found, now) > MIN_OBJECT_AGE_SECONDS
-        });
+        others
+            .retain(|(name, found)| !self.is_referenced(name) && age(found, now) > self.min_age());
         others.sort_by_key(|(_, found)| found.last_modified);
         if garbage.is_empty() && others.is_empty() {
             return Ok(());
@@ -282,65 +218,56 @@ impl<'a> Collector<'a> {
             }
         }
         self.references.load(self.repository, |named| !judged.contains(&named.page.hash)).await?;
-        garbage.retain(|(name, _)| !self.is_referenced(name));
+        garbage.retain(|name| !self.is_referenced(name));
         others.retain(|(name, _)| !self.is_referenced(name));
-        for (name, permit) in garbage {
-            if permit.is_valid(self.started.elapsed()) {
-                self.repository.remove_object(&name).await?;
-                self.removed += 1;
-            }
+        for name in garbage {
+            let result = self.repository.remove_object(&name).await;
+            self.note_removal(result, 1)?;
         }
         for (_, found) in others {
-            if permit.is_valid(self.started.elapsed()) {
-                self.repository.remove(&found.location).await?;
-            }
+            let result = self.repository.remove(&found.location).await;
+            self.note_removal(result, 0)?;
         }
         Ok(())
     }
 
-    /// Reads back the other objects that the map chooses for these records, up to the first gap.
-    async fn read_copies(
+    /// Counts a removal. An object that cannot be read must not keep the others from going.
+    pub(crate) fn note_removal(
         &mut self,
-        records: RangeInclusive<u64>,
-    ) -> Result<Vec<Read>, BackupError> {
-        self.references.load(self.repository, |page| overlap(&page.records, &records)).await?;
-        let usable = self.references.copies().filter(|(range, object)| {
-            overlap(range, &records) && !self.unusable.contains(&object.name())
-        });
-        let copies = usable.map(|(range, object)| Extent::object(*object, range, 1)).collect();
-        let (mut walk, mut reads) = (Walk::over(&records, copies), Vec::new());
-        while let Some(Step::Supply(Extent { place: object, first, last, .. })) = walk.step() {
-            match self.read_back(&object).await {
-                Ok(at) => reads.push(Read { records: first..=last, at }),
-                Err(error) if error.is_unreadable() || matches!(error, BackupError::Key { .. }) => {
-                    walk.reject();
-                }
-                Err(error) => return Err(error),
+        result: Result<(), BackupError>,
+        count: usize,
+    ) -> Result<(), BackupError> {
+        match result {
+            Ok(()) => self.removed += count,
+            Err(error) if error.is_unreadable() => {
+                tracing::warn!(%error, "{NOT_MOVED}");
+                self.not_moved.get_or_insert(error);
             }
+            Err(error) => return Err(error),
         }
-        Ok(reads)
+        Ok(())
     }
 
-    /// Whether objects that the key ring decrypts hold all records up to `end`, by their manifests.
-    fn lists_all_up_to(&self, end: u64) -> bool {
+    /// Whether objects that the key ring decrypts hold all these records, by their manifests.
+    fn lists_all(&self, records: &RangeInclusive<u64>) -> bool {
         let readable = self.references.copies().filter(|(_, object)| {
             self.repository.decrypts(object.key) && !self.unusable.contains(&object.name())
         });
         let intact = self.references.unloaded().filter(|page| page.is_copy);
         let ranges = readable.map(|(range, _)| range).chain(intact.map(|page| &page.records));
-        covers(ranges.cloned(), &(1..=end))
+        covers(ranges.cloned(), records)
     }
 
-    /// Returns the `orphans` that may be deleted, and why others are kept. One last copy keeps them
+    /// Returns the `orphans` that may go, and why others are kept. One last copy keeps them
     /// all, because its manifest needs its other objects once it is recovered.
     async fn judge(
         &mut self,
         verified: &[&Listed],
         orphans: &[&(Object, Stored)],
-    ) -> Result<(BTreeMap<String, Permit>, Option<Kept>), BackupError> {
-        let (repository, mut permits, mut kept) = (self.repository, BTreeMap::new(), None);
+    ) -> Result<(BTreeSet<String>, Option<Kept>), BackupError> {
+        let (repository, mut unneeded, mut kept) = (self.repository, BTreeSet::new(), None);
         if orphans.is_empty() {
-            return Ok((permits, kept));
+            return Ok((unneeded, kept));
         }
         let start = cutoff(repository, verified).await?.saturating_add(1);
         let ends = verified.iter().flat_map(|backup| {
@@ -353,15 +280,17 @@ impl<'a> Collector<'a> {
         for (object, found) in orphans {
             let name = object.name();
             let has_successor = published_at >= Some(found.modified);
-            let (mut held, reads) = (None, &mut Vec::new());
+            let mut held = None;
             let orphan = match repository.get_unsized(object).await {
                 Ok(content) => {
                     held = records_in(&content);
                     match held {
                         Some((first, last)) if crate::guard!(OrphanNeedsCopy) => {
                             let records = first.max(start)..=last;
-                            *reads = self.read_copies(records.clone()).await?;
-                            Orphan::Records { records, reads }
+                            self.references
+                                .load(repository, |page| overlap(&page.records, &records))
+                                .await?;
+                            Orphan::Records { is_replaced: self.lists_all(&records) }
                         }
                         None if is_certificate(&content) => Orphan::Certificates,
                         _ => Orphan::Other,
@@ -369,23 +298,23 @@ impl<'a> Collector<'a> {
                 }
                 Err(error) if error.is_failing() => Orphan::Failing,
                 // It may hold any earlier record, and belong to an owner whose records never
-                // expire. Reading the whole ledger back for each such object would cost too much.
+                // expire.
                 Err(error) if error.is_lost() || matches!(error, BackupError::Key { .. }) => {
-                    Orphan::Lost { is_ledger_listed: self.lists_all_up_to(end) }
+                    Orphan::Lost { is_ledger_listed: self.lists_all(&(1..=end)) }
                 }
                 Err(error) => return Err(error),
             };
-            match (evidence::judge(&orphan, has_successor, self.started.elapsed()), held) {
-                (Verdict::Delete(permit), _) => _ = permits.insert(name, permit),
+            match (orphans::judge(orphan, has_successor), held) {
+                (Verdict::Remove, _) => _ = unneeded.insert(name),
                 (Verdict::LastCopy, Some((first, last))) => {
                     tracing::warn!(object = name, first, last, "this may be the last copy");
                     let warning = last_copy_warning(repository, first, last).await?;
-                    return Ok((BTreeMap::new(), Some(Kept::LastCopy(warning))));
+                    return Ok((BTreeSet::new(), Some(Kept::LastCopy(warning))));
                 }
                 _ => kept = Some(Kept::Unreplaced(name)),
             }
         }
-        Ok((permits, kept))
+        Ok((unneeded, kept))
     }
 }
 
@@ -403,19 +332,16 @@ async fn last_copy_warning(
     ))
 }
 
-/// Deletes objects whose records are before a stored cutoff, until the permit expires. Returns
-/// their number.
+/// Removes objects whose records are before a stored cutoff, and returns their number.
 pub(crate) async fn remove_expired(
     repository: &Repository,
     paths: &[Path],
-    permit: Permit,
 ) -> Result<usize, BackupError> {
-    let mut removed = 0;
-    for path in paths.iter().take_while(|_| permit.is_valid(repository.uptime())) {
-        repository.remove(path).await?;
-        removed += 1;
+    let mut collector = Collector::new(repository);
+    for path in paths {
+        collector.note_removal(repository.remove(path).await, 1)?;
     }
-    Ok(removed)
+    Ok(collector.removed)
 }
 
 /// Returns the last sequence that has expired for every owner whose backups the key ring reads.

@@ -1,20 +1,21 @@
-//! Deletes the expired records of the chains that a restored one continues.
+//! Removes the expired records of the chains that a restored one continues.
 //!
 //! Invariant: an ancestor's object is deleted only if the inventory does not use it, and its
 //! records are before the cutoff, or were discarded by the restore and are as old. Manifests and
 //! certificates stay, because they name the remaining objects and prove the lineage.
 
-use super::{Chain, Inventory, Span};
+use super::{Chain, Inventory, MARKERS, Span};
 use crate::{
     BackupError,
     content::Content,
     gc::remove_expired,
     manifest::{Object, owner},
+    repository::ANCESTORS_EXPIRE,
     source::filter,
     verify::read_lineage,
     view::ManifestView,
 };
-use cretoai_archive_rules::{evidence::Permit, expiry::Expired};
+use cretoai_archive_rules::expiry::Expired;
 use jiff::SignedDuration;
 use object_store::path::Path;
 use std::collections::{BTreeMap, BTreeSet};
@@ -74,7 +75,7 @@ impl Inventory {
         Ok(())
     }
 
-    /// Deletes the ancestors' expired records with their summaries, and returns the number of
+    /// Removes the ancestors' expired records with their summaries, and returns the number of
     /// objects. The same call continues an interrupted one. Records that a restore discarded must also
     /// be older than `before_ms`, because the retention may have grown since the cutoff.
     ///
@@ -83,7 +84,6 @@ impl Inventory {
     pub async fn remove_expired_ancestors(&self, before_ms: u64) -> Result<usize, BackupError> {
         let cutoff = self.repository().cutoff(&self.head.cluster).await?;
         let Some(cutoff) = cutoff.filter(|_| self.is_expired) else { return Ok(0) };
-        let permit = Permit::for_unneeded(self.repository().uptime());
         let sequence = cutoff.sequence.min(self.first() - 1);
         let used: BTreeSet<Path> = self.spans.iter().filter_map(Span::path).collect();
         let mut due = Vec::new();
@@ -95,8 +95,11 @@ impl Inventory {
         }
         if !due.is_empty() {
             self.check_ancestors_unused().await?;
+            if !self.repository().names(MARKERS).await?.contains(ANCESTORS_EXPIRE) {
+                self.repository().mark_twice(MARKERS, ANCESTORS_EXPIRE).await?;
+            }
         }
-        remove_expired(self.repository(), &due, permit).await
+        remove_expired(self.repository(), &due).await
     }
 }
 

@@ -4,21 +4,26 @@
 //! the records, so an interrupted copy shows no backup that is not there, and can be repeated.
 //! What the target already has is read, because another tool may have copied it badly.
 
-use super::{Hole, Inventory, candidates::SourceBackup};
+use super::{Hole, Inventory, candidates::SourceBackup, orphans::not_copied};
 use crate::{
     BackupError,
     client_list::parse_revision,
     manifest::Object,
     readahead::AHEAD,
     repository::{COPY, Paging, REPLICAS, Repository, or_replica},
+    tail::TAILS,
 };
 use bytes::Bytes;
-use cretoai_archive_rules::{ranges::covers, verification};
+use cretoai_archive_rules::ranges::covers;
 use cretoai_types::Hash;
 use futures::{StreamExt, TryStreamExt, stream};
 use object_store::path::Path;
 use serde::Serialize;
-use std::{collections::BTreeSet, ops::RangeInclusive, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::RangeInclusive,
+    time::Duration,
+};
 use tokio::time::{Instant, sleep};
 use tracing::warn;
 
@@ -105,8 +110,10 @@ impl Transfer<'_> {
             Ok(copy) if content.is_some() || copy == stored => Ok(1),
             Err(error) if !error.is_lost() => Err(error),
             _ => {
-                if content.is_none() {
-                    self.to.remove(&target).await?;
+                if content.is_none()
+                    && let Err(error) = self.to.remove(&target).await
+                {
+                    warn!(%error, "a bad copy stays");
                 }
                 let why = "it differs from the source's".to_owned();
                 Err(BackupError::Bucket { action: "reading back", object, why })
@@ -181,17 +188,38 @@ impl Transfer<'_> {
         let is_whole = has_certificates
             && manifest.segments().all(|segment| copied.contains(&path(&segment.object)))
             && listing.first_fault(listing.suspects(&manifest)).await?.is_none();
-        let listed_at = to.uptime();
         let is_verified = from.backups().await?.iter().any(|it| it.id == *id && it.verified);
         let is_whole = !crate::guard!(CopyMarksOnlyWholeBackups, !is_whole);
-        let copied = verification::Copied { is_verified, is_whole };
-        if let Some(permit) = verification::Permit::for_copy(copied, listed_at) {
-            to.mark_reread(id, to.now(), permit).await?;
+        if is_verified && is_whole {
+            to.mark_reread(id, to.now()).await?;
         } else {
             to.overwrite(&to.path_in("damaged", id), to.now().to_string().into()).await?;
             to.replicate_backup(id, &manifest).await?;
         }
         Ok(written)
+    }
+
+    async fn copy_hold(&self, directory: &Repository, id: &str) -> Result<usize, BackupError> {
+        let target = self.target(&directory.path_in("held", id));
+        if self.present.contains(&target) {
+            return Ok(0);
+        }
+        self.to.mark(&target).await.and(Ok(1))
+    }
+
+    /// Fails if neither copy of a tail has arrived. No inventory would miss it.
+    async fn check_tails(&self, chains: &[Hash]) -> Result<(), BackupError> {
+        for chain in chains {
+            let (from, to) = (self.from.without_trash().of_chain(*chain), self.to.of_chain(*chain));
+            let arrived = to.names(TAILS).await?;
+            for (name, found) in from.list(TAILS).await? {
+                if !arrived.contains(name.trim_start_matches(COPY)) {
+                    let why = BackupError::Settings("it is a tail".to_owned());
+                    return Err(not_copied(&found.location, &why));
+                }
+            }
+        }
+        Ok(())
     }
 
     async fn copy_all(
@@ -211,6 +239,24 @@ impl Inventory {
     pub(super) fn supplies(&self, records: RangeInclusive<u64>) -> bool {
         let readable = self.spans.iter().filter(|span| span.fault.is_none());
         covers(readable.map(|span| span.first..=span.last), &records)
+    }
+
+    /// Returns the held backups of all chains that the key ring reads.
+    pub(super) async fn held_backups(&self) -> Result<Vec<SourceBackup>, BackupError> {
+        let mut held = Vec::new();
+        for chain in &self.chains {
+            for id in chain.directory.held().await? {
+                match chain.directory.view_with(&id, Paging::Eager).await {
+                    Ok(manifest) if chain.directory.decrypts(manifest.lineage.key) => {
+                        held.push(SourceBackup { directory: chain.directory.clone(), id })
+                    }
+                    Ok(_) => warn!(id, "a held backup needs another key, and is not copied"),
+                    Err(error) if error.is_lost() => warn!(%error, id, "a held backup is lost"),
+                    Err(error) => return Err(error),
+                }
+            }
+        }
+        Ok(held)
     }
 
     /// Copies the erasure orders. They must arrive before the records that they hide.
@@ -259,8 +305,10 @@ pub async fn copy_settled_anchor_logs(
     Transfer { from, to, present }.copy_all(objects, CONCURRENCY).await.map(drop)
 }
 
-/// Copies the inventory of `from`, its newer increments, the orphans with further records, and its
-/// anchor logs to `to`. The key ring of `from` checks every object of records. Only damaged objects
+/// Copies the inventory of `from`, its newer increments, the orphans with further records, its
+/// held backups and its anchor logs to `to`.
+///
+/// The key ring of `from` checks every object of records. Only damaged objects
 /// are overwritten. Unless the source has an open hole, nodes that pruned against it then accept
 /// the watermarks of `to`.
 ///
@@ -303,6 +351,7 @@ pub(super) async fn copy_with(
     to: &Repository,
     plaintext: Plaintext,
 ) -> Result<(Copied, Inventory), BackupError> {
+    let from = &from.with_trash().await?;
     let inventory = Inventory::open_source(from).await?.recheck().await?;
     let (head, chains) = (&inventory.head, inventory.chain_ids());
     let present = anchor_paths(to, &chains).await?.into_iter().collect();
@@ -314,10 +363,23 @@ pub(super) async fn copy_with(
     let readable = inventory.spans.iter().filter(|span| span.fault.is_none());
     let mut records: Vec<_> =
         readable.filter_map(|span| Some((span.path()?, span.object()))).collect();
+    let (orphans, mut unreadable) = Box::pin(inventory.unreplaced_orphans()).await?;
     if crate::guard!(CopyTakesOrphans) {
-        let orphans = Box::pin(inventory.unreplaced_orphans()).await?.into_iter();
-        records.extend(orphans.map(|object| (from.object(&object.name()), Some(object))));
+        records.extend(orphans);
     }
+    records.sort_by(|one, other| one.0.cmp(&other.0));
+    records.dedup();
+    let (held, mut held_objects) = (inventory.held_backups().await?, BTreeMap::new());
+    for SourceBackup { directory, id } in &held {
+        let manifest = directory.view_with(id, Paging::Eager).await?;
+        held_objects.extend(
+            manifest.segments().map(|it| (directory.object(&it.object.name()), Some(it.object))),
+        );
+    }
+    for (path, _) in &records {
+        held_objects.remove(path);
+    }
+    let held_objects = Vec::from_iter(held_objects);
     // These may have expired, or have a copy on the nodes.
     let expired = head.segments().take_while(|segment| segment.last < inventory.first());
     let expired: Vec<_> =
@@ -332,7 +394,7 @@ pub(super) async fn copy_with(
     };
     if plaintext == Plaintext::Refused
         && to.key_id().is_some()
-        && records.iter().chain(&expired).chain(&others).any(exposes)
+        && records.iter().chain(&expired).chain(&held_objects).chain(&others).any(exposes)
     {
         return Err(BackupError::Settings(
             "it is not encrypted; run `cretoai-backup copy` if this destination may hold \
@@ -346,6 +408,19 @@ pub(super) async fn copy_with(
     let mut objects = transfer.copy_all(records, AHEAD).await?;
     let (written, is_whole) = transfer.copy_readable(expired.clone()).await?;
     copied.extend(expired.into_iter().filter(|_| is_whole).map(|(path, _)| path));
+    for object in held_objects {
+        let (written, is_whole) = transfer.copy_readable(vec![object.clone()]).await?;
+        objects += written;
+        let (path, _) = object;
+        if is_whole {
+            copied.insert(path);
+        } else if inventory.spans.iter().all(|span| span.path().as_ref() != Some(&path)) {
+            unreadable = Some(BackupError::Settings(format!(
+                "all else was copied, but {path} of a held backup cannot be read; recover it, or \
+                 run `cretoai-backup release` in the source"
+            )));
+        }
+    }
 
     others.extend(inventory.metadata_paths().await?.into_iter().map(|path| {
         let name = path.filename().unwrap_or_default().trim_start_matches(COPY);
@@ -364,8 +439,22 @@ pub(super) async fn copy_with(
     }
     let anchors = anchor_paths(from, &chains).await?.into_iter().map(|path| (path, None));
     objects += transfer.copy_all(anchors.collect(), CONCURRENCY).await?;
-    for backup in inventory.backups() {
+    // A hold precedes its backup, so that pruning never sees that without it.
+    for chain in &inventory.chains {
+        for id in chain.directory.held().await? {
+            objects += transfer.copy_hold(&chain.directory, &id).await?;
+        }
+    }
+    let mut backups = inventory.backups();
+    let others =
+        Vec::from_iter(held.into_iter().filter(|held| backups.iter().all(|it| it.id != held.id)));
+    backups.splice(..0, others);
+    for backup in backups {
         objects += Box::pin(transfer.copy_backup(&backup, &copied)).await?;
+    }
+    unreadable.map_or(Ok(()), Err)?;
+    if !has_all_others {
+        transfer.check_tails(&chains).await?;
     }
     let (first, sequence, holes) = (inventory.first(), inventory.last(), inventory.holes.clone());
     Ok((Copied { first, sequence, objects, holes }, inventory))

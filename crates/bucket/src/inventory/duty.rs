@@ -16,7 +16,7 @@ use cretoai_control::archiver::{Cutoff, Loss};
 use cretoai_types::Hash;
 use std::{collections::BTreeSet, ops::RangeInclusive, sync::Arc};
 
-pub(super) const MARKERS: &str = "inventory";
+pub(crate) const MARKERS: &str = "inventory";
 pub(super) const LOSSES: &str = "losses";
 /// Marks a directory that was empty while the nodes pruned only archived records.
 const REQUIRED: &str = "required";
@@ -115,6 +115,13 @@ impl Duty {
         let first = if owes_all { 1 } else { first };
         let first = if crate::guard!(InventoryOwesFromStart, first < held) { first } else { held };
         let is_new = !is_doubtful && recorded[0].is_none_or(|recorded| first < recorded);
+        let unrecorded = is_new.then(|| start_marker(first, &tag));
+        // A restore may have left records behind in an archive that is elsewhere. That is not
+        // recorded, because the ancestor's own start counts once its directory has arrived.
+        let lacks_ancestor = chains.len() > 1
+            && !candidates.has_ancestor
+            && recorded[1..].iter().all(Option::is_none);
+        let first = if lacks_ancestor { 1 } else { first };
         let cutoff = directory.cutoff(&head.cluster).await?;
         let all = losses.iter().map(|(loss, _)| loss);
         let unlogged = all.filter(|loss| names.insert(logged_marker(loss))).cloned().collect();
@@ -132,7 +139,7 @@ impl Duty {
             expired: cutoff.as_ref().map_or(0, |cutoff| cutoff.sequence).max(candidates.cutoff),
             cutoff: cutoff
                 .and_then(|cutoff| Some((cutoff.sequence, cutoff.chain_hash.parse().ok()?))),
-            unrecorded: is_new.then(|| start_marker(first, &tag)),
+            unrecorded,
             losses,
         })
     }

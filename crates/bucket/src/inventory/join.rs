@@ -14,13 +14,18 @@ use tracing::{info, warn};
 impl Inventory {
     /// Returns the spans that a new backup would take over, oldest first.
     ///
-    /// An ancestor's objects stay where they are, and are copied only to move them to a new key.
+    /// An ancestor's objects stay where they are, and are copied only to move them to a new key, or
+    /// because no manifest names them.
     pub(super) fn adjoining(&self) -> &[Span] {
         let end = self.spans.partition_point(|span| span.last < self.head.first());
         let start = self.spans[..end].iter().rposition(|span| span.fault.is_some());
         let readable = &self.spans[start.map_or(0, |hole| hole + 1)..end];
-        let is_wanted =
-            |span: &Span| self.is_own(span) || span.key_id() != self.repository().key_id();
+        let is_wanted = |span: &Span| {
+            self.is_own(span)
+                || span.key_id() != self.repository().key_id()
+                || (span.payloads.is_none()
+                    && span.path().is_some_and(|path| self.orphans.contains(&path)))
+        };
         &readable[readable.iter().position(is_wanted).unwrap_or(readable.len())..]
     }
 
@@ -56,7 +61,7 @@ impl Inventory {
         let (part, replay) =
             span.replay(&self.eras, &whole, drop).map_err(|why| span.error(why))?;
         let content = if span.payloads.is_some() { whole } else { part };
-        Ok((repository.put(content.bytes, true).await?.0, replay.payloads()))
+        Ok((repository.put_object(content.bytes).await?.0, replay.payloads()))
     }
 
     /// Whether [`Self::prepend_to`] would take over any span. It writes nothing.

@@ -13,6 +13,7 @@ mod duty;
 mod erasures;
 mod hole;
 mod join;
+mod orphans;
 mod period;
 mod rebuild;
 mod receive;
@@ -26,6 +27,7 @@ pub use crate::span::Cause;
 pub(crate) use crate::span::{Span, eras_from};
 pub use check::{Checked, NeededKey};
 pub use copy::{Copied, copy, copy_and_replace, copy_settled_anchor_logs};
+pub(crate) use duty::MARKERS;
 pub use duty::{accept_loss, accept_loss_with};
 pub use erasures::forget_order;
 pub(crate) use erasures::{attach_orders, backup_orders, timeline_orders};
@@ -52,7 +54,7 @@ use cretoai_control::{archiver::ArchiveIdentity, keys::MlDsa87};
 use cretoai_types::Hash;
 use duty::Duty;
 use object_store::path::Path;
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 /// The directories whose names decide an inventory, apart from those of manifests and objects.
 pub(crate) const MARKER_DIRECTORIES: [&str; 5] =
@@ -85,6 +87,8 @@ pub struct Inventory {
     duty: Duty,
     /// The older backups that name spans.
     older: Vec<SourceBackup>,
+    /// The paths of the objects that a rebuild may use, although no verified backup names them.
+    orphans: BTreeSet<Path>,
     /// The paths of the objects of `head` that are not intact.
     damaged: Vec<String>,
     /// Whether a backup that counts and may have more records than `head` could not be read.
@@ -219,6 +223,7 @@ impl Inventory {
         let chains: Vec<Chain> = [own].into_iter().chain(ancestors).collect();
         repository.load_if(&mut head, |_| paging == Paging::Eager).await?;
         let mut candidates = Candidates::gather(&chains, &mut head, paging).await?;
+        let orphans = unnamed.iter().filter_map(Span::path).collect();
         candidates.add_unnamed(unnamed);
         let duty = Duty::load(&chains, &head, &candidates).await?;
         let damaged = std::mem::take(&mut candidates.damaged);
@@ -235,6 +240,7 @@ impl Inventory {
             chains,
             duty,
             older,
+            orphans,
             damaged,
             is_fallback: false,
             scheduled_ms: Vec::new(),

@@ -1,126 +1,18 @@
 //! Writes a manifest for the objects of a backup whose own manifest is lost.
 
-use super::{Inventory, Span, erasures::attach_orders};
+use super::{Inventory, Span, erasures::attach_orders, orphans::Orphans};
 use crate::{
     BackupError,
-    content::Content,
-    manifest::{MERGED, Manifest, Object, Position, owner},
+    manifest::{MERGED, Manifest},
     repository::{Paging, Repository},
-    span::Place,
     verify::{Verified, check_snapshot, verify},
     view::ManifestView,
 };
 use bytes::Bytes;
-use cretoai_archive::{Lineage, Replay};
 use cretoai_archive_rules::ranges::{Records, overlap};
-use cretoai_control::keys::MlDsa87;
-use cretoai_types::{Hash, Snapshot, decode, encode};
+use cretoai_types::{Hash, encode};
 use object_store::path::Path;
-use std::{collections::BTreeSet, sync::Arc};
-use tracing::warn;
-
-/// The objects that no readable manifest names, by their content.
-#[derive(Default)]
-struct Orphans {
-    spans: Vec<Span>,
-    /// Each has the end that its certificates prove.
-    lineages: Vec<(Position, Lineage)>,
-    /// The objects that hold those certificates.
-    certificates: Vec<Object>,
-    snapshots: Vec<(u64, Bytes)>,
-    /// The cluster of the newest readable manifest.
-    cluster: String,
-}
-
-impl Orphans {
-    /// Skips the objects that are `named` already.
-    async fn read(
-        repository: &Repository,
-        chain_id: Hash,
-        mut named: BTreeSet<String>,
-    ) -> Result<Self, BackupError> {
-        let look = |manifest: ManifestView, is_verified: bool| {
-            let segments = manifest.segments().filter(|_| is_verified);
-            named.extend(segments.map(|segment| segment.object.name()));
-        };
-        repository.look_through(look).await?;
-        // A manifest that has lost a page still names its cluster.
-        let backups = repository.backups_with(Paging::Lazy).await?;
-        let newest = backups.iter().rev().find_map(|backup| backup.manifest.as_ref().ok());
-        let cluster = newest.map(|summary| owner(&summary.cluster).to_owned()).unwrap_or_default();
-        let (source, mut orphans) =
-            (Arc::new(repository.clone()), Self { cluster, ..Self::default() });
-        for (name, found) in repository.objects().await? {
-            let object = Object::parse_name(&name).filter(|_| !named.contains(&name));
-            let Some(object) = object.filter(|object| repository.decrypts(object.key)) else {
-                continue;
-            };
-            match repository.get_unsized(&object).await {
-                Ok(bytes) => {
-                    let object = Object { bytes: bytes.len() as u64, stored: found.size, ..object };
-                    orphans.add(&source, chain_id, object, bytes);
-                }
-                Err(error) if error.is_unreadable() => warn!(%error, "skipping an object"),
-                Err(error) => return Err(error),
-            }
-        }
-        Ok(orphans)
-    }
-
-    fn add_lineage(&mut self, chain_id: Hash, lineage: Lineage) {
-        if let Ok(replay) = Replay::begin(&lineage, chain_id, Arc::new(MlDsa87)) {
-            let (sequence, chain_hash) = replay.end();
-            self.lineages
-                .push((Position { sequence: sequence.0, chain_hash, payloads: 0 }, lineage));
-        }
-    }
-
-    /// Lets a backup also end with a run of orphans, at the last certificate among their records.
-    /// Any later certificates lead to that one.
-    async fn add_ends_of_runs(&mut self, chain_id: Hash) -> Result<(), BackupError> {
-        let longest = self.lineages.iter().max_by_key(|(end, _)| end.sequence);
-        let Some((_, longest)) = longest.cloned() else { return Ok(()) };
-        let starts: BTreeSet<u64> = self.spans.iter().map(|span| span.first).collect();
-        for span in self.spans.clone() {
-            if !starts.contains(&(span.last + 1))
-                && let Some(checkpoint) = span.download().await?.last_checkpoint()
-            {
-                self.add_lineage(chain_id, longest.clone().up_to(checkpoint));
-            }
-        }
-        Ok(())
-    }
-
-    fn add(&mut self, source: &Arc<Repository>, chain_id: Hash, object: Object, bytes: Bytes) {
-        if let Some((content, first, last)) = Content::detect(&bytes) {
-            let span = Span::new(source, Place::Object(object), first.sequence.0, last);
-            self.spans.push(Span { previous: Some(first.prev), blocks: content.blocks, ..span });
-        } else if let Ok(lineage) = decode::<Lineage>(&bytes) {
-            self.certificates.push(object);
-            self.add_lineage(chain_id, lineage);
-        } else if let Ok(snapshot) = decode::<Snapshot>(&bytes) {
-            self.snapshots.push((snapshot.certificate.state.sequence.0, bytes));
-        }
-    }
-}
-
-impl Inventory {
-    /// Returns the objects that no verified backup names, and that have records which this
-    /// inventory cannot supply. They may be last copies, so the certificates that a rebuild would
-    /// need come with them.
-    pub(super) async fn unreplaced_orphans(&self) -> Result<Vec<Object>, BackupError> {
-        // A damaged backup is not verified, but the inventory uses its intact objects.
-        let used = self.spans.iter().filter(|span| span.fault.is_none()).filter_map(Span::object);
-        let used: BTreeSet<String> = used.map(|object| object.name()).collect();
-        let Orphans { mut spans, certificates, .. } =
-            Orphans::read(self.repository(), self.head.chain_id, used).await?;
-        let start = if self.is_expired { self.first() } else { 1 };
-        spans
-            .retain(|span| span.last >= start && !self.supplies(span.first.max(start)..=span.last));
-        let certificates = certificates.into_iter().filter(|_| !spans.is_empty());
-        Ok(spans.iter().filter_map(Span::object).chain(certificates).collect())
-    }
-}
+use std::collections::BTreeSet;
 
 /// A backup that can be made of objects which no verified backup names.
 pub struct Rebuild {
@@ -144,12 +36,18 @@ impl Rebuild {
         cluster: Option<&str>,
         wanted: &[Records],
     ) -> Result<Option<Self>, BackupError> {
-        let mut found = Orphans::read(repository, chain_id, BTreeSet::new()).await?;
+        let mut found = Orphans::read(repository, chain_id, &BTreeSet::new()).await?;
         found.add_ends_of_runs(chain_id).await?;
         let Orphans { spans, mut lineages, snapshots, cluster: newest, .. } = found;
         // Such a backup is replaced by the first merge that contains it.
         let cluster = format!("{}{MERGED}", cluster.unwrap_or(&newest));
         let orphans: BTreeSet<_> = spans.iter().filter_map(Span::path).collect();
+        if !spans
+            .iter()
+            .any(|span| wanted.iter().any(|wanted| overlap(wanted, &(span.first..=span.last))))
+        {
+            return Ok(None);
+        }
         lineages.sort_by_key(|(end, ..)| end.sequence);
         for (end, lineage) in lineages.into_iter().rev() {
             let manifest = ManifestView {
@@ -209,9 +107,9 @@ impl Rebuild {
             let why = "an object was lost during the rebuild; run the command again";
             return Err(BackupError::Settings(why.to_owned()));
         }
-        manifest.lineage = repository.put(encode(&inventory.lineage).into(), true).await?.0;
+        manifest.lineage = repository.put_object(encode(&inventory.lineage).into()).await?.0;
         if let Some(snapshot) = snapshot {
-            manifest.snapshot = Some(repository.put(snapshot, false).await?.0);
+            manifest.snapshot = Some(repository.put_object(snapshot).await?.0);
         }
         attach_orders(repository, &mut manifest, &inventory.lineage).await?;
         manifest.set_version();

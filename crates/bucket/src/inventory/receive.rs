@@ -53,7 +53,10 @@ pub async fn receive_history(
     if !crate::guard!(ReceiveChecksTarget) {
         return Ok(());
     }
-    if has_all(&target) {
+    // Holds are copied only once, because they may have been released here since.
+    if has_all(&target)
+        && (source.held_backups().await?.is_empty() || to.has_succeeded(from).await?)
+    {
         let target = target.replay_all().await?;
         if has_all(&target) {
             return target.take_over(&source).await;

@@ -5,7 +5,7 @@
 
 use super::Repository;
 use crate::{BackupError, manifest::owner_tag, view::ManifestView};
-use object_store::path::Path;
+use object_store::{ObjectMeta, path::Path};
 
 const DIRECTORY: &str = "catalog";
 
@@ -16,6 +16,23 @@ pub(crate) struct CatalogEntry {
     pub(crate) owner: String,
     pub(crate) id: String,
     pub(crate) path: Path,
+    /// The time of its write, in Unix seconds.
+    written: i64,
+}
+
+impl CatalogEntry {
+    pub(super) fn parse(name: &str, found: &ObjectMeta) -> Option<Self> {
+        let (sequence, rest) = name.split_once('-')?;
+        let (owner, id) = rest.split_once('-')?;
+        let (path, written) = (found.location.clone(), found.last_modified.timestamp());
+        Some(Self {
+            sequence: sequence.parse().ok()?,
+            owner: owner.into(),
+            id: id.into(),
+            path,
+            written,
+        })
+    }
 }
 
 impl Repository {
@@ -25,13 +42,21 @@ impl Repository {
     }
 
     pub(crate) async fn catalog(&self) -> Result<Vec<CatalogEntry>, BackupError> {
-        let entries = self.list(DIRECTORY).await?.into_iter().filter_map(|(name, found)| {
-            let (sequence, rest) = name.split_once('-')?;
-            let (owner, id) = rest.split_once('-')?;
-            let (sequence, path) = (sequence.parse().ok()?, found.location);
-            Some(CatalogEntry { sequence, owner: owner.to_owned(), id: id.to_owned(), path })
-        });
-        Ok(entries.collect())
+        let listed = self.list(DIRECTORY).await?;
+        Ok(listed.iter().filter_map(|(name, found)| CatalogEntry::parse(name, found)).collect())
+    }
+
+    /// Returns the last record of the backups that were verified up to this Unix second, also of
+    /// those that have been pruned since.
+    pub(crate) async fn verified_end_at(&self, second: i64) -> Result<u64, BackupError> {
+        let mut entries = self.catalog().await?;
+        let removed = self.trash().await?.into_iter().filter(|entry| entry.directory == DIRECTORY);
+        entries.extend(removed.filter_map(|entry| CatalogEntry::parse(&entry.name, &entry.found)));
+        Ok(entries
+            .iter()
+            .filter(|entry| entry.written <= second)
+            .map(|entry| entry.sequence)
+            .fold(0, u64::max))
     }
 
     /// Returns the path of a backup's entry, or [`BackupError::Missing`].

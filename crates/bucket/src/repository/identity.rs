@@ -26,6 +26,12 @@ impl Repository {
         Ok(ids)
     }
 
+    /// Whether this archive has already taken the place of `source`.
+    pub(crate) async fn has_succeeded(&self, source: &Self) -> Result<bool, BackupError> {
+        let (own, theirs) = (self.archive_ids().await?, source.archive_ids().await?);
+        Ok(!theirs.is_empty() && own != theirs && own.is_superset(&theirs))
+    }
+
     fn new_archive_id(&self, seed: &str) -> String {
         format!(
             "{:.16}",

@@ -1,4 +1,4 @@
-//! Reads, writes, listings and deletes at any path, and their errors.
+//! Reads, writes and listings at any path, and their errors.
 
 use super::Repository;
 use crate::{
@@ -68,7 +68,8 @@ impl Repository {
         let offset = Path::parse(format!("{directory}/{before}zz"))?;
         let mut listed = self.store.list_with_offset(Some(&directory), &offset);
         while let Some(found) = listed.try_next().await? {
-            if found.location >= *path {
+            // A view with the trash lists its entries last, and out of order.
+            if found.location == *path || (found.location > *path && self.live_store.is_none()) {
                 return Ok(found.location == *path);
             }
         }
@@ -174,10 +175,9 @@ impl Repository {
         found.bytes().await.map_err(failed)
     }
 
-    /// Writes bytes as they are.
+    /// As [`Self::write_bytes`], for a caller that only needs the object to be there.
     pub(crate) async fn write_raw(&self, path: &Path, bytes: Vec<u8>) -> Result<(), BackupError> {
-        let written = self.store.put(path, bytes.into()).await;
-        written.map(drop).map_err(|error| self.failed("writing", path, &error))
+        self.write_bytes(path, bytes.into()).await.map(drop)
     }
 
     /// As [`Self::write_raw`], but returns false if a retention policy refuses an overwrite.
@@ -213,20 +213,6 @@ impl Repository {
         let listed = listed.map_err(|error| self.failed("listing", &path, &error))?;
         let named = |meta: ObjectMeta| Some((meta.location.filename()?.to_owned(), meta));
         Ok(listed.into_iter().filter_map(named).collect())
-    }
-
-    pub(crate) async fn remove(&self, path: &Path) -> Result<(), BackupError> {
-        match self.store.delete(path).await {
-            Ok(()) | Err(Error::NotFound { .. }) => Ok(()),
-            Err(error) => match self.failed("removing", path, &error) {
-                error if is_immutable(&error) => Err(BackupError::Bucket {
-                    action: "removing",
-                    object: self.shown(path),
-                    why: "the bucket's retention policy refuses deletes".to_owned(),
-                }),
-                error => Err(error),
-            },
-        }
     }
 }
 

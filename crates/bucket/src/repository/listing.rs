@@ -269,7 +269,7 @@ impl Repository {
         {
             // A listing that another task has under way began before this call.
             let _lock = self.lock_listing().await;
-            self.caches.indexes().remove(&self.root);
+            self.caches.indexes().remove(&self.index_key());
         }
         self.checked_listing().await
     }

@@ -4,14 +4,13 @@ use super::{
     Listed, Paging, Repository, Stored,
     io::{or_replica, whole},
     superseded,
+    trash::DELETED,
 };
-use crate::{BackupError, advice::reason, manifest::Manifest, view::ManifestView};
+use crate::{BackupError, manifest::Manifest, view::ManifestView};
 use bytes::Bytes;
 
 use jiff::Timestamp;
-use object_store::{
-    Error, GetOptions, ObjectStore, ObjectStoreExt, PutMode, PutOptions, path::Path,
-};
+use object_store::{GetOptions, path::Path};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The most that a manifest may have.
@@ -39,24 +38,8 @@ impl Repository {
                 manifest.segments.len()
             )));
         }
-        let path = self.manifest_path(&id);
-        let create = PutOptions { mode: PutMode::Create, ..PutOptions::default() };
-        match self.store.put_opts(&path, encoded.clone().into(), create).await {
-            Ok(_) => Ok(id),
-            // An answer was lost, and the write was tried again. Or the server refused this write
-            // because of another one that may yet fail.
-            Err(Error::AlreadyExists { .. }) => {
-                self.view(&id).await?;
-                Ok(id)
-            }
-            // Not every server knows conditions. The id names the content, so there is no other.
-            Err(error) if reason(&error).contains("NotImplemented") => {
-                let written = self.store.put(&path, encoded.into()).await;
-                written.map_err(|error| self.failed("writing", &path, &error))?;
-                Ok(id)
-            }
-            Err(error) => Err(self.failed("writing", &path, &error)),
-        }
+        self.write_bytes(&self.manifest_path(&id), encoded).await?;
+        Ok(id)
     }
 
     /// The time at which a manifest was written, by the bucket's clock.
@@ -259,19 +242,49 @@ impl Repository {
         Ok(backups)
     }
 
-    /// Removes a backup: its entry and its marker first, so that an interrupted call does not look
-    /// like a lost manifest. Its objects stay.
+    /// Deletes a backup on purpose, so that only `undelete` brings it back from the trash. Its
+    /// objects stay.
     ///
     /// # Errors
     /// [`BackupError::Bucket`].
     pub async fn withdraw(&self, id: &str) -> Result<(), BackupError> {
-        for entry in self.catalog().await? {
-            if entry.id == id {
-                self.remove(&entry.path).await?;
+        self.overwrite(&self.path_in(DELETED, id), self.now().to_string().into()).await?;
+        let removed = self.remove_backup(id, true).await;
+        if removed.is_err()
+            && let Err(error) = self.remove(&self.path_in(DELETED, id)).await
+        {
+            tracing::debug!(%error, "the marker of a failed delete stays");
+        }
+        removed
+    }
+
+    /// Moves a backup to the trash: its entry and its marker go first, so that an interrupted call
+    /// does not look like a lost manifest. A copy that cannot be read cannot be moved, so it is
+    /// rewritten from the other one. If both are unreadable, only `is_ordered` gives them up.
+    pub(crate) async fn remove_backup(
+        &self,
+        id: &str,
+        is_ordered: bool,
+    ) -> Result<(), BackupError> {
+        let intact = match self.manifest_bytes(id).await {
+            Err(error) if error.is_unreadable() => None,
+            bytes => Some(bytes?),
+        };
+        let entries = self.catalog().await?.into_iter().filter(|entry| entry.id == id);
+        let mut paths = Vec::from_iter(entries.map(|entry| entry.path));
+        paths.extend([self.verified_path(id), self.manifest_path(id)]);
+        for path in paths {
+            match (self.remove(&path).await, &intact) {
+                (Err(error), Some(bytes)) if error.is_unreadable() => {
+                    self.write_bytes(&path, bytes.clone()).await?;
+                    self.remove(&path).await?;
+                }
+                (Err(error), None) if error.is_unreadable() && is_ordered => {
+                    self.discard(path.as_ref()).await?
+                }
+                (removed, _) => removed?,
             }
         }
-        self.remove(&self.verified_path(id)).await?;
-        self.remove(&self.manifest_path(id)).await?;
         self.remove(&self.path_in(superseded::DIRECTORY, id)).await?;
         self.remove(&self.damaged_path(id)).await
     }

@@ -2,12 +2,9 @@
 
 use super::{Listed, Paging, Repository, catalog::CatalogEntry, io::is_immutable};
 use crate::{BackupError, view::ManifestView};
-use cretoai_archive_rules::{
-    backup::{BackupState, Markers},
-    verification::Permit,
-};
+use cretoai_archive_rules::backup::{BackupState, Markers};
 use jiff::Timestamp;
-use object_store::{ObjectStoreExt, path::Path};
+use object_store::path::Path;
 use std::collections::BTreeSet;
 
 impl Repository {
@@ -24,8 +21,7 @@ impl Repository {
     }
 
     pub(crate) async fn mark(&self, path: &Path) -> Result<(), BackupError> {
-        let written = self.store.put(path, self.now().to_string().into()).await;
-        written.map(drop).map_err(|error| self.failed("writing", path, &error))
+        self.write_raw(path, self.now().to_string().into()).await
     }
 
     /// Notes that the caller has just replayed a backup itself, unless that was removed meanwhile.
@@ -34,27 +30,16 @@ impl Repository {
     /// # Errors
     /// Those of [`Self::manifest`].
     pub async fn mark_verified(&self, id: &str) -> Result<(), BackupError> {
-        self.mark_reread(id, self.now(), Permit::for_replay(self.uptime())).await
+        self.mark_reread(id, self.now()).await
     }
 
     /// Marks a backup as verified, with all re-reads done that were due up to `cursor`.
-    pub(crate) async fn mark_reread(
-        &self,
-        id: &str,
-        cursor: Timestamp,
-        permit: Permit,
-    ) -> Result<(), BackupError> {
-        if !permit.is_valid(self.uptime()) {
-            let why = format!("the reads of backup {id} are outdated; verify it again");
-            return Err(BackupError::Settings(why));
-        }
+    pub(crate) async fn mark_reread(&self, id: &str, cursor: Timestamp) -> Result<(), BackupError> {
         Box::pin(self.replicate_backup(id, &self.view(id).await?)).await?;
-        let path = self.verified_path(id);
-        let written = self.store.put(&path, cursor.to_string().into_bytes().into()).await;
-        match written.map_err(|error| self.failed("writing", &path, &error)) {
+        match self.write_raw(&self.verified_path(id), cursor.to_string().into()).await {
             // The marker of an earlier verification stays.
             Err(error) if is_immutable(&error) => Ok(()),
-            written => written.map(drop),
+            written => written,
         }
     }
 
@@ -179,14 +164,6 @@ impl Repository {
     pub async fn hold(&self, id: &str) -> Result<(), BackupError> {
         self.view_with(id, Paging::Eager).await?;
         self.mark(&self.hold_path(id)).await
-    }
-
-    /// Subjects a backup to retention again.
-    ///
-    /// # Errors
-    /// [`BackupError::Bucket`].
-    pub async fn release(&self, id: &str) -> Result<(), BackupError> {
-        self.remove(&self.hold_path(id)).await
     }
 
     /// The IDs of the backups that are exempt from retention.

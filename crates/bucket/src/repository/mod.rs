@@ -25,12 +25,15 @@
 //! PREFIX/CHAIN/erasures/present   there once the directory has an order
 //! PREFIX/CHAIN/unreadable/NAME    there while an object is known to be damaged
 //! PREFIX/CHAIN/unreadable/failing-NAME  there while the reads of an object keep failing
-//! PREFIX/CHAIN/probes/NAME        there while a copy checks that its source is another place
+//! PREFIX/CHAIN/probes/NAME        tests the bucket's clock, its deletes, or the source of a copy
 //! PREFIX/CHAIN/incomplete/newest  the time of the newest large backup that has lacked an object
 //! PREFIX/CHAIN/rereads/NAME       the re-read cursor of objects before the newest backup
 //! PREFIX/CHAIN/scrub/NAME         the re-read cursor of an archiver without scheduled backups
 //! PREFIX/CHAIN/expiry/NAME        the running time that the next expiry has waited; encrypted
 //! PREFIX/CHAIN/verifying/NAME     how far an interrupted verification has come; encrypted
+//! PREFIX/CHAIN/trash/DIRECTORY.NAME.NONCE  a removed object, as it was stored
+//! PREFIX/CHAIN/deleted/ID         there while a backup that was deleted on purpose is in the trash
+//! PREFIX/CHAIN/read/FIRST-LAST    the records over which a watermark may advance
 //! PREFIX/anchors/CHAIN/...        the anchor log that the chain started
 //! ```
 //!
@@ -56,6 +59,7 @@ mod page_index;
 mod pages;
 mod replicas;
 mod superseded;
+mod trash;
 mod unfinished;
 mod unreadable;
 mod versioning;
@@ -70,6 +74,8 @@ pub(crate) use pages::PAGES;
 pub use pages::Paging;
 pub use replicas::{BadCopy, CopyFault, Rewrite};
 pub(crate) use replicas::{COPY, DOCUMENTS};
+pub(crate) use trash::{ANCESTORS_EXPIRE, ChainStore, trash_delay};
+pub use trash::{Emptied, Withdrawn};
 pub(crate) use unfinished::note_of;
 pub(crate) use unreadable::UNREADABLE;
 pub use versioning::LOCK_WARNING;
@@ -94,7 +100,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     sync::{
         Arc, Mutex, MutexGuard, PoisonError,
-        atomic::{AtomicU64, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::Duration,
 };
@@ -110,6 +116,7 @@ const MANIFEST_CACHE_BYTES: usize = 32 << 20;
 /// order.
 const PAGE_CACHE_BYTES: usize = 512 << 20;
 const INCREMENT_CACHE_BYTES: usize = 1 << 20;
+const REMOVED_CACHE_BYTES: usize = 8 << 20;
 const RESIZED_CACHE_BYTES: usize = 1 << 20;
 
 /// The sizes from which an archive is treated as a large one.
@@ -166,6 +173,14 @@ pub(crate) struct Caches {
     indexes: Mutex<BTreeMap<Path, ObjectIndex>>,
     /// The lock of each such directory, which a task holds while it lists the objects.
     listing_locks: Mutex<BTreeMap<Path, Arc<tokio::sync::Mutex<()>>>>,
+    /// The reads on which the watermarks of each such directory rest.
+    readers: Mutex<BTreeMap<Path, Arc<cretoai_trash::Reader>>>,
+    /// The first sequence of each manifest in the trash that was read.
+    removed_starts: Cache<Path, u64>,
+    /// Whether the server has refused a conditional write as not implemented.
+    lacks_conditions: AtomicBool,
+    /// The probes whose delete has succeeded since the last delete that failed.
+    passed_probes: Mutex<BTreeSet<Path>>,
     started: Instant,
 }
 
@@ -183,6 +198,9 @@ impl Caches {
 #[derive(Clone, Debug)]
 pub struct Repository {
     store: Arc<dyn ObjectStore>,
+    /// The bucket itself, if `store` also shows the trash.
+    live_store: Option<Arc<dyn ObjectStore>>,
+    trash_delay: Duration,
     root: Path,
     /// The directory that takes the marks of unreadable objects, also of an ancestor's.
     running_chain: Path,
@@ -220,6 +238,8 @@ impl Repository {
         let (trust, bytes_read) = (Trust::default(), Arc::default());
         Self {
             store,
+            live_store: None,
+            trash_delay: trash::DEFAULT_DELAY,
             running_chain: root.clone(),
             root,
             bucket: bucket.to_owned(),
@@ -240,6 +260,10 @@ impl Repository {
                 damage: Mutex::default(),
                 indexes: Mutex::default(),
                 listing_locks: Mutex::default(),
+                readers: Mutex::default(),
+                removed_starts: Cache::new(REMOVED_CACHE_BYTES),
+                lacks_conditions: AtomicBool::new(false),
+                passed_probes: Mutex::default(),
                 started: Instant::now(),
             }),
             keeps_manifests: false,
@@ -339,7 +363,7 @@ impl Repository {
     pub fn shared(&self) -> (Arc<dyn ObjectStore>, Path) {
         let mut parts = self.root.parts();
         parts.next_back();
-        (Arc::clone(&self.store), parts.collect())
+        (Arc::clone(self.live_store.as_ref().unwrap_or(&self.store)), parts.collect())
     }
 
     /// Another chain below the same prefix. Pins apply to one chain only.

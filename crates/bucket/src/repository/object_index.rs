@@ -159,7 +159,7 @@ impl Repository {
 
     /// Returns the last index, even if it has expired or this view may not use it.
     pub(super) fn cached_index(&self) -> Option<ObjectIndex> {
-        self.caches.indexes().get(&self.root).cloned()
+        self.caches.indexes().get(&self.index_key()).cloned()
     }
 
     fn last_index(&self, may_assume: bool) -> Option<ObjectIndex> {
@@ -187,9 +187,9 @@ impl Repository {
     pub(super) async fn new_index(&self) -> Result<ObjectIndex, BackupError> {
         let index = ObjectIndex::from(self.list_objects(None).await?.0);
         if index.objects().count >= self.thresholds.reused_objects {
-            self.caches.indexes().insert(self.root.clone(), index.clone());
+            self.caches.indexes().insert(self.index_key(), index.clone());
         } else {
-            self.caches.indexes().remove(&self.root);
+            self.caches.indexes().remove(&self.index_key());
         }
         Ok(index)
     }
@@ -209,7 +209,7 @@ impl Repository {
                 && let Some(objects) = self.verified_objects().await?
             {
                 let index = ObjectIndex::from(objects);
-                self.caches.indexes().insert(self.root.clone(), index.clone());
+                self.caches.indexes().insert(self.index_key(), index.clone());
                 return Ok(index);
             }
             self.new_index().await

@@ -1,7 +1,7 @@
 //! Content-addressed objects: compressed, encrypted, and checked against their hash.
 
 use super::{
-    REPLICAS, Repository, age,
+    REPLICAS, Repository,
     io::{is_immutable, or_replica, whole},
 };
 use crate::{
@@ -11,14 +11,12 @@ use crate::{
     pack::{most_packed, pack, stated_length, unpack},
 };
 use bytes::Bytes;
+use cretoai_trash::Written;
 use cretoai_types::Hash;
-use jiff::Timestamp;
-use object_store::{Error, ObjectMeta, ObjectStoreExt, PutPayload, path::Path};
+use object_store::{ObjectMeta, path::Path};
 use std::collections::BTreeMap;
 
-/// The age after which an object may be about to be pruned, so that it is written again. It is half
-/// of the time that [`crate::prune`] leaves to objects that nothing names.
-const FRESH_SECONDS: i64 = 12 * 3600;
+const MIN_OFFLOADED_BYTES: usize = 64 << 10;
 
 /// What the bucket says of an object.
 #[derive(Clone, Copy, Debug)]
@@ -54,31 +52,29 @@ impl Repository {
         BackupError::Missing(self.shown(&self.object(&object.name())))
     }
 
-    /// Writes content under its hash, if the bucket lacks it or `doubt` says that it may be damaged
-    /// there. Returns whether it was written.
+    /// Writes content under its hash, unless the bucket has it intact. Returns whether it was
+    /// written. An object that is there is always read, so `_doubt` has no effect.
     ///
     /// # Errors
     /// [`BackupError::Bucket`].
-    pub async fn put(&self, content: Bytes, doubt: bool) -> Result<(Object, bool), BackupError> {
+    pub async fn put(&self, content: Bytes, _doubt: bool) -> Result<(Object, bool), BackupError> {
+        self.put_object(content).await
+    }
+
+    /// As [`Self::put`].
+    pub(crate) async fn put_object(&self, content: Bytes) -> Result<(Object, bool), BackupError> {
         let object = self.describe(&content);
-        let path = self.object(&object.name());
-        let existing = match self.store.head(&path).await {
-            Ok(found) if is_fresh(&found, self.now()) && found.size > 0 && !doubt => {
-                return Ok((Object { stored: found.size, ..object }, false));
+        let written = self.pack_and_write(self.object(&object.name()), object, content).await;
+        if !matches!(written, Ok((_, false))) {
+            self.note_write(&object);
+        }
+        match written {
+            // The verification reports a damaged object that a retention policy keeps.
+            Err(error) if is_immutable(&error) => {
+                let found = self.stat(&object).await?.ok_or(error)?;
+                Ok((Object { stored: found.size, ..object }, false))
             }
-            Ok(found) => Some(Object { stored: found.size, ..object }),
-            // Ceph responds with 403 for a missing object if listing is limited to a prefix.
-            Err(Error::NotFound { .. } | Error::PermissionDenied { .. }) => None,
-            // The object may fail every request until it is replaced.
-            Err(_) if doubt => None,
-            Err(error) => return Err(self.failed("looking for", &path, &error)),
-        };
-        let written = self.write_at(path, object, content).await;
-        self.note_write(&object);
-        match (written, existing) {
-            // What cannot be overwritten cannot be pruned either.
-            (Err(error), Some(existing)) if is_immutable(&error) => Ok((existing, false)),
-            (written, _) => Ok((written?, true)),
+            written => written,
         }
     }
 
@@ -95,8 +91,17 @@ impl Repository {
         object: Object,
         content: Bytes,
     ) -> Result<Object, BackupError> {
+        Ok(self.pack_and_write(path, object, content).await?.0)
+    }
+
+    async fn pack_and_write(
+        &self,
+        path: Path,
+        object: Object,
+        content: Bytes,
+    ) -> Result<(Object, bool), BackupError> {
         let (hash, key) = (object.hash, self.key.clone());
-        let packed = tokio::task::spawn_blocking(move || {
+        let packed = compute(content.len(), move || {
             let mut packed = pack(&content)?;
             if let Some(key) = key {
                 key.seal(hash, &mut packed)?;
@@ -109,9 +114,10 @@ impl Repository {
                 BackupError::Bucket { action: "packing", object: path.to_string(), why }
             })?;
         let stored = packed.len() as u64;
-        let written = self.store.put(&path, PutPayload::from(packed)).await;
-        written.map_err(|error| self.failed("writing", &path, &error))?;
-        Ok(Object { stored, ..object })
+        Ok(match self.write_bytes(&path, packed.into()).await? {
+            Written::Stored => (Object { stored, ..object }, true),
+            Written::Kept(size) => (Object { stored: size as u64, ..object }, false),
+        })
     }
 
     /// Reads content, and checks that it matches its hash. A damaged object is marked, and its
@@ -143,7 +149,7 @@ impl Repository {
         self.get_or_mark(self.object(&object.name()), object, None).await
     }
 
-    pub(super) async fn get_once(
+    pub(crate) async fn get_once(
         &self,
         path: Path,
         object: &Object,
@@ -168,7 +174,7 @@ impl Repository {
         Ok(packed)
     }
 
-    async fn unpacked(
+    pub(super) async fn unpacked(
         &self,
         path: &Path,
         object: &Object,
@@ -177,7 +183,7 @@ impl Repository {
     ) -> Result<Bytes, BackupError> {
         let (key, hash, limit) = (self.key_of(object)?.cloned(), object.hash, content_limit(size));
         let damaged = |why| BackupError::Damaged { object: self.shown(path), why };
-        let unpacked = tokio::task::spawn_blocking(move || {
+        let unpacked = compute(size.map_or(packed.len(), |_| limit), move || {
             let decompress = |packed: &[u8]| {
                 unpack(packed, if size.is_some() { limit } else { stated_length(packed, limit)? })
             };
@@ -204,7 +210,7 @@ impl Repository {
         Ok(listed.filter(|(name, _)| ours(name)).collect())
     }
 
-    /// Removes an object.
+    /// Moves an object to the trash.
     ///
     /// # Errors
     /// [`BackupError::Bucket`].
@@ -215,6 +221,14 @@ impl Repository {
     }
 }
 
+/// Runs work on so many bytes in a thread of its own, unless the handover would cost more.
+pub(super) async fn compute<T: Send + 'static>(
+    bytes: usize,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, tokio::task::JoinError> {
+    if bytes < MIN_OFFLOADED_BYTES { Ok(work()) } else { tokio::task::spawn_blocking(work).await }
+}
+
 fn content_limit(size: Option<u64>) -> usize {
     usize::try_from(size.unwrap_or(MAX_OBJECT)).unwrap_or(usize::MAX)
 }
@@ -222,9 +236,4 @@ fn content_limit(size: Option<u64>) -> usize {
 /// The most bytes that the bucket stores for content of this size.
 fn stored_limit(size: Option<u64>) -> u64 {
     most_packed(content_limit(size)) + ADDED
-}
-
-/// Whether no pruning takes the object soon.
-fn is_fresh(found: &ObjectMeta, now: Timestamp) -> bool {
-    age(found, now) < FRESH_SECONDS
 }

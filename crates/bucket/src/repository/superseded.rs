@@ -43,6 +43,11 @@ impl Repository {
         self.skipped.iter().for_each(|it| it.first_increment.store(first, Ordering::Relaxed));
     }
 
+    /// Whether this is the view of everything.
+    pub(crate) const fn shows_superseded(&self) -> bool {
+        self.skipped.is_none()
+    }
+
     pub(crate) fn first_increment(&self) -> u64 {
         self.skipped.as_ref().map_or(0, |it| it.first_increment.load(Ordering::Relaxed))
     }

@@ -3,7 +3,7 @@
 use super::{Paging, Repository, io::whole, manifests::MAX_MANIFEST};
 use crate::{BackupError, manifest::Manifest, view::ManifestView};
 use cretoai_types::Hash;
-use object_store::{ObjectMeta, ObjectStoreExt, path::Path};
+use object_store::{ObjectMeta, path::Path};
 
 impl Repository {
     fn note_path(&self, name: &str) -> Path {
@@ -19,9 +19,7 @@ impl Repository {
         let path = self.note_path(&note_of(&unfinished.cluster));
         let unfinished = Box::pin(self.paginate(unfinished)).await?;
         let content = [unfinished.id().as_bytes(), b"\n".as_slice(), &unfinished.encode()].concat();
-        let written = self.store.put(&path, content.into()).await;
-        written.map_err(|error| self.failed("writing", &path, &error))?;
-        Ok(())
+        self.write_raw(&path, content).await
     }
 
     /// The names of what unfinished backups noted, and when they did.

@@ -2,10 +2,8 @@
 
 use super::{Paging, Repository};
 use crate::{BackupError, inventory::Inventory, verify::read_lineage, view::ManifestView};
-use cretoai_types::Hash;
 use jiff::Timestamp;
 use object_store::path::Path;
-use tracing::warn;
 
 /// Starts the warning about a refused extension.
 pub const LOCK_WARNING: &str = "Object Lock was not extended";
@@ -56,14 +54,15 @@ impl Repository {
     /// [`BackupError::Bucket`], and [`BackupError::Settings`] for other stores.
     pub async fn undelete(&self, since: Timestamp) -> Result<usize, BackupError> {
         let mut removed = self.undelete_chain(since).await?;
-        for ancestor in self.ancestors().await? {
+        for (ancestor, _) in self.ancestors().await? {
             removed += self.of_chain(ancestor).undelete_chain(since).await?;
         }
         Ok(removed)
     }
 
     async fn undelete_chain(&self, since: Timestamp) -> Result<usize, BackupError> {
-        let why = "undelete supports only S3; on Azure and Google, restore soft-deleted objects";
+        let why =
+            "undelete supports only S3 versions; on Azure and Google, restore soft-deleted objects";
         let s3 = self.s3.as_ref().ok_or_else(|| BackupError::Settings(why.to_owned()))?;
         let mut removed = 0;
         for directory in [self.anchor_directory(), self.root.clone()] {
@@ -74,23 +73,6 @@ impl Repository {
             })?;
         }
         Ok(removed)
-    }
-
-    /// Returns the chains that this one continues, by the newest certificates that can be read.
-    async fn ancestors(&self) -> Result<Vec<Hash>, BackupError> {
-        for backup in self.backups().await?.iter().rev() {
-            let Ok(summary) = &backup.manifest else { continue };
-            match read_lineage(self, &backup.id, &summary.lineage).await {
-                Ok(lineage) => {
-                    let geneses = lineage.0.iter().map(|chain| &chain.genesis.genesis);
-                    let origins = geneses.filter_map(|genesis| genesis.origin.as_ref());
-                    return Ok(origins.map(|origin| origin.chain_id).collect());
-                }
-                Err(error) if error.is_outage() => return Err(error),
-                Err(error) => warn!(%error, "cannot tell which chains this one continues"),
-            }
-        }
-        Ok(Vec::new())
     }
 
     /// Whether a versioned S3 bucket hides the object at `path` behind a delete marker, so that

@@ -419,7 +419,7 @@ pub async fn run_preflight(
 ) -> Result<Outcome, BackupError> {
     let (started, mut told) = (Instant::now(), String::new());
     loop {
-        let repository = open().await?.narrowed();
+        let repository = open().await?.with_trash().await?.narrowed();
         let chain_id = repository.chain_id()?;
         let mut relatives = Relatives::new(&repository, chain_id, &request.unrelated)
             .with_abandoned(&request.abandoned)

@@ -34,7 +34,8 @@ impl S3Api {
     /// Removes the delete markers below `root` that were set at or after `since`, and counts them.
     pub(crate) async fn undelete(&self, root: &Path, since: Timestamp) -> Result<usize, String> {
         // Removing a marker during the listing could invalidate its cursor.
-        let markers = self.markers(root, since).await?;
+        let mut markers = self.markers(root, since).await?;
+        markers.retain(|marker| marker.key.rsplit('/').nth(1) != Some("probes"));
         let count = markers.len();
         let requests = stream::iter(markers).map(|marker| async move {
             let object = Path::parse(&marker.key).map_err(|error| error.to_string())?;

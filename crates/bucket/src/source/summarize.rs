@@ -210,7 +210,7 @@ impl Job<'_> {
                 return Ok(false);
             }
         };
-        self.put(span, sealed).await
+        self.store(span, sealed).await
     }
 
     /// Copies the `listed` summary that a span had under an earlier key, which spares a download of
@@ -229,13 +229,13 @@ impl Job<'_> {
             {
                 let sealed =
                     summary::seal(span.id(), key, &plain).map_err(BackupError::Settings)?;
-                return self.put(span, sealed).await;
+                return self.store(span, sealed).await;
             }
         }
         Ok(false)
     }
 
-    async fn put(&self, span: &Span, sealed: Vec<u8>) -> Result<bool, BackupError> {
+    async fn store(&self, span: &Span, sealed: Vec<u8>) -> Result<bool, BackupError> {
         let path = self.repository.path_in(DIRECTORY, &summary::name(span));
         let is_written = self.repository.overwrite(&path, sealed).await?;
         self.written.fetch_add(is_written.into(), Ordering::Relaxed);

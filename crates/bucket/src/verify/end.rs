@@ -6,7 +6,7 @@ use crate::{
     increment::IncrementName,
     key::OLD_KEYS,
     manifest::{Object, Summary, owner, owner_tag},
-    repository::{Listed, Paging, Repository},
+    repository::{Listed, Paging, Repository, Stored},
     view::ManifestView,
 };
 use cretoai_archive::Lineage;
@@ -106,8 +106,10 @@ pub(crate) async fn unverified_end(repository: &Repository) -> Result<u64, Backu
         }
     };
     repository.visit_manifests(Paging::Sparse, look).await?;
-    let is_unnamed =
-        |object: &Object, _| !named.contains(&object.hash) && repository.decrypts(object.key);
+    // An object in the trash has no time, and belongs to no later backup.
+    let is_unnamed = |object: &Object, found: Stored| {
+        found.modified > 0 && !named.contains(&object.hash) && repository.decrypts(object.key)
+    };
     // The objects of omitted backups look unnamed too, but those of a later backup are newer.
     let limit = if repository.omitted_up_to().is_some() { 2 } else { MAX_UNNAMED };
     for object in repository.listing().await?.select(is_unnamed).into_iter().rev().take(limit) {

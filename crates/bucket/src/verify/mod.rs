@@ -25,7 +25,7 @@ use crate::{
 };
 use bytes::Bytes;
 use cretoai_archive::{ArchiveError, Lineage, Replay, Taken};
-use cretoai_archive_rules::verification::{Permit, is_rewritten};
+use cretoai_archive_rules::verification::is_rewritten;
 use cretoai_control::keys::MlDsa87;
 use cretoai_types::{Hash, PROTOCOL_3, Sequence, Snapshot, decode};
 use futures::{Stream, TryStreamExt};
@@ -312,7 +312,13 @@ async fn replay(
         checked.map_err(|why| damaged(id, object, why))?;
     }
     let new = manifest.parts.get(index..).unwrap_or_default();
-    let mut segments = std::pin::pin!(segments(repository, new));
+    let new = Vec::from_iter(new.iter().filter_map(Part::segment).copied()).into_iter();
+    let reads = new.map(|segment| async move {
+        Ok((segment, repository.get_for_watermark(&segment.object).await?))
+    });
+    let mut segments = std::pin::pin!(read_ahead(reads, |read| read
+        .as_ref()
+        .is_err_and(BackupError::is_unreadable)));
     while let Some((segment, bytes)) = segments.try_next().await? {
         check.take(&segment, &Content::of(&segment, bytes), drop)?;
         // A resumed or imported backup has records that its writer did not replay.
@@ -411,10 +417,14 @@ pub async fn verify_with(
         }
         Ok((replay(repository, id, &manifest, 0, None).await?, now))
     };
-    let verified = verified.await;
+    let mut verified = verified.await;
+    if verified.is_ok() {
+        // The operator sends a watermark for every backup that passes its verification.
+        verified = repository.confirm_read(id, &manifest).await.and(verified);
+    }
     match &verified {
         Ok((_, cursor)) => {
-            repository.mark_reread(id, *cursor, Permit::for_replay(repository.uptime())).await?;
+            repository.mark_reread(id, *cursor).await?;
             // It has read objects that were marked, or has rewritten damaged certificates.
             if repository.has_marked_object(&manifest).await? {
                 repository.recheck_unreadable().await?;

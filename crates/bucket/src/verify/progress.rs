@@ -161,6 +161,7 @@ impl<'a> Progress<'a> {
                 return Ok(());
             };
             let replayed = Replayed { from, until, digest, started_at, saved_at: repository.now() };
+            repository.save_reads().await?;
             let previous = documents(repository).await?;
             repository.replace_documents(DIRECTORY, until as u64, &replayed, &previous).await
         };

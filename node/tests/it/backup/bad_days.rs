@@ -136,7 +136,7 @@ async fn a_backup_that_broke_off_goes_on_with_another_node() {
     chain.fill(17).await;
     let (proxy, repository) = (Proxy::start(s3.address).await, s3.repository(chain.id));
     // The manifest is not written any more.
-    proxy.always("if-none-match", Some(FAILS));
+    proxy.always(".json", Some(FAILS));
     let through = Bucket { retry: Duration::from_millis(500), ..proxy.bucket(&s3) };
     chain.backup(1, &through.repository(chain.id).unwrap()).await.unwrap_err();
     let (name, _) = repository.notes().await.unwrap().pop().unwrap();

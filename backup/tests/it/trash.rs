@@ -1,0 +1,422 @@
+//! The trash and the flags that delete, through the program and on a directory.
+
+use crate::{
+    bucket,
+    chain::Chain,
+    continuous::{Cluster, started},
+    ids,
+    reader::chain_of,
+    run,
+};
+use cretoai_backup::{
+    bucket::Bucket,
+    create::{Subject, create},
+    key::BackupKey,
+    repository::Repository,
+    restore::{Request, run_preflight},
+    verify::verify,
+};
+use cretoai_control::archiver::Cutoff;
+use cretoai_types::Hash;
+use jiff::Timestamp;
+use serde_json::{Value, json};
+use std::{
+    fs::{self, File},
+    path::{Path, PathBuf},
+    time::Duration,
+};
+use tempfile::TempDir;
+
+const MINUTE: Duration = Duration::from_mins(1);
+const DAY: Duration = Duration::from_hours(24);
+
+struct Disk {
+    root: TempDir,
+    chain_id: Hash,
+    /// The key ring. The first key encrypts.
+    keys: Vec<String>,
+    delay: &'static str,
+}
+
+fn files_below(path: &Path) -> Vec<PathBuf> {
+    let Ok(entries) = fs::read_dir(path) else {
+        return Vec::from_iter(path.exists().then(|| path.to_owned()));
+    };
+    let mut files = Vec::from_iter(entries.flat_map(|entry| files_below(&entry.unwrap().path())));
+    files.sort();
+    files
+}
+
+impl Disk {
+    fn new(chain: &Chain) -> Self {
+        let keys = vec!["a".repeat(64), "b".repeat(64)];
+        Self { root: tempfile::tempdir().unwrap(), chain_id: chain.id, keys, delay: "" }
+    }
+
+    fn url(&self) -> String {
+        format!("file://{}", self.root.path().display())
+    }
+
+    fn open(&self) -> Repository {
+        let (prefix, encryption_key) = (String::new(), Some(self.keys[0].clone()));
+        let bucket = Bucket { endpoint: None, prefix, encryption_key, ..bucket(&self.url(), "") };
+        let old_keys = self.keys[1..].iter().map(|key| BackupKey::read(key).unwrap());
+        bucket.repository(self.chain_id).unwrap().with_old_keys(old_keys.collect())
+    }
+
+    async fn back_up(&self, chain: &Chain) -> String {
+        chain.verified_backup(&self.open(), "prod").await
+    }
+
+    async fn attempt(&self, line: &str) -> Result<Value, String> {
+        let variables = [
+            ("CRETO_BACKUP_BUCKET", &*self.url()),
+            ("CRETO_CHAIN_ID", &self.chain_id.to_string()),
+            ("CRETO_BACKUP_KEY", &self.keys[0]),
+            ("CRETO_BACKUP_OLD_KEYS", &self.keys[1..].join(",")),
+            ("CRETO_TRASH_DELAY", self.delay),
+        ];
+        Ok(serde_json::from_str(&run(&Vec::from_iter(line.split(' ')), &variables).await?).unwrap())
+    }
+
+    async fn run(&self, line: &str) -> Value {
+        self.attempt(line).await.unwrap_or_else(|error| panic!("{line}: {error}"))
+    }
+
+    fn files(&self, directory: &str) -> Vec<PathBuf> {
+        files_below(&self.root.path().join(self.chain_id.to_string()).join(directory))
+    }
+
+    fn age(&self, time: Duration) {
+        for path in files_below(self.root.path()) {
+            let file = File::open(path).unwrap();
+            file.set_modified(file.metadata().unwrap().modified().unwrap() - time).unwrap();
+        }
+    }
+
+    async fn assert_whole(&self, first: u64, last: u64) {
+        let report = self.run("check").await;
+        assert_eq!(
+            json!([report["first"], report["archivedTo"], report["holes"]]),
+            json!([first, last, []])
+        );
+    }
+
+    /// Removes all objects of these directories, as a caller with a bug would.
+    async fn remove_all(&self, directories: &[&str]) {
+        for file in directories.iter().flat_map(|directory| self.files(directory)) {
+            let path = file.strip_prefix(self.root.path()).unwrap().to_str().unwrap();
+            self.open().request_removal(&path.into()).await.unwrap();
+        }
+    }
+
+    /// Stores a cutoff after the record `sequence`, and prunes up to there.
+    async fn expire(&self, chain: &Chain, sequence: u64) {
+        let manifest = self.open().manifest(&self.back_up(chain).await).await.unwrap();
+        let last = manifest.segments.iter().find(|segment| segment.last == sequence).unwrap();
+        let cutoff = Cutoff {
+            chain_id: chain.id.to_string(),
+            cluster: "prod".into(),
+            sequence,
+            chain_hash: last.chain_hash.to_string(),
+            before_ms: chain.start_ms + sequence + 2,
+            max_age_seconds: 1,
+        };
+        self.open().put_cutoff(&cutoff).await.unwrap();
+        self.back_up(chain).await;
+        self.age(2 * DAY);
+        self.run("prune --keep=1").await;
+    }
+}
+
+#[tokio::test]
+async fn late_deletes_around_a_reverted_key_change_lose_nothing() {
+    let chain = chain_of(3);
+    let mut disk = Disk::new(&chain);
+    disk.back_up(&chain).await;
+    let under_a = Vec::from_iter(
+        disk.files("objects").into_iter().map(|path| (fs::read(&path).unwrap(), path)),
+    );
+    for is_reverted in [false, true] {
+        disk.keys.reverse();
+        disk.back_up(&chain).await;
+        disk.age(2 * DAY);
+        disk.run("prune --keep=1").await;
+        // The deletes of the first prune arrive only after the second one.
+        for (bytes, path) in &under_a {
+            assert_eq!(path.exists(), is_reverted);
+            if is_reverted { fs::remove_file(path) } else { fs::write(path, bytes) }.unwrap();
+        }
+    }
+    assert!(disk.files("objects").is_empty());
+    disk.attempt("check").await.unwrap_err();
+    assert_eq!(disk.run("repair").await["steps"][0]["code"], "takeBack");
+    disk.assert_whole(1, 3).await;
+}
+
+#[tokio::test]
+async fn restore_and_copy_read_the_trash_and_the_archiver_takes_it_back() {
+    let mut chain = chain_of(3);
+    let (disk, copy) = (Disk::new(&chain), Disk::new(&chain));
+    disk.back_up(&chain).await;
+    disk.remove_all(&["objects", "replicas", "backups", "catalog", "verified"]).await;
+    let (entries, request) =
+        (disk.files("trash"), Request { id: "latest".into(), ..Request::default() });
+    let outcome = run_preflight(async || Ok(disk.open()), &request, |_| ()).await.unwrap();
+    let restored = outcome.approved().unwrap().1.deliver(&[]).await.unwrap().restored;
+    assert_eq!((restored.first, restored.payloads, disk.files("objects").len()), (None, 3, 0));
+    copy.run(&format!("copy --from-bucket={}", disk.url())).await;
+    copy.assert_whole(1, 3).await;
+    chain.first = 3;
+    assert!(Cluster::of(&chain).archiver(&disk.open()).round().await.unwrap());
+    disk.assert_whole(1, 3).await;
+    assert_eq!(disk.files("trash"), entries);
+}
+
+#[tokio::test]
+async fn trash_is_emptied_after_its_delay_and_not_before() {
+    for (setting, delay) in [("", 7 * DAY), ("3h", 180 * MINUTE)] {
+        let mut chain = chain_of(2);
+        let mut disk = Disk { delay: setting, ..Disk::new(&chain) };
+        disk.back_up(&chain).await;
+        disk.keys.reverse();
+        disk.back_up(chain.grow(1, 0)).await;
+        disk.age(2 * DAY);
+        assert_eq!(disk.run("prune --keep=1").await["objects"], 3);
+        for (time, left) in [(delay - 10 * MINUTE, 6), (11 * MINUTE, 0)] {
+            disk.age(time);
+            disk.run("prune").await;
+            assert_eq!(disk.files("trash").len(), left);
+        }
+        for invalid in ["7", "0s", "-1d"] {
+            disk.delay = invalid;
+            assert!(disk.attempt("prune").await.unwrap_err().contains("CRETO_TRASH_DELAY"));
+        }
+    }
+}
+
+#[tokio::test]
+async fn empty_trash_leaves_nothing_under_a_leaked_key() {
+    let mut disk = Disk::new(&Chain::new());
+    let (mut chain, nodes, archiver) = started(&disk.open()).await;
+    nodes.serve(chain.grow(1, 0));
+    archiver.round().await.unwrap();
+    let leaked = disk.open().key_id().unwrap().to_string();
+    disk.keys.reverse();
+    nodes.archiver(&disk.open()).merge().await.unwrap();
+    for (line, is_left) in [("prune", true), ("prune --empty-trash", false)] {
+        disk.run(line).await;
+        assert_eq!(format!("{:?}", disk.files("")).contains(&leaked), is_left);
+    }
+    disk.assert_whole(1, 3).await;
+}
+
+#[tokio::test]
+async fn entry_that_cannot_be_judged_stays_until_its_command_gives_it_up() {
+    let chain = chain_of(1);
+    let mut disk = Disk::new(&chain);
+    disk.back_up(&chain).await;
+    disk.keys.reverse();
+    disk.back_up(&chain).await;
+    disk.keys.pop();
+    disk.attempt("prune --keep=1 --empty-trash").await.unwrap_err();
+    disk.age(8 * DAY);
+    let kept = disk.run("prune").await["trash"]["kept"].as_array().unwrap().clone();
+    assert_eq!((kept.len(), disk.files("trash").len()), (3, 3));
+    disk.attempt(&format!("discard {}", disk.files("objects")[0].display())).await.unwrap_err();
+    for entry in kept {
+        disk.run(entry["command"].as_str().unwrap().trim_start_matches("cretoai-backup ")).await;
+    }
+    assert!(disk.files("trash").is_empty());
+}
+
+#[tokio::test]
+async fn entry_outlives_the_damage_of_its_replacement_and_repairs_it() {
+    let chain = chain_of(3);
+    let mut disk = Disk::new(&chain);
+    disk.back_up(&chain).await;
+    disk.keys.reverse();
+    let manifest = disk.open().manifest(&disk.back_up(&chain).await).await.unwrap();
+    let path = &disk.files(&format!("objects/{}", manifest.segments[1].object.name()))[0];
+    fs::write(path, vec![0; fs::read(path).unwrap().len()]).unwrap();
+    disk.attempt("prune --keep=1 --empty-trash").await.unwrap_err();
+    assert_eq!(disk.files("trash").len(), 1);
+    disk.run("repair").await;
+    disk.assert_whole(1, 3).await;
+}
+
+#[tokio::test]
+async fn increment_stays_for_an_hour_after_its_merge() {
+    let disk = Disk::new(&Chain::new());
+    let (mut chain, nodes, archiver) = started(&disk.open()).await;
+    nodes.serve(chain.grow(1, 0));
+    archiver.round().await.unwrap();
+    for (time, left) in [(DAY, 1), (50 * MINUTE, 1), (61 * MINUTE, 0)] {
+        disk.age(time);
+        archiver.merge().await.unwrap();
+        assert_eq!(disk.files("continuous").len(), left);
+    }
+    assert!(!format!("{:?}", disk.files("trash")).contains("continuous"));
+}
+
+#[tokio::test]
+async fn cutoff_is_withdrawn_as_far_as_the_trash_reaches_also_in_a_replica() {
+    let chain = chain_of(7);
+    let disk = Disk::new(&chain);
+    disk.expire(&chain, 2).await;
+    disk.run("prune --empty-trash").await;
+    disk.attempt("withdraw-cutoff").await.unwrap_err();
+    let mut replicated = Vec::new();
+    for sequence in [3, 5] {
+        disk.expire(&chain, sequence).await;
+        replicated
+            .extend(disk.files("cutoffs").into_iter().map(|path| (fs::read(&path).unwrap(), path)));
+    }
+    disk.assert_whole(6, 7).await;
+    assert_eq!(disk.run("withdraw-cutoff").await["withdrawn"], json!({ "first": 3, "last": 5 }));
+    for (bytes, path) in replicated {
+        fs::write(path, bytes).unwrap();
+    }
+    disk.back_up(&chain).await;
+    disk.run("prune --keep=1 --empty-trash").await;
+    disk.assert_whole(3, 7).await;
+    disk.expire(&chain, 6).await;
+    disk.assert_whole(7, 7).await;
+}
+
+#[tokio::test]
+async fn withdrawal_reaches_the_records_before_a_lost_object() {
+    let chain = chain_of(5);
+    let disk = Disk::new(&chain);
+    let lost =
+        disk.open().manifest(&disk.back_up(&chain).await).await.unwrap().segments[2].object.name();
+    disk.expire(&chain, 3).await;
+    fs::remove_file(
+        disk.files("trash").iter().find(|path| path.to_str().unwrap().contains(&lost)).unwrap(),
+    )
+    .unwrap();
+    assert!(disk.attempt("withdraw-cutoff").await.unwrap_err().contains("accept-loss 3-3"));
+    disk.run("accept-loss 3-3").await;
+    assert_eq!(disk.run("check").await["first"], 1);
+}
+
+#[tokio::test]
+async fn bucket_that_refuses_deletes_collects_no_entries_and_keeps_old_ones() {
+    let (mock, mut chain) = (crate::mock::Mock::start("access-key").await, Chain::raised());
+    let open = || bucket("chains", &mock.url).repository(Chain::new().id).unwrap();
+    let entries = || mock.state().objects.keys().filter(|key| key.contains("/trash/")).count();
+    for _ in 0..2 {
+        chain.grow(1, 0).verified_backup(&open(), "prod").await;
+    }
+    // Only the first refusal costs a copy.
+    for refuses in [true, true, false] {
+        mock.state().refuses_deletes = refuses;
+        let pruned = cretoai_backup::prune::prune(&open(), crate::KEEP_ONE, None, &[]).await;
+        assert_eq!((pruned.failure.is_some(), entries() == 1), (refuses, refuses));
+    }
+    mock.state().refuses_deletes = true;
+    assert_eq!(
+        open().with_trash_delay(Duration::from_nanos(1)).empty_trash().await.unwrap().deleted,
+        0
+    );
+    open().with_trash_delay(Duration::ZERO).empty_trash().await.unwrap_err();
+}
+
+#[tokio::test]
+async fn repair_and_import_write_no_intact_object_again() {
+    let chain = chain_of(3);
+    let disk = Disk::new(&chain);
+    disk.back_up(&chain).await;
+    let file = disk.root.path().join("backup.tar.zst");
+    disk.run(&format!("export latest {}", file.display())).await;
+    for path in
+        ["backups", "catalog", "verified"].iter().flat_map(|directory| disk.files(directory))
+    {
+        fs::remove_file(path).unwrap();
+    }
+    disk.age(DAY);
+    // Each write has a new nonce.
+    let paths = disk.files("objects");
+    let stored =
+        || Vec::from_iter(paths.iter().map(|path| Hash::of_bytes(&fs::read(path).unwrap())));
+    let before = stored();
+    for line in ["repair".to_owned(), format!("import {}", file.display())] {
+        disk.run(&line).await;
+        assert_eq!(stored(), before, "{line}");
+    }
+}
+
+#[tokio::test]
+async fn short_restore_owes_its_ancestors_records_and_repair_finds_their_orphans() {
+    let old = chain_of(4);
+    let mut new = old.restored();
+    new.grow(1, 0).first = 4;
+    let (shared, own) = (Disk::new(&new), Disk::new(&new));
+    let id = old.verified_backup(&shared.open().of_chain(old.id), "prod").await;
+    for disk in [&shared, &own] {
+        disk.back_up(&new).await;
+    }
+    assert!(own.attempt("check").await.unwrap_err().contains("records 1 to 3"));
+    let deleted = shared.run(&format!("delete {id} --chain-id={}", old.id)).await;
+    assert!(deleted["warning"].as_str().unwrap().contains("records 1 to 4"));
+    own.attempt(&format!("copy --from-bucket={}", shared.url())).await.unwrap_err();
+    for disk in [shared, own] {
+        disk.run("repair").await;
+        disk.assert_whole(1, 5).await;
+    }
+}
+
+#[tokio::test]
+async fn copy_carries_holds_and_fails_on_an_orphan_that_it_cannot_read() {
+    let mut chain = chain_of(1);
+    let (from, to) = (Disk::new(&chain), Disk::new(&chain));
+    let held = from.back_up(&chain).await;
+    from.run("hold latest").await;
+    let kept = from.back_up(chain.grow(1, 0)).await;
+    from.age(DAY);
+    let deleted = from.back_up(chain.grow(1, 0)).await;
+    let orphan = format!(
+        "objects/{}",
+        from.open().manifest(&deleted).await.unwrap().segments[2].object.name()
+    );
+    from.run(&format!("delete {deleted}")).await;
+    fs::write(&from.files(&orphan)[0], "damage").unwrap();
+    let copy = format!("copy --from-bucket={}", from.url());
+    assert!(to.attempt(&copy).await.unwrap_err().contains(&orphan));
+    from.run(&format!("discard {orphan}")).await;
+    to.run(&copy).await;
+    to.run("prune --keep=1").await;
+    assert_eq!(ids(&to.open()).await, [held.clone(), kept]);
+    to.run(&format!("verify {held}")).await;
+}
+
+#[tokio::test]
+async fn retention_flags_and_undelete_keep_to_their_limits() {
+    let mut chain = Chain::raised();
+    let (disk, mut made) = (Disk::new(&chain), Vec::new());
+    for hours in [49, 47, 2, 1] {
+        let opened_at = Timestamp::now() - Duration::from_hours(hours);
+        let subject =
+            Subject { chain_id: chain.id, cluster: "prod".into(), node: "a".into(), opened_at };
+        let id = create(chain.grow(1, 0), &disk.open(), subject).await.unwrap().id;
+        made.push(verify(&disk.open(), &id, None).await.unwrap().id);
+    }
+    for (line, oldest) in [
+        ("verify latest --keep=1", 0),
+        ("prune --keep=4", 0),
+        ("prune --max-age=2d", 1),
+        ("prune --keep=2", 2),
+        ("undelete --since=90m", 1),
+        ("undelete", 0),
+        ("verify latest --prune --max-age=48h", 1),
+        ("verify latest --prune --keep=2", 2),
+        (&format!("delete {}", made[2]), 3),
+        ("repair", 3),
+        ("undelete --since=150m", 2),
+    ] {
+        let result = disk.run(line).await;
+        assert!(line.starts_with("undelete") || result["warning"].is_null(), "{result}");
+        assert_eq!(ids(&disk.open()).await, made[oldest..], "{line}");
+        disk.age(60 * MINUTE);
+    }
+}

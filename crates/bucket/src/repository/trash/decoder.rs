@@ -1,0 +1,272 @@
+//! Tells [`cretoai_trash`] what an object holds. Whatever fails to decode completely is unknown.
+
+use super::{ChainStore, DELETED};
+use crate::{
+    BackupError,
+    content::Content,
+    manifest::{Manifest, Object, Segment, owner},
+    repository::{COPY, INCREMENTS, Listed, PAGES, Paging, REPLICAS, objects::compute},
+    tail::{TAILS, TailName},
+};
+use async_trait::async_trait;
+use bytes::Bytes;
+use cretoai_archive::{Blocks, Frame, Frames, Increment, Lineage};
+use cretoai_control::archiver::Cutoff;
+use cretoai_trash::{Decoder, Expiry, Fact, Records, Subject, original};
+use cretoai_types::{Hash, Snapshot, decode, encode};
+use std::{cmp::Reverse, collections::BTreeSet};
+
+/// The backups in which another copy is sought. They share most of their objects.
+const MAX_SUGGESTED: usize = 3;
+
+/// Returns the ID of the backup, if this names either copy of a manifest.
+pub(super) fn backup_id<'a>(directory: &str, name: &'a str) -> Option<&'a str> {
+    match directory {
+        "backups" => name.strip_suffix(".json"),
+        "catalog" => name.splitn(3, '-').nth(2),
+        _ => None,
+    }
+}
+
+const fn lasting(subject: Subject, records: Records) -> Fact {
+    Fact { subject, records, time_ms: None }
+}
+
+/// The names of objects expire with their records, whatever the age of the manifest.
+fn names_of(records: Records) -> Vec<Fact> {
+    let fact = Fact { subject: Subject::Manifest, records, time_ms: Some(0) };
+    Vec::from_iter(Some(fact).filter(|fact| !fact.records.is_empty()))
+}
+
+/// Returns one fact for each record. Its digest leaves out the signatures of vertices, which only
+/// some formats keep.
+fn records_in(bytes: &[u8]) -> Option<Vec<Fact>> {
+    let mut facts = Vec::<Fact>::new();
+    let mut add = |frame: Frame| {
+        if let Frame::Record(record) = &frame {
+            let (sequence, time_ms) = (record.proposal.sequence.0, Some(record.proposal.time_ms));
+            let subject = Subject::Record(Hash::of_bytes(&encode(record)).0);
+            facts.push(Fact { subject, records: sequence..=sequence, time_ms });
+        } else if let Some((mut vertex, outcomes)) = frame.into_vertex() {
+            let Subject::Record(digest) = &mut facts.last_mut()?.subject else { return None };
+            vertex.signature = None;
+            *digest = Hash::of_bytes(&encode(&(*digest, Frame::of_vertex(vertex, outcomes)))).0;
+        }
+        Some(())
+    };
+    if cretoai_archive::Block::has_magic(bytes) {
+        for block in Blocks::new(bytes) {
+            block.ok()?.frames().ok()?.into_iter().try_for_each(&mut add)?;
+        }
+    } else {
+        Frames::of(bytes).try_for_each(|frame| add(frame.ok()?))?;
+    }
+    Some(facts).filter(|facts| !facts.is_empty())
+}
+
+/// Nodes collect different signatures, so a certificate is identified by what it certifies.
+fn certificates_in(bytes: &[u8]) -> Option<Vec<Fact>> {
+    let Ok(Lineage(chains)) = decode(bytes) else {
+        let end = decode::<Snapshot>(bytes).ok()?.certificate.state.sequence.0;
+        return Some(vec![lasting(Subject::Snapshot, 0..=end)]);
+    };
+    let mut facts = Vec::new();
+    for chain in &chains {
+        let epochs = chain.epochs.iter().map(|end| Hash::of_bytes(&encode(&end.certificate.state)));
+        let digests = epochs.chain([chain.genesis.genesis.chain_id()]);
+        facts.extend(digests.map(|digest| lasting(Subject::Certificate(digest.0), 0..=0)));
+    }
+    let checkpoint = chains.last().and_then(|chain| chain.checkpoint.as_ref());
+    facts.extend(checkpoint.map(|end| lasting(Subject::Checkpoint, 0..=end.state.sequence.0)));
+    Some(facts)
+}
+
+/// An increment also names and proves its records.
+fn increment_in(bytes: &[u8]) -> Option<Vec<Fact>> {
+    let (_, increment): (i64, Increment) = decode(bytes).ok()?;
+    let mut facts = records_in(&increment.blocks)?;
+    let (first, last) = (*facts.first()?.records.start(), facts.last()?.clone());
+    facts.extend(names_of(first..=*last.records.end()));
+    facts.push(Fact { subject: Subject::Checkpoint, ..last });
+    Some(facts)
+}
+
+fn page_in(bytes: &[u8]) -> Option<Vec<Fact>> {
+    let segments: Vec<Segment> = serde_json::from_slice(bytes).ok()?;
+    Some(names_of(segments.first()?.last..=segments.last()?.last))
+}
+
+/// No other object has the commit certificates of a tail, so it can only expire.
+fn tail_in(name: &str) -> Option<Vec<Fact>> {
+    let TailName { records, time_ms, object } = TailName::parse(name.trim_start_matches(COPY))?;
+    let records = records.first..=records.last.max(records.first);
+    Some(vec![Fact { subject: Subject::Record(object.hash.0), records, time_ms: Some(time_ms) }])
+}
+
+impl ChainStore {
+    /// Returns the content of stored bytes, if it matches the hash in their key.
+    pub(super) async fn open(&self, key: &str, bytes: &Bytes) -> Result<Bytes, BackupError> {
+        let (repository, path) = (&self.repository, self.path(key)?);
+        let (directory, name) = key.split_once('/').unwrap_or_default();
+        if let Some(id) = backup_id(directory, name) {
+            let damaged = |why| BackupError::Damaged { object: repository.shown(&path), why };
+            return Manifest::check_id(id, bytes).map(|_| bytes.clone()).map_err(damaged);
+        }
+        let object = name.rsplit('-').next().and_then(Object::parse_name);
+        let mut object =
+            object.ok_or_else(|| BackupError::Settings(format!("{key} has no hash")))?;
+        // The tombstone of an erasure order has its own name as its content.
+        let stem = name.trim_start_matches(COPY).split('.').next().unwrap_or_default();
+        if stem.starts_with("forgotten-") {
+            object.hash = Hash::of_bytes(stem.as_bytes());
+        }
+        repository.unpacked(&path, &object, None, bytes.clone()).await
+    }
+
+    /// Returns the backups that have been verified, those with the current key and most records
+    /// first.
+    async fn backups(&self) -> Result<&Vec<Listed>, BackupError> {
+        let repository = &self.repository;
+        let list = || async {
+            let mut counted =
+                repository.counted(&repository.backups_with(Paging::Lazy).await?).await?;
+            counted.retain(|(_, state)| state.justifies_deletes());
+            let mut backups = Vec::from_iter(counted.into_iter().rev().map(|(backup, _)| backup));
+            backups.retain(|backup| backup.manifest.iter().any(|it| repository.decrypts(it.key)));
+            backups.sort_by_key(|backup| {
+                let summary = backup.manifest.as_ref().ok();
+                Reverse(
+                    summary.map(|summary| (summary.key == repository.key_id(), summary.sequence)),
+                )
+            });
+            Ok(backups)
+        };
+        self.backups.get_or_try_init(list).await
+    }
+
+    /// Returns the keys at which one backup has `subject`.
+    async fn keys_in(
+        &self,
+        id: &str,
+        subject: Subject,
+        sequence: u64,
+    ) -> Result<Vec<String>, BackupError> {
+        let mut manifests = self.manifests.lock().await;
+        if !manifests.contains_key(id) {
+            manifests.insert(id.to_owned(), self.repository.view_with(id, Paging::Lazy).await?);
+        }
+        let manifest = &manifests[id];
+        let object = match subject {
+            Subject::Record(_) => {
+                self.repository.segment_at(manifest, sequence).await?.map(|segment| segment.object)
+            }
+            Subject::Snapshot => manifest.snapshot,
+            Subject::Certificate(_) | Subject::Checkpoint => Some(manifest.lineage),
+            Subject::Manifest | Subject::Cutoff(_) => {
+                return Ok(vec![format!("backups/{id}.json")]);
+            }
+        };
+        Ok(Vec::from_iter(object.map(|object| format!("objects/{}", object.name()))))
+    }
+}
+
+#[async_trait]
+impl Decoder for ChainStore {
+    async fn facts(&self, key: &str, bytes: &Bytes) -> Result<Option<Vec<Fact>>, BackupError> {
+        let (repository, source) =
+            (&self.repository, original(key).unwrap_or_else(|| key.to_owned()));
+        let (directory, name) = source.split_once('/').unwrap_or_default();
+        let (id, is_entry) = (backup_id(directory, name), source != key);
+        if let Some(id) = id.filter(|_| is_entry)
+            && repository.names(DELETED).await?.contains(id)
+        {
+            return Ok(Some(Vec::new()));
+        }
+        let content = match self.open(&source, bytes).await {
+            Ok(content) => content,
+            Err(error) => {
+                self.note_damage(key, &error).await;
+                return Ok(None);
+            }
+        };
+        Ok(match (directory, id) {
+            _ if is_entry && !crate::guard!(TrashNeedsCopy) => Some(Vec::new()),
+            (_, Some(id)) => {
+                let manifest = Manifest::read(id, &content).ok();
+                manifest.map(|manifest| names_of(manifest.first()..=manifest.sequence))
+            }
+            ("objects" | REPLICAS, _) => {
+                let decode = move || records_in(&content).or_else(|| certificates_in(&content));
+                let decoded = compute(bytes.len(), decode).await;
+                decoded.map_err(|error| BackupError::Settings(error.to_string()))?
+            }
+            (INCREMENTS, _) => increment_in(&content),
+            (PAGES, _) => page_in(&content),
+            (TAILS, _) => tail_in(name),
+            ("cutoffs", _) => match serde_json::from_slice::<Cutoff>(&content) {
+                Ok(cutoff) if repository.is_withdrawn(&cutoff).await? => Some(Vec::new()),
+                cutoff => cutoff.ok().map(|cutoff| {
+                    let subject = Subject::Cutoff(Hash::of_bytes(cutoff.cluster.as_bytes()).0);
+                    vec![lasting(subject, 0..=cutoff.sequence)]
+                }),
+            },
+            _ => None,
+        })
+    }
+
+    async fn records(&self, key: &str) -> Result<(Bytes, Option<Records>), BackupError> {
+        let object = key.strip_prefix("objects/").and_then(Object::parse_name);
+        let object = object.ok_or_else(|| BackupError::Missing(key.to_owned()))?;
+        let bytes =
+            self.repository.get_or_mark(self.path(key)?, &object, self.content_size).await?;
+        let records = Content::detect(&bytes).map(|(_, first, last)| first.sequence.0..=last);
+        Ok((bytes, records))
+    }
+
+    /// Clusters that share a key share their objects, so each of them must have given a record up.
+    async fn expiry(&self) -> Result<Expiry, BackupError> {
+        let mut all = Vec::new();
+        if !self.repository.document_names("cutoffs").await?.is_empty() {
+            let summaries = self.backups().await?.iter().flat_map(|backup| &backup.manifest);
+            let clusters = BTreeSet::from_iter(summaries.map(|summary| owner(&summary.cluster)));
+            for cluster in clusters {
+                all.push(match self.repository.cutoff(cluster).await? {
+                    Some(Cutoff { sequence, before_ms, .. }) => Expiry { sequence, before_ms },
+                    None => Expiry::default(),
+                });
+            }
+        }
+        let own = all.into_iter().min_by_key(|expiry| expiry.sequence).unwrap_or_default();
+        Ok(std::cmp::max_by_key(own, self.inherited_expiry, |expiry| expiry.sequence))
+    }
+
+    async fn suggest(&self, subject: Subject, sequence: u64) -> Result<Vec<String>, BackupError> {
+        if let Some(id) = &self.suggested_backup {
+            return self.keys_in(id, subject, sequence).await;
+        }
+        if matches!(subject, Subject::Cutoff(_)) {
+            let names = self.repository.document_names("cutoffs").await?;
+            return Ok(names.iter().map(|(name, _)| format!("cutoffs/{name}")).collect());
+        }
+        let is_ranged = matches!(subject, Subject::Record(_) | Subject::Manifest);
+        let spanning = self.backups().await?.iter().filter(|backup| {
+            let mut summary = backup.manifest.iter();
+            summary.any(|it| sequence <= it.sequence && (!is_ranged || it.first <= sequence))
+        });
+        let (spanning, mut keys) = (Vec::from_iter(spanning.take(MAX_SUGGESTED)), Vec::new());
+        for backup in spanning {
+            match self.keys_in(&backup.id, subject, sequence).await {
+                Err(error) if error.is_unreadable() => tracing::info!(%error, "skipping a backup"),
+                found => keys.extend(found?),
+            }
+        }
+        keys.dedup();
+        Ok(keys)
+    }
+
+    async fn verified(&self) -> Result<Vec<Records>, BackupError> {
+        let verified = self.backups().await?.iter().filter(|backup| backup.verified);
+        let summaries = verified.flat_map(|backup| &backup.manifest);
+        Ok(summaries.map(|summary| summary.first..=summary.sequence).collect())
+    }
+}

@@ -1,0 +1,151 @@
+//! Empties the trash of a chain and of the chains that it continues.
+
+use super::{ChainStore, DELETED};
+use crate::{
+    BackupError,
+    inventory::MARKERS,
+    repository::{Paging, Repository, age},
+    verify::read_lineage,
+};
+use cretoai_trash::{Decoder, Expiry, Purge, Verdict};
+use cretoai_types::Hash;
+use tracing::warn;
+
+/// The marker of the decision that a chain's cutoff also applies in its ancestors' directories.
+pub(crate) const ANCESTORS_EXPIRE: &str = "ancestors-expire";
+
+/// The result of [`Repository::empty_trash`].
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Emptied {
+    /// The number of entries that were deleted for good.
+    pub deleted: usize,
+    /// The paths of the entries that are older than the delay and stay, each with the reason.
+    pub kept: Vec<(String, &'static str)>,
+}
+
+impl Emptied {
+    /// Describes the entries that stay, briefly enough for a status.
+    #[must_use]
+    pub fn warning(&self) -> Option<String> {
+        let (count, (_, why)) = (self.kept.len(), self.kept.first()?);
+        Some(format!(
+            "kept {count} old entries in the trash, the first because {why}; the log names each, \
+             and `cretoai-backup discard PATH` gives one up"
+        ))
+    }
+}
+
+impl ChainStore {
+    /// Starts a run that deletes for good.
+    pub(crate) async fn purge(&self) -> Result<Purge<'_, Self>, BackupError> {
+        let delay_ms = u64::try_from(self.repository.trash_delay.as_millis()).unwrap_or(u64::MAX);
+        Box::pin(Purge::begin(self, if crate::guard!(TrashWaits) { delay_ms } else { 0 })).await
+    }
+
+    async fn empty(&self, emptied: &mut Emptied) -> Result<(), BackupError> {
+        match self.delete_due(emptied).await {
+            // A retention policy that is longer than the delay releases the entries later.
+            Err(error) if error.is_retained() && !self.repository.trash_delay.is_zero() => Ok(()),
+            result => result,
+        }
+    }
+
+    async fn delete_due(&self, emptied: &mut Emptied) -> Result<(), BackupError> {
+        let repository = &self.repository;
+        let is_old = |found: &_| {
+            age(found, repository.now()).max(0).unsigned_abs() >= repository.trash_delay.as_secs()
+        };
+        let entries = repository.trash().await?;
+        if !entries.iter().any(|entry| is_old(&entry.found)) {
+            return Ok(());
+        }
+        // The rules keep every record, but not every backup: its certificates may have successors.
+        repository.copy_back(&self.needed_entries().await?).await?;
+        let mut purge = self.purge().await?;
+        for entry in purge.due() {
+            let why = match purge.delete(&entry).await? {
+                Verdict::Needed => "it may be a last copy, so run `cretoai-backup repair`",
+                Verdict::Unknown => "it is damaged, unreadable or under a key that the ring lacks",
+                verdict => {
+                    emptied.deleted += usize::from(verdict == Verdict::Deleted);
+                    continue;
+                }
+            };
+            let path = format!("{}/{entry}", repository.chain_id()?);
+            warn!(
+                "kept an entry of the trash: {why}; to give it up: cretoai-backup discard {path}"
+            );
+            emptied.kept.push((path, why));
+        }
+        for (id, found) in repository.list(DELETED).await? {
+            if is_old(&found)
+                && repository.trash().await?.iter().all(|entry| entry.backup_id() != Some(&id))
+            {
+                repository.remove(&found.location).await?;
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Repository {
+    /// Returns the chains that this one continues, each with its last record in the ledger, by the
+    /// newest certificates that can be read.
+    pub(crate) async fn ancestors(&self) -> Result<Vec<(Hash, u64)>, BackupError> {
+        for backup in self.clone().narrowed().backups_with(Paging::Lazy).await?.iter().rev() {
+            let summary = backup.manifest.iter().find(|summary| self.decrypts(summary.key));
+            let Some(summary) = summary else { continue };
+            match read_lineage(self, &backup.id, &summary.lineage).await {
+                Ok(lineage) => {
+                    let origins = lineage.0.iter().flat_map(|chain| &chain.genesis.genesis.origin);
+                    return Ok(origins
+                        .map(|origin| (origin.chain_id, origin.sequence().0))
+                        .collect());
+                }
+                Err(error) if error.is_outage() => return Err(error),
+                Err(error) => warn!(%error, "cannot tell which chains this one continues"),
+            }
+        }
+        Ok(Vec::new())
+    }
+
+    /// Returns the directories of this chain's ancestors.
+    pub(super) async fn ancestor_stores(&self) -> Result<Vec<ChainStore>, BackupError> {
+        let (ancestors, mut expiry) = (self.ancestors().await?, Expiry::default());
+        if !ancestors.is_empty()
+            && self.names(MARKERS).await?.contains(ANCESTORS_EXPIRE)
+            && self.held().await?.is_empty()
+        {
+            expiry = ChainStore::new(self).expiry().await?;
+        }
+        Ok(Vec::from_iter(ancestors.into_iter().map(|(chain_id, end)| {
+            // The records that a restore has discarded expire by their age alone, after all others.
+            let sequence =
+                if (1..=expiry.sequence).contains(&end) { u64::MAX } else { expiry.sequence };
+            let mut store = ChainStore::new(&self.of_chain(chain_id));
+            store.inherited_expiry = Expiry { sequence, ..expiry };
+            store
+        })))
+    }
+
+    /// Deletes the entries of the trash that are older than the delay, and whose content has expired
+    /// or can be read elsewhere. It also covers the chains that this one continues.
+    ///
+    /// # Errors
+    /// [`BackupError::Bucket`].
+    pub async fn empty_trash(&self) -> Result<Emptied, BackupError> {
+        let mut emptied = Emptied::default();
+        Box::pin(ChainStore::new(self).empty(&mut emptied)).await?;
+        for store in self.ancestor_stores().await? {
+            match Box::pin(store.empty(&mut emptied)).await {
+                // A restored cluster may only have read access to its ancestors' directories.
+                Err(error) if error.is_forbidden() && !self.trash_delay.is_zero() => {
+                    warn!(%error, "the trash of an earlier chain stays");
+                }
+                result => result?,
+            }
+        }
+        Ok(emptied)
+    }
+}

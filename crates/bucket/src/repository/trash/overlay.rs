@@ -1,0 +1,214 @@
+//! A view in which the objects in the trash are still in their places. It needs only read access.
+//!
+//! Manifests appear only if their removal was a mistake, so that a pruned or deleted backup stays
+//! gone. An object from the trash is listed with the time 0, so that it never looks like a new one.
+
+use super::Entry;
+use crate::{
+    BackupError,
+    repository::{INCREMENTS, PAGES, Repository},
+    tail::TAILS,
+};
+use async_trait::async_trait;
+use cretoai_trash::TRASH;
+use futures::{
+    StreamExt, TryStreamExt,
+    future::ready,
+    stream::{self, BoxStream},
+};
+use object_store::{
+    CopyOptions, Error, GetOptions, GetResult, ListResult, MultipartUpload, ObjectMeta,
+    ObjectStore, PutMultipartOptions, PutOptions, PutPayload, PutResult, Result, path::Path,
+};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+};
+
+const DIRECTORIES: [&str; 4] = ["objects", PAGES, INCREMENTS, TAILS];
+
+/// The entries of one chain, by the paths of their originals.
+type Entries = Arc<BTreeMap<Path, ObjectMeta>>;
+
+#[derive(Clone, Debug)]
+struct Overlay {
+    live: Arc<dyn ObjectStore>,
+    /// The number of parts in the path of a chain's directory.
+    depth: usize,
+    /// The backups whose manifests appear.
+    backups: Arc<BTreeSet<String>>,
+    chains: Arc<Mutex<BTreeMap<Path, Entries>>>,
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+fn read_only() -> Error {
+    Error::NotSupported { source: "the view of the trash is read-only".into() }
+}
+
+impl Overlay {
+    fn remember(&self, root: Path, entries: &[Entry]) -> Entries {
+        let mut shown = Vec::from_iter(entries.iter().filter(|entry| {
+            DIRECTORIES.contains(&&*entry.directory)
+                || entry.backup_id().is_some_and(|id| self.backups.contains(id))
+        }));
+        // Of several entries for one object, the last one counts.
+        shown.sort_by_key(|entry| (entry.found.size, entry.found.last_modified));
+        let by_path = shown.into_iter().map(|Entry { directory, name, found }| {
+            (root.clone().join(&**directory).join(&**name), found.clone())
+        });
+        let entries = Arc::new(BTreeMap::from_iter(by_path));
+        lock(&self.chains).insert(root, Arc::clone(&entries));
+        entries
+    }
+
+    /// Returns the entries of the chain that has `path`. With `is_sought`, it lists them again
+    /// unless `path` is among them, because it may have been removed just now.
+    async fn entries(&self, path: &Path, is_sought: bool) -> Result<Entries> {
+        let root: Path = path.parts().take(self.depth).collect();
+        let known = lock(&self.chains).get(&root).cloned();
+        let is_shown =
+            path.parts().nth(self.depth).is_some_and(|it| DIRECTORIES.contains(&it.as_ref()));
+        if !is_shown || known.as_ref().is_some_and(|known| !is_sought || known.contains_key(path)) {
+            return Ok(known.unwrap_or_default());
+        }
+        let listed: Vec<_> = self.live.list(Some(&root.clone().join(TRASH))).try_collect().await?;
+        Ok(self.remember(root, &Vec::from_iter(listed.into_iter().filter_map(Entry::of))))
+    }
+
+    /// Appends the entries of `directory` after `offset` that a listing lacks.
+    fn complete(
+        &self,
+        listed: BoxStream<'static, Result<ObjectMeta>>,
+        directory: Option<&Path>,
+        offset: Path,
+    ) -> BoxStream<'static, Result<ObjectMeta>> {
+        let directory = directory.filter(|path| path.parts().count() == self.depth + 1).cloned();
+        let (Some(directory), overlay) = (directory, self.clone()) else { return listed };
+        let completed = async move {
+            let entries = overlay.entries(&directory, false).await?;
+            let own = entries
+                .iter()
+                .filter(|(path, _)| path.prefix_matches(&directory) && **path > offset);
+            let absent =
+                BTreeMap::from_iter(own.map(|(path, found)| (path.clone(), found.clone())));
+            let absent = Arc::new(Mutex::new(absent));
+            let rest = Arc::clone(&absent);
+            let rest = stream::once(ready(())).flat_map(move |()| {
+                stream::iter(std::mem::take(&mut *lock(&rest))).map(|(location, found)| {
+                    Ok(ObjectMeta { location, last_modified: <_>::default(), ..found })
+                })
+            });
+            let listed =
+                listed.inspect_ok(move |found| drop(lock(&absent).remove(&found.location)));
+            Ok::<_, Error>(listed.chain(rest).boxed())
+        };
+        stream::once(completed).try_flatten().boxed()
+    }
+}
+
+impl fmt::Display for Overlay {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.live.fmt(f)
+    }
+}
+
+#[async_trait]
+impl ObjectStore for Overlay {
+    async fn get_opts(&self, path: &Path, options: GetOptions) -> Result<GetResult> {
+        match self.live.get_opts(path, options.clone()).await {
+            // Ceph responds with 403 for a missing object if listing is limited to a prefix.
+            Err(absent @ (Error::NotFound { .. } | Error::PermissionDenied { .. })) => {
+                match self.entries(path, true).await?.get(path) {
+                    Some(entry) => self.live.get_opts(&entry.location, options).await,
+                    None => Err(absent),
+                }
+            }
+            read => read,
+        }
+    }
+
+    fn list(&self, prefix: Option<&Path>) -> BoxStream<'static, Result<ObjectMeta>> {
+        self.complete(self.live.list(prefix), prefix, Path::default())
+    }
+
+    fn list_with_offset(
+        &self,
+        prefix: Option<&Path>,
+        offset: &Path,
+    ) -> BoxStream<'static, Result<ObjectMeta>> {
+        self.complete(self.live.list_with_offset(prefix, offset), prefix, offset.clone())
+    }
+
+    async fn list_with_delimiter(&self, prefix: Option<&Path>) -> Result<ListResult> {
+        self.live.list_with_delimiter(prefix).await
+    }
+
+    async fn put_opts(&self, _: &Path, _: PutPayload, _: PutOptions) -> Result<PutResult> {
+        Err(read_only())
+    }
+
+    async fn put_multipart_opts(
+        &self,
+        _: &Path,
+        _: PutMultipartOptions,
+    ) -> Result<Box<dyn MultipartUpload>> {
+        Err(read_only())
+    }
+
+    fn delete_stream(
+        &self,
+        paths: BoxStream<'static, Result<Path>>,
+    ) -> BoxStream<'static, Result<Path>> {
+        paths.map(|_| Err(read_only())).boxed()
+    }
+
+    async fn copy_opts(&self, _: &Path, _: &Path, _: CopyOptions) -> Result<()> {
+        Err(read_only())
+    }
+}
+
+impl Repository {
+    /// Returns a view whose reads also find what is in the trash.
+    ///
+    /// # Errors
+    /// [`BackupError::Bucket`].
+    pub async fn with_trash(&self) -> Result<Self, BackupError> {
+        if self.live_store.is_some() || !crate::guard!(ReadsFindTrash) {
+            return Ok(self.clone());
+        }
+        let entries = match self.trash().await {
+            // Credentials that cannot list can still restore a backup by its ID.
+            Err(error) if error.is_forbidden() => return Ok(self.clone()),
+            entries => entries?,
+        };
+        Ok(self.with_entries(&entries, Box::pin(self.needed_backups(&entries)).await?))
+    }
+
+    pub(super) fn with_entries(&self, entries: &[Entry], backups: BTreeSet<String>) -> Self {
+        let (live, depth) = (Arc::clone(&self.store), self.root.parts().count());
+        let overlay = Overlay { live, depth, backups: backups.into(), chains: Arc::default() };
+        overlay.remember(self.root.clone(), entries);
+        let view = Self {
+            store: Arc::new(overlay),
+            live_store: Some(Arc::clone(&self.store)),
+            ..self.clone()
+        };
+        self.caches.indexes().remove(&view.index_key());
+        view
+    }
+
+    /// Undoes [`Self::with_trash`].
+    pub(crate) fn without_trash(&self) -> Self {
+        let store = Arc::clone(self.live_store.as_ref().unwrap_or(&self.store));
+        Self { store, live_store: None, ..self.clone() }
+    }
+
+    /// Identifies the cached listing of this view. One with the trash must not pass for one without.
+    pub(crate) fn index_key(&self) -> Path {
+        if self.live_store.is_some() { self.root.clone().join(TRASH) } else { self.root.clone() }
+    }
+}

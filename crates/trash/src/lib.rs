@@ -1,0 +1,26 @@
+//! The only code that deletes or overwrites what archived records depend on.
+//!
+//! Much code decides which objects an archive no longer needs, and any of it may be wrong. This
+//! crate makes such a mistake harmless. A caller only names an object, and passes no evidence.
+//!
+//! 1. [`remove`] moves an object to the trash, and [`take_back`] undoes that.
+//! 2. [`write()`] never replaces an object that reads intact.
+//! 3. A [`Purge`] deletes for good, once it has read everything in an object elsewhere.
+//! 4. A [`Reader`] confirms a watermark only for records that it has read in the bucket.
+//!
+//! The crate assumes that a request reaches the bucket within the delay of the trash, or never.
+//! A *key* is `DIRECTORY/NAME` within the directory of one chain.
+
+mod moves;
+mod purge;
+mod reader;
+mod store;
+#[cfg(test)]
+mod tests;
+
+pub use moves::{Written, discard, release_hold, remove, take_back, write};
+pub use purge::{Purge, Verdict};
+pub use reader::Reader;
+pub use store::{
+    Decoder, Error, Expiry, Fact, Integrity, Listed, Read, Records, Store, Subject, TRASH, original,
+};

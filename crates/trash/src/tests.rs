@@ -1,0 +1,413 @@
+//! A bucket in memory. An intact object contains its own name, such as `3-5_a` for records 3 to 5.
+//! Record N has the time 10 N, and those of a name with `fork` belong to another history.
+#![allow(clippy::unwrap_used, clippy::panic)]
+
+use crate::{Verdict::*, *};
+use async_trait::async_trait;
+use bytes::Bytes;
+use std::{
+    collections::BTreeMap,
+    sync::{Mutex, MutexGuard},
+    task::{Context, Poll, Waker},
+};
+
+const DELAY: u64 = 100;
+const A: &str = "objects/1-4_a";
+const B: &str = "objects/1-4_b";
+
+#[derive(Default)]
+struct State {
+    objects: BTreeMap<String, (Bytes, u64)>,
+    now_ms: u64,
+    /// The error of the program's clock.
+    skew_ms: i64,
+    requests: Vec<String>,
+    /// The start of the requests that fail.
+    failing: Option<&'static str>,
+    /// The start of the next request whose bytes are damaged.
+    garbled: Option<&'static str>,
+    /// Whether the next read misses an object, as if another program wrote it just afterwards.
+    misses: bool,
+    expiry: Expiry,
+    verified: Vec<Records>,
+}
+
+#[derive(Default)]
+struct Memory(Mutex<State>);
+
+fn run<T>(work: impl Future<Output = T>) -> T {
+    match std::pin::pin!(work).poll(&mut Context::from_waker(Waker::noop())) {
+        Poll::Ready(result) => result,
+        Poll::Pending => panic!("no request waits"),
+    }
+}
+
+fn content(key: &str) -> Bytes {
+    key.split_once('/').unwrap().1.to_owned().into()
+}
+
+fn range(bytes: &[u8]) -> Option<Records> {
+    let mut numbers = str::from_utf8(bytes).ok()?.split(['-', '_']);
+    Some(numbers.next()?.parse().ok()?..=numbers.next()?.parse().ok()?)
+}
+
+impl Memory {
+    fn with(keys: &[&str]) -> Self {
+        let store = Self::default();
+        for key in keys {
+            run(store.put(key, content(key))).unwrap();
+        }
+        store
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.0.lock().unwrap()
+    }
+
+    fn request(&self, request: String, bytes: Bytes) -> Result<Bytes, ()> {
+        let mut state = self.state();
+        assert!(state.requests.len() < 1000, "an endless loop");
+        state.requests.push(request.clone());
+        if state.failing.is_some_and(|start| request.starts_with(start)) {
+            return Err(());
+        }
+        Ok(state
+            .garbled
+            .take_if(|start| request.starts_with(*start))
+            .map_or(bytes, |_| "noise".into()))
+    }
+
+    fn count(&self, start: &str) -> usize {
+        self.state().requests.iter().filter(|request| request.starts_with(start)).count()
+    }
+
+    fn keys(&self, start: &str) -> Vec<String> {
+        self.state().objects.keys().filter(|key| key.starts_with(start)).cloned().collect()
+    }
+
+    fn damage(&self, key: &str) {
+        self.state().objects.get_mut(key).unwrap().0 = "damage".into();
+    }
+
+    /// Removes an object, lets the delay pass, and returns its entry.
+    fn due_entry(&self, key: &str) -> String {
+        run(remove(self, key)).unwrap();
+        self.state().now_ms += DELAY;
+        self.keys(TRASH).into_iter().rfind(|entry| original(entry).unwrap() == key).unwrap()
+    }
+
+    fn purge(&self, key: &str) -> Verdict {
+        let verdict = run(run(Purge::begin(self, DELAY)).unwrap().delete(key)).unwrap();
+        assert_eq!(self.keys(key).is_empty(), verdict == Deleted);
+        verdict
+    }
+}
+
+#[async_trait]
+impl Store for Memory {
+    type Error = ();
+
+    async fn list(&self, directory: &str) -> Result<Vec<Listed>, ()> {
+        self.request(format!("LIST {directory}"), Bytes::new())?;
+        let listed = |key| Listed { written_ms: self.state().objects[&key].1, key };
+        Ok(self.keys(directory).into_iter().map(listed).collect())
+    }
+
+    async fn read(&self, key: &str) -> Result<Read<()>, ()> {
+        let misses = std::mem::take(&mut self.state().misses);
+        let Some((bytes, _)) = self.state().objects.get(key).filter(|_| !misses).cloned() else {
+            return Ok(Read::Missing);
+        };
+        Ok(self.request(format!("GET {key}"), bytes).map_or(Read::Unreadable(()), Read::Found))
+    }
+
+    async fn create(&self, key: &str, bytes: Bytes) -> Result<bool, ()> {
+        let exists = self.state().objects.contains_key(key);
+        if exists { Ok(false) } else { self.put(key, bytes).await.and(Ok(true)) }
+    }
+
+    async fn put(&self, key: &str, bytes: Bytes) -> Result<(), ()> {
+        let object = (self.request(format!("PUT {key}"), bytes)?, self.state().now_ms);
+        self.state().objects.insert(key.to_owned(), object);
+        Ok(())
+    }
+
+    async fn delete(&self, key: &str) -> Result<(), ()> {
+        self.request(format!("DELETE {key}"), Bytes::new())?;
+        self.state().objects.remove(key);
+        Ok(())
+    }
+
+    async fn integrity(&self, key: &str, bytes: &Bytes) -> Integrity {
+        match key {
+            _ if key.ends_with("locked") => Integrity::Unknown,
+            _ if content(key) == bytes => Integrity::Intact,
+            _ => Integrity::Damaged,
+        }
+    }
+
+    fn now_ms(&self) -> u64 {
+        let state = self.state();
+        state.now_ms.saturating_add_signed(state.skew_ms)
+    }
+
+    fn nonce(&self) -> u64 {
+        self.count("") as u64
+    }
+}
+
+#[async_trait]
+impl Decoder for Memory {
+    async fn facts(&self, key: &str, bytes: &Bytes) -> Result<Option<Vec<Fact>>, ()> {
+        let record = |sequence: u64| {
+            let digest = sequence as u8 + if key.contains("fork") { 100 } else { 0 };
+            Fact {
+                subject: Subject::Record([digest; 32]),
+                records: sequence..=sequence,
+                time_ms: Some(10 * sequence),
+            }
+        };
+        Ok(range(bytes).map(|records| match key {
+            _ if key.contains("backups") => {
+                vec![Fact { subject: Subject::Manifest, records, time_ms: Some(0) }]
+            }
+            _ if key.contains("replicas") => {
+                vec![Fact { subject: Subject::Checkpoint, records, time_ms: None }]
+            }
+            _ => records.map(record).collect(),
+        }))
+    }
+
+    async fn records(&self, key: &str) -> Result<(Bytes, Option<Records>), ()> {
+        let Read::Found(bytes) = self.read(key).await? else { return Err(()) };
+        Ok((bytes.clone(), range(&bytes)))
+    }
+
+    async fn expiry(&self) -> Result<Expiry, ()> {
+        Ok(self.state().expiry)
+    }
+
+    /// It also suggests what must not count.
+    async fn suggest(&self, _: Subject, sequence: u64) -> Result<Vec<String>, ()> {
+        let mut keys = self.keys("");
+        keys.retain(|key| range(&content(key)).is_none_or(|records| records.contains(&sequence)));
+        Ok(keys)
+    }
+
+    async fn verified(&self) -> Result<Vec<Records>, ()> {
+        Ok(self.state().verified.clone())
+    }
+}
+
+#[test]
+fn removed_object_returns_and_leaves_an_entry_for_each_removal() {
+    for directory in
+        ["objects", "replicas", "pages", "backups", "catalog", "tails", "cutoffs", "continuous"]
+    {
+        let key = format!("{directory}/1-4.key");
+        let store = Memory::with(&[&key]);
+        for count in 1..=2 {
+            let entry = store.due_entry(&key);
+            assert!(store.keys(directory).is_empty());
+            assert_eq!(run(remove(&store, &key)), Ok(()));
+            assert_eq!([(); 2].map(|()| run(take_back(&store, &entry))), [Ok(true), Ok(false)]);
+            assert_eq!((store.keys(TRASH).len(), store.keys(directory).len()), (count, 1));
+        }
+    }
+}
+
+#[test]
+fn decisions_and_orders_are_not_removed_and_marks_need_no_trash() {
+    for directory in
+        ["erasures", "losses", "clients", "held", "inventory", "identity", "trash", "read"]
+    {
+        let key = format!("{directory}/x");
+        assert_eq!(run(remove(&Memory::with(&[&key]), &key)), Err(Error::Refused));
+    }
+    let store = Memory::with(&["unreadable/x", "held/x"]);
+    run(remove(&store, "unreadable/x")).unwrap();
+    run(release_hold(&store, "x")).unwrap();
+    assert!(store.keys("").is_empty());
+}
+
+#[test]
+fn original_stays_unless_its_copy_is_whole() {
+    for (failing, garbled, error) in [
+        (Some("GET objects"), None, Error::NotCopied(())),
+        (Some("PUT trash"), None, Error::NotCopied(())),
+        (Some("GET trash"), None, Error::BadCopy),
+        (Some("DELETE"), None, Error::Store(())),
+        (None, Some("GET objects"), Error::Damaged),
+        (None, Some("PUT trash"), Error::BadCopy),
+    ] {
+        let store = Memory::with(&[A]);
+        store.state().failing = failing;
+        store.state().garbled = garbled;
+        assert_eq!((run(remove(&store, A)), store.keys("")), (Err(error), vec![A.to_owned()]));
+    }
+}
+
+#[test]
+fn failed_delete_leaves_its_entry_and_a_probe() {
+    let store = Memory::with(&[A]);
+    store.state().failing = Some("DELETE objects");
+    assert_eq!(run(remove(&store, A)), Err(Error::Store(())));
+    assert_eq!([store.keys(TRASH).len(), store.keys("probes/refused-objects").len()], [1, 1]);
+}
+
+#[test]
+fn write_replaces_only_a_bad_object_and_only_with_intact_bytes() {
+    for key in [A, "continuous/1-4_a", "erasures/1-4_a"] {
+        let store = Memory::default();
+        assert_eq!(run(write(&store, key, content(key))), Ok(Written::Stored));
+        for (misses, garbled) in [(false, None), (true, None), (false, Some("GET"))] {
+            store.state().misses = misses;
+            store.state().garbled = garbled;
+            assert_eq!(run(write(&store, key, content(key))), Ok(Written::Kept(5)));
+        }
+        store.damage(key);
+        assert_eq!(run(write(&store, key, "other".into())), Err(Error::Refused));
+        assert_eq!(store.count("PUT"), 1);
+        assert_eq!(run(write(&store, key, content(key))), Ok(Written::Stored));
+        assert_eq!(store.state().objects[key].0, content(key));
+    }
+    let store = Memory::with(&["objects/locked", "held/x"]);
+    let results = ["objects/locked", "held/x", "trash/x", "read/1-9"]
+        .map(|key| run(write(&store, key, "other".into())));
+    assert_eq!(
+        results,
+        [Ok(Written::Kept(6)), Ok(Written::Stored), Err(Error::Refused), Err(Error::Refused)]
+    );
+}
+
+#[test]
+fn entry_goes_only_if_each_record_is_read_in_an_object_outside_the_trash() {
+    for (key, others, verdict) in [
+        (A, &[B][..], Deleted),
+        (A, &["objects/1-2", "objects/3-9"], Deleted),
+        (A, &["objects/1-4_0fork", B], Deleted),
+        (A, &["objects/1-2", "objects/4-9"], Needed),
+        (A, &["objects/1-3"], Needed),
+        (A, &["objects/1-4_fork"], Needed),
+        (A, &["continuous/1-4", "trash/1-4", "summaries/1-4", "backups/1-4"], Needed),
+        ("backups/2-6", &["backups/1-3", "backups/4-6"], Deleted),
+        ("backups/2-6", &["backups/1-3", "backups/5-6"], Needed),
+        ("backups/2-6", &["backups/1-5"], Needed),
+    ] {
+        let store = Memory::with(&[&[key], others].concat());
+        assert_eq!(store.purge(&store.due_entry(key)), verdict, "{others:?}");
+        assert!(store.count(&format!("GET {B}")) <= 1);
+    }
+    let store = Memory::with(&[A, B]);
+    store.damage(B);
+    assert_eq!(store.purge(&store.due_entry(A)), Needed);
+}
+
+#[test]
+fn object_whose_delete_may_be_under_way_is_no_copy() {
+    let store = Memory::with(&[A, B, "continuous/2-3"]);
+    let (older, newer) = (store.due_entry(B), store.due_entry(A));
+    assert_eq!(run(Purge::begin(&store, DELAY)).unwrap().due(), [&*older, &*newer]);
+    assert_eq!([store.purge(&older), store.purge(&newer)], [Needed; 2]);
+    run(take_back(&store, &newer)).unwrap();
+    store.state().now_ms -= 1;
+    let purge_all = || [&*older, &newer, "continuous/2-3", A].map(|key| store.purge(key));
+    assert_eq!(purge_all(), [Needed, NotDue, Needed, NotDue]);
+    store.state().now_ms += 1;
+    assert_eq!(purge_all(), [Deleted, Deleted, Deleted, NotDue]);
+}
+
+#[test]
+fn delay_must_have_passed_on_both_clocks() {
+    for (now_ms, skew_ms, verdict) in [(99, 500, NotDue), (500, -401, NotDue), (100, 0, Deleted)] {
+        let store = Memory::with(&[A, B]);
+        let entry = store.due_entry(A);
+        store.state().now_ms = now_ms;
+        store.state().skew_ms = skew_ms;
+        assert_eq!(store.purge(&entry), verdict);
+    }
+}
+
+#[test]
+fn record_expires_only_within_both_limits_and_without_a_hold() {
+    for (keys, sequence, before_ms, verdict) in [
+        (&[A][..], 4, 41, Deleted),
+        (&[A], 3, 41, Needed),
+        (&[A], 4, 40, Needed),
+        (&[A, "objects/4-9"], 3, 41, Deleted),
+        (&[A, "held/x"], 4, 41, Needed),
+        (&["replicas/1-4"], 4, 41, Needed),
+    ] {
+        let store = Memory::with(keys);
+        store.state().expiry = Expiry { sequence, before_ms };
+        assert_eq!(store.purge(&store.due_entry(keys[0])), verdict, "{keys:?}");
+    }
+}
+
+#[test]
+fn damaged_entry_stays_until_its_original_is_intact() {
+    let store = Memory::with(&[A, B]);
+    let entry = store.due_entry(A);
+    store.damage(&entry);
+    assert_eq!((run(take_back(&store, &entry)), store.purge(&entry)), (Ok(false), Unknown));
+    run(write(&store, A, content(A))).unwrap();
+    assert_eq!(store.purge(&entry), Deleted);
+}
+
+#[test]
+fn late_delete_of_a_damaged_page_does_not_cost_its_repair() {
+    let key = "pages/1-4";
+    let store = Memory::with(&[key]);
+    store.state().garbled = Some("GET pages");
+    assert_eq!(run(remove(&store, key)), Err(Error::BadCopy));
+    store.damage(key);
+    store.state().failing = Some("DELETE pages");
+    run(remove(&store, key)).unwrap_err();
+    run(write(&store, key, content(key))).unwrap();
+    store.state().objects.remove(key);
+    assert!(store.keys(TRASH).iter().any(|entry| run(take_back(&store, entry)).unwrap()));
+}
+
+#[test]
+fn only_an_entry_or_a_bad_object_can_be_discarded() {
+    let store = Memory::with(&[A, B, "erasures/x"]);
+    for key in [A, "erasures/x", "trash/absent"] {
+        assert_eq!(run(discard(&store, key)), Err(Error::Refused));
+    }
+    store.damage(B);
+    for key in [&store.due_entry(A), B] {
+        run(discard(&store, key)).unwrap();
+    }
+    assert_eq!(store.keys(""), ["erasures/x"]);
+}
+
+#[test]
+fn reader_confirms_only_what_it_has_read_and_reads_nothing_twice() {
+    let store = Memory::with(&[A, "objects/2-3", "objects/5-6", "continuous/7-7", "objects/8-9"]);
+    let (reader, unread) = (Reader::default(), |records| {
+        run(Reader::default().first_unread(&store, records)).unwrap()
+    });
+    for key in [A, "objects/2-3"] {
+        assert_eq!(run(reader.read(&store, key)), Ok(content(key)));
+    }
+    assert_eq!(run(reader.first_unread(&store, 1..=4)), Ok(None));
+    assert_eq!(
+        [1..=6, 8..=9, 1..=7, 1..=9, 8..=10].map(unread),
+        [None, None, Some(7), Some(7), Some(10)]
+    );
+    assert_eq!(
+        (store.count("GET objects"), store.keys("read")),
+        (4, vec!["read/1-6".into(), "read/8-9".into()])
+    );
+    store.state().expiry.sequence = 7;
+    assert_eq!(unread(1..=9), None);
+}
+
+#[test]
+fn verified_backups_count_only_before_the_first_marker() {
+    let store = Memory::default();
+    for (end, unread) in [(4, None), (6, Some(5))] {
+        store.state().verified.push(1..=end);
+        assert_eq!(run(Reader::default().first_unread(&store, 1..=end)), Ok(unread));
+    }
+}
