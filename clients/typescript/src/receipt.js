@@ -315,7 +315,7 @@ export function verifyAgainst(receipt, anchor, options) {
   if (statement.isEpochClosed) {
     const limit = end
       ? `the record is not past its end, sequence ${end.sequence}`
-      : "to rule out a record past its end, supply newer epochs";
+      : "to rule out a record past its end, supply newer epochs from `cretoai epochs`";
     lines.push(`warning: this rests only on the keys of closed epoch ${epoch}; ${limit}`);
   }
   if ("key" in file) lines.push(describeTime(timeMs), "no data was compared with the payload");

@@ -286,7 +286,10 @@ impl fmt::Display for Verified {
                 Some(end) => {
                     write!(f, "the record is not past its end, sequence {}", end.sequence)?
                 }
-                None => write!(f, "to rule out a record past its end, supply newer epochs")?,
+                None => write!(
+                    f,
+                    "to rule out a record past its end, supply newer epochs from `cretoai epochs`"
+                )?,
             }
         }
         if self.proof().is_none() {

@@ -324,7 +324,8 @@ impl Snapshot {
         match self.role {
             engine::Role::Learner => {
                 let (epoch, key) = (self.epoch(), node.key.fingerprint());
-                let fix = "it follows the chain and votes once a reconfiguration names this key";
+                let fix = "that is normal while it joins or its key is rotated; it follows the \
+                           chain and votes once a reconfiguration names this key";
                 return Some(format!(
                     "key {key} is not among the {n} validators of epoch {epoch}: {fix}{}",
                     self.lacking()

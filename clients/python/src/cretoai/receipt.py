@@ -154,7 +154,7 @@ class Receipt:
         lines = [str(self), f"{signed}, pin {self.pin}"]
         if self.is_epoch_closed:
             end = (
-                "to rule out a record past its end, supply newer epochs"
+                "to rule out a record past its end, supply newer epochs from `cretoai epochs`"
                 if self.epoch_end is None
                 else f"the record is not past its end, sequence {self.epoch_end}"
             )
