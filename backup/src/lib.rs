@@ -22,6 +22,7 @@ pub mod request;
 #[doc(inline)]
 pub use cretoai_bucket::{
     BackupError, bucket, create, drill, environment, extract, file, history, increment, inventory,
-    key, manifest, point, prune, repository, restore, rollback, tail, timeline, verify, view,
+    key, manifest, point, prune, repository, restore, rollback, standby, tail, timeline, verify,
+    view,
 };
 use cretoai_bucket::{content, cutoff, http};

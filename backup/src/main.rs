@@ -15,6 +15,7 @@ mod commands {
     pub mod serve;
     pub mod source;
     pub mod witnesses;
+    pub mod write_probe;
 }
 
 use anyhow::{Context, Result, bail};
@@ -160,8 +161,8 @@ enum Command {
         #[arg(long, value_name = "ID")]
         chain_id: Option<Hash>,
     },
-    /// List the chains that have backups of one cluster, newest first. Needs no backup key, but
-    /// with one, the chains that another one continues come last.
+    /// List the chains that have backups of one cluster, newest first, and tell what a failover
+    /// would restore. Without the backup key, it checks only the names of objects.
     Ledgers(commands::ledgers::Arguments),
     /// Write a backup into one file, FILE.tar.zst or FILE.tar.gz. The file is not encrypted, even
     /// if the backup is.

@@ -48,6 +48,11 @@ impl Pack {
     }
 }
 
+pub(super) fn verifier_key(name: &str, key: &Ed25519KeyPair) -> Result<VerifierKey> {
+    VerifierKey::new(name, VerifierKey::LOG, key.public_key().as_ref())
+        .context("the log's key is invalid")
+}
+
 pub(super) struct Log {
     repository: Repository,
     store: Arc<dyn ObjectStore>,
@@ -73,13 +78,12 @@ impl Log {
         origin: Origin,
         key: Arc<Ed25519KeyPair>,
     ) -> Result<Self> {
-        let public = key.public_key().as_ref();
-        let public = VerifierKey::new(&origin.to_string(), VerifierKey::LOG, public);
+        let name = origin.stored_name(repository).await?.unwrap_or_else(|| origin.to_string());
         let mut log = Self {
             repository: repository.clone(),
             store: repository.shared().0,
             directory: origin.directory(repository)?,
-            public: public.context("the log's key is invalid")?,
+            public: verifier_key(&name, &key)?,
             key,
             origin,
             is_signed: true,
@@ -123,6 +127,11 @@ impl Log {
         Ok(Some(log))
     }
 
+    /// Whether a person has named the log, which then replaces those of earlier chains.
+    pub(super) fn is_named(&self) -> bool {
+        self.public.name() != self.origin.to_string()
+    }
+
     async fn is_whole(&self) -> Result<bool> {
         let next = self.path(&format!("leaves/{}", self.size()))?;
         Ok(self.known_size <= self.size() && !self.repository.is_deleted(&next).await?)
@@ -134,7 +143,7 @@ impl Log {
             self.is_whole().await?,
             "{} has lost leaf {}, and signing would fork it; recover it from a replica, or with \
              `cretoai-backup undelete` in a versioned S3 bucket, or else raise the origin number",
-            self.origin,
+            self.public.name(),
             self.size()
         );
         Ok(())

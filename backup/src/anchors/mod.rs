@@ -3,6 +3,9 @@
 //! A log is named after the chain that started it, so a drill or clone gets its own. It belongs to
 //! the chain of its last leaf, and passes to a restored chain only by a takeover. If it or its key
 //! is lost, a log with the next number replaces it.
+//!
+//! A takeover needs every leaf, and create-only writes hold only within one bucket. So a chain that
+//! is restored from a replica starts a log of its own, whose name the witnesses know already.
 
 mod entry;
 mod log;
@@ -19,7 +22,7 @@ use aws_lc_rs::signature::Ed25519KeyPair;
 use cretoai_types::Hash;
 use cretoai_verify::anchor::{Anchor, Witness};
 use futures::future::{join_all, try_join_all};
-use log::Log;
+use log::{Log, verifier_key};
 pub use offline::{LogReport, check, export};
 use origin::Origin;
 pub use range::Query;
@@ -43,6 +46,15 @@ pub struct AnchorStatus {
     pub error: Option<String>,
 }
 
+/// Returns the verifier key of a log that is yet to start under this name.
+///
+/// # Errors
+/// The name is invalid or in use, or the bucket failed.
+pub async fn future_key(repository: &Repository, name: &str, seed: &[u8; 32]) -> Result<String> {
+    Origin::check_unused(repository, name, None).await?;
+    Ok(verifier_key(name, &Ed25519KeyPair::from_seed_unchecked(seed)?)?.to_string())
+}
+
 /// Appends anchors, and collects their cosignatures.
 pub struct Anchorer {
     repository: Repository,
@@ -50,6 +62,7 @@ pub struct Anchorer {
     witnesses: Vec<Client>,
     take_over_from: Option<Hash>,
     origin_number: u32,
+    origin_name: Option<String>,
     lineage: OnceLock<Vec<Hash>>,
     /// The other logs of the lineage, newest first, once a reader has needed them.
     earlier: OnceCell<Vec<Log>>,
@@ -79,6 +92,7 @@ impl Anchorer {
             witnesses: witnesses.iter().map(Client::new).collect::<Result<_>>()?,
             take_over_from,
             origin_number: 1,
+            origin_name: None,
             lineage: OnceLock::new(),
             earlier: OnceCell::new(),
             invalid: None,
@@ -92,6 +106,12 @@ impl Anchorer {
     #[must_use]
     pub fn with_origin_number(self, number: u32) -> Self {
         Self { origin_number: number.max(1), ..self }
+    }
+
+    /// Names the log that this chain starts. It then takes over only a log of that name.
+    #[must_use]
+    pub fn with_origin_name(self, origin_name: Option<String>) -> Self {
+        Self { origin_name, ..self }
     }
 
     /// One that only reports why its settings are invalid, so that archiving can go on.
@@ -124,7 +144,24 @@ impl Anchorer {
         let (mut found, mut is_taken) = (None, number > 1);
         let open = |chain| Log::open(&self.repository, Origin { chain, number }, self.key.clone());
         for &chain in older {
-            let log = open(chain).await?;
+            let log = match (open(chain).await, &self.origin_name) {
+                // Damage to the other region's log must not stop this one.
+                (Err(error), Some(name)) => {
+                    let stored = Origin { chain, number }.stored_name(&self.repository).await?;
+                    let is_outage = error.is::<object_store::Error>()
+                        || error.downcast_ref().is_some_and(crate::BackupError::is_outage);
+                    if is_outage || stored.as_ref() == Some(name) {
+                        return Err(error);
+                    }
+                    tracing::warn!(%error, %chain, "cannot read the log of an earlier chain");
+                    continue;
+                }
+                (log, _) => log?,
+            };
+            let is_foreign = self.origin_name.as_ref().is_some_and(|it| it != log.public.name());
+            if is_foreign && log.writer() != Some(own) {
+                continue;
+            }
             if self.take_over_from.is_some() {
                 log.check_whole().await?;
             }
@@ -135,18 +172,28 @@ impl Anchorer {
                 break;
             }
         }
-        if let Some(from) = self.take_over_from.filter(|_| found.is_none()) {
+        if let Some(from) =
+            self.take_over_from.filter(|_| found.is_none() && self.origin_name.is_none())
+        {
             ensure!(is_taken, "no chain that this one continues has a log under this prefix");
             // This is a drill with a copy of a restored cluster's settings.
             tracing::warn!(%from, "that chain writes no log to take over; using a new origin");
         }
-        let log = match found {
+        let mut log = match found {
             Some(log) => log,
             None => open(own).await?,
         };
         let origins = Origin::list(&self.repository, &[log.origin.chain, own]).await?;
         if let Some(newer) = origins.first().filter(|origin| origin.number > number) {
             bail!("{newer} has replaced this log; set the origin number to {}", newer.number);
+        }
+        if let Some(name) = self.origin_name.as_ref().filter(|it| *it != log.public.name()) {
+            if log.origin.stored_name(&self.repository).await?.is_some() {
+                tracing::warn!(name, "the log keeps its name until the origin number is raised");
+            } else {
+                Origin::check_unused(&self.repository, name, Some(log.origin)).await?;
+                log.public = verifier_key(name, &self.key)?;
+            }
         }
         log.check_whole().await?;
         log.register_key().await?;
@@ -219,18 +266,22 @@ impl Anchorer {
         let log = log.as_ref().context("the anchor log is not open")?;
         let (number, is_before) = (self.origin_number, query.precedes(log).await?);
         let mut earlier = Vec::new();
-        if is_before || (number > 1 && query.first_pack(log) == 0) {
-            let logs = self.earlier.get_or_try_init(|| self.open_earlier(log.origin)).await?;
+        let is_named = log.is_named();
+        if is_before || ((number > 1 || is_named) && query.first_pack(log) == 0) {
+            let logs = self.earlier.get_or_try_init(|| self.open_earlier(log)).await?;
             // A verifier of 0.3 reads one range, and may have the policy of this chain's first log.
-            earlier.extend(logs.iter().filter(|log| is_before || log.origin.number < number));
+            earlier.extend(
+                logs.iter().filter(|log| is_before || is_named || log.origin.number < number),
+            );
         }
         range::page(&range::select(log, earlier, query).await?, query).await
     }
 
-    async fn open_earlier(&self, current: Origin) -> Result<Vec<Log>> {
+    async fn open_earlier(&self, current: &Log) -> Result<Vec<Log>> {
         let (lineage, mut logs) = (self.lineage.get().context("no lineage is known")?, Vec::new());
         for origin in Origin::list(&self.repository, lineage).await? {
-            if origin != current && origin.number <= current.number {
+            let is_earlier = origin.number <= current.origin.number || current.is_named();
+            if origin != current.origin && is_earlier {
                 logs.extend(Log::open_earlier(&self.repository, origin, self.key.clone()).await?);
             }
         }

@@ -17,7 +17,7 @@ pub struct LogReport {
     pub chain_id: String,
     /// Its name.
     pub origin: String,
-    /// Whether an origin with a higher number has replaced it, so that its problem is accepted.
+    /// Whether a later origin has replaced it, so that its problem is accepted.
     pub is_replaced: bool,
     /// The number of leaves before the first lost one, if the log could be opened.
     pub anchors: Option<usize>,
@@ -35,6 +35,24 @@ fn is_replaced(origin: Origin, origins: &[Origin], chains: &[Hash]) -> bool {
     origins.iter().any(|other| other.number > origin.number && place(other) >= place(&origin))
 }
 
+/// Returns the origins that a higher number has replaced, or the named log of a later chain. A
+/// replica may lack the last leaves of the log before a failover.
+async fn replaced(
+    repository: &Repository,
+    origins: &[Origin],
+    chains: &[Hash],
+) -> Result<Vec<Origin>> {
+    let place = |origin: &Origin| chains.iter().position(|chain| *chain == origin.chain);
+    let mut last_named = None;
+    for origin in origins.iter().filter(|origin| place(origin) > Some(0)) {
+        if origin.stored_name(repository).await?.is_some_and(|name| name != origin.to_string()) {
+            last_named = last_named.max(place(origin));
+        }
+    }
+    let all = origins.iter().copied();
+    Ok(all.filter(|one| place(one) < last_named || is_replaced(*one, origins, chains)).collect())
+}
+
 /// Reads the logs that these chains have started, with all their packs.
 ///
 /// # Errors
@@ -43,11 +61,12 @@ pub async fn check(repository: &Repository, chains: &[Hash]) -> Result<Vec<LogRe
     // Nothing is signed, so any key will do.
     let (key, mut reports) = (Arc::new(Ed25519KeyPair::generate()?), Vec::new());
     let origins = Origin::list(repository, chains).await?;
+    let replaced = replaced(repository, &origins, chains).await?;
     for &origin in origins.iter().rev() {
-        let (mut anchors, mut newest) = (None, None);
+        let (mut anchors, mut newest, mut name) = (None, None, origin.to_string());
         let checked = async {
             let log = Log::open(repository, origin, Arc::clone(&key)).await?;
-            anchors = Some(log.size());
+            (anchors, name) = (Some(log.size()), log.public.name().to_owned());
             log.check_whole().await?;
             for nth in 0..log.packs.len() {
                 newest = log.entries(nth).await?.last().map(|entry| entry.leaf.anchor);
@@ -57,8 +76,8 @@ pub async fn check(repository: &Repository, chains: &[Hash]) -> Result<Vec<LogRe
         };
         let problem = checked.await.err().map(|error| format!("{error:#}"));
         if anchors != Some(0) || problem.is_some() {
-            let is_replaced = is_replaced(origin, &origins, chains);
-            let (chain_id, origin) = (origin.chain.to_string(), origin.to_string());
+            let is_replaced = replaced.contains(&origin);
+            let (chain_id, origin) = (origin.chain.to_string(), name);
             reports.push(LogReport { chain_id, origin, is_replaced, anchors, newest, problem });
         }
     }
@@ -85,7 +104,8 @@ pub async fn export(
     });
     let (mut origins, mut logs) = (Origin::list(repository, lineage).await?, Vec::new());
     origins.sort_by_key(|origin| lineage.iter().rev().position(|chain| *chain == origin.chain));
-    let is_current = |origin: Origin| !is_replaced(origin, &origins, lineage);
+    let replaced = replaced(repository, &origins, lineage).await?;
+    let is_current = |origin: Origin| !replaced.contains(&origin);
     for &origin in &origins {
         if logs.is_empty() && is_current(origin) {
             let log = Log::open(repository, origin, Arc::clone(&key)).await?;
@@ -106,7 +126,7 @@ pub async fn export(
         sink(&text)?;
         query.cursor = next;
         if next.is_none() {
-            return Ok(selected.iter().map(|log| log.origin.to_string()).collect());
+            return Ok(selected.iter().map(|log| log.public.name().to_owned()).collect());
         }
     }
 }

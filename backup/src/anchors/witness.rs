@@ -23,7 +23,8 @@ impl fmt::Display for LongerLog {
         write!(
             f,
             "it has seen {} anchors, more than the bucket has; nothing is signed until \
-             `cretoai-backup copy`, or `undelete` in a versioned S3 bucket, has recovered them",
+             `cretoai-backup copy`, or `undelete` in a versioned S3 bucket, has recovered them; \
+             if they were lost with another region, set a new origin",
             self.0
         )
     }

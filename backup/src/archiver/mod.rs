@@ -610,6 +610,10 @@ fn needs_merge(timeline: &TimelineView) -> bool {
 }
 
 fn too_few(reached: usize, count: usize, error: Option<BackupError>) -> BackupError {
+    if count == 0 {
+        let why = "no validator has an address; check that the validators run, and --node";
+        return BackupError::Settings(why.to_owned());
+    }
     let why = error.map_or_else(|| "no address resolves".to_owned(), |error| error.to_string());
     BackupError::Settings(format!("only {reached} of {count} nodes could be read: {why}"))
 }

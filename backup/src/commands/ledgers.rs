@@ -1,28 +1,28 @@
 //! `cretoai-backup ledgers`.
 
+use super::witnesses::{anchor_key, origin_name};
 use crate::repository;
-use anyhow::{Context, Result};
+use anyhow::{Result, bail};
 use clap::Args;
 use cretoai_backup::{
+    anchors,
     bucket::Bucket,
     environment::Environment,
-    history::LATEST,
-    manifest::owner,
-    restore::{Request, run_preflight},
-    rollback::{Family, archived_end},
+    restore::Request,
+    standby::{Ledger, Replica, Report},
 };
 use cretoai_types::Hash;
 use serde_json::{Value, json};
-use std::{cmp::Reverse, collections::BTreeSet, time::Duration};
+use std::{collections::BTreeSet, time::Duration};
 
-/// The most chains in the result, which has to fit into a termination message and a condition.
+/// The most chains in the result, which has to fit into a condition.
 const MAX_LISTED: usize = 12;
+/// The bytes that Kubernetes keeps of a Job's result.
+const MAX_RESULT: usize = 4096;
+/// The most characters of a message in the result.
+const MAX_MESSAGE: usize = 800;
 /// A bootstrap waits for the result, so an unreachable bucket is reported early.
 const RETRY: Duration = Duration::from_secs(20);
-/// The preflight of a large ledger must not hold the result up for longer than this.
-const PREFLIGHT_TIMEOUT: Duration = Duration::from_secs(60);
-/// The most characters of its error in the result.
-const MAX_ERROR: usize = 300;
 
 #[derive(Args)]
 pub struct Arguments {
@@ -34,71 +34,111 @@ pub struct Arguments {
     /// Leave this chain out.
     #[arg(long, value_name = "ID", value_delimiter = ',')]
     except: Vec<Hash>,
+    /// The chains that the restore's Job would not read.
+    #[arg(long, env = "CRETO_UNRELATED_CHAINS", value_delimiter = ',', hide = true)]
+    unrelated_chain: Vec<Hash>,
+    /// Exit with 1 if there is no ledger, or if a failover would meet a problem.
+    #[arg(long, conflicts_with = "list_only")]
+    check: bool,
+    /// Read only the manifests, and do not tell what a restore would deliver.
+    #[arg(long, env = "CRETO_LEDGERS_LIST_ONLY")]
+    list_only: bool,
+    /// Also print the key that a witnessed log of this name will have, for the witnesses to learn
+    /// before a failover. Needs CRETO_ANCHOR_KEY.
+    #[arg(long, env = "CRETO_ANCHOR_ORIGIN", value_name = "NAME", value_parser = origin_name)]
+    origin: Option<String>,
 }
 
-pub async fn run(Arguments { bucket, cluster, except }: Arguments) -> Result<Value> {
+pub async fn run(arguments: Arguments) -> Result<Value> {
+    let Arguments { bucket, cluster, except, unrelated_chain, check, list_only, origin } =
+        arguments;
     let bucket = Bucket { retry: RETRY, ..bucket };
-    let chains = bucket.chains(&Environment::of_process()).await?;
-    let mut found = Vec::new();
-    for chain in chains.into_iter().filter(|chain| !except.contains(chain)) {
-        let directory = repository(&bucket, chain)?.narrowed();
-        let backups = directory.backups().await?;
-        let readable = || backups.iter().filter_map(|backup| backup.manifest.as_ref().ok());
-        let own = || readable().filter(|summary| owner(&summary.cluster) == cluster);
-        let newest = own().map(|summary| (summary.made_at, summary.sequence)).max();
-        let archived = match own().max_by_key(|summary| (summary.sequence, summary.made_at)) {
-            Some(longest) => Some(archived_end(&directory, longest).await?),
-            None => None,
+    let mut chains = bucket.chains(&Environment::of_process()).await?;
+    chains.retain(|chain| !except.contains(chain));
+    let directories = chains.into_iter().map(|chain| repository(&bucket, chain));
+    let replica = Replica::read(directories.collect::<Result<_>>()?, &cluster).await?;
+    let (mut result, mut report) = (json!({}), None);
+    if !list_only {
+        let request =
+            Request { abandoned: except, unrelated: unrelated_chain, ..Request::default() };
+        match replica.assess(request).await {
+            Ok(assessed) => report = assessed,
+            // The list is of use by itself.
+            Err(error) => result["restore"] = json!({ "error": shorten(&error.to_string()) }),
+        }
+    }
+    if let Some(report) = &report {
+        result["restore"] = describe_restore(report);
+    }
+    if let Some(origin) = origin {
+        result["anchorLog"] = match future_key(&bucket, &origin).await {
+            Ok(key) => json!({ "key": key }),
+            Err(error) => json!({ "error": shorten(&format!("{error:#}")) }),
         };
-        // A chain without a readable manifest may belong to any cluster.
-        if newest.is_some() || (!backups.is_empty() && readable().next().is_none()) {
-            found.push((Reverse(newest), chain, archived));
-        }
     }
-    let mut continued = Vec::new();
-    if found.len() > 1 {
-        let chains = found.iter().map(|(_, chain, _)| Ok((*chain, repository(&bucket, *chain)?)));
-        match Family::read(&chains.collect::<Result<Vec<_>>>()?).await {
-            Ok(family) => continued = family.ancestors(),
-            Err(error) => tracing::warn!(%error, "cannot tell which chains are continued"),
-        }
+    let mut ledgers = Vec::new();
+    for ledger in replica.ledgers().iter().take(MAX_LISTED) {
+        ledgers.push(describe_ledger(ledger, report.as_ref(), list_only).await);
     }
-    // An old chain that has returned may have the newest backup.
-    found.sort_by_key(|(newest, chain, _)| (continued.contains(chain), *newest, *chain));
-    let ledgers = found.iter().take(MAX_LISTED).map(|(Reverse(newest), chain, archived)| {
-        let (made_at, sequence) = newest.unzip();
-        let (archived_to, archived_at) = archived.unzip();
-        let mut ledger = json!({
-            "chainId": chain.to_string(),
-            "sequence": sequence,
-            "madeAt": made_at,
-            "archivedTo": archived_to,
-            "archivedAt": archived_at,
-        });
-        if continued.contains(chain) {
-            ledger["continued"] = true.into();
+    loop {
+        result["omitted"] = json!(replica.ledgers().len() - ledgers.len());
+        result["ledgers"] = json!(ledgers);
+        if format!("{result:#}").len() < MAX_RESULT || ledgers.len() <= 1 {
+            break;
         }
-        ledger
-    });
-    let omitted = found.len().saturating_sub(MAX_LISTED);
-    let mut result = json!({ "ledgers": ledgers.collect::<Vec<_>>(), "omitted": omitted });
-    if let Some((_, chain, _)) = found.first() {
-        result["restore"] = preflight(&bucket, *chain, except).await.unwrap_or_else(|error| {
-            json!({ "error": format!("{error:#}").chars().take(MAX_ERROR).collect::<String>() })
-        });
+        ledgers.pop();
+    }
+    let is_ready = report.is_some_and(|report| report.problems().next().is_none())
+        && result["anchorLog"]["error"].is_null();
+    if check && !is_ready {
+        bail!("this bucket is not ready for a failover of {cluster:?}\n{result:#}");
     }
     Ok(result)
 }
 
-/// Returns what a restore of `chain` would deliver now, and the codes of its warnings.
-async fn preflight(bucket: &Bucket, chain: Hash, abandoned: Vec<Hash>) -> Result<Value> {
-    let request = Request { id: LATEST.into(), abandoned, ..Request::default() };
-    let open = async || bucket.repository_with(chain, &Environment::of_process());
-    let outcome = tokio::time::timeout(PREFLIGHT_TIMEOUT, run_preflight(open, &request, |_| ()));
-    let (approval, found) = outcome.await.context("the preflight has not finished")??.approved()?;
-    let warnings = approval.warnings.into_iter().chain(found.tail_warnings("resubmit"));
-    let codes = BTreeSet::from_iter(warnings.map(|warning| warning.code));
-    Ok(
-        json!({ "first": found.records.start(), "last": found.records.end(), "warningCodes": codes }),
-    )
+async fn future_key(bucket: &Bucket, origin: &str) -> Result<String> {
+    // The logs are outside the chains' directories, so any chain will do.
+    anchors::future_key(&repository(bucket, Hash::ZERO)?, origin, &anchor_key()?.0).await
+}
+
+fn shorten(message: &str) -> String {
+    message.chars().take(MAX_MESSAGE).collect()
+}
+
+fn describe_restore(report: &Report) -> Value {
+    let problems = Vec::from_iter(report.problems().map(|warning| warning.message.as_str()));
+    json!({
+        "chainId": report.chain_id.to_string(),
+        "sequence": report.sequence,
+        "archivedAt": report.archived_at,
+        "lagging": report.is_lagging,
+        "keyMissing": report.lacks_key,
+        "unchecked": report.unchecked,
+        "warningCodes": BTreeSet::from_iter(report.warnings.iter().map(|warning| warning.code)),
+        "problem": (!problems.is_empty()).then(|| shorten(&problems.join("; "))),
+    })
+}
+
+async fn describe_ledger(ledger: &Ledger, report: Option<&Report>, list_only: bool) -> Value {
+    let (made_at, sequence) = ledger.newest.unzip();
+    let end = match report.filter(|report| report.chain_id == ledger.chain_id) {
+        _ if list_only || ledger.newest.is_none() => None,
+        Some(report) => Some((report.sequence, report.archived_at)),
+        None => {
+            let end = ledger.listed_end().await;
+            end.inspect_err(|error| tracing::warn!(%error, "cannot tell the end of a chain")).ok()
+        }
+    };
+    let (archived_to, archived_at) = end.unzip();
+    let mut described = json!({
+        "chainId": ledger.chain_id.to_string(),
+        "sequence": sequence,
+        "madeAt": made_at,
+        "archivedTo": archived_to,
+        "archivedAt": archived_at,
+    });
+    if ledger.is_continued {
+        described["continued"] = true.into();
+    }
+    described
 }

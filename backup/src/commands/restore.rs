@@ -87,6 +87,10 @@ pub struct Arguments {
     /// With --dir: restore this chain although a newer one continues it.
     #[arg(long, requires = "directory")]
     roll_back: bool,
+    /// Whether to warn if the bucket takes no write, which the new chain's archiver will need. The
+    /// default is true with --dir. Set it to false for a drill, or if the archive moves elsewhere.
+    #[arg(long, env = "CRETO_RESTORE_TEST_WRITE", value_name = "BOOL")]
+    test_write: Option<bool>,
 }
 
 fn node(text: &str) -> Result<(SocketAddr, Hash), String> {
@@ -249,6 +253,11 @@ async fn copy(
     let tail = found.tail.as_ref().map(|tail| tail.records);
     let mut warnings = found.tail_warnings(&arguments.resubmit_command());
     warnings.extend(approval.warnings);
+    if arguments.test_write.unwrap_or(arguments.directory.is_some()) {
+        warnings.extend(super::write_probe::run(&arguments.place).await);
+    }
+    let unchecked = found.uncompared_note();
+    unchecked.iter().for_each(|note| tracing::warn!("{note}"));
     warnings.iter().for_each(|Warning { code, message, .. }| tracing::warn!(code, "{message}"));
     approval.abandoned.iter().for_each(|abandoned| tracing::warn!("{abandoned}"));
     let Delivered { mut restored, warning, .. } = found.deliver(&sinks(nodes().await?)).await?;
@@ -274,6 +283,7 @@ async fn copy(
         "abandoned": abandoned,
         "warningCodes": codes,
         "tail": tail,
+        "unchecked": unchecked,
     });
     Ok((restored, result))
 }

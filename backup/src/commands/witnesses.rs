@@ -27,6 +27,19 @@ pub struct Witnesses {
     #[arg(long, env = "CRETO_ORIGIN_NUMBER", value_name = "NUMBER", default_value_t = 1)]
     #[arg(value_parser = clap::value_parser!(u32).range(1..=1000), help_heading = "Anchor log")]
     origin_number: u32,
+    /// The name of the log that this chain starts, such as ledger.example.com/west-1, which the
+    /// witnesses can learn before a failover. Only a log of this name is taken over.
+    #[arg(long, env = "CRETO_ANCHOR_ORIGIN", value_name = "NAME", value_parser = origin_name)]
+    #[arg(requires = "witnesses", help_heading = "Anchor log")]
+    origin: Option<String>,
+}
+
+pub fn origin_name(text: &str) -> Result<String, &'static str> {
+    let is_allowed = |letter: char| letter.is_ascii_alphanumeric() || "./_-".contains(letter);
+    let is_valid = (1..=200).contains(&text.len()) && text.chars().all(is_allowed);
+    is_valid.then(|| text.to_owned()).ok_or(
+        "use up to 200 letters, digits and the characters ./_-, such as ledger.example.com/west-1",
+    )
 }
 
 fn interval(text: &str) -> Result<Duration, &'static str> {
@@ -36,7 +49,7 @@ fn interval(text: &str) -> Result<Duration, &'static str> {
 }
 
 /// Reads the seed of the log's key from the environment.
-fn anchor_key() -> Result<Hash> {
+pub fn anchor_key() -> Result<Hash> {
     let seed = std::env::var(KEY).ok().and_then(|key| key.trim().parse::<Hash>().ok());
     seed.with_context(|| format!("set {KEY} to the output of `openssl rand -hex 32`"))
 }
@@ -60,6 +73,8 @@ impl Witnesses {
         }
         let seed = anchor_key()?;
         let anchorer = Anchorer::new(repository.clone(), &seed.0, &witnesses, self.take_over_from)?;
-        Ok(Some(anchorer.with_origin_number(self.origin_number)))
+        Ok(Some(
+            anchorer.with_origin_number(self.origin_number).with_origin_name(self.origin.clone()),
+        ))
     }
 }

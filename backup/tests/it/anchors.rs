@@ -2,7 +2,7 @@
 
 use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair};
 use cretoai_backup::{
-    anchors::{Anchorer, Query, check, export},
+    anchors::{Anchorer, Query, check, export, future_key},
     repository::Repository,
 };
 use cretoai_types::{Hash, Sequence};
@@ -315,4 +315,39 @@ async fn copy_takes_the_leaves_of_a_later_origin_although_the_first_has_packed_t
     cretoai_backup::inventory::copy(&old, &new).await.unwrap();
     let reports = check(&new, &[chain.id]).await.unwrap();
     assert_eq!(reports.iter().map(|log| log.anchors).collect::<Vec<_>>(), [Some(1_040), Some(3)]);
+}
+
+#[tokio::test]
+async fn named_log_needs_no_leaf_of_the_other_region_and_shares_no_object_with_it() {
+    let repository = repository(Duration::ZERO);
+    let open_west = async |lineage: &[u8], from: u8| {
+        let anchorer = Anchorer::new(repository.clone(), &SEED, &[], Some(Hash([from; 32])))?
+            .with_origin_name(Some("cretoai.io/anchors/west".into()));
+        anchorer.open(&Vec::from_iter(lineage.iter().map(|id| Hash([*id; 32])))).await?;
+        anyhow::Ok(anchorer)
+    };
+    let (all, (store, prefix)) = (write_log(&repository, 4).await, repository.shared());
+    let east = open(&repository, &[1], None).await.unwrap();
+    let announced = future_key(&repository, "cretoai.io/anchors/west", &SEED).await.unwrap();
+    assert_eq!(announced, log_key(&SEED, &"west").to_string());
+    let leaves_of_east = prefix.join("anchors").join(Hash([1; 32]).to_string()).join("leaves");
+    store.delete(&leaves_of_east.clone().join("2")).await.unwrap();
+
+    let west = open_west(&[1, 2], 1).await.unwrap();
+    west.anchor(anchor(2, 9), 300_000).await.unwrap();
+    east.anchor(anchor(1, 9), 300_000).await.unwrap();
+    assert_eq!(leaves(&pages(&west, "").await), [anchor(2, 9), all[0], all[1]]);
+    let reports = check(&repository, &[Hash([1; 32]), Hash([2; 32])]).await.unwrap();
+    let states = reports.iter().map(|log| (log.is_replaced, log.problem.is_some()));
+    assert_eq!(Vec::from_iter(states), [(true, true), (false, false)]);
+
+    assert!(future_key(&repository, &reports[1].origin, &SEED).await.is_err(), "it is in use");
+    assert!(open_west(&[1, 3], 1).await.is_err(), "a second log of that name would be a fork");
+    // A restore within the region takes the log over, which keeps its name without the setting.
+    open_west(&[1, 2, 4], 2).await.unwrap().anchor(anchor(4, 10), 360_000).await.unwrap();
+    let text = pages(&open(&repository, &[1, 2, 4], None).await.unwrap(), "since=90000000").await;
+    Anchors::decode(text.as_bytes(), Some(&policy(&log_key(&SEED, &"west")))).unwrap();
+    assert_eq!(leaves(&text), [anchor(2, 9), anchor(4, 10)]);
+    store.put(&leaves_of_east.join("0"), "damaged".into()).await.unwrap();
+    open_west(&[1, 2, 4], 2).await.unwrap();
 }

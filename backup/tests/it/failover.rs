@@ -12,7 +12,7 @@ use cretoai_backup::{
     reader::Reader,
     repository::Repository,
     restore::{End, Preflight, Request, run_preflight},
-    rollback::{Relatives, archived_end},
+    rollback::Relatives,
 };
 use cretoai_erasure::Verb;
 use cretoai_http_api::ReadBackend;
@@ -76,12 +76,9 @@ async fn demanded_end_is_restored_whole_or_not_at_all_whichever_object_is_late()
 async fn restore_names_the_last_complete_sequence_or_waits_for_a_late_increment() {
     let (mock, chain) = archived().await;
     let repository = open(&mock, &chain);
-    let backup = repository.backups().await.unwrap().remove(0).manifest.unwrap();
-    assert_eq!(archived_end(&repository, &backup).await.unwrap().0, 7);
     let name = repository.increments(None).await.unwrap()[1].to_string();
     let path = mock.state().objects.keys().find(|path| path.ends_with(&name)).cloned().unwrap();
     let late = RefCell::new(mock.state().objects.remove_entry(&path));
-    assert_eq!(archived_end(&repository, &backup).await.unwrap().0, 5);
     let found = check(&mock, &chain, &latest()).await.unwrap();
     assert_eq!((found.missing, found.records), (vec![6..=6], 7..=7));
 

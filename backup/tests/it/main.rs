@@ -39,6 +39,7 @@ mod servers;
 mod slow_bucket;
 mod slow_nodes;
 mod sparse;
+mod standby;
 mod tails;
 mod trash;
 

@@ -44,6 +44,8 @@ pub struct State {
     pub object_reads: usize,
     pub refuses_deletes: bool,
     pub is_read_only: bool,
+    /// Refuse writes, as the destination of Azure's object replication does.
+    pub is_replication_target: bool,
     /// Refuse the listings whose query contains this.
     pub unlistable: Option<String>,
     /// The number of requests for Object Lock that get SlowDown. If set, later ones succeed.
@@ -217,6 +219,7 @@ impl State {
             ("GET", _) if parameters.contains_key("restype") => {
                 respond(200, "<EnumerationResults><Blobs/></EnumerationResults>")
             }
+            ("PUT", _) if self.is_replication_target => error(409, "BlobOperationNotSupported"),
             ("PUT" | "DELETE", _) if self.is_read_only => error(403, "AccessDenied"),
             ("PUT", _) if query == "retention" && self.slow_locks == Some(0) => respond(200, ""),
             ("PUT", _) if query == "retention" && self.slow_locks.is_some() => {

@@ -1,7 +1,8 @@
 //! Restores from a replica that has kept every manifest.
 
-use crate::{bucket, chain::Chain, mock::Mock, retention::command};
+use crate::{bucket, chain::Chain, continuous::Cluster, in_memory, mock::Mock, retention::command};
 use cretoai_backup::{
+    BackupError,
     manifest::Manifest,
     point::Point,
     restore::{Request, run_preflight},
@@ -53,8 +54,9 @@ async fn thousand_superseded_manifests_at_most_double_the_requests() {
     assert!(sequence == 8 && many <= 2 * few, "{few} and {many}");
 
     let standby = command(&replica, &chain, &["ledgers", "--cluster=prod"]).await.unwrap();
-    let expected = json!({ "first": 1, "last": 8, "warningCodes": [] });
-    assert_eq!(serde_json::from_str::<Value>(&standby).unwrap()["restore"], expected);
+    let restore = &serde_json::from_str::<Value>(&standby).unwrap()["restore"];
+    assert_eq!((&restore["sequence"], &restore["warningCodes"]), (&json!(8), &json!([])));
+    assert!(restore["unchecked"].is_string(), "it says that it has compared only a sample");
 }
 
 #[tokio::test]
@@ -70,4 +72,70 @@ async fn omitted_backup_stands_in_if_the_longest_ones_are_lost() {
         mock.state().objects.retain(|path, _| !path.ends_with(&certificates));
     }
     assert_eq!(restore(&mock, &chain, Some(Point::Sequence(15))).await.0, 15);
+}
+
+/// Returns all requests of a standby, of a restore, and of the first backup of the restored chain.
+async fn cost_of_a_failover(mock: &Mock, chain: &Chain) -> [usize; 3] {
+    let take = || {
+        let mut state = mock.state();
+        state.listings = 0;
+        std::mem::take(&mut state.requests)
+    };
+    let before = mock.state().objects.clone();
+    take();
+    command(mock, chain, &["ledgers", "--cluster=prod", "--check"]).await.unwrap();
+    let standby = take();
+    restore(mock, chain, None).await;
+    let (restored, mut next) = (take(), chain.restored());
+    next.grow(1, 1).first = 24;
+    let repository = bucket("chains", &mock.url).repository(next.id).unwrap();
+    next.verified_backup(&repository, "prod").await;
+    Cluster::of(next.grow(1, 1)).archiver(&repository).round().await.unwrap();
+    mock.state().objects = before;
+    [standby, restored, take()]
+}
+
+#[tokio::test]
+async fn kept_manifests_and_increments_slow_no_standby_restore_or_new_archiver() {
+    let (mock, mut chain) = (Mock::start("access-key").await, Chain::raised());
+    mock.state().has_long_pages = true;
+    let (repository, mut ids) = (bucket("chains", &mock.url).repository(chain.id).unwrap(), vec![]);
+    for _ in 0..24 {
+        ids.push(chain.grow(1, 0).verified_backup(&repository, "prod").await);
+    }
+    let few = cost_of_a_failover(&mock, &chain).await;
+    let oldest = repository.manifest(&ids[0]).await.unwrap();
+    let mut paths = Vec::from_iter(mock.state().objects.keys().cloned());
+    paths.retain(|path| path.contains(&ids[0]));
+    for hours in 1..=39 {
+        let made_at = oldest.made_at - SignedDuration::from_hours(hours);
+        let manifest = Manifest { made_at, ..oldest.clone() };
+        let (id, encoded) = (manifest.id(), manifest.encode());
+        let copies = paths.iter().map(|path| (path.replace(&ids[0], &id), encoded.clone().into()));
+        mock.state().objects.extend(copies);
+    }
+    for size in 0..3_000 {
+        let path = format!("some/team a/{0}/continuous/{1:020}-{1:020}-{size}-{0}", chain.id, 1);
+        mock.state().objects.insert(path, "merged".into());
+    }
+    assert_eq!(cost_of_a_failover(&mock, &chain).await, few);
+}
+
+#[tokio::test]
+async fn two_forged_backups_do_not_hide_the_real_ones_from_the_search_for_a_fork() {
+    let mut real = Chain::new();
+    let repository = in_memory(&real);
+    real.grow(1, 0).verified_backup(&repository, "prod").await;
+    let mut fork = real.clone();
+    real.rotate(2);
+    for _ in 0..15 {
+        real.grow(1, 0).verified_backup(&repository, "prod").await;
+    }
+    for _ in 0..2 {
+        let id = fork.grow(20, 7).backup(&repository, "prod").await.unwrap().id;
+        repository.mark_verified(&id).await.unwrap();
+    }
+    let request = Request { id: "latest".into(), ..Request::default() };
+    let outcome = run_preflight(async || Ok(repository.clone()), &request, |_| ()).await.unwrap();
+    assert!(matches!(outcome.contents, Err(BackupError::Conflict { .. })));
 }

@@ -18,6 +18,7 @@ mod node;
 mod old_chain;
 mod operator;
 mod programs;
+mod replicas;
 mod report;
 mod rng;
 mod sabotage;

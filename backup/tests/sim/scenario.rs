@@ -132,7 +132,7 @@ pub fn run_until(seed: u64, focus: &[Fault], until: Until) -> Run {
 }
 
 impl Simulation {
-    fn new(seed: u64, focus: &[Fault], until: Until) -> Self {
+    pub fn new(seed: u64, focus: &[Fault], until: Until) -> Self {
         let hostile = hostile_faults(seed, focus);
         let focus = hostile.as_deref().unwrap_or(focus);
         let mut rng = Rng::new(seed, "scenario");

@@ -69,6 +69,16 @@ pub(crate) fn reason(error: &Error) -> String {
 /// Puts the advice first: status messages are truncated.
 pub(crate) fn failed(action: &'static str, object: String, error: &Error) -> BackupError {
     let mut why = reason(error);
+    // `object_store` reports every 409 as an object that exists already.
+    if let Error::AlreadyExists { source, .. } = error
+        && why.contains("409 Conflict")
+        && !["AlreadyExists", "BlobImmutable"].iter().any(|code| why.contains(code))
+    {
+        why = format!(
+            "the server refuses the request; Azure does so while the container is the destination \
+             of an object replication rule, so delete that rule ({source})"
+        );
+    }
     let fits = |(words, _): &&(&[&str], &str)| words.iter().any(|word| why.contains(word));
     if let Some((_, advice)) = ADVICE.iter().find(fits) {
         why = format!("{advice} ({why})");

@@ -96,6 +96,14 @@ pub enum Guard {
     RestoreCrossesGaps,
     /// `latest` takes the records before its own backup from another one.
     RestoreJoinsBackups,
+    /// A restore reads a marked object before it believes the mark.
+    RestoreReadsMarkedObjects,
+    /// A standby reports no sequence beyond a hole.
+    StandbyStopsAtHole,
+    /// A standby raises no alarm for records that may be on their way.
+    StandbyAllowsLag,
+    /// A standby raises an alarm once records are overdue.
+    StandbyLimitsLag,
     /// Prune leaves the pages that backups still name.
     PruneKeepsSharedPages,
     /// A copy writes the pages of a manifest.

@@ -18,6 +18,7 @@
 //! | [`drill`] | reads the whole ledger, and proves it in an extract |
 //! | [`source`] | reads archived records for the API |
 //! | [`restore`] | brings a backup into empty nodes |
+//! | [`standby`] | tells what a failover would restore from a replica |
 //! | [`rollback`] | the other chains below the prefix, and their relations |
 //! | [`tail`] | the final records that no checkpoint covers, after a lost quorum |
 //! | [`point`] | finds the place in a backup up to which it is restored |
@@ -64,6 +65,7 @@ pub mod rollback;
 mod s3;
 pub mod source;
 mod span;
+pub mod standby;
 pub mod tail;
 pub mod timeline;
 mod trust;

@@ -28,6 +28,7 @@ use std::{fmt, ops::RangeInclusive};
 ///
 /// # Errors
 /// [`BackupError::Bucket`].
+#[deprecated(note = "it does not look for the objects of `backup`; use `standby::Replica`")]
 pub async fn archived_end(
     repository: &Repository,
     backup: &Summary,

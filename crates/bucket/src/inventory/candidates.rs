@@ -74,6 +74,8 @@ impl Candidates {
         paging: Paging,
     ) -> Result<Self, BackupError> {
         let own = &chains[0].directory;
+        let ancestors = chains[1..].iter().map(|chain| chain.directory.narrowed_ancestor());
+        let ancestors = Vec::from_iter(ancestors);
         let before_head = head.first() - 1;
         let mut candidates = Self { before_head, lacking: before_head, ..Self::default() };
         candidates.note_cutoff(own, head, None).await?;
@@ -104,7 +106,7 @@ impl Candidates {
             if depth > 0 {
                 // Every later chain may have marked this one's objects.
                 let mut later = std::mem::take(&mut listing.unreadable);
-                listing = chain.directory.listing().await?;
+                listing = ancestors[depth - 1].listing().await?;
                 listing.unreadable.retain(|_, _| crate::guard!(RestoredChainKeepsMarks));
                 listing.unreadable.append(&mut later);
             }
@@ -147,9 +149,9 @@ impl Candidates {
         paging: Paging,
     ) -> Result<usize, BackupError> {
         let directory = &chain.directory;
-        let backups = directory.backups_with(paging).await?;
+        let backups = listing.repository.backups_with(paging).await?;
         self.has_lost_manifest |= backups.iter().any(|backup| backup.manifest.is_err())
-            || !directory.markers_without_manifest().await?.is_empty();
+            || !listing.repository.markers_without_manifest().await?.is_empty();
         let summaries = backups.iter().flat_map(|backup| &backup.manifest);
         let own = summaries.filter(|summary| cluster == Some(owner(&summary.cluster)));
         self.first_named = own.map(|summary| summary.first).chain(self.first_named).min();
@@ -187,7 +189,10 @@ impl Candidates {
         chain: &Chain,
         listing: &Listing<'_>,
     ) -> Result<(), BackupError> {
-        let names = chain.directory.readable_increments().await?;
+        // If a narrowed view leaves a hole, the inventory is taken again with all increments.
+        let first = listing.repository.first_increment_after(u64::MAX);
+        let mut names = chain.directory.increments_from(first).await?;
+        names.retain(|name| chain.directory.decrypts(name.object.key));
         let spans = names.into_iter().filter(|name| name.first > 0).map(|name| {
             Span::new(&chain.directory, Place::Increment(Box::new(name)), name.first, name.last)
         });

@@ -82,7 +82,11 @@ async fn lineage_orders(
     let (mut named, mut listed) = (BTreeSet::new(), Vec::new());
     for chain_id in directories(lineage) {
         let look = |manifest: ManifestView, _| named.extend(manifest.erasures);
-        let directory = repository.of_chain(chain_id);
+        let mut directory = repository.of_chain(chain_id);
+        if !repository.is_of_chain(&chain_id.to_string()) {
+            // The newest manifest names all orders that the older ones do.
+            directory = directory.narrowed_ancestor();
+        }
         match directory.visit_manifests(Paging::Lazy, look).await {
             Ok(_) => listed.push(chain_id),
             // Credentials may be limited to the running chain's directory.

@@ -192,7 +192,8 @@ impl Inventory {
         let taken = Self::take(repository, head, lineage, unnamed.clone(), paging, false);
         let taken = Box::pin(taken).await?;
         let hides_backups = taken.chains.iter().any(|chain| chain.directory.hides_backups());
-        if !hides_backups || taken.problem().is_none() {
+        let oldest = taken.holes.iter().find(|hole| !hole.accepted);
+        if !hides_backups || oldest.is_none_or(|hole| repository.omits_only_before(hole.first)) {
             return Ok(taken);
         }
         // A superseded backup has the last copy if its successor has lost an object since.

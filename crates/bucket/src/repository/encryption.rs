@@ -30,7 +30,8 @@ impl Repository {
             return Ok(());
         }
         for chain in lineage.0.iter().rev() {
-            match self.of_chain(chain.genesis.genesis.chain_id()).encryption(cluster).await? {
+            let directory = self.of_chain(chain.genesis.genesis.chain_id()).narrowed();
+            match directory.encryption(cluster).await? {
                 Some(Some(key)) => return Err(BackupError::Plaintext(key)),
                 Some(None) => break,
                 None => {}

@@ -93,6 +93,19 @@ impl Repository {
         Ok(())
     }
 
+    /// Writes a small object, and removes it if the bucket allows that.
+    ///
+    /// # Errors
+    /// The write has failed.
+    pub async fn check_writable(&self) -> Result<(), BackupError> {
+        let probe = self.path_in(PROBES, &self.new_archive_id(&self.now().to_string()));
+        self.mark(&probe).await?;
+        if let Err(error) = self.remove(&probe).await {
+            tracing::debug!(%error, "a probe stays in the bucket");
+        }
+        Ok(())
+    }
+
     /// Whether a probe that is written into one of this archive's directories shows in `source`.
     async fn has_in_common(
         &self,

@@ -195,7 +195,10 @@ impl Repository {
         &self,
         folder: &str,
     ) -> Result<Vec<(String, ObjectMeta)>, BackupError> {
-        self.list_after(folder, None).await
+        match folder {
+            "backups" | "catalog" | "verified" => self.list_per_backup(folder).await,
+            _ => self.list_after(folder, None).await,
+        }
     }
 
     /// Lists at least the names that sort after `offset`.

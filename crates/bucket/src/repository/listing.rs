@@ -18,7 +18,7 @@ const MAX_LOOKUPS: usize = 256;
 
 /// The objects of one chain's directory, and the marks of unreadable ones.
 pub(crate) struct Listing<'a> {
-    repository: &'a Repository,
+    pub(crate) repository: &'a Repository,
     index: ObjectIndex,
     /// The lookups that may still correct the index. It is 0 if that is current.
     lookups_left: AtomicUsize,
@@ -97,7 +97,12 @@ impl Listing<'_> {
 
     /// Whether all objects of a page are intact, and have a `key` that the ring has too.
     pub(crate) fn is_page_intact(&self, page: &Page, key: Option<KeyId>) -> bool {
-        self.repository.decrypts(key) && self.index.objects().paged.is_intact(page, key)
+        self.repository.decrypts(key) && self.is_page_listed(page, key)
+    }
+
+    /// As [`Self::is_page_intact`], whether or not the ring has the key.
+    pub(crate) fn is_page_listed(&self, page: &Page, key: Option<KeyId>) -> bool {
+        self.index.objects().paged.is_intact(page, key)
     }
 
     /// Loads the pages that are not intact, so that the remaining ones need no check.

@@ -80,7 +80,9 @@ impl Repository {
     /// Keeps other programs from assuming that a large backup is intact. A missing object has no
     /// mark of its own. Without this one, the next verification fails, and the backup after it lists.
     pub(crate) async fn mark_incomplete(&self, manifest: &ManifestView) -> Result<(), BackupError> {
-        if manifest.paged_segments() >= self.thresholds.sparse_segments
+        let is_local = self.caches.damage().is_local;
+        if !is_local
+            && manifest.paged_segments() >= self.thresholds.sparse_segments
             && !self.is_incomplete(manifest).await?
         {
             self.overwrite(&self.incomplete_path(), manifest.made_at.to_string().into()).await?;

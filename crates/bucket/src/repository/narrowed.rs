@@ -5,22 +5,48 @@
 //!
 //! - the two longest, which are `latest` and the one that it is compared with;
 //! - the newest, which dates the chain;
-//! - the oldest, which has the start of the ledger and its first key.
+//! - the oldest, which has the start of the ledger and its first key;
+//! - the 8th longest, so that two forged backups cannot hide all real ones. That is only a sample,
+//!   so a restore says how many backups it has not compared.
 //!
-//! Whatever looks for a stand-in, or for another copy of a record, uses the whole view.
+//! Such a replica also keeps every increment, so the view lists only the recent ones. It lists a
+//! long directory of backups only once, and must therefore not outlive one task.
+//!
+//! Whatever looks for a stand-in, or for another copy of a record, uses the whole view if an
+//! omitted backup reaches that record.
 
-use super::{Repository, catalog::CatalogEntry};
-use object_store::path::Path;
+use super::{Repository, catalog::CatalogEntry, object_index::LIST_PAGE};
+use crate::BackupError;
+use object_store::{ObjectMeta, path::Path};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::{Arc, MutexGuard, PoisonError},
 };
 
+/// The rank by length of the backup that is compared as a sample.
+const SAMPLED_RANK: usize = 8;
+/// The number of backups' ends before which no increment is listed. An archiver continues the
+/// longest backup that it knows, so an increment overlaps only those that were made meanwhile.
+const OVERLAPPED_ENDS: usize = 16;
+
+/// What a narrowed view has left out of one chain's directory.
+#[derive(Clone, Copy, Debug)]
+struct Omitted {
+    /// The number of backups.
+    count: usize,
+    /// Their highest sequence.
+    sequence: u64,
+    /// The sequence from which increments are listed.
+    first_increment: u64,
+}
+
 /// What a narrowed view remembers.
 #[derive(Debug, Default)]
 pub(super) struct State {
-    /// For each chain's directory, the highest sequence of a backup that the view has left out.
-    omitted: BTreeMap<Path, u64>,
+    /// By the directory of the chain.
+    omitted: BTreeMap<Path, Omitted>,
+    /// The listings that took more than one request, by their directory.
+    listings: BTreeMap<Path, Vec<(String, ObjectMeta)>>,
     /// The backups that have been found to conflict with no other one.
     compared: BTreeSet<String>,
 }
@@ -32,14 +58,67 @@ impl Repository {
         Self { narrowed: Some(Arc::default()), ..self.with_manifest_cache() }
     }
 
+    /// Narrows the view of an ancestor, whose backups nobody prunes any more. A view
+    /// [of everything](Self::with_superseded) stays whole.
+    pub(crate) fn narrowed_ancestor(&self) -> Self {
+        if self.skipped.is_none() || self.narrowed.is_some() {
+            return self.clone();
+        }
+        self.clone().narrowed()
+    }
+
     /// Undoes [`Self::narrowed`].
     pub(crate) fn widened(&self) -> Self {
         Self { narrowed: None, ..self.clone() }
     }
 
+    /// Whether this view leaves out backups, and all of them end before the record `sequence`.
+    pub(crate) fn omits_only_before(&self, sequence: u64) -> bool {
+        self.omitted_up_to().is_some_and(|omitted| omitted < sequence)
+    }
+
+    /// Returns a view of all backups that reach the record `sequence`. A merge that is still on its
+    /// way to a replica is common, and must not cause a read of every manifest.
+    pub(crate) fn widened_for(&self, sequence: u64) -> Self {
+        if self.omits_only_before(sequence) { self.clone() } else { self.widened() }
+    }
+
     /// Returns the highest sequence of a backup that this view has left out. It sends no request.
     pub(crate) fn omitted_up_to(&self) -> Option<u64> {
+        self.omitted().map(|omitted| omitted.sequence)
+    }
+
+    /// Returns the number of backups that this view has left out.
+    pub(crate) fn omitted_backups(&self) -> usize {
+        self.omitted().map_or(0, |omitted| omitted.count)
+    }
+
+    /// Returns the sequence from which this view lists the increments that may have records after
+    /// `sequence`.
+    pub(crate) fn first_increment_after(&self, sequence: u64) -> u64 {
+        let first = self.omitted().map(|omitted| omitted.first_increment);
+        first.filter(|first| *first <= sequence).unwrap_or(0)
+    }
+
+    fn omitted(&self) -> Option<Omitted> {
         self.narrowed_state()?.omitted.get(&self.root).copied()
+    }
+
+    /// Lists a directory that has an object for each backup.
+    pub(super) async fn list_per_backup(
+        &self,
+        directory: &str,
+    ) -> Result<Vec<(String, ObjectMeta)>, BackupError> {
+        let path = self.root.clone().join(directory);
+        let cached = self.narrowed_state().and_then(|state| state.listings.get(&path).cloned());
+        if let Some(listed) = cached {
+            return Ok(listed);
+        }
+        let listed = self.list_after(directory, None).await?;
+        if let Some(mut state) = self.narrowed_state().filter(|_| listed.len() > LIST_PAGE) {
+            state.listings.insert(path, listed.clone());
+        }
+        Ok(listed)
     }
 
     /// Whether this view has already compared a backup with the others.
@@ -72,11 +151,17 @@ impl Repository {
             own.sort_unstable();
             let ids = own.iter().map(|(_, id)| *id);
             let mut kept = Vec::from_iter(ids.clone().rev().take(2));
+            kept.extend(ids.clone().nth_back(SAMPLED_RANK - 1));
             kept.extend(ids.clone().min().into_iter().chain(ids.max()));
             entries.extend(own.into_iter().filter(|(_, id)| !kept.contains(id)));
         }
-        let highest = entries.iter().max().map(|(sequence, _)| (self.root.clone(), *sequence));
-        state.omitted.extend(highest);
+        let ends = BTreeSet::from_iter(entries.iter().map(|(sequence, _)| *sequence));
+        if let Some(&sequence) = ends.last() {
+            let first_increment = ends.into_iter().nth_back(OVERLAPPED_ENDS).unwrap_or(0);
+            let omitted = Omitted { count: entries.len(), sequence, first_increment };
+            state.omitted.insert(self.root.clone(), omitted);
+            self.note_narrowed();
+        }
         entries.into_iter().map(|(_, id)| id.clone()).collect()
     }
 }

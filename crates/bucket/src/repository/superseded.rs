@@ -24,6 +24,8 @@ pub(super) struct Skipped {
     first_increment: AtomicU64,
     /// Whether its last listing of the backups found a mark.
     has_backups: AtomicBool,
+    /// Whether a narrowed clone of it has left out a backup.
+    is_narrowed: AtomicBool,
 }
 
 impl Repository {
@@ -63,7 +65,12 @@ impl Repository {
     /// Whether this view left out a backup when it last listed them. It sends no request.
     pub(crate) fn hides_backups(&self) -> bool {
         self.skipped.as_ref().is_some_and(|it| it.has_backups.load(Ordering::Relaxed))
+            || self.skipped.as_ref().is_some_and(|it| it.is_narrowed.load(Ordering::Relaxed))
             || self.omitted_up_to().is_some()
+    }
+
+    pub(super) fn note_narrowed(&self) {
+        self.skipped.iter().for_each(|it| it.is_narrowed.store(true, Ordering::Relaxed));
     }
 
     /// Removes the marks of backups that are gone. A retention policy releases a mark later than

@@ -31,6 +31,8 @@ pub(super) struct Damage {
     repaired: BTreeSet<Path>,
     /// The names of the objects that looked lost since [`Repository::has_met_damage`] last ran.
     pub(super) suspects: BTreeSet<String>,
+    /// Whether this process writes no mark to the bucket.
+    pub(super) is_local: bool,
 }
 
 /// Returns the name of the object or of the increment's content at `path`.
@@ -39,6 +41,13 @@ fn object_name(path: &Path) -> &str {
 }
 
 impl Repository {
+    /// Makes this repository and its clones keep their marks in memory. A mark in a replica would
+    /// be replicated back, to a bucket in which the object is intact.
+    pub(crate) fn with_local_marks(self) -> Self {
+        self.caches.damage().is_local = true;
+        self
+    }
+
     /// Marks the object at `path`, if `error` says that it is there. If the write fails, only this
     /// process remembers the damage.
     pub(crate) async fn mark_unreadable(&self, path: &Path, error: &BackupError) {
@@ -54,6 +63,9 @@ impl Repository {
         let name = if error.is_failing() { format!("{FAILING}{name}") } else { name };
         self.caches.damage().repaired.remove(path);
         self.caches.damage().unmarked.insert(path.clone(), error.failure());
+        if self.caches.damage().is_local {
+            return;
+        }
         match self.mark(&self.running_chain.clone().join(UNREADABLE).join(name)).await {
             Ok(()) => _ = self.caches.damage().unmarked.remove(path),
             Err(error) => warn!(%error, "cannot mark an object as unreadable"),
@@ -153,6 +165,17 @@ impl Repository {
             Err(error) if error.is_outage() => Err(error),
             Err(error) => Ok(Some(error)),
         }
+    }
+
+    /// Reads the marked objects, and ignores the marks of the intact ones from now on. A replica
+    /// may keep a mark long after the first bucket has removed it. This writes nothing.
+    pub(crate) async fn ignore_stale_marks(&self) -> Result<(), BackupError> {
+        for (_, path, _) in self.marks().await? {
+            if crate::guard!(RestoreReadsMarkedObjects, self.recheck(&path).await?.is_none()) {
+                self.caches.damage().repaired.insert(path);
+            }
+        }
+        Ok(())
     }
 
     /// Reads the objects whose mark could not be written, and forgets them or tries again. Returns

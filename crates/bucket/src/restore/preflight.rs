@@ -156,8 +156,13 @@ pub struct Delivered {
 
 impl Preflight {
     async fn read(mut repository: Repository, request: &Request) -> Result<Self, Failure> {
+        Box::pin(ignore_stale_marks(&repository)).await;
         let (timeline, selection) = select(&mut repository, request).await?;
         let selected = &selection.source.timeline;
+        for ancestor in selected.lineage.0.iter().rev().skip(1) {
+            let directory = repository.of_chain(ancestor.genesis.genesis.chain_id());
+            Box::pin(ignore_stale_marks(&directory)).await;
+        }
         let (first, last) = (selection.first, selection.checkpoint.state.sequence.0);
         let chain_id = selected.manifest.chain_id;
         if let Some(end) = request.end.filter(|end| end.chain_id == chain_id && end.sequence > last)
@@ -231,6 +236,18 @@ impl Preflight {
             ancestor_tails,
             hidden,
             selection,
+        })
+    }
+
+    /// Says how many backups were not searched for a fork, unless a chain hash rules one out.
+    #[must_use]
+    pub fn uncompared_note(&self) -> Option<String> {
+        let count = self.repository.omitted_backups();
+        (count > 0 && !self.timeline.is_confirmed).then(|| {
+            format!(
+                "{count} older backups were not compared with this one; `cretoai-backup check \
+                 --quick` seeks a fork in all of them"
+            )
         })
     }
 
@@ -313,6 +330,13 @@ impl Preflight {
             oldest.end(),
             oldest.start() - 1
         ))
+    }
+}
+
+/// A mark that cannot be checked stands. Credentials for a restore may not allow the listing.
+async fn ignore_stale_marks(directory: &Repository) {
+    if let Err(error) = directory.ignore_stale_marks().await {
+        tracing::debug!(%error, "cannot read the marked objects");
     }
 }
 

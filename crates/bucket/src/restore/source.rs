@@ -112,7 +112,7 @@ impl Source {
         for _ in 0..MAX_COPIES {
             let inventory = match cached.take() {
                 Some(inventory) => inventory,
-                None => Inventory::open(&self.repository.widened()).await?,
+                None => Inventory::open(&self.repository.widened_for(first)).await?,
             };
             match inventory.read(first, part).await {
                 // The object is marked now, so the next inventory avoids it.
@@ -183,9 +183,9 @@ impl Source {
     /// [`BackupError::Unreadable`] names an earlier one, if that checkpoint may be in a lost
     /// object.
     pub(super) async fn locate(&mut self, point: Point) -> Result<Mark, BackupError> {
-        let found = self.find(point).await;
+        let mut found = self.find(point).await;
         let Point::Sequence(wanted) = point else { return found };
-        let (reached, why) = match &found {
+        let (mut reached, why) = match &found {
             Err(BackupError::Unreadable { sequence, why }) => (*sequence, why.clone()),
             Err(error) if error.is_unreadable() => (0, error.to_string()),
             Ok(mark) if mark.checkpoint.state.sequence.0 == wanted => return found,
@@ -196,13 +196,31 @@ impl Source {
         if !self.timeline.is_latest || self.timeline.is_confirmed {
             return found;
         }
-        let backups = self.repository.widened().backups_with(Paging::Lazy).await?;
+        let repository = self.repository.widened_for(reached.saturating_add(1));
+        let backups = repository.backups_with(Paging::Lazy).await?;
         let backups = self.repository.counted(&backups).await?;
         let ends = backups.iter().flat_map(|(backup, _)| {
             backup.manifest.iter().map(|summary| (summary.sequence, &backup.id))
         });
+        // The increments that a backup has merged may outlast its object, or reach a replica first.
+        let is_merged = self.timeline.increments.iter().all(|name| name.first > wanted);
+        let base = ends.clone().filter(|(sequence, _)| *sequence <= reached).max();
+        if let Some((_, id)) = base.filter(|_| is_merged && !why.is_empty()) {
+            match Box::pin(self.end_of(id, Some(wanted))).await {
+                Ok((older, mark)) if mark.checkpoint.state.sequence.0 == wanted => {
+                    *self = older;
+                    return Ok(mark);
+                }
+                Ok((_, mark)) if mark.checkpoint.state.sequence.0 > reached => {
+                    reached = mark.checkpoint.state.sequence.0;
+                    found = Err(BackupError::Unreadable { sequence: reached, why: why.clone() });
+                }
+                Err(error) if error.is_outage() => return Err(error),
+                Ok(_) | Err(_) => {}
+            }
+        }
         for (sequence, id) in closer_ends(ends, reached, wanted) {
-            match Box::pin(self.end_of(id)).await {
+            match Box::pin(self.end_of(id, None)).await {
                 Ok((older, mark)) if sequence == wanted => {
                     *self = older;
                     return Ok(mark);
@@ -216,17 +234,26 @@ impl Source {
         found
     }
 
-    /// Opens the backup `id` in the place of `latest`, and reads its last checkpoint.
-    async fn end_of(&self, id: &str) -> Result<(Self, Mark), BackupError> {
+    /// Opens the backup `id` in the place of `latest`, and reads its last checkpoint. With
+    /// `continued_to`, that is the last one up to there in the increments after it.
+    async fn end_of(
+        &self,
+        id: &str,
+        continued_to: Option<u64>,
+    ) -> Result<(Self, Mark), BackupError> {
         let mut older = Self::new(
             &self.repository,
             TimelineView::load(&self.repository, id, Paging::Eager).await?,
         );
         older.timeline.is_latest = true;
+        if continued_to.is_some() {
+            Box::pin(older.timeline.roll_forward(&self.repository, &[], 0, false)).await?;
+        }
         // The earlier records are those of this ledger, even if the backup has another name.
         older.timeline.manifest.cluster.clone_from(&self.timeline.manifest.cluster);
         Box::pin(prepend_earlier(&self.repository, &mut older.timeline)).await?;
-        let mark = older.find(Point::Sequence(older.timeline.manifest.sequence)).await?;
+        let end = older.timeline.manifest.sequence.min(continued_to.unwrap_or(u64::MAX));
+        let mark = older.find(Point::Sequence(end)).await?;
         Ok((older, mark))
     }
 

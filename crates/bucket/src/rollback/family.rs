@@ -240,6 +240,12 @@ impl Family {
         restores.map(|restore| restore.parent).collect()
     }
 
+    /// Returns the first chain of a chain's ledger, unless its geneses cannot be read.
+    pub(crate) fn root(&self, chain_id: Hash) -> Option<Hash> {
+        let origins = self.chains.get(&chain_id)?.origins.as_ref()?;
+        Some(origins.restores.first().map_or(chain_id, |restore| restore.parent))
+    }
+
     /// Returns the cluster name of a chain, which may be empty.
     pub(crate) fn cluster(&self, chain_id: Hash) -> &str {
         self.chains.get(&chain_id).map_or("", BackedUp::cluster)

@@ -149,7 +149,7 @@ impl TimelineView {
         Ok(timeline)
     }
 
-    async fn roll_forward(
+    pub(crate) async fn roll_forward(
         &mut self,
         repository: &Repository,
         backups: &[Listed],
@@ -157,7 +157,7 @@ impl TimelineView {
         crosses_gaps: bool,
     ) -> Result<(), BackupError> {
         let later = repository
-            .increments_from(0)
+            .increments_from(repository.first_increment_after(self.manifest.sequence))
             .await?
             .into_iter()
             .filter(|name| name.last > self.manifest.sequence);

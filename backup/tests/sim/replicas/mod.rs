@@ -1,0 +1,147 @@
+//! Judges a standby beside seeded replicas of the simulator's bucket.
+//!
+//! 1. If it has the key and reports no problem, a restore has every record up to its sequence.
+//! 2. A complete replica that has settled gets no warning, with or without the key.
+//! 3. Objects that are merely on their way raise no alarm, while an earlier state can be restored.
+//! 4. Once a replica has settled, the standby warns whenever a restore of `latest` does.
+//! 5. A standby writes nothing.
+
+mod history;
+mod rule;
+mod snapshot;
+
+use crate::{
+    programs::{CLUSTER, backup_key, latest},
+    rng::Rng,
+};
+use anyhow::{Context, Result, ensure};
+use cretoai_backup::{
+    point::Point,
+    repository::Repository,
+    restore::{Request, run_preflight},
+    standby::{Replica, Report},
+};
+use cretoai_bucket::guards::{Guard, remove};
+use cretoai_test_support::seeds;
+use cretoai_types::Hash;
+use history::History;
+use rule::Rule;
+use snapshot::Snapshot;
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, atomic::Ordering},
+};
+use tokio::{runtime::Builder, task::LocalSet};
+
+/// The replicas that are drawn from the history of one seed.
+const REPLICAS: u64 = 10;
+
+struct Case<'a> {
+    history: &'a History,
+    rule: Rule,
+    snapshot: Arc<Snapshot>,
+}
+
+impl Case<'_> {
+    fn open(&self, chain_id: Hash, keys: &[u8]) -> Repository {
+        let mut keys = keys.iter().rev().copied().map(backup_key);
+        let repository =
+            Repository::new(self.snapshot.clone(), "replica", "", chain_id, keys.next())
+                .with_old_keys(keys.collect())
+                .with_clock(self.snapshot.clone());
+        if self.history.is_scaled_down { repository.scaled_down() } else { repository }
+    }
+
+    async fn standby(&self, keys: &[u8]) -> Result<Option<Report>> {
+        let chains = self.snapshot.directories().into_iter();
+        let directories = chains.map(|chain| self.open(chain.parse().unwrap(), keys)).collect();
+        Ok(Replica::read(directories, CLUSTER).await?.assess(Request::default()).await?)
+    }
+
+    /// Whether the replica has had a whole backup of the current chain, and has lost none of it.
+    fn has_earlier_state(&self) -> bool {
+        let (moments, rule) = (&self.history.moments, &self.rule);
+        let first = moments.iter().find(|it| it.chain_id == moments[rule.end].chain_id).unwrap();
+        !rule.copies_deletes && first.time_ms + rule.max_delay_ms < self.snapshot.now_ms
+    }
+
+    /// Returns what the standby with the key has said.
+    async fn judge(&self) -> Result<&'static str> {
+        let (rule, end) = (&self.rule, self.history.moments[self.rule.end]);
+        let (report, keyless) = (self.standby(&self.history.keys).await?, self.standby(&[]).await?);
+        ensure!(self.snapshot.writes.load(Ordering::Relaxed) == 0, "the standby writes");
+        let is_fine = |report: &&Report| report.problems().next().is_none();
+        if rule.is_complete() && (rule.is_settled || self.has_earlier_state()) {
+            for report in [&report, &keyless] {
+                let fine = report.as_ref().filter(is_fine);
+                let fine = fine.with_context(|| format!("a false alarm: {report:?}"))?;
+                let is_current = (fine.chain_id, fine.sequence) == (end.chain_id, end.archived);
+                ensure!(is_current || !rule.is_settled, "{fine:?} instead of {}", end.archived);
+            }
+        }
+        let Some(report) = report.as_ref().filter(is_fine) else { return Ok("problem") };
+        self.restore(report).await.with_context(|| format!("a false assurance: {report:?}"))?;
+        Ok(if report.is_lagging { "lagging" } else { "current" })
+    }
+
+    async fn restore(&self, report: &Report) -> Result<()> {
+        let owed = self.history.moments[self.rule.end].expired + 1..=report.sequence;
+        let lacking = owed.clone().find(|sequence| !self.snapshot.holds(*sequence));
+        ensure!(lacking.is_none(), "no object has record {lacking:?}");
+        let stops_early = report.is_lagging && !self.rule.is_settled;
+        let point = stops_early.then_some(Point::Sequence(report.sequence));
+        let request = Request { point, newest: Some(u64::MAX), ..latest() };
+        let open = async || Ok(self.open(report.chain_id, &self.history.keys));
+        let (approval, found) = run_preflight(open, &request, |_| ()).await?.approved()?;
+        ensure!(approval.warnings.is_empty(), "{:?}", approval.warnings);
+        let announced = *found.records.start().max(owed.start());
+        let restored = found.restore(Vec::new()).await?;
+        ensure!(restored.first.unwrap_or(1) <= announced, "it has met a hole: {restored:?}");
+        let expected = self.history.hashes[&report.sequence].to_string();
+        ensure!(restored.chain_hash == expected, "it ends elsewhere: {restored:?}");
+        Ok(())
+    }
+}
+
+/// Judges the replicas of one seed, without the guard `mutant`.
+fn run(seed: u64, mutant: Option<Guard>) -> Vec<Result<&'static str, String>> {
+    let runtime = Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();
+    LocalSet::new().block_on(&runtime, async {
+        let (history, mut verdicts) = (Box::pin(History::record(seed)).await, Vec::new());
+        remove(mutant);
+        for number in 0..REPLICAS {
+            let mut rng = Rng::new(seed, &format!("replica {number}"));
+            let rule = Rule::draw(&mut rng, &history);
+            let snapshot = Arc::new(rule.replicate(&mut rng, &history));
+            let case = Case { history: &history, rule, snapshot };
+            verdicts.push(Box::pin(case.judge()).await.map_err(|error| {
+                format!("seed {seed}, {:?}: {error:#}\n{:?}", case.rule, case.snapshot)
+            }));
+        }
+        remove(None);
+        verdicts
+    })
+}
+
+#[test]
+fn standby_tells_the_truth_about_replicas_explored() {
+    let mut counts = BTreeMap::<_, u64>::new();
+    for verdict in seeds(2, 20).flat_map(|seed| run(seed, None)) {
+        let verdict = verdict.inspect_err(|violation| println!("{violation}"));
+        *counts.entry(verdict.unwrap_or("violation")).or_default() += 1;
+    }
+    println!("{counts:?}");
+    assert_eq!(counts.get("violation"), None);
+}
+
+#[test]
+fn each_planted_breakage_is_caught_beside_replicas() {
+    use Guard::{
+        RestoreReadsMarkedObjects, StandbyAllowsLag, StandbyLimitsLag, StandbyStopsAtHole,
+    };
+    for guard in [RestoreReadsMarkedObjects, StandbyAllowsLag, StandbyLimitsLag, StandbyStopsAtHole]
+    {
+        // The exploration runs these seeds with all guards.
+        assert!((0..20).any(|seed| run(seed, Some(guard)).iter().any(Result::is_err)), "{guard:?}");
+    }
+}
