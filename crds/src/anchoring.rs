@@ -15,7 +15,7 @@ pub struct Anchoring {
     #[schemars(length(min = 1, max = 16))]
     pub witnesses: Vec<Witness>,
     /// After a restore, the ID of the chain whose log this cluster continues. That chain can never
-    /// append again. By default a restored cluster starts its own log.
+    /// append to this bucket again. By default a restored cluster starts its own log.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 64))]
     #[x_kube(validation = Rule::new("self.matches('^[0-9a-f]{64}$')")
@@ -27,6 +27,15 @@ pub struct Anchoring {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 1000))]
     pub origin_number: Option<i32>,
+    /// Name of the log that this cluster's chain starts, such as ledger.example.com/west-1. Give
+    /// each standby a new one, so that the witnesses can learn status.standby.anchorKey before a
+    /// failover. Only a log of this name is taken over, and an existing log keeps its name. The
+    /// default follows from the chain ID. Needs images of 0.7.0 or later.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 200))]
+    #[x_kube(validation = Rule::new("self.matches('^[A-Za-z0-9./_-]+$')")
+        .message("origin has only letters, digits and ./_-, such as ledger.example.com/west-1"))]
+    pub origin: Option<String>,
 }
 
 /// A witness.

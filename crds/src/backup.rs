@@ -104,6 +104,12 @@ impl Backup {
         }
     }
 
+    /// Returns `continuous.anchoring`.
+    #[must_use]
+    pub fn anchoring(&self) -> Option<&crate::Anchoring> {
+        self.continuous.as_ref()?.anchoring.as_ref()
+    }
+
     /// Sets `takeOverFrom`, if there are witnesses. Returns whether there are.
     pub fn take_over_anchors(&mut self, from: Option<String>) -> bool {
         let anchoring = self.continuous.as_mut().and_then(|it| it.anchoring.as_mut());

@@ -27,15 +27,22 @@ const fn default_max_age() -> i32 {
 #[derive(KubeSchema, Clone, Debug, Default, Deserialize, Serialize, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct StandbyStatus {
-    /// Chain that was archived last, 64 hexadecimal digits. The bucket's claim is not verified.
+    /// Chain that a restore would take, 64 hexadecimal digits. The bucket's claim is not verified.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub chain_id: Option<String>,
-    /// Last sequence that follows its newest backup without a gap.
+    /// Last sequence up to which no record is missing.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sequence: Option<i64>,
     /// Time at which that record was archived.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub archived_at: Option<Time>,
+    /// Whether the standby lacks the backup key, so that it checks only the names of objects.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub key_missing: Option<bool>,
+    /// Verifier key of the witnessed log that a failover starts. Witnesses need it beforehand, and
+    /// auditors only at the failover.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub anchor_key: Option<String>,
 }
 
 /// A restored chain of the same namespace and name that continues this cluster's chain.

@@ -194,8 +194,8 @@ pub enum Error {
         /// The fault, and the fix.
         why: String,
     },
-    /// A recovery file cannot be saved or used.
-    #[error("recovery file: {0}")]
+    /// A recovery file cannot be saved or read, or the recovery with it has failed.
+    #[error("{0}")]
     Recovery(String),
     /// There is no way to the gateway, or the command that used it failed.
     #[error("{0}")]

@@ -118,7 +118,9 @@ fn passphrase(confirm: bool) -> Result<SecretString, Error> {
         Err(_) => String::new(),
     };
     match text.trim_end_matches(['\r', '\n']) {
-        "" => Err(failed(format!("it needs a passphrase; type one, or set {PASSPHRASE}"))),
+        "" => Err(failed(format!(
+            "the recovery file needs a passphrase; type one, or set {PASSPHRASE}"
+        ))),
         text => Ok(text.into()),
     }
 }
@@ -211,7 +213,9 @@ impl RecoveryFile {
             failed(format!("{}: {error}; check the file and the passphrase", path.display()))
         })?;
         let file = serde_json::from_slice::<Self>(&json).ok().filter(|it| it.version == VERSION);
-        file.ok_or_else(|| failed("this plugin cannot read it; use the release that saved it"))
+        file.ok_or_else(|| {
+            failed("this plugin cannot read the recovery file; use the release that saved it")
+        })
     }
 
     /// Names what would be lost if this file took the place of `old`.
@@ -277,7 +281,7 @@ fn keep_old(path: &Path, new: &RecoveryFile, passphrase: SecretString) -> Result
     };
     let mut names = (1..=u32::MAX).map(|number| path.with_added_extension(number.to_string()));
     let kept = names.find(|name| name.symlink_metadata().is_err());
-    let kept = kept.ok_or_else(|| failed("no name is free for the old file"))?;
+    let kept = kept.ok_or_else(|| failed("no name is free for the old recovery file"))?;
     write(&kept, &encrypted, false).map_err(Error::file(&kept))?;
     eprintln!(
         "warning: the old file is kept as {}, because {why}; earlier backups may need it",

@@ -1095,3 +1095,29 @@ async fn check_and_repair_run_in_a_copy_of_the_pod_that_writes_to_the_bucket() {
     moved.refused(&["check", "prod"]).await;
     assert_eq!(moved.writes(), []);
 }
+
+#[tokio::test]
+async fn check_of_a_standby_runs_its_preflight_and_with_the_key_replays_its_chain() {
+    let preflight = json!(["ledgers", "--check", "--cluster=team/prod"]);
+    let replay = json!(["check", "--chain-id=5a"]);
+    for (lacks_key, code, expected) in [
+        (false, 0, json!([preflight, replay])),
+        (true, 0, json!([preflight])),
+        (false, 1, json!([preflight])),
+    ] {
+        let world = World::new(None, |parts| {
+            parts["cluster"]["spec"]["backup"] =
+                json!({ "destination": { "s3": { "bucket": "replica" } }, "standby": {} });
+            parts["cluster"]["status"]["chainId"] = Value::Null;
+            parts["cluster"]["status"]["standby"] =
+                json!({ "chainId": "5a", "keyMissing": lacks_key });
+            parts["jobs"] = json!([workload(parts, "replica")]);
+            parts["exitCode"] = json!(code);
+        })
+        .await;
+        assert_eq!(world.run(&["check", "prod"]).await.status.code(), Some(code));
+        let pods = world.writes().into_iter().filter(|(method, ..)| method == Method::POST);
+        let arguments = pods.map(|(.., pod)| pod["spec"]["containers"][0]["args"].clone());
+        assert_eq!(json!(Vec::from_iter(arguments)), expected);
+    }
+}

@@ -9,7 +9,7 @@ use crate::{
     error::Error,
     seen::CLUSTER,
 };
-use cretoai_crds::CretoCluster;
+use cretoai_crds::{CretoCluster, StandbyStatus};
 use k8s_openapi::api::{
     apps::v1::Deployment,
     batch::v1::Job,
@@ -70,8 +70,51 @@ impl Repair {
 
 /// Checks that the cluster's bucket holds the whole ledger.
 pub async fn check(scope: &Scope, wanted: &Check) -> Result<(), Error> {
+    let cluster = scope.cluster(&wanted.name).await?;
+    if let Some(standby) = standby(&cluster) {
+        return check_standby(scope, &cluster, standby, wanted.quick).await;
+    }
     let arguments = ["check"].into_iter().chain(wanted.quick.then_some("--quick"));
-    run(scope, &wanted.name, arguments.map(str::to_owned).collect()).await
+    run(scope, &cluster, arguments.map(str::to_owned).collect()).await
+}
+
+fn standby(cluster: &CretoCluster) -> Option<&StandbyStatus> {
+    cluster.status.as_ref()?.standby.as_ref()
+}
+
+/// Runs the standby's own check now. With the backup key, it then replays the chain that a restore
+/// would take.
+async fn check_standby(
+    scope: &Scope,
+    cluster: &CretoCluster,
+    standby: &StandbyStatus,
+    is_quick: bool,
+) -> Result<(), Error> {
+    let (name, template) = (cluster.name_any(), template(scope, cluster).await?);
+    let abandoned = cluster.spec.backup.iter().flat_map(|backup| &backup.abandoned_chains);
+    let mut ledgers = vec!["ledgers".into(), "--check".into()];
+    ledgers.push(format!("--cluster={}/{name}", scope.namespace));
+    ledgers.extend(abandoned.map(|chain| format!("--except={chain}")));
+    let replayed = standby.chain_id.as_ref().filter(|_| standby.key_missing != Some(true));
+    let replay = replayed.map(|chain| vec!["check".into(), format!("--chain-id={chain}")]);
+    for arguments in [ledgers].into_iter().chain(replay.filter(|_| !is_quick)) {
+        let (code, output) =
+            temporary_pod::run(scope, pod(&name, template.clone(), arguments)).await?;
+        crate::print(&output)?;
+        let problem = match code {
+            0 => continue,
+            USAGE_ERROR => "checking a standby needs a node image of 0.7.0 or later",
+            _ => {
+                "the replica is not ready for a failover, as the output says; for missing objects, \
+                 check the replication, and run this in the active region too"
+            }
+        };
+        return Err(Error::Check(problem.into()));
+    }
+    if replayed.is_none() && !is_quick {
+        eprintln!("warning: no record was replayed, because the standby's last check read none");
+    }
+    Ok(())
 }
 
 /// Repairs the cluster's bucket, or makes one decision that a repair has left.
@@ -88,11 +131,16 @@ pub async fn repair(scope: &Scope, wanted: &Repair) -> Result<(), Error> {
             ["repair".to_owned(), cluster].into_iter().chain(dry_run).collect()
         }
     };
-    run(scope, &wanted.name, arguments).await
+    let cluster = scope.cluster(&wanted.name).await?;
+    if standby(&cluster).is_some() {
+        let fix = "repair the bucket of the active region, and let the replication copy the result";
+        return Err(Error::Check(format!("CretoCluster {} is a standby; {fix}", wanted.name)));
+    }
+    run(scope, &cluster, arguments).await
 }
 
-async fn run(scope: &Scope, name: &str, arguments: Vec<String>) -> Result<(), Error> {
-    let template = template(scope, &scope.cluster(name).await?).await?;
+async fn run(scope: &Scope, cluster: &CretoCluster, arguments: Vec<String>) -> Result<(), Error> {
+    let (name, template) = (&cluster.name_any(), template(scope, cluster).await?);
     let (code, output) = temporary_pod::run(scope, pod(name, template, arguments)).await?;
     crate::print(&output)?;
     match code {
@@ -143,6 +191,12 @@ async fn template(scope: &Scope, cluster: &CretoCluster) -> Result<PodTemplateSp
     jobs.sort_by_key(ResourceExt::creation_timestamp);
     let mut templates = jobs.into_iter().filter_map(|job| Some(job.spec?.template));
     templates.rfind(is_current).ok_or_else(|| {
+        if standby(cluster).is_some() {
+            return Error::Check(format!(
+                "the Job {name}-ledgers, whose settings are needed, does not exist yet; try again, \
+                 or see `kubectl creto status {name}`"
+            ));
+        }
         Error::Check(format!(
             "CretoCluster {name} has neither an archiver nor a recent backup Job whose settings \
              could be used; run `kubectl creto backup {name}` first, even if that backup fails"
@@ -172,6 +226,7 @@ fn pod(cluster: &str, template: PodTemplateSpec, arguments: Vec<String>) -> Valu
             volume_mounts: mounts,
             ports: None,
             liveness_probe: None,
+            readiness_probe: None,
             ..container.clone()
         };
     }

@@ -15,7 +15,7 @@ use std::mem::take;
 type Reset = fn(&mut CretoClusterSpec) -> bool;
 
 /// The fields that act outside the cluster's namespace.
-const OUTWARD: [(&str, Reset); 5] = [
+const OUTWARD: [(&str, Reset); 6] = [
     // By a name in DNS, for example, clients would reach both chains.
     ("api.service", |spec| {
         spec.api.as_mut().is_some_and(|api| take(&mut api.service) != GatewayService::default())
@@ -33,6 +33,12 @@ const OUTWARD: [(&str, Reset); 5] = [
         let continuous = spec.backup.as_mut().and_then(|backup| backup.continuous.as_mut());
         let anchoring = continuous.and_then(|continuous| continuous.anchoring.as_mut());
         anchoring.is_some_and(|anchoring| anchoring.take_over_from.take().is_some())
+    }),
+    // The copy would use up the name under which the witnesses expect the original's log.
+    ("backup.continuous.anchoring.origin", |spec| {
+        let continuous = spec.backup.as_mut().and_then(|backup| backup.continuous.as_mut());
+        let anchoring = continuous.and_then(|continuous| continuous.anchoring.as_mut());
+        anchoring.is_some_and(|anchoring| anchoring.origin.take().is_some())
     }),
     // The original is the copy's ancestor, so the copy would delete its records from the bucket.
     ("backup.records.expireAncestors", |spec| {
@@ -102,8 +108,10 @@ mod tests {
                 json!({ "name": "a", "roles": ["submit"], "secretAnnotations": replicate });
             let service = if outward { json!({ "type": "LoadBalancer" }) } else { json!({}) };
             let take_over_from = outward.then(|| "ab".repeat(32));
-            let anchoring =
-                json!({ "keySecret": "k", "witnesses": [], "takeOverFrom": take_over_from });
+            let anchoring = json!({
+                "keySecret": "k", "witnesses": [], "takeOverFrom": take_over_from,
+                "origin": outward.then_some("west"),
+            });
             serde_json::from_value(json!({
                 "replicas": 4,
                 "api": { "clients": [client, client], "service": service },

@@ -92,6 +92,7 @@ pub(super) async fn inspect(
         Ok(found) => {
             let (first, last) = (*found.records.start(), found.records.end());
             eprintln!("the nodes get records {first} to {last}");
+            found.uncompared_note().iter().for_each(|note| eprintln!("note: {note}"));
             warnings
                 .extend(request.only_copy_warning(first).map(|it| Warning::new("only_copy", it)));
             warnings.extend(found.tail_warnings(resubmit));

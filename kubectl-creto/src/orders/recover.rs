@@ -146,8 +146,8 @@ async fn clients(
         let repository = reader.repository(chain).map_err(failed)?;
         if !wanted.clients_from_file && repository.client_list().await.map_err(failed)?.is_some() {
             return Err(failed(
-                "it admits everybody, but the cluster has had clients; use a newer file, or pass \
-                 --clients-from-file",
+                "the recovery file admits everybody, but the cluster has had clients; use a newer \
+                 file, or pass --clients-from-file",
             ));
         }
         eprintln!("admits anonymous clients");
@@ -239,6 +239,28 @@ async fn existing(
     Ok(Some(live))
 }
 
+/// Says what becomes of the witnessed log of `chain`. `saved` is the spec in the recovery file.
+fn describe_anchoring(
+    new: &Backup,
+    saved: Option<&Backup>,
+    chain: &str,
+    is_replica: bool,
+) -> String {
+    let origin = |backup: &Backup| backup.anchoring()?.origin.clone();
+    let takeover = format!("takes over the witnessed anchor log of chain {chain}");
+    match origin(new).filter(|name| saved.and_then(origin).as_ref() != Some(name)) {
+        Some(name) => format!(
+            "writes the witnessed anchor log {name}; unless the old chain wrote that log too, \
+             have the auditor run `cretoai audit add-origin` with its key now"
+        ),
+        None if is_replica => format!(
+            "{takeover}\nwarning: nothing is witnessed if the replica lacks an anchor, or if the \
+             old region overwrites one; set a new spec.backup.continuous.anchoring.origin"
+        ),
+        None => takeover,
+    }
+}
+
 fn is_running(cluster: &CretoCluster) -> bool {
     cluster.status.as_ref().is_some_and(|status| status.bootstrapped)
 }
@@ -260,7 +282,9 @@ async fn recover_with(
     let (mut file, passphrase) = RecoveryFile::read(path)?;
     let (scope, name, trial) = (&scope.or_within(&file.namespace), file.name.clone(), wanted.trial);
     if !wanted.new.is_empty() && wanted.new != name {
-        return Err(failed(format!("it is of cluster {name}; for a copy, pass another namespace")));
+        return Err(failed(format!(
+            "the recovery file is of cluster {name}; for a copy, pass another namespace"
+        )));
     }
     let mut live: Vec<Secret> = Vec::new();
     for saved in &file.secrets {
@@ -370,7 +394,7 @@ async fn recover_with(
         && backup.take_over_anchors(replaced.clone())
         && let Some(chain) = &replaced
     {
-        eprintln!("takes over the witnessed anchor log of chain {chain}");
+        eprintln!("{}", describe_anchoring(backup, file.spec.backup.as_ref(), chain, is_replica));
     }
     check_reader(&new.spec).map_err(failed)?;
     questions.extend(accident.iter().map(|(_, question)| question.clone()));

@@ -403,6 +403,19 @@ fn about_reason(seen: &Seen, account: &Account, reason: &str) -> Option<Step> {
             format!("kubectl logs deployment/{name}-archiver{flags}"),
             "the archiver catches up once the cause is corrected",
         ),
+        "FailoverAtRisk" => Step::new(
+            format!("kubectl creto check {name}{flags} --quick"),
+            "reads the replica again; first correct what the message names, such as objects that \
+             are older than the replication rule",
+        ),
+        "OriginUnusable" => Step::new(
+            format!("kubectl edit creto {name}{flags}"),
+            "correct spec.backup.continuous.anchoring.origin, or create the Secret with its key",
+        ),
+        "DestinationUnwritable" => Step::new(
+            format!("kubectl creto backup {name}{flags} --wait"),
+            "correct the cause named above, make a backup, and then remove spec.bootstrap",
+        ),
         "ReceivingHistory" => Step::new(
             format!("kubectl logs deployment/{name}-archiver{flags}"),
             "keep the earlier destination until the archiver has copied its history",

@@ -1,6 +1,7 @@
 //! The account as people read it: one screen.
 
 use super::{Account, ago};
+use cretoai_crds::conditions::Severity;
 use k8s_openapi::jiff::Timestamp;
 
 const RED: &str = "\x1b[31m";
@@ -63,9 +64,14 @@ pub fn page(account: &Account, now: Timestamp, colour: bool) -> String {
     let facts = facts.map(|(name, told)| row([name, &told]));
     line(columns(&facts));
     line(columns(&members(account, now)));
-    if !account.waits.is_empty() {
-        line("Waiting or failing:".into());
-        for wait in &account.waits {
+    let (passing, others): (Vec<_>, Vec<_>) =
+        account.waits.iter().partition(|wait| wait.severity == Severity::Progress);
+    for (heading, waits) in [("Waiting or failing:", others), ("In progress:", passing)] {
+        if waits.is_empty() {
+            continue;
+        }
+        line(heading.into());
+        for wait in waits {
             let since = ago(now, wait.since.0);
             line(format!("  {} for {since}: {}", wait.reason, wait.message));
         }

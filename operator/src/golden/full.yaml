@@ -1185,6 +1185,8 @@ spec:
           value: alias/chains
         - name: CRETO_RESTORE_CLUSTER
           value: apps/prod
+        - name: CRETO_RESTORE_TEST_WRITE
+          value: "true"
         image: node:1
         imagePullPolicy: Always
         name: backup

@@ -1025,6 +1025,8 @@ spec:
           value: "true"
         - name: CRETO_RESTORE_CLUSTER
           value: apps/prod
+        - name: CRETO_RESTORE_TEST_WRITE
+          value: "true"
         image: node:1
         imagePullPolicy: IfNotPresent
         name: backup

@@ -1114,6 +1114,18 @@ spec:
                             maxLength: 253
                             minLength: 1
                             type: string
+                          origin:
+                            description: |-
+                              Name of the log that this cluster's chain starts, such as ledger.example.com/west-1. Give
+                              each standby a new one, so that the witnesses can learn status.standby.anchorKey before a
+                              failover. Only a log of this name is taken over, and an existing log keeps its name. The
+                              default follows from the chain ID. Needs images of 0.7.0 or later.
+                            maxLength: 200
+                            nullable: true
+                            type: string
+                            x-kubernetes-validations:
+                            - message: origin has only letters, digits and ./_-, such as ledger.example.com/west-1
+                              rule: self.matches('^[A-Za-z0-9./_-]+$')
                           originNumber:
                             description: |-
                               Raise it to start a new log after the old one or its key was lost. Witnesses and auditors
@@ -1127,7 +1139,7 @@ spec:
                           takeOverFrom:
                             description: |-
                               After a restore, the ID of the chain whose log this cluster continues. That chain can never
-                              append again. By default a restored cluster starts its own log.
+                              append to this bucket again. By default a restored cluster starts its own log.
                             maxLength: 64
                             nullable: true
                             type: string
@@ -3311,6 +3323,12 @@ spec:
                 description: How recent the destination is, while the cluster is a standby.
                 nullable: true
                 properties:
+                  anchorKey:
+                    description: |-
+                      Verifier key of the witnessed log that a failover starts. Witnesses need it beforehand, and
+                      auditors only at the failover.
+                    nullable: true
+                    type: string
                   archivedAt:
                     description: Time at which that record was archived.
                     format: date-time
@@ -3318,12 +3336,18 @@ spec:
                     type: string
                   chainId:
                     description: >-
-                      Chain that was archived last, 64 hexadecimal digits. The bucket's claim is not
-                      verified.
+                      Chain that a restore would take, 64 hexadecimal digits. The bucket's claim is
+                      not verified.
                     nullable: true
                     type: string
+                  keyMissing:
+                    description: >-
+                      Whether the standby lacks the backup key, so that it checks only the names of
+                      objects.
+                    nullable: true
+                    type: boolean
                   sequence:
-                    description: Last sequence that follows its newest backup without a gap.
+                    description: Last sequence up to which no record is missing.
                     format: int64
                     nullable: true
                     type: integer

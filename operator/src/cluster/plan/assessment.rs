@@ -52,6 +52,8 @@ pub struct RestoreWarning {
     pub message: String,
     /// Whether that is only the older records, which a short restore leaves in the bucket.
     pub is_only_short: bool,
+    /// Whether no record is lost, but the test write to the destination has failed.
+    pub is_unwritable: bool,
 }
 
 /// What a reconcile has found out about the chain. The status is derived from it.

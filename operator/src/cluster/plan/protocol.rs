@@ -78,7 +78,12 @@ pub(super) fn wanted(
     if let Some(why) = obstacle(view, epoch, protocol) {
         return Err(format!("{why}, or remove the annotation {PROTOCOL_VERSION}"));
     }
-    Ok(Some((told(protocol), Ordered::Change(Change::Upgrade { protocol }))))
+    let message = if view.bootstrap_protocol >= Some(protocol) {
+        format!("the new chain starts with protocol version {protocol}")
+    } else {
+        told(protocol)
+    };
+    Ok(Some((message, Ordered::Change(Change::Upgrade { protocol }))))
 }
 
 /// The way to a higher protocol version, if all validators speak one.

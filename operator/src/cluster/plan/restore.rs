@@ -264,9 +264,12 @@ fn warning(ran: Option<&Run>) -> Option<RestoreWarning> {
     });
     let is_harmless = newer.is_none() && codes.as_ref().is_some_and(Vec::is_empty);
     let omitted = result["warning"].as_str().filter(|_| !is_harmless).map(str::to_owned);
-    let is_only_short = newer.is_none() && codes.is_some_and(|codes| codes == ["only_copy"]);
+    let codes = codes.filter(|_| newer.is_none()).unwrap_or_default();
+    let is_only_short = codes == ["only_copy"];
+    let is_unwritable =
+        codes.into_iter().filter(|code| *code != "only_copy").eq(["destination_unwritable"]);
     let message = newer.into_iter().chain(omitted).reduce(|all, next| format!("{all}; {next}"))?;
-    Some(RestoreWarning { message, is_only_short })
+    Some(RestoreWarning { message, is_only_short, is_unwritable })
 }
 
 /// The end of the old chain, if the Job for it ended well, every node has it and all have the same.
@@ -421,6 +424,27 @@ mod tests {
     }
 
     #[test]
+    fn job_tests_a_write_to_the_destination_of_the_cluster_unless_it_is_a_drill() {
+        let place =
+            |bucket: &str| json!({ "s3": { "bucket": bucket, "credentialsSecret": bucket } });
+        let (source, settings) =
+            (serde_json::from_value(place("old")).unwrap(), testing::settings());
+        for (own, expected) in [
+            (None, json!([null, null])),
+            (Some("old"), json!(["true", null])),
+            (Some("new"), json!(["true", "new"])),
+        ] {
+            let backup = own.map(|bucket| json!({ "destination": place(bucket) }));
+            let cluster = testing::cluster(json!({ "replicas": 4, "backup": backup }));
+            let job = json!(JobBuilder::new(&cluster, &settings, &source, "").restore(&[], &[]));
+            let env = job["spec"]["template"]["spec"]["containers"][0]["env"].as_array().unwrap();
+            let values = ["CRETO_RESTORE_TEST_WRITE", "CRETO_TO_CRETO_BACKUP_BUCKET"]
+                .map(|name| Some(&env.iter().find(|set| set["name"] == name)?["value"]));
+            assert_eq!(json!(values), expected);
+        }
+    }
+
+    #[test]
     fn foreign_job_is_left_alone() {
         let (steps, message) = planned(|job| job.metadata.annotations = None, &[]);
         assert!(steps.is_empty() && message.contains("does not belong"), "{message}");
@@ -479,6 +503,15 @@ mod tests {
         for (codes, is_only_short) in [("", true), (r#""missing_records","#, false)] {
             let result = format!(r#"{{"warning":"why","warningCodes":[{codes}"only_copy"]}}"#);
             assert_eq!(warning(&result).unwrap().is_only_short, is_only_short, "{result}");
+        }
+        for (code, is_unwritable) in [("only_copy", true), ("missing_records", false)] {
+            let result =
+                json!({ "warning": "why", "warningCodes": ["destination_unwritable", code] });
+            assert_eq!(
+                warning(&result.to_string()).unwrap().is_unwritable,
+                is_unwritable,
+                "{code}"
+            );
         }
         for (code, is_rollback) in [("tail_pending", false), ("tail_unproved", true)] {
             let result = format!(r#"{{"warning":"why","warningCodes":["{code}"]}}"#);

@@ -239,7 +239,8 @@ pub(super) fn rollout(
     if !assessment.returning.is_empty() {
         let names = assessment.returning.join(", ");
         let seconds = assessment.min_ready_ms / 1000;
-        let mut message = format!("waiting for {names} to participate for at least {seconds} s");
+        let mut message =
+            format!("the rollout ends with {names} participating for at least {seconds} s");
         if assessment.returning_restarted {
             let minutes = cretoai_roster::budget::LEAST_AFTER_RESTART_MS / 60_000;
             message += &format!(", or {minutes} min after a restart of the container");

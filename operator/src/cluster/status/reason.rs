@@ -142,6 +142,14 @@ pub enum Reason {
     StorageClassMissing,
     /// `spec.backup.waitForRestore` is not set.
     BootstrapUnguarded,
+    /// The restore could not write to the cluster's destination.
+    DestinationUnwritable,
+    /// The fence cannot close, because no backup key authenticates a successor.
+    FenceWithoutKey,
+    /// `spec.backup.standby` has no effect on this cluster.
+    StandbyIgnored,
+    /// A standby would take over the witnessed log of another region.
+    OriginShared,
     /// Removing a field from the manifest would not remove it from the spec.
     SpecNotOwned,
     /// Another operator reconciles the same cluster.
@@ -223,6 +231,10 @@ impl Reason {
             Self::Standby => "Standby",
             Self::StorageClassMissing => "StorageClassMissing",
             Self::BootstrapUnguarded => "BootstrapUnguarded",
+            Self::DestinationUnwritable => "DestinationUnwritable",
+            Self::FenceWithoutKey => "FenceWithoutKey",
+            Self::StandbyIgnored => "StandbyIgnored",
+            Self::OriginShared => "OriginShared",
             Self::SpecNotOwned => "SpecNotOwned",
             Self::OperatorConflict => "OperatorConflict",
             Self::Refused(reason) => reason.as_str(),

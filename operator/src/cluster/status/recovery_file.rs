@@ -45,7 +45,10 @@ pub(crate) fn check(
         Some(key) => (
             "False",
             "KeyNotSaved",
-            format!("{fix}: only {key} has the backup key, so nothing is pruned"),
+            format!(
+                "{fix}: only {key} has the backup key, so no backup could be read after its loss; \
+                 nothing is pruned meanwhile"
+            ),
         ),
         None if saved.is_empty() => ("False", "NotSaved", format!("{fix}: none is saved yet")),
         None if changed.is_empty() && cluster.backs_up_clients() && is_outdated => (

@@ -39,12 +39,42 @@ fn restore_warning(cluster: &Cluster, assessment: &Assessment) -> Option<(Reason
     cluster.spec.bootstrap.as_ref()?;
     let Some(warning) = &assessment.restore_warning else {
         let before = cluster.condition(condition::CONFIG_WARNING)?;
-        let mut reasons = [Reason::RolledBack, Reason::ShortRestore].into_iter();
+        let mut reasons =
+            [Reason::RolledBack, Reason::ShortRestore, Reason::DestinationUnwritable].into_iter();
         let own = before.message.rsplit(AFTER_REMINDER).next()?;
         return Some((reasons.find(|it| it.as_str() == before.reason)?, own.to_owned()));
     };
-    let reason = if warning.is_only_short { Reason::ShortRestore } else { Reason::RolledBack };
+    let reason = if warning.is_only_short {
+        Reason::ShortRestore
+    } else if warning.is_unwritable {
+        Reason::DestinationUnwritable
+    } else {
+        Reason::RolledBack
+    };
     Some((reason, warning.message.clone()))
+}
+
+/// The settings for a second region that do not do what they seem to.
+fn failover_warnings(cluster: &Cluster, status: &CretoClusterStatus) -> Vec<(Reason, String)> {
+    let mut warnings = Vec::new();
+    let Some(backup) = &cluster.spec.backup else { return warnings };
+    if cluster.fences() && backup.destination.encryption_secret.is_none() {
+        let message = "spec.backup.continuous.fence never closes without a backup key, because any \
+                       writer of the bucket could claim a successor; set spec.backup.generateKey";
+        warnings.push((Reason::FenceWithoutKey, message.to_owned()));
+    }
+    // The manifest of a standby keeps the field after its failover.
+    if backup.standby.is_some() && status.bootstrapped && status.restored.is_none() {
+        let message = "spec.backup.standby has no effect, because this cluster has a chain; remove \
+                       it, or switch over and then create the cluster anew";
+        warnings.push((Reason::StandbyIgnored, message.to_owned()));
+    }
+    if cluster.is_standby() && backup.anchoring().is_some_and(|log| log.origin.is_none()) {
+        let message = "a failover would take over the other region's witnessed log, which ends if \
+                       the replica lacks one anchor; set spec.backup.continuous.anchoring.origin";
+        warnings.push((Reason::OriginShared, message.to_owned()));
+    }
+    warnings
 }
 
 /// The condition ConfigWarning. `status` is the new status without its conditions.
@@ -105,6 +135,7 @@ pub(super) fn warning(
         );
         warnings.push((Reason::BootstrapLeft, message));
     }
+    warnings.extend(failover_warnings(cluster, status));
     let is_unset = cluster.spec.storage.records.iter().all(|it| it.require_archived.is_none());
     if cluster.limits_records()
         && cluster.spec.backup.is_some()

@@ -121,12 +121,15 @@ pub(crate) fn archiver(
     annotate(&mut template, PLACE, builder.destination.place());
     annotate(&mut template, READER, reader);
     annotate(&mut template, INPUTS, inputs);
+    // Admission policies may require both probes. An upgrade of the operator alone restarts no pod.
+    let is_older = cluster.status.version.iter().any(|it| !version::at_least(it, (0, 7)));
     for container in template.spec.iter_mut().flat_map(|pod| &mut pod.containers) {
         container.env.get_or_insert_default().extend(
             spec.anchoring.iter().flat_map(anchoring_variables).chain(expiry.iter().cloned()),
         );
         container.ports = Some(vec![container_port("status", METRICS_PORT, "TCP")]);
         container.liveness_probe = Some(probe(ARCHIVER_STATUS_PATH, 20, 10, 6));
+        container.readiness_probe = (!is_older).then(|| probe(ARCHIVER_STATUS_PATH, 5, 5, 6));
         let summaries = spec.history.as_ref().map(|_| variable("CRETO_SUMMARIES", "true"));
         container.env.get_or_insert_default().extend(summaries);
         let abandons = cluster.spec.backup.iter().any(|it| !it.abandoned_destinations.is_empty());

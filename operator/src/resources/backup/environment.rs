@@ -10,7 +10,7 @@ use crate::{
         pod::annotate,
     },
 };
-use cretoai_crds::{Anchoring, BackupVariable, Destination};
+use cretoai_crds::{Anchoring, Backup, BackupVariable, Destination};
 use k8s_openapi::api::core::v1::{
     ConfigMapVolumeSource, EnvVar, EnvVarSource, PodTemplateSpec, SecretKeySelector, Volume,
 };
@@ -24,6 +24,8 @@ pub(crate) const OLD_KEYS: &str = "CRETO_BACKUP_OLD_KEYS";
 /// Annotation on the archiver's pods: the place whose history they receive.
 pub(crate) const SOURCE: &str = "cretoai.io/source";
 const SOURCE_CA_DIRECTORY: &str = "/etc/source-ca";
+const DESTINATION_CA_DIRECTORY: &str = "/etc/destination-ca";
+const ANCHOR_ORIGIN: &str = "CRETO_ANCHOR_ORIGIN";
 const ANCHOR_KEY: &str = "CRETO_ANCHOR_KEY";
 
 /// The directory where the destination's `caConfigMap` is mounted.
@@ -90,9 +92,71 @@ pub(crate) fn anchoring_variables(spec: &Anchoring) -> Vec<EnvVar> {
         from_secret(ANCHOR_KEY, &spec.key_secret, ANCHOR_KEY, true),
     ];
     variables.extend(spec.take_over_from.iter().map(|it| variable("CRETO_TAKE_OVER_FROM", it)));
+    variables.extend(spec.origin.iter().map(|origin| variable(ANCHOR_ORIGIN, origin)));
     let number = spec.origin_number.map(|number| number.to_string());
     variables.extend(number.map(|number| variable("CRETO_ORIGIN_NUMBER", number)));
     variables
+}
+
+/// The keys of a standby's Job. It also runs without them, and then says what it could not check.
+pub(crate) fn standby_variables(names: &Names, backup: &Backup) -> Vec<EnvVar> {
+    let mut variables = Vec::new();
+    if let Some(secret) = &backup.destination.encryption_secret {
+        variables.push(from_secret(KEY, secret, KEY, true));
+        variables.push(from_secret(OLD_KEYS, &names.key_ring(), OLD_KEYS, true));
+    }
+    if let Some(Anchoring { origin: Some(origin), key_secret, .. }) = backup.anchoring() {
+        variables.push(variable(ANCHOR_ORIGIN, origin));
+        variables.push(from_secret(ANCHOR_KEY, key_secret, ANCHOR_KEY, true));
+    }
+    variables
+}
+
+/// Makes the pod of a restore from `source` test a write to the cluster's destination. A pod has
+/// only one ServiceAccount, so it cannot test a destination that needs another.
+pub(crate) fn attach_write_probe(
+    template: &mut PodTemplateSpec,
+    names: &Names,
+    source: &Destination,
+    backup: &Backup,
+) {
+    let (destination, account) = (&backup.destination, &backup.destination.service_account_name);
+    let Some(pod) = &mut template.spec else { return };
+    if *account != source.service_account_name && destination.store().credentials_secret.is_none() {
+        return;
+    }
+    let (mut added, mut mount) = (vec![variable("CRETO_RESTORE_TEST_WRITE", "true")], None);
+    if destination != source {
+        let keyless = Destination { encryption_secret: None, ..destination.clone() };
+        for mut own in variables(names, &keyless, "", &backup.env) {
+            // A missing Secret must fail the test, and not keep the restore from starting.
+            let secret = own.value_from.as_mut().and_then(|from| from.secret_key_ref.as_mut());
+            if let Some(secret) = secret {
+                secret.optional = Some(true);
+            }
+            if own.name == "CRETO_BACKUP_CA" {
+                own.value = Some(format!("{DESTINATION_CA_DIRECTORY}/ca.crt"));
+            }
+            added.push(EnvVar { name: format!("CRETO_TO_{}", own.name), ..own });
+        }
+        if let Some(name) = destination.store().ca_config_map {
+            pod.volumes.get_or_insert_default().push(optional_ca("destination-ca", name));
+            mount = Some(read_only("destination-ca", DESTINATION_CA_DIRECTORY));
+        }
+    }
+    for container in &mut pod.containers {
+        container.env.get_or_insert_default().extend_from_slice(&added);
+        container.volume_mounts.get_or_insert_default().extend(mount.clone());
+    }
+}
+
+fn optional_ca(volume: &str, config_map: &str) -> Volume {
+    let ca = ConfigMapVolumeSource {
+        name: config_map.into(),
+        optional: Some(true),
+        ..Default::default()
+    };
+    Volume { name: volume.into(), config_map: Some(ca), ..Volume::default() }
 }
 
 /// Makes an archiver's pod receive the history of `source`. The pod also starts if the Secret or
@@ -127,10 +191,7 @@ pub(crate) fn attach_source(template: &mut PodTemplateSpec, source: &Destination
     }
     let Some(pod) = &mut template.spec else { return };
     if let Some(name) = store.ca_config_map {
-        let ca =
-            ConfigMapVolumeSource { name: name.into(), optional: Some(true), ..Default::default() };
-        let volume = Volume { name: "source-ca".into(), config_map: Some(ca), ..Volume::default() };
-        pod.volumes.get_or_insert_default().push(volume);
+        pod.volumes.get_or_insert_default().push(optional_ca("source-ca", name));
     }
     for container in &mut pod.containers {
         let env = container.env.get_or_insert_default();

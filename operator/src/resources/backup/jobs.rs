@@ -6,7 +6,7 @@
 
 use super::{
     PROGRAM,
-    environment::{CA_DIRECTORY, variables},
+    environment::{CA_DIRECTORY, attach_write_probe, standby_variables, variables},
     image, labels,
 };
 use crate::{
@@ -33,8 +33,8 @@ use k8s_openapi::{
             PodFailurePolicyRule,
         },
         core::v1::{
-            ConfigMapVolumeSource, Container, PodSpec, PodTemplateSpec, ResourceRequirements,
-            Secret, Volume,
+            ConfigMapVolumeSource, Container, EnvVar, PodSpec, PodTemplateSpec,
+            ResourceRequirements, Secret, Volume,
         },
     },
     apimachinery::pkg::{
@@ -196,9 +196,13 @@ pub fn knows_holds(verification: &Job, held: &[String]) -> bool {
 
 /// Sets a variable for the program of a Job.
 fn set_env(job: &mut Job, name: &str, value: &str) {
+    extend_env(job, &[variable(name, value)]);
+}
+
+fn extend_env(job: &mut Job, variables: &[EnvVar]) {
     let pod = job.spec.iter_mut().filter_map(|spec| spec.template.spec.as_mut());
     for container in pod.flat_map(|pod| &mut pod.containers) {
-        container.env.get_or_insert_default().push(variable(name, value));
+        container.env.get_or_insert_default().extend_from_slice(variables);
     }
 }
 
@@ -383,6 +387,10 @@ impl<'a> JobBuilder<'a> {
         for (name, value) in self.restore_variables() {
             set_env(&mut job, name, &value);
         }
+        // A drill has no destination.
+        if let Some((spec, backup)) = job.spec.as_mut().zip(self.cluster.spec.backup.as_ref()) {
+            attach_write_probe(&mut spec.template, &self.cluster.names, self.destination, backup);
+        }
         self.with_revision(job)
     }
 
@@ -392,8 +400,16 @@ impl<'a> JobBuilder<'a> {
         let mut arguments =
             vec!["ledgers".to_owned(), format!("--cluster={}", self.cluster.names.chain())];
         arguments.extend(except.map(|chain| format!("--except={chain}")));
-        let inputs = format!("{} {}", self.image, arguments.join(" "));
+        let mut inputs = format!("{} {}", self.image, arguments.join(" "));
         let mut job = self.job(self.name, arguments, 0, None);
+        match self.cluster.spec.backup.as_ref().filter(|_| self.cluster.is_standby()) {
+            Some(backup) => {
+                let keys = standby_variables(&self.cluster.names, backup);
+                inputs += &format!(" {}", crate::resources::short_hash(&json!(keys).to_string()));
+                extend_env(&mut job, &keys);
+            }
+            None => set_env(&mut job, "CRETO_LEDGERS_LIST_ONLY", "true"),
+        }
         job.metadata.annotations.get_or_insert_default().insert(SEARCHES.into(), inputs);
         self.with_revision(job)
     }

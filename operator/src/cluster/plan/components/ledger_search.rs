@@ -3,7 +3,7 @@
 //! Invariant: the condition is False only after a Job has listed this destination. An unreadable
 //! bucket or result never counts as empty.
 
-use super::{Component, Planner, Write};
+use super::{Component, Planner, Write, standby};
 use crate::{
     cluster::{Finding, snapshot::require, validate::Cluster},
     job::Run,
@@ -14,14 +14,8 @@ use crate::{
     version,
 };
 use anyhow::{Result, ensure};
-use cretoai_crds::{
-    Backup, CretoClusterStatus, Destination, StandbyStatus, conditions::kind::EARLIER_LEDGER,
-};
-use k8s_openapi::{
-    api::batch::v1::Job,
-    apimachinery::pkg::apis::meta::v1::Time,
-    jiff::{SignedDuration, Timestamp},
-};
+use cretoai_crds::{Backup, CretoClusterStatus, Destination, conditions::kind::EARLIER_LEDGER};
+use k8s_openapi::{api::batch::v1::Job, jiff::SignedDuration};
 use kube::ResourceExt;
 use serde::Deserialize;
 
@@ -41,42 +35,6 @@ struct Ledger {
     chain_id: String,
     sequence: Option<u64>,
     made_at: Option<String>,
-    /// The end of the increments after its newest backup. Images before 0.6 do not report it.
-    archived_to: Option<u64>,
-    archived_at: Option<String>,
-}
-
-/// The newest records in the result of a search, unless that is gone.
-fn replica(result: &str) -> Option<StandbyStatus> {
-    let Found { ledgers, .. } = serde_json::from_str(result).ok()?;
-    let ends = ledgers.into_iter().filter_map(|ledger| {
-        let time: Timestamp = ledger.archived_at.or(ledger.made_at)?.parse().ok()?;
-        Some((time, ledger.archived_to.or(ledger.sequence)?, ledger.chain_id))
-    });
-    Some(ends.max().map_or_else(StandbyStatus::default, |(time, sequence, chain_id)| {
-        StandbyStatus {
-            chain_id: Some(chain_id),
-            sequence: i64::try_from(sequence).ok(),
-            // Kubernetes drops fractions of a second.
-            archived_at: Timestamp::from_second(time.as_second()).ok().map(Time),
-        }
-    }))
-}
-
-/// The finding of a standby, for which a ledger in the destination is what it waits beside.
-fn judge_replica(backup: &Backup, replica: &StandbyStatus) -> Finding {
-    let place = backup.destination.place();
-    let (Some(chain_id), Some(sequence), Some(at)) =
-        (&replica.chain_id, &replica.sequence, &replica.archived_at)
-    else {
-        let message = format!(
-            "{place} has no readable backup of this namespace and name; check the replication of \
-             the bucket, and spec.backup.destination"
-        );
-        return ("Unknown", "ReplicaEmpty", message);
-    };
-    let end = format!("up to sequence {sequence}, archived at {}", at.0);
-    ("True", "Standby", format!("{place} has chain {chain_id} {end}"))
 }
 
 /// The finding for a destination without another ledger. The message names all inputs of the
@@ -99,11 +57,19 @@ pub(crate) fn failed(backup: &Backup, why: &str) -> Finding {
 }
 
 fn judge(cluster: &Cluster, backup: &Backup, status: &CretoClusterStatus, result: &str) -> Finding {
-    let Ok(Found { ledgers, omitted }) = serde_json::from_str(result) else {
+    let Ok(Found { mut ledgers, omitted }) = serde_json::from_str(result) else {
         return failed(backup, RESULT_GONE);
     };
     if ledgers.is_empty() {
         return clear(backup);
+    }
+    // The condition Superseded reports the successors.
+    ledgers.retain(|ledger| {
+        !status.successors.iter().any(|next| next.authentic && next.chain_id == ledger.chain_id)
+    });
+    if ledgers.is_empty() && omitted == 0 {
+        let place = backup.destination.place();
+        return ("True", "Continued", format!("{place} has a chain that continues this one"));
     }
     let chains = ledgers.iter().map(|Ledger { chain_id, sequence, made_at, .. }| {
         match sequence.zip(made_at.as_ref()) {
@@ -112,8 +78,10 @@ fn judge(cluster: &Cluster, backup: &Backup, status: &CretoClusterStatus, result
         }
     });
     let more = (omitted > 0).then(|| format!("{omitted} more"));
+    // Beside a running chain, the other one may also be a successor that no archiver has reported.
+    let which = if status.bootstrapped { "another" } else { "an earlier" };
     let message = format!(
-        "{} has an earlier ledger of this cluster; continue it with `kubectl creto restore \
+        "{} has {which} ledger of this cluster; continue it with `kubectl creto restore \
          --recovery-file {}.recovery.age`, or give it up by listing its chains in \
          spec.backup.abandonedChains: {}",
         backup.destination.place(),
@@ -213,11 +181,10 @@ pub(super) fn plan(planner: &mut Planner<'_>, chain: &CretoClusterStatus) -> Res
     }
     let finding = match (&live.run, &live.blocker) {
         (Run::Succeeded(result), _) if cluster.is_standby() => {
-            planner.plan.assessment.replica = replica(result);
-            match &planner.plan.assessment.replica {
-                Some(replica) => judge_replica(backup, replica),
-                None => failed(backup, RESULT_GONE),
-            }
+            let (replica, finding) = standby::judge(backup, result)
+                .unwrap_or_else(|| (None, failed(backup, RESULT_GONE)));
+            planner.plan.assessment.replica = replica;
+            finding
         }
         (Run::Succeeded(result), _) => judge(cluster, backup, chain, result),
         (Run::Failed(why), _) => failed(backup, why),

@@ -12,6 +12,7 @@ pub(crate) mod ledger_search;
 pub(crate) mod metadata;
 pub(crate) mod schedule;
 pub(crate) mod secrets;
+mod standby;
 pub(crate) mod watermark;
 
 use crate::{

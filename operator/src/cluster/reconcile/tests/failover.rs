@@ -68,6 +68,67 @@ async fn standby_is_healthy_for_as_long_as_it_waits_and_shows_the_newest_record(
     assert_eq!(metric(&setup, "creto_operator_standby_max_age_seconds"), Some(900));
 }
 
+/// The result of a search that lists a chain with a newer backup first.
+fn assessed(restore: Value, anchor_log: Value) -> String {
+    let left = json!({ "chainId": "left", "sequence": 141, "madeAt": "2026-12-02T00:00:00Z" });
+    json!({ "ledgers": [left], "omitted": 0, "restore": restore, "anchorLog": anchor_log })
+        .to_string()
+}
+
+#[tokio::test]
+async fn standby_repeats_the_chain_the_sequence_and_the_problem_of_the_preflight() {
+    let setup = standby().await;
+    let job = setup.get(JOB).unwrap();
+    let env = job["spec"]["template"]["spec"]["containers"][0]["env"].as_array().unwrap();
+    let key = env.iter().find(|set| set["name"] == "CRETO_BACKUP_KEY").unwrap();
+    assert_eq!(key["valueFrom"]["secretKeyRef"]["optional"], true);
+    for (problem, degraded) in [(Some("a hole"), ["True", "FailoverAtRisk"]), (None, ["False", ""])]
+    {
+        let restore = json!({
+            "chainId": "taken", "sequence": 9, "problem": problem, "lagging": true,
+            "keyMissing": true, "unchecked": "the contents",
+        });
+        setup.finish_search(0, &assessed(restore, Value::Null)).await;
+        let expected = json!({ "chainId": "taken", "sequence": 9, "keyMissing": true });
+        assert_eq!(json!(status_of(&setup).standby), expected);
+        let [status, reason, _] = setup.condition(condition::DEGRADED);
+        assert!(status == degraded[0] && reason.starts_with(degraded[1]), "{status} {reason}");
+        assert!(setup.condition(condition::EARLIER_LEDGER)[2].contains("the contents"));
+    }
+    setup.finish_search(0, &assessed(json!({ "error": "timeout" }), Value::Null)).await;
+    assert_eq!(setup.condition(condition::CONFIG_WARNING)[..2], ["True", "CheckFailed"]);
+    assert_eq!(status_of(&setup).standby.unwrap().sequence, Some(9));
+}
+
+#[tokio::test]
+async fn witnessed_standby_warns_until_it_has_the_key_of_its_own_origin() {
+    let setup = standby().await;
+    for (origin, log, expected) in [
+        (None, Value::Null, "OriginShared"),
+        (Some("west-1"), json!({ "error": "in use" }), "OriginUnusable"),
+        (Some("west-2"), json!({ "key": "west-2+key" }), "AsExpected"),
+    ] {
+        let anchoring = json!({ "keySecret": "anchor-key", "witnesses": [], "origin": origin });
+        setup.edit_spec(&json!({ "backup": { "continuous": { "anchoring": anchoring } } }));
+        setup.reconcile().await;
+        assert!(setup.get(JOB).unwrap().to_string().contains(origin.unwrap_or_default()));
+        setup.finish_search(0, &assessed(json!({ "chainId": "taken" }), log)).await;
+        assert_eq!(setup.condition(condition::CONFIG_WARNING)[1], expected);
+    }
+    assert_eq!(status_of(&setup).standby.unwrap().anchor_key.unwrap(), "west-2+key");
+}
+
+#[tokio::test]
+async fn successor_is_not_reported_as_an_earlier_ledger() {
+    let (setup, chain) = (Setup::new(Some(false), "0.7.0").await, "5a".repeat(32));
+    setup.reconcile().await;
+    let successors = json!([{ "chainId": chain, "authentic": true }]);
+    setup.edit(CLUSTER, &json!({ "status": { "successors": successors } }));
+    setup.finish_search(0, &found(&[&chain])).await;
+    assert_eq!(setup.condition(condition::EARLIER_LEDGER)[1], "Continued");
+    assert_eq!(setup.condition(condition::SUPERSEDED)[0], "True");
+}
+
 #[tokio::test]
 async fn standby_starts_no_chain_beside_an_empty_replica() {
     let setup = standby().await;

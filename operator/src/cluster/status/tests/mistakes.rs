@@ -4,6 +4,24 @@ use super::*;
 use crate::cluster::plan::{Restore, RestoreWarning};
 
 #[test]
+fn fence_without_a_key_and_standby_with_a_chain_are_warnings() {
+    for (mut backup, expected) in [
+        (json!({ "continuous": { "fence": true } }), "FenceWithoutKey"),
+        (json!({ "continuous": { "fence": true }, "generateKey": true }), "AsExpected"),
+        (json!({ "standby": {} }), "StandbyIgnored"),
+    ] {
+        backup["destination"] = json!({ "s3": { "bucket": "chains" } });
+        backup["waitForRestore"] = json!(false);
+        let mut world = World::alive(4);
+        let assessment = world.plan().assessment;
+        world.resource.spec.api = serde_json::from_value(json!({})).unwrap();
+        world.resource.spec.backup = serde_json::from_value(backup).unwrap();
+        let status = derive(&world.view().cluster, &assessment, &Applied::default(), world.now());
+        assert_eq!(is(&status, condition::CONFIG_WARNING).1, expected);
+    }
+}
+
+#[test]
 fn zone_whose_loss_takes_the_quorum_is_named() {
     let world = World::alive(4);
     let in_zones = |zones: [&str; 4]| {
@@ -89,7 +107,11 @@ fn rollback_is_a_warning_until_bootstrap_is_removed() {
     let mut world = World::alive(4);
     let recovery = json!({ "recovery": { "backup": "monday" } });
     world.resource.spec.bootstrap = serde_json::from_value(recovery).unwrap();
-    let warning = RestoreWarning { message: "newer backup".into(), is_only_short: false };
+    let warning = RestoreWarning {
+        message: "newer backup".into(),
+        is_only_short: false,
+        is_unwritable: false,
+    };
     let assessment = Assessment { restore_warning: Some(warning), ..world.plan().assessment };
     world.resource.status =
         Some(derive(&world.view().cluster, &assessment, &Applied::default(), world.now()));
@@ -111,11 +133,16 @@ fn backups_without_a_decision_about_waiting_for_a_restore_get_a_warning() {
 
 #[test]
 fn short_restore_is_called_a_rollback_only_if_it_omits_something_else() {
-    for (is_only_short, reason) in [(true, "ShortRestore"), (false, "RolledBack")] {
+    for (is_only_short, is_unwritable, reason) in [
+        (true, false, "ShortRestore"),
+        (false, true, "DestinationUnwritable"),
+        (false, false, "RolledBack"),
+    ] {
         let mut world = World::alive(4);
         let recovery = json!({ "recovery": { "backup": "monday", "newestMb": 256 } });
         world.resource.spec.bootstrap = serde_json::from_value(recovery).unwrap();
-        let restore_warning = Some(RestoreWarning { message: "why".into(), is_only_short });
+        let restore_warning =
+            Some(RestoreWarning { message: "why".into(), is_only_short, is_unwritable });
         let assessment = Assessment { restore_warning, ..world.plan().assessment };
         world.resource.status =
             Some(derive(&world.view().cluster, &assessment, &Applied::default(), world.now()));

@@ -1,0 +1,101 @@
+//! Turns the result of a standby's Job into `status.standby` and the condition EarlierLedger.
+//!
+//! The Job runs the restore's preflight and decides. This module only repeats what it says.
+
+use crate::cluster::Finding;
+use cretoai_crds::{Backup, StandbyStatus};
+use k8s_openapi::{apimachinery::pkg::apis::meta::v1::Time, jiff::Timestamp};
+use serde::Deserialize;
+
+/// The result of `cretoai-backup ledgers`. Images before 0.7 report only `ledgers`.
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Found {
+    ledgers: Vec<Ledger>,
+    restore: Option<Restore>,
+    anchor_log: Option<AnchorLog>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Ledger {
+    chain_id: String,
+    sequence: Option<i64>,
+    made_at: Option<String>,
+    /// The end of the increments after its newest backup. Images before 0.6 do not report it.
+    archived_to: Option<i64>,
+    archived_at: Option<String>,
+}
+
+/// What a failover would restore.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Restore {
+    chain_id: String,
+    sequence: i64,
+    archived_at: Option<String>,
+    lagging: bool,
+    key_missing: bool,
+    unchecked: Option<String>,
+    problem: Option<String>,
+    /// The reason why the check has no result.
+    error: Option<String>,
+}
+
+#[derive(Default, Deserialize)]
+struct AnchorLog {
+    key: Option<String>,
+    error: Option<String>,
+}
+
+/// Returns the chain that was archived last, for an image that runs no preflight.
+fn last_archived(ledgers: Vec<Ledger>) -> Option<Restore> {
+    let ends = ledgers.into_iter().filter_map(|ledger| {
+        let time: Timestamp = ledger.archived_at.or(ledger.made_at)?.parse().ok()?;
+        Some((time, ledger.archived_to.or(ledger.sequence)?, ledger.chain_id))
+    });
+    let (time, sequence, chain_id) = ends.max()?;
+    let unchecked = Some("a node image before 0.7.0 does not look for missing objects".to_owned());
+    let archived_at = Some(time.to_string());
+    Some(Restore { chain_id, sequence, archived_at, unchecked, ..Restore::default() })
+}
+
+/// Returns the new status, unless the check has failed, and the condition. Returns `None` if the
+/// Job's result is gone.
+pub(super) fn judge(backup: &Backup, result: &str) -> Option<(Option<StandbyStatus>, Finding)> {
+    let Found { ledgers, restore, anchor_log } = serde_json::from_str(result).ok()?;
+    let (place, log) = (backup.destination.place(), anchor_log.unwrap_or_default());
+    let mut status = StandbyStatus { anchor_key: log.key, ..StandbyStatus::default() };
+    let Some(restore) = restore.or_else(|| last_archived(ledgers)) else {
+        let message = format!(
+            "{place} has no readable backup of this namespace and name; check the replication of \
+             the bucket, and spec.backup.destination"
+        );
+        return Some((Some(status), ("Unknown", "ReplicaEmpty", message)));
+    };
+    if let Some(why) = restore.error {
+        return Some((None, ("Unknown", "CheckFailed", format!("cannot check {place}: {why}"))));
+    }
+    // Kubernetes drops fractions of a second.
+    let time = restore.archived_at.and_then(|time| time.parse::<Timestamp>().ok());
+    let time = time.and_then(|time| Timestamp::from_second(time.as_second()).ok());
+    let mut found =
+        format!("{place} has chain {} up to sequence {}", restore.chain_id, restore.sequence);
+    found.extend(time.map(|time| format!(", archived at {time}")));
+    found.extend(restore.lagging.then_some("; later records are on their way"));
+    found.extend(restore.unchecked.map(|what| format!("; {what}")));
+    (status.chain_id, status.sequence) = (Some(restore.chain_id), Some(restore.sequence));
+    (status.archived_at, status.key_missing) =
+        (time.map(Time), restore.key_missing.then_some(true));
+    let has_origin = backup.anchoring().is_some_and(|anchoring| anchoring.origin.is_some());
+    let (reason, message) = match restore.problem {
+        Some(problem) => ("FailoverAtRisk", format!("a failover is at risk: {problem}; {found}")),
+        None if has_origin && status.anchor_key.is_none() => {
+            let why = log.error.as_deref().unwrap_or("it needs a node image of 0.7.0 or later");
+            let field = "spec.backup.continuous.anchoring.origin";
+            ("OriginUnusable", format!("the witnesses cannot learn {field}: {why}; {found}"))
+        }
+        None => ("Standby", found),
+    };
+    Some((Some(status), ("True", reason, message)))
+}
