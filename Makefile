@@ -191,6 +191,9 @@ platform: ## a namespace with strict policies, a new storage class, each kill of
 failover: ## two regions under load: a failover, the fence, a switchover and a failback; VALIDATORS=1; needs root (15 min)
 	@VALIDATORS=$(or $(VALIDATORS),1) scripts/long/failover
 
+failover-clouds: ## a witnessed failover and switchover without Kubernetes, on a mock of each cloud's replication
+	@$(TEST_BINARIES) && CRETO_CLOUDS=all scripts/check/anchors e2e/anchors/test_replication.py
+
 failover-time: ## the time from a restore with --newest to the first write, for ledgers of MIB=16 and ten times that (5 min)
 	@$(TEST_BINARIES) && MIB=$(or $(MIB),16) scripts/check/anchors -s e2e/anchors/test_failover_time.py
 

@@ -13,7 +13,6 @@ from hashlib import sha256
 from pathlib import Path
 
 import pytest
-from cretoai.policy import Key
 from cretoai.receipt import genesis_of
 from forger import Signer
 from harness import (
@@ -115,7 +114,7 @@ class Lab(ProcessGroup):
         log = Signer(f"cretoai.io/anchors/{self.chain_id}/2", 1, "second key")
         self.kill("archiver", *(signer.name for signer in SIGNERS))
         for mock in self.mocks:
-            mock.log, mock.head = Key.parse(log.text), (0, b"")
+            mock.register(log.text)
         if not self.mocks:
             self.spawn_witnesses(log, OMNIWITNESS)
         self.anchor_key = sha256(b"second key").hexdigest()

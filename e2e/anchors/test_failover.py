@@ -34,6 +34,7 @@ class Region:
         self.env = {"LD_PRELOAD": str(Path("clock.c.so").resolve()), "CRETO_BACKUP_KEY": KEY}
         self.env |= {"SECONDS_AGO": str(seconds_ago)}
         self.env |= {"CRETO_BACKUP_BUCKET": f"file://{self.bucket}"}
+        self.archiver_flags: list[str] = []
 
     @property
     def chain_id(self) -> str:
@@ -70,13 +71,14 @@ class Region:
     def start_archiver(self) -> None:
         flags = [f"--node={self.host}:9000", f"--reader={self.name}/control/control.key"]
         flags += [f"--listen={self.host}:8002", "--cluster=ledger/prod", "--max-lag=1s"]
+        flags += self.archiver_flags
         self.spawn("archiver", "cretoai-backup", "archive", f"--chain-id={self.chain_id}", *flags)
 
-    def start_services(self) -> None:
+    def start_services(self, *gateway_flags: str) -> None:
         self.start_archiver()
         flags = [f"--listen={self.host}:8003", "--history-key=history.key"]
         self.spawn("reader", "cretoai-backup", "serve", f"--chain-id={self.chain_id}", *flags)
-        self.start_gateway()
+        self.start_gateway(*gateway_flags)
 
     def start_gateway(self, *more: str) -> None:
         flags = [f"--genesis={self.name}/genesis", f"--node=node-0=http://{self.host}:8080"]
@@ -202,6 +204,17 @@ def test_plugin_drills_an_empty_ledger_and_stops_at_a_hole_or_at_unreadable_orde
     standby = {"cretoclusters/prod": plugin.cluster(prefix, standby={})}
     assert plugin.restore(standby).returncode == 1, "nobody has confirmed the hole"
     assert list(standby) == ["cretoclusters/prod"]
+
+    # A chain that has taken the name keeps its volumes unless a quorum has confirmed its end.
+    accident = plugin.cluster(prefix)
+    accident["spec"]["hibernate"] = True
+    stopped = {"type": "Hibernated", "status": "True", "reason": "Hibernated", "message": ""}
+    stopped["lastTransitionTime"] = "2026-01-01T00:00:00Z"
+    accident["status"] = {"bootstrapped": True, "chainId": other.chain_id, "sequence": 1}
+    accident["status"]["conditions"] = [stopped]
+    genesis = {"configmaps/prod-genesis": {"metadata": {"name": "prod-genesis"}}}
+    result = plugin.restore(genesis | {"cretoclusters/prod": accident}, "--yes")
+    assert result.returncode == 1 and "status.chainEnd" in result.stderr, result.stderr
 
     # Only the name of an order can be read without its key.
     orders = other.bucket / other.chain_id / "erasures"

@@ -1,14 +1,19 @@
 """Two regions with an operator each. The progress is saved, so that a later run can continue."""
 
+import ctypes
 import json
 import os
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
 import pytest
-from region import CREDENTIALS, Region
-from replication import Replication
+from forger import LOG
+from harness import serving
+from harness.replication import CLOUDS, Replication
+from harness.witness import Witness
+from region import CREDENTIALS, WITNESS, WITNESS_PORT, Region
 
 DIRECTORY = Path(os.environ["CRETO_FAILOVER"])
 
@@ -40,14 +45,38 @@ def west() -> Region:
 
 @pytest.fixture(scope="session")
 def replication(east: Region, west: Region) -> Replication:
-    return Replication(east.bucket, west.bucket)
+    replication = Replication(CLOUDS["s3"], east.bucket, west.bucket)
+    # A run that continues an earlier one cannot tell what that has copied.
+    for rule in replication.rules:
+        for key in rule.handled.keys() - rule.target.objects().keys():
+            del rule.handled[key]
+    return replication
+
+
+def listen_in(region: Region) -> Witness:
+    """Pods reach only the addresses of their own region. This moves the calling thread there."""
+    with open(f"/run/netns/{region.name}") as network:
+        assert ctypes.CDLL(None).setns(network.fileno(), 0) == 0
+    return Witness((region.address, WITNESS_PORT), LOG.text, [WITNESS])
+
+
+@pytest.fixture(scope="session")
+def witness(east: Region, west: Region) -> Iterator[Witness]:
+    """One witness with an address in each region, so it also cosigns for one that is cut off."""
+    with ThreadPoolExecutor(1) as thread:
+        one, other = thread.map(listen_in, (east, west))
+    other.logs, other.heads = one.logs, one.heads
+    with serving(one), serving(other):
+        yield one
 
 
 @pytest.fixture
-def state(request: pytest.FixtureRequest) -> Iterator[Any]:
+def state(request: pytest.FixtureRequest, witness: Witness) -> Iterator[Any]:
     """What the earlier phases have recorded. A phase runs once the one before it has passed."""
     file = DIRECTORY / "state.json"
     state = json.loads(file.read_text()) if file.exists() else {"passed": [], "acknowledged": {}}
+    for key in state.setdefault("logs", []):
+        witness.register(key)
     phases = [name for name in vars(request.module) if name.startswith("test_")]
     name = request.node.name
     if name in state["passed"]:

@@ -6,16 +6,21 @@ import subprocess
 import time
 from base64 import b64decode
 from collections.abc import Callable
+from hashlib import sha256
 from pathlib import Path
 from typing import Any
 
 import yaml  # type: ignore[import-untyped]
-from replication import ACCESS_KEY, PORT, SECRET_KEY, Bucket
+from forger import Signer  # type: ignore
+from harness.replication import ACCESS_KEY, SECRET_KEY, Bucket
 
 ROOT = Path(__file__).resolve().parents[2]
 NAMESPACE = "ledger"
 DNS_NAME = "ledger.example.com"
 MAX_LAG_SECONDS = 10
+S3_PORT, WITNESS_PORT = 18330, 18340
+ANCHOR_KEY = sha256(b"log").hexdigest()
+WITNESS = Signer("witness.example", 4)
 CREDENTIALS = {"AWS_ACCESS_KEY_ID": ACCESS_KEY, "AWS_SECRET_ACCESS_KEY": SECRET_KEY}
 
 
@@ -30,8 +35,8 @@ def run(*command: object, stdin: str = "") -> str:
 class Region:
     def __init__(self, name: str, address: str) -> None:
         self.name, self.address = name, address
-        self.bucket = Bucket(address, f"chains-{name}")
-        self.endpoint = f"http://{address}:{PORT}"
+        self.bucket = Bucket(f"{address}:{S3_PORT}", f"chains-{name}")
+        self.endpoint = f"http://{address}:{S3_PORT}"
 
     def write_kubeconfig(self, path: Path) -> None:
         """Turns the cluster's own kubeconfig into a context that works from outside."""
@@ -62,7 +67,7 @@ class Region:
         self.kubectl("patch", "creto", "prod", "--type=merge", "-p", json.dumps({"spec": spec}))
 
     def status(self) -> Any:
-        return self.get("creto", "prod")["status"]
+        return self.get("creto", "prod").get("status", {})
 
     def conditions(self) -> dict[str, tuple[str, str]]:
         """The status and the reason of each condition."""
@@ -101,17 +106,34 @@ class Region:
             repository, tag = os.environ[f"CRETO_{image}_IMAGE"].rsplit(":", 1)
             flags.append(f"--set-string={value}.repository={repository},{value}.tag={tag}")
         run("helm", "upgrade", "--install", "creto", ROOT / "charts/creto-operator", *flags)
-        self.apply(
-            {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": NAMESPACE}},
-            {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "bucket"}}
-            | {"stringData": CREDENTIALS},
-        )
+        self.apply({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": NAMESPACE}})
+        self.create_secret("bucket", **CREDENTIALS)
+        self.create_secret("anchor-key", CRETO_ANCHOR_KEY=ANCHOR_KEY)
 
-    def apply(self, *resources: object) -> None:
-        self.kubectl("apply", "--filename=-", stdin="\n".join(map(json.dumps, resources)))
+    def apply(self, resource: object) -> None:
+        self.kubectl("apply", "--filename=-", stdin=json.dumps(resource))
 
-    def manifest(self, writers: list[str], is_standby: bool = False) -> Any:
-        """The production sample, scaled to a small host, with these further clients."""
+    def create_secret(self, name: str, **data: str) -> None:
+        secret = {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": name}}
+        self.apply(secret | {"stringData": data})
+
+    def helm(self, *arguments: object, stdin: str = "") -> str:
+        flags = f"--kube-context={self.name}", f"--namespace={NAMESPACE}"
+        return run("helm", *arguments, *flags, stdin=stdin)
+
+    def release(self, manifest: object) -> None:
+        """Installs or upgrades the chart with the CretoCluster, until Helm calls that finished."""
+        chart, values = Path(__file__).with_name("chart"), json.dumps({"cluster": manifest})
+        flags = "--install", "--values=-", "--wait", "--timeout=8m"
+        self.helm("upgrade", "prod", chart, *flags, stdin=values)
+
+    def hibernate(self, writers: list[str]) -> None:
+        manifest = json.loads(self.helm("get", "values", "prod", "--output=json"))["cluster"]
+        manifest["spec"] |= {"hibernate": True, "api": self.manifest(writers)["spec"]["api"]}
+        self.release(manifest)
+
+    def manifest(self, writers: list[str], standby_origin: str | None = None) -> Any:
+        """The production sample, scaled to a small host, with a witness and these clients."""
         resource = yaml.safe_load((ROOT / "config/samples/production.yaml").read_text())
         spec, small = resource["spec"], {"requests": {"cpu": "20m", "memory": "64Mi"}}
         spec["replicas"] = int(os.environ.get("VALIDATORS") or 1)
@@ -122,7 +144,10 @@ class Region:
         backup["destination"]["s3"] |= {"bucket": self.bucket.name, "endpoint": self.endpoint}
         backup["continuous"] = {"maxLagSeconds": MAX_LAG_SECONDS, "fence": True}
         backup["continuous"]["history"] = {"replicas": 1}
-        if is_standby:
+        witness = {"key": WITNESS.text, "url": f"http://{self.address}:{WITNESS_PORT}"}
+        backup["continuous"]["anchoring"] = {"keySecret": "anchor-key", "witnesses": [witness]}
+        if standby_origin:
+            backup["continuous"]["anchoring"]["origin"] = standby_origin
             backup["standby"] = {"maxAgeSeconds": 900}
         for part in (spec, spec["api"], backup):
             part["resources"] = small

@@ -7,15 +7,20 @@ import time
 from base64 import b64decode, b64encode
 from collections import Counter
 from collections.abc import Callable
-from datetime import datetime
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
+import pytest
+from forger import Signer
+from harness.auditor import Auditor
 from harness.manual import commands
-from region import MAX_LAG_SECONDS, Region, run
-from replication import Replication
+from harness.replication import Replication
+from harness.witness import Witness
+from region import ANCHOR_KEY, MAX_LAG_SECONDS, WITNESS, Region, run
 from shipper import Client, Shipper
 
+AUDITOR = Auditor(Path("cretoai"))
 RECOVERY_FILE = "prod.recovery.age"
 # Each is revoked shortly before the ledger moves. The standby's manifest then still lists it.
 WRITERS = ["before-failover", "before-switchover", "before-failback"]
@@ -64,10 +69,19 @@ def check_revoked(state: Any, region: Region, count: int) -> None:
     assert statuses == [401] * count + [200] * (len(WRITERS) - count)
 
 
-def await_standby(region: Region) -> None:
-    region.until("record in the replica", lambda: region.status().get("standby", {}).get("chainId"))
-    region.await_conditions(Stalled="False", Degraded="False", Reconciling="False")
+def register(state: Any, witness: Witness, key: str) -> None:
+    state["logs"].append(key)
+    witness.register(key)
+
+
+def await_standby(region: Region, active: Region, reason: str = "Standby") -> Any:
+    """Returns `status.standby`, which must name the chain of the active region."""
+    region.until(reason, lambda: region.conditions().get("EarlierLedger") == ("True", reason))
+    region.await_conditions(Stalled="False", Degraded=str(reason != "Standby"), Reconciling="False")
     assert "Ready" not in region.conditions()
+    standby = region.status()["standby"]
+    assert standby["chainId"] == active.status()["chainId"]
+    return standby
 
 
 def restore(region: Region, *flags: str, on_wait: Callable[[], None] = lambda: None) -> str:
@@ -92,20 +106,19 @@ def follow_steps_after_a_restore(region: Region) -> None:
     region.kubectl("creto", "backup", "prod", "--wait")
     region.kubectl("creto", "recovery-file", "prod", "--force")
     region.await_conditions(Ready="True", Degraded="False", ConfigWarning="False")
-    region.await_conditions(ContinuousArchiving="True", HistoryAvailable="True")
+    region.await_conditions(ContinuousArchiving="True", HistoryAvailable="True", Witnessed="True")
     assert "standby" not in region.status()
 
 
 def become_standby(region: Region, writers: list[str], abandoned: list[str]) -> None:
     """Destroys a hibernated chain, as docs/how-to/retention.md says, and applies the standby."""
-    region.kubectl("delete", "creto", "prod", "--ignore-not-found")
+    region.helm("uninstall", "prod", "--ignore-not-found", "--wait")
     region.kubectl("delete", "configmap", "prod-genesis", "--ignore-not-found")
     for kind in ("secret", "pvc"):
         region.kubectl("delete", kind, "-l", "cretoai.io/cluster=prod")
-    manifest = region.manifest(writers, is_standby=True)
+    manifest = region.manifest(writers, f"ledger.example.com/{region.name}-2")
     manifest["spec"]["backup"]["abandonedChains"] = abandoned
-    region.apply(manifest)
-    await_standby(region)
+    region.release(manifest)
 
 
 def switch_over(state: Any, source: Region, target: Region, revoked: int) -> None:
@@ -113,12 +126,12 @@ def switch_over(state: Any, source: Region, target: Region, revoked: int) -> Non
     shipper = shipper_of(state, source)
     with shipper.running():
         await_acknowledgement(source, shipper)
-        clients = source.manifest(WRITERS[revoked:])["spec"]["api"]["clients"]
         stopped = time.time()
-        source.patch(hibernate=True, api={"clients": clients})
+        source.hibernate(WRITERS[revoked:])
         source.kubectl("wait", "creto", "prod", "--for=condition=Hibernated", "--timeout=10m")
         end, started = source.status()["chainEnd"], time.time()
         restore(target, "--end", end, "--wait", "10m")
+        AUDITOR.add_origin(state["logs"][-1])
         shipper.client.address = target.gateway()
         resumed = await_acknowledgement(target, shipper)
         print(f"hibernated in {started - stopped:.0f} s; wrote {resumed - started:.0f} s later")
@@ -127,26 +140,47 @@ def switch_over(state: Any, source: Region, target: Region, revoked: int) -> Non
 
 
 def test_standby_waits_beside_the_replica(
-    state: Any, east: Region, west: Region, replication: Replication
+    state: Any, east: Region, west: Region, replication: Replication, witness: Witness
 ) -> None:
-    east.apply(east.manifest(WRITERS))
+    east.release(east.manifest(WRITERS))
+    east.until("chain", lambda: east.status().get("chainId"))
+    state["first_chain"] = east.status()["chainId"]
+    register(state, witness, Signer(f"cretoai.io/anchors/{state['first_chain']}", 1, "log").text)
     east.await_conditions(Ready="True", CredentialsApplied="True", ContinuousArchiving="True")
     east.kubectl("creto", "recovery-file", "prod", "--force")
     names = ["shipper", "auditor", *WRITERS]
     state["tokens"] = {name: east.secret(f"prod-client-{name}", "token") for name in names}
     state["ca"] = east.secret("prod-client-shipper", "ca.crt")
     state["backup_key"] = east.secret("prod-backup-key", "CRETO_BACKUP_KEY")
-    state["first_chain"] = east.status()["chainId"]
+    genesis = Path("old.genesis")
+    genesis.write_bytes(b64decode(east.get("configmap", "prod-genesis")["binaryData"]["genesis"]))
+    east.until("write", lambda: client(state, "shipper", east).write().status == 200)
+    state["since"] = datetime.now(UTC).isoformat()
+    AUDITOR.begin(genesis, state["logs"][0], WITNESS.text, state["since"])
     # Random bytes do not compress, so a restore of 1 MiB leaves some of these in the bucket.
     for _ in range(4):
         response = client(state, "shipper", east).write(b64encode(os.urandom(450_000)))
         assert response.status == 200, response
         state["acknowledged"][json.loads(response.body)["ids"][0]] = time.time()
     east.kubectl("creto", "backup", "prod", "--wait")
+    # The rule is added only now, and the next backup shares its older objects with this one.
+    replication.forward.handled = east.bucket.objects()
+    assert client(state, "shipper", east).write().status == 200
+    east.kubectl("creto", "backup", "prod", "--wait")
     replication.synchronize()
-    west.apply(west.manifest(WRITERS, is_standby=True))
-    await_standby(west)
-    assert west.status()["standby"]["chainId"] == state["first_chain"]
+    west.release(west.manifest(WRITERS, "ledger.example.com/west-1"))
+    assert await_standby(west, east, "FailoverAtRisk")["keyMissing"]
+    with pytest.raises(RuntimeError, match="missing_records"):
+        west.kubectl("creto", "check", "prod")
+
+    replication.forward.copy_existing()
+    west.create_secret("prod-backup-key", CRETO_BACKUP_KEY=state["backup_key"])
+    west.kubectl("delete", "job", "prod-ledgers", "--ignore-not-found")
+    standby = await_standby(west, east)
+    assert "keyMissing" not in standby
+    register(state, witness, standby["anchorKey"])
+    west.kubectl("creto", "check", "prod")
+    east.await_conditions(Witnessed="True")
 
 
 def test_failover_loses_only_the_lag(
@@ -156,7 +190,7 @@ def test_failover_loses_only_the_lag(
         return datetime.fromisoformat(east.status()["archive"]["archivedUntil"]).timestamp()
 
     def new_increments() -> list[str]:
-        new = east.bucket.objects().keys() - replication.synchronized.keys()
+        new = east.bucket.objects().keys() - replication.forward.handled.keys()
         return sorted(key for key in new if "/continuous/" in key)
 
     def client_lists() -> set[str]:
@@ -166,7 +200,7 @@ def test_failover_loses_only_the_lag(
     with shipper.running():
         with replication.running():
             earlier = client_lists()
-            east.apply(east.manifest(WRITERS[1:]))
+            east.release(east.manifest(WRITERS[1:]))
             east.until("revocation in the bucket", lambda: client_lists() - earlier)
             written = await_acknowledgement(east, shipper)
             east.until("archived write", lambda: archived_until() > written)
@@ -177,18 +211,18 @@ def test_failover_loses_only_the_lag(
         east.until("three more increments", lambda: len(new_increments()) >= 3)
         late, timely = new_increments()[:2]
         in_transit = {late: east.bucket.request("GET", late)}
-        east.bucket.copy(timely, west.bucket)
+        replication.forward.deliver(lambda key: key != timely)
         east.set_reachable(False)
         state["lost_at"] = time.time()
 
         def deliver_late_increment() -> None:
             while in_transit:
-                key, content = in_transit.popitem()
-                west.bucket.request("PUT", key, body=content)
+                west.bucket.receive(*in_transit.popitem())
 
         [command] = commands("The region", MIB=1)
         flags = command[command.index(RECOVERY_FILE) + 1 :]
         output = restore(west, *flags, on_wait=deliver_late_increment)
+        AUDITOR.add_origin(state["logs"][-1])
         assert not in_transit, "the command has to name the missing records, and wait for them"
         shipper.client.address = west.gateway()
         resumed = await_acknowledgement(west, shipper)
@@ -253,12 +287,11 @@ def test_old_region_returns_and_is_fenced(
 def test_auditor_gets_the_lost_events_from_the_bucket(
     state: Any, east: Region, west: Region, replication: Replication
 ) -> None:
-    east.patch(hibernate=True)
+    east.hibernate(WRITERS[1:])
     east.await_conditions(Hibernated="True")
     replication.synchronize()
     extract, genesis = Path("old.extract"), Path("old.genesis")
     extract.unlink(missing_ok=True)
-    genesis.write_bytes(b64decode(east.get("configmap", "prod-genesis")["binaryData"]["genesis"]))
     command = ["env", f"CRETO_BACKUP_KEY={state['backup_key']}", "cretoai-backup", "extract"]
     command += [f"--bucket={west.bucket.name}", f"--endpoint={west.endpoint}"]
     run(*command, f"--chain-id={state['first_chain']}", "--topic=audit", f"--file={extract}")
@@ -267,10 +300,11 @@ def test_auditor_gets_the_lost_events_from_the_bucket(
 
 
 def test_switchover_resumes_at_the_end_of_the_chain(
-    state: Any, east: Region, west: Region, replication: Replication
+    state: Any, east: Region, west: Region, replication: Replication, witness: Witness
 ) -> None:
     with replication.running():
         become_standby(east, WRITERS[1:], abandoned=[state["first_chain"]])
+        register(state, witness, await_standby(east, west)["anchorKey"])
         # The fork is settled, so another failover would again be one command.
         restore(east, "--newest", "1", "--wait", "2m", "--dry-run")
         switch_over(state, west, east, 2)
@@ -286,10 +320,13 @@ def test_switchover_has_lost_nothing(
 
 
 def test_failback_resumes_at_the_end_of_the_chain(
-    state: Any, east: Region, west: Region, replication: Replication
+    state: Any, east: Region, west: Region, replication: Replication, witness: Witness
 ) -> None:
     with replication.running():
+        west.create_secret("prod-backup-key", CRETO_BACKUP_KEY=state["backup_key"])
         become_standby(west, WRITERS[2:], abandoned=[])
+        # This manifest has not settled the fork, which only --end lets the restore get past.
+        register(state, witness, await_standby(west, east, "FailoverAtRisk")["anchorKey"])
         switch_over(state, east, west, 3)
 
 
@@ -301,3 +338,26 @@ def test_failback_has_lost_nothing(
         follow_steps_after_a_restore(west)
         check_revoked(state, west, 3)
         east.await_conditions(Hibernated="True")
+
+
+def test_audit_has_the_acknowledged_events_and_the_log_of_each_region(
+    state: Any, west: Region, witness: Witness
+) -> None:
+    scope = "--topic=audit", f"--since={state['since']}", f"--until={datetime.now(UTC).isoformat()}"
+    assert client(state, "shipper", west).write().status == 200
+    last = entries_of(state, west)[-1]["sequence"]
+    west.until("archived write", lambda: west.status()["archive"]["sequence"] >= last)
+    origin = state["logs"][-1].partition("+")[0]
+    head = witness.heads[origin]
+    west.until("cosignature after the period", lambda: witness.heads[origin] != head)
+    time.sleep(3)  # The archiver stores the cosignature next.
+    Path("audit.zip").unlink(missing_ok=True)
+    command = ["env", f"CRETO_BACKUP_KEY={state['backup_key']}", f"CRETO_ANCHOR_KEY={ANCHOR_KEY}"]
+    command += ["cretoai-backup", "bundle", f"--chain-id={west.status()['chainId']}"]
+    run(*command, f"--bucket={west.bucket.name}", f"--endpoint={west.endpoint}", *scope)
+    report, ids = AUDITOR.check("audit.zip")
+    assert state["acknowledged"].keys() - set(ids) == set(state["lost"])
+    logs = [file for file in report["files"] if "witnessed.anchors" in file["name"]]
+    assert (report["verdict"], len(logs)) == ("lost", 4)
+    assert report["witnessedMs"] > 0, "the newest log counts"
+    print(f"the auditor has {len(ids)} events, and sees {report['cutRecords']} discarded records")

@@ -61,7 +61,10 @@ def is_consistent(old: tuple[int, bytes], new: tuple[int, bytes], proof: list[by
 class Witness(HTTPServer):
     def __init__(self, address: tuple[str, int], log: str, signers: list[Cosigner]) -> None:
         super().__init__(address, Handler)
-        self.log, self.signers, self.head = Key.parse(log), signers, (0, b"")
+        self.signers = signers
+        self.logs: dict[str, Key] = {}
+        self.heads: dict[str, tuple[int, bytes]] = {}
+        self.register(log)
         self.is_down = False
         self.statuses: set[int] = set()
         self.signed: set[tuple[int, bytes]] = set()
@@ -69,14 +72,20 @@ class Witness(HTTPServer):
         self.upstream: str | None = None
         """The URL of a real witness. It then gives the response, and this one only takes notes."""
 
+    def register(self, log: str) -> None:
+        key = Key.parse(log)
+        self.logs[key.name] = key
+        self.heads.setdefault(key.name, (0, b""))
+
     def add_checkpoint(self, body: str) -> tuple[int, str]:
         found = re.fullmatch(REQUEST, body)
         if self.is_down or not found:
             return 503 if found else 400, ""
         old, origin, new = int(found[1]), found[3], (int(found[4]), b64decode(found[5]))
-        if origin != self.log.name:
+        if origin not in self.logs:
             return 404, ""
-        if self.log.verify(origin, *new, self.log.signature(found[6]) or b"") is None:
+        log, head = self.logs[origin], self.heads[origin]
+        if log.verify(origin, *new, log.signature(found[6]) or b"") is None:
             return 403, ""
         self.signed.add(new)
         if self.upstream:
@@ -84,11 +93,11 @@ class Witness(HTTPServer):
             return response.status, response.body.decode()
         if old > new[0]:
             return 400, ""
-        if old != self.head[0]:
-            return 409, f"{self.head[0]}\n"
-        if not is_consistent(self.head, new, list(map(b64decode, found[2].split()))):
+        if old != head[0]:
+            return 409, f"{head[0]}\n"
+        if not is_consistent(head, new, list(map(b64decode, found[2].split()))):
             return 422, ""
-        self.head = new
+        self.heads[origin] = new
         return 200, "".join(it.sign(origin, *new, int(time.time())) for it in self.signers)
 
 

@@ -174,7 +174,8 @@ fn warning_of_the_restore_neither_masks_the_reminder_of_a_tail_nor_ends_with_it(
     let (mut world, tail) = (World::alive(4), Some(PendingTail { first: 65, last: 94 }));
     let recovery = json!({ "recovery": { "backup": "monday", "newestMb": 256 } });
     world.resource.spec.bootstrap = serde_json::from_value(recovery).unwrap();
-    let mut warning = Some(RestoreWarning { message: "why".into(), is_only_short: true });
+    let mut warning =
+        Some(RestoreWarning { message: "why".into(), is_only_short: true, is_unwritable: false });
     for pending_tail in [None, tail, tail, None] {
         let storage = vec![StorageStatus { pending_tail, ..StorageStatus::default() }];
         let assessment =
