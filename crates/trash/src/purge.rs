@@ -49,8 +49,9 @@ impl<'a, D: Decoder> Purge<'a, D> {
         let (entries, mut now_ms) = (store.list(TRASH).await?, store.now_ms());
         let is_due = |written_ms, now_ms: u64| now_ms.saturating_sub(written_ms) >= delay_ms;
         if entries.iter().any(|entry| is_due(entry.written_ms, now_ms)) {
-            // If the write fails, as on a full disk, older objects give a time that is too early.
-            drop(store.put("probes/clock", Bytes::from_static(b"clock")).await);
+            // The probe is empty, so that it fits on a full disk. If its write fails, older objects
+            // give a time that is too early.
+            drop(store.put("probes/clock", Bytes::new()).await);
             let probes = store.list("probes").await?;
             let times = probes.iter().chain(&entries).map(|object| object.written_ms);
             now_ms = now_ms.min(times.fold(0, u64::max));

@@ -42,6 +42,8 @@ pub(crate) enum Class {
 impl Class {
     pub(crate) fn of(key: &str) -> Self {
         match directory(key) {
+            // A copy writes these to find out whether it shares a directory with its source.
+            "objects" | "continuous" if key.contains("/probe-") => Self::Disposable,
             "objects" | "replicas" | "pages" | "backups" | "catalog" | "tails" | "cutoffs" => {
                 Self::Recoverable
             }

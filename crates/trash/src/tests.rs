@@ -224,7 +224,8 @@ fn decisions_and_orders_are_not_removed_and_marks_need_no_trash() {
         let key = format!("{directory}/x");
         assert_eq!(run(remove(&Memory::with(&[&key]), &key)), Err(Error::Refused));
     }
-    let store = Memory::with(&["unreadable/x", "held/x"]);
+    let store = Memory::with(&["unreadable/x", "held/x", "objects/probe-1"]);
+    run(remove(&store, "objects/probe-1")).unwrap();
     run(remove(&store, "unreadable/x")).unwrap();
     run(release_hold(&store, "x")).unwrap();
     assert!(store.keys("").is_empty());
