@@ -56,6 +56,10 @@ impl Simulation {
             }
         }
         for (path, object) in deleted {
+            // A later rollback cannot return to a state that this one has discarded.
+            if object.written() > since {
+                world.deleted_at.insert((index, path.clone()), 0);
+            }
             let is_back =
                 (object.written()..world.deleted_at[&(index, path.clone())]).contains(&since);
             if is_back && !objects.contains_key(&path) {

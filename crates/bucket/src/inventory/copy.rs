@@ -411,14 +411,19 @@ pub(super) async fn copy_with(
     for object in held_objects {
         let (written, is_whole) = transfer.copy_readable(vec![object.clone()]).await?;
         objects += written;
-        let (path, _) = object;
+        let (path, content) = object;
         if is_whole {
             copied.insert(path);
         } else if inventory.spans.iter().all(|span| span.path().as_ref() != Some(&path)) {
-            unreadable = Some(BackupError::Settings(format!(
-                "all else was copied, but {path} of a held backup cannot be read; recover it, or \
-                 run `cretoai-backup release` in the source"
-            )));
+            // An object that the source has lost is not left behind.
+            match from.read_stored(&path, content.as_ref()).await {
+                Err(BackupError::Missing(_)) => {}
+                Err(error) => unreadable = Some(not_copied(&path, &error)),
+                Ok(_) => {
+                    objects += transfer.copy(&path, content.as_ref()).await?;
+                    copied.insert(path);
+                }
+            }
         }
     }
 
