@@ -1,6 +1,7 @@
 //! Records the writes and deletes of a healthy installation, from which many replicas are drawn.
 
 use crate::{
+    contents::Contents,
     rng::Rng,
     scenario::{ROUND, Simulation, Until},
     world::DAY,
@@ -108,7 +109,12 @@ impl History {
         for (path, object) in &bucket.objects {
             let bytes = object.bytes.clone();
             if self.current.insert(path.clone(), bytes.clone()).as_ref() != Some(&bytes) {
-                let content = Some(Content { bytes, records: object.contents.records().cloned() });
+                // A restore also reads the trash.
+                let records = match &object.contents {
+                    Contents::Trashed(records) => Some(records.clone()),
+                    other => other.records().cloned(),
+                };
+                let content = Some(Content { bytes, records });
                 let time_ms = object.meta.last_modified.timestamp_millis().unsigned_abs();
                 self.changes.push(Change { time_ms, path: path.clone(), content });
             }
