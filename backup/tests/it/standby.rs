@@ -33,6 +33,8 @@ async fn assert_reports(mock: &Mock, flags: &str, (chain, sequence): (&Chain, u6
         let found = ["chainId", "sequence", "warningCodes"].map(|field| &result["restore"][field]);
         assert_eq!(json!(found), json!([chain.id.to_string(), sequence, codes]), "{result:#}");
         assert_eq!(result["restore"]["unchecked"].is_string(), key.is_empty());
+        let unchecked = result["restore"]["unchecked"].to_string();
+        assert_eq!(unchecked.contains("a fork that only increments show"), key.is_empty());
         let is_ready = command(mock, &format!("{line} --check"), key).await.is_ok();
         assert_eq!(is_ready, codes == json!([]));
     }
@@ -157,4 +159,23 @@ async fn restore_names_the_cause_if_its_destination_takes_no_write() {
         assert!(found == [warns; 2] && !log.contains("already exists"), "{log}");
     }
     assert!(mock.state().objects == before && other.state().objects.is_empty());
+}
+
+#[tokio::test]
+async fn long_trash_is_listed_only_if_something_is_missing() {
+    let ((mock, chain, object), mut costs) = (archived().await, Vec::new());
+    let directory = format!("some/team a/{}", chain.id);
+    for count in [1_500_u32, 3_500] {
+        for number in 0..count {
+            let entry = format!("{directory}/trash/cutoffs.old.{number:016x}");
+            mock.state().objects.insert(entry, "outdated".into());
+        }
+        let before = mock.state().listings;
+        command(&mock, "ledgers --cluster=prod --check", WITH_KEY).await.unwrap();
+        costs.push(mock.state().listings - before);
+    }
+    assert_eq!(costs[0], costs[1]);
+    let bytes = mock.state().objects.remove(&format!("{directory}/objects/{object}")).unwrap();
+    mock.state().objects.insert(format!("{directory}/trash/objects.{object}.{:016x}", 1), bytes);
+    assert_reports(&mock, "", (&chain, 7), json!([])).await;
 }

@@ -200,6 +200,8 @@ pub struct Repository {
     store: Arc<dyn ObjectStore>,
     /// The bucket itself, if `store` also shows the trash.
     live_store: Option<Arc<dyn ObjectStore>>,
+    /// Whether [`Self::with_trash`] has no effect.
+    ignores_trash: bool,
     trash_delay: Duration,
     root: Path,
     /// The directory that takes the marks of unreadable objects, also of an ancestor's.
@@ -239,6 +241,7 @@ impl Repository {
         Self {
             store,
             live_store: None,
+            ignores_trash: false,
             trash_delay: trash::DEFAULT_DELAY,
             running_chain: root.clone(),
             root,

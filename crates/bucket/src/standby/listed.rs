@@ -63,6 +63,11 @@ impl Ledger {
         Ok(Some(Self { chain_id, newest, is_continued: false, directory, backups }))
     }
 
+    /// Returns the same chain in another view of its directory.
+    pub(super) fn with_directory(&self, directory: Repository) -> Self {
+        Self { directory, backups: self.backups.clone(), ..*self }
+    }
+
     pub(super) const fn has_backup(&self) -> bool {
         !self.backups.is_empty()
     }

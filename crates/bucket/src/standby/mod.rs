@@ -7,6 +7,8 @@
 //!    [`MAX_LAG`].
 //! 4. Without the backup key, the names in the manifests and of the increments take the place of
 //!    the preflight, and the report says so.
+//! 5. The trash of a replica may grow for ever. If it is long, or if the key is missing, it is
+//!    consulted only after a check without it has found a problem.
 //!
 //! For example, a replica is complete up to record 90, and gets the increment with 96 to 99 at
 //! 10:00. The standby reports 90. If 91 to 95 are still missing at 10:15, that is a problem.
@@ -111,16 +113,35 @@ impl Replica {
         let Some((ledger, rivalry)) = self.choose().await? else { return Ok(None) };
         let mut report = Report { chain_id: ledger.chain_id, ..Report::default() };
         report.warnings.extend(rivalry);
-        if ledger.lacks_key() {
-            check_names(ledger, &mut report).await?;
+        let (mut live, mut is_live_enough) = (report.clone(), false);
+        if ledger.lacks_key() || self.has_long_trash().await {
+            let view = ledger.with_directory(ledger.directory.ignoring_trash());
+            if ledger.lacks_key() {
+                check_names(&view, &mut live).await?;
+            } else {
+                Box::pin(check_restore(&view, request.clone(), &mut live)).await?;
+            }
+            is_live_enough = live.problems().count() == report.problems().count();
+        }
+        if is_live_enough {
+            report = live;
+        } else if ledger.lacks_key() {
+            let view = ledger.with_directory(ledger.directory.with_trashed_objects().await?);
+            check_names(&view, &mut report).await?;
         } else {
-            let intent = Intent { form: Form::RecoveryFile, is_replica: true, ..Intent::default() };
-            let request =
-                Request { id: LATEST.into(), newest: Some(NEWEST_BYTES), intent, ..request };
             Box::pin(check_restore(ledger, request, &mut report)).await?;
         }
         report.archived_at = ledger.archived_at(report.sequence).await?;
         Ok(Some(report))
+    }
+
+    async fn has_long_trash(&self) -> bool {
+        for ledger in &self.ledgers {
+            if ledger.directory.has_long_trash().await {
+                return true;
+            }
+        }
+        false
     }
 
     /// Returns the chain that a restore would take, with a warning if another one competes with it.
@@ -183,7 +204,7 @@ async fn check_names(ledger: &Ledger, report: &mut Report) -> Result<(), BackupE
     };
     report.unchecked = Some(format!(
         "without the backup key, only the names of objects were checked, and not {older}contents, \
-         erasure orders, tails, or which chain continues which"
+         erasure orders, tails, which chain continues which, or a fork that only increments show"
     ));
     (report.sequence, report.lacks_key) = (listed.complete_to, true);
     if listed.complete_to < listed.last {
@@ -209,6 +230,8 @@ async fn check_restore(
     request: Request,
     report: &mut Report,
 ) -> Result<(), BackupError> {
+    let intent = Intent { form: Form::RecoveryFile, is_replica: true, ..Intent::default() };
+    let request = Request { id: LATEST.into(), newest: Some(NEWEST_BYTES), intent, ..request };
     let latest = preflight(ledger, &request).await?;
     // Unless all is there, this is the sequence before the first record that a restore would miss.
     let mut before_hole = match &latest.contents {

@@ -6,7 +6,7 @@
 use super::Entry;
 use crate::{
     BackupError,
-    repository::{INCREMENTS, PAGES, Repository},
+    repository::{INCREMENTS, PAGES, Repository, object_index::LIST_PAGE},
     tail::TAILS,
 };
 use async_trait::async_trait;
@@ -177,7 +177,7 @@ impl Repository {
     /// # Errors
     /// [`BackupError::Bucket`].
     pub async fn with_trash(&self) -> Result<Self, BackupError> {
-        if self.live_store.is_some() || !crate::guard!(ReadsFindTrash) {
+        if self.live_store.is_some() || self.ignores_trash || !crate::guard!(ReadsFindTrash) {
             return Ok(self.clone());
         }
         let entries = match self.trash().await {
@@ -186,6 +186,25 @@ impl Repository {
             entries => entries?,
         };
         Ok(self.with_entries(&entries, Box::pin(self.needed_backups(&entries)).await?))
+    }
+
+    /// As [`Self::with_trash`], but no manifest appears, so it needs no backup key.
+    pub(crate) async fn with_trashed_objects(&self) -> Result<Self, BackupError> {
+        Ok(self.with_entries(&self.trash().await?, BTreeSet::new()))
+    }
+
+    /// Returns a view on which [`Self::with_trash`] has no effect.
+    pub(crate) fn ignoring_trash(&self) -> Self {
+        Self { ignores_trash: true, ..self.without_trash() }
+    }
+
+    /// Whether the trash is known to fill a page of a listing. If the listing fails, the caller
+    /// goes on to [`Self::with_trash`], which reports that.
+    pub(crate) async fn has_long_trash(&self) -> bool {
+        let directory = self.root.clone().join(TRASH);
+        let page: Result<Vec<ObjectMeta>> =
+            self.store.list(Some(&directory)).take(LIST_PAGE).try_collect().await;
+        page.is_ok_and(|page| page.len() == LIST_PAGE)
     }
 
     pub(super) fn with_entries(&self, entries: &[Entry], backups: BTreeSet<String>) -> Self {
