@@ -1099,7 +1099,7 @@ async fn check_and_repair_run_in_a_copy_of_the_pod_that_writes_to_the_bucket() {
 #[tokio::test]
 async fn check_of_a_standby_runs_its_preflight_and_with_the_key_replays_its_chain() {
     let preflight = json!(["ledgers", "--check", "--cluster=team/prod"]);
-    let replay = json!(["check", "--chain-id=5a"]);
+    let replay = json!(["check", "--read-only", "--chain-id=5a"]);
     for (lacks_key, code, expected) in [
         (false, 0, json!([preflight, replay])),
         (true, 0, json!([preflight])),

@@ -35,6 +35,9 @@ pub enum Command {
         /// of what is stored twice, and rewrites a damaged one.
         #[arg(long)]
         quick: bool,
+        /// Change no mark and rewrite no copy. Use this on a replica.
+        #[arg(long)]
+        read_only: bool,
     },
     /// Check the archive, do everything that repairs it and loses nothing, and name the decisions
     /// that are left. Exits with 1 if anything is left.
@@ -130,7 +133,9 @@ fn archive_id(text: &str) -> Result<String, &'static str> {
 
 pub async fn run(command: Command) -> Result<Value> {
     Ok(match command {
-        Command::Check { place, quick } => check(&place.open()?, quick).await?,
+        Command::Check { place, quick, read_only } => {
+            check(place.open()?, quick, read_only).await?
+        }
         Command::Repair { place, cluster, dry_run } => {
             run_repair(&place, Options::new(cluster.as_deref(), dry_run)).await?
         }
@@ -158,8 +163,17 @@ pub async fn run(command: Command) -> Result<Value> {
     })
 }
 
-async fn check(repository: &Repository, is_quick: bool) -> Result<Value> {
-    let copies = (!is_quick).then_some(Rewrite::Existing);
+async fn check(repository: Repository, is_quick: bool, is_read_only: bool) -> Result<Value> {
+    let (repository, rewrite) = if is_read_only {
+        (repository.with_local_marks(), Rewrite::Nothing)
+    } else {
+        (repository, Rewrite::Existing)
+    };
+    // A full check reads the marked objects as part of its replay.
+    if is_quick && let Err(error) = Box::pin(repository.ignore_stale_marks_in_lineage()).await {
+        tracing::warn!(%error, "cannot read the marked objects, so their marks count");
+    }
+    let copies = (!is_quick).then_some(rewrite);
     let Audit {
         report,
         bad_copies,
@@ -170,7 +184,7 @@ async fn check(repository: &Repository, is_quick: bool) -> Result<Value> {
         needed_keys,
         inventory,
         ..
-    } = jobs::audit(repository, is_quick, copies).await?;
+    } = jobs::audit(&repository, is_quick, copies).await?;
     let Report { mut checked, anchor_logs, problems, warning } = report;
     checked.holes.extend(later_holes);
     let mut report = json!(checked);

@@ -179,3 +179,27 @@ async fn long_trash_is_listed_only_if_something_is_missing() {
     mock.state().objects.insert(format!("{directory}/trash/objects.{object}.{:016x}", 1), bytes);
     assert_reports(&mock, "", (&chain, 7), json!([])).await;
 }
+
+#[tokio::test]
+async fn check_of_a_replica_believes_no_stale_mark_and_changes_none() {
+    let (mock, chain, object) = archived().await;
+    let directory = format!("some/team a/{}", chain.id);
+    let mark = format!("{directory}/unreadable/failing-{}.objects.{object}", chain.id);
+    mock.state().objects.insert(mark, "2025-01-01T00:00:00Z".into());
+    for is_intact in [true, false] {
+        if !is_intact {
+            let path = format!("{directory}/objects/{object}");
+            mock.state()
+                .objects
+                .entry(path)
+                .and_modify(|bytes| *bytes = vec![0; bytes.len()].into());
+        }
+        let before = mock.state().objects.clone();
+        for flag in ["--quick", "--read-only"] {
+            let line = format!("check {flag} --chain-id={}", chain.id);
+            let result = command(&mock, &line, WITH_KEY).await;
+            assert_eq!(result.is_ok(), is_intact, "{flag}: {result:?}");
+            assert!(mock.state().objects == before, "{flag}");
+        }
+    }
+}

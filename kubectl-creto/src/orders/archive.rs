@@ -96,7 +96,8 @@ async fn check_standby(
     ledgers.push(format!("--cluster={}/{name}", scope.namespace));
     ledgers.extend(abandoned.map(|chain| format!("--except={chain}")));
     let replayed = standby.chain_id.as_ref().filter(|_| standby.key_missing != Some(true));
-    let replay = replayed.map(|chain| vec!["check".into(), format!("--chain-id={chain}")]);
+    let replay = replayed
+        .map(|chain| vec!["check".into(), "--read-only".into(), format!("--chain-id={chain}")]);
     for arguments in [ledgers].into_iter().chain(replay.filter(|_| !is_quick)) {
         let (code, output) =
             temporary_pod::run(scope, pod(&name, template.clone(), arguments)).await?;

@@ -202,7 +202,9 @@ impl Inventory {
         }
         self.holes = Hole::among(&self.spans);
         self.observed_at = self.repository().uptime();
-        if let Err(error) = self.record_returned().await {
+        if !self.repository().has_local_marks()
+            && let Err(error) = self.record_returned().await
+        {
             warn!(%error, "the loss of records that have returned still counts as accepted");
         }
         Ok(self)

@@ -43,9 +43,14 @@ fn object_name(path: &Path) -> &str {
 impl Repository {
     /// Makes this repository and its clones keep their marks in memory. A mark in a replica would
     /// be replicated back, to a bucket in which the object is intact.
-    pub(crate) fn with_local_marks(self) -> Self {
+    #[must_use]
+    pub fn with_local_marks(self) -> Self {
         self.caches.damage().is_local = true;
         self
+    }
+
+    pub(crate) fn has_local_marks(&self) -> bool {
+        self.caches.damage().is_local
     }
 
     /// Marks the object at `path`, if `error` says that it is there. If the write fails, only this
@@ -178,6 +183,21 @@ impl Repository {
         Ok(())
     }
 
+    /// Reads the marked objects of this chain and its ancestors, and ignores the marks of the
+    /// intact ones from now on.
+    ///
+    /// # Errors
+    /// The bucket failed, or the ancestors cannot be determined.
+    pub async fn ignore_stale_marks_in_lineage(&self) -> Result<(), BackupError> {
+        self.ignore_stale_marks().await?;
+        // The search narrows its view, which must not affect the check that follows.
+        let separate = Self { skipped: None, ..self.clone() };
+        for (ancestor, _) in separate.ancestors().await? {
+            self.of_chain(ancestor).ignore_stale_marks().await?;
+        }
+        Ok(())
+    }
+
     /// Reads the objects whose mark could not be written, and forgets them or tries again. Returns
     /// whether it forgot any.
     ///
@@ -209,8 +229,12 @@ impl Repository {
                 Some(_) => continue,
                 None => {}
             }
-            info!(object = %path, "removing the mark of an unreadable object");
             has_changed = true;
+            if self.has_local_marks() {
+                self.caches.damage().repaired.extend(error.is_none().then_some(path));
+                continue;
+            }
+            info!(object = %path, "removing the mark of an unreadable object");
             if self.remove(&self.path_in(UNREADABLE, &mark)).await.is_err()
                 && let Err(refusal) = self.mark(&self.path_in(UNREADABLE, &(mark + REPAIRED))).await
             {
