@@ -256,7 +256,8 @@ async fn copy(
     if arguments.test_write.unwrap_or(arguments.directory.is_some()) {
         warnings.extend(super::write_probe::run(&arguments.place).await);
     }
-    let unchecked = found.uncompared_note();
+    let notes = found.uncompared_note().into_iter().chain(super::write_probe::untested_note());
+    let unchecked = notes.reduce(|all, next| format!("{all}; {next}"));
     unchecked.iter().for_each(|note| tracing::warn!("{note}"));
     warnings.iter().for_each(|Warning { code, message, .. }| tracing::warn!(code, "{message}"));
     approval.abandoned.iter().for_each(|abandoned| tracing::warn!("{abandoned}"));

@@ -38,6 +38,12 @@ pub async fn run(source: &Place) -> Option<Warning> {
     Some(Warning::new("destination_unwritable", message))
 }
 
+/// Says that no write is tested, if the operator has given a reason for that.
+pub fn untested_note() -> Option<String> {
+    let why = std::env::var("CRETO_RESTORE_UNTESTED").ok()?;
+    Some(format!("no write to the destination was tested, because {why}"))
+}
+
 fn open_destination(source: &Place) -> Result<Repository> {
     let mut variables: BTreeMap<String, String> = std::env::vars_os()
         .filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()))

@@ -158,6 +158,9 @@ async fn restore_names_the_cause_if_its_destination_takes_no_write() {
         let found = ["destination_unwritable", "replication rule"].map(|text| log.contains(text));
         assert!(found == [warns; 2] && !log.contains("already exists"), "{log}");
     }
+    let untested = [WITH_KEY[0], ("CRETO_RESTORE_UNTESTED", "of the account")];
+    let log = command(&mock, &line, &untested).await.unwrap_err();
+    assert!(log.contains("no write to the destination was tested, because of the"), "{log}");
     assert!(mock.state().objects == before && other.state().objects.is_empty());
 }
 

@@ -355,6 +355,7 @@ async fn recover_with(
     let running = existing.as_ref().filter(|cluster| is_running(cluster));
     let own: Vec<String> = chains.iter().map(Hash::to_string).collect();
     let place = destination.place();
+    let source_account = destination.service_account_name.clone();
     let accident =
         running.map(|cluster| accidental::check(cluster, &own, (&place, is_copy))).transpose()?;
     let mut recovery = recovery(wanted, None, Some(&destination))?;
@@ -395,6 +396,15 @@ async fn recover_with(
         && let Some(chain) = &replaced
     {
         eprintln!("{}", describe_anchoring(backup, file.spec.backup.as_ref(), chain, is_replica));
+    }
+    if let Some(backup) = &new.spec.backup
+        && backup.destination.service_account_name != source_account
+        && backup.destination.store().credentials_secret.is_none()
+    {
+        eprintln!(
+            "warning: no write to the destination is tested, because it needs another \
+             ServiceAccount than the source; check that the first backup succeeds"
+        );
     }
     check_reader(&new.spec).map_err(failed)?;
     questions.extend(accident.iter().map(|(_, question)| question.clone()));

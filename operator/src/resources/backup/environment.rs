@@ -113,7 +113,7 @@ pub(crate) fn standby_variables(names: &Names, backup: &Backup) -> Vec<EnvVar> {
 }
 
 /// Makes the pod of a restore from `source` test a write to the cluster's destination. A pod has
-/// only one ServiceAccount, so it cannot test a destination that needs another.
+/// only one ServiceAccount, so it cannot test a destination that needs another, and says so.
 pub(crate) fn attach_write_probe(
     template: &mut PodTemplateSpec,
     names: &Names,
@@ -123,6 +123,10 @@ pub(crate) fn attach_write_probe(
     let (destination, account) = (&backup.destination, &backup.destination.service_account_name);
     let Some(pod) = &mut template.spec else { return };
     if *account != source.service_account_name && destination.store().credentials_secret.is_none() {
+        let why = "it needs another ServiceAccount than the source";
+        for container in &mut pod.containers {
+            container.env.get_or_insert_default().push(variable("CRETO_RESTORE_UNTESTED", why));
+        }
         return;
     }
     let (mut added, mut mount) = (vec![variable("CRETO_RESTORE_TEST_WRITE", "true")], None);
