@@ -121,6 +121,11 @@ async fn reread_finds_an_altered_object_within_a_page() {
     let mut archive = Archive::new().await;
     let zeros = vec![0; archive.first.segments[9].object.stored as usize];
     archive.store.put(&archive.path_of(10), zeros.into()).await.unwrap();
+    // Decay changes no time, so the object must not look newer than its manifest.
+    for name in archive.names("backups").await {
+        let path = format!("{}/backups/{name}", archive.chain.id).into();
+        archive.store.copy(&path, &path).await.unwrap();
+    }
     archive.back_up(LISTING_ONLY).await.unwrap();
     let all_due = Reread { period: SignedDuration::from_secs(1), limit: None };
     assert!(archive.back_up(all_due).await.unwrap_err().contains(archive.path_of(10).as_ref()));
