@@ -426,12 +426,16 @@ fn damaged_index_is_rebuilt() {
     let (all, foreign) = (Vec::from_iter(files(&index)), index.directory.join("CURRENT"));
     std::fs::write(&foreign, "the index of 0.2").unwrap();
     std::fs::write(&all[0], "").unwrap();
-    let mut bytes = std::fs::read(&all[2]).unwrap();
-    let end = bytes.len() - 200;
-    bytes[3_104..end].iter_mut().for_each(|byte| *byte ^= 1);
-    std::fs::write(&all[2], bytes).unwrap();
+    let damage = |file| {
+        let mut bytes = std::fs::read(file).unwrap();
+        let end = bytes.len() - 200;
+        bytes[3_104..end].iter_mut().for_each(|byte| *byte ^= 1);
+        std::fs::write(file, bytes).unwrap();
+    };
+    damage(&all[1]);
     let index = open(directory.path());
-    settle(&index, &records);
+    assert_complete(&index, &records);
+    damage(&all[2]);
     let search = Search { limit: 1_000, ..records.everything() };
     assert_eq!(index.search(&records, &search).unwrap_err().status(), 503);
     assert_complete(&index, &records);
