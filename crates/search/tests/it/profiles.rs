@@ -242,7 +242,7 @@ fn change_of_the_shipped_profiles_needs_a_new_version() {
     let text: String = profiles.filter(|line| !line.trim_start().starts_with('#')).collect();
     assert_eq!(
         (SUMMARY_FORMAT, &cretoai_entry::sha256(text.as_bytes())[..16]),
-        (&b"CRETOSI6"[..], "685e2e260bd2e68c"),
+        (&b"CRETOSI6"[..], "2574f99b38dee2ba"),
         "if this version is released, raise it, and add its format to EARLIER_SUMMARY_FORMATS"
     );
 }
