@@ -66,6 +66,7 @@ impl Report {
 
 /// The chains of one cluster in a bucket.
 pub struct Replica {
+    cluster: String,
     ledgers: Vec<Ledger>,
     family: Family,
 }
@@ -95,7 +96,7 @@ impl Replica {
         // An old chain that has returned may have the newest backup.
         ledgers
             .sort_by_key(|ledger| (ledger.is_continued, Reverse(ledger.newest), ledger.chain_id));
-        Ok(Self { ledgers, family })
+        Ok(Self { cluster: cluster.to_owned(), ledgers, family })
     }
 
     /// Returns the chains, newest first. Those that are known to be continued come last.
@@ -126,8 +127,10 @@ impl Replica {
         if is_live_enough {
             report = live;
         } else if ledger.lacks_key() {
-            let view = ledger.with_directory(ledger.directory.with_trashed_objects().await?);
-            check_names(&view, &mut report).await?;
+            // A backup that the narrowed view omits may name another copy of the missing record.
+            let directory = ledger.directory.widened_for(live.sequence.saturating_add(1));
+            let view = Ledger::read(directory.with_trashed_objects().await?, &self.cluster).await?;
+            check_names(view.as_ref().unwrap_or(ledger), &mut report).await?;
         } else {
             Box::pin(check_restore(ledger, request, &mut report)).await?;
         }
