@@ -187,7 +187,7 @@ impl<'a> Reader<'a> {
         Ok(Self { format, opened, settings })
     }
 
-    /// Opens a file whose SHA-256 is known. Computing that costs more than splitting its events.
+    /// Opens a file whose SHA-256 is known. It is not computed again, which saves CPU time.
     pub(crate) fn reopen(input: &Input, settings: &'a Settings) -> Result<Self> {
         Self::open(input, settings).inspect(|reader| reader.opened.skip_sha256())
     }

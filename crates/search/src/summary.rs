@@ -43,7 +43,7 @@ const ROWS: usize = 258;
 const WEIGHTS: usize = 259;
 const WORDS: usize = 260;
 const MAX_BLOCK_BYTES: u32 = 256 << 20;
-/// The largest block of sources that stays in memory, compressed. That is about 60 sources.
+/// The largest block of sources that stays in memory, compressed.
 const MAX_CACHED_BYTES: usize = 2 << 10;
 /// The longest list inside a shard. The length 0 stands for a span.
 const INLINE_BYTES: usize = 64;
