@@ -98,6 +98,8 @@ def test_gateway_that_restarts_beside_a_stale_node_reports_no_absence(cluster):
         assert warns(GATEWAY)
         for path in f"payloads/{id}", f"entries/{id}", f"records/{newest}", "vertices/0/999":
             assert get(GATEWAY, f"/v1/{path}").status == 503, path
+        for path in "erasures?to=999", "scan?to=999", "extracts/audit?cursor=999.0.999":
+            assert get(GATEWAY, f"/v1/{path}").status == 503, path
 
 
 def test_two_survivors_serve_searches_counts_and_exports_with_a_warning(cluster):

@@ -1,7 +1,7 @@
 //! Decides which warnings and which advice a search gets. See [`crate::notices`] for the difference.
 
 use crate::{
-    TopicGrant,
+    ApiError, TopicGrant,
     filter::hidden_topic,
     matches::{OLDER_WARNING, UNEVALUATED_WARNING},
     notices::Notices,
@@ -84,6 +84,13 @@ fn prefix_advice(search: &Search, lacking: &[Lacking]) -> Option<Notice> {
 }
 
 impl Api {
+    /// Returns the notices of a list that does not say at which record it ends. Call this before
+    /// the read, because the server may catch up during it.
+    pub(crate) fn open_ended_notices(&self) -> Result<Notices, ApiError> {
+        let warnings = Vec::from_iter(self.ledger.is_catching_up()?.then(catching_up));
+        Ok(Notices { warnings, advice: Vec::new() })
+    }
+
     /// Adds why the first response to a search may have other matches than its caller expects.
     pub(crate) async fn explain(
         &self,

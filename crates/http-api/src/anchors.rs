@@ -76,7 +76,9 @@ async fn anchor(
 ) -> Result<Response, ApiError> {
     let (sequence, payload) = if text.as_ref().is_ok_and(|Path(text)| text == "latest") {
         api.is_monitored.store(true, Ordering::Relaxed);
-        let (record, id) = last_record(&api, api.ledger.first()?, newest(&api)?.next()).await?;
+        let absence = api.absence()?;
+        let (record, id) =
+            last_record(&api, api.ledger.first()?, newest(&api)?.next()).await.map_err(absence)?;
         (Sequence(record.sequence), Some(id))
     } else {
         let sequence = path_sequence(text)?;

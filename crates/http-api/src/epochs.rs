@@ -121,9 +121,10 @@ async fn list_epochs(
     let Query(query) = query.map_err(bad_query)?;
     check_spelling(&uri, PAGED)?;
     let from = query.from.map_or(Ok(0), |text| number("from", &text, 0..=LARGEST))?;
+    let notices = api.open_ended_notices()?;
     let steps = encode(&api.ledger.epochs(Epoch(from)).await?);
     let kind = [(header::CONTENT_TYPE, HeaderValue::from_static("application/octet-stream"))];
-    Ok((kind, tagged(&steps), api.held(caller, steps)?).into_response())
+    Ok((kind, tagged(&steps), notices.headers(), api.held(caller, steps)?).into_response())
 }
 
 /// Lists the validators of the newest epoch that the server knows.

@@ -2,6 +2,7 @@
 
 use crate::{
     ApiError, TopicGrant,
+    notices::Notices,
     openapi::Refusal,
     parameters::{bad_query, readable_topic, sequence},
     request::{Api, Shared},
@@ -9,7 +10,7 @@ use crate::{
 use axum::{
     Extension,
     extract::{Query, rejection::QueryRejection},
-    response::Response,
+    response::{IntoResponse, Response},
 };
 use cretoai_erasure::{OrderList, TOPIC};
 use cretoai_search::{Notice, Search};
@@ -100,15 +101,18 @@ async fn list_erasures(
     let Query(ErasuresQuery { from, to }) = query.map_err(bad_query)?;
     readable_topic(Some(TOPIC), rights.as_deref())?;
     let (from, to) = (sequence("from", from.as_deref())?, sequence("to", to.as_deref())?);
+    let absence = api.absence()?;
+    let notices = if to.is_none() { api.open_ended_notices()? } else { Notices::default() };
     let (first, newest) = (api.ledger.first()?, *api.ledger.newest()?.borrow());
     if from.is_some_and(|from| from < first) {
         return Err(api.ledger.pruned_error("from", first));
     }
     if let Some(to) = to.filter(|to| Some(*to) > newest) {
-        return Err(ApiError::unknown_record(to).field("to"));
+        return Err(absence(ApiError::unknown_record(to).field("to")));
     }
     let masks = api.ledger.masks(from.unwrap_or(first)).await?;
     let wanted = from.map_or(0, |from| from.0)..=to.map_or(u64::MAX, |to| to.0);
     let orders = masks.orders().iter().filter(|order| wanted.contains(&order.sequence));
-    api.json(caller, &OrderList { orders: orders.cloned().collect(), archived: None })
+    let list = OrderList { orders: orders.cloned().collect(), archived: None };
+    Ok((notices.headers(), api.json(caller, &list)?).into_response())
 }

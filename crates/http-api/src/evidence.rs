@@ -61,7 +61,9 @@ async fn list_evidence(
     check_spelling(&uri, PAGED)?;
     let first = query.from.map_or(Ok(0), |text| number("from", &text, 0..=LARGEST))?;
     let first = usize::try_from(first).unwrap_or(usize::MAX);
-    api.json(caller, &api.live.evidence(first, PAGE).await?)
+    let notices = api.open_ended_notices()?;
+    let list = api.live.evidence(first, PAGE).await?;
+    Ok((notices.headers(), api.json(caller, &list)?).into_response())
 }
 
 /// Returns one piece of evidence, as a file for `cretoai-node verify evidence`.

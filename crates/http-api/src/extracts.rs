@@ -130,6 +130,7 @@ async fn extract(
         None => 0,
     };
     let mut notices = Notices::default();
+    let absence = api.absence()?;
     let page = match pinned.map(|(cursor, _)| cursor).or(query.cursor.as_deref()) {
         Some(text) => {
             let cursor = text.parse().map_err(|_| bad("cursor", text, "an X-Creto-Cursor"))?;
@@ -138,10 +139,11 @@ async fn extract(
                 since_ms: since.unwrap_or(0),
                 until_ms: Bounds::passed(until_ms, unix_ms()),
             };
-            api.ledger.extract_page(scope, cursor).await?
+            api.ledger.extract_page(scope, cursor).await
         }
-        None => first_page(&api, topic, since, until_ms, margin, form, &mut notices).await?,
+        None => first_page(&api, topic, since, until_ms, margin, form, &mut notices).await,
     };
+    let page = page.map_err(absence)?;
     let cursor = AppendHeaders(page.next.map(|next| (Cursor::HEADER, format!("{next}{clock}"))));
     let kind = [(header::CONTENT_TYPE, "application/octet-stream")];
     Ok((kind, cursor, notices.headers(), api.held(caller, page.bytes)?).into_response())
@@ -201,12 +203,7 @@ async fn first_page(
         Some(until) => api.ledger.first_since(start, until).await?,
         None => newest.next(),
     };
-    let (record, id) = match last_record(api, start, end).await {
-        Err(error) if is_behind && error.code() == "period_not_reached" => {
-            return Err(ApiError::catching_up());
-        }
-        found => found?,
-    };
+    let (record, id) = last_record(api, start, end).await?;
     let wanted = record.sequence;
     let is_old = unix_ms().saturating_sub(record.time_ms) > STALLED_AFTER_MS;
     let (record, mut receipt) = if wanted < end.0 && is_old {

@@ -57,13 +57,19 @@ impl Api {
         Self { shared: Arc::clone(shared), ledger, writes, is_unpaced: false }
     }
 
-    /// Returns the function that turns "not found" into the response. A server that is catching up
-    /// reports no absence. Call this before the read, because the server may catch up during it.
+    /// Returns the function that turns a read's error into the response. A server that is catching
+    /// up reports no absence that a newer record could refute. Call this before the read, because
+    /// the server may catch up during it.
     pub(crate) fn absence(&self) -> Result<fn(ApiError) -> ApiError, ApiError> {
-        if self.ledger.is_catching_up()? {
-            return Ok(|_| ApiError::catching_up());
+        if !self.ledger.is_catching_up()? {
+            return Ok(|error| error);
         }
-        Ok(|not_found| not_found)
+        Ok(|error: ApiError| match error.code() {
+            "unknown_record" | "unknown_vertex" | "unknown_evidence" | "period_not_reached" => {
+                ApiError::catching_up()
+            }
+            _ => error,
+        })
     }
 
     /// Returns the context for a streamed body, which outlives its request. All streams count as

@@ -183,9 +183,10 @@ async fn scan_page(
     };
     let (form, listing) = ScanForm::requested(&headers).unzip();
     search.listing = listing.unwrap_or_default();
+    let absence = api.absence()?;
     let complete = api.resolve(&mut search, [None; 2]).await?.is_whole();
     if let Some(Sequence(to)) = to.filter(|to| search.to < to.0) {
-        return Err(ApiError::unknown_record(Sequence(to)).field("to"));
+        return Err(absence(ApiError::unknown_record(Sequence(to)).field("to")));
     }
     let scan = Scan { search, goal, budget: budget.unwrap_or(FIRST_BUDGET) };
     let Scanned { entries, mut counts, fields, keys, next, unreadable, .. } =

@@ -250,6 +250,38 @@ async fn node_that_is_catching_up_serves_what_it_has_and_reports_no_absence() {
 }
 
 #[tokio::test]
+async fn read_beyond_the_newest_record_gets_404_only_from_a_current_node() {
+    let fake = Arc::new(Fake::default());
+    let ports = ports(Some(Arc::clone(&fake))).await;
+    for (path, absent) in [
+        ("/v1/erasures?to=999", "unknown_record"),
+        ("/v1/scan?to=999", "unknown_record"),
+        ("/v1/extracts/audit?cursor=999.0.999", "unknown_record"),
+        ("/v1/anchors/latest", "period_not_reached"),
+    ] {
+        for (is_behind, expected) in [(false, (404, absent)), (true, (503, "not_ready"))] {
+            fake.is_catching_up.store(is_behind, Ordering::SeqCst);
+            let (status, code, _) = get(ports.clients, path, "").await.error();
+            assert_eq!((status, code.as_str()), expected, "{path}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn open_ended_lists_warn_only_while_the_node_is_catching_up() {
+    let fake = Arc::new(Fake::default());
+    let ports = ports(Some(Arc::clone(&fake))).await;
+    for (is_behind, warning) in [(false, None), (true, Some("catching_up"))] {
+        fake.is_catching_up.store(is_behind, Ordering::SeqCst);
+        for path in ["/v1/erasures", "/v1/evidence", "/v1/epochs"] {
+            let list = get(ports.clients, path, "").await;
+            assert_eq!(list.status, 200, "{path}");
+            assert_eq!(list.header("x-creto-warning-codes").as_deref(), warning, "{path}");
+        }
+    }
+}
+
+#[tokio::test]
 async fn lookup_of_a_late_retry_names_its_validity() {
     let fake = Arc::new(Fake::default());
     let ports = ports(Some(Arc::clone(&fake))).await;
