@@ -25,6 +25,7 @@ mod leftovers;
 mod lifecycle;
 mod mock;
 mod network;
+mod old_replica;
 mod orphans;
 mod preflight;
 mod process;

@@ -420,3 +420,35 @@ async fn retention_flags_and_undelete_keep_to_their_limits() {
         disk.age(60 * MINUTE);
     }
 }
+
+#[tokio::test]
+async fn restore_and_copy_find_an_ancestors_manifest_in_the_trash() {
+    let old = chain_of(4);
+    let mut new = old.restored();
+    new.grow(1, 0).first = 4;
+    let (mut disk, copy) = (Disk::new(&old), Disk::new(&new));
+    disk.back_up(&old).await;
+    new.verified_backup(&disk.open().of_chain(new.id), "prod").await;
+    disk.remove_all(&["backups", "catalog", "verified"]).await;
+    disk.chain_id = new.id;
+    let request = Request { id: "latest".into(), newest: Some(1 << 20), ..Request::default() };
+    let outcome = run_preflight(async || Ok(disk.open()), &request, |_| ()).await.unwrap();
+    assert_eq!(outcome.contents.unwrap().missing_warning(), None);
+    copy.run(&format!("copy --from-bucket={}", disk.url())).await;
+    copy.assert_whole(1, 5).await;
+}
+
+#[tokio::test]
+async fn chain_in_its_own_bucket_names_the_copy_that_brings_its_ancestors_cutoff() {
+    let old = chain_of(4);
+    let mut new = old.restored();
+    new.grow(1, 0).first = 3;
+    let (source, own) = (Disk::new(&old), Disk::new(&new));
+    source.expire(&old, 2).await;
+    own.back_up(&new).await;
+    let (problem, copy) =
+        (own.attempt("check").await.unwrap_err(), format!("copy --chain-id {}", old.id));
+    assert!(problem.contains(&copy), "{problem}");
+    own.run(&format!("{copy} --from-bucket={}", source.url())).await;
+    own.assert_whole(3, 5).await;
+}

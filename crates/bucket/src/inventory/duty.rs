@@ -32,6 +32,9 @@ pub(super) struct Duty {
     pub(super) expired: u64,
     /// The last sequence before the chain's own cutoff, and the chain hash after it.
     pub(super) cutoff: Option<(u64, Hash)>,
+    /// Whether the chain was restored, and the bucket has neither a backup nor the start of an
+    /// ancestor.
+    pub(super) lacks_ancestor: bool,
     /// The marker that records `first`, if it is yet to be written.
     unrecorded: Option<String>,
     /// An ancestor's cutoff, as this chain is to store it.
@@ -139,6 +142,7 @@ impl Duty {
             expired: cutoff.as_ref().map_or(0, |cutoff| cutoff.sequence).max(candidates.cutoff),
             cutoff: cutoff
                 .and_then(|cutoff| Some((cutoff.sequence, cutoff.chain_hash.parse().ok()?))),
+            lacks_ancestor,
             unrecorded,
             losses,
         })

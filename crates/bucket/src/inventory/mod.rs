@@ -190,10 +190,25 @@ impl Inventory {
         paging: Paging,
     ) -> Result<Self, BackupError> {
         let taken = Self::take(repository, head, lineage, unnamed.clone(), paging, false);
-        let taken = Box::pin(taken).await?;
+        let mut taken = Box::pin(taken).await?;
+        // The newest backups start after an accepted loss, so only omitted ones name the records
+        // before it. If 500 to 510 are lost, one backup that reaches 499 usually has all of those.
+        let pairs = taken.holes.windows(2).filter(|pair| !pair[0].accepted && pair[1].accepted);
+        let sought = Vec::from_iter(pairs.map(|pair| pair[0].last));
+        if !sought.is_empty() && taken.chains.iter().any(|chain| chain.directory.omits_backups()) {
+            let view = repository.seeking(sought);
+            let again =
+                Self::take(&view, taken.head, taken.lineage, unnamed.clone(), paging, false);
+            taken = Box::pin(again).await?;
+        }
         let hides_backups = taken.chains.iter().any(|chain| chain.directory.hides_backups());
         let oldest = taken.holes.iter().find(|hole| !hole.accepted);
-        if !hides_backups || oldest.is_none_or(|hole| repository.omits_only_before(hole.first)) {
+        let may_have_copy = |hole: &Hole| {
+            let is_inherited = taken.chains.get(1).is_some_and(|parent| hole.first <= parent.end);
+            (hides_backups && !repository.omits_only_before(hole.first))
+                || (is_inherited && repository.shows_trash())
+        };
+        if !oldest.is_some_and(may_have_copy) {
             return Ok(taken);
         }
         // A superseded backup has the last copy if its successor has lost an object since.
@@ -221,7 +236,14 @@ impl Inventory {
             Some(Chain { directory, end: genesis.opening().0 })
         });
         let own = Chain { directory: view(repository.clone()), end: head.sequence };
-        let chains: Vec<Chain> = [own].into_iter().chain(ancestors).collect();
+        let mut chains: Vec<Chain> = [own].into_iter().chain(ancestors).collect();
+        if with_superseded && repository.shows_trash() {
+            // A view of the trash shows the manifests of one chain, so each ancestor needs its own.
+            for ancestor in &mut chains[1..] {
+                let live = ancestor.directory.without_trash();
+                ancestor.directory = Arc::new(Box::pin(live.with_trash()).await?);
+            }
+        }
         repository.load_if(&mut head, |_| paging == Paging::Eager).await?;
         let mut candidates = Candidates::gather(&chains, &mut head, paging).await?;
         let orphans = unnamed.iter().filter_map(Span::path).collect();
@@ -291,10 +313,32 @@ impl Inventory {
     #[must_use]
     pub fn problem(&self) -> Option<String> {
         let mut open = self.holes.iter().filter(|hole| !hole.accepted);
-        let oldest = open.next()?;
+        let hole = open.next()?;
+        let parent = self.lineage.0.last().and_then(|chain| chain.genesis.genesis.origin.as_ref());
+        let is_unknown = self.duty.lacks_ancestor && hole.cause == Cause::NoBackup;
+        // The ancestor's cutoff is in its own directory, so expiry looks like a loss here.
+        let oldest = match parent.filter(|parent| is_unknown && hole.last <= parent.sequence().0) {
+            Some(parent) => format!(
+                "no backup here has records {} to {}, which may have expired before the restore; \
+                 keep any earlier destination until the archiver or `cretoai-backup copy \
+                 --chain-id {}` has copied it, or run `cretoai-backup repair`",
+                hole.first, hole.last, parent.chain_id
+            ),
+            None => hole.to_string(),
+        };
         Some(match open.count() {
-            0 => oldest.to_string(),
+            0 => oldest,
             more => format!("{oldest} (and {more} more)"),
+        })
+    }
+
+    /// Whether the record `sequence` is known to be outside the chain's own directory: it precedes
+    /// the archive, an ancestor supplies it, or its loss was accepted.
+    pub(crate) fn explains_absence(&self, sequence: u64) -> bool {
+        let span = self.spans.iter().find(|span| (span.first..=span.last).contains(&sequence));
+        span.map_or(sequence < self.first(), |span| {
+            let is_inherited = !span.source.is_of_chain(&self.head.chain_id.to_string());
+            span.is_accepted || (is_inherited && span.fault.is_none())
         })
     }
 

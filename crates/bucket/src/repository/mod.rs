@@ -223,6 +223,8 @@ pub struct Repository {
     skipped: Option<Arc<superseded::Skipped>>,
     /// Set in a narrowed view.
     narrowed: Option<Arc<Mutex<narrowed::State>>>,
+    /// The records for which a narrowed view also shows the shortest backup that reaches them.
+    sought: Vec<u64>,
 }
 
 impl Repository {
@@ -276,6 +278,7 @@ impl Repository {
             replaces_others: false,
             skipped: None,
             narrowed: None,
+            sought: Vec::new(),
         }
     }
 

@@ -67,6 +67,12 @@ impl Repository {
         self.clone().narrowed()
     }
 
+    /// Returns a view that, wherever it is narrowed, also shows the shortest omitted backup that
+    /// reaches each of these records.
+    pub(crate) fn seeking(&self, sought: Vec<u64>) -> Self {
+        Self { sought, ..self.clone() }
+    }
+
     /// Undoes [`Self::narrowed`].
     pub(crate) fn widened(&self) -> Self {
         Self { narrowed: None, ..self.clone() }
@@ -162,6 +168,11 @@ impl Repository {
             state.omitted.insert(self.root.clone(), omitted);
             self.note_narrowed();
         }
+        // These still count as omitted, because views that do not seek them share the state.
+        let shown = Vec::from_iter(self.sought.iter().filter_map(|sought| {
+            entries.iter().filter(|(sequence, _)| sequence >= sought).min().copied()
+        }));
+        entries.retain(|entry| !shown.contains(entry));
         entries.into_iter().map(|(_, id)| id.clone()).collect()
     }
 }

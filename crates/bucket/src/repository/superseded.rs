@@ -65,7 +65,12 @@ impl Repository {
     /// Whether this view left out a backup when it last listed them. It sends no request.
     pub(crate) fn hides_backups(&self) -> bool {
         self.skipped.as_ref().is_some_and(|it| it.has_backups.load(Ordering::Relaxed))
-            || self.skipped.as_ref().is_some_and(|it| it.is_narrowed.load(Ordering::Relaxed))
+            || self.omits_backups()
+    }
+
+    /// Whether this view or a clone of it has left out a backup because it is narrowed.
+    pub(crate) fn omits_backups(&self) -> bool {
+        self.skipped.as_ref().is_some_and(|it| it.is_narrowed.load(Ordering::Relaxed))
             || self.omitted_up_to().is_some()
     }
 

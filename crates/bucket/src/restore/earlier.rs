@@ -2,6 +2,7 @@
 
 use crate::{
     BackupError,
+    inventory::Inventory,
     manifest::{Position, Summary, owner},
     map::{Candidate, RecordMap},
     repository::{Paging, Repository},
@@ -14,12 +15,15 @@ use cretoai_archive_rules::{map::Ledger, restore::stand_in};
 use std::{collections::BTreeSet, iter::empty, sync::Arc};
 use tracing::info;
 
+/// The number of omitted manifests above which an inventory is cheaper than reading them.
+const MANY_OMITTED: usize = 32;
+
 /// Returns the backups of the timeline's cluster that count, the preferred one last.
 async fn usable_backups(
     repository: &Repository,
     timeline: &TimelineView,
 ) -> Result<Vec<(String, Summary)>, BackupError> {
-    let backups = repository.widened().backups_with(Paging::Lazy).await?;
+    let backups = repository.backups_with(Paging::Lazy).await?;
     let backups = repository.counted(&backups).await?;
     let cluster = owner(&timeline.manifest.cluster);
     let readable =
@@ -46,7 +50,7 @@ pub(super) async fn open_earlier(
     timeline: &TimelineView,
 ) -> Result<Option<TimelineView>, BackupError> {
     let expired = last_expired(repository, timeline).await?;
-    let usable = usable_backups(repository, timeline).await?;
+    let usable = usable_backups(&repository.widened(), timeline).await?;
     let backups = usable.iter().map(|(id, summary)| (id, summary.first..=summary.sequence));
     let Some(id) = stand_in(backups, timeline.manifest.first(), expired) else { return Ok(None) };
     let mut earlier = TimelineView::load_across_gaps(repository, id, Paging::Lazy).await?;
@@ -115,7 +119,13 @@ async fn candidates(
     last: u64,
 ) -> Result<Vec<Candidate>, BackupError> {
     let (source, mut seen, mut all) = (Arc::new(repository.clone()), BTreeSet::new(), Vec::new());
-    let mut usable = usable_backups(repository, timeline).await?;
+    // A late start is permanent, so it must not make every check read all manifests of a replica.
+    let is_explained = repository.omitted_backups() > MANY_OMITTED
+        && Box::pin(Inventory::open_sparse(repository))
+            .await
+            .is_ok_and(|inventory| inventory.explains_absence(last));
+    let view = if is_explained { repository.clone() } else { repository.widened() };
+    let mut usable = usable_backups(&view, timeline).await?;
     usable.retain(|(_, summary)| summary.first <= last);
     for (rank, (id, _)) in (1..).zip(usable.into_iter().rev()) {
         let manifest = match repository.view_with(&id, Paging::Lazy).await {

@@ -13,6 +13,9 @@ use tracing::warn;
 
 /// The marker of the decision that a chain's cutoff also applies in its ancestors' directories.
 pub(crate) const ANCESTORS_EXPIRE: &str = "ancestors-expire";
+/// The number of entries that one run deletes from an ancestor's trash. After a failover, that
+/// directory is a replica with years of entries, and the new archiver's merge waits for the run.
+const ANCESTOR_BATCH: usize = 1_000;
 
 /// The result of [`Repository::empty_trash`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -43,16 +46,17 @@ impl ChainStore {
         Box::pin(Purge::begin(self, if crate::guard!(TrashWaits) { delay_ms } else { 0 })).await
     }
 
-    async fn empty(&self, emptied: &mut Emptied) -> Result<(), BackupError> {
-        match self.delete_due(emptied).await {
+    /// Deletes at most `limit` entries.
+    async fn empty(mut self, limit: usize, emptied: &mut Emptied) -> Result<(), BackupError> {
+        match self.delete_due(limit, emptied).await {
             // A retention policy that is longer than the delay releases the entries later.
             Err(error) if error.is_retained() && !self.repository.trash_delay.is_zero() => Ok(()),
             result => result,
         }
     }
 
-    async fn delete_due(&self, emptied: &mut Emptied) -> Result<(), BackupError> {
-        let repository = &self.repository;
+    async fn delete_due(&mut self, limit: usize, emptied: &mut Emptied) -> Result<(), BackupError> {
+        let repository = self.repository.clone();
         let is_old = |found: &_| {
             age(found, repository.now()).max(0).unsigned_abs() >= repository.trash_delay.as_secs()
         };
@@ -60,10 +64,22 @@ impl ChainStore {
         if !entries.iter().any(|entry| is_old(&entry.found)) {
             return Ok(());
         }
+        // A replica also keeps the manifest of every merge. Reading only a few of them loses no
+        // record, because an entry stays unless another copy is found.
+        if entries.len() > limit
+            && repository.catalog().await?.len() > limit
+            && repository.held().await?.is_empty()
+        {
+            self.repository = repository.clone().narrowed();
+        }
         // The rules keep every record, but not every backup: its certificates may have successors.
         repository.copy_back(&self.needed_entries().await?).await?;
         let mut purge = self.purge().await?;
+        let deleted_before = emptied.deleted;
         for entry in purge.due() {
+            if emptied.deleted - deleted_before >= limit {
+                break;
+            }
             let why = match purge.delete(&entry).await? {
                 Verdict::Needed => "it may be a last copy, so run `cretoai-backup repair`",
                 Verdict::Unknown => "it is damaged, unreadable or under a key that the ring lacks",
@@ -130,15 +146,17 @@ impl Repository {
     }
 
     /// Deletes the entries of the trash that are older than the delay, and whose content has expired
-    /// or can be read elsewhere. It also covers the chains that this one continues.
+    /// or can be read elsewhere. It also covers the chains that this one continues, in batches.
     ///
     /// # Errors
     /// [`BackupError::Bucket`].
     pub async fn empty_trash(&self) -> Result<Emptied, BackupError> {
         let mut emptied = Emptied::default();
-        Box::pin(ChainStore::new(self).empty(&mut emptied)).await?;
+        Box::pin(ChainStore::new(self).empty(usize::MAX, &mut emptied)).await?;
         for store in self.ancestor_stores().await? {
-            match Box::pin(store.empty(&mut emptied)).await {
+            let has_deadline = self.trash_delay.is_zero() || store.inherited_expiry.sequence > 0;
+            let limit = if has_deadline { usize::MAX } else { ANCESTOR_BATCH };
+            match Box::pin(store.empty(limit, &mut emptied)).await {
                 // A restored cluster may only have read access to its ancestors' directories.
                 Err(error) if error.is_forbidden() && !self.trash_delay.is_zero() => {
                     warn!(%error, "the trash of an earlier chain stays");

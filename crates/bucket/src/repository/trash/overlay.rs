@@ -193,6 +193,11 @@ impl Repository {
         Ok(self.with_entries(&self.trash().await?, BTreeSet::new()))
     }
 
+    /// Whether reads of this view also find what is in the trash.
+    pub(crate) const fn shows_trash(&self) -> bool {
+        self.live_store.is_some()
+    }
+
     /// Returns a view on which [`Self::with_trash`] has no effect.
     pub(crate) fn ignoring_trash(&self) -> Self {
         Self { ignores_trash: true, ..self.without_trash() }
