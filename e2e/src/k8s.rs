@@ -379,12 +379,17 @@ pub async fn delete_namespace(client: &Client, name: &str, limit: Duration) -> R
         .delete(name, &DeleteParams::background())
         .await
         .with_context(|| format!("deleting namespace {name}"))?;
+    let began = Instant::now();
     until(limit, &format!("namespace {name} to be gone"), || async {
-        Ok(if namespaces.get_opt(name).await?.is_none() {
-            Ok(())
-        } else {
-            Err("it is still there".into())
-        })
+        if namespaces.get_opt(name).await?.is_none() {
+            return Ok(Ok(()));
+        }
+        // While pods terminate, the namespace controller sleeps for half of their grace period.
+        // A change of the namespace makes it look again within five seconds.
+        let waited = began.elapsed().as_secs().to_string();
+        let patch = json!({ "metadata": { "annotations": { "waited-seconds": waited } } });
+        namespaces.patch(name, &PatchParams::default(), &Patch::Merge(patch)).await?;
+        Ok(Err("it is still there".into()))
     })
     .await
 }

@@ -20,8 +20,8 @@ use std::time::{Duration, Instant};
 use tokio::process::Command;
 
 const MAX_LAG: Duration = Duration::from_secs(20);
-/// Five clients that pause this long submit at most 100 payloads a second.
-const PAUSE: Duration = Duration::from_millis(50);
+/// Five clients that pause this long submit at most 20 payloads a second.
+const PAUSE: Duration = Duration::from_millis(250);
 const WITNESS: &str = "one.example+b005649e+BHISKw6+SS9SSam6Uh9MywhWVVwH8LtI/NqMHrluc7jJ";
 const DELETION: Duration = Duration::from_secs(120);
 
@@ -54,7 +54,7 @@ async fn play(lab: &Lab, s3: &S3) -> Result<String> {
     let (traffic, loaded) =
         (Traffic::begin(&old, &[Way::Pod(old.pod(0))], 5, PAUSE), Instant::now());
     old.condition("ContinuousArchiving", "True", Duration::from_secs(90)).await?;
-    until(Duration::from_secs(60), "payloads that are older than the permitted lag", || async {
+    until(Duration::from_secs(90), "payloads that are older than the permitted lag", || async {
         let old_enough =
             traffic.seen().finals.iter().filter(|it| it.at.elapsed() > MAX_LAG).count();
         Ok(if old_enough >= 100 { Ok(()) } else { Err(format!("there are {old_enough}")) })
@@ -101,6 +101,8 @@ async fn play(lab: &Lab, s3: &S3) -> Result<String> {
     let kept: Vec<_> = kept.into_iter().map(|it| it.known).collect();
     all_hold(&new, &kept).await?;
     prove(lab, &new, &kept, &genesis).await?;
+    // The other half of the scenario runs for minutes more.
+    lab.start_clean_up().await?;
     Ok(format!(
         "namespace deleted at {rate:.0} payloads/s; one command restored {} payloads in {}, equal \
          and with a valid receipt; the last {} before the deletion are missing",

@@ -8,7 +8,7 @@
 use super::{
     Skipped, check,
     lab::{Known, Lab},
-    traffic::{Traffic, Way},
+    traffic::{MODERATE_PAUSE, Traffic, Way},
 };
 use crate::{
     api::Client,
@@ -59,7 +59,9 @@ pub async fn tolerated(lab: &mut Lab) -> Result<String> {
         }))
         .await?;
     cluster.whole(Duration::from_secs(120)).await?;
-    if let Some(prometheus) = &lab.prometheus {
+    // No later scenario needs Prometheus, so it stops with this one.
+    let prometheus = lab.prometheus.take();
+    if let Some(prometheus) = &prometheus {
         prometheus.watch(&cluster).await?;
     }
     let (_, leader) = check::leader(&cluster).await?;
@@ -74,7 +76,7 @@ pub async fn tolerated(lab: &mut Lab) -> Result<String> {
         .clone();
     let honest: Vec<String> = names.into_iter().filter(|name| *name != attacker).collect();
     let ways: Vec<Way> = honest.iter().cloned().map(Way::Pod).collect();
-    let traffic = Traffic::begin(&cluster, &ways, 2, Duration::ZERO);
+    let traffic = Traffic::begin(&cluster, &ways, 2, MODERATE_PAUSE);
     tokio::time::sleep(Duration::from_secs(2)).await;
 
     let turned = Instant::now();
@@ -113,7 +115,7 @@ pub async fn tolerated(lab: &mut Lab) -> Result<String> {
     let (sequence, _) = check::agree_among(&cluster, &honest, Duration::from_secs(60)).await?;
     let known: Vec<Known> = seen.known();
     check::each_holds(&cluster, &honest, &known).await?;
-    let alerted = match &lab.prometheus {
+    let alerted = match &prometheus {
         Some(prometheus) => {
             let (alert, alerts) = ("ByzantineNodeDetected", &prometheus.alertmanager);
             alerts.raised(&cluster, alert, ALERTED).await?;

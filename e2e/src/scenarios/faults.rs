@@ -6,7 +6,7 @@ use super::{
     lab::{Known, Lab},
     members::none_failed,
     partition::{self, Partition},
-    traffic::{Pending, Seen, Traffic, Way},
+    traffic::{MODERATE_PAUSE, Pending, Seen, Traffic, Way},
 };
 use crate::{
     api::{API_PORT, Client},
@@ -211,7 +211,7 @@ pub async fn partition(lab: &mut Lab) -> Result<String> {
     let before = check::leader(&cluster).await?;
     let victim = before.1.as_str();
     let ways: Vec<Way> = names(&cluster).await?.into_iter().map(Way::Pod).collect();
-    let traffic = Traffic::begin(&cluster, &ways, 2, Duration::ZERO);
+    let traffic = Traffic::begin(&cluster, &ways, 2, MODERATE_PAUSE);
     tokio::time::sleep(Duration::from_secs(2)).await;
 
     let cut = Instant::now();

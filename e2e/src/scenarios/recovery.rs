@@ -22,12 +22,18 @@ use k8s_openapi::{
     jiff::Timestamp,
 };
 use kube::{
-    ResourceExt,
+    Api, Resource, ResourceExt,
     api::{ListParams, WatchEvent, WatchParams},
+    runtime::{
+        reflector::{self, Store, store::Writer},
+        watcher,
+    },
 };
+use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use std::{
     cell::Cell,
+    fmt::Debug,
     net::{IpAddr, SocketAddr},
     pin::pin,
     sync::Arc,
@@ -37,7 +43,7 @@ use tokio::{
     process::Command,
     sync::Semaphore,
     task::JoinSet,
-    time::{interval, sleep, timeout},
+    time::{MissedTickBehavior, interval, sleep, timeout},
 };
 
 const LIMIT: Duration = Duration::from_secs(180);
@@ -117,23 +123,51 @@ fn plugin(lab: &Lab, namespace: &str, arguments: &[&str]) -> Command {
     command
 }
 
+/// Keeps a cache of the objects of `api` current. Returns only on an error.
+async fn reflect<K>(api: Api<K>, mut cache: Writer<K>) -> Result<()>
+where
+    K: Resource<DynamicType = ()> + Clone + Debug + DeserializeOwned + Send + 'static,
+{
+    let mut events = Box::pin(watcher(api, watcher::Config::default()));
+    loop {
+        cache.apply_watcher_event(&events.try_next().await?.context("the watch ended")?);
+    }
+}
+
 /// Tries to write and read anonymously at every pod and Service, and returns only if that succeeds.
 async fn probe(cluster: &Cluster) -> Result<()> {
-    let (all, mut ticks) = (ListParams::default(), interval(Duration::from_millis(100)));
-    let mut attempts = JoinSet::new();
+    // Watches spare the API server a list of each kind for every attempt.
+    let (pods, pod_writer) = reflector::store::<Pod>();
+    let (services, service_writer) = reflector::store::<Service>();
+    let (secrets, secret_writer) = reflector::store::<Secret>();
+    tokio::select! {
+        failed = reflect(cluster.api::<Pod>(), pod_writer) => failed,
+        failed = reflect(cluster.api::<Service>(), service_writer) => failed,
+        failed = reflect(cluster.api::<Secret>(), secret_writer) => failed,
+        opened = probe_cached(cluster, &pods, &services, &secrets) => opened,
+    }
+}
+
+async fn probe_cached(
+    cluster: &Cluster,
+    pods: &Store<Pod>,
+    services: &Store<Service>,
+    secrets: &Store<Secret>,
+) -> Result<()> {
+    let (mut ticks, mut attempts) = (interval(Duration::from_millis(100)), JoinSet::new());
+    // A host that has fallen behind must not get a burst of attempts on top.
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         ticks.tick().await;
-        let mut ips: Vec<_> =
-            cluster.api::<Pod>().list(&all).await?.iter().filter_map(pod_ip).collect();
-        let services = cluster.api::<Service>().list(&all).await?;
-        ips.extend(
-            services.into_iter().filter_map(|it| it.spec?.cluster_ip?.parse::<IpAddr>().ok()),
-        );
-        let has_service = cluster.api::<Service>().get_opt("prod-api").await?.is_some();
+        let mut ips: Vec<_> = pods.state().iter().filter_map(|pod| pod_ip(pod)).collect();
+        ips.extend(services.state().iter().filter_map(|service| {
+            service.spec.as_ref()?.cluster_ip.as_ref()?.parse::<IpAddr>().ok()
+        }));
+        let has_service = services.find(|service| service.name_any() == "prod-api").is_some();
         let plain =
             ips.into_iter().map(|ip| (format!("http://{}", SocketAddr::new(ip, API_PORT)), None));
-        let ca = cluster.api::<Secret>().get_opt("prod-api-ca").await?.filter(|_| has_service);
-        let tls = ca.and_then(|it| it.data?.remove("ca.crt")).map(|ca| {
+        let ca = secrets.find(|secret| secret.name_any() == "prod-api-ca").filter(|_| has_service);
+        let tls = ca.and_then(|secret| secret.data.as_ref()?.get("ca.crt").cloned()).map(|ca| {
             (
                 format!("https://prod-api.{}.svc.cluster.local:{API_PORT}", cluster.namespace),
                 Some(ca.0),

@@ -18,6 +18,8 @@ use tokio::task::JoinHandle;
 
 /// How long a client waits for finality before it gives a payload up.
 const PATIENCE: Duration = Duration::from_secs(15);
+/// A pause between a client's payloads that keeps the chain busy without saturating a small host.
+pub const MODERATE_PAUSE: Duration = Duration::from_millis(250);
 /// The largest payload.
 const LONGEST: usize = 4096;
 
