@@ -31,8 +31,21 @@ use std::sync::{
     Arc, Mutex, MutexGuard, OnceLock, PoisonError,
     atomic::{AtomicBool, Ordering::Relaxed},
 };
-use tokio::sync::{OnceCell, RwLock};
+use tokio::{
+    sync::RwLock,
+    time::{Duration, Instant},
+};
 use witness::{Client, LongerLog};
+
+/// How long the earlier logs are cached. After a failover their leaves, cosignatures and keys may
+/// still replicate, in any order and at any time.
+const EARLIER_TTL: Duration = Duration::from_secs(60);
+
+/// The other logs of the lineage, newest first.
+struct EarlierLogs {
+    logs: Vec<Log>,
+    read_at: Instant,
+}
 
 /// The progress of anchoring.
 #[derive(Clone, Debug, Default, Serialize)]
@@ -64,8 +77,8 @@ pub struct Anchorer {
     origin_number: u32,
     origin_name: Option<String>,
     lineage: OnceLock<Vec<Hash>>,
-    /// The other logs of the lineage, newest first, once a reader has needed them.
-    earlier: OnceCell<Vec<Log>>,
+    /// Present once a reader has needed them.
+    earlier: tokio::sync::Mutex<Option<Arc<EarlierLogs>>>,
     /// Why the settings allow no anchoring.
     invalid: Option<String>,
     log: RwLock<Option<Log>>,
@@ -94,7 +107,7 @@ impl Anchorer {
             origin_number: 1,
             origin_name: None,
             lineage: OnceLock::new(),
-            earlier: OnceCell::new(),
+            earlier: tokio::sync::Mutex::default(),
             invalid: None,
             log: RwLock::default(),
             needs_probe: AtomicBool::new(true),
@@ -265,19 +278,23 @@ impl Anchorer {
         let log = self.log.read().await;
         let log = log.as_ref().context("the anchor log is not open")?;
         let (number, is_before) = (self.origin_number, query.precedes(log).await?);
-        let mut earlier = Vec::new();
         let is_named = log.is_named();
-        if is_before || ((number > 1 || is_named) && query.first_pack(log) == 0) {
-            let logs = self.earlier.get_or_try_init(|| self.open_earlier(log)).await?;
-            // A verifier of 0.3 reads one range, and may have the policy of this chain's first log.
-            earlier.extend(
-                logs.iter().filter(|log| is_before || is_named || log.origin.number < number),
-            );
-        }
+        let needs_earlier = is_before || ((number > 1 || is_named) && query.first_pack(log) == 0);
+        let cached = if needs_earlier { Some(self.earlier_logs(log, query).await?) } else { None };
+        let mut earlier = Vec::from_iter(cached.iter().flat_map(|cached| &cached.logs));
+        // A verifier of 0.3 reads one range, and may have the policy of this chain's first log.
+        earlier.retain(|log| is_before || is_named || log.origin.number < number);
         range::page(&range::select(log, earlier, query).await?, query).await
     }
 
-    async fn open_earlier(&self, current: &Log) -> Result<Vec<Log>> {
+    /// Only a first page renews the cache, because a cursor is a position among the logs.
+    async fn earlier_logs(&self, current: &Log, query: Query) -> Result<Arc<EarlierLogs>> {
+        let mut cache = self.earlier.lock().await;
+        if let Some(cached) = &*cache
+            && (query.cursor.is_some() || cached.read_at.elapsed() < EARLIER_TTL)
+        {
+            return Ok(Arc::clone(cached));
+        }
         let (lineage, mut logs) = (self.lineage.get().context("no lineage is known")?, Vec::new());
         for origin in Origin::list(&self.repository, lineage).await? {
             let is_earlier = origin.number <= current.origin.number || current.is_named();
@@ -285,6 +302,8 @@ impl Anchorer {
                 logs.extend(Log::open_earlier(&self.repository, origin, self.key.clone()).await?);
             }
         }
-        Ok(logs)
+        let read = Arc::new(EarlierLogs { logs, read_at: Instant::now() });
+        *cache = Some(Arc::clone(&read));
+        Ok(read)
     }
 }

@@ -351,3 +351,23 @@ async fn named_log_needs_no_leaf_of_the_other_region_and_shares_no_object_with_i
     store.put(&leaves_of_east.join("0"), "damaged".into()).await.unwrap();
     open_west(&[1, 2, 4], 2).await.unwrap();
 }
+
+#[tokio::test(start_paused = true)]
+async fn earlier_log_is_served_as_its_leaves_replicate() {
+    let repository = repository(Duration::ZERO);
+    let (old, (store, prefix)) = (write_log(&repository, 5).await, repository.shared());
+    let directory = prefix.join("anchors").join(Hash([1; 32]).to_string());
+    let path = |kind: &str, index: u64| directory.clone().join(kind).join(index.to_string());
+    for index in [0, 3] {
+        store.rename(&path("leaves", index), &path("late", index)).await.unwrap();
+    }
+    let (restored, day) = (open(&repository, &[1, 2], None).await.unwrap(), 86_400_000);
+    restored.anchor(anchor(2, day), day).await.unwrap();
+    assert_eq!(leaves(&pages(&restored, "until=300000").await), [anchor(2, day)]);
+    for (index, size) in [(0, 3), (3, 5)] {
+        store.rename(&path("late", index), &path("leaves", index)).await.unwrap();
+        tokio::time::advance(Duration::from_secs(61)).await;
+        assert_eq!(leaves(&pages(&restored, "until=300000").await), old[..size]);
+    }
+    assert_eq!(read(&restored, 1, "until=300000").await, old, "the whole log is signed");
+}
