@@ -49,13 +49,7 @@ impl Source {
     }
 
     pub fn open(self, target: &Place) -> Result<Repository> {
-        let mut variables: BTreeMap<String, String> = std::env::vars_os()
-            .filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()))
-            .collect();
-        let own: BTreeMap<String, String> = variables
-            .iter()
-            .filter_map(|(name, value)| Some((name.strip_prefix(PREFIX)?.into(), value.clone())))
-            .collect();
+        let (mut variables, own) = (variables_with(""), variables_with(PREFIX));
         let present = target.bucket.clone();
         let (present_url, present_prefix) = target.bucket.location()?;
         let bucket = self.from_bucket.unwrap_or_else(|| present_url.root.to_owned());
@@ -96,4 +90,12 @@ impl Source {
         let environment = Environment::from_iter(variables.into_iter().chain(own));
         Ok(bucket.repository_with(target.chain_id, &environment)?.with_trust(target.trust()))
     }
+}
+
+/// Returns the environment variables whose names start with `prefix`, without that prefix.
+pub fn variables_with(prefix: &str) -> BTreeMap<String, String> {
+    let variables = std::env::vars_os().filter_map(|(name, value)| {
+        Some((name.to_str()?.strip_prefix(prefix)?.to_owned(), value.into_string().ok()?))
+    });
+    variables.collect()
 }

@@ -1,11 +1,12 @@
 //! Tests during a restore that the new chain will be able to archive.
 
+use super::source::variables_with;
 use crate::Place;
 use anyhow::{Context, Result};
 use cretoai_backup::{
     bucket::Bucket, environment::Environment, repository::Repository, restore::Warning,
 };
-use std::{collections::BTreeMap, time::Duration};
+use std::time::Duration;
 
 /// Prefixes the variables of the destination, if the operator restores from another bucket.
 const PREFIX: &str = "CRETO_TO_";
@@ -45,13 +46,7 @@ pub fn untested_note() -> Option<String> {
 }
 
 fn open_destination(source: &Place) -> Result<Repository> {
-    let mut variables: BTreeMap<String, String> = std::env::vars_os()
-        .filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()))
-        .collect();
-    let own: BTreeMap<String, String> = variables
-        .iter()
-        .filter_map(|(name, value)| Some((name.strip_prefix(PREFIX)?.into(), value.clone())))
-        .collect();
+    let (mut variables, own) = (variables_with(""), variables_with(PREFIX));
     let get = |name: &str| own.get(name).cloned();
     let mut bucket = Bucket { retry: RETRY, ..source.bucket.clone() };
     if let Some(name) = get("CRETO_BACKUP_BUCKET") {
