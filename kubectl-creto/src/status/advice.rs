@@ -416,6 +416,10 @@ fn about_reason(seen: &Seen, account: &Account, reason: &str) -> Option<Step> {
             format!("kubectl creto backup {name}{flags} --wait"),
             "correct the cause named above, make a backup, and then remove spec.bootstrap",
         ),
+        "DestinationUntested" => Step::new(
+            format!("kubectl creto backup {name}{flags} --wait"),
+            "test the destination with a backup, and then remove spec.bootstrap",
+        ),
         "ReceivingHistory" => Step::new(
             format!("kubectl logs deployment/{name}-archiver{flags}"),
             "keep the earlier destination until the archiver has copied its history",

@@ -54,6 +54,8 @@ pub struct RestoreWarning {
     pub is_only_short: bool,
     /// Whether no record is lost, but the test write to the destination has failed.
     pub is_unwritable: bool,
+    /// Whether the only warning is that no write to the destination was tested.
+    pub is_only_untested: bool,
 }
 
 /// What a reconcile has found out about the chain. The status is derived from it.

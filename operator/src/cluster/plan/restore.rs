@@ -16,7 +16,10 @@ use crate::{
     failure::Failure,
     job::{ObservedJob, Run},
     quantity::thousandths,
-    resources::backup::jobs::{JobBuilder, RESTORES, restore_name},
+    resources::backup::{
+        environment::UNTESTED,
+        jobs::{JobBuilder, RESTORES, restore_name},
+    },
     text::bytes,
 };
 use cretoai_control::{
@@ -208,7 +211,7 @@ fn advance(
     let run = live.map(|live| &live.run);
     if let Some(origin) = agreed(run, &snapshot.responses, target.chain_id) {
         return match origin.time_ms.saturating_sub(now.as_millisecond().unsigned_abs()) {
-            0 => Ok((origin, warning(run))),
+            0 => Ok((origin, live.and_then(|live| with_untested_write(warning(run), &live.job)))),
             left => Err(Pending::Payloads(left.div_ceil(1000))),
         };
     }
@@ -269,7 +272,30 @@ fn warning(ran: Option<&Run>) -> Option<RestoreWarning> {
     let is_unwritable =
         codes.into_iter().filter(|code| *code != "only_copy").eq(["destination_unwritable"]);
     let message = newer.into_iter().chain(omitted).reduce(|all, next| format!("{all}; {next}"))?;
-    Some(RestoreWarning { message, is_only_short, is_unwritable })
+    Some(RestoreWarning { message, is_only_short, is_unwritable, is_only_untested: false })
+}
+
+/// Adds to `warning` that the Job has tested no write to the destination, if that is so. Whoever
+/// restores through a manifest sees neither the plugin's warning nor the Job's log.
+fn with_untested_write(warning: Option<RestoreWarning>, job: &Job) -> Option<RestoreWarning> {
+    let pod = job.spec.iter().filter_map(|spec| spec.template.spec.as_ref());
+    let containers = pod.flat_map(|pod| &pod.containers);
+    let mut variables = containers.flat_map(|container| container.env.iter().flatten());
+    let why = variables.find(|set| set.name == UNTESTED).and_then(|set| set.value.as_ref());
+    let Some(why) = why else { return warning };
+    let message = format!(
+        "the restore has tested no write to the destination, because {why}; check that a backup \
+         succeeds, and then remove spec.bootstrap"
+    );
+    Some(match warning {
+        Some(other) => RestoreWarning { message: format!("{}; {message}", other.message), ..other },
+        None => RestoreWarning {
+            message,
+            is_only_short: false,
+            is_unwritable: false,
+            is_only_untested: true,
+        },
+    })
 }
 
 /// The end of the old chain, if the Job for it ended well, every node has it and all have the same.
@@ -442,6 +468,26 @@ mod tests {
                 .map(|name| Some(&env.iter().find(|set| set["name"] == name)?["value"]));
             assert_eq!(json!(values), expected);
         }
+    }
+
+    #[test]
+    fn destination_with_another_service_account_is_reported_as_untested() {
+        let place =
+            |name: &str| json!({ "s3": { "bucket": "chains" }, "serviceAccountName": name });
+        let (source, settings) =
+            (serde_json::from_value(place("reader")).unwrap(), testing::settings());
+        let warn = |account: &str, result: &str| {
+            let backup = json!({ "destination": place(account) });
+            let cluster = testing::cluster(json!({ "replicas": 4, "backup": backup }));
+            let job = JobBuilder::new(&cluster, &settings, &source, "").restore(&[], &[]);
+            with_untested_write(warning(Some(&Run::Succeeded(result.into()))), &job)
+        };
+        assert_eq!(warn("reader", "{}"), None);
+        let alone = warn("writer", "{}").unwrap();
+        assert!(alone.is_only_untested && alone.message.contains("ServiceAccount"));
+        let both = warn("writer", r#"{"warning":"it starts late"}"#).unwrap();
+        assert!(!both.is_only_untested, "a rollback keeps its reason");
+        assert_eq!(both.message, format!("it starts late; {}", alone.message));
     }
 
     #[test]

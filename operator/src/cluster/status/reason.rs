@@ -144,6 +144,8 @@ pub enum Reason {
     BootstrapUnguarded,
     /// The restore could not write to the cluster's destination.
     DestinationUnwritable,
+    /// The restore has tested no write to the cluster's destination.
+    DestinationUntested,
     /// The fence cannot close, because no backup key authenticates a successor.
     FenceWithoutKey,
     /// `spec.backup.standby` has no effect on this cluster.
@@ -232,6 +234,7 @@ impl Reason {
             Self::StorageClassMissing => "StorageClassMissing",
             Self::BootstrapUnguarded => "BootstrapUnguarded",
             Self::DestinationUnwritable => "DestinationUnwritable",
+            Self::DestinationUntested => "DestinationUntested",
             Self::FenceWithoutKey => "FenceWithoutKey",
             Self::StandbyIgnored => "StandbyIgnored",
             Self::OriginShared => "OriginShared",

@@ -39,8 +39,13 @@ fn restore_warning(cluster: &Cluster, assessment: &Assessment) -> Option<(Reason
     cluster.spec.bootstrap.as_ref()?;
     let Some(warning) = &assessment.restore_warning else {
         let before = cluster.condition(condition::CONFIG_WARNING)?;
-        let mut reasons =
-            [Reason::RolledBack, Reason::ShortRestore, Reason::DestinationUnwritable].into_iter();
+        let mut reasons = [
+            Reason::RolledBack,
+            Reason::ShortRestore,
+            Reason::DestinationUnwritable,
+            Reason::DestinationUntested,
+        ]
+        .into_iter();
         let own = before.message.rsplit(AFTER_REMINDER).next()?;
         return Some((reasons.find(|it| it.as_str() == before.reason)?, own.to_owned()));
     };
@@ -48,6 +53,8 @@ fn restore_warning(cluster: &Cluster, assessment: &Assessment) -> Option<(Reason
         Reason::ShortRestore
     } else if warning.is_unwritable {
         Reason::DestinationUnwritable
+    } else if warning.is_only_untested {
+        Reason::DestinationUntested
     } else {
         Reason::RolledBack
     };

@@ -57,6 +57,7 @@ pub fn transitions(
         (condition::CONFIG_WARNING, Reason::RolledBack, true),
         (condition::CONFIG_WARNING, Reason::ShortRestore, true),
         (condition::CONFIG_WARNING, Reason::DestinationUnwritable, true),
+        (condition::CONFIG_WARNING, Reason::DestinationUntested, true),
         (condition::CONFIG_WARNING, Reason::TailPending, true),
         (condition::HIBERNATED, Reason::Hibernated, false),
     ] {

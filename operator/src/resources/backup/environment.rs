@@ -28,6 +28,9 @@ const DESTINATION_CA_DIRECTORY: &str = "/etc/destination-ca";
 const ANCHOR_ORIGIN: &str = "CRETO_ANCHOR_ORIGIN";
 const ANCHOR_KEY: &str = "CRETO_ANCHOR_KEY";
 
+/// The variable with the reason why a restore tests no write to the destination.
+pub(crate) const UNTESTED: &str = "CRETO_RESTORE_UNTESTED";
+
 /// The directory where the destination's `caConfigMap` is mounted.
 pub(crate) const CA_DIRECTORY: &str = "/etc/ca";
 
@@ -125,7 +128,7 @@ pub(crate) fn attach_write_probe(
     if *account != source.service_account_name && destination.store().credentials_secret.is_none() {
         let why = "it needs another ServiceAccount than the source";
         for container in &mut pod.containers {
-            container.env.get_or_insert_default().push(variable("CRETO_RESTORE_UNTESTED", why));
+            container.env.get_or_insert_default().push(variable(UNTESTED, why));
         }
         return;
     }

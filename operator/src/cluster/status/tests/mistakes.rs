@@ -111,6 +111,7 @@ fn rollback_is_a_warning_until_bootstrap_is_removed() {
         message: "newer backup".into(),
         is_only_short: false,
         is_unwritable: false,
+        is_only_untested: false,
     };
     let assessment = Assessment { restore_warning: Some(warning), ..world.plan().assessment };
     world.resource.status =
@@ -133,16 +134,21 @@ fn backups_without_a_decision_about_waiting_for_a_restore_get_a_warning() {
 
 #[test]
 fn short_restore_is_called_a_rollback_only_if_it_omits_something_else() {
-    for (is_only_short, is_unwritable, reason) in [
-        (true, false, "ShortRestore"),
-        (false, true, "DestinationUnwritable"),
-        (false, false, "RolledBack"),
+    for (is_only_short, is_unwritable, is_only_untested, reason) in [
+        (true, false, false, "ShortRestore"),
+        (false, true, false, "DestinationUnwritable"),
+        (false, false, true, "DestinationUntested"),
+        (false, false, false, "RolledBack"),
     ] {
         let mut world = World::alive(4);
         let recovery = json!({ "recovery": { "backup": "monday", "newestMb": 256 } });
         world.resource.spec.bootstrap = serde_json::from_value(recovery).unwrap();
-        let restore_warning =
-            Some(RestoreWarning { message: "why".into(), is_only_short, is_unwritable });
+        let restore_warning = Some(RestoreWarning {
+            message: "why".into(),
+            is_only_short,
+            is_unwritable,
+            is_only_untested,
+        });
         let assessment = Assessment { restore_warning, ..world.plan().assessment };
         world.resource.status =
             Some(derive(&world.view().cluster, &assessment, &Applied::default(), world.now()));
@@ -174,8 +180,12 @@ fn warning_of_the_restore_neither_masks_the_reminder_of_a_tail_nor_ends_with_it(
     let (mut world, tail) = (World::alive(4), Some(PendingTail { first: 65, last: 94 }));
     let recovery = json!({ "recovery": { "backup": "monday", "newestMb": 256 } });
     world.resource.spec.bootstrap = serde_json::from_value(recovery).unwrap();
-    let mut warning =
-        Some(RestoreWarning { message: "why".into(), is_only_short: true, is_unwritable: false });
+    let mut warning = Some(RestoreWarning {
+        message: "why".into(),
+        is_only_short: true,
+        is_unwritable: false,
+        is_only_untested: false,
+    });
     for pending_tail in [None, tail, tail, None] {
         let storage = vec![StorageStatus { pending_tail, ..StorageStatus::default() }];
         let assessment =
