@@ -59,11 +59,14 @@ pub struct ResubmitArguments {
     tail: Option<PathBuf>,
 }
 
-impl ResubmitArguments {
-    /// Returns the journal of a tail that follows another, if --journal names that of the first.
-    fn later_journal(&self, plan: &Plan) -> Option<PathBuf> {
-        Some(self.journal.as_ref()?.with_added_extension(plan.records.first.to_string()))
-    }
+/// Returns the journal of a plan, if --journal names `given`. That file belongs to the first tail
+/// that uses it, and any other tail appends its first sequence to the name. The file's content
+/// decides, because a run may start at the second tail, as when it had to wait for signatures.
+fn journal_of(plan: &Plan, given: &Path) -> Result<PathBuf> {
+    let own = given.with_added_extension(plan.records.first.to_string());
+    let first = plan.payloads.first().map(|(old, _)| old);
+    let is_taken = Journal::first_origin(given)?.is_some_and(|old| Some(&old) != first);
+    Ok(if is_taken || own.try_exists()? { own } else { given.to_owned() })
 }
 
 fn print(text: impl Display) -> Result<()> {
@@ -89,7 +92,7 @@ pub async fn resubmit(deployment: &impl Deployment, arguments: &ResubmitArgument
     let mut next = resubmit_one(&ports, &key, &plan, arguments).await?;
     while let Some(plan) = next {
         // The other flags are about the first tail alone.
-        let journal = arguments.later_journal(&plan);
+        let journal = arguments.journal.clone();
         let later = ResubmitArguments { journal, restart: false, signatures: None, tail: None };
         next = resubmit_one(&ports, &key, &plan, &later).await?;
     }
@@ -106,9 +109,10 @@ async fn resubmit_one(
     let (chain_id, records) = (ports.chain_id, plan.records);
     let stem = PathBuf::from(format!("tail-{:.16}-{}", chain_id.to_string(), records.first));
     let draft = arguments.signatures.clone().unwrap_or_else(|| stem.with_extension("signatures"));
-    let resumed = arguments.later_journal(plan).filter(|path| path.exists());
-    let path =
-        resumed.or(arguments.journal.clone()).unwrap_or_else(|| stem.with_extension("imported"));
+    let path = match &arguments.journal {
+        Some(given) => journal_of(plan, given)?,
+        None => stem.with_extension("imported"),
+    };
     for order in &plan.orders {
         print(format_args!("the tail has an erasure order to repeat: {order}"))?;
     }
@@ -242,4 +246,41 @@ async fn agreed_plan(ports: &ControlPorts) -> Result<Option<Plan>> {
              ready, or pass --tail with a file from `cretoai-backup export-tail`"
         )
     })
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use super::*;
+    use crate::api::Records;
+
+    /// Journals a tail of one payload, as a new run would. Returns its journal and its new ID.
+    async fn run(given: &Path, first: u64) -> (PathBuf, Vec<Hash>) {
+        let old = Origin { id: first.to_string(), sequence: first, index: 0, time_ms: 0 };
+        let payload = Payload { key: [0; 16], valid_until_ms: 0, topic: None, data: vec![1] };
+        let plan = Plan {
+            records: Records { chain_id: Hash::ZERO, first, last: first },
+            is_started: false,
+            orders: Vec::new(),
+            payloads: vec![(old, payload)],
+            skipped: Vec::new(),
+        };
+        let path = journal_of(&plan, given).unwrap();
+        let mut journal = Journal::open(&path, Hash::ZERO).unwrap();
+        let submit = async |payloads: &[Payload]| anyhow::Ok(payloads.len());
+        (path, journal.import(next_batch(&plan, &[]), submit).await.unwrap())
+    }
+
+    #[tokio::test]
+    async fn each_of_two_tails_gets_its_own_journal_and_resumes_from_it() {
+        let directory = tempfile::tempdir().unwrap();
+        let given = directory.path().join("ids.json");
+        for (first, name) in [(11, "ids.json"), (40, "ids.json.40")] {
+            let (path, ids) = run(&given, first).await;
+            assert_eq!(path, directory.path().join(name));
+            assert_eq!(run(&given, first).await, (path.clone(), ids.clone()));
+            assert_eq!(run(&path, first).await.1, ids, "--journal may also name that file");
+        }
+    }
 }

@@ -11,7 +11,7 @@ use cretoai_types::{Hash, Payload};
 use serde::{Deserialize, Serialize};
 use std::{
     fs::{File, OpenOptions},
-    io::{BufRead, BufReader, Write},
+    io::{BufRead, BufReader, ErrorKind, Write},
     path::{Path, PathBuf},
     time::Duration,
 };
@@ -66,6 +66,17 @@ impl Journal {
         };
         let reader = open().with_context(|| format!("opening {}", path.display()))?;
         Ok(Self { path: path.to_owned(), chain_id, reader, offset: 0 })
+    }
+
+    /// Returns the origin in the first line of a file, if that is an entry. [`Self::import`] deals
+    /// with any other line.
+    pub(crate) fn first_origin(path: &Path) -> Result<Option<Origin>> {
+        let mut line = String::new();
+        match File::open(path).and_then(|file| BufReader::new(file).read_line(&mut line)) {
+            Ok(_) => Ok(serde_json::from_str::<Entry>(&line).ok().map(|entry| entry.old)),
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+            Err(error) => Err(error).with_context(|| format!("reading {}", path.display())),
+        }
     }
 
     /// Makes each payload of `batch` execute, unless an earlier run has, and returns the new IDs.

@@ -157,26 +157,37 @@ fn oldest_unfinished(
     let Some(from) = pending.first().map(|tail| Sequence(tail.first)) else { return Ok(None) };
     let (mut events, mut oldest) = (recorded_events(ledger, from)?, None);
     let mut resubmitted = Vec::new();
-    // A chain may lose its quorum right after a resubmission, which is then in its own tail.
     for PendingTail { first: start, .. } in pending.into_iter().rev() {
         let tail = tails.read(start).map_err(internal)?;
-        let (VerifiedTail { last, payloads, .. }, chain_id) =
-            (verify(tails, &tail)?, tail.chain_id);
-        let mut own = events.iter().filter(|event| event.target == chain_id.to_string());
-        let finished = own.clone().filter(|event| event.action == Action::Finish);
-        let first = finished.map(|event| event.last.saturating_add(1)).fold(start, u64::max);
-        // Retention may have deleted the events of an earlier run.
-        let is_started = own.any(|event| event.first == first) || ledger.first().0 > start;
-        events.extend(payloads.into_iter().filter_map(|executed| event_of(executed.payload)));
-        if first > last {
-            resubmitted.push(start);
-        } else {
-            let records = Records { chain_id, first, last };
+        let left = remaining(tail.chain_id, &verify(tails, &tail)?, &mut events);
+        if let Some((records, is_started)) = left {
+            // Retention may have deleted the events of an earlier run.
+            let is_started = is_started || ledger.first().0 > start;
             oldest = Some(Unfinished { tail, records, is_started });
+        } else {
+            resubmitted.push(start);
         }
     }
     resubmitted.into_iter().rev().try_for_each(|first| tails.remove(first)).map_err(internal)?;
     Ok(oldest)
+}
+
+/// Returns the records of a tail that `events` do not show to be resubmitted, and whether a run has
+/// started on them.
+///
+/// A chain may lose its quorum right after a resubmission, which is then in its own tail. So the
+/// tails must come newest first, and each adds its events for the older ones.
+fn remaining(
+    chain_id: Hash,
+    tail: &VerifiedTail<'_>,
+    events: &mut Vec<Event>,
+) -> Option<(Records, bool)> {
+    let mut own = events.iter().filter(|event| event.target == chain_id.to_string());
+    let finished = own.clone().filter(|event| event.action == Action::Finish);
+    let first = finished.map(|event| event.last.saturating_add(1)).fold(tail.first, u64::max);
+    let is_started = own.any(|event| event.first == first);
+    events.extend(tail.payloads.iter().filter_map(|executed| event_of(executed.payload)));
+    (first <= tail.last).then_some((Records { chain_id, first, last: tail.last }, is_started))
 }
 
 fn compute_plan(
@@ -289,9 +300,12 @@ async fn resubmit(
 fn finished_within(tails: &PendingTails) -> Result<Vec<Event>, ApiError> {
     let Some(PendingTail { first, .. }) = tails.oldest() else { return Ok(Vec::new()) };
     let tail = tails.read(first).map_err(internal)?;
-    let payloads = verify(tails, &tail)?.payloads;
-    let events = payloads.iter().filter_map(|executed| event_of(executed.payload));
-    Ok(events.filter(|event| event.action == Action::Finish).collect())
+    Ok(ends_in(&verify(tails, &tail)?))
+}
+
+fn ends_in(tail: &VerifiedTail<'_>) -> Vec<Event> {
+    let events = tail.payloads.iter().filter_map(|executed| event_of(executed.payload));
+    events.filter(|event| event.action == Action::Finish).collect()
 }
 
 async fn record(server: &Arc<ServerState>, event: Event) -> Result<(), ApiError> {
@@ -351,3 +365,6 @@ fn progress(server: &ServerState, payloads: &[Payload]) -> Result<(usize, bool),
     }
     Ok((payloads.len(), true))
 }
+
+#[cfg(test)]
+mod tests;
