@@ -2,6 +2,8 @@
 //! version. The files in `golden/` change only with a change of an object that is meant.
 #![allow(clippy::unwrap_used)]
 
+mod deletion;
+
 use crate::{
     names::{ADMITTED, WANTED},
     resources::backup::{jobs::Source, schedule},

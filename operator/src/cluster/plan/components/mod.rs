@@ -6,7 +6,7 @@ pub(crate) mod admin_record;
 mod archive;
 pub(crate) mod certificate;
 mod clients;
-mod expiry;
+pub(crate) mod expiry;
 mod keyring;
 pub(crate) mod ledger_search;
 pub(crate) mod metadata;
