@@ -114,7 +114,7 @@ fn every_version_makes_the_same_objects() {
         ("full", objects(full()).into_values().chain(of_backups(full())).collect()),
         ("gateway", world.live.into_values().collect()),
     ] {
-        let path = format!("{}/src/golden/{spec}.yaml", env!("CARGO_MANIFEST_DIR"));
+        let path = format!("src/golden/{spec}.yaml");
         let objects = Vec::from_iter(list.iter().map(|object| stable(object, &chain_id)));
         if std::env::var_os("CRETO_WRITE").is_some() {
             let documents = objects.iter().map(|object| serde_saphyr::to_string(object).unwrap());

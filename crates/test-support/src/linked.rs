@@ -21,7 +21,6 @@ pub fn assert_linked_with_allowed_crates_alone(package: &str, own: &[&str]) {
     let tree = Command::new(env!("CARGO"))
         .args(["tree", "--offline", "--package", package, "--prefix", "none"])
         .args(["--edges", "normal,no-proc-macro", "--format", "{p}", "--color", "never"])
-        .current_dir(env!("CARGO_MANIFEST_DIR"))
         .output()
         .expect("cargo runs");
     assert!(tree.status.success(), "{}", String::from_utf8_lossy(&tree.stderr));
