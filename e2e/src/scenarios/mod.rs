@@ -49,7 +49,7 @@ use futures::{
     future::{LocalBoxFuture, join_all},
 };
 use lab::Lab;
-use schedule::{Lane, STAGES};
+use schedule::{Lane, PHASES};
 use std::{
     cell::Cell,
     time::{Duration, Instant},
@@ -89,7 +89,7 @@ struct Scenario {
 /// The scenario that makes the cluster which all others use.
 const FIRST: &str = "install";
 
-/// All scenarios. [`STAGES`] has their order.
+/// All scenarios. [`PHASES`] has their order.
 const ALL: &[Scenario] = &[
     Scenario {
         name: "install",
@@ -314,34 +314,17 @@ struct Totals {
 
 async fn play_all(chosen: &[&Scenario], lab: &mut Lab, totals: &Totals, keep: bool) {
     let find = |name: &&str| chosen.iter().copied().find(|scenario| scenario.name == *name);
-    let select = |lane: &Lane| lane.names().iter().filter_map(find).collect::<Vec<_>>();
-    let fork = |lab: &Lab, lane: &Lane| {
-        let scenarios = select(lane);
-        let lab = lab.fork(scenarios.first()?.name);
-        Some(play_forked(lab, *lane, scenarios, totals, keep))
-    };
-    for stage in STAGES {
-        let background: Vec<_> =
-            stage.background.iter().filter_map(|lane| fork(lab, lane)).collect();
-        let phases = async {
-            for phase in stage.phases {
-                let (mut shared, mut forks) = (Vec::new(), Vec::new());
-                for lane in *phase {
-                    if matches!(lane, Lane::Shared(_)) {
-                        shared.extend(select(lane));
-                    } else {
-                        forks.extend(fork(lab, lane));
-                    }
-                }
-                let (has_cluster, _) =
-                    tokio::join!(play_shared(lab, &shared, totals), join_all(forks));
-                if !has_cluster {
-                    return false;
-                }
+    for phase in PHASES {
+        let (mut shared, mut forks) = (Vec::new(), Vec::new());
+        for lane in *phase {
+            let scenarios: Vec<_> = lane.names().iter().filter_map(find).collect();
+            if matches!(lane, Lane::Shared(_)) {
+                shared.extend(scenarios);
+            } else if let Some(first) = scenarios.first() {
+                forks.push(play_forked(lab.fork(first.name), *lane, scenarios, totals, keep));
             }
-            true
-        };
-        let (has_cluster, _) = tokio::join!(phases, join_all(background));
+        }
+        let (has_cluster, _) = tokio::join!(play_shared(lab, &shared, totals), join_all(forks));
         if !has_cluster {
             return println!("the others need this cluster and are not played");
         }
@@ -420,14 +403,12 @@ mod tests {
     fn scenarios_have_names_of_their_own_and_the_cluster_comes_first() {
         let names: BTreeSet<&str> = ALL.iter().map(|scenario| scenario.name).collect();
         assert_eq!(names.len(), ALL.len());
-        assert!(matches!(STAGES[0].phases[0], [Lane::Shared([FIRST, ..])]));
+        assert!(matches!(PHASES[0], [Lane::Shared([FIRST, ..])]));
     }
 
     #[test]
     fn every_scenario_is_scheduled_once() {
-        let lanes =
-            STAGES.iter().flat_map(|stage| [stage.background.to_vec(), stage.phases.concat()]);
-        let mut scheduled: Vec<_> = lanes.flatten().flat_map(Lane::names).collect();
+        let mut scheduled: Vec<_> = PHASES.concat().into_iter().flat_map(Lane::names).collect();
         let mut all: Vec<_> = ALL.iter().map(|scenario| &scenario.name).collect();
         scheduled.sort();
         all.sort();
