@@ -10,19 +10,21 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const BACKOFF: Duration = Duration::from_secs(60);
 
 impl Archiver {
-    /// Summarizes each new backup, until it is dropped. In between it sends no request.
+    /// Summarizes each new backup and the history of an earlier destination, until it is dropped.
+    /// In between it sends no request.
     pub async fn run_summaries(&self) {
         let (mut summarizer, mut summarized) = (Summarizer::default(), None);
         loop {
             sleep(POLL_INTERVAL).await;
-            let base = self.state().base.clone();
-            if base.is_none() || base == summarized {
+            let has_history = self.state().reception.is_complete;
+            let archived = self.state().base.clone().map(|base| (base, has_history));
+            if archived.is_none() || archived == summarized {
                 continue;
             }
             match summarizer.run(&self.repository).await {
                 Ok(written) => {
                     info!(written, "summaries are up to date");
-                    summarized = base;
+                    summarized = archived;
                 }
                 Err(error) => {
                     warn!(%error, "writing summaries failed; retrying");

@@ -4,7 +4,7 @@ use crate::{
     chain::Chain,
     continuous::{Cluster, restored},
     ids,
-    reader::{chain_of, encrypted},
+    reader::{TIMEOUT, chain_of, encrypted, summaries},
 };
 use cretoai_backup::{
     archiver::Archiver,
@@ -53,6 +53,28 @@ fn assert_kept(status: ArchiverStatus, words: &str) {
     let error = status.error.unwrap_or_default();
     assert!(!status.history_received && error.starts_with("degraded: keep"), "{error}");
     assert!(error.contains(words), "{error}");
+}
+
+#[tokio::test]
+async fn received_history_is_summarized_without_waiting_for_a_merge() {
+    let ((_, mut chain, old), store) = (earlier().await, Arc::default());
+    let new = encrypted(&store, chain.grow(1, 7));
+    let archiver = Cluster::of(&chain).archiver(&new);
+    archiver.round().await.unwrap();
+    let await_summaries = async |count| {
+        while summaries(&store, &chain).await.len() < count {
+            sleep(Duration::from_millis(20)).await;
+        }
+    };
+    let received = async {
+        await_summaries(1).await;
+        archiver.receive_from(Ok(old), Duration::ZERO).await;
+        await_summaries(6).await;
+    };
+    tokio::select! {
+        () = archiver.run_summaries() => unreachable!(),
+        result = timeout(TIMEOUT, received) => result.unwrap(),
+    }
 }
 
 #[tokio::test]

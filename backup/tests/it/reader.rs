@@ -389,6 +389,19 @@ async fn summary_of_the_previous_release_serves_until_it_is_replaced() {
 }
 
 #[tokio::test]
+async fn repeated_search_does_not_ask_for_missing_summaries_again() {
+    let chain = chain_of(3);
+    let store = Arc::new(ThrottledStore::new(InMemory::new(), ThrottleConfig::default()));
+    let repository = Repository::new(store.clone(), "bucket", "", chain.id, None);
+    chain.verified_backup(&repository, "prod").await;
+    let reader = Served::start(&repository).await;
+    assert_eq!(reader.sequences("subject=user/2").await, [2]);
+    // No further read of the bucket would return in time.
+    store.config_mut(|config| config.wait_get_per_call = TIMEOUT);
+    assert_eq!(reader.sequences("subject=user/2").await, [2]);
+}
+
+#[tokio::test]
 async fn failed_reads_are_counted() {
     let chain = chain_of(3);
     let repository = crate::in_memory(&chain);

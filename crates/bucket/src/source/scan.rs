@@ -231,6 +231,10 @@ impl<'a> Scan<'a> {
         let run = |storage: Storage<'a>| query(&Summary::open(storage)?);
         // An earlier release's summary serves until the archiver has written this release's.
         let run_stored = |span: &'a Span| {
+            // Asking the bucket again for a missing summary would cost a request for each format.
+            if let Some(built) = archive.pages.get(&(span.id(), BUILT)) {
+                return run(Storage::Built(built));
+            }
             let open = |format| run(Storage::Bucket(archive, runtime, span, format));
             EARLIER_SUMMARY_FORMATS.iter().fold(open(SUMMARY_FORMAT), |result, format| match result
             {
