@@ -371,3 +371,16 @@ async fn earlier_log_is_served_as_its_leaves_replicate() {
     }
     assert_eq!(read(&restored, 1, "until=300000").await, old, "the whole log is signed");
 }
+
+#[tokio::test]
+async fn named_log_leaves_the_next_leaf_of_a_whole_log_to_the_old_region() {
+    let (repository, east) = (repository(Duration::ZERO), Hash([1; 32]));
+    write_log(&repository, 4).await;
+    let west = Anchorer::new(repository.clone(), &SEED, &[], Some(east)).unwrap();
+    let west = west.with_origin_name(Some("cretoai.io/anchors/west".into()));
+    west.open(&[east, Hash([2; 32])]).await.unwrap();
+    west.anchor(anchor(2, 9), 300_000).await.unwrap();
+    let (store, prefix) = repository.shared();
+    let next = prefix.join("anchors").join(east.to_string()).join("leaves").join("4");
+    store.head(&next).await.unwrap_err();
+}
