@@ -418,7 +418,7 @@ fn about_reason(seen: &Seen, account: &Account, reason: &str) -> Option<Step> {
         ),
         "DestinationUntested" => Step::new(
             format!("kubectl creto backup {name}{flags} --wait"),
-            "test the destination with a backup, and then remove spec.bootstrap",
+            "test the destination with a backup",
         ),
         "ReceivingHistory" => Step::new(
             format!("kubectl logs deployment/{name}-archiver{flags}"),

@@ -285,7 +285,7 @@ fn with_untested_write(warning: Option<RestoreWarning>, job: &Job) -> Option<Res
     let Some(why) = why else { return warning };
     let message = format!(
         "the restore has tested no write to the destination, because {why}; check that a backup \
-         succeeds, and then remove spec.bootstrap"
+         succeeds"
     );
     Some(match warning {
         Some(other) => RestoreWarning { message: format!("{}; {message}", other.message), ..other },

@@ -94,7 +94,12 @@ pub(super) fn warning(
     let mut warnings = Vec::new();
     let before = find(&cluster.status.conditions, condition::CONFIG_WARNING);
     let reminder = tail_reminder(cluster, assessment);
-    if let Some((reason, own)) = restore_warning(cluster, assessment) {
+    let is_disproved = |reason: &Reason| {
+        matches!(reason, Reason::DestinationUntested) && status.last_backup.is_some()
+    };
+    if let Some((reason, own)) = restore_warning(cluster, assessment)
+        && !is_disproved(&reason)
+    {
         let message = reminder.map(|text| text + AFTER_REMINDER).unwrap_or_default() + &own;
         return Finding { kind: condition::CONFIG_WARNING, status: "True", reason, message };
     }
