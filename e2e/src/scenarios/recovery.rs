@@ -130,7 +130,11 @@ where
 {
     let mut events = Box::pin(watcher(api, watcher::Config::default()));
     loop {
-        cache.apply_watcher_event(&events.try_next().await?.context("the watch ended")?);
+        match events.try_next().await {
+            // The watcher lists the objects again after an expired resource version.
+            Err(watcher::Error::WatchError(_)) => {}
+            event => cache.apply_watcher_event(&event?.context("the watch ended")?),
+        }
     }
 }
 
