@@ -60,7 +60,8 @@ async fn received_history_is_summarized_without_waiting_for_a_merge() {
     let ((_, mut chain, old), store) = (earlier().await, Arc::default());
     let new = encrypted(&store, chain.grow(1, 7));
     let archiver = Cluster::of(&chain).archiver(&new);
-    archiver.round().await.unwrap();
+    archiver.merge().await.unwrap();
+    assert!(archiver.round().await.unwrap());
     let await_summaries = async |count| {
         while summaries(&store, &chain).await.len() < count {
             sleep(Duration::from_millis(20)).await;

@@ -29,6 +29,7 @@ impl Replica {
         let id = backup.id();
         let mut listed: Vec<ObjectMeta> = self.0.list(None).try_collect().await.unwrap();
         listed.retain(|found| found.location.as_ref().contains(&id));
+        listed.retain(|found| !found.location.as_ref().contains("/trash/"));
         assert!(!listed.is_empty());
         for seconds in 1..=count {
             let made_at = backup.made_at + Duration::from_secs(seconds);
