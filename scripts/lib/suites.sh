@@ -63,7 +63,9 @@ FIRST_TIER=$(sed -n '/^default-filter = """/,/"""$/{s/^default-filter = //; s/""
 SECOND_TIER="not ($FIRST_TIER) | test(/_explored$/)"
 # These tests only compute. They read no clock and start no server, so a starved one still passes.
 DETERMINISTIC='package(/^cretoai-(archive|consensus.*|roster|types|verify)$/)
-    | binary_id(cretoai-backup::sim) | (package(cretoai-operator) & test(/^cluster::plan::/))'
+    | binary_id(cretoai-backup::sim) | (package(cretoai-operator) & test(/^cluster::plan::/))
+    | binary_id(cretoai-ledger::budget) | (package(cretoai-gateway) & test(/^quorum::relay::tests::/))
+    | test(every_vector_is_accepted_or_refused_as_it_says)'
 
 suite-doctests() { source_stage "doctests" doc_tests "$CARGO" test --doc --no-fail-fast "${test_build[@]}"; }
 
