@@ -84,9 +84,16 @@ pub async fn remove<S: Store>(store: &S, key: &str) -> Result<(), Error<S::Error
     }
     let entry = add_entry(store, key, &bytes).await?;
     // Without a matching hash, only a second read shows that these still are the stored bytes.
-    if integrity != Integrity::Intact && !has(store, key, &bytes).await? {
-        store.delete(&entry).await?;
-        return Err(Error::BadCopy);
+    if integrity != Integrity::Intact {
+        match store.read(key).await? {
+            Read::Found(stored) if stored == bytes => {}
+            // Another program has removed it, so no original makes the entry needless.
+            Read::Missing => return Ok(()),
+            Read::Found(_) | Read::Unreadable(_) => {
+                store.delete(&entry).await?;
+                return Err(Error::BadCopy);
+            }
+        }
     }
     // The entry stays after a failure, because the request may still take effect.
     if let Err(error) = store.delete(key).await {
@@ -104,15 +111,11 @@ async fn add_entry<S: Store>(
 ) -> Result<String, Error<S::Error>> {
     let entry = format!("{TRASH}/{}.{:016x}", key.replacen('/', ".", 1), store.nonce());
     store.put(&entry, bytes.clone()).await.map_err(Error::NotCopied)?;
-    if has(store, &entry, bytes).await? {
+    if matches!(store.read(&entry).await?, Read::Found(stored) if stored == *bytes) {
         return Ok(entry);
     }
     store.delete(&entry).await?;
     Err(Error::BadCopy)
-}
-
-async fn has<S: Store>(store: &S, key: &str, bytes: &Bytes) -> Result<bool, S::Error> {
-    Ok(matches!(store.read(key).await?, Read::Found(stored) if stored == *bytes))
 }
 
 /// Copies an entry to its original place, and returns whether that wrote anything. The entry stays,

@@ -28,6 +28,8 @@ struct State {
     garbled: Option<&'static str>,
     /// Whether the next read misses an object, as if another program wrote it just afterwards.
     misses: bool,
+    /// An object that another program deletes during the next write.
+    vanishing: Option<&'static str>,
     expiry: Expiry,
     verified: Vec<Records>,
 }
@@ -128,7 +130,11 @@ impl Store for Memory {
 
     async fn put(&self, key: &str, bytes: Bytes) -> Result<(), ()> {
         let object = (self.request(format!("PUT {key}"), bytes)?, self.state().now_ms);
-        self.state().objects.insert(key.to_owned(), object);
+        let mut state = self.state();
+        state.objects.insert(key.to_owned(), object);
+        if let Some(key) = state.vanishing.take() {
+            state.objects.remove(key);
+        }
         Ok(())
     }
 
@@ -353,6 +359,15 @@ fn damaged_entry_stays_until_its_original_is_intact() {
     assert_eq!((run(take_back(&store, &entry)), store.purge(&entry)), (Ok(false), Unknown));
     run(write(&store, A, content(A))).unwrap();
     assert_eq!(store.purge(&entry), Deleted);
+}
+
+#[test]
+fn entry_stays_if_another_program_has_removed_its_damaged_original() {
+    let key = "pages/1-4";
+    let store = Memory::with(&[key]);
+    store.damage(key);
+    store.state().vanishing = Some(key);
+    assert_eq!((run(remove(&store, key)), store.keys(TRASH).len()), (Ok(()), 1));
 }
 
 #[test]
