@@ -80,8 +80,10 @@ impl<const STATUS: u16> IntoResponses for Refusal<STATUS> {
                 outcome,
             ),
             413 => ("The body is too large", None),
+            414 => ("The URL is too long", None),
             415 => ("The body has another content type", None),
             429 => ("Too many payloads are pending, or this caller sends too many requests", again),
+            431 => ("The request line and the headers are too long", None),
             503 => ("The server is not ready, overloaded, or about to stop", again),
             507 => ("The server's disk has too little free space", None),
             _ => ("The server failed", None),
@@ -232,6 +234,9 @@ fn text(mut document: Written, description: Description) -> String {
     if description.rates {
         refuse(&mut document, &Refusal::<429>::responses());
     }
+    // The listener sends these. A valid query can be too long once it is percent-encoded.
+    refuse(&mut document, &Refusal::<414>::responses());
+    refuse(&mut document, &Refusal::<431>::responses());
     document.to_pretty_json().unwrap_or_default() + "\n"
 }
 
