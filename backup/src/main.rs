@@ -584,13 +584,17 @@ async fn list(bucket: &Bucket, chain: Option<Hash>) -> Result<Value> {
 }
 
 /// Every command with a [`Place`] accepts the flags about other chains, but only those that hand
-/// out the content of entries look at these chains.
+/// out the content of entries look at these chains. S3 needs the KMS key only for uploads.
 fn is_ignored(command: &[&str], flag: &str) -> bool {
-    matches!(flag, "related-chain" | "unrelated-chain" | "abandoned-chain")
-        && !matches!(
-            command,
-            ["restore" | "extract" | "bundle" | "serve" | "export" | "export-tail"]
-        )
+    let reads_content =
+        matches!(command, ["extract" | "bundle" | "serve" | "export" | "export-tail"]);
+    match flag {
+        "related-chain" | "unrelated-chain" | "abandoned-chain" => {
+            !reads_content && !matches!(command, ["restore"])
+        }
+        "kms-key" => reads_content || matches!(command, ["list" | "ledgers" | "anchors"]),
+        _ => false,
+    }
 }
 
 fn main() -> ExitCode {
