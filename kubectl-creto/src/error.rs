@@ -183,7 +183,7 @@ pub enum Error {
     /// The cluster is gone whose settings a new one was to get.
     #[error(
         "{0}; the new CretoCluster gets its settings from another one: name it with --like, or \
-         write them yourself, as \"Restore\" in docs/operator.md shows"
+         write them yourself, as docs/how-to/disaster-recovery.md shows"
     )]
     NoSettings(String),
     /// A backup cannot be restored.

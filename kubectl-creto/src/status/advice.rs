@@ -231,8 +231,8 @@ fn about_member(seen: &Seen, account: &Account, member: &Member) -> Option<Step>
         return Some(Step::new(
             evidence(),
             format!(
-                "saves the evidence before anything is changed; then see \"A node is suspected\" \
-                 in docs/operations.md for {pod}"
+                "saves the evidence before anything is changed; then see \"Byzantine validator\" \
+                 in docs/how-to/troubleshooting.md for {pod}"
             ),
         ));
     }
