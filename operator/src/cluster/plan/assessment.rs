@@ -50,12 +50,21 @@ pub enum Restore {
 pub struct RestoreWarning {
     /// What the nodes have not got.
     pub message: String,
-    /// Whether that is only the older records, which a short restore leaves in the bucket.
-    pub is_only_short: bool,
-    /// Whether no record is lost, but the test write to the destination has failed.
-    pub is_unwritable: bool,
-    /// Whether the only warning is that no write to the destination was tested.
-    pub is_only_untested: bool,
+    /// The kind, which decides the reason of the condition.
+    pub kind: WarningKind,
+}
+
+/// The most serious finding in a [`RestoreWarning`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum WarningKind {
+    /// The restore may have lost records.
+    RolledBack,
+    /// No record is lost, but the test write to the destination has failed.
+    Unwritable,
+    /// The nodes lack only the older records, which a short restore leaves in the bucket.
+    Short,
+    /// No write to the destination was tested.
+    Untested,
 }
 
 /// What a reconcile has found out about the chain. The status is derived from it.

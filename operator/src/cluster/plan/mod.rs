@@ -27,7 +27,7 @@ pub(super) mod step;
 pub(super) mod volumes;
 mod window;
 
-pub use assessment::{Assessment, Restore, RestoreWarning, Stage};
+pub use assessment::{Assessment, Restore, RestoreWarning, Stage, WarningKind};
 pub use drain::{Drain, DrainObstacle};
 pub(crate) use gateway_access::initial_key;
 pub use membership::Membership;

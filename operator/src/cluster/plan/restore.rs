@@ -6,7 +6,7 @@
 //! of its own, so that it is never taken for the old one, should that be alive. What the nodes have
 //! counts only once the Job for the backup and the point in the spec has succeeded.
 
-use super::{Plan, Restore, RestoreWarning, Stage, Step};
+use super::{Plan, Restore, RestoreWarning, Stage, Step, WarningKind};
 use crate::{
     cluster::{
         snapshot::RestoreSnapshot,
@@ -268,11 +268,15 @@ fn warning(ran: Option<&Run>) -> Option<RestoreWarning> {
     let is_harmless = newer.is_none() && codes.as_ref().is_some_and(Vec::is_empty);
     let omitted = result["warning"].as_str().filter(|_| !is_harmless).map(str::to_owned);
     let codes = codes.filter(|_| newer.is_none()).unwrap_or_default();
-    let is_only_short = codes == ["only_copy"];
-    let is_unwritable =
-        codes.into_iter().filter(|code| *code != "only_copy").eq(["destination_unwritable"]);
+    let kind = if codes == ["only_copy"] {
+        WarningKind::Short
+    } else if codes.into_iter().filter(|code| *code != "only_copy").eq(["destination_unwritable"]) {
+        WarningKind::Unwritable
+    } else {
+        WarningKind::RolledBack
+    };
     let message = newer.into_iter().chain(omitted).reduce(|all, next| format!("{all}; {next}"))?;
-    Some(RestoreWarning { message, is_only_short, is_unwritable, is_only_untested: false })
+    Some(RestoreWarning { message, kind })
 }
 
 /// Adds to `warning` that the Job has tested no write to the destination, if that is so. Whoever
@@ -289,12 +293,7 @@ fn with_untested_write(warning: Option<RestoreWarning>, job: &Job) -> Option<Res
     );
     Some(match warning {
         Some(other) => RestoreWarning { message: format!("{}; {message}", other.message), ..other },
-        None => RestoreWarning {
-            message,
-            is_only_short: false,
-            is_unwritable: false,
-            is_only_untested: true,
-        },
+        None => RestoreWarning { message, kind: WarningKind::Untested },
     })
 }
 
@@ -484,9 +483,9 @@ mod tests {
         };
         assert_eq!(warn("reader", "{}"), None);
         let alone = warn("writer", "{}").unwrap();
-        assert!(alone.is_only_untested && alone.message.contains("ServiceAccount"));
+        assert!(alone.kind == WarningKind::Untested && alone.message.contains("ServiceAccount"));
         let both = warn("writer", r#"{"warning":"it starts late"}"#).unwrap();
-        assert!(!both.is_only_untested, "a rollback keeps its reason");
+        assert_eq!(both.kind, WarningKind::RolledBack, "a rollback keeps its reason");
         assert_eq!(both.message, format!("it starts late; {}", alone.message));
     }
 
@@ -543,21 +542,21 @@ mod tests {
     fn newer_backup_in_the_result_of_the_job_is_a_warning() {
         let warning = |result: &str| warning(Some(&Run::Succeeded(result.into())));
         let newer = warning(r#"{"newerBackup":"backup friday"}"#).unwrap();
-        assert!(!newer.is_only_short && newer.message.contains("backup friday"));
+        assert!(newer.kind == WarningKind::RolledBack && newer.message.contains("backup friday"));
         let late = warning(r#"{"warning":"it starts late"}"#).unwrap();
-        assert_eq!((&*late.message, late.is_only_short), ("it starts late", false));
-        for (codes, is_only_short) in [("", true), (r#""missing_records","#, false)] {
+        assert_eq!((&*late.message, late.kind), ("it starts late", WarningKind::RolledBack));
+        for (codes, kind) in
+            [("", WarningKind::Short), (r#""missing_records","#, WarningKind::RolledBack)]
+        {
             let result = format!(r#"{{"warning":"why","warningCodes":[{codes}"only_copy"]}}"#);
-            assert_eq!(warning(&result).unwrap().is_only_short, is_only_short, "{result}");
+            assert_eq!(warning(&result).unwrap().kind, kind, "{result}");
         }
-        for (code, is_unwritable) in [("only_copy", true), ("missing_records", false)] {
+        for (code, kind) in
+            [("only_copy", WarningKind::Unwritable), ("missing_records", WarningKind::RolledBack)]
+        {
             let result =
                 json!({ "warning": "why", "warningCodes": ["destination_unwritable", code] });
-            assert_eq!(
-                warning(&result.to_string()).unwrap().is_unwritable,
-                is_unwritable,
-                "{code}"
-            );
+            assert_eq!(warning(&result.to_string()).unwrap().kind, kind, "{code}");
         }
         for (code, is_rollback) in [("tail_pending", false), ("tail_unproved", true)] {
             let result = format!(r#"{{"warning":"why","warningCodes":["{code}"]}}"#);

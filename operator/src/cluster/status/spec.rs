@@ -5,7 +5,11 @@ use super::{
     reason::{Finding, Reason, condition},
 };
 use crate::{
-    cluster::{apply::Applied, plan::Assessment, validate::Cluster},
+    cluster::{
+        apply::Applied,
+        plan::{Assessment, WarningKind},
+        validate::Cluster,
+    },
     resources, schedule,
 };
 use cretoai_crds::CretoClusterStatus;
@@ -49,14 +53,11 @@ fn restore_warning(cluster: &Cluster, assessment: &Assessment) -> Option<(Reason
         let own = before.message.rsplit(AFTER_REMINDER).next()?;
         return Some((reasons.find(|it| it.as_str() == before.reason)?, own.to_owned()));
     };
-    let reason = if warning.is_only_short {
-        Reason::ShortRestore
-    } else if warning.is_unwritable {
-        Reason::DestinationUnwritable
-    } else if warning.is_only_untested {
-        Reason::DestinationUntested
-    } else {
-        Reason::RolledBack
+    let reason = match warning.kind {
+        WarningKind::RolledBack => Reason::RolledBack,
+        WarningKind::Unwritable => Reason::DestinationUnwritable,
+        WarningKind::Short => Reason::ShortRestore,
+        WarningKind::Untested => Reason::DestinationUntested,
     };
     Some((reason, warning.message.clone()))
 }

@@ -1,7 +1,7 @@
 //! Mistakes and risks that must not leave the status green.
 
 use super::*;
-use crate::cluster::plan::{Restore, RestoreWarning};
+use crate::cluster::plan::{Restore, RestoreWarning, WarningKind};
 
 #[test]
 fn fence_without_a_key_and_standby_with_a_chain_are_warnings() {
@@ -107,12 +107,7 @@ fn rollback_is_a_warning_until_bootstrap_is_removed() {
     let mut world = World::alive(4);
     let recovery = json!({ "recovery": { "backup": "monday" } });
     world.resource.spec.bootstrap = serde_json::from_value(recovery).unwrap();
-    let warning = RestoreWarning {
-        message: "newer backup".into(),
-        is_only_short: false,
-        is_unwritable: false,
-        is_only_untested: false,
-    };
+    let warning = RestoreWarning { message: "newer backup".into(), kind: WarningKind::RolledBack };
     let assessment = Assessment { restore_warning: Some(warning), ..world.plan().assessment };
     world.resource.status =
         Some(derive(&world.view().cluster, &assessment, &Applied::default(), world.now()));
@@ -134,25 +129,40 @@ fn backups_without_a_decision_about_waiting_for_a_restore_get_a_warning() {
 
 #[test]
 fn short_restore_is_called_a_rollback_only_if_it_omits_something_else() {
-    for (is_only_short, is_unwritable, is_only_untested, reason) in [
-        (true, false, false, "ShortRestore"),
-        (false, true, false, "DestinationUnwritable"),
-        (false, false, true, "DestinationUntested"),
-        (false, false, false, "RolledBack"),
+    for (kind, reason) in [
+        (WarningKind::Short, "ShortRestore"),
+        (WarningKind::Unwritable, "DestinationUnwritable"),
+        (WarningKind::Untested, "DestinationUntested"),
+        (WarningKind::RolledBack, "RolledBack"),
     ] {
         let mut world = World::alive(4);
         let recovery = json!({ "recovery": { "backup": "monday", "newestMb": 256 } });
         world.resource.spec.bootstrap = serde_json::from_value(recovery).unwrap();
-        let restore_warning = Some(RestoreWarning {
-            message: "why".into(),
-            is_only_short,
-            is_unwritable,
-            is_only_untested,
-        });
+        let restore_warning = Some(RestoreWarning { message: "why".into(), kind });
         let assessment = Assessment { restore_warning, ..world.plan().assessment };
         world.resource.status =
             Some(derive(&world.view().cluster, &assessment, &Applied::default(), world.now()));
         assert_eq!(is(&status_now(&world), condition::CONFIG_WARNING), ("True", reason, "why"));
+    }
+}
+
+#[test]
+fn backup_ends_the_warning_of_an_untested_destination_but_not_of_a_rollback() {
+    for (kind, expected) in [(WarningKind::Untested, "False"), (WarningKind::RolledBack, "True")] {
+        let mut world = World::alive(4);
+        let recovery = json!({ "recovery": { "backup": "monday" } });
+        world.resource.spec.bootstrap = serde_json::from_value(recovery).unwrap();
+        let restore_warning = Some(RestoreWarning { message: "why".into(), kind });
+        let assessment = Assessment { restore_warning, ..world.plan().assessment };
+        let mut status =
+            derive(&world.view().cluster, &assessment, &Applied::default(), world.now());
+        assert_eq!(is(&status, condition::CONFIG_WARNING).0, "True", "{kind:?}");
+
+        let backup =
+            json!({ "name": "first", "id": "id", "sequence": 9, "time": "2025-01-01T00:00:00Z" });
+        status.last_backup = serde_json::from_value(backup).unwrap();
+        world.resource.status = Some(status);
+        assert_eq!(is(&status_now(&world), condition::CONFIG_WARNING).0, expected, "{kind:?}");
     }
 }
 
@@ -180,12 +190,7 @@ fn warning_of_the_restore_neither_masks_the_reminder_of_a_tail_nor_ends_with_it(
     let (mut world, tail) = (World::alive(4), Some(PendingTail { first: 65, last: 94 }));
     let recovery = json!({ "recovery": { "backup": "monday", "newestMb": 256 } });
     world.resource.spec.bootstrap = serde_json::from_value(recovery).unwrap();
-    let mut warning = Some(RestoreWarning {
-        message: "why".into(),
-        is_only_short: true,
-        is_unwritable: false,
-        is_only_untested: false,
-    });
+    let mut warning = Some(RestoreWarning { message: "why".into(), kind: WarningKind::Short });
     for pending_tail in [None, tail, tail, None] {
         let storage = vec![StorageStatus { pending_tail, ..StorageStatus::default() }];
         let assessment =
