@@ -309,6 +309,8 @@ impl<'a> Scan<'a> {
 
     /// Builds a summary that is missing or damaged from its object.
     fn rebuild(&self, span: &Span, cause: io::Error) -> Result<Storage<'a>, ReadError> {
+        // Another query may have built it since this batch was read. Also, a span whose merged
+        // filter has failed gets here without any earlier lookup.
         if let Some(built) = self.archive.pages.get(&(span.id(), BUILT)) {
             return Ok(Storage::Built(built));
         }
