@@ -275,20 +275,37 @@ impl Anchorer {
     /// # Errors
     /// The log has no such page yet, or the bucket failed.
     pub async fn page(&self, query: Query) -> Result<(String, Option<usize>)> {
-        let log = self.log.read().await;
-        let log = log.as_ref().context("the anchor log is not open")?;
-        let (number, is_before) = (self.origin_number, query.precedes(log).await?);
-        let is_named = log.is_named();
-        let needs_earlier = is_before || ((number > 1 || is_named) && query.first_pack(log) == 0);
-        let cached = if needs_earlier { Some(self.earlier_logs(log, query).await?) } else { None };
-        let mut earlier = Vec::from_iter(cached.iter().flat_map(|cached| &cached.logs));
-        // A verifier of 0.3 reads one range, and may have the policy of this chain's first log.
-        earlier.retain(|log| is_before || is_named || log.origin.number < number);
-        range::page(&range::select(log, earlier, query).await?, query).await
+        let mut cached: Option<Arc<EarlierLogs>> = None;
+        loop {
+            let guard = self.log.read().await;
+            let log = guard.as_ref().context("the anchor log is not open")?;
+            let (number, is_before) = (self.origin_number, query.precedes(log).await?);
+            let is_named = log.is_named();
+            let needs_earlier =
+                is_before || ((number > 1 || is_named) && query.first_pack(log) == 0);
+            if needs_earlier && cached.is_none() {
+                // Reading the earlier logs is slow, and must not block appends. The log may grow
+                // meanwhile, so the second pass evaluates the query again.
+                let origin = log.origin;
+                drop(guard);
+                cached = Some(self.earlier_logs(origin, is_named, query).await?);
+                continue;
+            }
+            let cached = cached.filter(|_| needs_earlier);
+            let mut earlier = Vec::from_iter(cached.iter().flat_map(|cached| &cached.logs));
+            // A verifier of 0.3 reads one range, and may have the policy of this chain's first log.
+            earlier.retain(|log| is_before || is_named || log.origin.number < number);
+            return range::page(&range::select(log, earlier, query).await?, query).await;
+        }
     }
 
     /// Only a first page renews the cache, because a cursor is a position among the logs.
-    async fn earlier_logs(&self, current: &Log, query: Query) -> Result<Arc<EarlierLogs>> {
+    async fn earlier_logs(
+        &self,
+        current: Origin,
+        is_named: bool,
+        query: Query,
+    ) -> Result<Arc<EarlierLogs>> {
         let mut cache = self.earlier.lock().await;
         if let Some(cached) = &*cache
             && (query.cursor.is_some() || cached.read_at.elapsed() < EARLIER_TTL)
@@ -297,8 +314,8 @@ impl Anchorer {
         }
         let (lineage, mut logs) = (self.lineage.get().context("no lineage is known")?, Vec::new());
         for origin in Origin::list(&self.repository, lineage).await? {
-            let is_earlier = origin.number <= current.origin.number || current.is_named();
-            if origin != current.origin && is_earlier {
+            let is_earlier = origin.number <= current.number || is_named;
+            if origin != current && is_earlier {
                 logs.extend(Log::open_earlier(&self.repository, origin, self.key.clone()).await?);
             }
         }
