@@ -107,7 +107,10 @@ async fn genesis(
     responses(
         (status = 200, description = "The certificates, as many as fit into 512 KiB",
             body = inline(Binary), content_type = "application/octet-stream",
-            headers(("ETag" = String))),
+            headers(("ETag" = String),
+                ("X-Creto-Warning" = Option<String>,
+                description = "Why the list may be incomplete, percent-encoded"),
+                ("X-Creto-Warning-Codes" = Option<String>, description = "`catching_up`"))),
         (status = 304, description = "Not modified"),
         Refusal<400>, Refusal<500>, Refusal<503>,
     )

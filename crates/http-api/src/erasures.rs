@@ -88,7 +88,10 @@ struct ErasuresQuery {
     tag = "entries",
     params(ErasuresQuery),
     responses(
-        (status = 200, description = "The orders, by ascending sequence", body = Object),
+        (status = 200, description = "The orders, by ascending sequence", body = Object,
+            headers(("X-Creto-Warning" = Option<String>,
+                description = "Why the list may be incomplete, percent-encoded"),
+                ("X-Creto-Warning-Codes" = Option<String>, description = "`catching_up`"))),
         Refusal<400>, Refusal<404>, Refusal<410>, Refusal<500>, Refusal<503>,
     )
 )]

@@ -47,7 +47,10 @@ struct EvidenceQuery {
     tag = "evidence",
     params(EvidenceQuery),
     responses(
-        (status = 200, description = "At most 64 pieces, and the next number", body = EvidenceList),
+        (status = 200, description = "At most 64 pieces, and the next number", body = EvidenceList,
+            headers(("X-Creto-Warning" = Option<String>,
+                description = "Why the list may be incomplete, percent-encoded"),
+                ("X-Creto-Warning-Codes" = Option<String>, description = "`catching_up`"))),
         Refusal<400>, Refusal<404>, Refusal<500>, Refusal<503>,
     )
 )]
