@@ -93,6 +93,8 @@ impl Store for ChainStore {
                 Ok(_) => return Ok(true),
                 Err(Error::AlreadyExists { .. }) => return Ok(false),
                 // Not every server knows conditions. The caller has just seen the object missing.
+                // `object_store` reports a 501 as `Error::Generic` with a source of a private type,
+                // so S3's error code is available only in the text.
                 Err(error) if reason(&error).contains("NotImplemented") => {
                     lacks_conditions.store(true, Ordering::Relaxed);
                 }
