@@ -78,8 +78,11 @@ async fn standby_names_the_records_whose_deletes_have_overtaken_their_merge() {
 async fn increments_still_count_while_the_object_of_their_merge_is_missing() {
     let (mock, mut chain, _) = archived().await;
     let repository = open(&mock, &chain);
-    let id = chain.grow(1, 0).verified_backup(&repository, "prod").await;
-    let merged = repository.manifest(&id).await.unwrap().segments.pop().unwrap().object.name();
+    // An object ends at a certificate. Without that of record 7, the merge stores 7 and 8 together.
+    let id = chain.drop_certificate().grow(1, 0).verified_backup(&repository, "prod").await;
+    let segments = repository.manifest(&id).await.unwrap().segments;
+    assert_eq!(Vec::from_iter(segments.iter().map(|segment| segment.last)), [2, 4, 6, 8]);
+    let merged = segments[3].object.name();
     mock.state().objects.retain(|path, _| !path.ends_with(&merged));
     let result = command(&mock, "ledgers --cluster=prod", WITH_KEY).await.unwrap();
     assert_eq!(
