@@ -106,6 +106,15 @@ async fn failing_object_is_named_and_kept_until_it_reads_again() {
 }
 
 #[tokio::test]
+async fn failure_mark_of_release_0_6_is_read() {
+    let (store, chain, _, path) = backed_up().await;
+    let (directory, object) = path.as_ref().rsplit_once("/objects/").unwrap();
+    let mark = format!("{directory}/unreadable/failing-{}.objects.{object}", chain.id);
+    store.put(&Path::parse(mark).unwrap(), "2025-01-01T00:00:00Z".into()).await.unwrap();
+    assert_eq!(store.process(&chain).failing_objects().await.unwrap(), [path.to_string()]);
+}
+
+#[tokio::test]
 async fn failing_copy_of_a_manifest_or_of_certificates_stops_nothing() {
     for directory in ["backups", "catalog", "objects", "replicas", "verified"] {
         let (store, mut chain, id, _) = backed_up().await;
