@@ -1,5 +1,5 @@
 //! Shows that CretoAI works on real parts: the demo and the scenarios on a real Kubernetes. The
-//! benchmarks share the public modules.
+//! benchmarks and the tests share the public modules.
 //!
 //! The rule: nothing is simulated. Where a check is weaker than it sounds, the line that reports it
 //! says so.
@@ -7,15 +7,15 @@
 pub mod api;
 mod demo;
 pub mod figures;
-mod fleet;
+pub mod fleet;
 mod install;
 pub mod k8s;
 pub mod load;
 pub mod process;
 pub mod progress;
 pub mod s3;
-mod scenarios;
-mod settings;
+pub mod scenarios;
+pub mod settings;
 pub mod stranger;
 
 use clap::{Parser, Subcommand};

@@ -34,7 +34,8 @@ pub fn usage(pid: u32) -> Option<Usage> {
     })
 }
 
-fn cpu_seconds(stat: &str) -> Option<f64> {
+/// Reads the user and system time from the text of `/proc/PID/stat`.
+pub fn cpu_seconds(stat: &str) -> Option<f64> {
     // The name in brackets may hold anything; after it come state (3rd) ... utime (14th) and stime
     // (15th).
     let (_, rest) = stat.rsplit_once(") ")?;
@@ -43,7 +44,8 @@ fn cpu_seconds(stat: &str) -> Option<f64> {
     Some(ticks / TICKS)
 }
 
-fn field(text: &str, name: &str) -> u64 {
+/// Reads the number after `name` in a file of `/proc`, or 0 if there is none.
+pub fn field(text: &str, name: &str) -> u64 {
     let line = text.lines().find_map(|line| line.strip_prefix(name));
     line.and_then(|rest| rest.split_whitespace().next()?.parse().ok()).unwrap_or_default()
 }
@@ -121,22 +123,4 @@ pub fn disk_usage(folder: &Path) -> u64 {
             Err(_) => 0,
         })
         .sum()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_use_of_a_process_is_read() {
-        assert_eq!(
-            cpu_seconds("7 (a) b) S 1 7 7 0 -1 4194560 1 0 0 0 150 50 0 0 20 0 1 0 5 1 1"),
-            Some(2.0)
-        );
-        assert_eq!(cpu_seconds("7 (a"), None);
-        assert_eq!(field("VmHWM:\t  100 kB\nVmRSS:\t  42 kB\n", "VmRSS:"), 42);
-        assert_eq!(field("", "VmRSS:"), 0);
-        let own = usage(std::process::id());
-        assert!(own.is_some_and(|own| own.resident > 0 && own.peak >= own.resident));
-    }
 }

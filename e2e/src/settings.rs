@@ -23,7 +23,8 @@ pub struct Image {
 }
 
 impl Image {
-    fn parse(text: &str) -> Option<Self> {
+    /// Splits `REPOSITORY:TAG`. Returns `None` if either part is missing.
+    pub fn parse(text: &str) -> Option<Self> {
         let (repository, tag) = text.rsplit_once(':')?;
         if repository.is_empty() || tag.is_empty() || tag.contains('/') {
             return None;
@@ -145,30 +146,6 @@ impl Settings {
         match self.reach {
             Reach::Direct => "e2e/kubernetes/cluster kubectl".into(),
             Reach::Forward => "kubectl".into(),
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::Image;
-
-    #[test]
-    fn an_image_is_split_at_its_tag_and_not_at_a_port() {
-        let image = Image::parse("localhost:5000/creto/cretoai-node:1a2b");
-        assert_eq!(
-            image,
-            Some(Image {
-                repository: "localhost:5000/creto/cretoai-node".into(),
-                tag: "1a2b".into()
-            })
-        );
-        assert_eq!(
-            image.map(|image| image.name()).as_deref(),
-            Some("localhost:5000/creto/cretoai-node:1a2b")
-        );
-        for wrong in ["cretoai-node", "localhost:5000/cretoai-node", "a:", ":b"] {
-            assert_eq!(Image::parse(wrong), None, "{wrong}");
         }
     }
 }

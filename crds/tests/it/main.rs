@@ -2,5 +2,10 @@
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
+mod client_list;
+mod conditions;
 mod destinations;
+mod ownership;
+mod recovery_file;
+mod rejection;
 mod rules;

@@ -186,13 +186,14 @@ async fn born(client: &Client, count: usize) -> Result<()> {
 }
 
 /// Requests that the API server answered, by verb and resource.
-type Requests = BTreeMap<(String, String), u64>;
+pub type Requests = BTreeMap<(String, String), u64>;
 
 async fn requests(client: &Client) -> Result<Requests> {
     Ok(counted(&get(client, "/metrics").await?))
 }
 
-fn counted(metrics: &str) -> Requests {
+/// Reads the request counts from the API server's metrics.
+pub fn counted(metrics: &str) -> Requests {
     let mut found = Requests::new();
     for line in metrics.lines() {
         let series = line.strip_prefix("apiserver_request_total{");
@@ -211,7 +212,7 @@ fn counted(metrics: &str) -> Requests {
 }
 
 /// The requests that were counted between `before` and `after`.
-fn since(before: &Requests, after: &Requests) -> Requests {
+pub fn since(before: &Requests, after: &Requests) -> Requests {
     let more = |(key, count): (&(String, String), &u64)| {
         let new = count.saturating_sub(before.get(key).copied().unwrap_or_default());
         (new > 0).then(|| (key.clone(), new))
@@ -220,7 +221,7 @@ fn since(before: &Requests, after: &Requests) -> Requests {
 }
 
 /// Those that change something that is stored. Leases are renewed by design.
-fn writes(requests: &Requests) -> Vec<String> {
+pub fn writes(requests: &Requests) -> Vec<String> {
     let written = requests.iter().filter(|((verb, resource), _)| {
         !matches!(verb.as_str(), "GET" | "LIST" | "WATCH" | "CONNECT")
             && !matches!(resource.as_str(), "leases" | "tokenreviews" | "")
@@ -280,36 +281,5 @@ async fn change(cluster: &Cluster) -> Result<f64> {
         }
         ensure!(took < CHANGED, "{} shows no sign of a change of its spec", cluster.name);
         tokio::time::sleep(Duration::from_millis(20)).await;
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn writes_are_told_from_reads_and_leases() {
-        let series = |verb: &str, resource: &str, code: u16, count: u64| {
-            format!(
-                "apiserver_request_total{{code=\"{code}\",component=\"apiserver\",dry_run=\"\",\
-                 group=\"\",resource=\"{resource}\",scope=\"resource\",subresource=\"status\",\
-                 verb=\"{verb}\",version=\"v1\"}} {count}\n"
-            )
-        };
-        let before = counted(&series("PATCH", "pods", 200, 3));
-        let after = counted(
-            &[
-                "# TYPE apiserver_request_total counter\n".to_owned(),
-                series("PATCH", "pods", 200, 4),
-                series("PATCH", "pods", 409, 1),
-                series("PUT", "leases", 200, 9),
-                series("GET", "pods", 200, 7),
-            ]
-            .concat(),
-        );
-        let asked = since(&before, &after);
-        assert_eq!(writes(&asked), ["2 PATCH of pods"]);
-        assert_eq!(asked.values().sum::<u64>(), 18);
-        assert!(writes(&since(&after, &after)).is_empty());
     }
 }

@@ -95,7 +95,7 @@ impl Caller {
 }
 
 /// A gRPC frame with the message `PutRequest { key = 1, value = 2 }`.
-fn put_request(key: &[u8], value: &[u8]) -> Bytes {
+pub fn put_request(key: &[u8], value: &[u8]) -> Bytes {
     let mut message = Vec::with_capacity(key.len() + value.len() + 8);
     for (tag, field) in [(0x0a, key), (0x12, value)] {
         message.push(tag);
@@ -108,14 +108,4 @@ fn put_request(key: &[u8], value: &[u8]) -> Bytes {
         message.extend(field);
     }
     [&[0][..], &(message.len() as u32).to_be_bytes(), &message].concat().into()
-}
-
-#[cfg(test)]
-mod tests {
-    #[test]
-    fn put_request_has_a_frame_header_and_varint_lengths() {
-        let frame = super::put_request(b"k", &[7; 300]);
-        assert_eq!(frame[..12], [0, 0, 0, 1, 50, 0x0a, 1, b'k', 0x12, 0xac, 0x02, 7]);
-        assert_eq!(frame.len(), 5 + 306);
-    }
 }

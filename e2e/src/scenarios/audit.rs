@@ -35,7 +35,7 @@ const INTERVAL: Duration = Duration::from_millis(50);
 const DELIVERY: Duration = Duration::from_secs(60);
 
 /// Events by their `auditID`.
-type Events = BTreeMap<String, Value>;
+pub type Events = BTreeMap<String, Value>;
 
 /// Audited requests that are in progress.
 pub(super) struct Audit {
@@ -131,7 +131,7 @@ async fn extract(lab: &Lab, server: &str, genesis: &Path) -> Result<Vec<String>>
 }
 
 /// Parses audit events. Copies count once, and must be equal.
-fn events<'a>(lines: impl Iterator<Item = &'a str>) -> Result<Events> {
+pub fn events<'a>(lines: impl Iterator<Item = &'a str>) -> Result<Events> {
     let mut events = Events::new();
     for line in lines {
         let mut event: Value = serde_json::from_str(line)?;
@@ -144,18 +144,4 @@ fn events<'a>(lines: impl Iterator<Item = &'a str>) -> Result<Events> {
         ensure!(*first == event, "two different events have one auditID: {first} and {event}");
     }
     Ok(events)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::events;
-
-    #[test]
-    fn equal_copies_count_once_and_a_changed_copy_is_an_error() {
-        let logged = r#"{"kind":"Event","apiVersion":"v1","auditID":"a","verb":"get"}"#;
-        let count = |copy| events([logged, copy].into_iter()).ok().map(|events| events.len());
-        assert_eq!(count(r#"{"auditID":"a","verb":"get"}"#), Some(1));
-        assert_eq!(count(r#"{"auditID":"b","verb":"get"}"#), Some(2));
-        assert_eq!(count(r#"{"auditID":"a","verb":"list"}"#), None);
-    }
 }

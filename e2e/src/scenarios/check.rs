@@ -202,7 +202,8 @@ async fn holds(client: &mut Client, name: &str, payload: &Known) -> Result<()> {
     Ok(())
 }
 
-fn ordered(known: &[Known]) -> Result<()> {
+/// Checks that each place holds one payload and each sequence has one chain hash.
+pub fn ordered(known: &[Known]) -> Result<()> {
     let (mut places, mut hashes) = (BTreeMap::new(), BTreeMap::new());
     for payload in known {
         let Place { sequence, index, chain_hash: hash } = &payload.place;
@@ -220,29 +221,4 @@ fn ordered(known: &[Known]) -> Result<()> {
         );
     }
     Ok(())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn known(id: &str, sequence: u64, index: u32, hash: &str) -> Known {
-        let place = Place { sequence, index, chain_hash: hash.into() };
-        Known { id: id.into(), place, content: Hash::ZERO }
-    }
-
-    #[test]
-    fn one_place_holds_one_payload_and_one_sequence_has_one_hash() {
-        assert!(
-            ordered(&[
-                known("a", 1, 0, "x"),
-                known("b", 1, 1, "x"),
-                known("c", 2, 0, "y"),
-                known("c", 2, 0, "y")
-            ])
-            .is_ok()
-        );
-        assert!(ordered(&[known("a", 1, 0, "x"), known("b", 1, 0, "x")]).is_err());
-        assert!(ordered(&[known("a", 1, 0, "x"), known("b", 1, 1, "y")]).is_err());
-    }
 }

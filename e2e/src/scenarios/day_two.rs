@@ -1,7 +1,7 @@
 //! Everyday changes of a cluster while clients write at a steady rate: new keys for all, more and
 //! fewer validators, a lost volume, and a rolling upgrade.
 //!
-//! The rule: no write fails, and none is lost. A write has failed if it is not final [`PATIENCE`]
+//! The rule: no write fails, and none is lost. A write has failed if it is not final `PATIENCE`
 //! after it was due, although its client tried again by the rule that all clients share. It is lost
 //! if a node called it final and the chain's records do not hold it.
 
@@ -62,7 +62,7 @@ const SIZE: usize = 512;
 /// One write in so many is read back from all nodes at the end.
 const READ_BACK: u64 = 1_000;
 /// How long the chain is measured before and after each change.
-const QUIET: Duration = Duration::from_secs(10);
+pub const QUIET: Duration = Duration::from_secs(10);
 /// Connections open and caches fill.
 const WARM_UP: Duration = Duration::from_secs(5);
 /// The time after which a change has failed. The operator gives a single pod half of it, and most
@@ -121,23 +121,27 @@ pub struct Arguments {
 
 /// A write.
 #[derive(Clone, Copy, Debug)]
-struct Write {
+pub struct Write {
     /// When it was due.
-    due: Instant,
+    pub due: Instant,
     /// When a node called it final, if one did, and its id.
-    done: Option<(Instant, Hash)>,
+    pub done: Option<(Instant, Hash)>,
 }
 
+/// What the writing clients have observed.
 #[derive(Debug, Default)]
-struct Seen {
-    writes: Vec<Write>,
-    known: Vec<Known>,
-    first_error: Option<String>,
+pub struct Seen {
+    /// Every write, including the failed ones.
+    pub writes: Vec<Write>,
+    /// Final payloads that the nodes must hold.
+    pub known: Vec<Known>,
+    /// The error of the first write that failed.
+    pub first_error: Option<String>,
 }
 
 impl Seen {
     /// How many writes failed, and the first error.
-    fn failures(&self) -> String {
+    pub fn failures(&self) -> String {
         let failed = self.writes.iter().filter(|write| write.done.is_none()).count();
         let first = self.first_error.as_ref().map(|error| format!(" (the first: {error})"));
         format!("{failed} failed{}", first.unwrap_or_default())
@@ -276,7 +280,7 @@ async fn submit(server: &Server, request: &Request<Bytes>) -> Result<Vec<BatchAn
 }
 
 /// The place of a payload that became final, as the answer to it says.
-fn place_of(answer: Option<&BatchAnswer>, data: &Bytes) -> Result<Known> {
+pub fn place_of(answer: Option<&BatchAnswer>, data: &Bytes) -> Result<Known> {
     let answer = answer.context("a payload got no result")?;
     let Some(told) = &answer.payload else {
         bail!(answer.problem.as_ref().map(Problem::sentence).unwrap_or_default());
@@ -319,10 +323,13 @@ async fn executed(cluster: &Cluster, name: &str, sequence: u64) -> Result<HashSe
 }
 
 /// A change of the cluster. For [`QUIET`] before and after it nothing else changes.
-struct Change {
-    name: &'static str,
-    began: Instant,
-    ended: Instant,
+pub struct Change {
+    /// The label of its row.
+    pub name: &'static str,
+    /// When the change began.
+    pub began: Instant,
+    /// When the change was complete.
+    pub ended: Instant,
 }
 
 const HEAD: [&str; 9] = [
@@ -347,8 +354,8 @@ impl Change {
         Ok(Self { name, began, ended })
     }
 
-    /// Its row below [`HEAD`].
-    fn row(&self, writes: &[Write], executed: &HashSet<Hash>) -> Vec<String> {
+    /// Its row below `HEAD`.
+    pub fn row(&self, writes: &[Write], executed: &HashSet<Hash>) -> Vec<String> {
         let (before, after) = (self.began - QUIET, self.ended + QUIET);
         let own = || of(writes, before, after);
         let failed = own().filter(|write| write.done.is_none()).count();
@@ -561,60 +568,4 @@ async fn changes(lab: &Lab, arguments: &Arguments) -> Result<bool> {
         seen.known.len(),
     );
     Ok(failed == 0 && lost == 0)
-}
-
-#[cfg(test)]
-mod tests {
-    #![allow(clippy::unwrap_used)]
-
-    use super::*;
-
-    #[test]
-    fn a_row_tells_the_times_around_a_change_apart_and_counts_what_failed_or_was_lost() {
-        let began = Instant::now() + QUIET;
-        let ended = began + Duration::from_secs(30);
-        let (kept, gone) = (Hash::of_bytes(b"kept"), Hash::of_bytes(b"gone"));
-        let write = |due: Instant, took: u64, id| Write {
-            due,
-            done: (took > 0).then(|| (due + Duration::from_millis(took), id)),
-        };
-        let second = Duration::from_secs(1);
-        let writes = [
-            write(began - 2 * QUIET, 900, gone),
-            write(began - second, 20, kept),
-            write(began, 300, kept),
-            write(began + 10 * second, 500, gone),
-            write(ended, 40, kept),
-            write(ended + second, 0, kept),
-            write(ended + QUIET, 700, gone),
-        ];
-        let change = Change { name: "a change", began, ended };
-        let row = change.row(&writes, &HashSet::from([kept]));
-        let wanted = ["a change", "30.0 s", "5", "1", "1", "19.50 s", "20 ms", "500 ms", "-"];
-        assert_eq!(row, wanted);
-    }
-
-    #[test]
-    fn each_payload_of_a_request_counts_by_itself() {
-        let answers = json!([
-            { "status": 200, "payload": { "id": "aa", "status": "final", "sequence": 7, "index": 1,
-                "chainHash": "bb" } },
-            { "status": 202, "payload": { "id": "cc", "status": "pending" } },
-        ]);
-        let answers: Vec<BatchAnswer> = serde_json::from_value(answers).unwrap();
-        let told = |position: usize| place_of(answers.get(position), &Bytes::new());
-        assert_eq!(told(0).unwrap().place.sequence, 7);
-        assert!(told(1).unwrap_err().to_string().contains("payload cc"));
-        assert!(told(2).is_err(), "there is no answer to it");
-    }
-
-    #[test]
-    fn writes_that_failed_are_told_with_the_first_error() {
-        let write = |done| Write { due: Instant::now(), done };
-        let mut seen = Seen { writes: vec![write(None)], ..Seen::default() };
-        seen.writes.push(write(Some((Instant::now(), Hash::ZERO))));
-        assert_eq!(seen.failures(), "1 failed");
-        seen.first_error = Some("no answer".into());
-        assert_eq!(seen.failures(), "1 failed (the first: no answer)");
-    }
 }

@@ -6,10 +6,10 @@
 mod alertmanager;
 mod archiving;
 mod attacker;
-mod audit;
+pub mod audit;
 mod backup;
 mod birth;
-mod check;
+pub mod check;
 mod client;
 mod daemon;
 pub mod day_two;
@@ -29,14 +29,16 @@ mod operator;
 mod owners;
 mod partition;
 mod plugin;
-mod prometheus;
+pub mod prometheus;
 mod protocol;
 mod recovery;
-mod schedule;
+pub mod schedule;
 pub mod soak;
 mod standby;
-mod traffic;
-mod uptime;
+pub mod traffic;
+pub mod uptime;
+
+pub use lab::Known;
 
 use crate::{
     figures::seconds,
@@ -77,8 +79,9 @@ pub struct Arguments {
 }
 
 /// A promise to users, tried on a real cluster.
-struct Scenario {
-    name: &'static str,
+pub struct Scenario {
+    /// The name that selects it on the command line.
+    pub name: &'static str,
     about: &'static str,
     /// The time after which the scenario has failed.
     limit: Duration,
@@ -87,10 +90,10 @@ struct Scenario {
 }
 
 /// The scenario that makes the cluster which all others use.
-const FIRST: &str = "install";
+pub const FIRST: &str = "install";
 
 /// All scenarios. [`PHASES`] has their order.
-const ALL: &[Scenario] = &[
+pub const ALL: &[Scenario] = &[
     Scenario {
         name: "install",
         about: "helm install, apply the sample: 4 of 4 ready, and a quorum",
@@ -392,26 +395,4 @@ async fn play(scenario: &Scenario, lab: &mut Lab, totals: &Totals) -> bool {
         }
     }
     true
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use std::collections::BTreeSet;
-
-    #[test]
-    fn scenarios_have_names_of_their_own_and_the_cluster_comes_first() {
-        let names: BTreeSet<&str> = ALL.iter().map(|scenario| scenario.name).collect();
-        assert_eq!(names.len(), ALL.len());
-        assert!(matches!(PHASES[0], [Lane::Shared([FIRST, ..])]));
-    }
-
-    #[test]
-    fn every_scenario_is_scheduled_once() {
-        let mut scheduled: Vec<_> = PHASES.concat().into_iter().flat_map(Lane::names).collect();
-        let mut all: Vec<_> = ALL.iter().map(|scenario| &scenario.name).collect();
-        scheduled.sort();
-        all.sort();
-        assert_eq!(scheduled, all);
-    }
 }

@@ -1,6 +1,6 @@
 //! A real Prometheus beside the cluster, with the chart's rules and a real Alertmanager.
 //!
-//! Time in the rules passes [`HASTE`] times as fast: every duration in them, and the time between
+//! Time in the rules passes `HASTE` times as fast: every duration in them, and the time between
 //! scrapes, is that much shorter. The durations as they are have their tests in the chart's folder
 //! `monitoring/tests`.
 
@@ -128,8 +128,8 @@ fn hasten(from: &Path, folder: &Path) -> Result<()> {
     Ok(())
 }
 
-/// The text with every duration, such as 5m, divided by [`HASTE`].
-fn hastened(rules: &str) -> String {
+/// The text with every duration, such as 5m, divided by `HASTE`.
+pub fn hastened(rules: &str) -> String {
     let is_letter = |character: char| character.is_ascii_alphanumeric();
     let parts = rules.split_inclusive(|character| !is_letter(character));
     parts
@@ -177,18 +177,4 @@ fn target(pod: &Pod, port: u16, cluster: Option<&Cluster>) -> Result<Value> {
         labels["creto"] = cluster.name.clone().into();
     }
     Ok(json!({ "targets": [SocketAddr::new(address, port).to_string()], "labels": labels }))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::hastened;
-
-    #[test]
-    fn durations_pass_faster_and_nothing_else_changes() {
-        let rule =
-            "for: 1m\nexpr: rate(a{port=~\"9000|90\"}[5m] offset 30s) > 0.5 # 6h, 1d, 10 s, 5 ms";
-        let fast = "for: 2000ms\nexpr: rate(a{port=~\"9000|90\"}[10000ms] offset 1000ms) > 0.5 # \
-            720000ms, 2880000ms, 10 s, 5 ms";
-        assert_eq!(hastened(rule), fast);
-    }
 }

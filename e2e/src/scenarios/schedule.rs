@@ -12,6 +12,7 @@ pub enum Lane {
 }
 
 impl Lane {
+    /// The names of its scenarios, in order.
     pub const fn names(self) -> &'static [&'static str] {
         let (Self::Shared(names) | Self::OwnOperator(names) | Self::Standalone(names)) = self;
         names

@@ -52,13 +52,22 @@ pub struct Arguments {
 
 /// A fault of a pod.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Fault {
-    Kill { leader: bool },
-    Partition { leader: bool },
+pub enum Fault {
+    /// A node is killed.
+    Kill {
+        /// Whether that node is the leader.
+        leader: bool,
+    },
+    /// A node is cut off from the others.
+    Partition {
+        /// Whether that node is the leader.
+        leader: bool,
+    },
 }
 
 impl Fault {
-    fn random(random: &mut StdRng) -> Self {
+    /// Draws a fault.
+    pub fn random(random: &mut StdRng) -> Self {
         let leader = random.random_bool(0.5);
         if random.random_bool(0.5) { Self::Kill { leader } } else { Self::Partition { leader } }
     }
@@ -80,7 +89,7 @@ impl Fault {
 }
 
 /// The longest pauses of each kind of fault, in milliseconds, that clients of the other pods saw.
-type Outages = BTreeMap<Fault, Vec<f64>>;
+pub type Outages = BTreeMap<Fault, Vec<f64>>;
 
 /// Runs the load and the faults. Returns whether all checks held.
 ///
@@ -322,7 +331,8 @@ async fn kill(cluster: &Cluster, victim: &str) -> Result<()> {
     Ok(())
 }
 
-fn report(outages: &Outages) -> String {
+/// Formats a table with one row for each kind of fault.
+pub fn report(outages: &Outages) -> String {
     let rows: Vec<Vec<String>> = outages
         .iter()
         .map(|(fault, pauses)| {
@@ -333,32 +343,4 @@ fn report(outages: &Outages) -> String {
         })
         .collect();
     table(&["fault", "times", "outage: median", "p99", "longest"], &rows)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_seed_gives_the_same_faults_and_all_kinds_come() {
-        let faults = |seed| {
-            let mut random = StdRng::seed_from_u64(seed);
-            (0..100).map(|_| Fault::random(&mut random)).collect::<Vec<_>>()
-        };
-        assert_eq!(faults(7), faults(7));
-        assert_ne!(faults(7), faults(8));
-        assert_eq!(faults(7).into_iter().collect::<std::collections::BTreeSet<_>>().len(), 4);
-    }
-
-    #[test]
-    fn the_report_has_a_row_for_each_kind() {
-        let outages = Outages::from([(Fault::Kill { leader: true }, vec![900.0, 400.0, 500.0])]);
-        let text = report(&outages);
-        assert!(
-            text.contains("kill of the leader")
-                && text.contains("500 ms")
-                && text.contains("900 ms"),
-            "{text}"
-        );
-    }
 }

@@ -80,7 +80,7 @@ pub struct Pending {
 pub struct Seen {
     /// The final payloads, in the order in which clients learnt of them.
     pub finals: Vec<Final>,
-    /// One final payload in [`READ_BACK`], read again.
+    /// One final payload in `READ_BACK`, read again.
     pub reads: Vec<Read>,
     /// The payloads that a pod accepted and that are not final.
     pub pending: Vec<Pending>,
@@ -251,32 +251,4 @@ async fn go_on(
         }
     }
     Ok(())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::api::Place;
-
-    #[test]
-    fn a_pause_is_seen_at_both_ends_and_only_by_those_that_count() {
-        let began = Instant::now();
-        let at = |milliseconds| began + Duration::from_millis(milliseconds);
-        let told = |milliseconds, pod: &str| Final {
-            known: Known { id: String::new(), place: Place::default(), content: Hash::ZERO },
-            sent: began,
-            at: at(milliseconds),
-            way: Way::Pod(pod.into()),
-        };
-        let seen = Seen {
-            finals: vec![told(10, "a"), told(40, "b"), told(60, "a"), told(70, "c")],
-            ..Seen::default()
-        };
-        let others = |way: &Way| *way != Way::Pod("b".into());
-        assert_eq!(seen.longest_pause(began, at(100), |_| true), Duration::from_millis(30));
-        assert_eq!(seen.longest_pause(began, at(100), others), Duration::from_millis(50));
-        assert_eq!(seen.longest_pause(began, at(200), |_| true), Duration::from_millis(130));
-        assert_eq!(seen.longest_pause(at(65), at(68), |_| true), Duration::from_millis(3));
-        assert_eq!(seen.count(at(10), at(70), |_| true), 2);
-    }
 }

@@ -37,9 +37,9 @@ pub struct Uptime {
     /// The payloads that were final in time.
     pub known: Vec<Known>,
     /// How long each of them took, in milliseconds.
-    took: Vec<f64>,
+    pub took: Vec<f64>,
     /// The other seconds, counted from the first one, each with the reason.
-    missed: Vec<(Duration, String)>,
+    pub missed: Vec<(Duration, String)>,
 }
 
 impl Client {
@@ -116,27 +116,5 @@ impl Uptime {
             if write!(text, "\n  missed after {}: {why}", seconds(*at)).is_err() {}
         }
         text
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::api::Place;
-    use cretoai_types::Hash;
-
-    #[test]
-    fn each_second_counts_once() {
-        let known = Known { id: String::new(), place: Place::default(), content: Hash::ZERO };
-        let uptime = Uptime {
-            known: vec![known; 3],
-            took: vec![8.0, 9.0, 700.0],
-            missed: vec![(Duration::from_secs(2), "not final within 1 s".into())],
-        };
-        assert_eq!(uptime.percent(), 75.0);
-        let report = uptime.report();
-        assert!(report.starts_with("uptime 75.00 %: in 3 of 4 seconds"), "{report}");
-        assert!(report.ends_with("missed after 2.0 s: not final within 1 s"), "{report}");
-        assert_eq!(Uptime::default().percent(), 0.0);
     }
 }

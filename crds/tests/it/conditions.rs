@@ -1,0 +1,59 @@
+//! Tests of the module `conditions`.
+
+use cretoai_crds::{
+    CretoClusterStatus,
+    conditions::{RULES, Severity, kind, lost_nodes, out_of_service_command, problems},
+};
+use k8s_openapi::{
+    apimachinery::pkg::apis::meta::v1::{Condition, Time},
+    jiff::{SignedDuration, Timestamp},
+};
+use std::collections::BTreeSet;
+
+fn condition(kind: &str, status: &str, reason: &str) -> Condition {
+    Condition {
+        type_: kind.into(),
+        status: status.into(),
+        reason: reason.into(),
+        message: String::new(),
+        observed_generation: None,
+        last_transition_time: Time(Timestamp::UNIX_EPOCH),
+    }
+}
+
+fn severity(condition: Condition, minutes: i64) -> Option<Severity> {
+    let now = Timestamp::UNIX_EPOCH + SignedDuration::from_mins(minutes);
+    problems(&[condition], now).first().map(|problem| problem.severity)
+}
+
+#[test]
+fn every_declared_type_has_exactly_one_rule() {
+    let declared = include_str!("../../src/conditions/kind.rs")
+        .lines()
+        .filter_map(|line| line.split('"').nth(1));
+    let ruled: BTreeSet<&str> = RULES.iter().map(|rule| rule.kind).collect();
+    assert_eq!(declared.collect::<BTreeSet<_>>(), ruled);
+    // The CRD's limit on `status.conditions`.
+    assert!(ruled.len() == RULES.len() && RULES.len() <= 32);
+}
+
+#[test]
+fn unknown_counts_as_a_problem_once_its_deadline_has_passed() {
+    let unknown = || condition(kind::CREDENTIALS, "Unknown", "NotReported");
+    assert_eq!(severity(unknown(), 4), Some(Severity::Progress));
+    assert_eq!(severity(unknown(), 5), Some(Severity::Degraded));
+    assert_eq!(severity(condition(kind::CREDENTIALS, "Unknown", "NotRunning"), 99), None);
+    let rejected = condition(kind::CREDENTIALS, "False", "TokensRejected");
+    assert_eq!(severity(rejected, 0), Some(Severity::Degraded));
+}
+
+#[test]
+fn lost_nodes_are_read_from_the_message_only_without_the_field() {
+    let [one, other] = ["host-a", "host-b"].map(out_of_service_command);
+    let message = format!("run `{one}`; run `{other}`");
+    let lost = [Condition { message, ..condition(kind::HOSTS, "False", "HostLost") }];
+    let mut status = CretoClusterStatus { conditions: lost.into(), ..Default::default() };
+    assert_eq!(lost_nodes(&status), ["host-a", "host-b"]);
+    status.lost_nodes = vec!["host-c".into()];
+    assert_eq!(lost_nodes(&status), ["host-c"]);
+}
