@@ -115,10 +115,15 @@ class Client:
         return all(self.request("/v1/intake/audit", b"probe")[0] == 401 for _ in range(8))
 
     def event_ids(self) -> set[str]:
-        ids, cursor = set(), ""
+        ids, cursor, deadline = set(), "", time.monotonic() + 30
         while True:
             code, body = self.request(f"/v1/entries?topic=audit&limit=1000{cursor}", seconds=60)
             page = json.loads(body) if code == 200 else None
+            # A gateway may learn of the quorum a moment later than the operator does.
+            is_catching_up = page is not None and "catching_up" in page.get("warningCodes", [])
+            if is_catching_up and time.monotonic() < deadline:
+                time.sleep(1)
+                continue
             if page is None or not page["complete"]:
                 raise RuntimeError(f"a search got {code}: {body[:400]!r}")
             ids |= {str(entry["id"]) for entry in page["entries"]}
