@@ -6,7 +6,7 @@
 use cretoai_consensus::engine::Execution;
 use cretoai_ledger::{Head, Payloads, RecordData, Selection, VertexRef};
 use cretoai_store::StorageError;
-use cretoai_types::{Domain, Hash, Outcome, Sequence};
+use cretoai_types::{Domain, Hash, Sequence};
 use std::{
     collections::VecDeque,
     ops::ControlFlow,
@@ -16,8 +16,8 @@ use std::{
 
 const MAX_BYTES: usize = 16 << 20;
 const MAX_AGE: Duration = Duration::from_millis(500);
-/// A record with fewer entries is cheap to read from the store.
-const MIN_ENTRIES: usize = 32;
+/// A record with fewer payloads is cheap to read from the store.
+const MIN_PAYLOADS: usize = 32;
 
 #[derive(Default)]
 pub(super) struct RecordCache {
@@ -29,7 +29,7 @@ impl RecordCache {
     /// Adds the records of a turn, which are in the store, and evicts old ones.
     pub(super) fn update(&mut self, now: Instant, executions: &[Arc<Execution>]) {
         for record in executions {
-            if entry_count(record) >= MIN_ENTRIES {
+            if payload_count(record) >= MIN_PAYLOADS {
                 self.bytes += weight(record);
                 self.records.push_back((now, Arc::clone(record)));
             }
@@ -53,13 +53,8 @@ fn weight(execution: &Execution) -> usize {
     execution.vertices.iter().map(|(vertex, _)| vertex.weight()).sum()
 }
 
-/// Counts the executed payloads that have a topic.
-fn entry_count(execution: &Execution) -> usize {
-    let vertices = execution.vertices.iter();
-    vertices
-        .flat_map(|(vertex, outcomes)| vertex.vertex().payloads.iter().zip(outcomes))
-        .filter(|(payload, outcome)| **outcome == Outcome::Executed && payload.topic.is_some())
-        .count()
+fn payload_count(execution: &Execution) -> usize {
+    execution.vertices.iter().map(|(_, outcomes)| outcomes.len()).sum()
 }
 
 pub(super) struct CachedRecord {
@@ -76,7 +71,7 @@ impl RecordData for CachedRecord {
     }
 
     fn payload_count(&self) -> Result<u32, StorageError> {
-        Ok(self.execution.vertices.iter().map(|(_, outcomes)| outcomes.len() as u32).sum())
+        Ok(payload_count(&self.execution) as u32)
     }
 
     fn scan(
