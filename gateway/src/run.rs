@@ -62,6 +62,8 @@ const PROBES: usize = 128;
 /// The concurrent requests of one address. All clients may be behind one load balancer, so this
 /// leaves room for the light ones once the relay refuses the heavy ones.
 const ADDRESS_SHARE: usize = crate::quorum::relay::MAX_REQUESTS + 200;
+/// Half of that room is kept from HTTP/2 connections with many streams.
+const ADDRESS_RESERVE: usize = 100;
 /// How long requests at work may go on when the ports close.
 const DRAIN: Duration = Duration::from_secs(10);
 /// How often Prometheus is told of the certificate, which may have been renewed.
@@ -363,6 +365,7 @@ pub async fn run_until(
     }
     let limits = Limits {
         share: ADDRESS_SHARE,
+        reserve: ADDRESS_RESERVE,
         drain: DRAIN,
         first_byte: Limits::CLIENT_HANDSHAKE,
         handshake: Limits::CLIENT_HANDSHAKE,

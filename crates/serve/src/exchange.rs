@@ -122,6 +122,11 @@ impl Exchange {
         self.begun.load(Ordering::Acquire)
     }
 
+    /// The number of requests whose response is not complete.
+    pub(crate) fn in_flight(&self) -> u64 {
+        self.begun().saturating_sub(self.ended.load(Ordering::Acquire))
+    }
+
     /// Whether hyper has the whole answer to every request so far.
     pub(crate) fn between(&self) -> bool {
         self.begun.load(Ordering::Acquire) == self.ended.load(Ordering::Acquire)

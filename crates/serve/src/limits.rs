@@ -10,6 +10,10 @@ pub struct Limits {
     /// Concurrent requests of one address (IPv6: of one network). It may have more connections than
     /// that while no other address needs their slots.
     pub share: usize,
+    /// The part of [`Self::share`] that an HTTP/2 connection with many open streams cannot use.
+    /// Its streams arrive in bursts, and would take the whole share before the service can refuse
+    /// them. Other clients behind the same load balancer would then be refused too.
+    pub reserve: usize,
     /// The prefix length of the IPv6 networks that count as one address.
     pub ipv6_prefix: u8,
     /// How long a new connection keeps its place without a request.
@@ -67,6 +71,7 @@ impl Limits {
         Self {
             places,
             share: if places < 4 { 1 } else { places / 4 },
+            reserve: 0,
             ipv6_prefix: Self::IPV6_PREFIX,
             grace: Duration::from_millis(100),
             keep_alive: true,

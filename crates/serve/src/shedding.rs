@@ -34,6 +34,10 @@ impl Quota {
         Arc::new(Self { permits, exhausted: Mutex::default() })
     }
 
+    pub(crate) fn available(&self) -> usize {
+        self.permits.available_permits()
+    }
+
     /// Takes a permit, if need be one that `evict` frees. That scans all connections of the
     /// address, so after a failure it is skipped for `backoff`.
     pub(crate) fn acquire(

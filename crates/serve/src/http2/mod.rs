@@ -47,6 +47,8 @@ const PREFACE: &[u8; 4] = b"PRI ";
 /// Flow-control windows: the request bytes that may be buffered before the service reads them.
 const STREAM_WINDOW: u32 = 256 << 10;
 const CONNECTION_WINDOW: u32 = 512 << 10;
+/// A connection may use [`Limits::reserve`] for this many concurrent streams.
+const FEW_STREAMS: u64 = 16;
 /// HTTP/2 adds 32 bytes to the size of each header field.
 const HEADER_OVERHEAD: usize = 4 << 10;
 
@@ -110,6 +112,11 @@ impl Session {
     /// A slot and a permit for a new stream. The connection has a slot that cannot be evicted
     /// meanwhile, so it needs a permit too.
     fn admit_stream(&self) -> Taken {
+        // A quota that is used up evicts slow requests below, so that case is not refused here.
+        let is_reserved = (1..=self.limits.reserve).contains(&self.quota.available());
+        if is_reserved && self.exchange.in_flight() > FEW_STREAMS {
+            return Taken::Share;
+        }
         let (exchange, places) = (Arc::new(Exchange::new()), &self.places);
         let admit = |exchange: &Exchange| places.admit(self.caller, &self.quota, exchange);
         // The permits come first, because taking a slot may evict a connection.

@@ -136,6 +136,24 @@ async fn streams_count_against_the_share_and_a_reset_frees_the_slot() {
 }
 
 #[tokio::test]
+async fn flood_of_streams_leaves_the_reserve_to_other_connections_of_its_address() {
+    let (served, gate, in_flight) = gated(Limits { share: 40, reserve: 4, ..limits(64) }).await;
+    let (mut flood, _) = client(2, served.at, 65_535).await;
+    let responses: Vec<_> = (0..60).map(|_| flood.send_request(post("/wait", ""))).collect();
+    let admitted = || in_flight.load(Ordering::Relaxed);
+    until("the flood", || admitted() + served.counts.of("share") == 60).await;
+    let (mut light, _) = client(2, served.at, 65_535).await;
+    assert_eq!(light.send_request(post("/", "")).await.unwrap().status(), StatusCode::OK);
+    honest(2, served.at).await;
+    gate.add_permits(60);
+    let mut succeeded = 0;
+    for response in responses {
+        succeeded += usize::from(response.await.unwrap().status() == StatusCode::OK);
+    }
+    assert_eq!(succeeded, 35, "the connection has one permit too");
+}
+
+#[tokio::test]
 async fn refused_stream_evicts_no_connection() {
     let (served, gate, in_flight) =
         gated(Limits { share: 2, grace: Duration::ZERO, head: LIMIT, ..limits(3) }).await;
