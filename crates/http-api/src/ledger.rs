@@ -191,6 +191,14 @@ pub trait WriteBackend: Send + Sync {
         resubmit_until_final(self, payloads, timeout).boxed()
     }
 
+    /// Checks that the caller may submit new payloads, so that a refused batch is not decoded.
+    ///
+    /// # Errors
+    /// The refusal that [`Self::submit_all`] would give each of them.
+    fn admit_payloads(&self) -> Result<(), ApiError> {
+        Ok(())
+    }
+
     /// Checks that the caller may start an intake request. [`Self::commit`] should refuse no window
     /// for overload afterwards, because each retry would store the earlier windows again.
     ///

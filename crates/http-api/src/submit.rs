@@ -95,8 +95,14 @@ impl WriteApi {
         let arrived = Instant::now();
         let (mut charge, overhead) = (self.waiting.charge(caller), self.live.overhead());
         let (mut in_time, mut late) = (Vec::with_capacity(batch.len()), Vec::new());
+        let admission = self.live.admit_payloads();
         // The ledger gets the payloads that may be in time, and only their names stay here.
         let take = |one: BatchedPayload| -> Result<Option<Naming>, ApiError> {
+            // A payload with a key may be a retry, and only its id shows whether the first try
+            // can still execute.
+            if one.idempotency_key.is_none() {
+                admission.clone()?;
+            }
             let (topic, naming, data) = unpacked(one, writer, now_ms)?;
             let payload = held(&mut charge, overhead, topic, naming, data)?;
             if naming.valid_until_ms <= now_ms {

@@ -16,6 +16,7 @@ use super::{
     members::Node,
     relay::{OpenRequest, Relay},
     spans,
+    submit::queue_full,
 };
 use crate::metrics::Metrics;
 use axum::http::StatusCode;
@@ -169,6 +170,10 @@ impl WriteBackend for QuorumBackend {
             }
         }
         .boxed()
+    }
+
+    fn admit_payloads(&self) -> Result<(), ApiError> {
+        if self.relay.admits(self.client) { Ok(()) } else { Err(queue_full()) }
     }
 
     fn admit_entries(&self) -> Result<(), ApiError> {

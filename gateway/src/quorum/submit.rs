@@ -8,7 +8,7 @@ use cretoai_http_api::{ApiError, Progress, Submitted, not_final};
 use cretoai_types::{Hash, Outcome, Payload};
 use std::time::Duration;
 
-fn queue_full() -> ApiError {
+pub(super) fn queue_full() -> ApiError {
     ApiError::full(QUEUE_FULL, 1_000)
 }
 

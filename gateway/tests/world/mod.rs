@@ -107,6 +107,8 @@ pub enum Manner {
     Loaded,
     /// The node takes 1.2 s to accept a payload, and drops it if the request is cancelled.
     Overloaded,
+    /// The node streams records, but never responds to a submission.
+    Hangs,
 }
 
 /// One decision: its record and its proof.
@@ -334,6 +336,7 @@ impl Ledger for Node {
                 Manner::RefusesOdd if payload.data.last().unwrap() % 2 == 1 => {
                     return Err(ApiError::full("this node is full", 1_000));
                 }
+                Manner::Hangs => std::future::pending().await,
                 Manner::Overloaded => {
                     tokio::time::sleep(Duration::from_millis(1_200)).await;
                     self.shared.decide(payload)

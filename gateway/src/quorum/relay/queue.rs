@@ -21,8 +21,9 @@ pub(super) type RequestId = u64;
 const PAYLOAD_WEIGHT: usize = 1 << 10;
 /// Requests join a batch up to this weight. A larger request is a batch of its own.
 const BATCH_WEIGHT: usize = 1 << 20;
-/// The weight that may be sent and not final: 8,192 payloads of 512 bytes.
-pub(super) const WINDOW: usize = 12 << 20;
+/// The weight that may be sent and not final: 5,461 payloads of 512 bytes. That carries 15,000 a
+/// second across a WAN with a finality of 350 ms. A larger window delays the light clients.
+pub(super) const WINDOW: usize = 8 << 20;
 /// The queued weight that the active clients share equally. A single one gets half.
 pub(super) const CAPACITY: usize = 32 << 20;
 /// A client whose full batch has waited this long may add no more. On a slow chain its share of
