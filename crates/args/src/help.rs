@@ -42,7 +42,10 @@ fn point_to_other_programs(mut error: Error, program: &Program) -> Error {
     };
     let tips = Vec::from_iter(program.others().filter_map(|other| {
         let Program { name, purpose, .. } = other;
-        if other.has(command) {
+        if other.has(command) && command == "version" {
+            // The other program would print its own version, which may differ.
+            Some(format!("try '{} --version', or '{name} version'", program.name).into())
+        } else if other.has(command) {
             Some(format!("try '{name} {command}'; that program {purpose}").into())
         } else {
             let is_named = name.strip_prefix("cretoai-") == Some(command.as_str());
