@@ -1,23 +1,19 @@
-//! An open-loop HTTP/1.1 client that takes little of the CPUs that it shares with the servers.
+//! An open-loop client that takes little of the CPUs that it shares with the servers.
 //!
 //! It builds its requests and opens its connections beforehand. A request never waits for a
 //! connection, because the pool would then set the rate: if none is idle, it counts as unsent.
 
+use super::connection::{Connection, Request};
 use crate::PAYLOAD;
-use anyhow::{Context, Result, ensure};
+use anyhow::Result;
 use cretoai_control::api::encode_base64;
+use cretoai_serve::Limits;
 use futures::{StreamExt, TryStreamExt, stream, stream::FuturesUnordered};
 use rand::RngCore;
 use std::{collections::VecDeque, net::SocketAddr, ops::Range, time::Duration};
-use tokio::{
-    io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt},
-    net::TcpStream,
-    time::{Instant, MissedTickBehavior, interval},
-};
+use tokio::time::{Instant, MissedTickBehavior, interval};
 use tokio_rustls::TlsConnector;
 
-/// The name in the gateway's certificate.
-pub(super) const HOST: &str = "localhost";
 /// The payloads repeat after this many, which is too far apart for compression.
 const DISTINCT_PAYLOADS: u32 = 16_000;
 /// Servers respond within seven seconds.
@@ -46,7 +42,7 @@ impl Form {
         }
     }
 
-    fn request(self, token: &str) -> Vec<u8> {
+    fn request(self, token: &str) -> Result<Request> {
         let objects = |size: usize, separator: &str| {
             let object = |_| format!(r#"{{"data":"{}"}}"#, encode_base64(&random(size)));
             (0..self.payloads()).map(object).collect::<Vec<_>>().join(separator)
@@ -62,48 +58,15 @@ impl Form {
                 ("intake/bench", "x-ndjson", objects((PAYLOAD - 12) * 3 / 4, "\n").into())
             }
         };
-        let head = format!(
-            "POST /v1/{path} HTTP/1.1\r\nhost: {HOST}\r\nauthorization: Bearer {token}\r\n\
-             content-type: application/{content_type}\r\ncontent-length: {}\r\n\r\n",
-            body.len()
-        );
-        [head.into_bytes(), body].concat()
+        Request::post(&format!("/v1/{path}"), token, &format!("application/{content_type}"), &body)
     }
 
     /// The number of payloads that a response calls final.
-    fn finalized(self, status: &str, body: &str) -> u32 {
+    fn finalized(self, status: u16, body: &str) -> u32 {
         match (status, self) {
-            ("200", Self::PayloadBatch) => body.matches(r#""status":200"#).count() as u32,
-            ("200", _) => self.payloads(),
+            (200, Self::PayloadBatch) => body.matches(r#""status":200"#).count() as u32,
+            (200, _) => self.payloads(),
             _ => 0,
-        }
-    }
-}
-
-trait Socket: AsyncRead + AsyncWrite + Unpin + Send {}
-impl<T: AsyncRead + AsyncWrite + Unpin + Send> Socket for T {}
-
-struct Connection {
-    socket: Box<dyn Socket>,
-    response: Vec<u8>,
-}
-
-impl Connection {
-    /// Sends a request, and returns how many of its payloads are final.
-    async fn exchange(&mut self, form: Form, request: &[u8]) -> Result<u32> {
-        self.socket.write_all(request).await?;
-        self.socket.flush().await?;
-        self.response.clear();
-        loop {
-            self.response.reserve(1 << 10);
-            ensure!(self.socket.read_buf(&mut self.response).await? > 0, "the server hung up");
-            // A read may end within a character.
-            let Ok(text) = str::from_utf8(&self.response) else { continue };
-            let Some((head, body)) = text.split_once("\r\n\r\n") else { continue };
-            let length = head.lines().find_map(|line| line.strip_prefix("content-length: "));
-            if body.len() >= length.context("a response has no length")?.parse()? {
-                return Ok(form.finalized(head.split(' ').nth(1).unwrap_or_default(), body));
-            }
         }
     }
 }
@@ -118,8 +81,10 @@ pub(super) struct Load {
     pub(super) tls: Option<TlsConnector>,
     /// The requests use these in turn.
     pub(super) tokens: Vec<String>,
-    /// This must exceed the servers' limit of concurrent requests, so that they refuse first.
+    /// They must carry more concurrent requests than the servers admit, so that those refuse first.
     pub(super) max_connections: usize,
+    /// Whether each connection carries as many HTTP/2 streams as a server allows.
+    pub(super) is_http2: bool,
 }
 
 /// What became of the payloads that were due in the measured period.
@@ -136,33 +101,31 @@ pub(super) struct Tally {
 
 pub(super) struct Client {
     load: Load,
-    requests: Vec<Vec<u8>>,
+    requests: Vec<Request>,
     /// The connections take turns, so that none is closed for being idle.
     idle: VecDeque<Connection>,
 }
 
 impl Load {
     async fn connect(&self, nth: usize) -> Result<Connection> {
-        let tcp = TcpStream::connect(self.targets[nth % self.targets.len()]).await?;
-        tcp.set_nodelay(true)?;
-        let socket: Box<dyn Socket> = match &self.tls {
-            Some(tls) => Box::new(tls.connect(HOST.try_into()?, tcp).await?),
-            None => Box::new(tcp),
-        };
-        // A server soon closes a connection that has carried no request.
-        let mut connection = Connection { socket, response: Vec::new() };
-        let request = format!("GET /docs HTTP/1.1\r\nhost: {HOST}\r\n\r\n");
-        connection.exchange(self.form, request.as_bytes()).await?;
-        Ok(connection)
+        let (target, tls) = (self.targets[nth % self.targets.len()], self.tls.as_ref());
+        if self.is_http2 {
+            Connection::http2(target, tls).await
+        } else {
+            Connection::http1(target, tls).await
+        }
     }
 
     pub(super) async fn prepare(self) -> Result<Client> {
         let tokens = self.tokens.iter().cycle();
         let tokens = tokens.take((DISTINCT_PAYLOADS / self.form.payloads()) as usize);
-        let requests = tokens.map(|token| self.form.request(token)).collect();
+        let requests = tokens.map(|token| self.form.request(token)).collect::<Result<_>>()?;
         let in_flight = (self.rate * RESPONSE_SECONDS).div_ceil(self.form.payloads()) as usize;
         let connections = stream::iter(0..in_flight.min(self.max_connections));
-        let idle = connections.map(|nth| self.connect(nth)).buffered(4).try_collect().await?;
+        let mut idle: VecDeque<_> =
+            connections.map(|nth| self.connect(nth)).buffered(4).try_collect().await?;
+        let streams = (1..Limits::HTTP2_STREAMS).flat_map(|_| &idle).map_while(Connection::share);
+        idle.extend(streams.collect::<Vec<_>>());
         Ok(Client { load: self, requests, idle })
     }
 }
@@ -174,8 +137,10 @@ impl Client {
         let (load, requests, size) = (&load, &requests, load.form.payloads());
         let due_at = |nth: usize| start + Duration::from_secs(nth as u64) * size / load.rate;
         let send = |nth: usize, mut connection: Connection| async move {
-            match connection.exchange(load.form, &requests[nth % requests.len()]).await {
-                Ok(finalized) => (nth, finalized, Some(connection)),
+            match connection.exchange(&requests[nth % requests.len()]).await {
+                Ok((status, body)) => (nth, load.form.finalized(status, body), Some(connection)),
+                // A stream that is reset leaves its connection open.
+                Err(_) if load.is_http2 => (nth, 0, Some(connection)),
                 Err(_) => (nth, 0, Box::pin(load.connect(nth)).await.ok()),
             }
         };
@@ -221,8 +186,8 @@ mod tests {
     #[test]
     fn only_status_200_counts_as_final_also_within_a_batch() {
         let results = r#"{"answers":[{"status":200},{"status":202},{"status":429}]}"#;
-        assert_eq!(Form::PayloadBatch.finalized("200", results), 1);
-        assert_eq!(["200", "503"].map(|status| Form::EventBatch.finalized(status, "")), [256, 0]);
-        assert_eq!(Form::Payload.finalized("202", ""), 0);
+        assert_eq!(Form::PayloadBatch.finalized(200, results), 1);
+        assert_eq!([200, 503].map(|status| Form::EventBatch.finalized(status, "")), [256, 0]);
+        assert_eq!(Form::Payload.finalized(202, ""), 0);
     }
 }

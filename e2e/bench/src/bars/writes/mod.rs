@@ -1,6 +1,7 @@
 //! Writes as clients send them: through a gateway with TLS and a token, against the nodes alone.
 
 mod client;
+mod connection;
 mod trial;
 
 use super::{
@@ -55,6 +56,13 @@ pub(super) async fn curve(bench: &Bench<'_>) -> Result<()> {
     let singles = flood(Form::Payload, 2.0 * gateway).run(bench).await?;
     table::head("twice the gateway's peak is offered", ["peak", "overload"]);
     print_overload(gateway, &singles, Bar::AtLeast(0.8))?;
+
+    let http2 =
+        async |rate| Trial { is_http2: true, ..flood(Form::Payload, rate) }.run(bench).await;
+    let peak = http2(gateway).await?.load.throughput;
+    let streams = http2(2.0 * gateway).await?;
+    table::head("the same over HTTP/2", ["peak", "overload"]);
+    print_overload(peak, &streams, Bar::AtLeast(0.8))?;
 
     let batches = flood(Form::PayloadBatch, 4.0 * direct);
     let (direct, batches) = (batches.direct().run(bench).await?, batches.run(bench).await?);

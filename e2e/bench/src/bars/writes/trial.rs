@@ -1,6 +1,9 @@
 //! One load on a new chain, and what it costs the servers, the client and the host.
 
-use super::client::{Form, HOST, Load, Tally};
+use super::{
+    client::{Form, Load, Tally},
+    connection::HOST,
+};
 use crate::{
     Sample,
     bars::{Bench, Release, slowest, table},
@@ -28,6 +31,8 @@ use tokio_rustls::{
 /// A node admits 1,024 concurrent requests of one address, and a gateway 3,800.
 const NODE_CONNECTIONS: usize = 1_500;
 const GATEWAY_CONNECTIONS: usize = 3_900;
+/// These carry four times as many streams as a gateway admits.
+const HTTP2_CONNECTIONS: usize = 64;
 /// The requests per second of a client beside the load.
 const BYSTANDER_RATE: u32 = 10;
 
@@ -43,6 +48,9 @@ pub(super) struct Trial {
     pub(super) seconds: u32,
     /// Whether another client, at the same address with its own token, writes beside the load.
     pub(super) has_bystander: bool,
+    /// Whether the load uses HTTP/2. Over HTTP/1.1, a gateway's limit of connections also limits
+    /// the requests that it has to refuse.
+    pub(super) is_http2: bool,
 }
 
 /// What one client got. The latencies are those of its final payloads.
@@ -126,7 +134,16 @@ impl Trial {
     /// A load through a gateway with one token, to four nodes.
     pub(super) const fn new(bench: &Bench<'_>, form: Form, rate: u32) -> Self {
         let (release, seconds) = (Release::New, bench.arguments.seconds);
-        Self { release, nodes: COUNT, tokens: 1, form, rate, seconds, has_bystander: false }
+        Self {
+            release,
+            nodes: COUNT,
+            tokens: 1,
+            form,
+            rate,
+            seconds,
+            has_bystander: false,
+            is_http2: false,
+        }
     }
 
     /// The same load at the nodes.
@@ -169,6 +186,7 @@ impl Trial {
             tls: None,
             tokens: (0..=self.tokens).map(token).collect(),
             max_connections: NODE_CONNECTIONS * self.nodes,
+            is_http2: false,
         };
         let (mut gateway, mut bystander) = (None, None);
         if self.tokens > 0 {
@@ -179,6 +197,9 @@ impl Trial {
             let tokens = load.tokens.split_off(self.tokens);
             let (form, rate) = (Form::Payload, BYSTANDER_RATE);
             bystander = self.has_bystander.then(|| Load { form, rate, tokens, ..load.clone() });
+        }
+        if self.is_http2 {
+            (load.is_http2, load.max_connections) = (true, HTTP2_CONNECTIONS);
         }
         let gateway_pid = gateway.as_ref().and_then(Child::id);
         let times = [bench.arguments.warmup, self.seconds].map(|s| Duration::from_secs(s.into()));
