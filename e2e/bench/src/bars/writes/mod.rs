@@ -60,7 +60,7 @@ pub(super) async fn curve(bench: &Bench<'_>) -> Result<()> {
     let http2 =
         async |rate| Trial { is_http2: true, ..flood(Form::Payload, rate) }.run(bench).await;
     let peak = http2(gateway).await?.load.throughput;
-    let streams = http2(2.0 * gateway).await?;
+    let streams = http2(2.0 * peak).await?;
     table::head("the same over HTTP/2", ["peak", "overload"]);
     print_overload(peak, &streams, Bar::AtLeast(0.8))?;
 
