@@ -49,6 +49,7 @@ def test_command_of_another_program_gets_the_name_of_that_program(programs):
             assert "similar" not in result.stderr
             for other, theirs in commands.items():
                 assert (f"'{as_typed(other)} {command}'" in result.stderr) == (command in theirs)
+    assert "'cretoai --version'" in programs.attempt("cretoai", "version").stderr
     assert "'submit'" in programs.attempt("cretoai", "sumbit").stderr
     assert "kubectl" not in programs.attempt("cretoai-node", "keys", "logs").stderr
 
