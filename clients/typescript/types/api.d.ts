@@ -2288,6 +2288,10 @@ export interface operations {
             200: {
                 headers: {
                     ETag?: string;
+                    /** @description Why the list may be incomplete, percent-encoded */
+                    "X-Creto-Warning"?: string | null;
+                    /** @description `catching_up` */
+                    "X-Creto-Warning-Codes"?: string | null;
                     [name: string]: unknown;
                 };
                 content: {
@@ -2366,6 +2370,10 @@ export interface operations {
             /** @description The orders, by ascending sequence */
             200: {
                 headers: {
+                    /** @description Why the list may be incomplete, percent-encoded */
+                    "X-Creto-Warning"?: string | null;
+                    /** @description `catching_up` */
+                    "X-Creto-Warning-Codes"?: string | null;
                     [name: string]: unknown;
                 };
                 content: {
@@ -2455,6 +2463,10 @@ export interface operations {
             /** @description At most 64 pieces, and the next number */
             200: {
                 headers: {
+                    /** @description Why the list may be incomplete, percent-encoded */
+                    "X-Creto-Warning"?: string | null;
+                    /** @description `catching_up` */
+                    "X-Creto-Warning-Codes"?: string | null;
                     [name: string]: unknown;
                 };
                 content: {
