@@ -16,7 +16,6 @@ use super::{
     members::Node,
     relay::{OpenRequest, Relay},
     spans,
-    submit::queue_full,
 };
 use crate::metrics::Metrics;
 use axum::http::StatusCode;
@@ -57,7 +56,11 @@ pub(super) const READ: Duration = Duration::from_secs(3);
 const OVERHEAD: usize = 2 << 10;
 
 /// The reason for a refusal at the entrance of the relay.
-pub(super) const QUEUE_FULL: &str = "too many payloads of this client are queued at this gateway";
+const QUEUE_FULL: &str = "too many payloads of this client are queued at this gateway";
+
+pub(super) fn queue_full() -> ApiError {
+    ApiError::full(QUEUE_FULL, 1_000)
+}
 
 /// A ledger that believes only equal answers of `w` nodes, as one request uses it.
 #[derive(Clone)]

@@ -1,16 +1,12 @@
 //! The write routes in terms of the relay: which response each of its verdicts becomes.
 
 use super::{
-    backend::{QUEUE_FULL, QuorumBackend},
+    backend::{QuorumBackend, queue_full},
     relay::{Kind, Refusal, Verdict, Write},
 };
 use cretoai_http_api::{ApiError, Progress, Submitted, not_final};
 use cretoai_types::{Hash, Outcome, Payload};
 use std::time::Duration;
-
-pub(super) fn queue_full() -> ApiError {
-    ApiError::full(QUEUE_FULL, 1_000)
-}
 
 fn describe(refusal: &Refusal) -> String {
     format!("no node accepts payloads now; last error: {}", refusal.detail)
