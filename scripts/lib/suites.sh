@@ -26,7 +26,7 @@ suite-clients() {
     local languages=()
     if has_python; then languages+=(python); else not_tested "the Python client" "$NO_PYTHON"; fi
     if has_node; then languages+=(javascript); else not_tested "the JavaScript client" "$NO_NODE"; fi
-    [ ${#languages[@]} = 0 ] || stage "clients" scenarios scripts/check/clients "${languages[@]}"
+    [ ${#languages[@]} = 0 ] || stage "clients" scenarios env CRETO_TIER=1 scripts/check/clients "${languages[@]}"
 }
 
 suite-readme() { stage "README" scenarios scripts/check/tutorials README.md; }
@@ -93,7 +93,7 @@ suite-simulator() {
 
 # The first tier compares the verifiers too. A release and `make explore` do so on more seeds.
 suite-browser() {
-    local parts=(browser api packages)
+    local parts=(browser api packages exhaustive)
     [ "$profile" = dev ] || parts+=(verifiers)
     stage "browser and API" scenarios scripts/check/clients "${parts[@]}"
 }
@@ -176,11 +176,13 @@ nextest() { # TIER FILTER
 }
 
 run_nextest() { # PROFILE TIER FILTER [WRAPPER]
-    local status report=$out/nextest/$1/junit.xml host
+    local status report=$out/nextest/$1/junit.xml host options=()
     host=$(rustc --print host-tuple | tr 'a-z-' 'A-Z_')
+    [ "$2" != 1 ] || options=(--tool-config-file "creto:$PWD/.config/nextest-mixed.toml")
     rm -f "$report"
     env CRETO_TIER="$2" CRETO_CPU_REPORT="$CRETO_JUNIT.cpu" "CARGO_TARGET_${host}_RUNNER=scripts/lib/cpu-time" \
-        "${@:4}" "$CARGO" nextest run --profile "$1" --ignore-default-filter --filterset "$3" "${test_build[@]}"
+        "${@:4}" "$CARGO" nextest run --profile "$1" --ignore-default-filter --filterset "$3" \
+        "${options[@]}" "${test_build[@]}"
     status=$?
     mv "$report" "$CRETO_JUNIT.xml"
     return $status

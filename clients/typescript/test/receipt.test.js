@@ -20,8 +20,9 @@ for (const [name, { says, breaks }] of Object.entries(index)) {
 
 // The receipt of one validator is small enough to change each of its bytes, one at a time. Here it
 // takes milliseconds to verify a signature.
+const skip = process.env.CRETO_TIER === "1" && "the second tier runs it";
 for (const [name, step] of [["executed", 1], ["duplicate", 31], ["next-epoch", 97]]) {
-  test(`${name}: a changed byte anywhere proves nothing`, () => {
+  test(`${name}: a changed byte anywhere proves nothing`, { skip }, () => {
     const [receipt, genesis] = vector(name);
     for (let at = 0; at < receipt.length; at += step) {
       const altered = receipt.slice();
