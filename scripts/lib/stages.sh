@@ -81,6 +81,7 @@ declare -A lanes=()
 start_lane() { # [--idle] SUITE...
     local name=$1
     [ "$name" != --idle ] || name=$2
+    rm -f "$logs/$name.done"
     # A background job would ignore SIGINT, with which tests stop their chains.
     setsid env --default-signal=INT,QUIT SECONDS=$SECONDS scripts/check/lane "$logs" "$@" \
         >"$logs/$name.lane" 2>&1 </dev/null &
@@ -88,10 +89,15 @@ start_lane() { # [--idle] SUITE...
 }
 
 # Shows a lane's output until it ends. A lane that dies has skipped stages, so that is a failure.
+# Its exit status would not do: process ids wrap around during a run, and bash can then forget it.
 join_lane() { # NAME
-    tail -n +1 -f --pid="${lanes[$1]}" "$logs/$1.lane" &
-    wait $!
-    wait "${lanes[$1]}" || record "$1 lane" 0 0 0 0 1 "FAILED (exit $?)"
+    if [ -e "$logs/$1.done" ]; then
+        cat "$logs/$1.lane"
+    else
+        tail -n +1 -f --pid="${lanes[$1]}" "$logs/$1.lane" &
+        wait $!
+    fi
+    [ -e "$logs/$1.done" ] || record "$1 lane" 0 0 0 0 1 "FAILED (it ended early)"
     unset "lanes[$1]"
 }
 
