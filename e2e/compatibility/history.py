@@ -37,6 +37,11 @@ class History:
     def chain(self) -> Path:
         return self.directory / "chain"
 
+    @property
+    def withdrawn(self) -> list[str]:
+        """The flags for a copy of the bucket in which the cutoff is withdrawn."""
+        return [f"--bucket=file://{self.directory}/withdrawn", *self.place[-2:]]
+
     def archiver(self, build: Programs, *flags: str) -> AbstractContextManager[None]:
         witness = f"--witness={COSIGNER.text} http://{HOST}:{WITNESS_PORT}"
         flags += (witness, "--anchor-interval=1s", "--summaries", f"--cluster={CLUSTER}")

@@ -20,6 +20,7 @@ import derived_fields
 import directory_bucket
 import exit_codes
 import hiding
+import lost_quorum
 import record_history
 import senders
 from harness import API, HOST, RELEASED, Programs, request, wait_for
@@ -140,6 +141,8 @@ def main(source: Path, binaries: Path, commit: str) -> None:
         if programs.has("cretoai-node", "erase"):
             hiding.record(programs, saved / "hiding")
             seal(programs, saved / "hiding/chain/node-0/node.toml")
+        if programs.has("cretoai-backup", "export-tail"):
+            lost_quorum.record(programs, saved / "lost-quorum", scratch)
         with tarfile.open(RELEASED / f"{commit}.tar.xz", "w:xz", preset=9) as output:
             output.add(saved, ".", filter=anonymous)
         if is_0_4_or_later:

@@ -86,6 +86,15 @@ def record_reads(programs: Programs, history: History) -> None:
     (directory / "results.json").write_text(json.dumps(results, indent=1))
 
 
+def record_withdrawal(programs: Programs, history: History) -> None:
+    """Withdraws the cutoff in a copy of the bucket, which still has the expired object."""
+    copy = shutil.copytree(history.directory / "bucket", history.directory / "withdrawn")
+    programs.run("cretoai-backup", "withdraw-cutoff", *history.withdrawn)
+    # A replica that copies no deletes keeps the cutoff beside its withdrawal.
+    for cutoff in history.directory.glob("bucket/*/cutoffs/*"):
+        shutil.copy(cutoff, copy / cutoff.relative_to(history.directory / "bucket"))
+
+
 def record(binaries: Path, directory: Path, scratch: Path) -> None:
     programs, chain = Programs(binaries, scratch / "history-home"), directory / "chain"
     clock = preloadable("clock.c", scratch)
@@ -108,6 +117,8 @@ def record(binaries: Path, directory: Path, scratch: Path) -> None:
                 record_reads(programs, history)
         recovery_file.record(programs, history)
         audit_trail.download(history.place, directory / "bucket")
+        if programs.has("cretoai-backup", "withdraw-cutoff"):
+            record_withdrawal(programs, history)
     # The archiver would delete the expired object only after a day.
     max(directory.glob("bucket/*/objects/*"), key=lambda file: file.stat().st_size).unlink()
     shutil.copytree(programs.home, directory / "home")

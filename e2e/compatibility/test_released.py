@@ -13,6 +13,7 @@ import derived_fields
 import directory_bucket
 import hiding
 import interfaces
+import lost_quorum
 import pytest
 import recovery_file
 import senders
@@ -248,7 +249,8 @@ def test_stored_profiles_derive_the_same_fields(programs, saved):
 
 
 @pytest.mark.parametrize("release", since("0.4"))
-def test_stored_journal_spool_and_index_are_continued(programs, saved):
+def test_stored_journal_spool_and_index_are_continued(programs, release, saved):
+    assert (saved / "senders/journal.digests").exists() == (release in since("0.7"))
     assert list(saved.glob("chain/node-0/search-index/*.summary"))
     with programs.chain(saved / "chain"):
         assert finds_ecs_login(API)
@@ -303,3 +305,37 @@ def test_stored_bundle_proves_its_order_and_stored_undo_still_works(programs, sa
     with programs.chain(directory / "chain"):
         hiding.erase(programs, directory, "show", "undo")
         assert senders.subjects(hiding.TOPIC) == hiding.SUBJECTS
+
+
+@pytest.mark.parametrize("release", since("0.7"))
+def test_stored_withdrawal_keeps_the_expired_records(programs, history, tmp_path):
+    assert list(history.directory.glob("withdrawn/*/cutoffs/*"))
+    extract = tmp_path / "all.extract"
+    flags = [*history.withdrawn, "--topic=audit", f"--file={extract}"]
+    programs.run("cretoai-backup", "extract", *flags)
+    rows = audit_trail.entries(programs, extract, history.chain / "genesis")
+    old = json.loads((history.directory / "results.json").read_text())["rows"]
+    assert "expires" in json.loads(rows[0]["data"])
+    assert rows[0]["sequence"] < old[0]["sequence"]
+
+
+@pytest.mark.parametrize("is_exported", [False, True])
+@pytest.mark.parametrize("release", since("0.7"))
+def test_stored_tail_is_resubmitted(programs, saved, is_exported, tmp_path):
+    directory, chain = saved / "lost-quorum", tmp_path / "restored"
+    with directory_bucket.single_node(programs, chain, "--restore"):
+        source = lost_quorum.source(directory)
+        programs.run("cretoai-backup", "restore", "latest", *source, "--dir", chain)
+        wait_for("the restored chain", lambda: directory_bucket.status().get("ready"))
+        assert senders.subjects("audit") == []
+        flags = [f"--tail={directory}/tail"] if is_exported else []
+        programs.run("cretoai-node", "resubmit", "--dir", chain, *flags)
+        wait_for("the events", lambda: senders.subjects("audit") == lost_quorum.SUBJECTS)
+
+
+@pytest.mark.parametrize("release", since("0.7"))
+def test_stored_fence_stays_closed(programs, saved):
+    with lost_quorum.fenced_gateway(programs, saved / "lost-quorum"):
+        refusal = request("POST", f"{GATEWAY}/v1/intake/audit", {}, "event").json()
+    assert refusal["code"] == "superseded"
+    assert lost_quorum.SUCCESSOR in refusal["detail"]
