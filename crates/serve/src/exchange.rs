@@ -1,6 +1,7 @@
 //! The progress of the requests on one connection. The connection's task, its bodies and the table
 //! of places share it.
 
+use hyper::http::Extensions;
 use std::{
     pin::Pin,
     sync::{
@@ -11,13 +12,26 @@ use std::{
     time::{Duration, Instant},
 };
 use tokio::{
-    sync::{Notify, OwnedSemaphorePermit},
+    sync::{Notify, OwnedSemaphorePermit, SetOnce},
     time::Sleep,
 };
 
 tokio::task_local! {
     /// The connection that this task serves.
     pub(crate) static SERVED: Arc<Exchange>;
+}
+
+/// Calls `update` with the value that the service keeps for the current request's connection. All
+/// streams of an HTTP/2 connection share it. Returns `None` outside a connection.
+pub fn with_connection_state<T, R>(update: impl FnOnce(&mut T) -> R) -> Option<R>
+where
+    T: Clone + Default + Send + Sync + 'static,
+{
+    let with_state = |exchange: &Arc<Exchange>| {
+        let mut state = exchange.state.lock().unwrap_or_else(PoisonError::into_inner);
+        update(state.get_or_insert_default())
+    };
+    SERVED.try_with(with_state).ok()
 }
 
 #[derive(Debug)]
@@ -37,7 +51,11 @@ pub(crate) struct Exchange {
     /// Milliseconds after `opened`, plus 1, at which the reader stopped reading; 0 while it reads.
     stalled: AtomicU64,
     pub(crate) evicted: Notify,
+    /// Set once the client has reset a connection that it had half closed.
+    pub(crate) departed: SetOnce<()>,
     timer: Mutex<Option<Pin<Box<Sleep>>>>,
+    /// The service's values for the whole connection.
+    state: Arc<Mutex<Extensions>>,
 }
 
 /// The end of the requests of a caller that has closed its own direction. hyper drops the request
@@ -52,10 +70,21 @@ struct HalfClosed {
     cut_off: bool,
     /// How long the newest request may go on after the end, if not until it is answered.
     grace: Option<Duration>,
+    /// Whether the newest request's handler wants to know if its client has left.
+    is_watched: bool,
 }
 
 impl Exchange {
     pub(crate) fn new() -> Self {
+        Self::with_state(Arc::default())
+    }
+
+    /// Returns the exchange for a new HTTP/2 stream of this connection.
+    pub(crate) fn new_stream(&self) -> Self {
+        Self::with_state(Arc::clone(&self.state))
+    }
+
+    fn with_state(state: Arc<Mutex<Extensions>>) -> Self {
         Self {
             opened: Instant::now(),
             begun: AtomicU64::new(0),
@@ -66,7 +95,9 @@ impl Exchange {
             half_closed: Mutex::default(),
             stalled: AtomicU64::new(0),
             evicted: Notify::new(),
+            departed: SetOnce::new(),
             timer: Mutex::default(),
+            state,
         }
     }
 
@@ -172,6 +203,21 @@ impl Exchange {
 
     pub(crate) fn half_close_grace(&self) -> Option<Duration> {
         self.half_closed().grace
+    }
+
+    pub(crate) fn watch_departure(&self, is_watched: bool) {
+        let mut half_closed = self.half_closed();
+        half_closed.is_watched = is_watched;
+        half_closed.reader.iter().for_each(Waker::wake_by_ref);
+    }
+
+    pub(crate) fn is_departure_watched(&self) -> bool {
+        self.half_closed().is_watched && !self.departed.initialized()
+    }
+
+    pub(crate) fn depart(&self) {
+        // An error means that it was set before.
+        self.departed.set(()).unwrap_or_default();
     }
 
     /// Notes that the service waits for more of its request.

@@ -2,7 +2,7 @@
 //! empty refusals by documents, and lets a refused sender see its answer. A caller that has closed
 //! its own direction gets its answer, too.
 
-use crate::{exchange::Exchange, limits::Limits, refusal};
+use crate::{departure::Probe, exchange::Exchange, limits::Limits, refusal, socket::Socket};
 use bytes::{Buf, Bytes};
 use std::{
     io,
@@ -13,10 +13,8 @@ use std::{
 };
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
-    net::TcpStream,
     time::{Instant, Sleep, sleep},
 };
-use tokio_rustls::server::TlsStream;
 
 /// The bytes of a refused request that are read and thrown away.
 pub(crate) const LINGERED: usize = 4 << 20;
@@ -24,23 +22,6 @@ pub(crate) const LINGERED: usize = 4 << 20;
 /// Slices of at most this many bytes in all are copied and sent as one, because `send` costs less
 /// than `writev`. hyper's `writev(false)` would copy responses of any size, out of their budget.
 const SMALL_WRITE: usize = 1_024;
-
-/// A connection over TCP.
-pub(crate) trait Socket: AsyncRead + AsyncWrite + Unpin + Send + 'static {
-    fn tcp(&self) -> &TcpStream;
-}
-
-impl Socket for TcpStream {
-    fn tcp(&self) -> &TcpStream {
-        self
-    }
-}
-
-impl Socket for TlsStream<TcpStream> {
-    fn tcp(&self) -> &TcpStream {
-        self.get_ref().0
-    }
-}
 
 #[derive(Debug)]
 pub(crate) struct Guarded<S: Socket> {
@@ -60,11 +41,14 @@ pub(crate) struct Guarded<S: Socket> {
     linger: Option<(Pin<Box<Sleep>>, usize)>,
     /// The end of the grace of a request whose client has closed its direction.
     abandoned: Option<Pin<Box<Sleep>>>,
+    /// Whether hyper has flushed all that it began to write.
+    is_flushed: bool,
+    probe: Probe,
     is_http1: bool,
 }
 
 impl<S: Socket> Guarded<S> {
-    pub(crate) const fn new(inner: S, exchange: Arc<Exchange>, limits: Limits) -> Self {
+    pub(crate) fn new(inner: S, exchange: Arc<Exchange>, limits: Limits) -> Self {
         Self {
             inner,
             exchange,
@@ -76,6 +60,8 @@ impl<S: Socket> Guarded<S> {
             instead: None,
             linger: None,
             abandoned: None,
+            is_flushed: true,
+            probe: Probe::default(),
             is_http1: true,
         }
     }
@@ -135,6 +121,12 @@ impl<S: Socket> Guarded<S> {
         Poll::Ready(Ok(written))
     }
 
+    /// Notes a write of hyper. Returns the number of its first bytes that a probe has sent already.
+    const fn begin_write(&mut self) -> Option<usize> {
+        self.is_flushed = false;
+        self.probe.take_sent()
+    }
+
     /// Whether hyper writes an answer of its own, without a question to the service since the last
     /// answer.
     fn speaks_for_itself(&self) -> bool {
@@ -190,6 +182,13 @@ impl<S: Socket> AsyncRead for Guarded<S> {
         ready!(Pin::new(&mut self.inner).poll_read(cx, buffer))?;
         if self.is_http1 && buffer.filled().len() == before && self.exchange.half_close(cx.waker())
         {
+            let this = &mut *self;
+            if this.is_flushed
+                && this.exchange.is_departure_watched()
+                && this.probe.poll_reset(&mut this.inner, cx).is_ready()
+            {
+                this.exchange.depart();
+            }
             let Some(grace) = self.exchange.half_close_grace() else { return Poll::Pending };
             ready!(self.abandoned.get_or_insert_with(|| Box::pin(sleep(grace))).as_mut().poll(cx));
         }
@@ -203,7 +202,8 @@ impl<S: Socket> AsyncWrite for Guarded<S> {
         cx: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        self.get_mut().write(cx, bytes)
+        let this = self.get_mut();
+        this.begin_write().map_or_else(|| this.write(cx, bytes), |sent| Poll::Ready(Ok(sent)))
     }
 
     fn poll_write_vectored(
@@ -212,6 +212,9 @@ impl<S: Socket> AsyncWrite for Guarded<S> {
         slices: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         let this = self.get_mut();
+        if let Some(sent) = this.begin_write() {
+            return Poll::Ready(Ok(sent));
+        }
         if this.instead.is_some() || this.speaks_for_itself() {
             let first = slices.iter().find(|slice| !slice.is_empty());
             return this.write(cx, first.map_or(&[], |slice| slice));
@@ -235,6 +238,7 @@ impl<S: Socket> AsyncWrite for Guarded<S> {
         let this = self.get_mut();
         let result = Pin::new(&mut this.inner).poll_flush(cx);
         ready!(this.watched(cx, result))?;
+        this.is_flushed = true;
         this.deadline = None;
         this.moved = 0;
         this.clean = this.exchange.between().then(|| this.exchange.begun());

@@ -5,12 +5,13 @@ use crate::{
     common::{PeerCertificate, Watch, closed, is_event_stream, report},
     deadline::ConnectionTimer,
     exchange::{Exchange, SERVED},
-    guarded::{Guarded, Socket},
+    guarded::Guarded,
     http2::{self, Session},
     limits::Limits,
     places::{Handshake, Places, Seat, Taken},
     refusal,
     shedding::shed,
+    socket::Socket,
 };
 use bytes::Bytes;
 use http_body::Body;

@@ -10,11 +10,12 @@ use crate::{
     body::Arriving,
     common::{PeerCertificate, Watch, closed, is_event_stream, report},
     exchange::Exchange,
-    guarded::{Guarded, Socket},
+    guarded::Guarded,
     limits::Limits,
     places::{Caller, Places, Seat, Taken},
     refusal,
     shedding::Quota,
+    socket::Socket,
 };
 use bytes::Bytes;
 use http_body::Body;
@@ -117,7 +118,7 @@ impl Session {
         if is_reserved && self.exchange.in_flight() > FEW_STREAMS {
             return Taken::Share;
         }
-        let (exchange, places) = (Arc::new(Exchange::new()), &self.places);
+        let (exchange, places) = (Arc::new(self.exchange.new_stream()), &self.places);
         let admit = |exchange: &Exchange| places.admit(self.caller, &self.quota, exchange);
         // The permits come first, because taking a slot may evict a connection.
         if !admit(&self.exchange) || !admit(&exchange) {
