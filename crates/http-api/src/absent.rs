@@ -1,11 +1,7 @@
 //! Tells a sender which events of an expired request were not stored, so that it can send exactly
 //! those again.
 
-use crate::{
-    ApiError,
-    commit::{chain_id, not_final},
-    request::WriteApi,
-};
+use crate::{ApiError, commit::chain_id, request::WriteApi, submission::not_final};
 use axum::http::{HeaderName, HeaderValue, StatusCode};
 use cretoai_client::{Naming, api::OutcomeWord};
 use cretoai_types::{Payload, Sequence, VALIDITY_WINDOW_MS};

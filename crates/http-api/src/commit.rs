@@ -6,10 +6,15 @@
 //! another from its id. A named request gets the same from [`Keys::Derived`].
 //!
 //! Payloads go to the ledger one window at a time, which bounds memory and keeps their order. The
-//! timeout applies to each window: a timeout for the whole request would fail a large one forever,
-//! and store its first events once for every retry.
+//! timeout applies to each window, because one for the whole request would fail every large one.
 
-use crate::{ApiError, Lookup, Progress, ReadBackend, Submitted, WriteBackend};
+use crate::{
+    ApiError, Lookup, Permit, Progress, ReadBackend, Submitted, WriteBackend,
+    permit::{WINDOW_BYTES, WINDOW_PAYLOADS},
+    request::WriteApi,
+    submission::{TIMEOUT, not_final},
+    write_state::{Slot, WriteState},
+};
 use axum::http::StatusCode;
 use cretoai_client::Naming;
 use cretoai_entry::Metadata;
@@ -17,28 +22,15 @@ use cretoai_intake::Event;
 use cretoai_search::{Fields, Mapping};
 use cretoai_types::{Hash, Outcome, Payload, TaggedHasher, Topic, encode};
 use futures::future::try_join_all;
-use std::{fmt::Write, time::Duration};
+use std::{fmt::Write, sync::Arc, time::Duration};
 use tokio::{
     task::spawn_blocking,
     time::{Instant, sleep},
 };
 
-pub(crate) const WINDOW_PAYLOADS: usize = 1_024;
-pub(crate) const WINDOW_BYTES: usize = 2 << 20;
-/// How long a window may take. OpenTelemetry exporters, the least patient shippers, wait 10 s.
-const TIMEOUT: Duration = Duration::from_secs(5);
-/// Short, so that the payloads of a failed request expire instead of adding copies later.
+/// Short, because a retry has to wait until the payloads of its first attempt execute or expire.
 const VALIDITY_MS: u64 = 10_000;
 const BACKOFF: Duration = Duration::from_millis(50);
-
-/// The error for entries that did not execute in time.
-#[must_use]
-pub fn not_final() -> ApiError {
-    let detail = format!("the events did not become final within {} s", TIMEOUT.as_secs());
-    ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "not_final", detail)
-        .fix("send the request again after Retry-After; some events may then be stored twice")
-        .retry_after_ms(1_000)
-}
 
 /// [`WriteBackend::commit`] in terms of [`WriteBackend::submit_all`].
 pub(crate) async fn resubmit_until_final<B: WriteBackend + ?Sized>(
@@ -46,10 +38,20 @@ pub(crate) async fn resubmit_until_final<B: WriteBackend + ?Sized>(
     payloads: &[Payload],
     timeout: Duration,
 ) -> Result<Vec<Hash>, ApiError> {
+    let mut ids = vec![None; payloads.len()];
+    resubmit(ledger, payloads, &mut ids, timeout).await
+}
+
+/// Submits the payloads that have no id in `ids`, and enters each id when its payload executes.
+pub(crate) async fn resubmit<B: WriteBackend + ?Sized>(
+    ledger: &B,
+    payloads: &[Payload],
+    ids: &mut [Option<Hash>],
+    timeout: Duration,
+) -> Result<Vec<Hash>, ApiError> {
     let deadline = Instant::now() + timeout;
-    let mut ids: Vec<Option<Hash>> = vec![None; payloads.len()];
     loop {
-        let pending = payloads.iter().zip(&ids).filter(|(_, id)| id.is_none());
+        let pending = payloads.iter().zip(&*ids).filter(|(_, id)| id.is_none());
         let pending: Vec<Payload> = pending.map(|(payload, _)| payload.clone()).collect();
         let wait = deadline.saturating_duration_since(Instant::now());
         let results = ledger.submit_all(pending, wait).await;
@@ -129,100 +131,125 @@ impl Keys {
     }
 }
 
+/// The events of a request, and how they become payloads.
+pub(crate) struct Entries {
+    pub(crate) topic: Topic,
+    /// What the events have in common, and the default subject.
+    pub(crate) shared: Metadata,
+    pub(crate) salt: Option<Arc<[u8]>>,
+    pub(crate) events: Vec<Event>,
+    pub(crate) naming: Option<Naming>,
+    pub(crate) keys: Keys,
+    /// Whether the entries of an expired request are returned instead of being looked up.
+    pub(crate) lists_absent: bool,
+    /// How long the payloads may wait for others.
+    pub(crate) linger: Duration,
+}
+
 /// Payloads that wait to be submitted together.
 struct Window<'a> {
-    ledger: &'a dyn ReadBackend,
-    live: &'a dyn WriteBackend,
+    api: &'a WriteApi,
+    permit: &'a dyn Permit,
+    state: &'a mut WriteState,
     topic: &'a Topic,
     keys: Keys,
+    linger: Duration,
     /// The end of the validity, if the caller chose it.
     valid_until_ms: Option<u64>,
     /// If present, it collects the payloads of an expired request, and none is submitted.
     expired: Option<Vec<Payload>>,
-    data: Vec<Vec<u8>>,
+    data: Vec<(Slot, Vec<u8>)>,
     bytes: usize,
 }
 
 impl Window<'_> {
-    /// Adds a payload. Returns the ids of the window if that filled it.
-    async fn push(&mut self, data: Vec<u8>) -> Result<Vec<Hash>, ApiError> {
-        self.bytes += data.len();
-        self.data.push(data);
+    /// Adds a payload unless it is stored, and submits the window if that filled it.
+    async fn push(&mut self, slot: Slot, data: Vec<u8>) -> Result<(), ApiError> {
+        if self.state.id(slot).is_none() {
+            self.bytes += data.len();
+            self.data.push((slot, data));
+        }
         if self.data.len() < WINDOW_PAYLOADS && self.bytes < WINDOW_BYTES {
-            return Ok(Vec::new());
+            return Ok(());
         }
         self.flush().await
     }
 
-    async fn flush(&mut self) -> Result<Vec<Hash>, ApiError> {
+    async fn flush(&mut self) -> Result<(), ApiError> {
         if self.data.is_empty() {
-            return Ok(Vec::new());
+            return Ok(());
         }
-        let now_ms = self.live.time_ms()?;
+        let (ledger, now_ms) = (&*self.api.ledger, self.api.live.time_ms()?);
         let valid_until_ms = self.valid_until_ms.unwrap_or(now_ms + VALIDITY_MS);
         let topic = Some(self.topic.clone());
-        let payload = |data: Vec<u8>| Payload {
-            key: self.keys.of(&data),
-            valid_until_ms,
-            topic: topic.clone(),
-            data,
+        let payload = |(slot, data): (Slot, Vec<u8>)| {
+            (slot, Payload { key: self.keys.of(&data), valid_until_ms, topic: topic.clone(), data })
         };
-        let payloads: Vec<Payload> = self.data.drain(..).map(payload).collect();
+        let (slots, payloads): (Vec<Slot>, Vec<Payload>) = self.data.drain(..).map(payload).unzip();
         self.bytes = 0;
-        if let Some(expired) = &mut self.expired {
-            let ids = Payload::ids(&payloads, chain_id(self.ledger)?);
+        let ids = if let Some(expired) = &mut self.expired {
+            let ids = Payload::ids(&payloads, chain_id(ledger)?);
             expired.extend(payloads);
-            return Ok(ids);
-        }
-        if valid_until_ms <= now_ms {
-            return executed_earlier(self.ledger, &payloads, valid_until_ms).await;
-        }
-        self.live.commit(&payloads, TIMEOUT).await
+            ids
+        } else if valid_until_ms <= now_ms {
+            executed_earlier(ledger, &payloads, valid_until_ms).await?
+        } else {
+            // Payloads with a short validity must not expire while they linger.
+            let linger = self.linger.min(Duration::from_millis((valid_until_ms - now_ms) / 4));
+            let submission = self.permit.submit(payloads, linger);
+            self.state.open(slots, submission.clone());
+            submission.executed(TIMEOUT).await?;
+            return self.state.unsettled().map_or(Ok(()), |_| Err(not_final()));
+        };
+        self.state.record(&slots, ids.into_iter().map(Some));
+        Ok(())
     }
 }
 
-/// Stores each event as an entry. `shared` has what they have in common, and the default subject.
+/// Stores each event as an entry, unless `state` has it already, and records the ids there.
 ///
-/// Returns the ids of the entries. With `lists_absent`, the entries of an expired request are not
-/// submitted but returned too, and the caller must check that they executed.
+/// With `lists_absent`, the entries of an expired request are not submitted but returned, and the
+/// caller must check that they executed.
 pub(crate) async fn store(
-    (ledger, live): (&dyn ReadBackend, &dyn WriteBackend),
-    topic: &Topic,
-    shared: Metadata,
-    salt: Option<&[u8]>,
-    events: Vec<Event>,
-    (naming, keys): (Option<Naming>, Keys),
-    lists_absent: bool,
-) -> Result<(Vec<Hash>, Vec<Payload>), ApiError> {
-    let key = naming.map_or_else(rand::random, |naming| naming.key);
+    api: &WriteApi,
+    permit: &dyn Permit,
+    state: &mut WriteState,
+    Entries { topic, shared, salt, events, naming, keys, lists_absent, linger }: Entries,
+) -> Result<Vec<Payload>, ApiError> {
+    let (live, topic) = (&*api.live, &topic);
     let valid_until_ms = naming.map(|naming| naming.valid_until_ms);
+    let key = naming.filter(|_| !matches!(keys, Keys::Random)).map_or(state.key, |named| named.key);
     // Retries depend on this derivation, also across an upgrade.
     let request = Hash::of_bytes(&encode(&(&shared.sender, topic.as_str(), key, valid_until_ms)));
     let request = hex::encode(&request.0[..12]);
     let now_ms = live.time_ms()?;
     let expired = valid_until_ms.filter(|end| lists_absent && *end <= now_ms).map(|_| Vec::new());
+    let (data, bytes) = (Vec::new(), 0);
     let mut window =
-        Window { ledger, live, topic, keys, valid_until_ms, expired, data: Vec::new(), bytes: 0 };
-    let (mut metadata, mut entries) = (shared.clone(), Vec::with_capacity(events.len()));
+        Window { api, permit, state, topic, keys, linger, valid_until_ms, expired, data, bytes };
+    let mut metadata = shared.clone();
     for (position, event) in events.into_iter().enumerate() {
+        if window.state.id(Slot::Entry(position)).is_some() {
+            continue;
+        }
         let data = event.data();
         metadata.id.clear();
         // Writing to memory cannot fail.
         write!(metadata.id, "{request}-{position}").unwrap_or_default();
         metadata.subject = event.subject.map(String::from).or_else(|| shared.subject.clone());
-        let entry = match salt {
+        let entry = match &salt {
             Some(salt) => Some(metadata.withheld(&data, salt)),
             None => metadata.inline(&data),
         };
         let entry = match entry {
             Some(entry) => entry,
             None => {
-                entries.extend(window.flush().await?);
-                let (mut ids, parts) = (Vec::new(), metadata.parts(&data));
-                for part in parts {
-                    ids.extend(window.push(part).await?);
+                window.flush().await?;
+                for (number, part) in metadata.parts(&data).enumerate() {
+                    window.push(Slot::Part(position, number), part).await?;
                 }
-                ids.extend(window.flush().await?);
+                window.flush().await?;
+                let ids = window.state.parts(position);
                 // An entry is stored only after its parts, so it alone is checked.
                 window.expired.iter_mut().for_each(|all| all.truncate(position));
                 let rules = live.intake_rules().unwrap_or_default();
@@ -245,8 +272,8 @@ pub(crate) async fn store(
                 entry.await.map_err(|error| ApiError::internal(error.to_string()))?
             }
         };
-        entries.extend(window.push(entry).await?);
+        window.push(Slot::Entry(position), entry).await?;
     }
-    entries.extend(window.flush().await?);
-    Ok((entries, window.expired.unwrap_or_default()))
+    window.flush().await?;
+    Ok(window.expired.unwrap_or_default())
 }

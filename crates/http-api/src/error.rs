@@ -53,10 +53,15 @@ impl ApiError {
         matches!(self.code, "pruned" | "records_expired")
     }
 
+    /// Whether the same request may succeed later.
+    pub(crate) fn is_temporary(&self) -> bool {
+        self.status.is_server_error() || matches!(self.status.as_u16(), 408 | 429)
+    }
+
     /// Turns a temporary failure into 503 with `Retry-After`, which all log shippers retry.
     #[must_use]
     pub fn retryable(mut self) -> Self {
-        if !self.status.is_server_error() && !matches!(self.status.as_u16(), 408 | 429) {
+        if !self.is_temporary() {
             return self;
         }
         self.status = StatusCode::SERVICE_UNAVAILABLE;
@@ -84,9 +89,10 @@ impl ApiError {
         self
     }
 
-    /// Says when to try again, in whole seconds, at least 1.
+    /// Says when to try again, in whole seconds, at least 1. It replaces an earlier time.
     #[must_use]
-    pub fn retry_after_ms(self, ms: u64) -> Self {
+    pub fn retry_after_ms(mut self, ms: u64) -> Self {
+        self.headers.retain(|(name, _)| *name != header::RETRY_AFTER);
         self.header(header::RETRY_AFTER, HeaderValue::from(ms.div_ceil(1000).max(1)))
     }
 

@@ -3,17 +3,20 @@
 //! 200 means that every event of the request is final. A 4xx concerns the request as a whole, never
 //! one event. Everything else is 503 with `Retry-After`, the only failure that all shippers retry.
 
+mod cadence;
 mod headers;
+mod write;
 
 use crate::{
-    ApiError, IntakeMetrics, Tally, TopicGrant,
-    capacity::Capacity,
-    commit::{Keys, WINDOW_BYTES, WINDOW_PAYLOADS, store},
+    ApiError, IntakeMetrics, TopicGrant,
+    capacity::{Capacity, out_of_memory},
+    commit::{Entries, Keys},
     json::abridged,
     naming::intake_naming,
     openapi::{Binary, OtlpFailure, Refusal},
     parameters::{bad_query, permitted_topic},
-    payloads::{INTAKE, read_body},
+    payloads::{INTAKE, announced, read_body},
+    permit::WINDOW_PAYLOADS,
     request::{Shared, WriteApi, of},
     shipper::{HEC, Protocol, Shipper},
     writer::check_reserved,
@@ -26,47 +29,48 @@ use axum::{
     response::{IntoResponse, Response},
     routing::{get, head, post},
 };
+use cadence::Cadence;
 use cretoai_entry::{Delivery, IntakeResult, Metadata, clip_subject};
 use cretoai_intake::{BATCH_KEY_PREFIX, Encoding, Events, Rejection, charset, split};
-use cretoai_serve::{Caller, Charge};
-use cretoai_types::SignedGenesis;
+use cretoai_serve::{Caller, Charge, with_connection_state};
+use cretoai_types::{Hash, SignedGenesis, encode};
 use serde::Deserialize;
 use std::{sync::Arc, time::Duration};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 use utoipa::{IntoParams, Path, openapi::path::Operation};
 use utoipa_axum::{router::OpenApiRouter, routes};
+use write::Write;
 
 const DECODER_WAIT: Duration = Duration::from_secs(3);
-/// The approximate size of an envelope without its event.
-const ENVELOPE_BYTES: usize = 512;
+/// A request of this many events or bytes is worth a decision of its own, and does not linger.
+const LARGE_EVENTS: usize = 128;
+const LARGE_BYTES: usize = 64 << 10;
 /// An uncompressed body up to this size is split in less time than another thread takes to wake.
 const INLINE_BYTES: usize = 4 << 10;
 
 impl Capacity {
-    /// Decompresses and splits a body, and charges its events in place of `received`.
+    /// Decompresses and splits a body, and charges its events in place of `received`. Also returns
+    /// the hash of the decompressed body.
     async fn decode(
         &self,
         caller: Caller,
         received: Charge,
         is_small: bool,
-        decode: impl FnOnce() -> Result<Events, Rejection> + Send + 'static,
-    ) -> Result<(Events, Charge), ApiError> {
-        let busy = || ApiError::overloaded("the intake has reached its memory limit");
+        decode: impl FnOnce() -> Result<(Events, Hash), Rejection> + Send + 'static,
+    ) -> Result<(Events, Hash, Charge), ApiError> {
         let (events, _permit) = if is_small {
             (decode(), None)
         } else {
             let permit = timeout(DECODER_WAIT, Arc::clone(&self.decoders).acquire_owned()).await;
-            let permit = permit.map_err(|_| busy())?.map_err(|_| busy())?;
+            let permit = permit.map_err(|_| out_of_memory())?.map_err(|_| out_of_memory())?;
             // The permit stays with the work, even if the client disconnects.
             let decoded = tokio::task::spawn_blocking(move || (decode(), Some(permit))).await;
             decoded.map_err(|e| ApiError::internal(e.to_string()))?
         };
-        let events = events.map_err(rejected)?;
+        let (events, hash) = events.map_err(rejected)?;
         drop(received);
-        // A window exists up to three times: as payloads, and twice on its way to the ledger.
-        let window = WINDOW_BYTES.min(events.footprint + events.events.len() * ENVELOPE_BYTES);
-        let mut charge = self.budget.charge(caller);
-        if charge.grow(events.footprint + 3 * window) { Ok((events, charge)) } else { Err(busy()) }
+        let charge = self.charge(caller, events.footprint)?;
+        Ok((events, hash, charge))
     }
 }
 
@@ -186,7 +190,10 @@ async fn ingest(api: &WriteApi, shipper: &Shipper, request: Request) -> Result<R
     let rule = api.live.intake_rules().unwrap_or_default().splitting(&topic);
 
     let caller = of(parts.extensions.get::<Caller>().copied().map(Extension));
-    let mut received = api.intake.budget.charge(caller);
+    let linger = api.live.linger(&topic);
+    let arrived = |cadence: &mut Cadence| cadence.arrived(Instant::now(), &shipper.sender);
+    let is_backlog = !linger.is_zero() && with_connection_state(arrived) == Some(true);
+    let mut received = api.intake.charge_for_body(caller, announced(&parts.headers));
     let upload = Upload(api.live.intake_metrics(), shipper);
     let body = read_body(&INTAKE, &parts.headers, body, &mut received).await;
     upload.end();
@@ -199,8 +206,14 @@ async fn ingest(api: &WriteApi, shipper: &Shipper, request: Request) -> Result<R
     api.live.admit_entries()?;
     let is_small = encoding == Encoding::Identity && body.len() <= INLINE_BYTES;
     let salt = rule.salt.clone();
-    let decode = move || split(&format, encoding.decode(body)?, charset.as_deref(), &rule);
-    let (Events { content_type, mut events, opaque, .. }, charge) =
+    let rule_hash = Hash::of_bytes(&encode(&(&rule.subject, &rule.events, salt.as_deref())));
+    let decode = move || {
+        // A shipper may compress each attempt again, with the time in gzip's header.
+        let body = encoding.decode(body)?;
+        let hash = Hash::of_bytes(&body);
+        Ok((split(&format, body, charset.as_deref(), &rule)?, hash))
+    };
+    let (Events { content_type, mut events, opaque, footprint }, body_hash, _charge) =
         api.intake.decode(caller, received, is_small, decode).await?;
     let lists_absent = query.list_absent == Some(true);
     if lists_absent && events.len() > WINDOW_PAYLOADS {
@@ -209,15 +222,15 @@ async fn ingest(api: &WriteApi, shipper: &Shipper, request: Request) -> Result<R
             .field("listAbsent")
             .fix("send smaller batches"));
     }
-    if let Some(Tally(count)) = parts.extensions.get::<Tally>() {
-        count(events.len().saturating_sub(1));
-    }
 
     if overrides || attributes.contains_key("subject") {
         events.iter_mut().for_each(|event| event.subject = None);
     }
     let subject = subject.map(|text| clip_subject(text).to_owned());
     let sender = shipper.sender.to_string();
+    let declared = (headers::text(&parts.headers, header::CONTENT_TYPE), &attributes);
+    let target = (topic.as_str(), parts.uri.path(), parts.uri.query());
+    let fingerprint = Hash::of_bytes(&encode(&(&sender, target, declared, rule_hash, body_hash)));
     let shared = Metadata { id: String::new(), sender, content_type, subject, attributes };
     let keys = match naming
         .filter(|_| delivery == Some(Delivery::ExactlyOnce))
@@ -227,26 +240,43 @@ async fn ingest(api: &WriteApi, shipper: &Shipper, request: Request) -> Result<R
         Some(key) => Keys::Shared(key),
         None => Keys::Random,
     };
-    let naming = (naming, keys);
-    let backends = (&*api.ledger, &*api.live);
-    let (ids, expired) =
-        store(backends, &topic, shared, salt.as_deref(), events, naming, lists_absent).await?;
-    if !expired.is_empty() {
-        api.check_expired(expired).await?;
-    }
-    drop(charge);
-    let (entries, opaque) = (ids.len() as u64, opaque as u64);
-    if let Some(metrics) = api.live.intake_metrics() {
-        metrics.stored(shipper, entries, opaque);
-    }
-    let mut result =
-        IntakeResult { entries, opaque: (opaque > 0).then_some(opaque), ids: None, delivery };
-    if query.ids == Some(true) {
+    let count = events.len();
+    let write = Write {
+        api,
+        shipper,
+        caller,
+        tally: parts.extensions.get(),
+        fingerprint,
+        is_remembered: delivery != Some(Delivery::ExactlyOnce),
+        events: count,
+        opaque,
+        footprint,
+    };
+    let respond = |ids: Vec<Hash>| {
+        let (entries, opaque) = (ids.len() as u64, (opaque > 0).then_some(opaque as u64));
+        let mut result = IntakeResult { entries, opaque, ids: None, delivery };
+        if query.ids != Some(true) {
+            return Ok(shipper.protocol.success(&result));
+        }
         result.ids = Some(ids.iter().map(ToString::to_string).collect());
-        return api.json(Some(Extension(caller)), &result);
+        api.json(Some(Extension(caller)), &result)
+    };
+    let is_large = count >= LARGE_EVENTS || footprint >= LARGE_BYTES;
+    let entries = Entries {
+        topic: topic.clone(),
+        shared,
+        salt,
+        events,
+        naming,
+        keys,
+        lists_absent,
+        linger: if is_large || is_backlog { Duration::ZERO } else { linger },
+    };
+    let mut response = write.run(entries, respond).await?;
+    if !linger.is_zero() {
+        with_connection_state(|own: &mut Cadence| own.responded(Instant::now(), &shipper.sender));
     }
-    let mut response = shipper.protocol.success(&result);
-    if lists_absent && entries == 0 {
+    if lists_absent && count == 0 && query.ids != Some(true) {
         response.headers_mut().insert("x-creto-chain", chain_ids(api)?);
         response.headers_mut().insert("x-creto-batch", HeaderValue::from_static("true"));
         if api.may_have_hidden(&topic).await {
@@ -276,9 +306,10 @@ async fn hec_health(api: WriteApi) -> Response {
 /// Stores each event of the request as an entry.
 ///
 /// 200 says that all events are final. An event that cannot be parsed is stored as it came. After a
-/// 503, send the request again; without `Idempotency-Key` and `Valid-Until`, some events may then
-/// be stored twice. A request has at most 20 MiB, 32 MiB after decompression (gzip, deflate or
-/// zstd), and 250,000 events. With `ce-*` headers, the body is the data of one CloudEvent.
+/// 503, send the same request again. This server then stores only what is missing; any other server
+/// does so only with `Idempotency-Key` and `Valid-Until`. A request has at most 20 MiB, 32 MiB after
+/// decompression (gzip, deflate or zstd), and 250,000 events. With `ce-*` headers, the body is the
+/// data of one CloudEvent.
 #[utoipa::path(
     post,
     path = "/v1/intake/{topic}",

@@ -1,6 +1,9 @@
 //! The interface of port 8080 to the ledger behind it.
 
-use crate::{ApiError, Found, IntakeMetrics, LinkedVertex, Search, commit::resubmit_until_final};
+use crate::{
+    ApiError, Demand, Found, IntakeMetrics, LinkedVertex, Permit, Search,
+    commit::resubmit_until_final,
+};
 use axum::http::StatusCode;
 use cretoai_client::api::{EvidenceList, NodeStatus, Place, RecordPage, VertexView};
 use cretoai_control::report::NodeReport;
@@ -199,13 +202,23 @@ pub trait WriteBackend: Send + Sync {
         Ok(())
     }
 
-    /// Checks that the caller may start an intake request. [`Self::commit`] should refuse no window
-    /// for overload afterwards, because each retry would store the earlier windows again.
+    /// Checks that the caller may start an intake request, so that a refused one is not decoded.
     ///
     /// # Errors
     /// The server is overloaded.
     fn admit_entries(&self) -> Result<(), ApiError> {
         Ok(())
+    }
+
+    /// Waits until a decoded intake request may submit all its entries. A backend without a queue
+    /// returns no permit, and gets each window through [`Self::commit`].
+    fn admit_request(&self, _demand: Demand) -> Answer<'_, Option<Box<dyn Permit>>> {
+        ready(Ok(None)).boxed()
+    }
+
+    /// How long a small intake request for this topic may wait to share a decision with others.
+    fn linger(&self, _topic: &Topic) -> Duration {
+        Duration::ZERO
     }
 
     /// The topics that are reserved for the intake.

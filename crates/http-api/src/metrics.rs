@@ -3,7 +3,7 @@
 use crate::{ApiError, json::abridged, shipper::Shipper};
 use axum::{extract::Request, response::Response};
 use cretoai_client::api::Problem;
-use prometheus::{IntCounterVec, Opts, Registry};
+use prometheus::{IntCounter, IntCounterVec, Opts, Registry};
 use std::{
     collections::{HashMap, HashSet},
     sync::{Arc, Mutex, PoisonError},
@@ -24,11 +24,21 @@ const REASONS: [&str; 7] = [
     "unavailable",
 ];
 
+/// Why an unacknowledged write was forgotten before a retry took it over.
+#[derive(Clone, Copy)]
+pub(crate) enum Forgotten {
+    Expired,
+    Evicted,
+}
+
 /// The intake's metrics, at a node or a gateway.
 pub struct IntakeMetrics {
     events: IntCounterVec,
     opaque: IntCounterVec,
     refused: IntCounterVec,
+    retries: IntCounter,
+    expired: IntCounter,
+    evicted: IntCounter,
     sources: Mutex<HashSet<(String, Arc<str>)>>,
     logged: Mutex<HashMap<(Arc<str>, &'static str), Instant>>,
 }
@@ -50,6 +60,16 @@ impl IntakeMetrics {
         )?;
         // Prometheus sees no increase in a series that begins with 1.
         REASONS.iter().for_each(|reason| refused.with_label_values(&[reason]).inc_by(0));
+        let retries = IntCounter::new(
+            "cretoai_intake_recognized_retries_total",
+            "Intake requests that took over the write of an earlier attempt",
+        )?;
+        registry.register(Box::new(retries.clone()))?;
+        let forgotten = counters(
+            "cretoai_intake_forgotten_writes_total",
+            "Unacknowledged writes that no retry took over; a later retry stores copies",
+            &["reason"],
+        )?;
         Ok(Self {
             events: counters(
                 "cretoai_intake_events_total",
@@ -62,6 +82,9 @@ impl IntakeMetrics {
                 &["topic", "sender"],
             )?,
             refused,
+            retries,
+            expired: forgotten.with_label_values(&["expired"]),
+            evicted: forgotten.with_label_values(&["evicted"]),
             sources: Mutex::default(),
             logged: Mutex::default(),
         })
@@ -75,6 +98,17 @@ impl IntakeMetrics {
         let labels = if has_series { [topic.as_str(), sender] } else { [""; 2] };
         self.events.with_label_values(&labels).inc_by(events);
         self.opaque.with_label_values(&labels).inc_by(opaque);
+    }
+
+    pub(crate) fn recognized_retry(&self) {
+        self.retries.inc();
+    }
+
+    pub(crate) fn forgot(&self, why: Forgotten) {
+        match why {
+            Forgotten::Expired => self.expired.inc(),
+            Forgotten::Evicted => self.evicted.inc(),
+        }
     }
 
     pub(crate) fn refused(&self, Shipper { sender, topic, .. }: &Shipper, error: &ApiError) {

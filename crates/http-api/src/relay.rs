@@ -6,9 +6,9 @@
 
 use crate::{
     ApiError,
-    commit::WINDOW_PAYLOADS,
     naming::MAX_AHEAD_MS,
     payloads::{BINARY_BATCH, check_content_type, read_body},
+    permit::WINDOW_PAYLOADS,
     request::WriteApi,
     writer::Writer,
 };
@@ -27,6 +27,9 @@ pub const ACCEPT_POST: HeaderName = HeaderName::from_static("accept-post");
 /// The header of a refusal that has one digit for each payload: `110` says that the first two were
 /// accepted. Nodes of 0.6 also accept a part of a batch, but do not say which.
 pub const ACCEPTED: HeaderName = HeaderName::from_static("x-creto-accepted");
+/// The header with the milliseconds for which a batch may wait for those of other gateways. Nodes
+/// of 0.7 ignore it.
+pub const GATHER: HeaderName = HeaderName::from_static("x-creto-gather-ms");
 
 fn parse(body: &[u8], now_ms: u64) -> Result<Vec<Payload>, String> {
     // The count comes first, and bounds the memory that decoding takes.
@@ -57,7 +60,10 @@ pub(crate) async fn submit(
         ApiError::new(StatusCode::BAD_REQUEST, "bad_batch", why).fix("send the batch as JSON")
     })?;
     payloads.iter().try_for_each(|it| writer.check(it.topic.as_ref(), &it.data))?;
-    let results = api.live.submit_all(payloads, Duration::ZERO).await;
+    let results = match head.headers.get(GATHER).and_then(|ms| ms.to_str().ok()?.parse().ok()) {
+        Some(ms) => api.gathering.submit(&api.live, payloads, Duration::from_millis(ms)).await?,
+        None => api.live.submit_all(payloads, Duration::ZERO).await,
+    };
     let Some(refusal) = results.iter().find_map(|result| result.as_ref().err()) else {
         return Ok(StatusCode::ACCEPTED);
     };

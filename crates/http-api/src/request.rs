@@ -1,7 +1,8 @@
 //! The state of port 8080 that all paths share, and the caller of a request.
 
 use crate::{
-    ApiError, ReadBackend, WriteBackend, capacity::Capacity, parameters::number, streams::Streams,
+    ApiError, ReadBackend, WriteBackend, capacity::Capacity, gather::Gathering, parameters::number,
+    streams::Streams,
 };
 use axum::{
     Extension,
@@ -142,6 +143,7 @@ pub(crate) struct Shared {
     pub(crate) evaluators: Arc<Semaphore>,
     pub(crate) streams: Arc<Streams>,
     pub(crate) intake: Capacity,
+    pub(crate) gathering: Gathering,
     /// From this epoch on, the epochs alone are known to exceed the size limit of a receipt.
     pub(crate) oversized_epoch: AtomicU64,
     /// When the next marker may close a period.
@@ -164,6 +166,7 @@ impl Shared {
             evaluators: Arc::new(Semaphore::new(EVALUATORS)),
             streams: Arc::default(),
             intake: Capacity::default(),
+            gathering: Gathering::default(),
             oversized_epoch: AtomicU64::new(u64::MAX),
             next_marker: tokio::time::Instant::now().into(),
             without_scans_ms: AtomicU64::new(0),

@@ -4,6 +4,8 @@
 
 #[path = "requests/costly_reads.rs"]
 mod costly_reads;
+#[path = "requests/retries.rs"]
+mod retries;
 
 use axum::{
     body::Body,
@@ -31,7 +33,7 @@ use serde_json::{Value, json};
 use std::{
     collections::HashSet,
     sync::{
-        Arc, Mutex,
+        Arc, Mutex, MutexGuard,
         atomic::{AtomicUsize, Ordering},
     },
     time::Duration,
@@ -67,6 +69,8 @@ struct Backend {
     fails_lookups: bool,
     /// If set, searches and lookups read it.
     ledger: Option<costly_reads::Ledger>,
+    /// If set, it executes the submitted payloads, and tells the time.
+    chain: Option<Mutex<retries::Chain>>,
     /// If set, searches never end. Each sends its cancellation.
     searches: Option<mpsc::UnboundedSender<Cancellation>>,
 }
@@ -75,18 +79,27 @@ fn ok<'a, T: Send + 'a>(value: T) -> Answer<'a, T> {
     ready(Ok(value)).boxed()
 }
 
+impl Backend {
+    fn chain(&self) -> Option<MutexGuard<'_, retries::Chain>> {
+        self.chain.as_ref().map(|chain| chain.lock().unwrap())
+    }
+}
+
 impl ApiBackend for Backend {
     fn time_ms(&self) -> Result<u64, ApiError> {
-        Ok(NOW)
+        Ok(self.chain().map_or(NOW, |chain| chain.time_ms()))
     }
     fn accepts_relayed_entries(&self) -> bool {
         self.accepts_relays
     }
-    fn is_too_late(&self, _: Payload) -> Answer<'_, bool> {
-        ok(true)
+    fn is_too_late(&self, payload: Payload) -> Answer<'_, bool> {
+        ok(self.chain().is_none_or(|chain| chain.is_too_late(&payload)))
     }
     fn submit(&self, payload: Payload, _: Duration) -> Answer<'_, Submitted> {
         let id = payload.id(Hash::ZERO);
+        if let Some(mut chain) = self.chain() {
+            return ok(Submitted { id, progress: chain.submit(payload) });
+        }
         self.submitted.lock().unwrap().push(payload);
         ok(Submitted { id, progress: Progress::Pending })
     }
@@ -94,7 +107,8 @@ impl ApiBackend for Backend {
         if self.fails_lookups {
             return ready(Err(ApiError::overloaded("it is busy"))).boxed();
         }
-        ok(self.ledger.as_ref().and_then(|ledger| ledger.lookup(id)))
+        let executed = self.chain().and_then(|chain| chain.lookup(id));
+        ok(executed.or_else(|| self.ledger.as_ref()?.lookup(id)))
     }
     fn receipt(&self, id: Hash) -> Answer<'_, Box<Receipt>> {
         let receipt = self.receipt.as_ref().map(|(receipt, _)| Box::new(receipt.clone()));
@@ -160,7 +174,8 @@ impl ApiBackend for Backend {
         ok(EvidenceList { chain_id: String::new(), total: 0, items: Vec::new(), next: None })
     }
     fn status(&self) -> NodeStatus {
-        NodeStatus::default()
+        let chain_id = self.chain.as_ref().map(|_| Hash::ZERO.to_string());
+        NodeStatus { chain_id, ..NodeStatus::default() }
     }
 }
 

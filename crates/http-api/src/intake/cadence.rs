@@ -1,0 +1,111 @@
+//! Recognizes a connection that works off a backlog, so that its requests do not linger.
+//!
+//! Such a connection sends again right after each response. One prompt request proves nothing,
+//! because a shipper's timer may have fired while its last request lingered. A request that does
+//! not linger costs a decision, so a connection that only seemed to have a backlog needs a longer
+//! series of prompt requests the next time.
+
+use std::{sync::Arc, time::Duration};
+use tokio::time::Instant;
+
+/// A request is prompt if it arrives this soon after the connection's last response.
+const PROMPT: Duration = Duration::from_millis(25);
+/// A long series survives a pause up to this length, and loses [`PAUSE_COST`] rounds.
+const PAUSE: Duration = Duration::from_millis(250);
+const PAUSE_COST: u32 = 16;
+/// The prompt rounds in a row from which on requests do not linger, at first and at most.
+const MIN_ROUNDS: u32 = 2;
+const MAX_ROUNDS: u32 = 16;
+/// A series that goes on for this many more rounds was a real backlog.
+const CONFIRMING_ROUNDS: u32 = 4;
+
+/// The timing of the requests on one connection.
+#[derive(Clone)]
+pub(super) struct Cadence {
+    /// The time of the last response, and its sender. A proxy reuses a connection for other senders.
+    responded: Option<(Instant, Arc<str>)>,
+    /// Whether no request has come since. Concurrent HTTP/2 requests thus count as one round.
+    is_new_round: bool,
+    rounds: u32,
+    required: u32,
+}
+
+impl Default for Cadence {
+    fn default() -> Self {
+        Self { responded: None, is_new_round: false, rounds: 0, required: MIN_ROUNDS }
+    }
+}
+
+impl Cadence {
+    /// Notes a request, and returns whether it belongs to a backlog.
+    pub(super) fn arrived(&mut self, now: Instant, sender: &str) -> bool {
+        let last = self.responded.as_ref().filter(|(_, last)| **last == *sender);
+        let gap = last.map_or(Duration::MAX, |(at, _)| now - *at);
+        let confirmed = self.required + CONFIRMING_ROUNDS;
+        if gap <= PROMPT {
+            let round = u32::from(std::mem::take(&mut self.is_new_round));
+            self.rounds = (self.rounds + round).min(4 * PAUSE_COST);
+            if self.rounds >= confirmed {
+                self.required = MIN_ROUNDS;
+            }
+        } else {
+            if (self.required..confirmed).contains(&self.rounds) {
+                self.required = MAX_ROUNDS.min(2 * self.required);
+            }
+            self.rounds = if gap <= PAUSE { self.rounds.saturating_sub(PAUSE_COST) } else { 0 };
+        }
+        self.rounds >= self.required
+    }
+
+    pub(super) fn responded(&mut self, now: Instant, sender: &Arc<str>) {
+        (self.responded, self.is_new_round) = (Some((now, Arc::clone(sender))), true);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Sends rounds of `concurrent` requests after these gaps. Returns `L` for each round that
+    /// lingers, and `-` for the others.
+    fn rounds(gaps_ms: impl IntoIterator<Item = u64>, concurrent: usize) -> String {
+        let (mut cadence, mut now, sender) = (Cadence::default(), Instant::now(), "a".into());
+        let round = |gap_ms| {
+            now += Duration::from_millis(gap_ms);
+            let is_backlog = (0..concurrent).filter(|_| cadence.arrived(now, "a")).count() > 0;
+            now += Duration::from_millis(if is_backlog { 10 } else { 1_000 });
+            cadence.responded(now, &sender);
+            if is_backlog { '-' } else { 'L' }
+        };
+        gaps_ms.into_iter().map(round).collect()
+    }
+
+    #[test]
+    fn backlog_stops_lingering_after_two_rounds_and_lingers_again_when_it_ends() {
+        for concurrent in [1, 10] {
+            assert_eq!(rounds([0, 1, 1, 1, 1, 1, 1, 1, 900, 1, 1], concurrent), "LL------LL-");
+        }
+    }
+
+    #[test]
+    fn long_backlog_survives_a_short_pause() {
+        let gaps = [1; 30].into_iter().chain([100, 1]);
+        assert_eq!(rounds(gaps, 1).matches('L').count(), 2);
+    }
+
+    #[test]
+    fn timer_that_fires_during_each_linger_causes_ever_fewer_decisions() {
+        let gaps = [2, 4, 8, 16].into_iter().flat_map(|prompt| [vec![900], vec![1; prompt]]);
+        let lingering: Vec<usize> = rounds(gaps.flatten(), 1).split('-').map(str::len).collect();
+        assert_eq!(lingering, [2, 4, 8, 16, 0]);
+    }
+
+    #[test]
+    fn senders_that_share_a_connection_are_no_backlog() {
+        let (mut cadence, now) = (Cadence::default(), Instant::now());
+        for sender in ["a", "b", "c", "a", "b"] {
+            assert!(!cadence.arrived(now, sender));
+            cadence.responded(now, &sender.into());
+        }
+    }
+}
