@@ -39,7 +39,7 @@ use cretoai_control::keys::{MlDsa87, SecretKey};
 use cretoai_http_api::{Backends, Description, Hosts, Layered, ReadBackend, api_router};
 use cretoai_intake::IntakeArguments;
 use cretoai_serve::{Arriving, Limits, Listener, Watch};
-use cretoai_types::{EpochPin, Hash, SignedGenesis};
+use cretoai_types::{EpochPin, Hash, SignedGenesis, Topic};
 use hyper::Request;
 use rustls::sign::CertifiedKey;
 use std::{
@@ -66,6 +66,9 @@ const ADDRESS_SHARE: usize = crate::quorum::relay::MAX_REQUESTS + 200;
 const ADDRESS_RESERVE: usize = 100;
 /// How long requests at work may go on when the ports close.
 const DRAIN: Duration = Duration::from_secs(10);
+/// A request that lingers for this long and then waits for its outcome still ends within the 10 s
+/// of an OpenTelemetry exporter.
+const MAX_LINGER: Duration = Duration::from_secs(2);
 /// How often Prometheus is told of the certificate, which may have been renewed.
 const SHOW: Duration = Duration::from_secs(10);
 
@@ -226,6 +229,20 @@ pub struct Arguments {
     /// The rules of intake topics.
     #[command(flatten, next_help_heading = "Intake")]
     pub intake: IntakeArguments,
+    /// Let small intake requests for a topic wait up to this long, at most 2s, so that they share
+    /// one decision, such as audit=1s. Repeat for more topics.
+    #[arg(long, env = "CRETO_INTAKE_LINGER", value_delimiter = '\n', help_heading = "Intake")]
+    #[arg(value_name = "TOPIC=DURATION", value_parser = topic_linger)]
+    pub intake_linger: Vec<(Topic, Duration)>,
+}
+
+fn topic_linger(text: &str) -> Result<(Topic, Duration), String> {
+    let (topic, linger) = text.rsplit_once('=').ok_or("use TOPIC=DURATION, such as audit=1s")?;
+    let topic = Topic::new(topic).map_err(|error| error.to_string())?;
+    match cretoai_args::duration::parse(linger) {
+        Ok(linger) if linger <= MAX_LINGER => Ok((topic, linger)),
+        _ => Err(format!("use a duration of at most {MAX_LINGER:?}, such as 500ms or 1s")),
+    }
 }
 
 /// Counts the connections of a port.
@@ -393,7 +410,8 @@ pub async fn run_until(
     let archiver = arguments.anchor_log.map(|url| Server::new(&url, &Credentials::default()));
     let anchor_log = archiver.transpose().context("--anchor-log")?;
     let redaction = Redaction { hides_names: rules.digest_topics().next().is_some() };
-    let settings = Settings { name: arguments.name.clone(), genesis: bytes, rules, anchor_log };
+    let (name, linger) = (arguments.name.clone(), arguments.intake_linger.into_iter().collect());
+    let settings = Settings { name, genesis: bytes, rules, linger, anchor_log };
     let backend = Arc::new(QuorumBackend::new(Arc::clone(&chain), Arc::clone(&metrics), settings));
     let relay = Arc::clone(&backend.relay).run(Arc::clone(&chain), records, Arc::clone(&metrics));
     tasks.spawn_on(relay, &upstream.handle);
@@ -522,6 +540,16 @@ mod tests {
     #![allow(clippy::panic)]
 
     use super::*;
+
+    #[test]
+    fn linger_needs_a_topic_and_a_duration_of_at_most_two_seconds() {
+        let parsed =
+            |text| topic_linger(text).map(|(topic, time)| format!("{topic} {time:?}")).ok();
+        assert_eq!(parsed("a=b/c=2000ms").as_deref(), Some("a=b/c 2s"));
+        for bad in ["audit", "=1s", "audit=", "audit=1000", "audit=2001ms", "audit=-1s"] {
+            assert_eq!(parsed(bad), None, "{bad}");
+        }
+    }
 
     #[tokio::test]
     async fn a_part_that_panicked_is_noticed_while_the_others_go_on() {

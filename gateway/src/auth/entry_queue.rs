@@ -1,7 +1,8 @@
 //! Writes the gateway's own events as entries, at once or through a bounded queue.
 
+use crate::quorum::backend::QuorumBackend;
 use cretoai_entry::Metadata;
-use cretoai_http_api::{ApiError, WriteBackend, unix_ms};
+use cretoai_http_api::{ApiError, Submission, WriteBackend, unix_ms};
 use cretoai_types::{Payload, Topic};
 use serde_json::{Value, json};
 use std::{
@@ -44,15 +45,17 @@ impl Pending {
         has_room
     }
 
-    /// Removes the oldest events, and returns how many were dropped since the last call.
-    fn complete(&mut self, count: usize) -> u64 {
-        self.events.drain(..count);
+    /// Removes those of the oldest events that are stored, and returns how many were dropped since
+    /// the last call.
+    fn complete(&mut self, are_stored: impl IntoIterator<Item = bool>) -> u64 {
+        let mut are_stored = are_stored.into_iter().fuse();
+        self.events.retain(|_| are_stored.next() != Some(true));
         std::mem::take(&mut self.dropped)
     }
 }
 
 pub(crate) struct EntryQueue {
-    ledger: Arc<dyn WriteBackend>,
+    ledger: Arc<QuorumBackend>,
     /// The sender of the entries.
     sender: &'static str,
     /// The name of this gateway.
@@ -62,11 +65,7 @@ pub(crate) struct EntryQueue {
 }
 
 impl EntryQueue {
-    pub(crate) fn new(
-        ledger: Arc<dyn WriteBackend>,
-        sender: &'static str,
-        gateway: String,
-    ) -> Self {
+    pub(crate) fn new(ledger: Arc<QuorumBackend>, sender: &'static str, gateway: String) -> Self {
         Self { ledger, sender, gateway, pending: Mutex::default(), pushed: Notify::new() }
     }
 
@@ -94,17 +93,17 @@ impl EntryQueue {
         Some(Payload { key, valid_until_ms, topic: Some(topic), data })
     }
 
-    async fn write(&self, events: &[Event]) -> Result<(), ApiError> {
+    async fn submit(&self, events: &[Event]) -> Result<Submission, ApiError> {
         let valid_until_ms = self.ledger.time_ms()? + VALIDITY_MS;
         let payloads = events.iter().map(|event| self.payload(event, valid_until_ms));
         let payloads: Option<Vec<_>> = payloads.collect();
         let payloads = payloads.ok_or_else(|| ApiError::internal("an entry cannot be encoded"))?;
-        self.ledger.commit(&payloads, TIMEOUT).await.map(drop)
+        self.ledger.submit_own(payloads, TIMEOUT).await
     }
 
     /// Returns once the event's entry is final. The event must be a JSON object of under 64 KiB.
     pub(crate) async fn commit(&self, topic: &'static str, event: Value) -> Result<(), ApiError> {
-        self.write(&[self.stamp(topic, event)]).await
+        self.submit(&[self.stamp(topic, event)]).await?.executed(TIMEOUT).await.map(drop)
     }
 
     /// Queues such an event. Returns false if the queue is full; a later entry counts those.
@@ -113,6 +112,22 @@ impl EntryQueue {
         let is_queued = self.pending().push(event);
         self.pushed.notify_one();
         is_queued
+    }
+
+    /// Writes the oldest queued events, and removes those that are stored. It waits for their
+    /// outcome however long that takes, because another attempt could store them twice.
+    async fn write(&self, batch: &[Event]) -> Result<(), ApiError> {
+        let submission = self.submit(batch).await?;
+        let ids = &submission.settled().await.ids;
+        {
+            let mut pending = self.pending();
+            let count = pending.complete(ids.iter().map(Option::is_some));
+            if count > 0 {
+                tracing::warn!(count, "the access record's queue dropped events");
+                pending.push(self.stamp(ACCESS_TOPIC, json!({"action": "drop", "count": count})));
+            }
+        }
+        submission.executed(TIMEOUT).await.map(drop)
     }
 
     /// Writes queued events for ever, each at least once.
@@ -130,13 +145,6 @@ impl EntryQueue {
                 sleep(BACKOFF).await;
             } else {
                 is_failing = false;
-                let mut pending = self.pending();
-                let count = pending.complete(batch.len());
-                if count > 0 {
-                    tracing::warn!(count, "the access record's queue dropped events");
-                    pending
-                        .push(self.stamp(ACCESS_TOPIC, json!({"action": "drop", "count": count})));
-                }
             }
         }
     }
@@ -166,7 +174,8 @@ mod tests {
         let mut pending = Pending::default();
         let queued = (0..CAPACITY + 3).filter(|nth| pending.push((ACCESS_TOPIC, nth.to_string())));
         assert_eq!(queued.count(), CAPACITY);
-        assert_eq!([pending.complete(2), pending.complete(0)], [3, 0]);
+        assert_eq!([pending.complete([true, true, false, true]), pending.complete([])], [3, 0]);
         assert_eq!(pending.events.front(), Some(&(ACCESS_TOPIC, "2".to_owned())));
+        assert_eq!(pending.events[1].1, "4");
     }
 }

@@ -24,8 +24,8 @@ use cretoai_control::api::{QuorumStatus, Role};
 use cretoai_entry::SourceList;
 use cretoai_erasure::Masks;
 use cretoai_http_api::{
-    Answer, ApiError, EPOCHS_BYTES, Found, IntakeMetrics, LinkedVertex, Located, Lookup,
-    PAGE_PAYLOADS, ReadBackend, Search, Submitted, WriteBackend,
+    Answer, ApiError, Demand, EPOCHS_BYTES, Found, IntakeMetrics, LinkedVertex, Located, Lookup,
+    PAGE_PAYLOADS, Permit, ReadBackend, Search, Submitted, WriteBackend,
 };
 use cretoai_intake::Rules;
 use cretoai_search::{Scan, Scanned};
@@ -37,6 +37,7 @@ use cretoai_types::{
 use cretoai_verify::extract::{Cursor, Page, Scope};
 use futures::{FutureExt, future::BoxFuture};
 use std::{
+    collections::BTreeMap,
     net::IpAddr,
     num::NonZeroU64,
     sync::{
@@ -100,6 +101,8 @@ pub(crate) struct Settings {
     /// The file of the chain's genesis.
     pub(crate) genesis: Vec<u8>,
     pub(crate) rules: Rules,
+    /// How long the small intake requests of a topic may linger.
+    pub(crate) linger: BTreeMap<Topic, Duration>,
     pub(crate) anchor_log: Option<cretoai_client::Server>,
 }
 
@@ -180,11 +183,21 @@ impl WriteBackend for QuorumBackend {
     }
 
     fn admit_entries(&self) -> Result<(), ApiError> {
-        if self.relay.admits(self.client) { Ok(()) } else { Err(ApiError::overloaded(QUEUE_FULL)) }
+        let is_admitted = self.relay.concurrency.admits(self.client);
+        if is_admitted { Ok(()) } else { Err(ApiError::overloaded(QUEUE_FULL)) }
+    }
+
+    fn admit_request(&self, demand: Demand) -> Answer<'_, Option<Box<dyn Permit>>> {
+        async move { Ok(Some(Box::new(self.permit(demand).await?) as Box<dyn Permit>)) }.boxed()
+    }
+
+    fn linger(&self, topic: &Topic) -> Duration {
+        self.settings.linger.get(topic).copied().unwrap_or_default()
     }
 
     fn commit<'a>(&'a self, payloads: &'a [Payload], timeout: Duration) -> Answer<'a, Vec<Hash>> {
-        self.commit_entries(payloads, timeout).boxed()
+        async move { self.submit_own(payloads.to_vec(), timeout).await?.executed(timeout).await }
+            .boxed()
     }
 
     fn intake_rules(&self) -> Option<Rules> {

@@ -2,11 +2,16 @@
 
 use super::{
     backend::{QuorumBackend, queue_full},
-    relay::{Kind, Refusal, Verdict, Write},
+    follower::Chain,
+    relay::{Entries, Linger, Observer, Refusal, Ticket, Verdict, Verdicts, Write},
 };
-use cretoai_http_api::{ApiError, Progress, Submitted, not_final};
+use cretoai_http_api::{ApiError, Demand, Permit, Progress, Submission, Submitted};
 use cretoai_types::{Hash, Outcome, Payload};
-use std::time::Duration;
+use std::{net::IpAddr, sync::Arc, time::Duration};
+use tokio::time::Instant;
+
+/// How long admitted entries may wait to be sent. They are then still valid for half their time.
+const QUEUE_TIMEOUT: Duration = Duration::from_secs(5);
 
 fn describe(refusal: &Refusal) -> String {
     format!("no node accepts payloads now; last error: {}", refusal.detail)
@@ -26,6 +31,55 @@ fn progress(verdict: Verdict) -> Result<Progress, ApiError> {
     }
 }
 
+impl Observer for Submission {
+    fn sent(&self, now: Instant) {
+        self.mark_sent(now);
+    }
+
+    fn decided(self: Box<Self>, verdicts: Verdicts) {
+        let executed = |(id, verdict)| match verdict {
+            Verdict::Ordered(place) => {
+                matches!(place.outcome, Outcome::Executed | Outcome::Duplicate { .. }).then_some(id)
+            }
+            _ => None,
+        };
+        let refusal = verdicts.iter().find_map(|(_, verdict)| match verdict {
+            Verdict::Refused(refusal) => Some(ApiError::not_ready(&describe(refusal))),
+            _ => None,
+        });
+        refusal.into_iter().for_each(|refusal| self.fail(refusal));
+        self.settle(verdicts.into_iter().map(executed).collect());
+    }
+}
+
+/// The permit of an intake request that the relay has admitted.
+pub(super) struct RelayPermit {
+    ticket: Ticket,
+    chain: Arc<Chain>,
+    client: Option<IpAddr>,
+}
+
+impl Permit for RelayPermit {
+    fn submit(&self, payloads: Vec<Payload>, linger: Duration) -> Submission {
+        let submission = Submission::default();
+        let Some(valid_until_ms) = payloads.first().map(|first| first.valid_until_ms) else {
+            submission.settle(Vec::new());
+            return submission;
+        };
+        let (now, time_ms) = (Instant::now(), self.chain.clock.time_ms());
+        let entries = Some(Entries {
+            ticket: self.ticket.id,
+            valid_until_ms,
+            expires_at: now + Duration::from_millis(valid_until_ms.saturating_sub(time_ms)),
+            linger: Linger::aligned(now, time_ms, linger),
+        });
+        let ids = Payload::ids(&payloads, self.chain.id);
+        let write = Write { client: self.client, payloads, ids, wait: QUEUE_TIMEOUT, entries };
+        self.ticket.relay.enqueue(write, Box::new(submission.clone()));
+        submission
+    }
+}
+
 impl QuorumBackend {
     /// Relays the payloads of one request, and returns a result for each. An error refuses all.
     pub(super) async fn submit_payloads(
@@ -41,7 +95,7 @@ impl QuorumBackend {
             all => Payload::ids(all, self.chain.id),
         };
         let verdicts = if self.relay.admits(self.client) {
-            let write = Write { client: self.client, kind: Kind::Payloads, payloads, ids, wait };
+            let write = Write { client: self.client, payloads, ids, wait, entries: None };
             self.relay.write(write).await?
         } else {
             self.relay.refuse(ids)
@@ -51,23 +105,28 @@ impl QuorumBackend {
             .map(|(id, verdict)| Ok(Submitted { id, progress: progress(verdict)? })))
     }
 
-    /// Relays entries, and returns their ids once `w` nodes report that all of them executed.
-    pub(super) async fn commit_entries(
+    /// Waits until the relay admits an intake request.
+    pub(super) async fn permit(&self, demand: Demand) -> Result<RelayPermit, ApiError> {
+        let ticket = self.relay.admit(demand, !self.chain.is_catching_up()).await?;
+        Ok(RelayPermit { ticket, chain: Arc::clone(&self.chain), client: self.client })
+    }
+
+    /// Submits one window of the gateway's own entries, if it is admitted within `timeout`.
+    pub(crate) async fn submit_own(
         &self,
-        payloads: &[Payload],
-        wait: Duration,
-    ) -> Result<Vec<Hash>, ApiError> {
-        let (ids, payloads) = (Payload::ids(payloads, self.chain.id), payloads.to_vec());
-        let write = Write { client: self.client, kind: Kind::Entries, payloads, ids, wait };
-        let executed = |(id, verdict)| match verdict {
-            Verdict::Ordered(place)
-                if matches!(place.outcome, Outcome::Executed | Outcome::Duplicate { .. }) =>
-            {
-                Ok(id)
-            }
-            Verdict::Refused(refusal) => Err(ApiError::not_ready(&describe(&refusal))),
-            _ => Err(not_final()),
+        payloads: Vec<Payload>,
+        timeout: Duration,
+    ) -> Result<Submission, ApiError> {
+        let bytes = payloads.iter().map(|payload| payload.data.len()).sum();
+        let demand = Demand {
+            sender: "creto.gateway".into(),
+            fingerprint: Hash::ZERO,
+            entries: payloads.len(),
+            bytes,
+            memory: bytes,
+            is_begun: false,
+            timeout,
         };
-        self.relay.write(write).await?.into_iter().map(executed).collect()
+        Ok(self.permit(demand).await?.submit(payloads, Duration::ZERO))
     }
 }

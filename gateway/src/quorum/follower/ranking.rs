@@ -23,7 +23,7 @@ impl Chain {
     }
 
     /// The newest agreed sequence, also while the gateway stops.
-    fn confirmed(&self) -> u64 {
+    pub(crate) fn confirmed(&self) -> u64 {
         self.state().as_ref().map_or(0, |state| state.belief.next().saturating_sub(1))
     }
 

@@ -40,7 +40,7 @@ impl Concurrency {
     }
 
     /// Whether an open request may write. A client with less than half of an equal share always may.
-    pub(super) fn admits(&self, client: Client) -> bool {
+    pub(crate) fn admits(&self, client: Client) -> bool {
         let Counts { total, by_client } = &*self.counts();
         let has_few = |own: &usize| (own - 1) * by_client.len() * 2 < MAX_REQUESTS;
         *total <= MAX_REQUESTS || by_client.get(&client).is_none_or(has_few)

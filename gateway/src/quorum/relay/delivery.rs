@@ -18,7 +18,7 @@ const _: () = assert!(MAX_MEMBERS < NodeSet::BITS as usize);
 pub(crate) enum Kind {
     /// Raw payloads. Their client learns of backpressure at once, and can retry without copies.
     Payloads,
-    /// Entries. Busy nodes are asked again, because a shipper's retry may store events twice.
+    /// Entries. Busy nodes are asked again, because a retry elsewhere may store events twice.
     Entries,
 }
 
@@ -89,13 +89,13 @@ impl Delivery {
             }
             Reply::Refused(refusal) => self.refusal.insert(refusal).is_transient,
             Reply::Unknown => {
-                // The intake's 503 always says that some events may be stored.
-                self.may_be_held |= kind == Kind::Payloads;
+                self.may_be_held = true;
                 true
             }
         };
         self.needs_failover = true;
-        if kind == Kind::Payloads || !is_transient {
+        // An entry that a node may hold is followed until it expires, whatever the others reply.
+        if kind == Kind::Payloads || !(is_transient || self.may_be_held) {
             self.failed |= node;
         }
     }

@@ -6,38 +6,49 @@
 //!
 //! | module | job |
 //! |---|---|
-//! | `queue` | admission, batching, and fairness between clients |
+//! | `admission` | which intake requests may start, by the rate that `throughput` measures |
+//! | `outage` | when no new entries are sent |
+//! | `queue` | batching, and fairness between clients |
+//! | `linger` | small intake requests that wait for each other |
 //! | `delivery` | what the attempts for one payload establish |
 //! | `hedging` | when a slow batch is copied to another node |
 //! | `links` | the open requests at each node |
-//! | `scheduler` | joins these four; it does no I/O, and takes the time as an argument |
+//! | `scheduler` | joins all these; it does no I/O, and takes the time as an argument |
 //! | `concurrency` | each client's share of the port's concurrent requests |
 //! | `wire` | one attempt over HTTP |
 
+mod admission;
 mod concurrency;
 mod delivery;
 mod hedging;
+mod linger;
 mod links;
+mod outage;
 mod queue;
+mod request;
 mod scheduler;
 #[cfg(test)]
 mod tests;
+mod throughput;
 mod wire;
 
 pub(crate) use concurrency::MAX_REQUESTS;
 pub(super) use concurrency::OpenRequest;
-pub(super) use delivery::{Kind, Refusal, Verdict};
-pub(super) use scheduler::Write;
+pub(super) use delivery::{Refusal, Verdict};
+pub(super) use linger::Linger;
+pub(super) use request::{Entries, Observer, Verdicts, Write};
 
 use super::follower::Chain;
 use crate::metrics::Metrics;
+use admission::{Rejection, TicketId};
 use concurrency::Concurrency;
 use cretoai_client::api::{OutcomeWord, Place, RecordView};
-use cretoai_http_api::ApiError;
+use cretoai_http_api::{ApiError, Demand};
 use cretoai_types::{Hash, Sequence};
 use futures::{FutureExt, StreamExt, stream::FuturesUnordered};
+use linger::ROTATION_MS;
 use queue::{Client, RequestId};
-use scheduler::{Attempt, Scheduler, Verdicts};
+use scheduler::{Attempt, Scheduler};
 use std::{
     pin::pin,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
@@ -48,9 +59,6 @@ use tokio::{
     time::{Instant, sleep_until},
 };
 
-/// All gateways send the payloads of such a span to the same node, which seals them together. Each
-/// vertex costs every node signatures and writes, however few payloads it has.
-const ROTATION_MS: u64 = 50;
 /// How long submissions may wait once the gateway stops. Its port closes after ten seconds, and a
 /// client needs a response to continue elsewhere.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(3);
@@ -71,6 +79,33 @@ impl Drop for CancelOnDrop<'_> {
             self.0.scheduler().finish(request);
         }
     }
+}
+
+/// The admission of one intake request. Dropping it gives up the windows that are not submitted.
+pub(super) struct Ticket {
+    pub(super) relay: Arc<Relay>,
+    pub(super) id: TicketId,
+}
+
+impl Drop for Ticket {
+    fn drop(&mut self) {
+        self.relay.scheduler().close_ticket(self.id);
+    }
+}
+
+fn dropped() -> ApiError {
+    ApiError::internal("the relay dropped a request")
+}
+
+fn not_admitted(Rejection { is_outage, retry_after }: Rejection) -> ApiError {
+    let error = if is_outage {
+        ApiError::not_ready(
+            "the nodes have no quorum or do not decide, so nothing new is submitted",
+        )
+    } else {
+        ApiError::overloaded("the chain has a backlog, so this request was not admitted")
+    };
+    error.retry_after_ms(retry_after.as_millis() as u64)
 }
 
 impl Relay {
@@ -96,20 +131,41 @@ impl Relay {
         self.scheduler().refuse(ids)
     }
 
-    /// Queues the payloads of an admitted request, and waits for the verdict on each.
+    /// Waits until an intake request may submit all its entries.
+    pub(super) async fn admit(
+        self: &Arc<Self>,
+        demand: Demand,
+        has_quorum: bool,
+    ) -> Result<Ticket, ApiError> {
+        let (id, decision) = self.scheduler().request_admission(Instant::now(), demand, has_quorum);
+        let ticket = Ticket { relay: Arc::clone(self), id };
+        if let Some(decision) = decision {
+            self.wake.notify_one();
+            let decision = decision.await;
+            decision.map_err(|_| dropped())?.map_err(not_admitted)?;
+        }
+        Ok(ticket)
+    }
+
+    /// Queues a write, which goes on whether or not anybody waits for it.
+    pub(super) fn enqueue(&self, write: Write, observer: Box<dyn Observer>) -> RequestId {
+        let (request, needs_poll) = self.scheduler().enqueue(Instant::now(), write, observer);
+        if needs_poll {
+            self.wake.notify_one();
+        }
+        request
+    }
+
+    /// Queues the raw payloads of an admitted request, and waits for the verdict on each.
     pub(super) async fn write(&self, write: Write) -> Result<Verdicts, ApiError> {
         if write.payloads.is_empty() {
             return Ok(Vec::new());
         }
         let (reply, verdicts) = oneshot::channel();
-        let (request, needs_poll) = self.scheduler().enqueue(Instant::now(), write, reply);
-        let mut cancel = CancelOnDrop(self, Some(request));
-        if needs_poll {
-            self.wake.notify_one();
-        }
+        let mut cancel = CancelOnDrop(self, Some(self.enqueue(write, Box::new(reply))));
         let verdicts = verdicts.await;
         cancel.1.take();
-        verdicts.map_err(|_| ApiError::internal("the relay dropped a request"))
+        verdicts.map_err(|_| dropped())
     }
 
     /// Sends batches, and applies responses and agreed records, until the task is dropped.
@@ -123,10 +179,19 @@ impl Relay {
         let mut attempts = FuturesUnordered::new();
         let mut stopped = pin!(chain.stopped().fuse());
         let mut timer = pin!(sleep_until(Instant::now()));
+        let mut applied = 0;
         loop {
+            // Every record up to this one is in the channel, unless the gateway has skipped it.
+            let confirmed = chain.confirmed();
+            while let Ok(record) = records.try_recv() {
+                self.apply(&record, &mut applied);
+            }
+            self.skip_to(confirmed, &mut applied);
             let ranking = chain.ranking((chain.clock.time_ms() / ROTATION_MS) as usize);
             let faults = chain.members().validators.quorum().f;
-            let (started, next_poll) = self.scheduler().poll(Instant::now(), &ranking, faults);
+            let has_quorum = !chain.is_catching_up();
+            let (started, next_poll) =
+                self.scheduler().poll(Instant::now(), &ranking, faults, has_quorum);
             attempts
                 .extend(started.into_iter().map(|attempt| self.send(&chain, &metrics, attempt)));
             if let Some(at) = next_poll.filter(|at| *at != timer.deadline()) {
@@ -135,12 +200,7 @@ impl Relay {
             tokio::select! {
                 // Records come first, so that nothing is sent again that is already final.
                 biased;
-                Some(record) = records.recv() => {
-                    self.apply(&record);
-                    while let Ok(record) = records.try_recv() {
-                        self.apply(&record);
-                    }
-                }
+                Some(record) = records.recv() => self.apply(&record, &mut applied),
                 Some(()) = attempts.next() => {}
                 () = &mut stopped => {
                     self.scheduler().end_waits_at(Instant::now() + SHUTDOWN_TIMEOUT);
@@ -156,11 +216,21 @@ impl Relay {
         metrics.relay_batches.inc();
         let counter = if attempt.is_retry { &metrics.repeated } else { &metrics.relay_payloads };
         counter.inc_by(payloads.len() as u64);
-        let replies = wire::send(chain, attempt.node, attempt.client, &payloads).await;
+        let replies = wire::send(chain, &attempt, &payloads).await;
         self.scheduler().responded(Instant::now(), &attempt, replies);
     }
 
-    fn apply(&self, record: &RecordView) {
+    /// Notes that the records after `applied` and up to `sequence` will not come.
+    fn skip_to(&self, sequence: u64, applied: &mut u64) {
+        if *applied < sequence {
+            *applied = sequence;
+            self.scheduler().missed_records(Instant::now());
+        }
+    }
+
+    fn apply(&self, record: &RecordView, applied: &mut u64) {
+        self.skip_to(record.sequence.saturating_sub(1), applied);
+        *applied = record.sequence;
         if self.scheduler().is_idle() {
             return;
         }
@@ -176,6 +246,6 @@ impl Relay {
             ))
         });
         let places: Vec<(Hash, Place)> = places.collect();
-        self.scheduler().ordered(Instant::now(), &places);
+        self.scheduler().ordered(Instant::now(), time_ms, &places);
     }
 }

@@ -18,12 +18,16 @@ pub(super) type Client = Option<IpAddr>;
 pub(super) type RequestId = u64;
 
 /// What a payload weighs beyond its bytes, so that one limit bounds both their size and count.
-const PAYLOAD_WEIGHT: usize = 1 << 10;
+pub(super) const PAYLOAD_WEIGHT: usize = 1 << 10;
 /// Requests join a batch up to this weight. A larger request is a batch of its own.
-const BATCH_WEIGHT: usize = 1 << 20;
+pub(super) const BATCH_WEIGHT: usize = 1 << 20;
 /// The weight that may be sent and not final: 5,461 payloads of 512 bytes. That carries 15,000 a
 /// second across a WAN with a finality of 350 ms. A larger window delays the light clients.
 pub(super) const WINDOW: usize = 8 << 20;
+/// A client with no more than this weight, queued and in flight, passes a full window.
+pub(super) const SMALL_WEIGHT: usize = 64 << 10;
+/// How far such clients may exceed the window. The last large batch may have taken 3.3 MiB of it.
+pub(super) const RESERVE: usize = 4 << 20;
 /// The queued weight that the active clients share equally. A single one gets half.
 pub(super) const CAPACITY: usize = 32 << 20;
 /// A client whose full batch has waited this long may add no more. On a slow chain its share of
@@ -45,6 +49,12 @@ struct ClientQueue {
     queued: usize,
     in_flight: usize,
     last_batch: Instant,
+}
+
+impl ClientQueue {
+    const fn new(now: Instant) -> Self {
+        Self { requests: BTreeMap::new(), queued: 0, in_flight: 0, last_batch: now }
+    }
 }
 
 #[derive(Default)]
@@ -73,9 +83,7 @@ impl Queue {
         id: RequestId,
         weight: usize,
     ) -> bool {
-        let empty =
-            || ClientQueue { requests: BTreeMap::new(), queued: 0, in_flight: 0, last_batch: now };
-        let own = self.clients.entry(client).or_insert_with(empty);
+        let own = self.clients.entry(client).or_insert_with(|| ClientQueue::new(now));
         let before = own.queued;
         if before == 0 {
             self.turns.push_back(client);
@@ -83,6 +91,21 @@ impl Queue {
         own.requests.insert(id, (weight, now));
         own.queued += weight;
         before == 0 || (before < BATCH_WEIGHT && own.queued >= BATCH_WEIGHT)
+    }
+
+    /// Counts a request as in flight that has waited elsewhere.
+    pub(super) fn bypass(&mut self, now: Instant, client: Client, weight: usize) {
+        self.clients.entry(client).or_insert_with(|| ClientQueue::new(now)).in_flight += weight;
+        self.in_flight += weight;
+    }
+
+    pub(super) const fn has_in_flight(&self) -> bool {
+        self.in_flight > 0
+    }
+
+    /// Whether small requests may be sent.
+    pub(super) const fn has_reserve(&self) -> bool {
+        self.in_flight < WINDOW + RESERVE
     }
 
     /// Removes a request that has ended, whether it was sent or not.
@@ -105,8 +128,9 @@ impl Queue {
     /// The time from which a client's next batch may leave, or `None` while the window is full.
     fn ready_at(&self, client: Client) -> Option<Instant> {
         let (own, clients) = (self.clients.get(&client)?, self.clients.len());
-        // A client with less than half of an equal share never waits for the others.
-        if self.in_flight >= WINDOW && own.in_flight * clients * 2 >= WINDOW {
+        // The limit is fixed, because a share for each client would not bound a large fleet.
+        let is_light = own.queued + own.in_flight <= SMALL_WEIGHT;
+        if self.in_flight >= WINDOW && !(is_light && self.has_reserve()) {
             return None;
         }
         if own.in_flight == 0 || own.queued >= BATCH_WEIGHT {

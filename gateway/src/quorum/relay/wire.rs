@@ -4,7 +4,7 @@
 
 use super::{
     delivery::{Refusal, Reply},
-    queue::Client,
+    scheduler::Attempt,
 };
 use crate::quorum::{follower::Chain, members::Node};
 use axum::http::{Request, StatusCode, header};
@@ -13,8 +13,8 @@ use cretoai_client::{
     api::{Batch, BatchAnswer, BatchAnswers, BatchedPayload, Problem},
 };
 use cretoai_control::api::encode_base64;
-use cretoai_http_api::{ACCEPT_POST, ACCEPTED, PAYLOAD_LIST, RELAYED};
-use cretoai_types::{NodeId, Payload, encode};
+use cretoai_http_api::{ACCEPT_POST, ACCEPTED, GATHER, PAYLOAD_LIST, RELAYED};
+use cretoai_types::{Payload, encode};
 use std::{
     sync::{Arc, PoisonError},
     time::{Duration, Instant},
@@ -113,24 +113,27 @@ fn prefix<'a>(payloads: &'a [&Payload], (count, bytes): (usize, usize)) -> &'a [
     &payloads[..fitting.count().max(1)]
 }
 
-async fn post(node: &Node, client: Client, form: &str, body: Vec<u8>) -> Result<Answer, Error> {
+async fn post(node: &Node, attempt: &Attempt, form: &str, body: Vec<u8>) -> Result<Answer, Error> {
     let mut request = Request::post("/v1/payloads:batch?wait=0")
         .header(header::CONTENT_TYPE, form)
         .header(RELAYED, "1");
-    if let Some(client) = client {
+    if let Some(client) = attempt.client {
         request = request.header(CLIENT_ADDRESS, client.to_string());
+    }
+    if !attempt.gather.is_zero() {
+        request = request.header(GATHER, attempt.gather.as_millis().to_string());
     }
     let request = request.body(body.into()).map_err(|error| Error::Request(error.to_string()))?;
     node.upstream.exchange(request, RESPONSE_BYTES, TIMEOUT).await
 }
 
 /// Sends as many of the payloads as fit into one request, and returns their replies.
-async fn send_some(node: &Node, client: Client, all: &[&Payload]) -> Result<Vec<Reply>, Error> {
+async fn send_some(node: &Node, attempt: &Attempt, all: &[&Payload]) -> Result<Vec<Reply>, Error> {
     let binary_from = || node.binary_from.lock().unwrap_or_else(PoisonError::into_inner);
     let is_binary = binary_from().is_some_and(|from| from <= Instant::now());
     if is_binary {
         let payloads = prefix(all, BINARY_LIMITS);
-        let response = post(node, client, PAYLOAD_LIST, encode(&payloads)).await?;
+        let response = post(node, attempt, PAYLOAD_LIST, encode(&payloads)).await?;
         if let Some(replies) = binary_replies(&response, payloads.len()) {
             if replies.contains(&Reply::Unknown) {
                 *binary_from() = Some(Instant::now() + JSON_PERIOD);
@@ -140,7 +143,7 @@ async fn send_some(node: &Node, client: Client, all: &[&Payload]) -> Result<Vec<
     }
     // Every release takes JSON, and gives a result for each payload.
     let payloads = prefix(all, JSON_LIMITS);
-    let response = post(node, client, "application/json", json_batch(payloads)?).await?;
+    let response = post(node, attempt, "application/json", json_batch(payloads)?).await?;
     let replies = json_replies(&response, payloads.len());
     if response.header(ACCEPT_POST.as_str()) == Some(PAYLOAD_LIST) {
         binary_from().get_or_insert_with(Instant::now);
@@ -151,19 +154,14 @@ async fn send_some(node: &Node, client: Client, all: &[&Payload]) -> Result<Vec<
 }
 
 /// Sends payloads to one node, one request after the other, and returns a reply for each.
-pub(super) async fn send(
-    chain: &Chain,
-    id: NodeId,
-    client: Client,
-    payloads: &[&Payload],
-) -> Vec<Reply> {
-    let (members, count) = (chain.members(), payloads.len());
+pub(super) async fn send(chain: &Chain, attempt: &Attempt, payloads: &[&Payload]) -> Vec<Reply> {
+    let (members, id, count) = (chain.members(), attempt.node, payloads.len());
     let Some(node) = members.nodes.iter().find(|node| node.id == id) else {
         return vec![refused(503, "the node is no longer a validator", false); count];
     };
     let mut replies = Vec::with_capacity(count);
     while replies.len() < count {
-        let rest = match send_some(node, client, &payloads[replies.len()..]).await {
+        let rest = match send_some(node, attempt, &payloads[replies.len()..]).await {
             Ok(some) => {
                 replies.extend(some);
                 // Later payloads must not overtake those that a busy node has refused.

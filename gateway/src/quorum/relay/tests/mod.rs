@@ -5,11 +5,17 @@
 
 #![allow(clippy::unwrap_used)]
 
+mod fleet;
+mod linger;
+
 use super::{
+    admission::TicketId,
     delivery::{Kind, Refusal, Reply, Verdict},
+    linger::Linger,
     links::CONNECTIONS,
-    queue::{CAPACITY, Client, RequestId, WINDOW},
-    scheduler::{Attempt, Scheduler, Verdicts, Write},
+    queue::{CAPACITY, Client, RESERVE, RequestId, WINDOW},
+    request::{Entries, Verdicts, Write},
+    scheduler::{Attempt, Scheduler},
 };
 use crate::quorum::health::Ranked;
 use Behaviour::{Breaks, Dead, Drops, Frozen, Full, Honest, Random, Slow};
@@ -19,6 +25,7 @@ use cretoai_types::{Hash, NodeId, Outcome, Payload, Sequence};
 use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
+    ops::Range,
     sync::Arc,
     time::Duration,
 };
@@ -43,10 +50,19 @@ enum Behaviour {
 
 const FAULTS: [Behaviour; 7] = [Slow, Drops, Frozen, Full, Dead, Breaks, Random];
 
+const VALIDITY_MS: u64 = 10_000;
+/// The nodes report a lost quorum after this time, if they notice it at all.
+const DETECTION_MS: u64 = 2_000;
+
 /// What has happened to one payload.
 #[derive(Default)]
 struct Trace {
     client: Client,
+    /// The end of an entry's validity. Raw payloads do not expire here.
+    valid_until_ms: Option<u64>,
+    lingers: bool,
+    sent_ms: Option<u64>,
+    has_executed: bool,
     copies: usize,
     open: usize,
     refused_by: BTreeSet<NodeId>,
@@ -68,9 +84,13 @@ struct World {
     finality_ms: u64,
     /// A payload that every node refuses.
     invalid: Option<usize>,
+    /// While there is no quorum, the time from which the nodes report that.
+    outage: Option<u64>,
+    /// The time of the next decision, if it was proposed as the quorum was lost, or after a probe.
+    proposed_ms: Option<u64>,
     open: Vec<(u64, Attempt)>,
     unordered: VecDeque<(u64, usize)>,
-    requests: BTreeMap<RequestId, (u64, Kind, oneshot::Receiver<Verdicts>)>,
+    requests: BTreeMap<RequestId, (u64, oneshot::Receiver<Verdicts>)>,
     traces: Vec<Trace>,
     attempts: usize,
 }
@@ -82,7 +102,11 @@ fn id_of(number: usize) -> Hash {
 }
 
 fn numbers(attempt: &Attempt) -> Vec<usize> {
-    attempt.payloads().iter().map(|payload| payload.valid_until_ms as usize).collect()
+    attempt.payloads().iter().map(|payload| u128::from_le_bytes(payload.key) as usize).collect()
+}
+
+fn sender_of(token: u8) -> Arc<str> {
+    token.to_string().into()
 }
 
 fn refused(is_transient: bool) -> Reply {
@@ -102,6 +126,8 @@ impl World {
             capacity: usize::MAX,
             finality_ms: 30,
             invalid: None,
+            outage: None,
+            proposed_ms: None,
             open: Vec::new(),
             unordered: VecDeque::new(),
             requests: BTreeMap::new(),
@@ -114,29 +140,68 @@ impl World {
         self.epoch + Duration::from_millis(self.now_ms)
     }
 
+    fn lose_quorum(&mut self, is_reported: bool) {
+        self.outage = Some(if is_reported { self.now_ms + DETECTION_MS } else { u64::MAX });
+        // The first payloads after the loss are still proposed.
+        self.proposed_ms = Some(self.now_ms + 300);
+    }
+
+    fn reports_quorum(&self) -> bool {
+        self.outage.is_none_or(|reported_ms| self.now_ms < reported_ms)
+    }
+
+    fn terms(&self, ticket: TicketId, linger: Option<Linger>) -> Entries {
+        let expires_at = self.now() + Duration::from_millis(VALIDITY_MS);
+        Entries { ticket, valid_until_ms: self.now_ms + VALIDITY_MS, expires_at, linger }
+    }
+
     /// Submits payloads of 512 bytes, unless the client's queue is full.
     fn write(&mut self, client: u8, kind: Kind, count: usize, wait_ms: u64) -> Option<RequestId> {
+        let entries = (kind == Kind::Entries).then(|| self.terms(0, None));
+        let is_admitted = self.scheduler.admits(self.now(), Some([10, 0, 0, client].into()));
+        is_admitted.then(|| self.enqueue(client, count, wait_ms, entries))
+    }
+
+    /// Submits a window of an admitted request, and returns the numbers of its payloads.
+    fn write_entries(
+        &mut self,
+        client: u8,
+        ticket: TicketId,
+        count: usize,
+        linger: Option<Linger>,
+    ) -> Range<usize> {
+        self.enqueue(client, count, 5_000, Some(self.terms(ticket, linger)));
+        self.traces.len() - count..self.traces.len()
+    }
+
+    fn enqueue(
+        &mut self,
+        client: u8,
+        count: usize,
+        wait_ms: u64,
+        entries: Option<Entries>,
+    ) -> RequestId {
         let client = Some([10, 0, 0, client].into());
-        if !self.scheduler.admits(self.now(), client) {
-            return None;
-        }
         let numbers = self.traces.len()..self.traces.len() + count;
-        self.traces.resize_with(numbers.end, || Trace { client, ..Trace::default() });
+        let valid_until_ms = entries.map(|entries| entries.valid_until_ms);
+        let lingers = entries.is_some_and(|entries| entries.linger.is_some());
+        let trace = || Trace { client, valid_until_ms, lingers, ..Trace::default() };
+        self.traces.resize_with(numbers.end, trace);
         let payload = |number| Payload {
-            key: [0; 16],
-            valid_until_ms: number as u64,
+            key: (number as u128).to_le_bytes(),
+            valid_until_ms: valid_until_ms.unwrap_or(u64::MAX),
             topic: None,
             data: vec![0; 512],
         };
         let (ids, payloads) = numbers.map(|number| (id_of(number), payload(number))).unzip();
-        let write = Write { client, kind, payloads, ids, wait: Duration::from_millis(wait_ms) };
+        let write = Write { client, payloads, ids, wait: Duration::from_millis(wait_ms), entries };
         let (reply, verdicts) = oneshot::channel();
-        let (id, needs_poll) = self.scheduler.enqueue(self.now(), write, reply);
-        self.requests.insert(id, (self.now_ms, kind, verdicts));
+        let (id, needs_poll) = self.scheduler.enqueue(self.now(), write, Box::new(reply));
+        self.requests.insert(id, (self.now_ms, verdicts));
         if needs_poll {
             self.poll();
         }
-        Some(id)
+        id
     }
 
     /// All nodes have the same rank, as if the faulty ones streamed every record.
@@ -145,7 +210,8 @@ impl World {
         let node = |nth| NodeId(((nth + self.now_ms as usize / 50) % count) as u32);
         let ranking: Vec<_> =
             (0..count).map(|nth| Ranked { id: node(nth), lags: false, is_sick: false }).collect();
-        let (attempts, next_poll) = self.scheduler.poll(self.now(), &ranking, (count - 1) / 3);
+        let (now, has_quorum) = (self.now(), self.reports_quorum());
+        let (attempts, next_poll) = self.scheduler.poll(now, &ranking, (count - 1) / 3, has_quorum);
         self.next_poll = next_poll;
         attempts.into_iter().for_each(|attempt| self.start(attempt));
     }
@@ -153,9 +219,13 @@ impl World {
     fn start(&mut self, attempt: Attempt) {
         let numbers = numbers(&attempt);
         assert!(!numbers.is_empty() && numbers.is_sorted(), "a batch keeps its order");
+        let is_shared = numbers.iter().any(|number| self.traces[*number].lingers);
         for number in numbers {
             let trace = &mut self.traces[number];
-            assert_eq!(trace.client, attempt.client, "a batch has one client's payloads");
+            let is_probe = trace.valid_until_ms.is_some_and(|end| end <= self.now_ms);
+            let is_own = trace.client == attempt.client;
+            assert!(is_own || is_shared || is_probe, "a batch has one client's payloads");
+            trace.sent_ms.get_or_insert(self.now_ms);
             let is_open = matches!(trace.result, None | Some((Verdict::Pending, _)));
             assert!(is_open, "only a pending payload is sent after its verdict");
             trace.copies += 1;
@@ -180,7 +250,11 @@ impl World {
             behaviour => behaviour,
         };
         if matches!(behaviour, Honest | Slow | Breaks) {
-            self.unordered.push_back((self.now_ms + self.finality_ms, number));
+            if self.traces[number].valid_until_ms.is_some_and(|end| end < self.now_ms) {
+                self.proposed_ms.get_or_insert(self.now_ms);
+            } else {
+                self.unordered.push_back((self.now_ms + self.finality_ms, number));
+            }
         }
         let trace = &mut self.traces[number];
         trace.open -= 1;
@@ -193,27 +267,39 @@ impl World {
     }
 
     fn decide(&mut self) {
-        let ready = self.unordered.iter().take_while(|(at, _)| *at <= self.now_ms);
+        if self.outage.is_some() {
+            return;
+        }
+        let proposed_ms = self.proposed_ms.take();
+        let time_ms = proposed_ms.unwrap_or(self.now_ms);
+        let ready = self.unordered.iter().take_while(|(at, _)| *at <= time_ms);
         let count = ready.take(self.capacity).count();
         let (sequence, chain_hash, outcome) = (Sequence(1), Hash::ZERO, Outcome::Executed);
-        let place = Place { sequence, index: 0, chain_hash, time_ms: 0, outcome };
-        let places: Vec<_> =
-            self.unordered.drain(..count).map(|(_, n)| (id_of(n), place)).collect();
-        if !places.is_empty() {
-            self.scheduler.ordered(self.now(), &places);
+        let place = Place { sequence, index: 0, chain_hash, time_ms, outcome };
+        let mut places = Vec::new();
+        // A node drops the payloads that have expired, and no record tells of them.
+        for (_, number) in self.unordered.drain(..count) {
+            let trace = &mut self.traces[number];
+            if trace.valid_until_ms.is_none_or(|end| time_ms <= end) {
+                trace.has_executed = true;
+                places.push((id_of(number), place));
+            }
+        }
+        if !places.is_empty() || proposed_ms.is_some() {
+            self.scheduler.ordered(self.now(), time_ms, &places);
             self.poll();
         }
     }
 
     fn collect(&mut self) {
-        self.requests.retain(|_, (since, kind, verdicts)| {
+        self.requests.retain(|_, (since, verdicts)| {
             let Ok(verdicts) = verdicts.try_recv() else { return true };
             for (id, verdict) in verdicts {
                 let number = u64::from_le_bytes(*id.0.first_chunk().unwrap());
                 let trace = &mut self.traces[number as usize];
                 if matches!(verdict, Verdict::Refused(_)) {
                     assert_eq!((trace.open, trace.refused_by.len()), (0, self.nodes.len()));
-                    assert!(!trace.may_be_held || *kind == Kind::Entries);
+                    assert!(!trace.may_be_held);
                 }
                 assert_eq!(verdict == Verdict::NotSent, trace.copies == 0);
                 trace.result = Some((verdict, self.now_ms - *since));
@@ -242,11 +328,15 @@ impl World {
         }
     }
 
-    /// Runs until every request has ended.
+    /// Runs until every request has ended. Sent entries that faulty nodes keep open end only when
+    /// the chain's time has passed their validity.
     fn drain(&mut self) {
-        let deadline = self.now_ms + 9_100;
+        let deadline = self.now_ms + 9_000;
         while !self.requests.is_empty() || !self.scheduler.is_idle() {
-            assert!(self.now_ms < deadline, "a request has outlived its deadline");
+            assert!(self.now_ms < deadline + 100, "a request has outlived its deadline");
+            if self.now_ms >= deadline {
+                self.scheduler.ordered(self.now(), u64::MAX, &[]);
+            }
             self.pass(10);
         }
         while !self.open.is_empty() {
@@ -282,8 +372,16 @@ impl World {
         self.traces.iter().map(letter).collect()
     }
 
+    fn is_final(&self, number: usize) -> bool {
+        matches!(self.traces[number].result, Some((Verdict::Ordered(_), _)))
+    }
+
+    /// Whether all payloads are final, and each entry within the time that the intake waits.
     fn is_all_final(&self) -> bool {
-        self.verdicts().chars().all(|letter| letter == 'o')
+        let is_late = |trace: &Trace| {
+            trace.valid_until_ms.is_some() && trace.result.as_ref().is_some_and(|it| it.1 > 5_000)
+        };
+        self.verdicts().chars().all(|letter| letter == 'o') && !self.traces.iter().any(is_late)
     }
 }
 
@@ -346,6 +444,31 @@ fn flood_that_does_not_wait_keeps_to_the_window() {
         world.pass(10);
         assert!(world.unordered.len() * 1_536 <= WINDOW * 3 / 2);
     }
+}
+
+#[test]
+fn fleet_of_batches_keeps_to_the_window_and_spares_a_light_client() {
+    let mut world = World::new(0, &[Honest; 4]);
+    world.capacity = 120;
+    for client in 1..=100 {
+        world.write(client, Kind::Payloads, 256, 5_000).unwrap();
+    }
+    world.pass(100);
+    assert!(world.unordered.len() * 1_536 <= WINDOW + RESERVE);
+    world.write(0, Kind::Payloads, 1, 5_000).unwrap();
+    world.pass(1_000);
+    assert!(world.is_final(25_600));
+}
+
+#[test]
+fn entry_that_a_node_may_hold_is_followed_although_all_nodes_then_refuse_it() {
+    let mut world = World::new(0, &[Breaks, Dead, Dead, Dead]);
+    world.finality_ms = 2_000;
+    world.write(0, Kind::Entries, 1, 5_000);
+    world.pass(10);
+    world.nodes.fill(Dead);
+    world.drain();
+    assert_eq!(world.verdicts(), "o");
 }
 
 #[test]

@@ -1,13 +1,19 @@
 //! Decides which payloads go to which node, and when a request has its result.
 //!
-//! A batch holds whole requests of one client, in the order of their arrival. Each further attempt
-//! carries those of its payloads that still need one, in the same order.
+//! A batch holds whole requests, in the order of their arrival: those of one client, and all that
+//! linger. Each further attempt carries those of its payloads that still need one, in the same order.
+
+mod entries;
 
 use super::{
-    delivery::{Delivery, Kind, NodeSet, Reply, Verdict},
+    admission::Admission,
+    delivery::{Delivery, NodeSet, Reply, Verdict},
     hedging::{Hedging, MIN_HEDGE_DELAY},
+    linger::Lingering,
     links::Links,
+    outage::Outage,
     queue::{Client, Queue, RequestId, weight},
+    request::{ACCEPT_TIMEOUT, BatchId, Observer, Request, Verdicts, Write},
 };
 use crate::quorum::health::Ranked;
 use cretoai_client::api::Place;
@@ -17,44 +23,15 @@ use std::{
     sync::Arc,
     time::Duration,
 };
-use tokio::{sync::oneshot, time::Instant};
+use tokio::time::Instant;
 
 /// The interval at which deadlines and slow batches are checked, so that no request needs a timer.
 const TICK: Duration = Duration::from_millis(20);
-/// The time that a submission has to find a node, both after its wait and after its first attempt.
-const ACCEPT_TIMEOUT: Duration = Duration::from_secs(2);
 /// The least time between two attempts of a batch at one node.
 const BACKOFF: Duration = Duration::from_millis(200);
 
-type BatchId = u64;
 /// A payload, by its request and its position there.
 type Slot = (RequestId, usize);
-/// The id of each payload of a request, with its verdict.
-pub(crate) type Verdicts = Vec<(Hash, Verdict)>;
-
-/// The payloads of one request. There is at least one.
-pub(crate) struct Write {
-    pub(crate) client: Client,
-    pub(crate) kind: Kind,
-    pub(crate) payloads: Vec<Payload>,
-    pub(crate) ids: Vec<Hash>,
-    /// How long the client waits for their outcomes.
-    pub(crate) wait: Duration,
-}
-
-struct Request {
-    write: Arc<Write>,
-    weight: usize,
-    deliveries: Vec<Delivery>,
-    /// The number of deliveries without a verdict.
-    undecided: usize,
-    /// From this time on, a node's acceptance is a sufficient result.
-    wait_until: Instant,
-    deadline: Instant,
-    batch: Option<BatchId>,
-    /// `None` once the client has its result.
-    reply: Option<oneshot::Sender<Verdicts>>,
-}
 
 struct Batch {
     client: Client,
@@ -86,9 +63,10 @@ pub(super) struct Attempt {
     pub(super) node: NodeId,
     pub(super) client: Client,
     pub(super) is_retry: bool,
-    batch: BatchId,
-    /// The node's position in the batch's list.
-    position: usize,
+    /// How long the node may wait for the batches of other gateways.
+    pub(super) gather: Duration,
+    /// The batch, and the node's position in its list. A probe has none.
+    batch: Option<(BatchId, usize)>,
     started: Instant,
     slots: Vec<(Slot, Arc<Write>)>,
 }
@@ -100,7 +78,12 @@ impl Attempt {
 }
 
 pub(super) struct Scheduler {
+    admission: Admission,
     queue: Queue,
+    lingering: Lingering,
+    outage: Outage,
+    /// The time of the newest agreed record that the scheduler has seen.
+    chain_time_ms: u64,
     links: Links,
     hedging: Hedging,
     requests: BTreeMap<RequestId, Request>,
@@ -121,7 +104,11 @@ pub(super) struct Scheduler {
 impl Scheduler {
     pub(super) fn new(now: Instant) -> Self {
         Self {
+            admission: Admission::new(now),
             queue: Queue::default(),
+            lingering: Lingering::default(),
+            outage: Outage::default(),
+            chain_time_ms: 0,
             links: Links::default(),
             hedging: Hedging::new(now),
             requests: BTreeMap::new(),
@@ -137,7 +124,7 @@ impl Scheduler {
     }
 
     pub(super) fn is_idle(&self) -> bool {
-        self.requests.is_empty()
+        self.requests.is_empty() && !self.admission.has_waiters()
     }
 
     pub(super) fn admits(&self, now: Instant, client: Client) -> bool {
@@ -159,24 +146,18 @@ impl Scheduler {
         &mut self,
         now: Instant,
         write: Write,
-        reply: oneshot::Sender<Verdicts>,
+        observer: Box<dyn Observer>,
     ) -> (RequestId, bool) {
         self.last_id += 1;
-        let (id, weight) = (self.last_id, write.payloads.iter().map(weight).sum());
-        for (index, payload) in write.ids.iter().enumerate() {
+        let (id, request) = (self.last_id, Request::new(now, write, observer));
+        let (Write { client, ids, entries, .. }, weight) = (&*request.write, request.weight);
+        for (index, payload) in ids.iter().enumerate() {
             self.waiting.entry(*payload).or_default().push((id, index));
         }
-        let needs_poll = self.queue.push(now, write.client, id, weight);
-        let grace = if write.kind == Kind::Payloads { ACCEPT_TIMEOUT } else { Duration::ZERO };
-        let request = Request {
-            weight,
-            deliveries: write.ids.iter().map(|_| Delivery::default()).collect(),
-            undecided: write.ids.len(),
-            wait_until: now + write.wait,
-            deadline: now + write.wait + grace,
-            batch: None,
-            reply: Some(reply),
-            write: Arc::new(write),
+        entries.iter().for_each(|entries| self.admission.submitted(entries.ticket, weight));
+        let needs_poll = match entries.and_then(|entries| entries.linger) {
+            Some(linger) => self.lingering.push(id, *client, weight, linger),
+            None => self.queue.push(now, *client, id, weight),
         };
         self.requests.insert(id, request);
         (id, needs_poll)
@@ -193,23 +174,26 @@ impl Scheduler {
 
     /// Tells a client what is known of its payloads, unless it has been told.
     fn respond(&mut self, id: RequestId) {
-        let reply = self.requests.get_mut(&id).and_then(|request| request.reply.take());
-        let Some((reply, request)) = reply.zip(self.requests.get(&id)) else { return };
+        let observer = self.requests.get_mut(&id).and_then(|request| request.observer.take());
+        let Some((observer, request)) = observer.zip(self.requests.get(&id)) else { return };
         let verdict = |(payload, delivery): (&Hash, &Delivery)| match delivery.verdict_now() {
             Verdict::Refused(_) | Verdict::NotSent if self.may_be_held(payload) => {
                 (*payload, Verdict::Unknown)
             }
             verdict => (*payload, verdict),
         };
-        // The client may have left.
-        drop(reply.send(request.write.ids.iter().zip(&request.deliveries).map(verdict).collect()));
+        observer.decided(request.write.ids.iter().zip(&request.deliveries).map(verdict).collect());
     }
 
     /// Ends a request. Returns its batch if that ends too.
     fn remove(&mut self, id: RequestId) -> Option<Batch> {
         self.respond(id);
-        let Request { write, weight, deliveries, batch, .. } = self.requests.remove(&id)?;
-        self.queue.remove(write.client, id, weight);
+        let Request { write, weight, deliveries, batch, is_expired, .. } =
+            self.requests.remove(&id)?;
+        if !is_expired && !self.lingering.remove(id) {
+            self.queue.remove(write.client, id, weight);
+        }
+        write.entries.iter().for_each(|entries| self.admission.settled(entries.ticket, weight));
         for (payload, delivery) in write.ids.iter().zip(deliveries) {
             if !matches!(delivery.verdict, Some(Verdict::Ordered(_)))
                 && let Entry::Occupied(mut slots) = self.waiting.entry(*payload)
@@ -237,21 +221,24 @@ impl Scheduler {
         self.remove(id);
     }
 
-    /// Shortens the waits of all submissions. Those of entries are short anyway.
+    /// Shortens the waits of all submissions, and ends the lingering. Entries wait briefly anyway.
     pub(super) fn end_waits_at(&mut self, end: Instant) {
         self.is_stopping = true;
-        for request in self.requests.values_mut().filter(|one| one.write.kind == Kind::Payloads) {
-            request.deadline = request.deadline.min(end);
+        for request in self.requests.values_mut().filter(|one| one.write.entries.is_none()) {
+            request.deadline = request.deadline.min(Some(end));
         }
     }
 
-    /// Applies the payloads of an agreed record.
-    pub(super) fn ordered(&mut self, now: Instant, places: &[(Hash, Place)]) {
+    /// Applies an agreed record: its time, and its payloads.
+    pub(super) fn ordered(&mut self, now: Instant, time_ms: u64, places: &[(Hash, Place)]) {
+        self.chain_time_ms = time_ms;
         for (payload, place) in places {
             for (id, index) in self.waiting.remove(payload).unwrap_or_default() {
                 let Some(request) = self.requests.get_mut(&id) else { continue };
                 let earlier = request.deliveries[index].verdict.replace(Verdict::Ordered(*place));
                 request.undecided -= usize::from(earlier.is_none());
+                self.admission.throughput.ordered(weight(&request.write.payloads[index]));
+                self.outage.last_progress = Some(now);
                 if request.undecided == 0
                     && let Some(batch) = self.remove(id)
                 {
@@ -264,14 +251,15 @@ impl Scheduler {
     /// Applies the end of an attempt, with one reply for each of its payloads.
     pub(super) fn responded(&mut self, now: Instant, attempt: &Attempt, replies: Vec<Reply>) {
         self.links.close(attempt.node, attempt.client, attempt.started);
+        let Some((batch_id, position)) = attempt.batch else { return };
         self.forget_abandoned(attempt);
-        let Some(batch) = self.batches.get(&attempt.batch) else { return };
+        let Some(batch) = self.batches.get(&batch_id) else { return };
         if replies.iter().any(|reply| *reply != Reply::Accepted) {
-            self.to_retry.insert(attempt.batch);
+            self.to_retry.insert(batch_id);
         }
         for (((id, index), write), reply) in attempt.slots.iter().zip(replies) {
             if let Some(request) = self.requests.get_mut(id) {
-                request.deliveries[*index].replied(1 << attempt.position, reply, write.kind);
+                request.deliveries[*index].replied(1 << position, reply, write.kind());
             }
         }
         batch.requests.clone().into_iter().for_each(|id| self.conclude(now, id));
@@ -294,13 +282,13 @@ impl Scheduler {
     fn conclude(&mut self, now: Instant, id: RequestId) {
         let Some(request) = self.requests.get_mut(&id) else { return };
         if let Some(batch) = request.batch.and_then(|batch| self.batches.get(&batch)) {
-            let (all, is_wait_over) = (batch.all_nodes(), now >= request.wait_until);
+            let (all, is_wait_over) = (batch.all_nodes(), request.is_wait_over(now));
             for delivery in request.deliveries.iter_mut().filter(|one| one.verdict.is_none()) {
                 delivery.verdict = delivery.conclusion(all, is_wait_over);
                 request.undecided -= usize::from(delivery.verdict.is_some());
             }
         }
-        if now >= request.deadline {
+        if request.is_past_deadline(now) {
             return self.finish(id);
         }
         if request.undecided > 0 {
@@ -327,12 +315,16 @@ impl Scheduler {
         now: Instant,
         ranking: &[Ranked],
         faults: usize,
+        has_quorum: bool,
     ) -> (Vec<Attempt>, Option<Instant>) {
+        self.outage.has_quorum = has_quorum;
+        let mut attempts = Vec::new();
         if now >= self.next_tick {
             self.tick(now);
+            let nodes: Vec<NodeId> = ranking.iter().map(|node| node.id).collect();
+            attempts.extend(self.probe(now, &nodes));
         }
         // Retries get the free connections first, so that new batches cannot starve them.
-        let mut attempts = Vec::new();
         for id in self.blocked.keys().copied().collect::<Vec<_>>() {
             let (client, nodes) = &self.blocked[&id];
             if nodes.iter().any(|node| self.links.has_room_for(*node, *client)) {
@@ -346,17 +338,25 @@ impl Scheduler {
         while let Some(attempt) = self.start_batch(now, &nodes, usable) {
             attempts.push(attempt);
         }
-        let next = self.queue.next_ready(now).map_or(self.next_tick, |at| at.min(self.next_tick));
+        self.admission.throughput.advance(now, self.queue.has_in_flight());
+        let lingers = self.lingering.earliest().map(|linger| linger.until).filter(|at| *at > now);
+        let next =
+            self.queue.next_ready(now).into_iter().chain(lingers).fold(self.next_tick, Ord::min);
         (attempts, (!self.is_idle()).then_some(next))
     }
 
     fn tick(&mut self, now: Instant) {
         self.next_tick = now + TICK;
         self.hedging.earn(now, 0);
-        let due = self.requests.iter().filter(|(_, one)| now >= one.wait_until.min(one.deadline));
+        let due = self
+            .requests
+            .iter()
+            .filter(|(_, one)| one.is_wait_over(now) || one.is_past_deadline(now));
         for id in due.map(|(id, _)| *id).collect::<Vec<_>>() {
             self.conclude(now, id);
         }
+        self.expire_entries(now);
+        self.admission.decide(now, self.outage.is_ongoing(now));
         let slow = self.batches.iter().take_while(|(_, one)| now - one.sent_at >= MIN_HEDGE_DELAY);
         self.to_retry.extend(slow.map(|(id, _)| *id));
     }
@@ -366,15 +366,39 @@ impl Scheduler {
         let usable = &nodes[..usable];
         usable.iter().find(|node| self.links.has_room(**node))?;
         let route = |client| usable.iter().position(|node| self.links.has_room_for(*node, client));
-        let (client, position, requests) = self.queue.pop(now, route)?;
+        let lingering = self.lingering.earliest();
+        let lingering =
+            lingering.filter(|_| self.queue.has_reserve() && !self.outage.is_ongoing(now));
+        let (mut client, position, mut requests, gather) = match self.queue.pop(now, route) {
+            Some((client, position, requests)) => (client, position, requests, Duration::ZERO),
+            None => {
+                let linger =
+                    lingering.filter(|_| self.is_stopping || self.lingering.is_due(now))?;
+                let gather = if linger.until <= now { linger.gather } else { Duration::ZERO };
+                (None, route(None)?, Vec::new(), gather)
+            }
+        };
+        if lingering.is_some() {
+            // A node charges a batch to one client. If most of it has lingered, that is the gateway.
+            let own = requests.iter().filter_map(|id| self.requests.get(id)).map(|one| one.weight);
+            client = client.filter(|_| own.sum::<usize>() > self.lingering.weight());
+            for (id, (client, weight)) in self.lingering.take() {
+                self.queue.bypass(now, client, weight);
+                requests.push(id);
+            }
+            requests.sort_unstable();
+        }
         self.last_id += 1;
         let mut slots = Vec::new();
         for id in &requests {
             let Some(request) = self.requests.get_mut(id) else { continue };
             request.batch = Some(self.last_id);
-            // After a long time in the queue, it would be called pending before a node has replied.
-            if request.write.kind == Kind::Payloads && !self.is_stopping {
-                request.deadline = request.deadline.max(now + ACCEPT_TIMEOUT);
+            request.observer.iter().for_each(|observer| observer.sent(now));
+            if request.write.entries.is_some() {
+                request.deadline = None;
+            } else if !self.is_stopping {
+                // After a long time in the queue, it would be called pending before any reply.
+                request.deadline = request.deadline.max(Some(now + ACCEPT_TIMEOUT));
             }
             self.hedging.earn(now, request.weight);
             let all = request.deliveries.iter().enumerate();
@@ -384,7 +408,7 @@ impl Scheduler {
             (nodes.iter().map(|node| (*node, None)).collect(), requests.len());
         let batch = Batch { client, requests, unfinished, nodes, sent_at: now, attempts: 0 };
         self.batches.insert(self.last_id, batch);
-        self.start_attempt(now, self.last_id, position, slots)
+        Some(Attempt { gather, ..self.start_attempt(now, self.last_id, position, slots)? })
     }
 
     /// Lists the payloads of a batch that need another attempt, each with its possible nodes.
@@ -394,8 +418,10 @@ impl Scheduler {
         let round = 1 + (batch.attempts - 1) / batch.nodes.len() as u32;
         let mut due = Vec::new();
         for id in &batch.requests {
-            let Some(request) = self.requests.get(id) else { continue };
-            let hedge_delay = self.hedging.delay(request.write.kind).map(|delay| delay * round);
+            let Some(request) = self.requests.get(id).filter(|one| !one.is_expired) else {
+                continue;
+            };
+            let hedge_delay = self.hedging.delay(request.write.kind()).map(|delay| delay * round);
             for (index, delivery) in request.deliveries.iter().enumerate() {
                 if delivery.verdict.is_some() || delivery.is_exhausted(all) {
                     continue;
@@ -476,12 +502,15 @@ impl Scheduler {
             Some((slot, Arc::clone(&request.write)))
         };
         let slots = slots.into_iter().filter_map(sent).collect();
-        Some(Attempt { node, client, is_retry, batch: id, position, started: now, slots })
+        let (gather, batch) = (Duration::ZERO, Some((id, position)));
+        Some(Attempt { node, client, is_retry, gather, batch, started: now, slots })
     }
 
     #[cfg(test)]
     pub(super) fn holds_nothing(&self) -> bool {
         self.queue.is_empty()
+            && self.admission.is_empty()
+            && self.lingering.earliest().is_none()
             && self.abandoned.is_empty()
             && self.batches.len() + self.waiting.len() + self.blocked.len() == 0
     }
