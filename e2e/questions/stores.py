@@ -114,6 +114,9 @@ class Store(ProcessGroup):
 class Creto(Store):
     """A gateway and four nodes."""
 
+    # Further flags of the gateway.
+    flags: tuple[str, ...] = ()
+
     def __init__(self, name: str, directory: Path, host: str, binaries: Path) -> None:
         super().__init__(name, directory, host)
         self.binaries, self.chain = binaries.resolve(), self.directory / "chain"
@@ -145,7 +148,7 @@ class Creto(Store):
         node, host = self.node, self.host
         nodes = [f"https://{host}:8{n}80" for n in range(4)]
         flags = gateway_arguments(self.chain, nodes, f"{host}:{self.port}", f"{host}:19090")
-        flags += ["--tokens=tokens", "--key=key", "--stop-grace-ms=0"]
+        flags += ["--tokens=tokens", "--key=key", "--stop-grace-ms=0", *self.flags]
         log = self.launch("gateway", [self.binaries / "cretoai-api", *flags])
         pattern = re.compile("loaded the key.*?([0-9a-f]{64})")
         eventually("the gateway's key", lambda: pattern.search(log.read_text()))
