@@ -63,6 +63,7 @@ pub use consensus::evidence::Counted;
 use consensus::evidence::Listed;
 use consensus::proofs::{Range, Sweep};
 pub use consensus::snapshot::Base;
+use consensus::thinning::Thinning;
 use cretoai_archive::ChainProof;
 pub use cretoai_ledger::{Decided, OrderedVertex, Receipted};
 use cretoai_types::{
@@ -274,6 +275,7 @@ pub struct Storage {
     /// The records since the newest kept proof; nothing until they are counted.
     range: Mutex<Option<Range>>,
     sweep: Mutex<Sweep>,
+    thinning: Mutex<Thinning>,
     id_sweep: Mutex<IdSweep>,
     replayed_ids: Mutex<Option<ReplayedIds>>,
     states: Mutex<consensus::snapshot::States>,
@@ -415,6 +417,7 @@ impl Storage {
             sync_marker: SyncMarker::of(path),
             range: Mutex::new(None),
             sweep: Mutex::default(),
+            thinning: Mutex::default(),
             id_sweep: Mutex::default(),
             replayed_ids: Mutex::default(),
             states: Mutex::default(),

@@ -30,6 +30,8 @@ pub enum Mutant {
     RepairForgetsRecent,
     /// A verification asks for a repair although a start heals the store.
     VerifyAlwaysAsksForRepair,
+    /// The certificates of fetched ranges stay although checkpoints cover them.
+    CoveredCertificatesStay,
 }
 
 static PLANTED: Mutex<Option<Mutant>> = Mutex::new(None);

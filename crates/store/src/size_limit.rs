@@ -158,7 +158,7 @@ impl Storage {
             Some(running) => running,
             None => (self.position()?.stable, Instant::now()),
         };
-        match self.shrink_history(until) {
+        match self.shrink_history(until).and_then(|more| Ok(more || self.thin_certificates()?)) {
             Ok(true) => {
                 lock(&self.space).reclaiming = Some((until, began));
                 return Ok(Reclaim::Continues);

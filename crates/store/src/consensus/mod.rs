@@ -5,5 +5,6 @@ mod log;
 pub(super) mod proofs;
 pub(super) mod recover;
 pub(super) mod snapshot;
+pub(super) mod thinning;
 mod transient;
 pub(super) mod votes;

@@ -4,7 +4,7 @@
 //! | key in `consensus` | value | how long |
 //! |---|---|---|
 //! | `certificate/` sequence | commit certificate | until a stable checkpoint covers it |
-//! | `kept-certificate/` sequence | commit certificate | with its record, where no checkpoint proves the records before it |
+//! | `kept-certificate/` sequence | commit certificate | with its record, or until `thinning` |
 //! | `checkpoint-certificate/` sequence | the checkpoint of an interval or of an epoch's end | until its record is sealed with it, or pruned |
 //! | `stable` | the stable checkpoint, even one that a pause made | until the next |
 //! | `epoch-certificate/` epoch | the checkpoint that ended it | for ever |
@@ -28,10 +28,11 @@ use cretoai_types::{
 use rocksdb::{Direction, IteratorMode, ReadOptions, WriteBatch};
 
 pub(super) const RECENT_PREFIX: &[u8] = b"certificate/";
+pub(super) const KEPT_PREFIX: &[u8] = b"kept-certificate/";
 
 /// The most bytes of records between two kept proofs: half a frame, which leaves room for the
 /// largest record and certificate.
-const MAX_RANGE: usize = MAX_FRAME / 2;
+pub(super) const MAX_RANGE: usize = MAX_FRAME / 2;
 
 /// The longest checkpoint interval of an epoch with the fast path.
 const MAX_CHECKPOINT_GAP: u64 = MAX_FOLLOWING as u64 / 4;
@@ -78,8 +79,8 @@ fn recent(sequence: Sequence) -> Vec<u8> {
     [RECENT_PREFIX, &sequence.0.to_be_bytes()].concat()
 }
 
-fn kept(sequence: Sequence) -> Vec<u8> {
-    [b"kept-certificate/".as_slice(), &sequence.0.to_be_bytes()].concat()
+pub(super) fn kept(sequence: Sequence) -> Vec<u8> {
+    [KEPT_PREFIX, &sequence.0.to_be_bytes()].concat()
 }
 
 pub(crate) fn checkpoint(sequence: Sequence) -> Vec<u8> {

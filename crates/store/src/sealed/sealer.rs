@@ -63,7 +63,8 @@ impl Storage {
         *lock(&self.segments.settings) = *sealing;
         self.drop_unused_indexes()?;
         self.release_orphans()?;
-        let Some((genesis, stable)) = self.sealable()? else { return Ok(false) };
+        let thinned = self.thin_certificates();
+        let Some((genesis, stable)) = self.sealable()? else { return thinned };
         let sealed = self.seal_next(&genesis, &stable, sealing, false);
         let is_converted = matches!(sealed, Ok(false))
             && self.segments.is_converting.swap(false, Ordering::Relaxed);
@@ -79,7 +80,7 @@ impl Storage {
         if self.ids.has_gap() && matches!(indexed, Ok(true)) {
             return Ok(true);
         }
-        Ok(sealed? | merged? | indexed? | swept?)
+        Ok(sealed? | merged? | indexed? | swept? | thinned?)
     }
 
     /// Whether indexing should yield to sealing, which frees more space, or to catch-up: without a
@@ -117,6 +118,7 @@ impl Storage {
         self.trim_oldest_segment()?;
         while self.index_sealed(sealing, true)? {}
         while self.merge_next(sealing, true)? {}
+        while self.thin_certificates()? {}
         self.free_vertex_files(&lock(&self.pruning))?;
         self.compact_tables()?;
         Ok(Some(self.sealed()))

@@ -8,6 +8,7 @@
 //! | Damage fails no question that cannot concern it, and never looks like absence. | `faults` |
 //! | A repair needs at most twice the store, and is advised only if no start heals. | `faults` |
 //! | An event whose parts are pruned fails only itself. | `model` |
+//! | Peers can fetch every record, and no covered certificate outlasts a compaction. | `model` |
 
 mod faults;
 mod limits;
@@ -33,6 +34,8 @@ enum Step {
     WriteLarge(u32),
     /// Writes an expired payload, and one that imitates an envelope with a wrong digest.
     WriteOdd,
+    /// Writes so many records, and keeps their certificates like a node that has fetched them.
+    Fetch(u32),
     /// Lets the chain's time pass, so that all earlier records may be pruned.
     Wait,
     Seal,
@@ -59,6 +62,7 @@ fn run(life: &mut Life, steps: &[Step]) {
             WriteLines(records) => life.write_lines(records),
             WriteLarge(distance) => life.write_large(distance),
             WriteOdd => life.write_odd(),
+            Fetch(records) => life.fetch(records),
             Wait => life.wait(),
             Seal => life.seal(),
             Compact => life.compact(),
@@ -88,6 +92,7 @@ fn every_read_equals_the_model_throughout_a_life_explored() {
                 WriteLines(rng.random_range(1..3)),
                 WriteLarge(rng.random_range(0..20)),
                 WriteOdd,
+                Fetch(rng.random_range(1..40)),
                 Wait,
                 Wait,
                 Seal,
@@ -179,6 +184,7 @@ fn mutants_of_sealing_lookups_and_repairs_are_caught() {
             &[Write(20, 20), Seal, Wait],
             &[
                 (&[LimitAge], &[WaitUnreported]),
+                (&[Fetch(20), Compact], &[CoveredCertificatesStay]),
                 (&[WriteOdd, Write(16, 1), Seal], &[ReplayListsAllOutcomes, SealNeverChecks]),
                 (
                     &[Seal, LoseOldSegment],

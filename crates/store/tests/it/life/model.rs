@@ -1,5 +1,9 @@
 //! A chain of one validator, and what was written to it.
 
+use cretoai_consensus::{
+    Message,
+    engine::{Turn, Write},
+};
 use cretoai_entry::{EntryView, ExecutedPayload, Metadata};
 use cretoai_erasure::Masks;
 use cretoai_search::Reassembly;
@@ -7,7 +11,7 @@ use cretoai_store::{Receipted, Sealing, Storage};
 use cretoai_store_harness::{
     Cluster, SEEDS, WALL, genesis, options, put_genesis, raise_to, seal_all, settle, topic,
 };
-use cretoai_types::{Genesis, Hash, Outcome, Payload, Sequence};
+use cretoai_types::{Genesis, Hash, Outcome, Payload, Proof, Sequence};
 use cretoai_verify::extract::{Cursor, Scope};
 use rand::{
     Rng, SeedableRng,
@@ -158,6 +162,15 @@ impl Life {
         assert_eq!(self.newest().outcome, Outcome::Expired);
     }
 
+    pub(super) fn fetch(&mut self, records: u32) {
+        for _ in 0..records {
+            self.write(1, 1);
+            let proof = self.storage().proof(self.newest().sequence).unwrap().unwrap();
+            let writes = vec![Write::RangeProof(proof)];
+            self.storage().write(&Turn { writes, ..Turn::default() }).unwrap();
+        }
+    }
+
     fn newest(&self) -> &Written {
         self.written.last().unwrap()
     }
@@ -177,7 +190,14 @@ impl Life {
 
     pub(super) fn compact(&mut self) {
         settle(&mut self.cluster);
-        self.storage().compact(&SEALING, |_, _| {}).unwrap();
+        let storage = self.storage();
+        let sealed = storage.compact(&SEALING, |_, _| {}).unwrap().unwrap();
+        // The checkpoint before the oldest interval may be pruned.
+        let first = storage.first().unwrap().0 + u64::from(CHECKPOINT_INTERVAL);
+        for sequence in (first..=sealed.0).map(Sequence) {
+            let proof = storage.proof(sequence).unwrap();
+            assert!(!matches!(proof, Some(Proof::Commit(_))), "certificate {sequence} stayed");
+        }
     }
 
     pub(super) fn raise(&mut self) {
@@ -226,7 +246,7 @@ impl Life {
         event
     }
 
-    /// Reads a whole record, as a scan and as an extract do.
+    /// Reads a whole record, as a scan, a peer and an extract do.
     fn check_record(&self, sequence: Sequence) {
         let (storage, chain_id) = (self.storage(), self.cluster.genesis.chain_id());
         let own = self.written.iter().filter(|it| it.sequence == sequence);
@@ -236,6 +256,10 @@ impl Life {
             .executed(chain_id, sequence, None, &mut |it| scanned.push(it.payload.clone()))
             .unwrap();
         assert!(scanned.iter().eq(expected.iter().map(|it| &it.payload)), "record {sequence}");
+
+        let epoch = storage.record_at(sequence).unwrap().unwrap().epoch;
+        let range = storage.records(epoch, sequence).unwrap();
+        assert!(matches!(range, Some(Message::Records { .. })), "the range from {sequence}");
 
         let scope = Scope { topic: topic(), since_ms: 0, until_ms: None };
         let at = Cursor { sequence, frames: 0, last: sequence };

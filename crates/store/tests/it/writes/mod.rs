@@ -8,6 +8,7 @@ mod recovery;
 mod rows;
 mod segments;
 mod serving;
+mod thinning;
 mod torn;
 
 use cretoai_consensus::{
