@@ -782,6 +782,21 @@ spec:
                               nullable: true
                               pattern: ^/[^$\n]*$
                               type: string
+                            lingerMs:
+                              description: |-
+                                Milliseconds that a small request may wait for others, so that they share a decision. That
+                                saves traffic, CPU and disk space. At most 2000; the default is 0, which turns it off.
+                                Gateways before 0.8 ignore it.
+                              format: int32
+                              maximum: 2147483647.0
+                              minimum: -2147483648.0
+                              nullable: true
+                              type: integer
+                              x-kubernetes-validations:
+                              - message: >-
+                                  lingerMs must be from 0 to 2000 milliseconds; 1000 suits log shippers, and 0
+                                  turns it off
+                                rule: self >= 0 && self <= 2000
                             name:
                               description: Name of the topic.
                               maxLength: 64
@@ -841,9 +856,10 @@ spec:
                     minimum: 1.0
                     type: integer
                   requestsPerSecond:
-                    description: >-
-                      Rate limit for each client at each pod, in requests per second. The default is
-                      no limit.
+                    description: |-
+                      Rate limit for each client at each pod, in events per second: a batch counts as its events,
+                      and any other request as one. Shippers that share a token share the limit. The default is no
+                      limit.
                     format: int32
                     maximum: 1000000.0
                     minimum: 1.0
@@ -1963,8 +1979,9 @@ spec:
                     type: integer
                   maxDecisionsPerSecond:
                     description: |-
-                      Most decisions per second under protocol version 2. A lower value saves traffic and disk
-                      space, and adds latency. Nodes of release 0.1 do not start with it.
+                      The decision budget: most decisions per second, from protocol version 2 on. The default is
+                      200. A lower value saves traffic and disk space, and adds latency for every client; lingerMs
+                      in spec.api.intake.topics does so for one topic. Nodes of release 0.1 do not start with it.
                     format: int32
                     maximum: 1000.0
                     minimum: 1.0

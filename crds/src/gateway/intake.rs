@@ -68,6 +68,14 @@ pub struct IntakeTopic {
     /// Store only salted digests of each event and its subject, for personal data.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub digest_only: Option<bool>,
+    /// Milliseconds that a small request may wait for others, so that they share a decision. That
+    /// saves traffic, CPU and disk space. At most 2000; the default is 0, which turns it off.
+    /// Gateways before 0.8 ignore it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[x_kube(validation = Rule::new("self >= 0 && self <= 2000").message(
+        "lingerMs must be from 0 to 2000 milliseconds; 1000 suits log shippers, and 0 turns it off"
+    ))]
+    pub linger_ms: Option<i32>,
 }
 
 /// A sender that writes regularly.

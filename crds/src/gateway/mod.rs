@@ -51,7 +51,9 @@ pub struct Gateway {
     #[schemars(length(max = 64))]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["name".into()]))]
     pub clients: Option<Vec<ApiClient>>,
-    /// Rate limit for each client at each pod, in requests per second. The default is no limit.
+    /// Rate limit for each client at each pod, in events per second: a batch counts as its events,
+    /// and any other request as one. Shippers that share a token share the limit. The default is no
+    /// limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 1_000_000))]
     pub requests_per_second: Option<i32>,

@@ -4,6 +4,10 @@
 use cretoai_crds::{AccessRecord, Gateway, IntakeTopic};
 use k8s_openapi::api::core::v1::{EnvVar, EnvVarSource, SecretKeySelector};
 
+fn linger(topic: &IntakeTopic) -> Option<String> {
+    topic.linger_ms.filter(|ms| *ms > 0).map(|ms| format!("{}={ms}ms", topic.name))
+}
+
 pub(super) fn variables(gateway: &Gateway) -> Vec<EnvVar> {
     let topics = gateway.intake.as_ref().map_or(&[][..], |intake| &intake.topics);
     let list = |item: fn(&IntakeTopic) -> Option<String>| {
@@ -26,6 +30,7 @@ pub(super) fn variables(gateway: &Gateway) -> Vec<EnvVar> {
         ("CRETO_INTAKE_SUBJECTS", list(|it| Some(format!("{}={}", it.name, it.subject.as_ref()?)))),
         ("CRETO_INTAKE_DIGEST_TOPICS", list(|it| it.digest_only?.then(|| it.name.clone()))),
         ("CRETO_INTAKE_EVENTS", list(|it| Some(format!("{}={}", it.name, it.events.as_ref()?)))),
+        ("CRETO_INTAKE_LINGER", list(linger)),
         ("CRETO_INTAKE_FIELDS", fields.collect::<Vec<_>>().join("\n")),
         ("CRETO_INTAKE_EXPECTED_INTERVALS", intervals.collect::<Vec<_>>().join("\n")),
         // The kubelet expands `$(NAME)` and `$$`, which patterns may contain.
@@ -83,6 +88,21 @@ mod tests {
             { "name": "CRETO_INTAKE_EXPECTED_INTERVALS", "value": "shop=1h" },
         ]);
         assert_eq!(of(json!({ "intake": { "topics": [topic], "senders": [sender] } })), expected);
+    }
+
+    #[test]
+    fn only_topics_that_linger_are_passed() {
+        let topics = json!([
+            { "name": "a", "lingerMs": 1000 },
+            { "name": "b", "lingerMs": 0 },
+            { "name": "c" },
+            { "name": "d/e", "lingerMs": 50 },
+        ]);
+        let expected = json!([
+            { "name": "CRETO_INTAKE_TOPICS", "value": "a\nb\nc\nd/e" },
+            { "name": "CRETO_INTAKE_LINGER", "value": "a=1000ms\nd/e=50ms" },
+        ]);
+        assert_eq!(of(json!({ "intake": { "topics": topics } })), expected);
     }
 
     #[test]

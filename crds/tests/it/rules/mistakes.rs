@@ -147,3 +147,15 @@ fn digest_only_topic_needs_a_salt() {
     let spec = json!({ "replicas": 4, "api": { "intake": { "topics": topics } } });
     refused(&cluster("prod", spec), None, &["saltSecretRef"]);
 }
+
+#[test]
+fn topic_lingers_for_at_most_two_seconds() {
+    let api = |ms: i32| json!({ "intake": { "topics": [{ "name": "audit", "lingerMs": ms }] } });
+    for ms in [0, 2_000] {
+        accepted(json!({ "api": api(ms) }));
+    }
+    for ms in [-1, 2_001] {
+        let spec = json!({ "replicas": 4, "api": api(ms) });
+        refused(&cluster("prod", spec), None, &["lingerMs", "2000"]);
+    }
+}
