@@ -278,7 +278,13 @@ async fn first_page(download: &mut ExtractDownload, options: &Options) -> Result
             Header::read("".as_ref(), &page[..]).is_ok_and(|header| header.scope.until_ms.is_none())
         }
         Err(Error::Refused { code, .. }) if code == "no_such_path" => {
-            bail!("the server makes no extracts; upgrade it")
+            if options.topic.as_str().contains('/') {
+                bail!(
+                    "the server has no route for this topic; if a proxy decodes the slash in it, \
+                     bypass the proxy or upgrade the server to 0.8"
+                )
+            }
+            bail!("the server has no route for extracts; check its URL, or upgrade it")
         }
         Err(Error::Refused { code, .. }) => code == "period_not_reached",
         _ => false,

@@ -27,7 +27,7 @@ use anyhow::{Context, Result, bail, ensure};
 use bytes::Bytes;
 use check::Check;
 use clap::Args;
-use cretoai_client::{Client, encoded};
+use cretoai_client::{Client, encoded, with_topic_parameter};
 use cretoai_types::{Hash, Topic};
 use digests::DigestFile;
 use journal::{Journal, State};
@@ -100,7 +100,7 @@ struct Destination {
 /// The path and query of a topic's intake. A server of 0.4 refuses the one that derives keys.
 fn intake_route(topic: &str, derives_keys: bool) -> String {
     let suffix = if derives_keys { "/batch" } else { "" };
-    format!("/v1/intake/{}{suffix}?listAbsent=true", encoded(topic))
+    with_topic_parameter(&format!("/v1/intake/{}{suffix}?listAbsent=true", encoded(topic)), topic)
 }
 
 impl Destination {

@@ -2,7 +2,7 @@
 
 use crate::print;
 use anyhow::{Context, Result, ensure};
-use cretoai_client::{Client, encoded};
+use cretoai_client::{Client, encoded, with_topic_parameter};
 use cretoai_entry::{IntakeResult, json};
 use cretoai_intake::{Encoding, WideEncoding};
 use std::{
@@ -140,6 +140,7 @@ pub(crate) async fn run(
 ) -> Result<()> {
     let subject = subject.map(|subject| format!("?subject={}", encoded(subject)));
     let path = format!("/v1/intake/{}{}", encoded(topic), subject.unwrap_or_default());
+    let path = with_topic_parameter(&path, topic);
     let reading = format!("reading {}", file.display());
     let input: Box<dyn Read + Send> = if file == Path::new("-") {
         Box::new(io::stdin())

@@ -689,6 +689,23 @@ async fn a_batch_counts_as_its_payloads() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn rate_limit_spares_static_files_and_the_events_of_refused_requests() {
+    let world = World::new([Manner::Honest; 4]).await;
+    let (_, gateway) = gateway(&world, &["--requests-per-second", "3"]).await;
+    let (server, limit) = (server(gateway.clients), Duration::from_secs(20));
+    for path in ["/", "/page/page.js"].repeat(10) {
+        assert_eq!(server.get(path, limit).await.unwrap().status, 200, "{path}");
+    }
+    // The validity is checked after the events have been counted.
+    let expired = Request::post("/v1/intake/audit")
+        .header("idempotency-key", "old")
+        .header("valid-until", "1000")
+        .body("event\n".repeat(1_000).into());
+    assert_eq!(server.call(expired.unwrap(), limit).await.unwrap().status, 410);
+    assert_eq!(server.get("/v1/status", limit).await.unwrap().status, 200);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn clients_behind_one_address_may_all_connect_by_tls_at_once() {
     let world = World::new([Manner::Honest; 4]).await;
     let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/certificates");

@@ -6,6 +6,7 @@ import ssl
 import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
 import httpx
 import pytest
@@ -295,3 +296,24 @@ def test_a_payload_and_its_receipt_are_waited_for_at_a_server_that_is_a_moment_b
     with client(answer) as ledger:
         assert json.loads(ledger.receipt("aa")) == {"status": "final"}
         assert ledger.payload("aa") == {"status": "final"}
+
+
+def test_topic_with_a_slash_is_repeated_in_the_query(tmp_path: Path) -> None:
+    urls = []
+
+    def refuse(request: httpx.Request) -> httpx.Response:
+        urls.append(request.url)
+        return httpx.Response(400, json={"code": "bad_parameter", "detail": "no"})
+
+    with client(refuse) as ledger:
+        for topic in ["a/b", "a.b"]:
+            with pytest.raises(Refused):
+                ledger.log({}, topic)
+            with pytest.raises(Refused):
+                ledger.extract(topic, tmp_path / "extract", genesis=b"unused")
+    assert [(url.raw_path.split(b"?")[0], url.params.get("topic")) for url in urls] == [
+        (b"/v1/intake/a%2Fb", "a/b"),
+        (b"/v1/extracts/a%2Fb", "a/b"),
+        (b"/v1/intake/a.b", None),
+        (b"/v1/extracts/a.b", None),
+    ]

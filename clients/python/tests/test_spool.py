@@ -342,3 +342,9 @@ def test_chain_stores_each_record_with_its_subject(
         with spooled(ledger, tmp_path, topic=topic) as handler:
             log(handler, *messages)
         assert sorted(entry.subject for entry in ledger.search(topic=topic)) == messages
+
+
+def test_topic_with_a_slash_is_repeated_in_the_query(intake: Intake, tmp_path: Path) -> None:
+    with spooled(intake.url, tmp_path / "spool", topic="a/b") as handler:
+        log(handler, "one")
+    assert intake.paths == ["batch?topic=a%2Fb"]

@@ -195,6 +195,15 @@ function topicPath(route, topic) {
 }
 
 /**
+ * Repeats a topic with a slash for the query, because a proxy may decode it in the path.
+ *
+ * @param {string | undefined} topic
+ */
+function topicParameter(topic) {
+  return topic?.includes("/") ? { topic } : {};
+}
+
+/**
  * Parses JSON, with unsafe integers as `bigint`. Node.js 20 gives a reviver no source text, so they
  * pass through the parser as strings with a random prefix.
  *
@@ -266,6 +275,7 @@ export class Events {
     };
     const request = { method: "POST", headers, body, signal: given.signal };
     const call = { path: topicPath("intake", topic), query, ...request };
+    Object.assign(query, topicParameter(topic));
     const { ids } = await this.#write(call, json("entries"), validUntil).catch((error) => {
       if (error instanceof Unreachable || error instanceof Refused) {
         error.message += ` (idempotencyKey ${idempotencyKey}, validUntil ${headers["Valid-Until"]})`;
@@ -424,6 +434,7 @@ export class Events {
    */
   async download(topic, { signal, ...period }) {
     const [path, query, parts] = [topicPath("extracts", topic), toQuery(period), [new Blob()]];
+    Object.assign(query, topicParameter(topic));
     /** @type {Parser} */
     const parse = (body, type, head) => octets(body, type) && [body, head?.get("x-creto-cursor")];
     if (query.until) {

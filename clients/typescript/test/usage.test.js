@@ -199,3 +199,20 @@ test("proxies of the environment are used, except for loopback and NO_PROXY", as
   }
   assert.equal(direct.mock.callCount(), 4);
 });
+
+test("a topic with a slash is repeated in the query", async () => {
+  const [ledger, sent] = mocked(() => Response.json({ code: "bad_parameter" }, { status: 400 }));
+  for (const topic of ["a/b", "a.b"]) {
+    await assert.rejects(ledger.log({}, { topic }), Refused);
+    await assert.rejects(ledger.extract(topic), Refused);
+  }
+  assert.deepEqual(
+    sent.map(({ url }) => [url.pathname, url.searchParams.get("topic")]),
+    [
+      ["/v1/intake/a%2Fb", "a/b"],
+      ["/v1/extracts/a%2Fb", "a/b"],
+      ["/v1/intake/a.b", null],
+      ["/v1/extracts/a.b", null],
+    ],
+  );
+});

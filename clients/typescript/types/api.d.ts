@@ -2830,7 +2830,7 @@ export interface operations {
             header?: never;
             path: {
                 /**
-                 * @description The topic
+                 * @description The topic. If it has a slash, repeat it as `?topic=`.
                  * @example audit
                  */
                 topic: string;
@@ -3033,7 +3033,7 @@ export interface operations {
             };
             path: {
                 /**
-                 * @description The topic of the entries
+                 * @description The topic of the entries. If it has a slash, repeat it as `?topic=`.
                  * @example audit
                  */
                 topic: string;
@@ -3162,7 +3162,7 @@ export interface operations {
             };
             path: {
                 /**
-                 * @description The topic of the entries
+                 * @description The topic of the entries. If it has a slash, repeat it as `?topic=`.
                  * @example audit
                  */
                 topic: string;
@@ -3286,7 +3286,7 @@ export interface operations {
             header?: never;
             path: {
                 /**
-                 * @description The topic of the entries
+                 * @description The topic of the entries. If it has a slash, repeat it as `?topic=`.
                  * @example audit
                  */
                 topic: string;

@@ -66,7 +66,7 @@ pub use query::Query;
 pub use race::{Rule, race};
 pub use server::{Answer, Credentials, Error, Server};
 pub use signed_point::SignedPoint;
-pub use submission::{Naming, Submission, encoded};
+pub use submission::{Naming, Submission, encoded, with_topic_parameter};
 pub use tls::{CaVerifier, Identity, tls_config};
 
 use hyper::header::HeaderName;

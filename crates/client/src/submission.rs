@@ -88,3 +88,20 @@ impl Submission {
 pub fn encoded(text: &str) -> impl std::fmt::Display {
     utf8_percent_encode(text, NON_ALPHANUMERIC)
 }
+
+/// Repeats the topic of a path in its query, if the topic has a slash. A proxy may decode the
+/// slash in the path, and the server then needs the parameter. Servers before 0.8 ignore it.
+///
+/// ```
+/// # use cretoai_client::with_topic_parameter;
+/// let path = with_topic_parameter("/v1/intake/a%2Fb?ids=true", "a/b");
+/// assert_eq!(path, "/v1/intake/a%2Fb?ids=true&topic=a%2Fb");
+/// ```
+#[must_use]
+pub fn with_topic_parameter(path: &str, topic: &str) -> String {
+    if !topic.contains('/') {
+        return path.to_owned();
+    }
+    let separator = if path.contains('?') { '&' } else { '?' };
+    format!("{path}{separator}topic={}", encoded(topic))
+}

@@ -4,6 +4,7 @@ use anyhow::{Context, Result};
 use clap::Args;
 use cretoai_client::{
     Answer, Credentials, Error, Options, Proxies, Server, api::NodeStatus, encoded,
+    with_topic_parameter,
 };
 use cretoai_control::clock::unix_ms;
 use cretoai_entry::{Content, EntryPage, EntryView, Lacking, Stored, read};
@@ -258,6 +259,7 @@ impl Source {
         let (mut reader, mut next) = (PageReader::default(), Some(format!("{first}.0.{last}")));
         while let Some(cursor) = next {
             let path = format!("/v1/extracts/{}?cursor={cursor}", encoded(topic));
+            let path = with_topic_parameter(&path, topic);
             let page = self.get_unless(&path, is_final).await;
             let refusal = page.as_ref().err().and_then(|error| error.downcast_ref());
             if matches!(refusal, Some(Error::Refused { code, .. }) if is_damage(code)) {

@@ -87,7 +87,7 @@ struct ExtractQuery {
     tag = "entries",
     params(
         ("topic" = String, Path, min_length = 1, max_length = 64, example = "audit",
-            description = "The topic"),
+            description = "The topic. If it has a slash, repeat it as `?topic=`."),
         ExtractQuery,
     ),
     responses(

@@ -316,7 +316,7 @@ async fn hec_health(api: WriteApi) -> Response {
     tag = "entries",
     params(
         ("topic" = String, Path, min_length = 1, max_length = 64, example = "audit",
-            description = "The topic of the entries"),
+            description = "The topic of the entries. If it has a slash, repeat it as `?topic=`."),
         IntakeQuery,
         ("Idempotency-Key" = Option<String>, Header, min_length = 1, max_length = 255,
             description = "With Valid-Until, a retry of the same request adds no entry"),
@@ -359,7 +359,7 @@ async fn intake(api: WriteApi, request: Request) -> Response {
     tag = "entries",
     params(
         ("topic" = String, Path, min_length = 1, max_length = 64, example = "audit",
-            description = "The topic of the entries"),
+            description = "The topic of the entries. If it has a slash, repeat it as `?topic=`."),
         IntakeQuery,
     ),
     request_body(

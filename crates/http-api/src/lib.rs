@@ -73,6 +73,7 @@ mod streams;
 mod submission;
 mod submit;
 mod timeline;
+mod topic_path;
 mod write_state;
 mod writer;
 
@@ -107,4 +108,5 @@ pub use sign_in::{SignInProvider, SignInProviders};
 pub use sources::sender_state;
 pub use status::ServerStatus;
 pub use submission::{Settlement, Submission, not_final};
+pub use topic_path::restore_topic_path;
 pub use writer::{AuthenticatedGateway, RELAYED, ReservedTopics};

@@ -7,6 +7,7 @@ use crate::{
     is_intake_path, lookup, named_queries, openapi, page, proposals, receipts, records,
     request::{Api, OpenBackends, Shared, WriteApi},
     scan, search, sources, status, submit,
+    topic_path::{self, restore_topic_path},
 };
 use axum::{
     Router,
@@ -88,7 +89,10 @@ fn documented() -> OpenApiRouter<Arc<Shared>> {
 fn layered(paths: Router<Arc<Shared>>, shared: Shared) -> Layered {
     let shared = Arc::new(shared);
     let paths = paths
-        .fallback(async |api, request| unrouted(api, request, ApiError::no_such_path(PATHS)))
+        .fallback(async |api, request: Request| {
+            let error = no_such_path(request.uri().path());
+            unrouted(api, request, error)
+        })
         .method_not_allowed_fallback(async |api, request| {
             unrouted(api, request, ApiError::wrong_method(PATHS))
         })
@@ -98,7 +102,19 @@ fn layered(paths: Router<Arc<Shared>>, shared: Shared) -> Layered {
         Ok(api) => submit::submit(api, request).left_future(),
         Err(error) => ready(error.into_response()).right_future(),
     };
-    Layered::from(paths).within(marked).with_shortcut(submit::is_submission, submit)
+    let route = |paths, mut request| {
+        restore_topic_path(&mut request);
+        marked(paths, request)
+    };
+    Layered::from(paths).within(route).with_shortcut(submit::is_submission, submit)
+}
+
+fn no_such_path(path: &str) -> ApiError {
+    let error = ApiError::no_such_path(PATHS);
+    match topic_path::hint(path) {
+        Some(hint) => error.fix(format!("{hint}; this port serves {PATHS}")),
+        None => error,
+    }
 }
 
 /// A shipper with a wrong URL or method loses its events too.

@@ -7,7 +7,7 @@ use super::{
     entry_queue::{ACCESS_TOPIC, ADMIN_TOPIC},
     oidc::Keys,
     principal::{Holder, Role},
-    rate_limit::{RateKey, Rates},
+    rate_limit::{BatchCharge, RateKey, Rates},
     redaction::Redaction,
     rejection::{Check, LogThrottle, Rejection},
     tokens::Tokens,
@@ -22,7 +22,7 @@ use axum::{
 use cretoai_control::api::decode_base64;
 use cretoai_http_api::{
     ApiError, Layered, ReservedTopics, Rights, Sender, SignInProviders, Tally, TopicGrant,
-    is_hec_probe, is_intake_path,
+    is_hec_probe, is_intake_path, restore_topic_path,
 };
 use cretoai_serve::{Caller, PeerCertificate};
 use std::{
@@ -178,16 +178,22 @@ impl Guard {
             // A caller with a wrong token is counted like one without a token.
             _ => RateKey::Address(address(request)),
         };
-        if let Some(rates) = &self.rates {
+        // The explorer loads some sixty files at once, and a browser retries none of them.
+        let is_static = request.method().is_safe() && is_open(request.uri().path());
+        if let Some(rates) = self.rates.as_ref().filter(|_| !is_static) {
             if let Err(wait) = rates.take(who.clone(), Instant::now()) {
-                let detail = "this caller has exceeded its rate limit";
+                let detail = format!(
+                    "this caller has exceeded its rate limit of {} events per second; any other \
+                     request counts as one event",
+                    rates.per_second()
+                );
                 return Err(ApiError::new(StatusCode::TOO_MANY_REQUESTS, "rate_limited", detail)
-                    .fix("send the request again after Retry-After, and send fewer per second")
+                    .fix("send the request again after Retry-After, or ask for a higher limit")
                     .retry_after_ms(u64::try_from(wait.as_millis()).unwrap_or(u64::MAX)));
             }
-            let rates = Arc::clone(rates);
-            let tally = Tally(Arc::new(move |more| rates.count(&who, more)));
-            request.extensions_mut().insert(tally);
+            let charge = Arc::new(BatchCharge::new(Arc::clone(rates), who));
+            request.extensions_mut().insert(Arc::clone(&charge));
+            request.extensions_mut().insert(Tally(Arc::new(move |more| charge.add(more))));
         }
         if let Some(tokens) = &self.tokens
             && SignInProviders::apply_to(request.uri().path())
@@ -247,6 +253,7 @@ async fn admit_and_serve(guard: &Arc<Guard>, api: Layered, mut request: Request)
     let uncached =
         |error: ApiError| error.header(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
     let is_admitted = admitted.is_ok();
+    let charge = request.extensions_mut().remove::<Arc<BatchCharge>>();
     let fenced = || guard.fence.as_ref()?.refusal(request.method());
     let mut response = match admitted.err().or_else(fenced) {
         None => api.answer(request).await,
@@ -259,6 +266,9 @@ async fn admit_and_serve(guard: &Arc<Guard>, api: Layered, mut request: Request)
             }
         }
     };
+    if let Some(charge) = charge.filter(|_| !response.status().is_success()) {
+        charge.refund();
+    }
     // Boxed, so that the future of every other request stays small.
     if let Some((record, access)) = recorded
         && let Err(error) = Box::pin(record.record(access, is_admitted, response.status())).await
@@ -272,8 +282,9 @@ async fn admit_and_serve(guard: &Arc<Guard>, api: Layered, mut request: Request)
 }
 
 /// The layer around the router.
-pub(crate) async fn guard(guard: Arc<Guard>, api: Layered, request: Request) -> Response {
+pub(crate) async fn guard(guard: Arc<Guard>, api: Layered, mut request: Request) -> Response {
     let began = Instant::now();
+    restore_topic_path(&mut request);
     let origin = guard.cors.as_ref().map(|cors| cors.allowed_origin(&request));
     let preflight = guard.cors.as_ref().and_then(|cors| cors.preflight(&request));
     let is_write = request.method() == Method::POST;

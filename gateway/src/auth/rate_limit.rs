@@ -1,9 +1,13 @@
-//! How many requests a caller may make.
+//! The rate limit. Its unit is the event: a batch counts as its events or payloads, and any other
+//! request as one.
 
 use cretoai_serve::Caller;
 use std::{
     collections::HashMap,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{
+        Arc, Mutex, PoisonError,
+        atomic::{AtomicUsize, Ordering},
+    },
     time::{Duration, Instant},
 };
 
@@ -26,7 +30,7 @@ struct Left {
     at: Instant,
 }
 
-/// A bound on each caller's requests per second. A second's worth may come at once.
+/// A bound on each caller's events per second. A second's worth may come at once.
 #[derive(Debug)]
 pub(crate) struct Rates {
     per_second: f64,
@@ -36,6 +40,10 @@ pub(crate) struct Rates {
 impl Rates {
     pub(crate) fn new(per_second: u32) -> Self {
         Self { per_second: f64::from(per_second.max(1)), callers: Mutex::default() }
+    }
+
+    pub(crate) const fn per_second(&self) -> f64 {
+        self.per_second
     }
 
     /// Counts a request.
@@ -65,13 +73,39 @@ impl Rates {
         Ok(())
     }
 
-    /// Counts so many more requests of a caller that just made one. The caller has to wait until it
-    /// would have been allowed all of them.
-    pub(crate) fn count(&self, who: &RateKey, more: usize) {
+    /// Changes what a caller has left, which may become negative.
+    fn adjust(&self, who: &RateKey, events: f64) {
         let mut callers = self.callers.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(left) = callers.get_mut(who) {
-            left.requests -= more as f64;
+            left.requests += events;
         }
+    }
+}
+
+/// The events of an admitted request beyond its first.
+///
+/// They are charged before they are stored, so that a caller who disconnects has paid for them.
+#[derive(Debug)]
+pub(crate) struct BatchCharge {
+    rates: Arc<Rates>,
+    who: RateKey,
+    events: AtomicUsize,
+}
+
+impl BatchCharge {
+    pub(crate) const fn new(rates: Arc<Rates>, who: RateKey) -> Self {
+        Self { rates, who, events: AtomicUsize::new(0) }
+    }
+
+    /// Charges events. The caller has to wait until it would have been allowed all of them.
+    pub(crate) fn add(&self, events: usize) {
+        self.events.fetch_add(events, Ordering::Relaxed);
+        self.rates.adjust(&self.who, -(events as f64));
+    }
+
+    /// Takes the charge back after a refusal, because the caller will send the events again.
+    pub(crate) fn refund(&self) {
+        self.rates.adjust(&self.who, self.events.swap(0, Ordering::Relaxed) as f64);
     }
 }
 

@@ -73,7 +73,7 @@ impl TopicClaim {
         let is_plain = |text: &str| !text.contains(['{', '}', '*']);
         let Some((before, after)) = parts.filter(|parts| is_plain(parts.0) && is_plain(parts.1))
         else {
-            bail!("topic_template {template:?} needs one {{}}, as in \"tenant-{{}}\" or \"{{}}/*\"")
+            bail!("topic_template {template:?} needs one {{}}, as in \"tenant-{{}}\" or \"{{}}.*\"")
         };
         ensure!(
             !before.starts_with(RESERVED_PREFIX),
@@ -83,7 +83,7 @@ impl TopicClaim {
         ensure!(
             stem.is_none() || separator.is_some(),
             "topic_template {template:?} would give \"acme\" the topics of \"acme2\"; put a \
-             separator before the *, as in \"{{}}/*\""
+             separator before the *, as in \"{{}}.*\""
         );
         Ok(Some(Self { claim, before: before.into(), after: after.into(), separator }))
     }

@@ -135,6 +135,20 @@ async fn events_of_an_unnamed_request_share_no_key() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn topic_whose_slash_a_proxy_has_decoded_is_written_and_recorded() {
+    let (world, gateway, _directory) = setup(Honest, "required").await;
+    let ada = caller(&gateway, "ada");
+    let post = async |path| ada.post(path, b"x".to_vec(), 1 << 16, LIMIT).await.unwrap();
+    assert_eq!(post("/v1/intake/acme/batch?topic=acme%2Fbatch").await.status, 200);
+    assert_eq!([payloads(&world, "acme/batch").len(), payloads(&world, "acme").len()], [1, 0]);
+    let problem = post("/v1/intake/acme/orders").await.problem().unwrap();
+    assert!(problem.status == 404 && problem.sentence().contains("?topic="), "{problem:?}");
+    // This caller lacks the role for extracts.
+    assert_eq!(get(&gateway, "ada", "/v1/extracts/acme/batch?topic=acme/batch").await.status, 403);
+    assert_eq!(events(&world, "creto.access")[0]["topics"], json!(["acme/batch"]));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn record_does_not_forbid_scans() {
     let (_world, gateway, _directory) = setup(Honest, "required").await;
     // The route itself refuses the limit.

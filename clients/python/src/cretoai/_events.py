@@ -79,6 +79,11 @@ def topic_path(route: str, topic: object) -> str:
     return f"/v1/{route}/{quote(topic, safe='')}"
 
 
+def topic_parameter(topic: object) -> dict[str, str]:
+    """Repeats a topic with a slash for the query, because a proxy may decode it in the path."""
+    return {"topic": topic} if isinstance(topic, str) and "/" in topic else {}
+
+
 def resolved_times(response: httpx.Response) -> httpx.QueryParams:
     """The times of a request, as the server resolved them."""
     return httpx.QueryParams(response.headers.get("x-creto-times", ""))
@@ -194,6 +199,7 @@ class EventCalls(Calls):
         options["params"] = {"ids": "true"}
         if arguments.text("subject", subject):
             options["params"] |= {"subject": subject, "overrideSubject": "true"}
+        options["params"] |= topic_parameter(topic)
         request = Request("POST", topic_path("intake", topic), options)
         try:
             result = yield from self._write(request, document("entries"), until)
@@ -358,7 +364,7 @@ class EventCalls(Calls):
         def parse(response: httpx.Response) -> tuple[bytes, str | None]:
             return octets(response), response.headers.get("x-creto-cursor")
 
-        path, query = topic_path("extracts", topic), parameters(period)
+        path, query = topic_path("extracts", topic), parameters(period) | topic_parameter(topic)
         if margin is not None:
             query["margin"] = margin // timedelta(milliseconds=1)
         if "until" in query:

@@ -17,7 +17,7 @@ import httpx
 
 from ._calls import CONNECT, LONGEST_WAIT, SLOW, VALID, Request
 from ._clock import refuses_validity
-from ._events import topic_path
+from ._events import topic_parameter, topic_path
 from ._lease import RENEW_INTERVAL
 from ._notices import Throttle, notify
 from ._reentry import muted
@@ -50,7 +50,8 @@ def intake_request(topic: str, batch: Batch) -> Request:
     }
     # For a late retry, the server looks up each event.
     timeout = httpx.Timeout(VALID + len(content) / SLOW, connect=CONNECT)
-    options = {"params": {}, "headers": headers, "content": content, "timeout": timeout}
+    params = topic_parameter(topic)
+    options = {"params": params, "headers": headers, "content": content, "timeout": timeout}
     suffix = "/batch" if batch.derives_keys else ""
     return Request("POST", topic_path("intake", topic) + suffix, options)
 
@@ -153,7 +154,8 @@ class Sender(threading.Thread):
         if self._derives_keys or time.monotonic() < self._next_probe:
             return
         path = f"{topic_path('intake', self._spool.topic)}/batch"
-        request = Request("HEAD", path, {"params": {}, "headers": {}})
+        params = topic_parameter(self._spool.topic)
+        request = Request("HEAD", path, {"params": params, "headers": {}})
         try:
             self._derives_keys = self._client._run(self._client._ask(request, lambda _: True, 0))
         except Refused as refused:

@@ -1,7 +1,11 @@
 //! Downloads extracts. Nothing here verifies them; `cretoai-verify` does.
 
 use super::{Client, entries::with_resolved_times};
-use crate::{Answer, Query, server::Error, submission::encoded};
+use crate::{
+    Answer, Query,
+    server::Error,
+    submission::{encoded, with_topic_parameter},
+};
 use bytes::Bytes;
 use std::{io, time::Duration};
 use tokio::io::{AsyncWrite, AsyncWriteExt};
@@ -78,6 +82,7 @@ impl ExtractDownload {
         let query = [self.query.to_string()].into_iter().chain(cursor);
         let query: Vec<String> = query.filter(|part| !part.is_empty()).collect();
         let path = format!("/v1/extracts/{}?{}", encoded(&self.topic), query.join("&"));
+        let path = with_topic_parameter(&path, &self.topic);
         let response = self.client.get_when_known(&path, false).await?;
         let next = response.header("x-creto-cursor").map(str::to_owned);
         if let Some((current, next)) = self.cursor.as_deref().zip(next.as_deref())

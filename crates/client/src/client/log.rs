@@ -3,7 +3,7 @@
 use super::{ANSWER, Client, validity::Stamp};
 use crate::{
     server::{Error, request},
-    submission::{IDEMPOTENCY_KEY, Naming, VALID_UNTIL, encoded},
+    submission::{IDEMPOTENCY_KEY, Naming, VALID_UNTIL, encoded, with_topic_parameter},
 };
 use bytes::Bytes;
 use cretoai_entry::IntakeResult;
@@ -52,7 +52,8 @@ impl Client {
     /// # Errors
     /// The request is refused, or the event is not known to be final within its validity.
     pub async fn log(&self, topic: &str, event: &LogEvent) -> Result<String, Error> {
-        let mut path = format!("/v1/intake/{}?ids=true", encoded(topic));
+        let path = format!("/v1/intake/{}?ids=true", encoded(topic));
+        let mut path = with_topic_parameter(&path, topic);
         let subject = event.subject.as_deref().filter(|it| !it.is_empty()).map(encoded);
         path.extend(subject.map(|it| format!("&subject={it}&overrideSubject=true")));
         let (stamp, client) = (&*event.stamp, self.counting(&event.stamp));
