@@ -1,5 +1,8 @@
-# Four validators for production: a gateway with TLS and tokens behind a load balancer, and
-# encrypted backups. Create one Secret in the same namespace:
+# An audit trail for a fleet of log shippers with up to 1,000 events a second: four validators, a
+# gateway with TLS and tokens, and encrypted backups. The nodes keep recent records, and the bucket
+# serves the older ones. docs/start/production.md installs it, and adds a public load balancer.
+#
+# Set the bucket at the end of this file, and create one Secret in the same namespace:
 #
 #   kubectl create secret generic bucket --from-literal=AWS_ACCESS_KEY_ID=ID --from-literal=AWS_SECRET_ACCESS_KEY=KEY
 #
@@ -22,16 +25,18 @@ spec:
       requireArchived: true
   api:
     replicas: 2
-    requestsPerSecond: 500
+    # Events per second, for each token at each pod. The margin lets a backlog drain.
+    requestsPerSecond: 5000
     accessRecord: bestEffort # reads and refusals become entries of the topic creto.access
-    service:
-      type: LoadBalancer
+    intake:
+      topics:
+        - {name: audit, lingerMs: 1000} # small requests wait up to 1 s, and share a decision
     tls:
       generate: true # or secretName, for a certificate from cert-manager
-      hosts: [ledger.example.com]
     clients: # each gets the Secret prod-client-NAME
       - {name: shipper, roles: [submit], topics: [audit]}
       - {name: auditor, roles: [read, extract]}
+      - {name: monitor, roles: [monitor]}
   backup:
     schedule: "0 2 * * *"
     continuous:
@@ -41,5 +46,6 @@ spec:
     destination:
       s3:
         bucket: chains # must exist
-        endpoint: https://s3.example.com # for AWS, omit this and set `region`
+        endpoint: https://s3.example.com # for AWS, omit this
+        region: us-east-1
         credentialsSecret: bucket

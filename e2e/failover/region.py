@@ -139,6 +139,8 @@ class Region:
         spec["replicas"] = int(os.environ.get("VALIDATORS") or 1)
         spec["tuning"] = {"cacheSizeMb": 16, "writeBufferMb": 8}
         spec["api"] |= {"replicas": 1, "service": {"type": "NodePort"}}
+        spec["api"]["tls"]["hosts"] = [DNS_NAME]
+        spec["api"]["intake"]["topics"][0]["lingerMs"] = 50
         spec["api"]["clients"] += [{"name": name, "roles": ["submit"]} for name in writers]
         backup = spec["backup"]
         backup["destination"]["s3"] |= {"bucket": self.bucket.name, "endpoint": self.endpoint}

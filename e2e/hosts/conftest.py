@@ -23,6 +23,7 @@ class Manifest:
         spec, small = self.resource["spec"], {"requests": {"cpu": "50m", "memory": "64Mi"}}
         spec["storage"] |= {"size": "512Mi", "autoExpand": {"maxSize": "2Gi"}}
         spec["tuning"] = {"cacheSizeMb": 16, "writeBufferMb": 8}
+        spec["api"]["intake"]["topics"][0]["lingerMs"] = 50
         spec["backup"]["destination"]["s3"]["endpoint"] = f"http://{S3_HOST}:{S3_PORTS[0]}"
         for part in (spec, spec["api"], spec["backup"]):
             part["resources"] = small
