@@ -26,6 +26,7 @@ from ledger import (
     status,
     until,
 )
+from outages import partitioned, powered_off, two_validators, wait_until_unschedulable
 
 
 @pytest.fixture(autouse=True)
@@ -66,6 +67,22 @@ def test_volume(writer: Writer) -> None:
         execute([*replace, "--yes"])
         until("new validator", lambda: status()["epoch"] > epoch and is_settled(), 700)
         execute(wait)
+
+
+@pytest.mark.parametrize("outage", [partitioned, powered_off])
+def test_two_hosts_that_return(writer: Writer, outage: Any) -> None:
+    def losses() -> int:
+        return len(get("events", "--field-selector=reason=QuorumLost")["items"])
+
+    nodes, earlier_losses = list(two_validators().values()), losses()
+    with writer.writing(), outage(nodes):
+        until("lost quorum", lambda: condition("QuorumAvailable")[0] == "False", 30)
+        assert losses() > earlier_losses
+        columns = kubectl("get", "creto", "prod", "--no-headers").split()[1:8]
+        assert " ".join(columns) in [f"False {count}/4 no (needs 3) 0 faulty" for count in range(3)]
+        wait_until_unschedulable(nodes)
+        kubectl("creto", "backup", "prod", "--wait", "--timeout=5m")
+        assert condition("Ready")[0] == "False"
 
 
 def test_quorum(writer: Writer) -> None:

@@ -10,7 +10,6 @@ from base64 import b64encode
 from pathlib import Path
 
 import pytest
-from harness import ROOT
 from ledger import (
     NAMESPACE,
     Client,
@@ -26,6 +25,7 @@ from ledger import (
     run,
     until,
 )
+from outages import power
 
 VALIDATORS, GATEWAYS = "name=cretoai-node", "name=cretoai-api"
 ARCHIVER, READERS, OPERATOR = "component=archiver", "component=history", "name=creto-operator"
@@ -46,10 +46,6 @@ for target in sys.argv[1:]:
         except OSError:
             pass
 """
-
-
-def power(verb, host):
-    run(ROOT / "e2e/kubernetes/cluster", f"power-{verb}", host.removeprefix("worker-"))
 
 
 def reachable(pod, targets):

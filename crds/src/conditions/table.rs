@@ -62,8 +62,8 @@ pub const RULES: &[Rule] = &[
     },
     Rule {
         kind: kind::QUORUM,
-        meaning: "enough validators participate; Unknown if they run but the operator cannot \
-            reach them",
+        meaning: "enough validators participate; False also if a weak quorum reports that it \
+            hears too few; Unknown if they run but the operator cannot reach them",
         healthy: "True",
         severity: Degraded,
         deadline_minutes: 1,

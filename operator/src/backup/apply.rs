@@ -108,7 +108,7 @@ async fn open_archive(
     seed: &[u8; 32],
 ) -> Result<(Source, ArchiveClient, Timestamp), String> {
     let reader = SecretKey::from_seed(seed).map_err(|error| error.to_string())?;
-    let mut why = "no node votes, so that none has the newest records".to_owned();
+    let mut why = "no node of the chain responds to the operator".to_owned();
     for source in sources {
         let node = source.pod.clone();
         let key =

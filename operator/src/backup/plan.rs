@@ -206,7 +206,10 @@ pub(super) fn upload(
     tried: &[Upload],
 ) -> UploadPlan {
     let (cluster, number) = (&view.cluster, tried.len());
-    let has_quorum = cluster.condition(QUORUM).is_none_or(|quorum| quorum.status != "False");
+    // The condition lags behind the nodes, and is Unknown while too few of them respond. It is
+    // still needed, because one faulty node can claim to be ready.
+    let has_quorum = nodes.iter().any(|(_, status)| progress::votes(status))
+        && cluster.condition(QUORUM).is_none_or(|quorum| quorum.status != "False");
     let mut eligible = progress::sources(nodes, has_quorum, |name| {
         let history = cluster.names.ordinal(name).and_then(|at| view.histories.get(&at));
         history.is_some_and(|history| history.backfill_percent.is_some())

@@ -248,6 +248,11 @@ pub(super) fn sources(
     if has_quorum && !complete.is_empty() { complete } else { nodes.to_vec() }
 }
 
+/// Whether a node reports that it is a validator with a quorum. One with a full disk votes too.
+pub(super) fn votes(status: &NodeStatus) -> bool {
+    (status.ready || status.storage_low) && status.role == Role::Validator
+}
+
 /// The healthiest node to read from: one that votes and does not lead, that was not tried yet, and
 /// that is furthest. A leader or a node that was tried is better than none, and so is one whose disk
 /// is nearly full: it votes, although it takes no payloads. A node that began at a snapshot has no
@@ -259,9 +264,6 @@ pub fn choose(
     tried: &[Upload],
     has_quorum: bool,
 ) -> Option<Source> {
-    let votes = |status: &NodeStatus| {
-        (status.ready || status.storage_low) && status.role == Role::Validator
-    };
     let (address, status) = nodes
         .iter()
         .filter(|(_, status)| !has_quorum || votes(status))

@@ -3,6 +3,7 @@
 
 mod jobs;
 mod late;
+mod sources;
 mod status;
 
 use super::{apply::ensure_key, plan::is_gone, reconcile::reconcile};

@@ -11,7 +11,7 @@ use k8s_openapi::{
 
 /// `lastSeen` is brought up to date this often, so that an idle cluster is not written all the
 /// time.
-const LAST_SEEN_STEP: SignedDuration = SignedDuration::from_secs(30);
+pub(super) const LAST_SEEN_STEP: SignedDuration = SignedDuration::from_secs(30);
 
 /// Puts the facts that `w` nodes agree on in the place of older ones. A sequence never goes back,
 /// because nodes that are behind may be the only ones that answer.

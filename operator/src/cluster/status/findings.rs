@@ -27,7 +27,7 @@ pub(super) fn findings(
     after: &CretoClusterStatus,
     now: Timestamp,
 ) -> Vec<Finding> {
-    let quorum = steady(quorum(assessment), &cluster.status, now);
+    let quorum = steady(quorum(assessment), &assessment.roll, &cluster.status, now);
     let ready = ready(assessment, &quorum);
     let paused = Finding {
         kind: condition::PAUSED,

@@ -9,6 +9,7 @@ mod admission;
 mod anchors;
 mod archive;
 pub(crate) mod backups;
+mod columns;
 pub(crate) mod components;
 mod conditions;
 pub(crate) mod credentials;
@@ -50,8 +51,9 @@ use crate::{
     failure::Failure,
     names::label_selector,
 };
+use columns::quorum_column;
 use conditions::{conditions, sentence};
-use cretoai_crds::{CretoClusterStatus, ImageStatus, QuorumStatus, Summary};
+use cretoai_crds::{CretoClusterStatus, ImageStatus, QuorumStatus};
 use cretoai_types::MAX_MEMBERS;
 use facts::{candidate_status, keep_keys, member_status, restored, take_facts};
 use findings::findings;
@@ -203,24 +205,7 @@ pub fn derive(
     set(&mut status, condition::HISTORY_COMPLETE, history, now);
     set(&mut status, condition::SEARCH, storage::search(&assessment.storage), now);
     set(&mut status, condition::FILLING, storage::filling(cluster, &assessment.storage), now);
-    // A suspected validator may stop at any moment.
-    let suspected = roll
-        .members
-        .iter()
-        .filter(|member| member.votes() && status.suspected.contains(&member.name));
-    let spare = roll.participating().saturating_sub(suspected.count());
-    let spare = (count(spare) - quorum.required).min(quorum.fault_tolerance).max(0);
-    status.summary = Some(Summary {
-        nodes: format!("{}/{}", quorum.participating, quorum.size),
-        quorum: quorum_column(&status.conditions, quorum.required),
-        tolerates: format!("{spare} faulty"),
-        suspected: if status.suspected.is_empty() {
-            "none".to_string()
-        } else {
-            status.suspected.join(", ")
-        },
-        status: sentence(&status.conditions),
-    });
+    status.summary = Some(columns::summary(&status, &quorum, roll));
     status.quorum = Some(quorum);
     status
 }
@@ -321,23 +306,6 @@ pub fn set(
     let place = status.conditions.iter().position(|condition| condition.type_ == kind);
     let end = status.conditions.len();
     status.conditions.splice(place.map_or(end..end, |place| place..place + 1), new);
-}
-
-/// The column QUORUM: the condition QuorumAvailable, and the size of a quorum.
-fn quorum_column(conditions: &[Condition], required: i32) -> String {
-    let quorum = find(conditions, condition::QUORUM);
-    // A cluster that is stopped on purpose must not look like an outage.
-    if let Some(state @ ("Standby" | "Hibernating" | "Hibernated")) =
-        quorum.map(|found| found.reason.as_str())
-    {
-        return state.to_lowercase();
-    }
-    let available = match quorum.map(|it| it.status.as_str()) {
-        Some("True") => "yes",
-        Some("False") => "no",
-        _ => "unknown",
-    };
-    format!("{available} (needs {required})")
 }
 
 fn time(unix_ms: u64) -> Option<Time> {

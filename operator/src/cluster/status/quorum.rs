@@ -1,10 +1,45 @@
 //! The condition that says whether enough validators take part.
+//!
+//! A validator that does not respond to the operator may still vote, so silence alone proves no
+//! loss. The validators that do respond know whom they hear, and a weak quorum of them is believed.
 
 use super::reason::{Finding, Reason, condition};
 use crate::cluster::{
     members::{MemberState, RollCall},
     plan::{Assessment, Stage},
 };
+use cretoai_roster::{
+    account::{Account, Heard, Role},
+    roll::HEARD_WITHIN_MS,
+};
+
+/// A connected peer that has been silent for less than this may only be slow. For example, a busy
+/// host can stall one validator for two seconds while a rollout restarts another one.
+const PEER_TIMEOUT_MS: u64 = 10_000;
+
+/// Whether a weak quorum of the validators reports that it has no quorum.
+fn is_loss_reported(roll: &RollCall) -> bool {
+    let may_vote = |peer: &&Heard| {
+        let member = roll.members.iter().find(|member| member.name == peer.name);
+        peer.connected
+            && peer.ago_ms.is_some_and(|ago| ago <= PEER_TIMEOUT_MS)
+            && member.is_some_and(|member| !member.state.cannot_vote())
+    };
+    let is_slow = |peer: &Heard| peer.ago_ms.is_some_and(|ago| ago > HEARD_WITHIN_MS);
+    let reports_loss = |name: &str, account: &Account| {
+        let mut peers = account.hears.iter().filter(|peer| peer.name != name).filter(may_vote);
+        let hears_quorum = peers.clone().count() + 1 >= roll.quorum.q;
+        // A node also hears peers that cannot sign. If it is not ready although no peer is slow,
+        // then the peers that the operator cannot ask are of that kind.
+        let may_recover = roll.participating() >= roll.quorum.q || peers.any(is_slow);
+        let is_ready = account.ready || account.storage_low;
+        account.role == Role::Validator && !is_ready && !(hears_quorum && may_recover)
+    };
+    let reporting = roll.members.iter().filter(|member| {
+        member.account.as_ref().is_some_and(|account| reports_loss(&member.name, account))
+    });
+    roll.ready() < roll.quorum.w && reporting.count() >= roll.quorum.w
+}
 
 pub(super) fn quorum(assessment: &Assessment) -> Finding {
     let finding =
@@ -58,7 +93,9 @@ pub(super) fn quorum(assessment: &Assessment) -> Finding {
                 "{participating} validators respond, but they do not form a quorum yet: {}",
                 waits.join(", ")
             );
-            return finding("False", Reason::NotConnected, message);
+            let reason =
+                if is_loss_reported(roll) { Reason::QuorumLost } else { Reason::NotConnected };
+            return finding("False", reason, message);
         }
         return finding(
             "True",
@@ -109,7 +146,7 @@ pub(super) fn quorum(assessment: &Assessment) -> Finding {
         roll.quorum.n,
         absent.join(", ")
     );
-    if participating + unreachable >= needed {
+    if participating + unreachable >= needed && !is_loss_reported(roll) {
         return finding("Unknown", Reason::NodesUnreachable, message);
     }
     finding("False", Reason::QuorumLost, message)

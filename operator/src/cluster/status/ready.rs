@@ -2,9 +2,13 @@
 
 use super::{
     conditions::has,
+    facts::LAST_SEEN_STEP,
     reason::{Finding, Reason, condition},
 };
-use crate::cluster::{members::RollCall, plan::Assessment};
+use crate::cluster::{
+    members::{Member, MemberState, RollCall},
+    plan::Assessment,
+};
 use cretoai_crds::CretoClusterStatus;
 use k8s_openapi::{
     apimachinery::pkg::apis::meta::v1::Time,
@@ -85,12 +89,31 @@ pub(super) fn ungrown(assessment: &Assessment) -> Option<String> {
     ))
 }
 
-/// A quorum that took part a moment ago stays, although too few nodes answered this one look.
-pub(super) fn steady(quorum: Finding, before: &CretoClusterStatus, now: Timestamp) -> Finding {
-    let took_part = has(&before.conditions, condition::QUORUM, "True");
-    let fresh = |Time(time): &Time| now.duration_since(*time) < QUORUM_STAYS;
-    let recent = before.agreed_at.as_ref().is_some_and(fresh);
-    if quorum.reason != Reason::NodesUnreachable || !took_part || !recent {
+/// Keeps a quorum that participated a moment ago, although too few nodes responded this time.
+///
+/// The grace period counts from the last response of the missing members. If it counted from any
+/// response, two validators that still respond would extend it for ever.
+pub(super) fn steady(
+    quorum: Finding,
+    roll: &RollCall,
+    before: &CretoClusterStatus,
+    now: Timestamp,
+) -> Finding {
+    let is_within = |time: Option<&Time>, limit: SignedDuration| {
+        time.is_some_and(|Time(time)| now.duration_since(*time) < limit)
+    };
+    let responded_lately = |member: &&Member| {
+        let known = before.members.iter().find(|known| known.name == member.name);
+        let last_seen = known.and_then(|known| known.last_seen.as_ref());
+        matches!(member.state, MemberState::Unreachable | MemberState::Silent)
+            && is_within(last_seen, LAST_SEEN_STEP + QUORUM_STAYS)
+    };
+    let recent = roll.participating() + roll.members.iter().filter(responded_lately).count();
+    let stays = quorum.reason == Reason::NodesUnreachable
+        && has(&before.conditions, condition::QUORUM, "True")
+        && is_within(before.agreed_at.as_ref(), QUORUM_STAYS)
+        && recent >= roll.quorum.q;
+    if !stays {
         return quorum;
     }
     Finding {

@@ -166,6 +166,19 @@ fn only_a_responding_quorum_establishes_the_chain_end() {
 }
 
 #[test]
+fn hibernation_ends_although_the_survivors_of_a_partition_keep_responding() {
+    let mut world = archived(4);
+    for pod in world.pods.values_mut().take(2) {
+        (pod.isolated, pod.reachable) = (true, false);
+    }
+    world.resource.status.as_mut().unwrap().archive.as_mut().unwrap().sequence = Some(1_000);
+    world.resource.spec.hibernate = true;
+    run(&mut world, 20);
+    let status = status_now(&world);
+    assert_eq!((is(&status, condition::HIBERNATED).0, &status.chain_end), ("True", &None));
+}
+
+#[test]
 fn hibernation_that_cannot_end_is_stalled_with_its_cause() {
     for (is_reachable, command) in
         [(true, "logs deployment/prod-archiver"), (false, "creto status prod")]

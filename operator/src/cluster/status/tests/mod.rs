@@ -1,6 +1,7 @@
 //! What the status says of worlds in memory.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
+mod absences;
 mod argo_cd;
 mod chain;
 mod gateway;

@@ -1,0 +1,69 @@
+//! The columns of `kubectl get`. They follow the condition QuorumAvailable, so that none of them
+//! contradicts another.
+
+use super::{
+    conditions::{find, sentence},
+    reason::condition,
+};
+use crate::cluster::members::RollCall;
+use cretoai_crds::{CretoClusterStatus, QuorumStatus, Summary};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
+
+/// Returns the columns for `status`, which has its new conditions and still its earlier summary.
+pub(super) fn summary(
+    status: &CretoClusterStatus,
+    quorum: &QuorumStatus,
+    roll: &RollCall,
+) -> Summary {
+    let count = |count: usize| i32::try_from(count).unwrap_or(i32::MAX);
+    // A suspected validator may stop at any moment.
+    let suspected = roll
+        .members
+        .iter()
+        .filter(|member| member.votes() && status.suspected.contains(&member.name));
+    let spare = quorum.participating - count(suspected.count()) - quorum.required;
+    let columns = |nodes: i32, spare: i32| {
+        let spare = spare.min(quorum.fault_tolerance).max(0);
+        (format!("{nodes}/{}", quorum.size), format!("{spare} faulty"))
+    };
+    let available = find(&status.conditions, condition::QUORUM).map(|found| found.status.as_str());
+    let is_enough = quorum.participating >= quorum.required;
+    let (nodes, tolerates) = match (available, &status.summary) {
+        // During the grace period, the columns describe the same reconcile as the condition.
+        (Some("True"), Some(before)) if !is_enough => {
+            (before.nodes.clone(), before.tolerates.clone())
+        }
+        (Some("True"), _) => columns(quorum.participating, spare),
+        // These validators respond, but only those that are ready are connected to the others.
+        (Some("False"), _) if is_enough => columns(count(roll.ready()), 0),
+        _ => columns(quorum.participating, 0),
+    };
+    Summary {
+        nodes,
+        quorum: quorum_column(&status.conditions, quorum.required),
+        tolerates,
+        suspected: if status.suspected.is_empty() {
+            "none".to_string()
+        } else {
+            status.suspected.join(", ")
+        },
+        status: sentence(&status.conditions),
+    }
+}
+
+/// The column QUORUM: the condition QuorumAvailable, and the size of a quorum.
+pub(super) fn quorum_column(conditions: &[Condition], required: i32) -> String {
+    let quorum = find(conditions, condition::QUORUM);
+    // A cluster that is stopped on purpose must not look like an outage.
+    if let Some(state @ ("Standby" | "Hibernating" | "Hibernated")) =
+        quorum.map(|found| found.reason.as_str())
+    {
+        return state.to_lowercase();
+    }
+    let available = match quorum.map(|it| it.status.as_str()) {
+        Some("True") => "yes",
+        Some("False") => "no",
+        _ => "unknown",
+    };
+    format!("{available} (needs {required})")
+}
