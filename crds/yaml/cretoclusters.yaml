@@ -937,6 +937,16 @@ spec:
                         minLength: 1
                         nullable: true
                         type: string
+                      loadBalancerSourceRanges:
+                        description: |-
+                          CIDR ranges of the clients that the load balancer admits, such as "203.0.113.0/24". It
+                          applies to the type LoadBalancer only. The default admits every address.
+                        items:
+                          maxLength: 49
+                          minLength: 4
+                          type: string
+                        maxItems: 256
+                        type: array
                       port:
                         description: Port of the Service. The default is 8080; the pods always listen on 8080.
                         format: int32

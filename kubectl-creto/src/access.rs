@@ -30,6 +30,12 @@ pub struct Access {
     /// Namespace of the CretoCluster.
     #[arg(long, short, global = true, value_name = "NAME", help_heading = "Options of kubectl")]
     pub namespace: Option<String>,
+    /// User or ServiceAccount to impersonate.
+    #[arg(long = "as", global = true, value_name = "USER", help_heading = "Options of kubectl")]
+    pub as_user: Option<String>,
+    /// Group to impersonate, together with --as. It can be repeated.
+    #[arg(long, global = true, value_name = "GROUP", help_heading = "Options of kubectl")]
+    pub as_group: Vec<String>,
 }
 
 impl Access {
@@ -41,6 +47,13 @@ impl Access {
         }
         if let Some(file) = &self.kubeconfig {
             flags += &format!(" --kubeconfig {}", file.display());
+        }
+        let user = self.as_user.iter().map(|user| ("as", user));
+        for (flag, name) in user.chain(self.as_group.iter().map(|group| ("as-group", group))) {
+            // Names from an identity provider may have spaces.
+            let is_plain = name.chars().all(|c| c.is_alphanumeric() || ":@._-/".contains(c));
+            let quoted = format!("'{}'", name.replace('\'', r"'\''"));
+            flags += &format!(" --{flag} {}", if is_plain { name } else { &quoted });
         }
         flags
     }
@@ -69,6 +82,15 @@ impl Access {
             }
             None => Config::infer().await.map_err(|error| denied(&error))?,
         };
+        if let Some(user) = &self.as_user {
+            config.auth_info.impersonate = Some(user.clone());
+        }
+        if !self.as_group.is_empty() {
+            if config.auth_info.impersonate.is_none() {
+                return Err(Error::GroupWithoutUser);
+            }
+            config.auth_info.impersonate_groups = Some(self.as_group.clone());
+        }
         let proxy = proxy::select(&config.cluster_url, self.proxy_url(), proxy::variable);
         // The URL may hold a password, so the message does not repeat it.
         let invalid = |_| denied(&"the proxy in HTTPS_PROXY, HTTP_PROXY or proxy-url is not a URL");

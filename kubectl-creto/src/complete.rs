@@ -172,6 +172,8 @@ pub async fn answer(mut root: Command, words: &[String]) -> String {
                 kubeconfig: value("kubeconfig").map(Into::into),
                 context: value("context"),
                 namespace: value("namespace"),
+                as_user: value("as_user"),
+                as_group: value("as_group").into_iter().collect(),
             };
             let names = tokio::time::timeout(PATIENCE, names(&access, &argument)).await;
             match names {

@@ -15,6 +15,9 @@ pub enum Error {
          context with --context"
     )]
     Access(String),
+    /// Kubernetes impersonates groups only together with a user.
+    #[error("--as-group needs a user; add --as USER")]
+    GroupWithoutUser,
     /// `erase` or `resubmit` failed.
     #[error("{0:#}")]
     Erase(anyhow::Error),
@@ -277,6 +280,12 @@ impl Error {
     pub fn is_conflict(&self) -> bool {
         matches!(self, Self::Api { source, .. }
             if matches!(&**source, kube::Error::Api(status) if status.code == 409))
+    }
+
+    /// Whether the user's roles do not allow the request.
+    pub fn is_forbidden(&self) -> bool {
+        matches!(self, Self::Api { source, .. }
+            if matches!(&**source, kube::Error::Api(status) if status.is_forbidden()))
     }
 
     /// The system's error about a file.

@@ -51,6 +51,8 @@ pub struct Operator {
     pub holder: Option<String>,
     /// When that pod last renewed its lease, by its own clock.
     pub renewed: Option<Timestamp>,
+    /// Its release, as its chart labels it.
+    pub version: Option<String>,
 }
 
 /// The facts that are known about one cluster.
@@ -193,22 +195,31 @@ async fn get(stream: DuplexStream, path: &str) -> Result<String, Box<dyn std::er
 
 /// The operators of this Kubernetes, and whether they act.
 pub async fn operators(scope: &Scope) -> Known<Vec<Operator>> {
+    // A tenant's roles end at its namespace, which is no fault.
+    let explained = |error: Error| {
+        if error.is_forbidden() {
+            "your roles do not cover the operator's namespace".to_owned()
+        } else {
+            error.to_string()
+        }
+    };
     let pods = Api::<Pod>::all(scope.client.clone());
     let of_operators = ListParams::default().labels(OPERATOR);
     let pods = limited("listing the pods of operators", pods.list(&of_operators)).await;
-    let pods = pods.map_err(|error| error.to_string())?.items;
+    let pods = pods.map_err(explained)?.items;
     let mut found = BTreeMap::new();
     for pod in &pods {
-        found.insert(pod.namespace().unwrap_or_default(), watches(pod));
+        let version = pod.labels().get("app.kubernetes.io/version").cloned();
+        found.insert(pod.namespace().unwrap_or_default(), (watches(pod), version));
     }
-    let leases = found.into_iter().map(|(namespace, watches)| async move {
+    let leases = found.into_iter().map(|(namespace, (watches, version))| async move {
         let api = Api::<Lease>::namespaced(scope.client.clone(), &namespace);
         let lease = limited("reading the operator's lease", api.get_opt(LEASE)).await;
-        let lease = lease.map_err(|error| error.to_string())?.and_then(|lease| lease.spec);
+        let lease = lease.map_err(explained)?.and_then(|lease| lease.spec);
         let (holder, renewed) = lease
             .map(|lease| (lease.holder_identity, lease.renew_time.map(|time| time.0)))
             .unwrap_or_default();
-        Ok::<_, String>(Operator { namespace, watches, holder, renewed })
+        Ok::<_, String>(Operator { namespace, watches, holder, renewed, version })
     });
     join_all(leases).await.into_iter().collect()
 }
@@ -244,7 +255,13 @@ mod tests {
         let env = json!([{ "name": "CRETO_WATCH_NAMESPACE", "value": told }]);
         let pod = json!({ "spec": { "containers": [{ "name": "operator", "env": env }] } });
         let watches = watches(&serde_json::from_value(pod).unwrap());
-        Operator { namespace: namespace.into(), watches, holder: None, renewed: None }
+        Operator {
+            namespace: namespace.into(),
+            watches,
+            holder: None,
+            renewed: None,
+            version: None,
+        }
     }
 
     #[test]

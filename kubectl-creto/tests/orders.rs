@@ -247,6 +247,11 @@ async fn answer(
         });
         (code, Json(status)).into_response()
     };
+    let is_tenant = headers.get("impersonate-user").is_some_and(|user| user == "tenant")
+        && headers.get("impersonate-group").is_some_and(|group| group == "team");
+    if is_tenant && path == "/api/v1/pods" {
+        return refusal(StatusCode::FORBIDDEN, "pods is forbidden");
+    }
     if method == Method::GET {
         if path.contains("/cretobackups/") && !server.failed.swap(true, Ordering::Relaxed) {
             return refusal(StatusCode::INTERNAL_SERVER_ERROR, "etcdserver: leader changed");
@@ -364,6 +369,16 @@ async fn whole() -> World {
 fn with_backups(parts: &mut Value) {
     let place = json!({ "s3": { "bucket": "chains", "credentialsSecret": "s" } });
     parts["cluster"]["spec"]["backup"] = json!({ "destination": place });
+}
+
+#[tokio::test]
+async fn impersonated_tenant_gets_a_status_without_the_raw_refusal() {
+    let world = whole().await;
+    let page = world.done(&["status", "prod", "--as", "tenant", "--as-group", "team"]).await;
+    assert!(page.contains("your roles do not cover") && !page.contains("forbidden"), "{page}");
+    let done = world.done(&["rotate", "prod", "--as", "Ann Lee"]).await;
+    assert!(done.contains("status prod -n team --as 'Ann Lee'"), "{done}");
+    assert!(world.refused(&["status", "--as-group", "team"]).await.contains("--as USER"));
 }
 
 #[tokio::test]

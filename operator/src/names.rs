@@ -32,6 +32,9 @@ pub const VALIDATORS: &str = "cretoai.io/validators";
 /// Annotation on the genesis: the image that all nodes ran last. A later CretoCluster that names no
 /// image goes on with it.
 pub const IMAGE: &str = "cretoai.io/image";
+/// On the Deployment of a gateway with maintenance windows: the default image that it was given.
+/// The template cannot tell that, because an edit or a webhook may have changed its image.
+pub const DEFAULT_IMAGE: &str = "cretoai.io/default-image";
 /// Annotation on the genesis of a new chain: the protocol version that the operator raises it to
 /// without a request. It is created with the genesis, so no existing chain ever gets it.
 pub const BOOTSTRAP_PROTOCOL: &str = "cretoai.io/bootstrap-protocol-version";

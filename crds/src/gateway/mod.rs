@@ -186,6 +186,11 @@ pub struct GatewayService {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 317))]
     pub load_balancer_class: Option<String>,
+    /// CIDR ranges of the clients that the load balancer admits, such as "203.0.113.0/24". It
+    /// applies to the type LoadBalancer only. The default admits every address.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 256), inner(length(min = 4, max = 49)))]
+    pub load_balancer_source_ranges: Vec<String>,
     /// Port of the Service. The default is 8080; the pods always listen on 8080.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 65_535))]

@@ -138,3 +138,23 @@ pub(super) fn operator(seen: &Seen) -> String {
         _ => format!("no leader: nobody holds the lease in namespace {namespace}"),
     }
 }
+
+/// Names the validators' releases if one is older than the operator's. A tenant may not see the
+/// operator, and gets a comparison with this plugin.
+pub(super) fn older_release(seen: &Seen, status: &CretoClusterStatus) -> Option<String> {
+    let numbers = |version: &str| -> Option<Vec<u64>> {
+        let release = version.trim().trim_start_matches('v').split(['-', '+', '_']).next()?;
+        release.split('.').map(|number| number.parse().ok()).collect()
+    };
+    let (program, newest) = match seen.operator.as_ref().map(|operator| &operator.version) {
+        Ok(Some(version)) => ("the operator", version.as_str()),
+        _ => ("this plugin", env!("CARGO_PKG_VERSION")),
+    };
+    let running = status.version.as_ref()?;
+    (running.split(',').filter_map(numbers).min()? < numbers(newest)?).then(|| {
+        format!(
+            "validators and backups run {running}, but {program} is {newest}; spec.image upgrades \
+             them"
+        )
+    })
+}

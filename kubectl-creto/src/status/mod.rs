@@ -64,6 +64,9 @@ pub struct Account {
     pub keys: String,
     /// The operator.
     pub operator: String,
+    /// The validators' release, if it is older than the operator's.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub older_release: Option<String>,
     /// The operator's waits and complaints, the worst first.
     pub waits: Vec<Wait>,
     /// The facts that are not known, and since when.
@@ -188,6 +191,7 @@ pub fn account(seen: &Seen) -> Account {
         storage: facts::storage(seen, status.storage.as_ref().filter(|_| fresh)),
         keys: facts::keys(seen, &status),
         operator: facts::operator(seen),
+        older_release: facts::older_release(seen, &status),
         waits,
         unknown,
         next: Vec::new(),

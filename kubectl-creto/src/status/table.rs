@@ -61,7 +61,9 @@ pub fn page(account: &Account, now: Timestamp, colour: bool) -> String {
         ("Keys", account.keys.clone()),
         ("Operator", account.operator.clone()),
     ];
-    let facts = facts.map(|(name, told)| row([name, &told]));
+    let release = account.older_release.clone().map(|told| ("Release", told));
+    let facts = facts.into_iter().chain(release);
+    let facts = Vec::from_iter(facts.map(|(name, told)| row([name, &told])));
     line(columns(&facts));
     line(columns(&members(account, now)));
     let (passing, others): (Vec<_>, Vec<_>) =

@@ -56,6 +56,7 @@ fn whole() -> Seen {
             namespace: "creto-system".into(),
             watches: Vec::new(),
             holder: Some("creto-operator-1".into()),
+            version: Some("0.1.0".into()),
             renewed: Some(at("2026-12-17T19:59:58Z")),
         }),
         pods: Ok((0..4).map(pod).collect()),
@@ -81,6 +82,7 @@ fn captured(text: &str, now: &str) -> Seen {
             namespace: "team-system".into(),
             watches: vec!["team".into()],
             holder: Some("creto-operator-1".into()),
+            version: Some("0.1.0".into()),
             renewed: Some(at(now)),
         }),
         pods: Ok(pods.into_iter().map(|pod| (pod.name_any(), pod)).collect()),
@@ -481,4 +483,16 @@ fn hibernated_chain_is_not_resumed_once_it_has_a_successor() {
     assert!(resumes(&seen));
     add_condition(&mut seen, "Superseded", "True", "Hibernated", "any wording");
     assert!(!resumes(&seen));
+}
+
+#[test]
+fn validators_that_are_older_than_the_operator_are_shown_and_fail_no_check() {
+    for (nodes, is_older) in [("0.9.3", true), ("0.10.0, 0.9.3", true), ("0.10.0", false)] {
+        let mut seen = whole();
+        seen.operator.as_mut().unwrap().version = Some("0.10.0".into());
+        seen.cluster.status.as_mut().unwrap().version = Some(nodes.into());
+        let shown = account(&seen);
+        assert_eq!(page(&shown, seen.now, false).contains("operator is 0.10.0"), is_older);
+        assert_eq!(shown.next, account(&whole()).next);
+    }
 }

@@ -36,13 +36,14 @@ fn gateway_pin(view: &View, identity: &ChainIdentity) -> Option<EpochPin> {
 }
 
 /// Every object that is missing or differs from the wanted one. `others` is the number of
-/// validators of other owners that take part.
+/// validators of other owners that take part, and `kept_gateway_image` is as in [`Blueprint`].
 #[must_use]
 pub fn objects(
     view: &View,
     settings: &Settings,
     identity: &ChainIdentity,
     others: usize,
+    kept_gateway_image: Option<&str>,
 ) -> Vec<Step> {
     let stateful_set = view.stateful_set();
     let quorum = view.quorum();
@@ -66,6 +67,7 @@ pub fn objects(
         service_waits: resources::unexposed(&view.cluster, &view.live).is_some(),
         running_image: view.running_image(),
         kept_image: held.as_ref().map(|held| held.kept.as_str()),
+        kept_gateway_image,
         numeric_target_port: target_port.is_some_and(Value::is_number),
         claim_size: stateful_set.map_or(Some(&size), StatefulSet::claim_size),
         running_config: stateful_set.and_then(StatefulSet::config),

@@ -175,6 +175,8 @@ pub struct Volume {
     pub size: String,
     /// Whether its volume is still smaller than that.
     pub ungrown: bool,
+    /// Since when its volume has grown and its file system has not, in Unix milliseconds.
+    pub resize_pending_ms: Option<u64>,
     /// The size of its volume, if it has one.
     pub capacity: Option<String>,
     /// Whether there is no volume behind it yet. Often there is none until its pod has a host.

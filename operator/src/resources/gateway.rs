@@ -12,7 +12,9 @@ use super::{
 use crate::{
     cluster::validate::Cluster,
     failure::Failure,
-    names::{API_PORT, CLUSTER, GATEWAY_KEY, GENESIS_KEY, METRICS_PORT, Names, SEED_KEY},
+    names::{
+        API_PORT, CLUSTER, DEFAULT_IMAGE, GATEWAY_KEY, GENESIS_KEY, METRICS_PORT, Names, SEED_KEY,
+    },
 };
 use cretoai_crds::{
     EnvKey, Gateway, GatewayEnv, GatewayStatus, ServiceType,
@@ -121,6 +123,21 @@ pub fn has(cluster: &Cluster, live: &BTreeMap<Key, Value>, key: Hash) -> bool {
         .and_then(|live| live.pointer("/spec/template/metadata/annotations"));
     let made_with = annotations.and_then(|all| all.get(GATEWAY_KEY)?.as_str());
     made_with.is_some_and(|made_with| made_with == key.to_string()) && is_rolled_out(cluster, live)
+}
+
+/// The default image that the gateway was given last, unless the gateway needs a repair.
+#[must_use]
+pub fn working_image<'a>(cluster: &Cluster, live: &'a BTreeMap<Key, Value>) -> Option<&'a str> {
+    let deployment = live_deployment(cluster, live)?;
+    let mut conditions = deployment["status"]["conditions"].as_array().into_iter().flatten();
+    let is_stalled = conditions.any(|one| one["type"] == "Progressing" && one["status"] == "False");
+    if is_stalled || number(live, cluster, "/status/readyReplicas") == 0 {
+        return None;
+    }
+    deployment["metadata"]["annotations"][DEFAULT_IMAGE].as_str().or_else(|| {
+        let containers = deployment.pointer("/spec/template/spec/containers")?.as_array()?;
+        containers.iter().find(|container| container["name"] == "api")?["image"].as_str()
+    })
 }
 
 /// Whether all pods of the gateway are of its newest template.
@@ -271,8 +288,13 @@ fn deployment(blueprint: &Blueprint<'_>, gateway: &Gateway, key: Hash) -> Deploy
     let mut template =
         pod::template(blueprint.cluster, blueprint.settings, Workload::Gateway, labels, pod);
     pod::annotate(&mut template, GATEWAY_KEY, key);
+    let mut metadata = metadata(blueprint, &names.api());
+    if gateway.image.is_none() && !blueprint.cluster.spec.maintenance_windows.is_empty() {
+        let image = blueprint.default_gateway_image().into();
+        metadata.annotations.get_or_insert_default().insert(DEFAULT_IMAGE.into(), image);
+    }
     Deployment {
-        metadata: metadata(blueprint, &names.api()),
+        metadata,
         spec: Some(DeploymentSpec {
             replicas: Some(if blueprint.cluster.refuses_clients() { 0 } else { gateway.replicas }),
             selector: selecting(selector(names)),
@@ -390,10 +412,10 @@ fn container(blueprint: &Blueprint<'_>, gateway: &Gateway) -> Container {
         let path = format!("/etc/cretoai/{}", volume.name);
         read_only(&volume.name, &path)
     });
-    let image = gateway.image.as_ref().unwrap_or(&blueprint.settings.gateway_image);
+    let image = gateway.image.as_deref().unwrap_or(blueprint.default_gateway_image());
     Container {
         name: "api".into(),
-        image: Some(image.clone()),
+        image: Some(image.into()),
         env: Some(env),
         ports: Some(vec![
             container_port("api", API_PORT, "TCP"),

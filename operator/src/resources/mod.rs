@@ -35,7 +35,7 @@ pub use gateway::{
     Unready, has as gateway_has, is_exposed, is_guarded as gateway_is_guarded,
     is_settled as gateway_is_settled, keys as gateway_keys, leads_to_it as leads_to_gateway,
     pods as gateway_pods, serves as gateway_serves, status as gateway_status, unexposed, unready,
-    way_of_clients,
+    way_of_clients, working_image as working_gateway_image,
 };
 pub(crate) use gateway::{
     managed_selector as gateway_managed_selector, selector as gateway_selector,
@@ -84,6 +84,8 @@ pub struct Blueprint<'a> {
     pub running_image: Option<&'a str>,
     /// The image that the pods keep because the wanted one is too old for the chain.
     pub kept_image: Option<&'a str>,
+    /// The earlier default image that the gateway keeps until a maintenance window opens.
+    pub kept_gateway_image: Option<&'a str>,
     /// Whether the live Service for clients names its target port by number.
     pub numeric_target_port: bool,
     /// The size in the StatefulSet's claim template, which Kubernetes does not let anybody change.
@@ -110,6 +112,11 @@ impl Blueprint<'_> {
             .or(self.cluster.spec.image.as_deref())
             .or(self.running_image)
             .unwrap_or(&self.settings.node_image)
+    }
+
+    /// The image of a gateway whose spec names none.
+    fn default_gateway_image(&self) -> &str {
+        self.kept_gateway_image.unwrap_or(&self.settings.gateway_image)
     }
 
     /// The gateway, once there is a chain that it can follow.

@@ -69,7 +69,7 @@ pub(super) fn api_service(blueprint: &Blueprint<'_>) -> Service {
     let names = &blueprint.cluster.names;
     let mut metadata = blueprint.metadata(&names.api());
     let (mut kind, mut selector) = ("ClusterIP", names.retained_labels());
-    let (mut traffic_policy, mut class) = (None, None);
+    let (mut traffic_policy, mut class, mut source_ranges) = (None, None, None);
     // A foreign pod that has all the labels but no port of this name gets no traffic.
     let mut target = IntOrString::String("api".into());
     if let Some(gateway) = blueprint.cluster.spec.api.as_ref().filter(|_| blueprint.gateway_serves)
@@ -83,6 +83,8 @@ pub(super) fn api_service(blueprint: &Blueprint<'_>) -> Service {
             traffic_policy = is_local.then(|| "Local".into());
             if gateway.service.kind == ServiceType::LoadBalancer {
                 class.clone_from(&gateway.service.load_balancer_class);
+                let ranges = &gateway.service.load_balancer_source_ranges;
+                source_ranges = (!ranges.is_empty()).then(|| ranges.clone());
             }
         }
         // Cloud load balancers recreate their target groups when the target port changes.
@@ -102,6 +104,7 @@ pub(super) fn api_service(blueprint: &Blueprint<'_>) -> Service {
         external_traffic_policy: traffic_policy,
         selector: Some(selector),
         load_balancer_class: class,
+        load_balancer_source_ranges: source_ranges,
         ports: Some(vec![ServicePort {
             port: api_port(blueprint.cluster),
             target_port: Some(target),

@@ -33,6 +33,7 @@ fn key_of(blueprint: &Blueprint<'_>) -> CacheKey {
         service_waits,
         running_image,
         kept_image,
+        kept_gateway_image,
         numeric_target_port,
         claim_size,
         running_config,
@@ -41,7 +42,7 @@ fn key_of(blueprint: &Blueprint<'_>) -> CacheKey {
     let small = (
         (places, quorum, others, foreign_pods),
         (gateway_key, gateway_pin, gateway_serves, service_waits, numeric_target_port),
-        (running_image, kept_image, claim_size, running_config, nodes_reload),
+        (running_image, kept_image, kept_gateway_image, claim_size, running_config, nodes_reload),
     );
     (cluster.clone(), identity.clone(), settings.clone(), format!("{small:?}"))
 }

@@ -437,6 +437,7 @@ fn the_operators_labels_win() {
         service_waits: false,
         running_image: Some("running:1"),
         kept_image: None,
+        kept_gateway_image: None,
         numeric_target_port: false,
         claim_size: Some("1Gi"),
         running_config: None,

@@ -333,6 +333,7 @@ pub(crate) fn objects_of(cluster: &Cluster) -> BTreeMap<Key, Value> {
         service_waits: false,
         running_image: None,
         kept_image: None,
+        kept_gateway_image: None,
         numeric_target_port: false,
         claim_size: None,
         running_config: None,

@@ -51,6 +51,7 @@ impl World {
                     cluster_uid: disk.cluster_uid.clone(),
                     size: "10Gi".into(),
                     ungrown: false,
+                    resize_pending_ms: None,
                     capacity: None,
                     pending: false,
                     provisioning_failure: None,

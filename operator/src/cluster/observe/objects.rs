@@ -179,7 +179,12 @@ pub(super) fn read_volume(
     let capacity = claim.status.as_ref().and_then(|status| status.capacity.as_ref());
     let capacity = capacity.and_then(|capacity| Some(capacity.get("storage")?.0.clone()));
     let has = capacity.as_deref().and_then(quantity::thousandths);
+    let mut conditions = claim.status.iter().flat_map(|status| status.conditions.iter().flatten());
+    let resize_pending =
+        conditions.find(|one| one.type_ == "FileSystemResizePending" && one.status == "True");
     let volume = Volume {
+        resize_pending_ms: resize_pending
+            .and_then(|one| unix_ms(one.last_transition_time.as_ref()?)),
         class: claim.spec.as_ref().and_then(|spec| spec.storage_class_name.clone()),
         cluster_uid: claim.labels().get(CLUSTER_UID).cloned(),
         ungrown: has.zip(quantity::thousandths(&size)).is_some_and(|(has, asks)| has < asks),

@@ -143,6 +143,10 @@ pub struct Assessment {
     pub bootstrap_version: Option<String>,
     /// The maintenance window that all outdated pods wait for.
     pub window_waits: Option<String>,
+    /// The maintenance window that a new default image of the gateway waits for.
+    pub gateway_window_waits: Option<String>,
+    /// Pods whose file systems grow only when they restart.
+    pub awaiting_restart: Vec<String>,
     /// Changes among the validators.
     pub membership: Membership,
     /// The gateway's pods, if there is to be a gateway.
@@ -231,6 +235,8 @@ impl Assessment {
             drain,
             bootstrap_version: view.bootstrap_version.clone(),
             window_waits: None,
+            gateway_window_waits: None,
+            awaiting_restart: Vec::new(),
             membership: Membership::default(),
             gateway: resources::gateway_status(&view.cluster, &view.live),
             unready: resources::unready(

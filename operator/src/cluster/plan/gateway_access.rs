@@ -235,6 +235,24 @@ mod tests {
     }
 
     #[test]
+    fn load_balancer_has_its_source_ranges_from_the_start() {
+        let ranges = json!(["203.0.113.0/24"]);
+        let service = json!({ "type": "LoadBalancer", "loadBalancerSourceRanges": ranges });
+        let api = json!({ "tokens": { "secretName": "tokens" }, "service": service });
+        let mut world = World::alive(4);
+        world.resource.spec.api = serde_json::from_value(api).unwrap();
+        let mut is_exposed = false;
+        for _ in 0..5 {
+            world.settle(1);
+            let spec = &world.live[&Key { kind: Kind::Service, name: "prod-api".into() }]["spec"];
+            is_exposed = spec["type"] == "LoadBalancer";
+            // Kubernetes rejects the field for any other type.
+            assert_eq!(spec.get("loadBalancerSourceRanges"), is_exposed.then_some(&ranges));
+        }
+        assert!(is_exposed);
+    }
+
+    #[test]
     fn a_route_never_leads_to_nodes_or_past_the_tokens() {
         let route = json!({ "parentRefs": [{ "name": "public" }] });
         let api = json!({ "tokens": { "secretName": "tokens" }, "service": { "route": route } });

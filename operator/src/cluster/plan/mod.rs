@@ -184,7 +184,11 @@ fn with_identity(
     plan.steps.extend(retention);
     let others =
         plan.assessment.roll.members.iter().filter(|one| !one.is_ours() && one.votes()).count();
-    let mut applied = repair::objects(view, settings, identity, others);
+    let closed = window::closed(&view.cluster.spec, now_ms);
+    let kept_gateway_image =
+        window::kept_gateway_image(view, settings).filter(|_| closed.is_some());
+    plan.assessment.gateway_window_waits = kept_gateway_image.and(closed.clone());
+    let mut applied = repair::objects(view, settings, identity, others, kept_gateway_image);
     applied.extend(repair::leftovers(view));
     if gateway_access::is_still_needed(view) {
         applied.retain(|step| !gateway_access::is_of_the_way(view, step));
@@ -274,11 +278,19 @@ fn with_identity(
         }
         changes.retain(|step| !ordered(step) && !matches!(step, Step::SignOrder(_)));
     }
-    let closed = window::closed(&view.cluster.spec, now_ms);
     let due = if closed.is_some() { window::unhealthy(view, &outdated) } else { outdated.clone() };
+    let resizing = volumes::awaiting_restart(view, now_ms);
+    plan.assessment.awaiting_restart =
+        resizing.iter().map(|ordinal| view.cluster.names.pod(*ordinal)).collect();
+    let resizing = if closed.is_some() { window::unhealthy(view, &resizing) } else { resizing };
     plan.assessment.window_waits = closed.filter(|_| due.is_empty() && !outdated.is_empty());
-    let (replaced, waits) = next_replacement(view, &due, &budget)
+    let (replaced, waits) = next_replacement(view, &due, &budget, rollout::NEWEST)
         .map_or_else(|waits| (None, Some(waits)), |step| (step, None));
+    // A rollout restarts these pods anyway.
+    let replaced = replaced.or_else(|| {
+        let is_due = revision.is_some() && due.is_empty() && !resizing.is_empty();
+        is_due.then(|| next_replacement(view, &resizing, &budget, rollout::RESIZE).ok())??
+    });
     // An order moves the quorum, so no pod is taken away beside it. One that failed holds nothing up
     // until it is given again: it may need what the next template brings.
     let disturbs = |step: &Step| match step {

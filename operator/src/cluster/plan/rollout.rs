@@ -17,13 +17,16 @@ use cretoai_types::{NodeId, Quorum};
 use std::collections::BTreeMap;
 
 /// Why an outdated pod is replaced.
-const NEWEST: &str = "it is to run the newest template";
+pub(super) const NEWEST: &str = "it is to run the newest template";
+/// Why a pod is replaced whose volume has grown.
+pub(super) const RESIZE: &str = "its file system grows only when it restarts";
 
 /// The next outdated pod to replace.
 pub(super) fn next_replacement(
     view: &View,
     outdated: &[usize],
     budget: &Budget<'_>,
+    why: &'static str,
 ) -> Result<Option<Step>, Denial> {
     // A node that is no validator yet is free. An operator that was started again and hears too few
     // nodes may know an early epoch alone, and a later one has more validators. One of several
@@ -46,7 +49,7 @@ pub(super) fn next_replacement(
             pod: pod.name.clone(),
             uid: pod.uid.clone(),
             how: Removal::Delete,
-            why: NEWEST,
+            why,
             volume: None,
         }));
     }
@@ -73,7 +76,7 @@ pub(super) fn next_replacement(
             Allowance::Free | Allowance::QuorumStays if pod.ready => Removal::Evict,
             Allowance::Free | Allowance::QuorumStays => Removal::Delete,
         },
-        why: NEWEST,
+        why,
         volume: None,
     }))
 }

@@ -19,6 +19,9 @@ pub(crate) const WARNING_DAYS: u64 = 14;
 const EXPANSION_DAYS: u64 = 2 * WARNING_DAYS;
 /// The default of the nodes' `storage.reserve_mb`, in bytes.
 const RESERVE: u64 = 256 << 20;
+/// A driver that grows a mounted file system also reports FileSystemResizePending, until the
+/// kubelet's next sync. So a pod restarts only once the condition has lasted this long.
+const ONLINE_RESIZE_MS: u64 = 300_000;
 
 fn bytes(size: &str) -> u64 {
     quantity::thousandths(size).and_then(|it| u64::try_from(it / 1000).ok()).unwrap_or_default()
@@ -200,6 +203,17 @@ pub(super) fn ungrown(view: &View) -> Vec<String> {
         view.pods.contains_key(ordinal) && is_small
     });
     claims.map(|(_, volume)| volume.name.clone()).collect()
+}
+
+/// The pods whose file systems grow only when they restart. A pod that is newer than its claim's
+/// condition has had that restart, so a driver that fails causes no restart loop.
+pub(super) fn awaiting_restart(view: &View, now_ms: u64) -> Vec<usize> {
+    let awaiting = view.pods.iter().filter_map(|(ordinal, pod)| {
+        let since_ms = view.volumes.get(ordinal)?.resize_pending_ms?;
+        let has_lasted = now_ms.saturating_sub(since_ms) >= ONLINE_RESIZE_MS;
+        (has_lasted && pod.made_ms? <= since_ms).then_some(*ordinal)
+    });
+    awaiting.collect()
 }
 
 /// Why new pods are not made that would get the volumes of somebody else, with the ways out.

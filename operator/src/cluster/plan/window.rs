@@ -1,8 +1,11 @@
-//! Maintenance windows: when healthy nodes may be restarted.
+//! Maintenance windows: when healthy nodes and gateways may be restarted.
 
 use crate::{
-    cluster::view::{Report, View},
-    schedule,
+    cluster::{
+        validate::Settings,
+        view::{Report, View},
+    },
+    resources, schedule,
 };
 use cretoai_crds::{CretoClusterSpec, MaintenanceWindow};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
@@ -32,4 +35,12 @@ pub(super) fn unhealthy(view: &View, outdated: &[usize]) -> Vec<usize> {
             && matches!(view.reports.get(ordinal), Some(Report::Status(_)))
     };
     outdated.iter().copied().filter(|ordinal| !is_healthy(ordinal)).collect()
+}
+
+/// The image that a working gateway keeps outside of a window, although the operator has another
+/// default by now. Otherwise one upgrade would replace the gateways of all clusters at once.
+pub(super) fn kept_gateway_image<'a>(view: &'a View, settings: &Settings) -> Option<&'a str> {
+    let has_default = view.cluster.spec.api.as_ref()?.image.is_none();
+    let image = resources::working_gateway_image(&view.cluster, &view.live)?;
+    (has_default && image != settings.gateway_image).then_some(image)
 }

@@ -279,6 +279,10 @@ pub(super) fn rollout(
     if let Some(window) = &assessment.window_waits {
         return ("False", Reason::WaitingForWindow, format!("{}; {window}", older()));
     }
+    if let Some(window) = &assessment.gateway_window_waits {
+        let message = format!("the gateway still runs an earlier default image; {window}");
+        return ("False", Reason::WaitingForWindow, message);
+    }
     let absent = assessment.roll.absent();
     let message = if absent.is_empty() {
         "all pods run the newest template and are participating".to_string()

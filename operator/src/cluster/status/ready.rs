@@ -81,6 +81,13 @@ pub(super) fn storage_low(assessment: &Assessment) -> Option<String> {
 
 /// The volumes that are smaller than they should be, if there are any.
 pub(super) fn ungrown(assessment: &Assessment) -> Option<String> {
+    if !assessment.awaiting_restart.is_empty() {
+        return Some(format!(
+            "the file systems of {} grow only when these pods restart; the operator restarts one \
+             at a time while a quorum stays, and within any maintenance windows",
+            assessment.awaiting_restart.join(", ")
+        ));
+    }
     let first = assessment.ungrown.first()?;
     Some(format!(
         "the volumes of {} have not been expanded to the requested size yet, and `kubectl describe \

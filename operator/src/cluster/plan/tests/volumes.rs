@@ -35,6 +35,31 @@ fn no_pod_goes_whose_volume_would_be_gone_with_it() {
 }
 
 #[test]
+fn pod_restarts_once_if_its_file_system_does_not_grow_while_mounted() {
+    let mut world = World::alive(4);
+    let since_ms = world.now_ms;
+    let planned = |world: &World| {
+        let mut view = world.view();
+        view.volumes.values_mut().for_each(|volume| volume.resize_pending_ms = Some(since_ms));
+        plan(&view, &settings(), world.now_ms)
+    };
+    world.now_ms += 120_000;
+    assert_eq!(planned(&world).steps, []);
+    world.now_ms += 200_000;
+    let mut restarted = Vec::new();
+    for _ in 0..100 {
+        let plan = planned(&world);
+        restarted.extend(replaced(&plan));
+        plan.steps.iter().for_each(|step| world.take(step));
+        assert!(world.staying() >= 3);
+        world.tick();
+        world.remember();
+    }
+    restarted.sort_unstable();
+    assert_eq!(restarted, [0, 1, 2, 3]);
+}
+
+#[test]
 fn storage_grows_whatever_the_health() {
     let mut world = World::alive(4);
     for pod in world.pods.values_mut() {

@@ -82,6 +82,36 @@ fn rolling_update_waits_for_the_window_except_for_unhealthy_pods() {
 }
 
 #[test]
+fn new_default_image_of_a_working_gateway_waits_for_the_window() {
+    let mut world = World::alive(4);
+    world.resource.spec.api = serde_json::from_value(json!({})).unwrap();
+    run(&mut world, 5);
+    world.resource.spec.maintenance_windows = with_window().resource.spec.maintenance_windows;
+    let mut upgraded = settings();
+    upgraded.gateway_image = "api:2".into();
+    let gateway = Key { kind: Kind::Deployment, name: "prod-api".into() };
+    let reconcile = |world: &World, ready: u32| {
+        let (mut world, mut view) = (world.clone(), world.view());
+        view.live.get_mut(&gateway).unwrap()["status"]["readyReplicas"] = json!(ready);
+        let plan = crate::cluster::plan::plan(&view, &upgraded, world.now_ms);
+        plan.steps.iter().for_each(|step| world.take(step));
+        let image = world.live[&gateway].pointer("/spec/template/spec/containers/0/image");
+        let status = derive(&view.cluster, &plan.assessment, &Applied::default(), world.now());
+        (image.unwrap().clone(), is(&status, condition::PROGRESSING).1 == "WaitingForWindow")
+    };
+    let (kept, replaced) = ((json!(settings().gateway_image), true), (json!("api:2"), false));
+    assert_eq!((reconcile(&world, 2), reconcile(&world, 0)), (kept.clone(), replaced.clone()));
+    run(&mut world, 1);
+    let edited = world.live.get_mut(&gateway).unwrap();
+    edited["spec"]["template"]["spec"]["containers"][0]["image"] = json!("edited");
+    assert_eq!(reconcile(&world, 2), kept);
+    let mut named = world.clone();
+    named.resource.spec.api.as_mut().unwrap().image = Some("api:2".into());
+    world.now_ms += 3_600_000;
+    assert_eq!((reconcile(&named, 2), reconcile(&world, 2)), (replaced.clone(), replaced));
+}
+
+#[test]
 fn scheduled_rotation_waits_for_the_window_and_a_requested_one_does_not() {
     let mut world = with_window();
     world.resource.spec.keys.rotation.schedule = Some("@hourly".into());
