@@ -13,7 +13,7 @@ use cretoai_backup::{
     },
     rollback::Abandoned,
     timeline::Retained,
-    verify::Verified,
+    verify::{Reread, Verified, verify_with},
 };
 use cretoai_control::archive::ArchiveClient;
 use cretoai_types::Hash;
@@ -21,6 +21,7 @@ use jiff::{SignedDuration, Timestamp};
 use serde_json::{Value, json};
 use std::{
     net::SocketAddr,
+    ops::RangeInclusive,
     path::{Path, PathBuf},
     time::Duration,
 };
@@ -29,7 +30,7 @@ use std::{
 pub struct Arguments {
     #[command(flatten)]
     place: Place,
-    /// The backup ID, or `latest` for the verified backup with the most records and the
+    /// The backup ID, or `latest` for the backup with the most records that verifies, and the
     /// continuously archived records after it.
     id: String,
     /// The chain hash at which it must end.
@@ -60,7 +61,7 @@ pub struct Arguments {
     start_after_hidden: bool,
     /// A node: its port 9000, and the fingerprint of its key.
     #[arg(long = "node", value_name = "ADDRESS=FINGERPRINT", value_parser = node)]
-    #[arg(required_unless_present = "directory")]
+    #[arg(required_unless_present_any = ["directory", "dry_run"])]
     nodes: Vec<(SocketAddr, Hash)>,
     /// The cluster that is restored. If it has a newer backup in the bucket, the result names that
     /// in `newerBackup`. If that backup is of another chain, a restore of `latest` or one with
@@ -78,7 +79,7 @@ pub struct Arguments {
     #[arg(long, env = "CRETO_RESTORE_MAX_SIZE", value_name = "MIB")]
     max_size: Option<u64>,
     /// The file with the key that the nodes let write.
-    #[arg(long, value_name = "FILE", required_unless_present = "directory")]
+    #[arg(long, value_name = "FILE", required_unless_present_any = ["directory", "dry_run"])]
     writer: Option<PathBuf>,
     /// Instead of --node and --writer: restore into the running nodes of this directory, which
     /// `cretoai-node init --restore` made, and start their chain. It can be repeated.
@@ -91,6 +92,10 @@ pub struct Arguments {
     /// default is true with --dir. Set it to false for a drill, or if the archive moves elsewhere.
     #[arg(long, env = "CRETO_RESTORE_TEST_WRITE", value_name = "BOOL")]
     test_write: Option<bool>,
+    /// Check the backup, and print what the restore would deliver and leave out. It contacts no
+    /// node, and writes nothing.
+    #[arg(long)]
+    dry_run: bool,
 }
 
 fn node(text: &str) -> Result<(SocketAddr, Hash), String> {
@@ -143,6 +148,7 @@ impl Arguments {
             },
             cluster: self.cluster.clone(),
             requested_at: self.requested_at,
+            reads_records: true,
             ..Request::default()
         }
     }
@@ -160,6 +166,11 @@ impl Arguments {
 }
 
 pub async fn run(arguments: Arguments) -> Result<Value> {
+    if arguments.dry_run {
+        let mut result = dry_run(&arguments).await?;
+        extend(&mut result, json!({ "dryRun": true }));
+        return Ok(result);
+    }
     if let Some(directory) = &arguments.directory {
         return bootstrap(&arguments, directory).await;
     }
@@ -172,6 +183,30 @@ pub async fn run(arguments: Arguments) -> Result<Value> {
     };
     let (restored, mut result) = copy(&arguments, nodes).await?;
     extend(&mut result, json!(restored));
+    Ok(result)
+}
+
+/// Returns the result of a restore, as far as it is known without the nodes.
+async fn dry_run(arguments: &Arguments) -> Result<Value> {
+    if let Some(directory) = &arguments.directory {
+        let chain = NewChain::open(directory)?;
+        if let Some(signed) = chain.saved_genesis(arguments.place.chain_id)? {
+            let sequence = signed.genesis.opening().0;
+            let mut result = repeated(chain.saved_result()?, &arguments.selection(), sequence)?;
+            extend(&mut result, json!({ "sequence": sequence, "genesisExisted": true }));
+            return Ok(result);
+        }
+    }
+    let (found, warnings, mut result) = check(arguments).await?;
+    let (codes, warning) = summarize(warnings);
+    let planned = json!({
+        "id": found.timeline.id,
+        "first": Some(*found.records.start()).filter(|first| *first > 1),
+        "sequence": found.records.end(),
+        "warning": warning,
+        "warningCodes": codes,
+    });
+    extend(&mut result, planned);
     Ok(result)
 }
 
@@ -246,27 +281,73 @@ async fn copy(
     arguments: &Arguments,
     nodes: impl AsyncFnOnce() -> Result<Vec<ArchiveClient>>,
 ) -> Result<(Verified, Value)> {
+    let (found, mut warnings, mut result) = check(arguments).await?;
+    let Delivered { mut restored, warning, late_start, .. } =
+        found.deliver(&sinks(nodes().await?)).await?;
+    warnings.extend(warning.into_iter().chain(late_start));
+    let (codes, warning) = summarize(warnings);
+    restored.warning = warning;
+    extend(&mut result, json!({ "warningCodes": codes }));
+    Ok((restored, result))
+}
+
+/// Runs the preflight, and logs its warnings. Also returns the fields of the result that it knows.
+async fn check(arguments: &Arguments) -> Result<(Preflight, Vec<Warning>, Value)> {
     let request = arguments.request();
     let (approval, found) = preflight(&arguments.place, &request).await?;
     let genesis = found.timeline.lineage.0.last().map(|chain| &chain.genesis.genesis);
     let parent = genesis.and_then(|genesis| Some(genesis.origin.as_ref()?.chain_id));
-    let tail = found.tail.as_ref().map(|tail| tail.records);
     let mut warnings = found.tail_warnings(&arguments.resubmit_command());
     warnings.extend(approval.warnings);
-    if arguments.test_write.unwrap_or(arguments.directory.is_some()) {
+    if !arguments.dry_run && arguments.test_write.unwrap_or(arguments.directory.is_some()) {
         warnings.extend(super::write_probe::run(&arguments.place).await);
     }
+    if !arguments.dry_run && found.is_newly_verified {
+        warnings.extend(mark_verified(&arguments.place, &found).await);
+    }
+    let only_copy = request.only_copy_warning(*found.records.start());
+    warnings.extend(only_copy.map(|message| Warning::new("only_copy", message)));
     let notes = found.uncompared_note().into_iter().chain(super::write_probe::untested_note());
     let unchecked = notes.reduce(|all, next| format!("{all}; {next}"));
     unchecked.iter().for_each(|note| tracing::warn!("{note}"));
     warnings.iter().for_each(|Warning { code, message, .. }| tracing::warn!(code, "{message}"));
     approval.abandoned.iter().for_each(|abandoned| tracing::warn!("{abandoned}"));
-    let Delivered { mut restored, warning, .. } = found.deliver(&sinks(nodes().await?)).await?;
-    let only_copy = request.only_copy_warning(restored.first.unwrap_or(1));
-    warnings.extend(warning);
-    warnings.extend(restored.warning.take().map(|message| Warning::new("other", message)));
-    warnings.extend(only_copy.map(|message| Warning::new("only_copy", message)));
-    // Kubernetes keeps 4096 bytes of a Job's result, so only the log names every chain of a kind.
+    let abandoned = approval.abandoned.iter().filter(|it| Some(it.chain_id) == parent);
+    let abandoned = Vec::from_iter(abandoned.map(|Abandoned { chain_id, records, .. }| {
+        json!({ "chainId": chain_id.to_string(), "first": records.start(), "last": records.end() })
+    }));
+    let omitted = found.omitted.clone().map(RangeInclusive::into_inner);
+    let result = json!({
+        "newerBackup": approval.newer_backup,
+        "abandoned": abandoned,
+        "omitted": omitted.map(|(first, last)| json!({ "first": first, "last": last })),
+        "tail": found.tail.as_ref().map(|tail| tail.records),
+        "unchecked": unchecked,
+    });
+    Ok((found, warnings, result))
+}
+
+/// Marks the backup that `latest` has just verified, because history readers and extracts use only
+/// marked ones. Returns a warning if that fails, and the nodes will not have all of its records.
+async fn mark_verified(place: &Place, found: &Preflight) -> Option<Warning> {
+    let id = &found.timeline.id;
+    // The records that an earlier verification has covered are not read again.
+    let reread = Reread { period: SignedDuration::from_hours(7 * 24), limit: Some(0) };
+    let verify = async { anyhow::Ok(verify_with(&place.open()?, id, None, reread, None).await?) };
+    let error = Box::pin(verify).await.err()?;
+    tracing::warn!(id, "cannot mark the backup as verified: {error:#}");
+    (*found.records.start() > 1).then(|| {
+        let message = format!(
+            "backup {id} could not be marked as verified, so a history reader may lack its older \
+             records; run `cretoai-backup verify {id}` with write access"
+        );
+        Warning::new("unmarked_backup", message)
+    })
+}
+
+/// Returns the distinct codes, and the first message of each. Kubernetes keeps 4096 bytes of a
+/// Job's result, so only the log names every chain of a kind.
+fn summarize(warnings: Vec<Warning>) -> (Vec<&'static str>, Option<String>) {
     let (mut codes, mut messages) = (Vec::new(), Vec::new());
     for Warning { code, message, .. } in warnings {
         if !codes.contains(&code) {
@@ -274,19 +355,7 @@ async fn copy(
             messages.push(message);
         }
     }
-    restored.warning = (!messages.is_empty()).then(|| messages.join("; "));
-    let abandoned = approval.abandoned.iter().filter(|it| Some(it.chain_id) == parent);
-    let abandoned = Vec::from_iter(abandoned.map(|Abandoned { chain_id, records, .. }| {
-        json!({ "chainId": chain_id.to_string(), "first": records.start(), "last": records.end() })
-    }));
-    let result = json!({
-        "newerBackup": approval.newer_backup,
-        "abandoned": abandoned,
-        "warningCodes": codes,
-        "tail": tail,
-        "unchecked": unchecked,
-    });
-    Ok((restored, result))
+    (codes, (!messages.is_empty()).then(|| messages.join("; ")))
 }
 
 /// Runs the preflight of `request`, with the keys and the other chains that `place` names.

@@ -23,6 +23,7 @@ mod last_copy;
 mod late_start;
 mod leftovers;
 mod lifecycle;
+mod losses;
 mod mock;
 mod network;
 mod old_replica;

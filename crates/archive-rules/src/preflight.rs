@@ -16,6 +16,8 @@
 //! 6. A switchover needs its exact end and every record. Otherwise a hole is a warning, which the
 //!    user of a replica has to confirm.
 //! 7. A start after a hidden entry needs the user's consent.
+//! 8. Every other loss is a warning with a code of its own: a late start, later records that no
+//!    backup proves, final records before the requested point, and orders that cannot be seen.
 //!
 //! For example, B has continued A under a new key. With the old key, `cretoai-backup restore` of A
 //! goes on and names B, and `kubectl creto restore --recovery-file` asks first.
@@ -113,6 +115,25 @@ pub struct Holes {
     pub has_missing: bool,
     /// Whether the nodes would start after a hidden entry, and the user has not accepted that.
     pub skips_hidden: bool,
+    /// Why the nodes start later than the request implies.
+    pub late_start: Option<LateStart>,
+    /// Whether the bucket shows later records that no backup proves.
+    pub has_unverified: bool,
+    /// Whether final records lie between the last restored one and the requested point.
+    pub ends_before_point: bool,
+    /// Whether a missing permission may have kept erasure orders from the restore.
+    pub may_miss_orders: bool,
+}
+
+/// The reason why the nodes do not get the oldest records.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LateStart {
+    /// An object before their start cannot be read.
+    AfterHole,
+    /// The restore leaves out the order that hides an earlier entry.
+    AfterHidden,
+    /// The backup itself starts there.
+    WithBackup,
 }
 
 /// The subject of a warning or a refusal.
@@ -134,6 +155,14 @@ pub enum Concern<Id> {
     MissingRecords,
     /// The nodes would start after a hidden entry.
     HiddenEntry,
+    /// The nodes do not get the oldest records.
+    LateStart(LateStart),
+    /// The bucket shows later records that no backup proves.
+    UnverifiedRecords,
+    /// Final records before the requested point are left out.
+    OmittedRecords,
+    /// The credentials may not show every erasure order.
+    UnseenOrders,
 }
 
 impl<Id> Concern<Id> {
@@ -141,7 +170,7 @@ impl<Id> Concern<Id> {
     pub const fn code(&self) -> &'static str {
         match self {
             Self::UnreadableOrders(_) => "unreadable_orders",
-            Self::UncheckedOrders => "unchecked_orders",
+            Self::UncheckedOrders | Self::UnseenOrders => "unchecked_orders",
             Self::UncheckedChains => "unchecked_chains",
             Self::Chain(_, Relation::Successor) => "successor_chain",
             Self::Chain(_, Relation::Copy) => "copied_chain",
@@ -152,6 +181,11 @@ impl<Id> Concern<Id> {
             Self::OtherEnd => "other_end",
             Self::MissingRecords => "missing_records",
             Self::HiddenEntry => "hidden_entry",
+            Self::LateStart(LateStart::AfterHole) => "start_after_hole",
+            Self::LateStart(LateStart::AfterHidden) => "start_after_hidden",
+            Self::LateStart(LateStart::WithBackup) => "late_start",
+            Self::UnverifiedRecords => "unverified_records",
+            Self::OmittedRecords => "omitted_records",
         }
     }
 }
@@ -236,6 +270,13 @@ pub fn decide<Id: Copy>(chains: &Chains<Id>, holes: Holes, intent: Intent) -> De
     if holes.skips_hidden {
         found.push((Concern::HiddenEntry, Action::Refuse));
     }
+    let losses = [
+        holes.late_start.map(Concern::LateStart),
+        holes.has_unverified.then_some(Concern::UnverifiedRecords),
+        holes.ends_before_point.then_some(Concern::OmittedRecords),
+        holes.may_miss_orders.then_some(Concern::UnseenOrders),
+    ];
+    found.extend(losses.into_iter().flatten().map(|concern| (concern, Action::Warn)));
     if let Some((concern, _)) = found.iter().find(|(_, action)| *action == Action::Refuse) {
         return Decision::Refuse(*concern);
     }

@@ -55,9 +55,19 @@ pub struct FoundTail {
     /// The last record that a backup has proved. If it is after `records.last`, a tail is damaged
     /// or needs another key.
     stored: u64,
+    /// The newest checkpoint that a stored tail follows. A backup has reached that far.
+    pub(crate) newest_checkpoint: u64,
 }
 
 impl FoundTail {
+    /// Returns the last proved record that is not after a time in Unix milliseconds.
+    pub(crate) fn last_until(&self, time_ms: u64) -> Option<u64> {
+        let records = decode::<Tail>(self.encoded.as_ref()?).ok()?.records;
+        let proposals = records.iter().map(|record| &record.proposal);
+        let earlier = proposals.take_while(|proposal| proposal.time_ms <= time_ms);
+        Some(earlier.last()?.sequence.0.min(self.records.last))
+    }
+
     /// Names the records of the chain that a backup has proved, and that can no longer be read.
     pub(crate) fn damage(&self, chain_id: Hash) -> Option<String> {
         (self.stored > self.records.last).then(|| {
@@ -165,7 +175,10 @@ impl Repository {
         let records = TailRecords { first: end + 1, last: end, executed };
         let adjacent = tails.iter().filter(|(tail, _)| tail.records.first <= end + 1);
         let stored = adjacent.map(|(tail, _)| tail.records.last).fold(end, u64::max);
-        let mut found = FoundTail { records, encoded: None, has_orders: false, stored };
+        let checkpoints = tails.iter().map(|(tail, _)| tail.records.first.saturating_sub(1));
+        let newest_checkpoint = checkpoints.fold(end, u64::max);
+        let mut found =
+            FoundTail { records, encoded: None, has_orders: false, stored, newest_checkpoint };
         // A name may claim more than its content proves.
         while let Some((TailName { records, object, .. }, name)) = tails.pop()
             && records.last > found.records.last

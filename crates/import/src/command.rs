@@ -11,6 +11,7 @@ use crate::{
 };
 use anyhow::{Context, Result, anyhow, ensure};
 use clap::Args;
+use cretoai_archive::Tail;
 use cretoai_client::Server;
 use cretoai_control::{
     archive::{ArchiveClient, MAX_TAIL},
@@ -39,7 +40,7 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The arguments of `resubmit`.
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
 pub struct ResubmitArguments {
     /// The file that maps each old ID, position and time to the new ID. An interrupted run resumes
     /// from it [default: tail-CHAIN-SEQUENCE.imported].
@@ -57,6 +58,9 @@ pub struct ResubmitArguments {
     /// that the restore gave them.
     #[arg(long, value_name = "FILE")]
     tail: Option<PathBuf>,
+    /// Print what would be resubmitted and skipped. It changes nothing, and needs no admin key.
+    #[arg(long)]
+    dry_run: bool,
 }
 
 /// Returns the journal of a plan, if --journal names `given`. That file belongs to the first tail
@@ -80,6 +84,9 @@ fn print(text: impl Display) -> Result<()> {
 pub async fn resubmit(deployment: &impl Deployment, arguments: &ResubmitArguments) -> Result<()> {
     let ports = ControlPorts::connect(deployment).await?;
     if let Some(file) = &arguments.tail {
+        if arguments.dry_run {
+            return print(describe_file(file)?);
+        }
         send_tail(deployment, &ports, file).await?;
     }
     let Some(plan) = agreed_plan(&ports).await? else {
@@ -88,15 +95,47 @@ pub async fn resubmit(deployment: &impl Deployment, arguments: &ResubmitArgument
              one, pass --tail with the file from `cretoai-backup export-tail`",
         );
     };
+    if arguments.dry_run {
+        return print(describe_plan(&plan));
+    }
     let key = deployment.admin_key().await?;
     let mut next = resubmit_one(&ports, &key, &plan, arguments).await?;
     while let Some(plan) = next {
         // The other flags are about the first tail alone.
         let journal = arguments.journal.clone();
-        let later = ResubmitArguments { journal, restart: false, signatures: None, tail: None };
+        let later = ResubmitArguments { journal, ..ResubmitArguments::default() };
         next = resubmit_one(&ports, &key, &plan, &later).await?;
     }
     Ok(())
+}
+
+/// Describes what a run would do with the oldest pending tail.
+fn describe_plan(plan: &Plan) -> String {
+    let orders =
+        plan.orders.iter().map(|order| format!("would repeat the erasure order: {order}\n"));
+    let skipped = plan.skipped.iter().map(|(Origin { id, sequence, index, .. }, why)| {
+        format!("would skip {id} at {sequence}-{index}: {why}\n")
+    });
+    let verb = if plan.is_started { "finish resubmitting" } else { "resubmit" };
+    format!(
+        "{}would {verb} {} payloads of {}, and then any later tail; nothing was changed",
+        String::from_iter(orders.chain(skipped)),
+        plan.payloads.len(),
+        plan.records
+    )
+}
+
+/// Describes the file of --tail. Only the nodes can verify it, and a dry run does not send it.
+fn describe_file(file: &Path) -> Result<String> {
+    let encoded = std::fs::read(file).with_context(|| format!("reading {}", file.display()))?;
+    let malformed = || format!("{} is not from `cretoai-backup export-tail`", file.display());
+    let tail: Tail = decode(&encoded).with_context(malformed)?;
+    let (first, last) = tail.records.first().zip(tail.records.last()).with_context(malformed)?;
+    Ok(format!(
+        "would give the nodes records {} to {} of chain {}, and resubmit their events if the nodes \
+         verify them; nothing was changed",
+        first.proposal.sequence, last.proposal.sequence, tail.chain_id
+    ))
 }
 
 /// Resubmits one tail. Returns the plan of the next one, if several restores have each left a tail.

@@ -93,7 +93,13 @@ impl Case<'_> {
         let request = Request { point, newest: Some(u64::MAX), ..latest() };
         let open = async || Ok(self.open(report.chain_id, &self.history.keys));
         let (approval, found) = run_preflight(open, &request, |_| ()).await?.approved()?;
-        ensure!(approval.warnings.is_empty(), "{:?}", approval.warnings);
+        // A start after records that were given up, or a backup on its way, is no false assurance.
+        let is_expected = |code| {
+            ["late_start", "start_after_hidden"].contains(&code)
+                || (code == "unverified_records" && report.is_lagging)
+        };
+        let warnings = approval.warnings;
+        ensure!(warnings.iter().all(|warning| is_expected(warning.code)), "{warnings:?}");
         let announced = *found.records.start().max(owed.start());
         let restored = found.restore(Vec::new()).await?;
         ensure!(restored.first.unwrap_or(1) <= announced, "it has met a hole: {restored:?}");

@@ -122,7 +122,23 @@ fn hole_is_refused_by_a_switchover_and_confirmed_in_a_replica() {
             (None, true, false) => ("cc cc cc cc", "missing_records"),
             (_, false, false) => ("-- -- -- --", ""),
         };
-        let holes = Holes { matches_end, has_missing, skips_hidden };
+        let holes = Holes { matches_end, has_missing, skips_hidden, ..Holes::default() };
         check(&Chains::default(), holes, row, |intent| !intent.is_replica);
+    }
+}
+
+#[test]
+fn every_other_loss_is_a_warning_with_its_code() {
+    let none = Holes::default();
+    let late = |cause| Holes { late_start: Some(cause), ..none };
+    for (holes, code) in [
+        (late(LateStart::AfterHole), "start_after_hole"),
+        (late(LateStart::AfterHidden), "start_after_hidden"),
+        (late(LateStart::WithBackup), "late_start"),
+        (Holes { has_unverified: true, ..none }, "unverified_records"),
+        (Holes { ends_before_point: true, ..none }, "omitted_records"),
+        (Holes { may_miss_orders: true, ..none }, "unchecked_orders"),
+    ] {
+        check(&Chains::default(), holes, ("WW WW WW WW", code), |_| false);
     }
 }

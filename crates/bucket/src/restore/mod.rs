@@ -4,19 +4,23 @@
 //! bucket, this program or another node. An interrupted restore continues at the progress of each
 //! node. `latest` starts after the newest records that have no intact copy, and says so. Any
 //! restore starts after the entries that only the erasure orders which it leaves out hide.
-//! Every restore starts with [`run_preflight`], which tells a person about both.
+//! Every restore starts with [`run_preflight`], which finds every such loss before it decides.
 //! [`cretoai_archive_rules::restore`] and [`cretoai_archive_rules::preflight`] have the rules.
 
 mod earlier;
 mod preflight;
 mod released;
+mod request;
 mod source;
+mod start;
 mod tails;
+mod unverified;
 mod verdict;
 
 pub use cretoai_archive_rules::preflight::{Form, Intent};
-pub use preflight::{Delivered, End, Outcome, Preflight, Request, run_preflight};
+pub use preflight::{Delivered, Outcome, Preflight, run_preflight};
 pub use released::*;
+pub use request::{End, Request};
 pub use verdict::{Approval, Warning};
 
 use crate::{
@@ -33,7 +37,7 @@ use crate::{
 use async_trait::async_trait;
 use bytes::Bytes;
 use cretoai_archive::{Blocks, Lineage};
-use cretoai_archive_rules::restore::Start;
+use cretoai_archive_rules::{preflight::Concern, restore::Start};
 use cretoai_control::{
     archive::{ArchiveClient, RestorePlan, Restored, SEGMENT},
     client::ControlError,
@@ -41,8 +45,9 @@ use cretoai_control::{
 use cretoai_types::{CheckpointCertificate, Hash, encode};
 use futures::{StreamExt, future::try_join_all};
 use source::Source;
-use std::{ops::RangeInclusive, pin::pin};
-use tracing::{info, warn};
+use start::Trimmed;
+use std::pin::pin;
+use tracing::info;
 
 /// A node without a chain that takes an archive. Each response is its progress.
 #[async_trait]
@@ -116,12 +121,12 @@ pub async fn open_view(
     Ok(timeline)
 }
 
-/// Sends the selected records to the nodes.
+/// Sends the selected records to the nodes. Also returns the warning of a late start.
 async fn execute(
     selection: Selection,
     nodes: &[Box<dyn RestoreSink>],
-) -> Result<Verified, BackupError> {
-    let Selection { mut source, mark, checkpoint, first, own_first, retained } = selection;
+) -> Result<(Verified, Option<Warning>), BackupError> {
+    let Selection { source, mark, checkpoint, first, own_first, retained, checked } = selection;
     let repository = &source.repository.clone();
     let end = checkpoint.state.sequence.0;
     let mut orders = timeline_orders(repository, &source.timeline, first).await?;
@@ -140,50 +145,29 @@ async fn execute(
         ))
     })?;
     let scope = PlanScope { retained, end, hides_entries: orders.has_kept_hide(first) };
-    source.load(first..=end).await?;
-    let skipped = source.index_of(first);
-    let payloads = source.timeline.manifest.payloads();
-    source.timeline.manifest.skip(skipped);
-    let mut warnings = Vec::new();
-    if crate::guard!(RestoreSkipsHoles, source.timeline.is_latest) {
-        // A volume that is too small is refused before anything is read.
-        if !start.is_resumed {
-            plan_all(&mut targets, &source.timeline, scope).await?;
+    // A resumed restore may need other records than those that the preflight has read.
+    let trimmed = match checked.filter(|checked| checked.records == (first..=end)) {
+        Some(checked) => *checked,
+        None => {
+            let mut trimmed = Trimmed::new(source, first..=end, hidden).await?;
+            // A volume that is too small is refused before anything is read.
+            if trimmed.source.timeline.is_latest && !start.is_resumed {
+                plan_all(&mut targets, &trimmed.source.timeline, scope).await?;
+            }
+            trimmed.read(own_first).await?;
+            trimmed
         }
-        warnings.extend(skip_holes(&mut source, own_first, first..=end).await?);
-    }
-    if let Some(hidden) = hidden.filter(|_| source.timeline.manifest.first() <= first) {
-        source.start_after(hidden).await?;
-        warnings.push(format!(
-            "the restore starts at record {first}, because it leaves out the order that hides an \
-             entry of record {hidden}; the older records stay in the bucket, where only a history \
-             reader serves them"
-        ));
-    }
-    let start = source.timeline.manifest.first();
-    // Retention and expiry were asked for, and need no warning.
-    if warnings.is_empty()
-        && skipped == 0
-        && start > 1
-        && (!source.timeline.is_listed
-            || start - 1 > earlier::last_expired(repository, &source.timeline).await?)
-    {
-        warnings.push(format!(
-            "the restore starts at record {start}, as its backup does; `cretoai-backup check` \
-             tells whether the bucket has the older records"
-        ));
-    }
-    if source.timeline.is_latest && mark.is_none() {
-        warnings.extend(source.timeline.unverified_notice(repository).await?);
-    }
-    warnings.extend(repository.unseen_orders_warning());
-    let warning = (!warnings.is_empty()).then(|| warnings.join("; "));
+    };
+    let late = trimmed.late_start().await?;
+    let late =
+        late.map(|(cause, text)| Warning::new(Concern::<Hash>::LateStart(cause).code(), text));
+    let Trimmed { source, payloads, .. } = trimmed;
     plan_all(&mut targets, &source.timeline, scope).await?;
     let check = send(&source, end, targets).await?;
     let Some(Mark { checkpoint, payloads: up_to_mark, time }) = mark else {
-        return Ok(Verified { warning, ..check.finish()? });
+        return Ok((check.finish()?, late));
     };
-    Ok(Verified {
+    let restored = Verified {
         sequence: end,
         chain_hash: checkpoint.state.chain_hash.to_string(),
         payloads: source
@@ -192,9 +176,14 @@ async fn execute(
             .payloads()
             .saturating_sub(payloads.saturating_sub(up_to_mark)),
         time,
-        warning,
         ..check.progress()
-    })
+    };
+    Ok((restored, late))
+}
+
+/// Joins the descriptions of losses, as [`Verified::warning`] has them.
+fn joined(losses: impl IntoIterator<Item = String>) -> Option<String> {
+    losses.into_iter().reduce(|all, next| format!("{all}; {next}"))
 }
 
 /// The records that a restore is to send.
@@ -209,6 +198,8 @@ struct Selection {
     /// The first record of the backup that was opened. Earlier ones are from other backups.
     own_first: u64,
     retained: Retained,
+    /// The source as the preflight has left it, if that has read the records.
+    checked: Option<Box<Trimmed>>,
 }
 
 impl Selection {
@@ -286,7 +277,15 @@ impl Selection {
             checkpoint,
             own_first,
             retained,
+            checked: None,
         })
+    }
+
+    /// Returns a copy of the source that starts with the first selected record after `hidden`.
+    async fn trimmed(&self, hidden: Option<u64>) -> Result<Trimmed, BackupError> {
+        let first = hidden.map_or(self.first, |hidden| hidden.saturating_add(1));
+        let source = Source::new(&self.source.repository, self.source.timeline.clone());
+        Trimmed::new(source, first..=self.checkpoint.state.sequence.0, hidden).await
     }
 }
 
@@ -301,39 +300,6 @@ fn last_hidden(orders: &Orders, first: u64, end: u64) -> Result<Option<u64>, Bac
         )));
     }
     Ok(hidden)
-}
-
-/// Drops the segments up to the newest one of `records` that has no intact copy, and describes
-/// that. A node cannot skip records once it has some, so this reads them all before any is sent.
-/// The records before `own_first` are from other backups.
-async fn skip_holes(
-    source: &mut Source,
-    mut own_first: u64,
-    records: RangeInclusive<u64>,
-) -> Result<Option<String>, BackupError> {
-    let (mut intact_from, mut cause) = (*records.end(), None);
-    while let Some((index, error)) = source.newest_hole(0..source.index_of(intact_from)).await? {
-        let after = source.sequence_before(index + 1).saturating_add(1);
-        // Its storage class can give it back. The restore does not wait for another backup's object.
-        if matches!(error, BackupError::Archived(_)) && after > own_first {
-            return Err(error);
-        }
-        // An object that fails only some of its reads must not be taken again and again.
-        if cause.replace(error).is_some() && after >= intact_from {
-            source.timeline.manifest.skip(index + 1);
-            break;
-        }
-        source.replace_through(index, *records.start()).await?;
-        (intact_from, own_first) = (after, own_first.max(after));
-    }
-    let first = source.timeline.manifest.first();
-    let Some(error) = cause.filter(|_| first > *records.start()) else { return Ok(None) };
-    let warning = format!(
-        "the restore starts at record {first}, because an object before it cannot be read; \
-         older records stay in the bucket, and `cretoai-backup repair` names the hole"
-    );
-    warn!(%error, "{warning}");
-    Ok(Some(warning))
 }
 
 /// What the plans of all nodes share.

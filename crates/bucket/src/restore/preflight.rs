@@ -5,120 +5,38 @@
 //! standby and the simulator all call it, so that they announce and refuse the same things.
 
 use super::{
-    Approval, Intent, RestoreSink, Selection, Warning, execute, last_hidden, open_view, sinks,
+    Approval, Request, RestoreSink, Selection, Warning, execute, joined, last_hidden, open_view,
+    sinks,
+    start::Trimmed,
     tails::{AncestorTail, ancestor_tails},
+    unverified::{Unverified, end_of_second_copies},
     verdict::Findings,
 };
 use crate::{
     BackupError,
+    history::LATEST,
     inventory::{Inventory, timeline_orders},
     point::Point,
     repository::{Paging, Repository},
     rollback::Relatives,
     tail::FoundTail,
-    timeline::{Retained, TimelineView},
+    timeline::TimelineView,
     verify::Verified,
+    view::ManifestView,
 };
-use cretoai_archive_rules::restore::{Observation, Plan, plan};
+use cretoai_archive::Lineage;
+use cretoai_archive_rules::{
+    preflight::LateStart,
+    restore::{Observation, Plan, plan},
+};
 use cretoai_control::archive::ArchiveClient;
-use cretoai_types::Hash;
 use futures::future::try_join_all;
-use jiff::Timestamp;
-use std::{fmt, ops::RangeInclusive, str::FromStr, time::Duration};
+use std::{ops::RangeInclusive, time::Duration};
 use tokio::time::{Instant, sleep};
 use tracing::warn;
 
 /// The pause between two checks of a bucket that lacks something.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
-
-/// The last record of a chain that has stopped, written as `CHAIN:SEQUENCE`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct End {
-    /// The chain.
-    pub chain_id: Hash,
-    /// Its last sequence.
-    pub sequence: u64,
-}
-
-impl fmt::Display for End {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}:{}", self.chain_id, self.sequence)
-    }
-}
-
-impl FromStr for End {
-    type Err = &'static str;
-
-    fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let end = text.trim().split_once(':').and_then(|(chain_id, sequence)| {
-            Some(Self { chain_id: chain_id.parse().ok()?, sequence: sequence.parse().ok()? })
-        });
-        end.ok_or("an end is a chain ID, a colon and a sequence, as in status.chainEnd")
-    }
-}
-
-/// What a person asks of a restore.
-#[derive(Clone, Debug, Default)]
-pub struct Request {
-    /// The backup ID, or `latest`.
-    pub id: String,
-    /// The chain hash at which the backup must end.
-    pub chain_hash: Option<Hash>,
-    /// The point up to which it is restored.
-    pub point: Option<Point>,
-    /// The retention of the nodes.
-    pub retained: Retained,
-    /// Makes it a short restore: the nodes get about this many bytes of the newest records, and a
-    /// history reader serves the others.
-    pub newest: Option<u64>,
-    /// The bucket must end exactly here, and lack no record.
-    pub end: Option<End>,
-    /// How long to wait for what the bucket lacks.
-    pub wait: Duration,
-    /// Accepts that the nodes start after an entry whose erasure order the restore leaves out.
-    pub starts_after_hidden: bool,
-    /// The form of the restore, and what the user accepts.
-    pub intent: Intent,
-    /// The name of the new cluster, whose later backups can show that the request is stale.
-    pub cluster: Option<String>,
-    /// The time of the request. Without one, only a request for `latest` can be stale.
-    pub requested_at: Option<Timestamp>,
-    /// The chains that the user has given up.
-    pub abandoned: Vec<Hash>,
-    /// The chains that share no record with this one, and are not read.
-    pub unrelated: Vec<Hash>,
-    /// The chains to read if the credentials cannot list the prefix.
-    pub related: Vec<Hash>,
-    /// The chains whose records the user has agreed elsewhere to leave out, such as one that
-    /// started empty and is replaced. Unlike an abandoned one, each must have readable orders.
-    pub waived: Vec<Hash>,
-}
-
-impl Request {
-    /// Returns the limits on the records that the nodes get.
-    #[must_use]
-    pub fn limits(&self) -> Retained {
-        let max_size = self.retained.max_size.into_iter().chain(self.newest).min();
-        Retained { max_size, ..self.retained }
-    }
-
-    /// Whether the restore depends on the whole history, and not only on what the nodes get.
-    #[must_use]
-    pub const fn needs_whole_history(&self) -> bool {
-        self.newest.is_some() || self.end.is_some()
-    }
-
-    /// Returns the warning for a short restore whose nodes start at the record `first`.
-    #[must_use]
-    pub fn only_copy_warning(&self, first: u64) -> Option<String> {
-        (self.newest.is_some() && first > 1).then(|| {
-            format!(
-                "the nodes start at record {first}, so the bucket has the only copy of the older \
-                 records; only a history reader serves them"
-            )
-        })
-    }
-}
 
 /// What a restore would deliver.
 pub struct Preflight {
@@ -130,6 +48,10 @@ pub struct Preflight {
     pub records: RangeInclusive<u64>,
     /// The records that the restore needs and the bucket lacks, oldest first.
     pub missing: Vec<RangeInclusive<u64>>,
+    /// The final records between the last restored one and the requested point.
+    pub omitted: Option<RangeInclusive<u64>>,
+    /// Whether `latest` is a backup that has no marker yet, and that this check has verified.
+    pub is_newly_verified: bool,
     /// The final records after the restored ones, which a chain without a quorum has left.
     pub tail: Option<FoundTail>,
     /// Whether an order in the bucket may hide events of the tail, or their resubmitted copies.
@@ -142,7 +64,13 @@ pub struct Preflight {
     /// The last record with an entry that the nodes would not know to hide, unless an earlier
     /// restore has already left out the order. The restore only warns of that.
     pub(super) hidden: Option<u64>,
+    /// The cause and the description of a start that is later than the request implies.
+    pub(super) late_start: Option<(LateStart, String)>,
+    /// Describes the later records that the bucket shows, and that no backup proves.
+    pub(super) unverified: Option<String>,
     selection: Selection,
+    /// The selection without the records before its start, until they are read.
+    trimmed: Option<Trimmed>,
 }
 
 /// What the nodes have after a restore.
@@ -152,12 +80,15 @@ pub struct Delivered {
     pub restored: Verified,
     /// Set if a node has not taken the tail.
     pub warning: Option<Warning>,
+    /// Set if they start late. Unless the preflight has read the records, that can be news.
+    pub late_start: Option<Warning>,
 }
 
 impl Preflight {
     async fn read(mut repository: Repository, request: &Request) -> Result<Self, Failure> {
         Box::pin(ignore_stale_marks(&repository)).await;
-        let (timeline, selection) = select(&mut repository, request).await?;
+        let (timeline, mut selection, mut unverified) = select(&mut repository, request).await?;
+        let (is_newly_verified, head) = (unverified.taken.is_some(), unverified.taken.take());
         let selected = &selection.source.timeline;
         for ancestor in selected.lineage.0.iter().rev().skip(1) {
             let directory = repository.of_chain(ancestor.genesis.genesis.chain_id());
@@ -182,7 +113,7 @@ impl Preflight {
             orders.check(needed)?;
         }
         let hidden = last_hidden(&orders, first, last)?;
-        let holes = match Box::pin(holes(&repository, &timeline)).await {
+        let holes = match Box::pin(holes(&repository, &timeline, head)).await {
             // Credentials for a restore may allow reading alone.
             Err(error) if !request.needs_whole_history() => {
                 warn!(%error, "cannot list the history, so only the restore can find a hole");
@@ -203,6 +134,8 @@ impl Preflight {
             hidden_earlier: orders.kept_or_recorded_by(&ancestors).last_hidden_by_discarded(1)?,
             last_order: orders.last_recorded_by(chain_id).filter(|_| wants_all),
         });
+        let trimmed = selection.trimmed(hidden).await?;
+        let late_start = trimmed.late_start().await?;
         let (hidden, may_hide_tail) = (unaccepted, orders.may_hide_tail(last, last));
         // The records after a tail show whether it has been resubmitted, so the nodes need them.
         let is_deliverable = |checkpoint: u64| {
@@ -223,6 +156,17 @@ impl Preflight {
                            hide are served until you hide them again";
             tail_notes.push(Warning::new("tail_orders", message.to_owned()));
         }
+        let (mut later, mut omitted) = (None, None);
+        if let Some(point) = request.point {
+            let tail = tail.as_ref();
+            omitted = Some(last + 1..=last_record_at(point, &mut selection, tail).await?);
+        } else if selected.is_latest {
+            let mut known = tail.as_ref().map_or(0, |tail| tail.newest_checkpoint);
+            if !request.wait.is_zero() {
+                known = known.max(end_of_second_copies(&repository).await?);
+            }
+            later = unverified.describe(&repository, last, known).await?;
+        }
         // A restore to a point leaves the later records out on purpose.
         let tail = tail.filter(|_| request.point.is_none());
         Ok(Self {
@@ -230,13 +174,39 @@ impl Preflight {
             timeline,
             records,
             missing,
+            omitted: omitted.filter(|records| !records.is_empty()),
+            is_newly_verified,
             tail,
             may_hide_tail,
             tail_notes,
             ancestor_tails,
             hidden,
+            late_start,
+            unverified: later,
             selection,
+            trimmed: Some(trimmed),
         })
+    }
+
+    /// Reads the selected records, so that damage which no listing shows moves the start now.
+    async fn read_records(mut self) -> Result<Self, BackupError> {
+        let Some(mut trimmed) = self.trimmed.take() else { return Ok(self) };
+        trimmed.read(self.selection.own_first).await?;
+        self.late_start = trimmed.late_start().await?;
+        let first = trimmed.first();
+        self.records = first..=*self.records.end();
+        for ancestor in self.ancestor_tails.iter_mut().filter(|tail| first > tail.records.first) {
+            ancestor.encoded = None;
+        }
+        self.selection.checked = Some(Box::new(trimmed));
+        Ok(self)
+    }
+
+    /// Describes what the bucket lacks, and may still receive.
+    fn lack(&self, request: &Request) -> Option<String> {
+        // A chain hash selects the end, so later records are of no interest.
+        let later = self.unverified.clone().filter(|_| request.chain_hash.is_none());
+        self.missing_warning().or(later)
     }
 
     /// Says how many backups were not searched for a fork, unless a chain hash rules one out.
@@ -265,7 +235,12 @@ impl Preflight {
     /// [`BackupError`]. The same request continues the restore.
     pub async fn deliver(self, nodes: &[Box<dyn RestoreSink>]) -> Result<Delivered, BackupError> {
         let tail = self.tail.and_then(|tail| tail.encoded).filter(|_| !self.may_hide_tail);
-        let (restored, mut warning) = (Box::pin(execute(self.selection, nodes)).await?, None);
+        drop(self.trimmed);
+        let (mut restored, late_start) = Box::pin(execute(self.selection, nodes)).await?;
+        let late = late_start.clone().map(|late| late.message);
+        let losses = [late, self.unverified, self.repository.unseen_orders_warning()];
+        restored.warning = joined(losses.into_iter().flatten());
+        let mut warning = None;
         let (first, mut is_taken) = (restored.first.unwrap_or(1), true);
         let mut tails = Vec::from_iter(tail);
         for ancestor in self.ancestor_tails {
@@ -284,7 +259,7 @@ impl Preflight {
                            --tail` the file from `cretoai-backup export-tail`";
             warning = Some(Warning::new("tail_withheld", message.to_owned()));
         }
-        Ok(Delivered { restored, warning })
+        Ok(Delivered { restored, warning, late_start })
     }
 
     /// Names the final records after the restored ones. `command` is the one that resubmits them.
@@ -345,20 +320,24 @@ async fn ignore_stale_marks(directory: &Repository) {
 async fn select(
     repository: &mut Repository,
     request: &Request,
-) -> Result<(TimelineView, Selection), Failure> {
+) -> Result<(TimelineView, Selection, Unverified), Failure> {
     let select = async |repository: &Repository| {
-        let timeline = open_view(repository, &request.id, request.chain_hash, Paging::Lazy).await;
+        let (expected, mut unverified) = (request.chain_hash, Unverified::default());
+        let mut timeline = open_view(repository, &request.id, expected, Paging::Lazy).await;
+        if request.id == LATEST {
+            timeline = Box::pin(unverified.prefer_longer(repository, timeline, expected)).await;
+        }
         let timeline = timeline.map_err(Failure::of_search)?;
         let selection =
             Selection::select(repository, timeline.clone(), request.point, request.limits());
-        Ok::<_, Failure>((timeline, selection.await?))
+        Ok::<_, Failure>((timeline, selection.await?, unverified))
     };
     let selected = Box::pin(select(repository)).await;
     let reached = match &selected {
-        Ok((timeline, _)) if !timeline.is_latest => u64::MAX,
+        Ok((timeline, ..)) if !timeline.is_latest => u64::MAX,
         // A backup that ends at the confirmed chain hash would be preferred to a longer one.
-        Ok((timeline, _)) if repository.trust().confirmed.is_some() && !timeline.is_confirmed => 0,
-        Ok((_, selection)) => selection.source.timeline.manifest.sequence,
+        Ok((timeline, ..)) if repository.trust().confirmed.is_some() && !timeline.is_confirmed => 0,
+        Ok((_, selection, _)) => selection.source.timeline.manifest.sequence,
         Err(Failure { error: BackupError::Gap { sequence, .. }, .. }) => *sequence,
         Err(_) => 0,
     };
@@ -370,12 +349,33 @@ async fn select(
     Box::pin(select(repository)).await
 }
 
+/// Returns the last final record up to `point`, which may be one of the `tail`.
+async fn last_record_at(
+    point: Point,
+    Selection { source, checkpoint, .. }: &mut Selection,
+    tail: Option<&FoundTail>,
+) -> Result<u64, BackupError> {
+    let time_ms = match point {
+        Point::Sequence(sequence) => return Ok(sequence),
+        Point::Time(time) => u64::try_from(time.as_millisecond()).unwrap_or(0),
+    };
+    let last = source.last_until(checkpoint.state.sequence.0, time_ms).await?;
+    Ok(tail.and_then(|tail| tail.last_until(time_ms)).map_or(last, |in_tail| in_tail.max(last)))
+}
+
 /// Lists the ledger's holes up to the timeline's end, each with whether its loss was accepted.
+/// `head` is the timeline's backup, if that has no marker and so no inventory would find it.
 async fn holes(
     repository: &Repository,
     timeline: &TimelineView,
+    head: Option<(ManifestView, Lineage)>,
 ) -> Result<Vec<(RangeInclusive<u64>, bool)>, BackupError> {
-    let inventory = Inventory::open_sparse(repository).await?;
+    let inventory = match head {
+        Some((head, lineage)) => {
+            Inventory::up_to(repository, head, lineage, Paging::Sparse).await?
+        }
+        None => Inventory::open_sparse(repository).await?,
+    };
     let holes = inventory.holes().into_iter().chain(inventory.gaps_of(timeline));
     Ok(holes.map(|hole| (hole.first..=hole.last, hole.accepted)).collect())
 }
@@ -448,16 +448,21 @@ pub async fn run_preflight(
         let mut relatives = Relatives::new(&repository, chain_id, &request.unrelated)
             .with_abandoned(&request.abandoned)
             .with_related(&request.related);
-        let findings = Box::pin(Findings::read(&mut relatives, chain_id, request)).await;
+        let mut findings = Box::pin(Findings::read(&mut relatives, chain_id, request)).await;
         let result = Box::pin(Preflight::read(repository, request)).await;
         let lack = match &result {
-            Ok(preflight) => preflight.missing_warning(),
+            Ok(preflight) => preflight.lack(request),
             Err(failure) => failure.may_be_lag.then(|| failure.error.to_string()),
         };
         let left = request.wait.saturating_sub(started.elapsed());
         let Some(lack) = lack.filter(|_| !left.is_zero()) else {
-            let contents = result.map_err(|failure| failure.error);
-            let decision = findings.judge(relatives.family(), contents.as_ref().ok(), request);
+            let mut contents = result.map_err(|failure| failure.error);
+            let mut decision = findings.judge(relatives.family(), contents.as_ref().ok(), request);
+            // The read is costly, and what it finds can never lift a refusal.
+            if request.reads_records && decision.is_ok() {
+                contents = Box::pin(async { contents?.read_records().await }).await;
+                decision = findings.judge(relatives.family(), contents.as_ref().ok(), request);
+            }
             return Ok(Outcome { decision, contents });
         };
         if lack != told {

@@ -2,7 +2,7 @@
 //! They leave the decision of [`run_preflight`] to their callers.
 
 use super::{
-    Preflight, Request, RestoreSink, Selection, execute, open_view, run_preflight, sinks,
+    Preflight, Request, RestoreSink, Selection, execute, joined, open_view, run_preflight, sinks,
     verdict::Findings,
 };
 use crate::{
@@ -14,6 +14,21 @@ use crate::{
 };
 use cretoai_control::archive::ArchiveClient;
 use cretoai_types::Hash;
+
+/// Sends records that no preflight has checked, and describes their losses in the result.
+async fn execute_unchecked(
+    selection: Selection,
+    nodes: &[Box<dyn RestoreSink>],
+) -> Result<Verified, BackupError> {
+    let (repository, timeline) = (selection.source.repository.clone(), &selection.source.timeline);
+    let mut unverified = None;
+    if timeline.is_latest && selection.mark.is_none() {
+        unverified = timeline.unverified_notice(&repository).await?;
+    }
+    let (restored, late) = execute(selection, nodes).await?;
+    let losses = [late.map(|late| late.message), unverified, repository.unseen_orders_warning()];
+    Ok(Verified { warning: joined(losses.into_iter().flatten()), ..restored })
+}
 
 /// Brings the backup `id` into all `nodes`, whole or up to the last checkpoint before `point`. With
 /// `expected`, the backup must end at that chain hash. Returns what the nodes have then.
@@ -62,7 +77,7 @@ pub async fn restore_timeline(
     nodes: Vec<ArchiveClient>,
 ) -> Result<Verified, BackupError> {
     let selection = Selection::select(repository, timeline.to_view(), point, retained).await?;
-    execute(selection, &sinks(nodes)).await
+    execute_unchecked(selection, &sinks(nodes)).await
 }
 
 /// As [`restore_view`], for a [`Timeline`].
@@ -74,7 +89,8 @@ pub async fn restore_into(
     retained: Retained,
     nodes: Vec<Box<dyn RestoreSink>>,
 ) -> Result<Verified, BackupError> {
-    execute(Selection::select(repository, timeline.to_view(), point, retained).await?, &nodes).await
+    let selection = Selection::select(repository, timeline.to_view(), point, retained).await?;
+    execute_unchecked(selection, &nodes).await
 }
 
 /// As [`restore`], for any kind of node. It starts at the records that `retained` keeps.
@@ -89,7 +105,7 @@ pub async fn restore_view(
     retained: Retained,
     nodes: Vec<Box<dyn RestoreSink>>,
 ) -> Result<Verified, BackupError> {
-    execute(Selection::select(repository, timeline, point, retained).await?, &nodes).await
+    execute_unchecked(Selection::select(repository, timeline, point, retained).await?, &nodes).await
 }
 
 /// As [`run_preflight`], without its decision. The caller has to [`Preflight::check`] the result.

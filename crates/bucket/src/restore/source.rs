@@ -272,6 +272,32 @@ impl Source {
         }
     }
 
+    /// Returns the last record after `sequence` that is not after a time in Unix milliseconds, or
+    /// else `sequence`. It stops at an object that cannot be read.
+    pub(super) async fn last_until(
+        &mut self,
+        mut sequence: u64,
+        time_ms: u64,
+    ) -> Result<u64, BackupError> {
+        while sequence < self.timeline.manifest.sequence {
+            let read = async {
+                let index = self.load_segment(sequence + 1).await?;
+                self.read(index).await
+            };
+            let (segment, content) = match read.await {
+                Err(error) if error.is_unreadable() => break,
+                read => read?,
+            };
+            let earlier = content.proposals().take_while(|proposal| proposal.time_ms <= time_ms);
+            let last = earlier.last().map_or(0, |proposal| proposal.sequence.0);
+            sequence = sequence.max(last.min(segment.last));
+            if last < segment.last {
+                break;
+            }
+        }
+        Ok(sequence)
+    }
+
     /// Like [`Self::locate`], within this timeline.
     async fn find(&mut self, point: Point) -> Result<Mark, BackupError> {
         let TimelineView { id, manifest, lineage, .. } = &self.timeline;

@@ -103,7 +103,7 @@ impl Findings {
 
     /// Decides on a restore that would deliver `contents`, if those could be read.
     pub(super) fn judge(
-        mut self,
+        &mut self,
         family: &Family,
         contents: Option<&Preflight>,
         request: &Request,
@@ -124,6 +124,10 @@ impl Findings {
             matches_end: request.end.map(|end| end == end_of(found)),
             has_missing: !found.missing.is_empty(),
             skips_hidden: found.hidden.is_some() && !request.starts_after_hidden,
+            late_start: found.late_start.as_ref().map(|(cause, _)| *cause),
+            has_unverified: found.unverified.is_some(),
+            ends_before_point: found.omitted.is_some(),
+            may_miss_orders: found.repository.unseen_orders_warning().is_some(),
         });
         let words = |concern| self.describe(concern, family, contents, request);
         let concerns = match decide(&self.chains, holes, request.intent) {
@@ -134,7 +138,7 @@ impl Findings {
             Decision::Refuse(concern) => {
                 let refusal =
                     format!("{}; {}", words(concern), advice(concern, request.intent.form));
-                let cause = self.orders_error.filter(|_| concern == Concern::UncheckedOrders);
+                let cause = self.orders_error.take_if(|_| concern == Concern::UncheckedOrders);
                 return Err(cause.unwrap_or(BackupError::Settings(refusal)));
             }
         };
@@ -163,7 +167,7 @@ impl Findings {
         let has_later_chain = self.chains.others.iter().any(|it| it.is_namesake && it.is_newer)
             || concerns.iter().any(|(concern, _)| matches!(concern, Concern::Chain(..)));
         let newer_backup = newer.map(ToString::to_string);
-        Ok(Approval { warnings, abandoned: self.abandoned, newer_backup, has_later_chain })
+        Ok(Approval { warnings, abandoned: self.abandoned.clone(), newer_backup, has_later_chain })
     }
 
     fn describe(
@@ -219,6 +223,20 @@ impl Findings {
                     found.records.end()
                 ))
             }),
+            Concern::LateStart(_) => contents.and_then(|found| Some(found.late_start.clone()?.1)),
+            Concern::UnverifiedRecords => contents.and_then(|found| found.unverified.clone()),
+            Concern::OmittedRecords => contents.and_then(|found| {
+                let (first, last) = found.omitted.clone()?.into_inner();
+                Some(format!(
+                    "the restore leaves out the final records {first} to {last}, although they \
+                     are not after {}, because it has to end at a checkpoint; to keep them, name \
+                     a later point or none",
+                    request.point?
+                ))
+            }),
+            Concern::UnseenOrders => {
+                contents.and_then(|found| found.repository.unseen_orders_warning())
+            }
         };
         text.unwrap_or_else(|| concern.code().to_owned())
     }
@@ -242,7 +260,7 @@ fn advice(concern: Concern<Hash>, form: Form) -> String {
              CretoCluster, and restore into that one with --recovery-file (without --drill), or \
              beside it with --like"
         }
-        Concern::UncheckedOrders | Concern::UncheckedChains => {
+        Concern::UncheckedOrders | Concern::UnseenOrders | Concern::UncheckedChains => {
             "repeat the restore once all chains below the prefix can be read"
         }
         Concern::Chain(_, Relation::Unreadable) => {
@@ -253,7 +271,8 @@ fn advice(concern: Concern<Hash>, form: Form) -> String {
              --roll-back"
         }
         Concern::OtherEnd => "if the chain has run since, stop it and pass its new end",
-        Concern::MissingRecords => {
+        Concern::OmittedRecords => "name a later point, or none",
+        Concern::MissingRecords | Concern::UnverifiedRecords | Concern::LateStart(_) => {
             "give a replica time to catch up with --wait, run `cretoai-backup repair`, or accept \
              the loss without --end"
         }

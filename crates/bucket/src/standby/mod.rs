@@ -36,6 +36,9 @@ pub const MAX_LAG: SignedDuration = SignedDuration::from_mins(15);
 const NEWEST_BYTES: u64 = 256 << 20;
 /// The codes of the warnings that recall an earlier decision or restore, and that nobody can clear.
 const REMINDERS: [&str; 3] = ["abandoned_chain", "tail_inherited", "tail_of_ancestor"];
+/// The codes of the warnings about where the assumed failover starts and ends. The standby has
+/// chosen both itself, and a hole that nobody has accepted is reported as `missing_records`.
+const BOUNDARIES: [&str; 3] = ["late_start", "omitted_records", "start_after_hidden"];
 
 /// What a failover would restore.
 #[derive(Clone, Debug, Default)]
@@ -290,16 +293,16 @@ async fn add_warnings(
             return Ok(());
         }
     };
-    report.warnings.extend(approval.warnings);
-    report.warnings.extend(found.tail_warnings("kubectl creto resubmit"));
-    let unseen = found.repository.unseen_orders_warning();
-    report.warnings.extend(unseen.map(|message| Warning::new("unchecked_orders", message)));
-    report.unchecked = found.uncompared_note();
-    if let Some(message) = found.timeline.unverified_notice(&found.repository).await? {
-        // A backup writes its objects first, and is verified last.
-        report.is_lagging = report.is_lagging || ledger.is_receiving_backup().await?;
-        let warning = Warning::new("unverified_records", message);
-        report.warnings.extend((!report.is_lagging).then_some(warning));
+    for warning in approval.warnings {
+        if warning.code == "unverified_records" {
+            // A backup writes its objects first, and is verified last.
+            report.is_lagging = report.is_lagging || ledger.is_receiving_backup().await?;
+            report.warnings.extend((!report.is_lagging).then_some(warning));
+        } else if !BOUNDARIES.contains(&warning.code) {
+            report.warnings.push(warning);
+        }
     }
+    report.warnings.extend(found.tail_warnings("kubectl creto resubmit"));
+    report.unchecked = found.uncompared_note();
     Ok(())
 }

@@ -10,7 +10,7 @@ use crate::{
     view::ManifestView,
 };
 use cretoai_archive::Lineage;
-use cretoai_types::decode;
+use cretoai_types::{Snapshot, decode};
 use std::collections::BTreeSet;
 
 /// The newest unnamed objects that are read to find the end of a lost backup.
@@ -119,7 +119,9 @@ pub(crate) async fn unverified_end(repository: &Repository) -> Result<u64, Backu
         };
         let certified =
             || Some(decode::<Lineage>(&bytes).ok()?.0.pop()?.checkpoint?.state.sequence.0);
-        let last = Content::detect(&bytes).map(|(.., last)| last).or_else(certified);
+        let snapshot = || Some(decode::<Snapshot>(&bytes).ok()?.certificate.state.sequence.0);
+        let last = Content::detect(&bytes).map(|(.., last)| last);
+        let last = last.or_else(certified).or_else(snapshot);
         end = end.max(last.unwrap_or(0));
     }
     Ok(end)

@@ -332,6 +332,28 @@ async fn replay(
     check.finish()
 }
 
+/// Replays the records of a backup after `base` up to its certificate. It writes nothing.
+pub(crate) async fn replay_after(
+    repository: &Repository,
+    id: &str,
+    manifest: &mut ManifestView,
+    lineage: &Lineage,
+    base: u64,
+) -> Result<(), BackupError> {
+    // The last segment is always replayed: it ties the records to the certificate.
+    let first = base.saturating_add(1).min(manifest.sequence);
+    repository.load_records(manifest, first..=u64::MAX).await?;
+    let index = manifest.index_of(first);
+    let mut check = Check::of(id, manifest, lineage)?.skip(index);
+    let new = manifest.parts.get(index..).unwrap_or_default();
+    let mut segments = std::pin::pin!(segments(repository, new));
+    while let Some((segment, bytes)) = segments.try_next().await? {
+        check.take(&segment, &Content::of(&segment, bytes), drop)?;
+        repository.remember_orders(check.finder.orders(lineage));
+    }
+    check.finish().map(drop)
+}
+
 /// The certificates of a backup, not verified yet.
 ///
 /// # Errors

@@ -36,9 +36,10 @@ use std::time::Duration;
 /// How long a finished Job stays before it is retried.
 const RETRY_DELAY: Duration = Duration::from_secs(60);
 /// The codes of a Job's warnings that mean no rollback. The nodes themselves report a pending tail.
-const HARMLESS_WARNINGS: [&str; 6] = [
+const HARMLESS_WARNINGS: [&str; 7] = [
     "abandoned_chain",
     "copied_chain",
+    "omitted_records",
     "tail_inherited",
     "tail_of_ancestor",
     "tail_pending",
