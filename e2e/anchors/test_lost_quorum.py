@@ -131,8 +131,9 @@ class Disaster:
         self.monkeypatch.setenv("SECONDS_AGO", str(200 * self.restores))
         known = {"OLD": self.lab.chain_id, "HOSTS": ",".join(NEW_HOSTS)}
         init, _, restore, resubmit = commands("Restore without Kubernetes", **known)
-        # All nodes share this machine, so each keeps its data in its own directory.
-        self.lab.run(*(word for word in init if not word.startswith("--data-dir")))
+        # All nodes share this machine, so each keeps its data in its own directory. They stay open,
+        # so that a test can ask each one.
+        self.lab.run(*(word for word in init if not word.startswith(("--data-dir", "--like"))))
         for nth in range(4):
             self.start_new_node(nth)
         return json.loads(self.lab.run(*restore)), resubmit

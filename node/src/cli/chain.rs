@@ -1,16 +1,19 @@
 //! The flags by which a command finds the keys and nodes of a chain that has no operator.
 
-use super::init::{ADMIN_KEY, CONFIG_FILE, CONTROL_KEY, GENESIS_FILE};
 use crate::config::Config;
 use anyhow::{Context, ensure};
 use clap::Args;
 use cretoai_control::{
+    bootstrap::{ADMIN_KEY, CONTROL_KEY, GENESIS_FILE},
     keys::SecretKey,
     peer_address::{Host, PeerAddress},
 };
 use cretoai_types::SignedGenesis;
 use cretoai_verify::decode_genesis;
 use std::{fs, net::SocketAddr, path::PathBuf};
+
+/// The configuration in the directory of a node.
+pub(super) const CONFIG_FILE: &str = "node.toml";
 
 /// Where the keys and the nodes are.
 #[derive(Debug, Args)]
@@ -41,6 +44,11 @@ pub(super) fn address(text: &str) -> Result<String, String> {
 }
 
 impl ChainArguments {
+    /// The chain whose files are all in their default places in `directory`.
+    pub(super) const fn in_directory(directory: PathBuf) -> Self {
+        Self { directory, nodes: Vec::new(), genesis: None, admin_key: None, control_key: None }
+    }
+
     fn path(&self, given: Option<&PathBuf>, default: &str) -> PathBuf {
         given.cloned().unwrap_or_else(|| self.directory.join(default))
     }
@@ -61,17 +69,23 @@ impl ChainArguments {
             .context("no control key; pass --control-key")
     }
 
+    /// The directories of the nodes whose configuration is in the directory, sorted by name.
+    pub(super) fn node_directories(&self) -> anyhow::Result<Vec<PathBuf>> {
+        let reading = || format!("reading {}", self.directory.display());
+        let mut directories = Vec::new();
+        for entry in fs::read_dir(&self.directory).with_context(reading)? {
+            directories.push(entry.with_context(reading)?.path());
+        }
+        directories.retain(|directory| directory.join(CONFIG_FILE).is_file());
+        directories.sort();
+        Ok(directories)
+    }
+
     /// The peers of all nodes whose configuration is in the directory, each once.
     pub(super) fn peers(&self) -> anyhow::Result<Vec<PeerAddress>> {
-        let reading = || format!("reading {}", self.directory.display());
-        let mut files = Vec::new();
-        for entry in fs::read_dir(&self.directory).with_context(reading)? {
-            files.push(entry.with_context(reading)?.path().join(CONFIG_FILE));
-        }
-        files.sort();
         let mut peers = Vec::new();
-        for file in files.iter().filter(|file| file.is_file()) {
-            for peer in Config::load(file, None)?.network.bootstrap_peers {
+        for directory in self.node_directories()? {
+            for peer in Config::load(&directory.join(CONFIG_FILE), None)?.network.bootstrap_peers {
                 if !peers.contains(&peer) {
                     peers.push(peer);
                 }

@@ -5,6 +5,7 @@ pub mod db;
 pub mod dev;
 mod erase;
 pub mod evidence_file;
+mod inherit;
 pub mod init;
 mod members;
 mod probe;

@@ -21,6 +21,7 @@ mod evidence;
 mod http;
 mod http_limits;
 mod http_outcomes;
+mod inherit;
 mod init;
 mod intake;
 mod largest;

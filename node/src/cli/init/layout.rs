@@ -1,6 +1,9 @@
 //! The places of a chain's nodes, and the `node.toml` that follows from them.
 
-use crate::config::Config;
+use crate::{
+    cli::{chain::CONFIG_FILE, inherit::Inherited},
+    config::Config,
+};
 use anyhow::{Context, bail};
 use cretoai_client::API_PORT;
 use cretoai_types::Hash;
@@ -115,6 +118,8 @@ pub struct Layout {
     control: Option<Hash>,
     /// The addresses of the nodes of a running chain that these ones join.
     peers: Vec<String>,
+    /// What they take over from the existing nodes of their ledger.
+    pub(in crate::cli) inherited: Inherited,
 }
 
 #[derive(Clone, Debug)]
@@ -180,7 +185,12 @@ impl Layout {
                 data_dir.map_or_else(|| folder.join(node_name(index)), Path::to_path_buf);
             places.push(Place { name: node_name(index), host: host.clone(), api_port, data_dir });
         }
-        Ok(Self { nodes: places, control: None, peers: Vec::new() })
+        Ok(Self {
+            nodes: places,
+            control: None,
+            peers: Vec::new(),
+            inherited: Inherited::default(),
+        })
     }
 
     /// The place of one node that joins the nodes at `peers`. Its ports are the lowest that none of
@@ -216,7 +226,7 @@ impl Layout {
 
     /// The command that starts the node on its host.
     pub(in crate::cli) fn start_command(&self, index: usize) -> String {
-        let config = self.data_dir(index).join(super::CONFIG_FILE);
+        let config = self.data_dir(index).join(CONFIG_FILE);
         format!("cretoai-node run --config {}{}", config.display(), self.api_argument(index))
     }
 
@@ -239,6 +249,22 @@ impl Layout {
     /// Lets the holder of this key use the control ports.
     pub(in crate::cli) fn controlled_by(&self, control: Hash) -> Self {
         Self { control: Some(control), ..self.clone() }
+    }
+
+    /// Gives the nodes the gateway and the settings of the existing ones.
+    ///
+    /// # Errors
+    /// When the settings are invalid.
+    pub(in crate::cli) fn inheriting(mut self, inherited: Inherited) -> anyhow::Result<Self> {
+        self.inherited = inherited;
+        let check =
+            |layout: &Self| (0..layout.nodes()).try_for_each(|at| layout.config(at).map(drop));
+        // For example, static discovery does not fit a host that has a DNS name.
+        if check(&self).is_err() {
+            self.inherited.leave_out("network");
+        }
+        check(&self).context("the settings of the existing nodes are invalid")?;
+        Ok(self)
     }
 
     /// How many nodes there are.
@@ -288,7 +314,7 @@ impl Layout {
             .map(|peer| format!("    \"{peer}\",\n"))
             .collect();
         let control = self.control.map(|key| format!("control_key = \"{key}\"\n"));
-        Ok(format!(
+        self.inherited.applied_to(format!(
             "# Made by `cretoai-node init`. A key that is not here has its default.\n\
              [node]\n\
              id = \"{name}\"\n\

@@ -7,6 +7,10 @@
 
 mod layout;
 
+use super::{
+    chain::{CONFIG_FILE, ChainArguments},
+    inherit::{Inherited, OPEN_WARNING},
+};
 use crate::config::Config;
 use anyhow::{Context, bail};
 use clap::{Args, ValueEnum};
@@ -31,7 +35,6 @@ use std::{
     time::{SystemTime, UNIX_EPOCH},
 };
 
-pub(super) const CONFIG_FILE: &str = "node.toml";
 /// The largest genesis, in bytes. One of 31 members has 230 KiB.
 const MAX_GENESIS: u64 = 1 << 20;
 
@@ -67,6 +70,10 @@ pub struct InitArguments {
     /// Write no genesis, so that the nodes wait for `cretoai-backup restore --dir DIR`.
     #[arg(long, conflicts_with = "if_missing")]
     pub restore: bool,
+    /// With --restore: the directory of the old chain. The new nodes serve only its gateway, and
+    /// get the settings that its nodes share.
+    #[arg(long, value_name = "DIR", requires = "restore")]
+    pub like: Option<PathBuf>,
 }
 
 /// A user and a group, by number.
@@ -134,17 +141,39 @@ pub fn run(arguments: &InitArguments) -> anyhow::Result<()> {
     let layout =
         Layout::new(folder, arguments.nodes, &arguments.hosts, arguments.data_dir.as_deref())?;
     if arguments.restore {
-        create(folder, &layout, arguments.fault_model.into(), arguments.owner, true)?;
-        return say(&format!(
-            "{0} holds {1} nodes that wait for a backup\n\n{2}\nThen restore it, which starts the \
-             chain:\n  cretoai-backup restore latest --bucket BUCKET --chain-id ID --dir {0}\n",
-            folder.display(),
-            layout.nodes(),
-            start_commands(&layout)
-        ));
+        return prepare_restore(arguments, layout);
     }
     let genesis = make(folder, &layout, arguments.fault_model.into(), arguments.owner)?;
     say(&next_steps(folder, &layout, &genesis)?)
+}
+
+/// Makes the directory of nodes that wait for a backup, and prints the next commands.
+fn prepare_restore(arguments: &InitArguments, mut layout: Layout) -> anyhow::Result<()> {
+    let mut old_chain = "ID".to_owned();
+    let mut access = format!(
+        "{OPEN_WARNING}With --like, this command takes the gateway and the settings from the \
+         directory of the old chain.\n"
+    );
+    if let Some(directory) = &arguments.like {
+        let old = ChainArguments::in_directory(directory.clone());
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        let inherited = runtime.block_on(Inherited::read(&old)).with_context(|| {
+            format!("--like {} is not the directory of a chain", directory.display())
+        })?;
+        layout = layout.inheriting(inherited)?;
+        old_chain = old.genesis()?.genesis.chain_id().to_string();
+        access = layout.inherited.describe(directory);
+    }
+    create(&arguments.folder, &layout, arguments.fault_model.into(), arguments.owner, true)?;
+    eprint!("{access}");
+    say(&format!(
+        "{0} holds {1} nodes that wait for a backup\n\n{2}\nThen restore it, which starts the \
+         chain:\n  cretoai-backup restore latest --bucket BUCKET --chain-id {old_chain} \
+         --dir {0}\n",
+        arguments.folder.display(),
+        layout.nodes(),
+        start_commands(&layout)
+    ))
 }
 
 /// Writes all files of a chain into `folder`, and gives the nodes' folders to `owner`.
@@ -210,6 +239,7 @@ fn write_all(
         let key = SecretKey::create(home.join("keys").join(crate::identity::KEY_FILE))?;
         let proof = key.sign(&Genesis::possession_message(&chain_name, &name));
         members.push(GenesisMember { name, key: key.public_key().clone(), proof });
+        layout.inherited.close(&home)?;
         write_new(&home.join(CONFIG_FILE), layout.node_toml(index)?.as_bytes())?;
     }
     let now = SystemTime::now()

@@ -4,8 +4,9 @@ mod change;
 mod survey;
 
 use super::{
-    chain::ChainArguments,
-    init::{CONFIG_FILE, Host, Layout, Owner, give},
+    chain::{CONFIG_FILE, ChainArguments},
+    inherit::Inherited,
+    init::{Host, Layout, Owner, give},
     print,
 };
 use crate::identity::Identity;
@@ -87,7 +88,7 @@ fn name(text: &str) -> Result<String, String> {
 }
 
 /// Makes the directory of a new node, unless an earlier run has. Returns the node's key.
-fn prepare(arguments: &AddArguments, host: &Host) -> Result<Hash> {
+async fn prepare(arguments: &AddArguments, host: &Host) -> Result<Hash> {
     let Target { name, chain, .. } = &arguments.target;
     let home = chain.directory.join(name);
     let (config, keys) = (home.join(CONFIG_FILE), home.join("keys"));
@@ -100,14 +101,17 @@ fn prepare(arguments: &AddArguments, host: &Host) -> Result<Hash> {
         Layout::joining(&chain.directory, (name, host), arguments.data_dir.as_deref(), peers)?
             .controlled_by(chain.control_key()?.public_key().fingerprint());
     layout.config(0)?;
+    let layout = layout.inheriting(Inherited::read(chain).await?)?;
     let making = || format!("making {}", home.display());
     DirBuilder::new().recursive(true).mode(0o700).create(&home).with_context(making)?;
     let key = Identity::open(&keys)?.key.public_key().fingerprint();
+    layout.inherited.close(&home)?;
     // The configuration comes last, and marks the directory as complete.
     files::replace(&config, layout.node_toml(0)?.as_bytes()).with_context(making)?;
     if let Some(owner) = arguments.owner {
         give(&home, owner)?;
     }
+    eprint!("{}", layout.inherited.describe(&chain.directory));
     eprintln!("made {}; start it on {host}:\n  {}", home.display(), layout.start_command(0));
     Ok(key)
 }
@@ -141,7 +145,7 @@ async fn execute(command: &Command) -> Result<String> {
         Command::List(chain) => return list(chain).await,
         Command::Add(arguments) => {
             let key = match &arguments.host {
-                Some(host) => prepare(arguments, host)?,
+                Some(host) => prepare(arguments, host).await?,
                 None => arguments.key.context("pass --host or --key")?,
             };
             (&arguments.target, Goal::Add(key))

@@ -3,7 +3,7 @@
 //! The validators come from epoch-change certificates that are verified from the genesis on. A node
 //! counts as a validator only by the key that it proves.
 
-use super::super::chain::ChainArguments;
+use super::super::{chain::ChainArguments, inherit::most_common};
 use anyhow::{Context, Result, ensure};
 use cretoai_control::{
     account::{from_status, history},
@@ -114,8 +114,19 @@ impl<'a> Survey<'a> {
         roll::call(&Roster::of_epoch(self.epoch.chain, validators, ordinal), &sightings.collect())
     }
 
+    /// Returns the only caller that most of the validators serve, unless they serve everybody.
+    fn gateway(&self) -> Option<Hash> {
+        let gateways = self.validators().map(|node| node.report.status.gateway.as_ref());
+        most_common(gateways).flatten()?.parse().ok()
+    }
+
     /// Lets `learner` copy the chain. A validator that does not respond is told in the next poll.
     pub(super) async fn admit(&self, learner: &Node) -> Result<()> {
+        // A node that was set up by hand, or on a new disk, is closed before it gets any record.
+        if let Some(gateway) = self.gateway().filter(|_| learner.report.status.gateway.is_none()) {
+            self.client.admit_gateway(learner.address, &learner.key, Some(gateway)).await?;
+            eprintln!("{} now serves only the gateway {gateway}", learner.report.status.name);
+        }
         let keys = std::slice::from_ref(&learner.key);
         let admit = |node: &Node| (node.address, node.key.clone());
         let requests = self
