@@ -3,6 +3,7 @@
 mod commands {
     pub mod archive;
     pub mod bundle;
+    pub mod create;
     pub mod export_tail;
     pub mod extract;
     pub mod inventory;
@@ -14,6 +15,7 @@ mod commands {
     pub mod restore;
     pub mod serve;
     pub mod source;
+    pub mod survivors;
     pub mod witnesses;
     pub mod write_probe;
 }
@@ -24,7 +26,6 @@ use cretoai_backup::{
     BackupError,
     archiver::Addresses,
     bucket::Bucket,
-    create::Subject,
     environment::Environment,
     file,
     history::{Trust, resolve},
@@ -37,14 +38,13 @@ use cretoai_backup::{
     rollback::Relatives,
     verify::Reread,
 };
-use cretoai_control::{archive::ArchiveClient, client::ControlClient, keys::SecretKey};
+use cretoai_control::keys::SecretKey;
 use cretoai_serve::{logging, threads};
 use cretoai_types::{EpochPin, Hash};
 use jiff::{SignedDuration, Timestamp};
 use serde_json::{Value, json};
 use std::{
     io::Write,
-    net::{SocketAddr, ToSocketAddrs},
     path::{Path, PathBuf},
     process::ExitCode,
 };
@@ -72,7 +72,9 @@ struct Arguments {
 #[derive(Subcommand)]
 enum Command {
     /// Read the archive of a node, and upload what the bucket lacks.
-    Create(CreateArguments),
+    #[command(after_help = "Examples:
+  cretoai-backup create --bucket file:///mnt/backups --dir chain")]
+    Create(commands::create::Arguments),
     /// Download a backup, recompute every hash, and replay the chain up to the certificate of a
     /// quorum.
     #[command(after_help = "Examples:
@@ -301,43 +303,6 @@ struct Named {
     id: String,
 }
 
-#[derive(Args)]
-struct CreateArguments {
-    #[command(flatten)]
-    place: Place,
-    /// The node's port 9000.
-    #[arg(long, value_name = "HOST:PORT", value_parser = address)]
-    node: SocketAddr,
-    /// The fingerprint of the node's key.
-    #[arg(long, value_name = "FINGERPRINT")]
-    node_key: Hash,
-    /// The file with the key for which the node's archive is open.
-    #[arg(long, value_name = "FILE")]
-    reader: PathBuf,
-    /// Open the archive first. Only the control key may, so the reader is that key.
-    #[arg(long)]
-    open: bool,
-    /// When the archive was opened. Without it, now.
-    #[arg(long, env = "CRETO_ARCHIVE_OPENED", value_name = "TIME")]
-    opened_at: Option<Timestamp>,
-    /// The name of the cluster, whose backups are counted together.
-    #[arg(long, default_value = "")]
-    cluster: String,
-    /// The node name to record in the manifest.
-    #[arg(long, default_value = "")]
-    node_name: String,
-    /// The nodes prune only archived records. A first backup that starts late then reports the
-    /// earlier records as missing, because another destination must have them.
-    #[arg(long, env = "CRETO_BACKUP_REQUIRE_ARCHIVED")]
-    require_archived: bool,
-}
-
-/// Resolves a node's host name to its first address.
-fn address(text: &str) -> Result<SocketAddr, String> {
-    let first = text.to_socket_addrs().map_err(|error| error.to_string())?.next();
-    first.ok_or_else(|| "the host has no address".to_owned())
-}
-
 /// A key by its seed alone, as the operator makes it for one backup or restore, or from a key file.
 fn key(path: &Path) -> Result<SecretKey> {
     let content = std::fs::read(path).with_context(|| path.display().to_string())?;
@@ -416,39 +381,7 @@ impl Keep {
 async fn run(command: Command) -> Result<Value> {
     logging::init().context("starting the thread of the log")?;
     Ok(match command {
-        Command::Create(arguments) => {
-            let repository = arguments.place.open()?;
-            let key = key(&arguments.reader)?;
-            let reader = key.public_key().fingerprint();
-            let node = ArchiveClient::new(key.clone(), arguments.node, arguments.node_key);
-            commands::network::await_policies(&node).await;
-            let opened_at = arguments.opened_at.unwrap_or_else(|| repository.now());
-            let mut executed = 0;
-            if arguments.open {
-                executed = ControlClient::new(&key)?.identify(arguments.node).await?.1.sequence;
-                node.open(reader).await?;
-            }
-            let subject = Subject {
-                chain_id: arguments.place.chain_id,
-                cluster: arguments.cluster,
-                node: arguments.node_name,
-                opened_at,
-            };
-            let created =
-                jobs::create(&node, &repository, subject, arguments.require_archived).await;
-            if let Err(error) = node.close().await {
-                tracing::warn!(%error, "the node's archive stays open for ten minutes");
-            }
-            let mut result = json!(created?.naming_records_up_to(executed, &repository).await?);
-            if let Some(list) = client_list()? {
-                repository.put_client_list(&list).await?;
-            }
-            // Tells the operator which variables this image understands.
-            result["version"] = json!(env!("CARGO_PKG_VERSION"));
-            result["key"] = json!(repository.key_id());
-            result["bytesRead"] = json!(repository.bytes_read());
-            result
-        }
+        Command::Create(arguments) => commands::create::run(arguments).await?,
         Command::Verify(arguments) => {
             let VerifyArguments {
                 place,

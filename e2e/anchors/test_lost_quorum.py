@@ -26,17 +26,18 @@ from harness import preloadable, request, wait_for
 from harness.manual import commands
 
 NEW_HOSTS = [f"127.0.80.{number}" for number in range(51, 55)]
+TOKEN = {"Authorization": "Bearer token"}
 
 
 def status(host: str) -> Any:
     return json.loads(get(f"http://{host}:8080/v1/status") or "{}")
 
 
-def entries(host: str, topic: str = "audit") -> list[Any]:
+def entries(host: str, topic: str = "audit", port: int = 8080) -> list[Any]:
     found, cursor = [], ""
     while True:
-        url = f"http://{host}:8080/v1/entries?topic={topic}&order=asc&from=1&limit=1000{cursor}"
-        page = request("GET", url, {}).json()
+        url = f"http://{host}:{port}/v1/entries?topic={topic}&order=asc&from=1&limit=1000{cursor}"
+        page = request("GET", url, TOKEN).json()
         found += page["entries"]
         if not page.get("next"):
             return found
@@ -54,6 +55,7 @@ class Disaster:
         self.lab, self.monkeypatch, self.restores = lab, monkeypatch, restores
         self.url = GATEWAY
         self.acknowledged: list[str] = []
+        self.acknowledged_subjects: set[str] = set()
         self.requests = 0
         Path("bucket").mkdir()
         monkeypatch.setenv("LD_PRELOAD", str(preloadable("clock.c", Path.cwd())))
@@ -64,10 +66,8 @@ class Disaster:
         digest = sha256(b"token").hexdigest()
         roles = ["submit", "read", "extract"]
         Path("tokens").write_text(f"[[token]]\nname = 'app'\nsha256 = '{digest}'\nroles = {roles}")
-        flags = [f"--node=node-{nth}=https://{host}:8080" for nth, host in enumerate(lab.hosts)]
-        flags += [f"--listen={HOST}:8000", f"--metrics-listen={HOST}:8001", "--tokens=tokens"]
         Path("key").write_bytes(os.urandom(32))
-        lab.spawn("gateway", "cretoai-api", "--genesis=chain/genesis", "--key=key", *flags)
+        self.start_gateway("chain", lab.hosts)
         log, fingerprint = Path("gateway.log"), re.compile("loaded the key.*?([0-9a-f]{64})")
         wait_for("the gateway's key", lambda: bool(fingerprint.search(log.read_text())))
         for nth in range(4):
@@ -76,6 +76,12 @@ class Disaster:
         wait_for("the nodes", lambda: all(status(host).get("ready") for host in lab.hosts))
         lab.run("cretoai-node", "protocol", "3", "--dir=chain")
         wait_for("the gateway", lambda: bool(get(f"http://{HOST}:8001/ready")))
+
+    def start_gateway(self, directory: str, hosts: list[str]) -> None:
+        flags = [f"--node=node-{nth}=https://{host}:8080" for nth, host in enumerate(hosts)]
+        flags += [f"--listen={HOST}:8000", f"--metrics-listen={HOST}:8001", "--tokens=tokens"]
+        flags += [f"--genesis={directory}/genesis", "--key=key"]
+        self.lab.spawn("gateway", "cretoai-api", *flags)
 
     def ship(self, topic: str = "audit") -> None:
         """Sends five events. In every tenth request, one of them needs parts."""
@@ -88,6 +94,7 @@ class Disaster:
             response = request("POST", url, headers, body, 3)
             if response.status == 200 and topic == "audit":
                 self.acknowledged += response.json()["ids"]
+                self.acknowledged_subjects |= {event["subject"] for event in batch}
 
     @contextmanager
     def load(self) -> Iterator[None]:
@@ -104,10 +111,12 @@ class Disaster:
             thread.join()
 
     def back_up(self, host: str) -> Any:
-        known = {"OLD": self.lab.chain_id, "SURVIVOR": host, "KEY": status(host)["keyFingerprint"]}
-        heading = "The quorum, without Kubernetes"
-        created = json.loads(self.lab.run(*commands(heading, **known)[0]))
-        self.lab.run(*commands(heading, **known, BACKUP=created["id"])[1])
+        """Backs up one node by its address."""
+        chain = f"--chain-id={self.lab.chain_id}"
+        node = f"--node={host}:9000", f"--node-key={status(host)['keyFingerprint']}"
+        flags = "--open", "--reader=chain/control/control.key", chain, *node
+        created = json.loads(self.lab.run("cretoai-backup", "create", *flags))
+        self.lab.run("cretoai-backup", "verify", created["id"], chain)
         return created
 
     def entries_of(self, host: str) -> list[Any]:
@@ -194,6 +203,61 @@ def check_refusals(lab: Lab, resubmit: list[str]) -> None:
     for flag in ("--tail=export", "--tail=foreign", "--admin-key=chain/admin/admin.key"):
         assert lab.attempt(*resubmit, flag).returncode == 1, flag
     assert status(NEW_HOSTS[0])["sequence"] == before and not list(Path().glob("*.imported"))
+
+
+def recover_as_the_manual_says(disaster: Disaster) -> Any:
+    """Runs the section on the lost quorum. Returns the result of the restore."""
+    lab, known = disaster.lab, {"OLD": disaster.lab.chain_id, "HOSTS": ",".join(NEW_HOSTS)}
+    section = commands("The quorum, without Kubernetes", **known)
+    create, init, restore, resubmit = (words for words in section if words[0].startswith("cretoai"))
+    lab.kill("gateway")
+    created = json.loads(lab.run(*create))
+    assert created["chainId"] == lab.chain_id and len(created["survivors"]) == 2
+    assert created["unreachable"] == [f"{host}:9000" for host in lab.hosts[2:]]
+    lab.run(*(word for word in init if not word.startswith("--data-dir")))
+    lab.kill("node-0", "node-1")
+    disaster.monkeypatch.setenv("SECONDS_AGO", "0")
+    for nth in range(4):
+        disaster.start_new_node(nth)
+    planned = json.loads(lab.run(*restore, "--dry-run"))
+    assert not Path("new/genesis").exists() and not list(Path("bucket").glob("*/verified/*"))
+    result = json.loads(lab.run(*restore))
+    assert result["warningCodes"] == planned["warningCodes"] == ["tail_pending"]
+    assert result["sequence"] == planned["sequence"] == created["sequence"]
+    assert list(Path("bucket").glob(f"*/verified/{planned['id']}"))
+    assert "would resubmit" in lab.run(*resubmit, "--dry-run")
+    assert pending_tail(NEW_HOSTS[0]) and not list(Path().glob("*.imported"))
+    lab.run(*resubmit)
+    disaster.start_gateway("new", NEW_HOSTS)
+    return result
+
+
+def test_four_commands_recover_a_closed_ledger_under_a_writer(
+    lab: Lab, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    disaster = Disaster(lab, monkeypatch)
+    # The directory of the chain is a copy from before the gateway, so only the nodes know that.
+    for file in Path("chain").glob("*/gateway"):
+        file.unlink()
+    disaster.ship()
+    wait_for("a checkpoint", lambda: status(HOST)["stable"] == status(HOST)["sequence"])
+    with disaster.load():
+        wait_for("a large event", lambda: disaster.requests > 10)
+        wait_for("a tail", lambda: stop_with_a_tail(lab, "node", lab.hosts))
+        recover_as_the_manual_says(disaster)
+        before = len(disaster.acknowledged)
+        wait_for("writes with the old token", lambda: len(disaster.acknowledged) >= before + 40)
+
+    def subjects() -> list[str]:
+        return [entry["subject"] for entry in entries(HOST, port=8000)]
+
+    wait_for("every acknowledged event", lambda: disaster.acknowledged_subjects <= set(subjects()))
+    # The writer retries nothing, so no event may be there twice.
+    stored = subjects()
+    assert len(stored) == len(set(stored))
+    assert request("GET", f"{GATEWAY}/v1/entries", {}).status == 401
+    for host in NEW_HOSTS:
+        assert request("GET", f"http://{host}:8080/v1/entries", {}).json()["code"] == "gateway_only"
 
 
 def test_events_of_two_survivors_reach_the_restored_ledger_once(
