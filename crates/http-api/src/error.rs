@@ -53,15 +53,10 @@ impl ApiError {
         matches!(self.code, "pruned" | "records_expired")
     }
 
-    /// Whether the same request may succeed later.
-    pub(crate) fn is_temporary(&self) -> bool {
-        self.status.is_server_error() || matches!(self.status.as_u16(), 408 | 429)
-    }
-
     /// Turns a temporary failure into 503 with `Retry-After`, which all log shippers retry.
     #[must_use]
     pub fn retryable(mut self) -> Self {
-        if !self.is_temporary() {
+        if !self.status.is_server_error() && !matches!(self.status.as_u16(), 408 | 429) {
             return self;
         }
         self.status = StatusCode::SERVICE_UNAVAILABLE;

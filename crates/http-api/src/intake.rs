@@ -8,7 +8,7 @@ mod headers;
 mod write;
 
 use crate::{
-    ApiError, IntakeMetrics, TopicGrant,
+    ApiError, IntakeMetrics, Tally, TopicGrant,
     capacity::{Capacity, out_of_memory},
     commit::{Entries, Keys},
     json::abridged,
@@ -222,6 +222,9 @@ async fn ingest(api: &WriteApi, shipper: &Shipper, request: Request) -> Result<R
             .field("listAbsent")
             .fix("send smaller batches"));
     }
+    if let Some(Tally(count)) = parts.extensions.get::<Tally>() {
+        count(events.len().saturating_sub(1));
+    }
 
     if overrides || attributes.contains_key("subject") {
         events.iter_mut().for_each(|event| event.subject = None);
@@ -245,7 +248,6 @@ async fn ingest(api: &WriteApi, shipper: &Shipper, request: Request) -> Result<R
         api,
         shipper,
         caller,
-        tally: parts.extensions.get(),
         fingerprint,
         is_remembered: delivery != Some(Delivery::ExactlyOnce),
         events: count,

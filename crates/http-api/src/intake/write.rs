@@ -2,7 +2,7 @@
 //! stores what is missing, and leaves its write to a retry unless its client gets a 200.
 
 use crate::{
-    ApiError, Demand, Permit, Tally,
+    ApiError, Demand, Permit,
     commit::{Entries, store},
     direct::DirectPermit,
     permit::WINDOW_BYTES,
@@ -30,7 +30,6 @@ pub(super) struct Write<'a> {
     pub(super) api: &'a WriteApi,
     pub(super) shipper: &'a Shipper,
     pub(super) caller: Caller,
-    pub(super) tally: Option<&'a Tally>,
     /// The hash of everything that decides the request's entries.
     pub(super) fingerprint: Hash,
     /// Whether the server has to recognize a retry, because the request has no name.
@@ -87,16 +86,6 @@ impl Drop for RememberOnDrop<'_> {
     }
 }
 
-/// Counts events against a rate limit when their request ends, also if it is cancelled.
-struct CountOnDrop<'a>(Option<&'a Tally>, usize);
-
-impl Drop for CountOnDrop<'_> {
-    fn drop(&mut self) {
-        // The request itself has been counted already.
-        self.0.iter().for_each(|Tally(count)| count(self.1.saturating_sub(1)));
-    }
-}
-
 impl Write<'_> {
     /// Stores the entries, and returns the response that `respond` makes of their ids.
     pub(super) async fn run<R>(
@@ -128,15 +117,10 @@ impl Write<'_> {
         // The first attempt may have failed only now, if a proxy gave up on it and left it running.
         self.take_over(shared, state, deadline).await?;
 
-        let mut count = CountOnDrop(self.tally, self.events);
-        let stored = match store(api, &*permit, state, entries).await {
-            Ok(expired) if expired.is_empty() => Ok(()),
-            Ok(expired) => api.check_expired(expired).await,
-            Err(error) => Err(error),
-        };
-        // The shipper repeats such a request, and must not pay for its events twice.
-        count.0.take_if(|_| stored.as_ref().is_err_and(ApiError::is_temporary));
-        stored?;
+        let expired = store(api, &*permit, state, entries).await?;
+        if !expired.is_empty() {
+            api.check_expired(expired).await?;
+        }
         if !std::mem::replace(&mut state.is_counted, true)
             && let Some(metrics) = api.live.intake_metrics()
         {

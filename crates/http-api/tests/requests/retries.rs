@@ -5,17 +5,14 @@ use axum::{body::Body, http::Request};
 use cretoai_client::api::Place;
 use cretoai_entry::{Content, Entry, Stored};
 use cretoai_http_api::{
-    Description, GATHER, Layered, Lookup, PAYLOAD_LIST, Progress, RELAYED, Sender, Tally, router,
+    Description, GATHER, Layered, Lookup, PAYLOAD_LIST, Progress, RELAYED, Sender, router,
 };
 use cretoai_serve::{Arriving, Limits, Listener, Watch};
 use cretoai_types::{Hash, Outcome, Payload, Sequence, encode};
 use http_body_util::BodyExt;
 use serde_json::Value;
 use std::{
-    sync::{
-        Arc, Mutex, MutexGuard,
-        atomic::{AtomicUsize, Ordering},
-    },
+    sync::{Arc, Mutex, MutexGuard},
     time::Duration,
 };
 use tokio::{
@@ -218,23 +215,6 @@ async fn cancelled_write_is_taken_over_by_one_of_two_equal_requests() {
     server.resume(usize::MAX);
     assert_eq!(tokio::join!(post(), post()), (200, 200));
     assert_eq!(server.entries().len(), 2);
-}
-
-#[tokio::test(start_paused = true)]
-async fn rate_limit_counts_the_events_of_a_request_and_its_retries_once() {
-    let (server, counted) = (Server::new(0), Arc::new(AtomicUsize::new(0)));
-    let send = || {
-        let (mut request, counted) =
-            (request("/v1/intake/a", &[], "1\n2\n3"), Arc::clone(&counted));
-        let count = move |more| {
-            counted.fetch_add(more, Ordering::Relaxed);
-        };
-        request.extensions_mut().insert(Tally(Arc::new(count)));
-        server.send(request)
-    };
-    assert_eq!((send().await.0, counted.load(Ordering::Relaxed)), (503, 0));
-    server.resume(0);
-    assert_eq!((send().await.0, counted.load(Ordering::Relaxed)), (200, 2));
 }
 
 #[tokio::test(start_paused = true)]
