@@ -23,11 +23,6 @@ impl Disk {
 
     /// The records that still have a commit certificate after the background work.
     fn thinned(&self) -> Vec<u64> {
-        if std::env::var("NOFIX").is_ok() {
-            cretoai_store::mutants::plant(Some(
-                cretoai_store::mutants::Mutant::CoveredCertificatesStay,
-            ));
-        }
         seal_all(&self.storage, &Sealing::default());
         let proof = |sequence| self.storage.proof(Sequence(sequence)).unwrap();
         let sequences = 1..=self.state.sequence.0;
