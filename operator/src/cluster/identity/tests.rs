@@ -229,6 +229,7 @@ fn a_part_that_goes_does_not_stop_a_living_chain() {
     world.settle(2);
     let mut view = world.view();
     let stray = crate::cluster::view::Volume {
+        resize_pending_ms: None,
         class: None,
         name: "data-prod-17".into(),
         uid: "claim-17".into(),
