@@ -66,8 +66,7 @@ const ADDRESS_SHARE: usize = crate::quorum::relay::MAX_REQUESTS + 200;
 const ADDRESS_RESERVE: usize = 100;
 /// How long requests at work may go on when the ports close.
 const DRAIN: Duration = Duration::from_secs(10);
-/// A request that lingers for this long and then waits for its outcome still ends within the 10 s
-/// of an OpenTelemetry exporter.
+/// Lingering uses up a payload's validity, and the 10 s that an OpenTelemetry exporter waits.
 const MAX_LINGER: Duration = Duration::from_secs(2);
 /// How often Prometheus is told of the certificate, which may have been renewed.
 const SHOW: Duration = Duration::from_secs(10);

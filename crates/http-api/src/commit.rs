@@ -218,9 +218,10 @@ pub(crate) async fn store(
 ) -> Result<Vec<Payload>, ApiError> {
     let (live, topic) = (&*api.live, &topic);
     let valid_until_ms = naming.map(|naming| naming.valid_until_ms);
-    let key = naming.filter(|_| !matches!(keys, Keys::Random)).map_or(state.key, |named| named.key);
+    let name = naming.filter(|_| !matches!(keys, Keys::Random));
+    let (key, until) = name.map_or((state.key, None), |name| (name.key, valid_until_ms));
     // Retries depend on this derivation, also across an upgrade.
-    let request = Hash::of_bytes(&encode(&(&shared.sender, topic.as_str(), key, valid_until_ms)));
+    let request = Hash::of_bytes(&encode(&(&shared.sender, topic.as_str(), key, until)));
     let request = hex::encode(&request.0[..12]);
     let now_ms = live.time_ms()?;
     let expired = valid_until_ms.filter(|end| lists_absent && *end <= now_ms).map(|_| Vec::new());

@@ -40,28 +40,30 @@ impl DirectPermit {
             Ok(ids) => return submission.settle(ids.into_iter().map(Some).collect()),
             Err(error) => error,
         };
-        let may_execute = error.code() == not_final().code();
+        let is_pending = error.code() == not_final().code();
         submission.fail(error);
         let mut executed = vec![None; payloads.len()];
-        if may_execute
-            && self.is_remembered
-            && let Err(error) = self.resolve(payloads, &mut executed, &submission).await
+        if self.is_remembered
+            && let Err(error) = self.resolve(payloads, is_pending, &mut executed, &submission).await
         {
             tracing::warn!(code = error.code(), "the outcome of submitted entries stays unknown");
         }
         submission.settle(executed);
     }
 
-    /// Submits the payloads again while they are valid, and then looks the remaining ones up.
+    /// Submits pending payloads again while they are valid, and then looks the remaining ones up.
+    /// After a refusal they are only looked up, because some may have executed before it.
     async fn resolve(
         self,
         payloads: Vec<Payload>,
+        is_pending: bool,
         executed: &mut [Option<Hash>],
         submission: &Submission,
     ) -> Result<(), ApiError> {
         let Self { ledger, live, charge, .. } = self;
         let valid_until_ms = payloads.first().map_or(0, |first| first.valid_until_ms);
-        while !submission.is_orphaned() && live.time_ms()? < valid_until_ms {
+        let is_awaited = || is_pending && !submission.is_orphaned();
+        while is_awaited() && live.time_ms()? < valid_until_ms {
             if resubmit(&*live, &payloads, executed, POLL_INTERVAL).await.is_ok() {
                 return Ok(());
             }
@@ -71,7 +73,7 @@ impl DirectPermit {
         drop((payloads, charge));
         // The chain's time decides this for all payloads of one validity, so none of them is kept.
         let expired = Payload { key: [0; 16], valid_until_ms, topic: None, data: vec![0] };
-        while !submission.is_orphaned() && !live.is_too_late(expired.clone()).await? {
+        while is_awaited() && !live.is_too_late(expired.clone()).await? {
             sleep(POLL_INTERVAL).await;
         }
         for (id, slot) in ids.into_iter().zip(executed) {

@@ -24,6 +24,9 @@ pub struct Demand {
     pub memory: usize,
     /// Whether an earlier attempt has stored a part of the request.
     pub is_begun: bool,
+    /// Whether its caller has named it. Its retry then submits the same ids, so nobody needs an
+    /// outcome that comes after the request has ended.
+    pub is_named: bool,
     /// How long the request may wait to be admitted.
     pub timeout: Duration,
 }

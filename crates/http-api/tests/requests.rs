@@ -98,6 +98,9 @@ impl ApiBackend for Backend {
     fn submit(&self, payload: Payload, _: Duration) -> Answer<'_, Submitted> {
         let id = payload.id(Hash::ZERO);
         if let Some(mut chain) = self.chain() {
+            if chain.refuses() {
+                return ready(Err(ApiError::no_space("the disk is full"))).boxed();
+            }
             return ok(Submitted { id, progress: chain.submit(payload) });
         }
         self.submitted.lock().unwrap().push(payload);

@@ -57,6 +57,7 @@ pub(super) struct RelayPermit {
     ticket: Ticket,
     chain: Arc<Chain>,
     client: Option<IpAddr>,
+    is_named: bool,
 }
 
 impl Permit for RelayPermit {
@@ -72,6 +73,7 @@ impl Permit for RelayPermit {
             valid_until_ms,
             expires_at: now + Duration::from_millis(valid_until_ms.saturating_sub(time_ms)),
             linger: Linger::aligned(now, time_ms, linger),
+            is_named: self.is_named,
         });
         let ids = Payload::ids(&payloads, self.chain.id);
         let write = Write { client: self.client, payloads, ids, wait: QUEUE_TIMEOUT, entries };
@@ -107,8 +109,9 @@ impl QuorumBackend {
 
     /// Waits until the relay admits an intake request.
     pub(super) async fn permit(&self, demand: Demand) -> Result<RelayPermit, ApiError> {
+        let is_named = demand.is_named;
         let ticket = self.relay.admit(demand, !self.chain.is_catching_up()).await?;
-        Ok(RelayPermit { ticket, chain: Arc::clone(&self.chain), client: self.client })
+        Ok(RelayPermit { ticket, chain: Arc::clone(&self.chain), client: self.client, is_named })
     }
 
     /// Submits one window of the gateway's own entries, if it is admitted within `timeout`.
@@ -125,6 +128,7 @@ impl QuorumBackend {
             bytes,
             memory: bytes,
             is_begun: false,
+            is_named: false,
             timeout,
         };
         Ok(self.permit(demand).await?.submit(payloads, Duration::ZERO))

@@ -172,6 +172,7 @@ impl Write<'_> {
             bytes,
             memory: footprint,
             is_begun,
+            is_named: !is_remembered,
             timeout: deadline.saturating_duration_since(Instant::now()),
         };
         if entries > 0

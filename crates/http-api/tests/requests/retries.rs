@@ -35,6 +35,8 @@ const PLACE: Place = Place {
 pub(super) struct Chain {
     started: Instant,
     remaining: usize,
+    /// Whether further payloads are refused, instead of being pending.
+    is_full: bool,
     pending: Vec<Payload>,
     executed: Vec<(Hash, Payload, Instant)>,
 }
@@ -46,6 +48,10 @@ impl Chain {
 
     pub(super) fn is_too_late(&self, payload: &Payload) -> bool {
         self.remaining > 0 && self.time_ms() > payload.valid_until_ms
+    }
+
+    pub(super) const fn refuses(&self) -> bool {
+        self.is_full && self.remaining == 0
     }
 
     pub(super) fn submit(&mut self, payload: Payload) -> Progress {
@@ -74,7 +80,13 @@ struct Server {
 
 impl Server {
     fn new(remaining: usize) -> Self {
-        let chain = Chain { started: Instant::now(), remaining, pending: vec![], executed: vec![] };
+        let chain = Chain {
+            started: Instant::now(),
+            remaining,
+            is_full: false,
+            pending: vec![],
+            executed: vec![],
+        };
         let chain = Some(Mutex::new(chain));
         let backend = Arc::new(Backend { chain, accepts_relays: true, ..Backend::default() });
         let description = Description { title: "", tokens: false, rates: false };
@@ -165,6 +177,16 @@ async fn retry_stores_what_has_expired_and_lists_the_ids_of_both_attempts() {
     for (position, entry) in entries.iter().enumerate() {
         assert_eq!(entry.metadata.id, format!("{request_id}-{position}"));
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn retry_keeps_what_was_stored_before_a_refusal() {
+    let server = Server::new(2);
+    server.chain().is_full = true;
+    assert_eq!(server.post("/v1/intake/audit", &[], "1\n2\n3").await, 503);
+    server.resume(0);
+    assert_eq!(server.post("/v1/intake/audit", &[], "1\n2\n3").await, 200);
+    assert_eq!(server.entries().len(), 3);
 }
 
 #[tokio::test(start_paused = true)]

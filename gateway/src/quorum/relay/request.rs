@@ -37,6 +37,9 @@ pub(crate) struct Entries {
     pub(crate) valid_until_ms: u64,
     pub(crate) expires_at: Instant,
     pub(crate) linger: Option<Linger>,
+    /// Named entries end with their request instead. They may have executed before this write, and
+    /// a node reports an expired repeat without a record, so the relay would wait for ever.
+    pub(crate) is_named: bool,
 }
 
 impl Write {
@@ -67,7 +70,7 @@ pub(super) struct Request {
     pub(super) undecided: usize,
     /// From this time on, a node's acceptance is a sufficient result. It never is for entries.
     pub(super) wait_until: Option<Instant>,
-    /// Entries have none once they are sent.
+    /// Followed entries have none.
     pub(super) deadline: Option<Instant>,
     pub(super) batch: Option<BatchId>,
     /// Whether the validity of sent entries is over by the clock. They are not sent again, and take
@@ -106,8 +109,8 @@ impl Request {
         self.deadline.is_some_and(|end| now >= end)
     }
 
-    /// The terms of entries that have been sent.
-    pub(super) fn sent_entries(&self) -> Option<Entries> {
-        self.write.entries.filter(|_| self.batch.is_some())
+    /// The terms of entries that have been sent, and are followed to their outcome.
+    pub(super) fn followed_entries(&self) -> Option<Entries> {
+        self.write.entries.filter(|entries| self.batch.is_some() && !entries.is_named)
     }
 }

@@ -27,7 +27,7 @@ impl Scheduler {
     /// Notes that the gateway has skipped records. They may have ordered any of the sent entries, so
     /// those get a deadline after all.
     pub(in crate::quorum::relay) fn missed_records(&mut self, now: Instant) {
-        for request in self.requests.values_mut().filter(|one| one.sent_entries().is_some()) {
+        for request in self.requests.values_mut().filter(|one| one.followed_entries().is_some()) {
             request.deadline.get_or_insert(now + request.write.wait);
         }
     }
@@ -36,7 +36,7 @@ impl Scheduler {
     pub(super) fn expire_entries(&mut self, now: Instant) {
         let (mut ended, mut oldest) = (Vec::new(), None);
         for (id, request) in &mut self.requests {
-            let Some(entries) = request.sent_entries() else { continue };
+            let Some(entries) = request.followed_entries() else { continue };
             if self.chain_time_ms > entries.valid_until_ms {
                 ended.push(*id);
                 continue;

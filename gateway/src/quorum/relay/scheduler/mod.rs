@@ -213,6 +213,7 @@ impl Scheduler {
             return None;
         }
         self.blocked.remove(&batch?);
+        self.outage.oldest_sent.take_if(|_| self.batches.len() == 1);
         self.batches.remove(&batch?)
     }
 
@@ -394,8 +395,8 @@ impl Scheduler {
             let Some(request) = self.requests.get_mut(id) else { continue };
             request.batch = Some(self.last_id);
             request.observer.iter().for_each(|observer| observer.sent(now));
-            if request.write.entries.is_some() {
-                request.deadline = None;
+            if let Some(entries) = request.write.entries {
+                request.deadline = entries.is_named.then(|| now + request.write.wait);
             } else if !self.is_stopping {
                 // After a long time in the queue, it would be called pending before any reply.
                 request.deadline = request.deadline.max(Some(now + ACCEPT_TIMEOUT));

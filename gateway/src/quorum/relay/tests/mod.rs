@@ -152,7 +152,13 @@ impl World {
 
     fn terms(&self, ticket: TicketId, linger: Option<Linger>) -> Entries {
         let expires_at = self.now() + Duration::from_millis(VALIDITY_MS);
-        Entries { ticket, valid_until_ms: self.now_ms + VALIDITY_MS, expires_at, linger }
+        Entries {
+            ticket,
+            valid_until_ms: self.now_ms + VALIDITY_MS,
+            expires_at,
+            linger,
+            is_named: false,
+        }
     }
 
     /// Submits payloads of 512 bytes, unless the client's queue is full.
@@ -469,6 +475,15 @@ fn entry_that_a_node_may_hold_is_followed_although_all_nodes_then_refuse_it() {
     world.nodes.fill(Dead);
     world.drain();
     assert_eq!(world.verdicts(), "o");
+}
+
+#[test]
+fn named_repeat_that_gets_no_record_ends_with_its_request() {
+    let mut world = World::new(0, &[Drops; 4]);
+    let named = Entries { is_named: true, ..world.terms(0, None) };
+    world.enqueue(0, 1, 5_000, Some(named));
+    world.pass(5_100);
+    assert!(world.scheduler.is_idle());
 }
 
 #[test]
