@@ -35,7 +35,8 @@ fn is_loss_reported(roll: &RollCall) -> bool {
         let is_ready = account.ready || account.storage_low;
         account.role == Role::Validator && !is_ready && !(hears_quorum && may_recover)
     };
-    let reporting = roll.members.iter().filter(|member| {
+    // The account of another owner's validator only repeats what our own validators hear of it.
+    let reporting = roll.ours().filter(|member| {
         member.account.as_ref().is_some_and(|account| reports_loss(&member.name, account))
     });
     roll.ready() < roll.quorum.w && reporting.count() >= roll.quorum.w
