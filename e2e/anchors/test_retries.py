@@ -1,4 +1,4 @@
-"""Shippers without request names retry through a gateway, while four real nodes lose their quorum."""
+"""Shippers retry unnamed requests through a gateway, while four nodes lose their quorum."""
 
 import asyncio
 

@@ -61,7 +61,7 @@ def outages(options: argparse.Namespace) -> None:
             report(f"{seconds} s, two gateways: copies", copies[seconds], bar, 0)
 
 
-async def drain_beside_single_events(fleet: Fleet, shippers: int, events: int) -> tuple[float, Fleet]:
+async def drain_beside_singles(fleet: Fleet, shippers: int, events: int) -> tuple[float, Fleet]:
     """Returns the seconds that the backlog took, and the other client."""
     bodies = [fleet.body(1_000) for _ in range(events // 1_000)]
     light, singles, started = Fleet(fleet.chain, "light", fleet.ports), [], time.monotonic()
@@ -79,7 +79,7 @@ def backlog(options: argparse.Namespace) -> None:
         with running(options.binaries) as chain:
             fleet, before = Fleet(chain, "audit", [chain.port]), chain.cpu()
             with chain.cpu_limit(options.cpus):
-                run = drain_beside_single_events(fleet, shippers, options.events)
+                run = drain_beside_singles(fleet, shippers, options.events)
                 seconds, light = asyncio.run(run)
             rates.append(fleet.acknowledged / seconds)
             name, cpu = f"{shippers} shippers", (chain.cpu() - before) / fleet.acknowledged
@@ -90,7 +90,7 @@ def backlog(options: argparse.Namespace) -> None:
             failures = light.statuses.total() - light.statuses[200]
             report(f"{name}: failures among {len(light.latencies)} single events", failures, 0)
             report(f"{name}: their p99, s", light.percentile(0.99))
-    report(f"the rate of {MAX_SHIPPERS} shippers against that of four", rates[1] / rates[0], least=0.8)
+    report(f"{MAX_SHIPPERS} shippers: their rate against four", rates[1] / rates[0], least=0.8)
 
 
 @dataclass

@@ -35,7 +35,8 @@ class FleetChain(Creto):
     def __init__(self, directory: Path, host: str, binaries: Path, *flags: str) -> None:
         super().__init__("fleet", directory, host, binaries)
         self.flags = flags
-        tokens = (token_entry(f"s{n}", self.token_of(n), ["submit"]) for n in range(MAX_SHIPPERS + 1))
+        numbers = range(MAX_SHIPPERS + 1)
+        tokens = (token_entry(f"s{n}", self.token_of(n), ["submit"]) for n in numbers)
         (self.directory / "tokens").write_text("".join(tokens))
 
     def token_of(self, shipper: int) -> str:
