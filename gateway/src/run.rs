@@ -152,8 +152,8 @@ pub struct Arguments {
     #[arg(long, env = "CRETO_TLS_KEY", value_name = "FILE", requires = "tls_certificate")]
     #[arg(help_heading = "Authentication and TLS")]
     pub tls_key: Option<PathBuf>,
-    /// The rate limit for each token or client address; 0 turns it off. A batch counts as its
-    /// payloads.
+    /// The rate limit for each token or client address, in events per second; 0 turns it off. A
+    /// batch counts as its events, and any other request as one.
     #[arg(long, env = "CRETO_REQUESTS_PER_SECOND", default_value_t = 0)]
     #[arg(help_heading = "Limits and timeouts")]
     pub requests_per_second: u32,
