@@ -329,7 +329,8 @@ def test_stored_tail_is_resubmitted(programs, saved, is_exported, tmp_path):
         wait_for("the restored chain", lambda: directory_bucket.status().get("ready"))
         assert senders.subjects("audit") == []
         flags = [f"--tail={directory}/tail"] if is_exported else []
-        programs.run("cretoai-node", "resubmit", "--dir", chain, *flags)
+        flags += [f"--dir={chain}", f"--journal={tmp_path}/journal"]
+        programs.run("cretoai-node", "resubmit", *flags)
         wait_for("the events", lambda: senders.subjects("audit") == lost_quorum.SUBJECTS)
 
 
