@@ -21,7 +21,17 @@ def chain(tmp_path_factory):
 
 def test_each_event_is_stored_once_through_an_outage_that_outlasts_its_payloads(chain):
     fleets = [Fleet(chain, topic, [chain.port]) for topic in ("audit", "lingering")]
-    asyncio.run(ship_through_outage(chain, fleets, 13))
+
+    async def give_up_before_the_end():
+        await asyncio.sleep(12)
+        impatient = Fleet(chain, "abandoned", [chain.port], timeout=1)
+        assert await impatient.attempt(0, chain.port, b"{}\n") == (0, 1)
+
+    async def run():
+        await asyncio.gather(ship_through_outage(chain, fleets, 13), give_up_before_the_end())
+
+    asyncio.run(run())
+    assert chain.stored("abandoned") == 0
     for fleet in fleets:
         assert fleet.statuses[503] >= 20
         assert chain.stored(fleet.topic) == fleet.acknowledged, fleet.topic

@@ -258,9 +258,9 @@ export interface paths {
          * Stores each event of the request as an entry.
          * @description 200 says that all events are final. An event that cannot be parsed is stored as it came. After a
          *     503, send the same request again. This server then stores only what is missing; any other server
-         *     does so only with `Idempotency-Key` and `Valid-Until`. A request has at most 20 MiB, 32 MiB after
-         *     decompression (gzip, deflate or zstd), and 250,000 events. With `ce-*` headers, the body is the
-         *     data of one CloudEvent.
+         *     does so only with `Idempotency-Key` and `Valid-Until`. A request has at most 20 MiB, 32 MiB
+         *     after decompression (gzip, deflate or zstd), and 250,000 events. With `ce-*` headers, the body
+         *     is the data of one CloudEvent.
          */
         post: operations["intake"];
         delete?: never;

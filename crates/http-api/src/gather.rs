@@ -1,8 +1,9 @@
 //! Joins the batches that several gateways have held back for the same moment.
 //!
-//! An idle node seals the first payloads that it gets at once. A batch that came a millisecond later
-//! would need a decision of its own, so such batches wait here, and reach the ledger together.
-//! The node charges all of them to the caller of the first. Gateways keep such batches small.
+//! An idle node seals the first payloads that it gets at once. A batch that came a millisecond
+//! later would need a decision of its own, so such batches wait here, and reach the ledger
+//! together. The node charges all of them to the caller of the first. Gateways keep such batches
+//! small.
 
 use crate::{ApiError, Submitted, WriteBackend};
 use cretoai_types::Payload;

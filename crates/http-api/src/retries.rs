@@ -1,10 +1,11 @@
 //! Remembers the writes whose clients got no 200, so that a retry stores only what is missing.
 //!
 //! Shippers cannot name their requests, and two equal requests may well be two events, such as
-//! heartbeats. So a write is never matched by its content alone. It is remembered only if its client
-//! certainly got no 200, and it moves to the one equal request that takes it over. Each 200 thus
-//! has entries of its own, even if the request that took over was no retry: the real retry then
-//! finds nothing, and stores its events. Forgetting a write can cost a copy, but never an event.
+//! heartbeats. So a write is never matched by its content alone. It is remembered only if its
+//! client certainly got no 200, and it moves to the one equal request that takes it over. Each 200
+//! thus has entries of its own, even if the request that took over was no retry: the real retry
+//! then finds nothing, and stores its events. Forgetting a write can cost a copy, but never an
+//! event.
 
 use crate::{
     metrics::{Forgotten, IntakeMetrics},

@@ -22,7 +22,8 @@ const CONFIRMING_ROUNDS: u32 = 4;
 /// The timing of the requests on one connection.
 #[derive(Clone)]
 pub(super) struct Cadence {
-    /// The time of the last response, and its sender. A proxy reuses a connection for other senders.
+    /// The time of the last response, and its sender. A proxy reuses a connection for other
+    /// senders.
     responded: Option<(Instant, Arc<str>)>,
     /// Whether no request has come since. Concurrent HTTP/2 requests thus count as one round.
     is_new_round: bool,

@@ -14,16 +14,19 @@ use crate::{
 };
 use cretoai_serve::{Caller, Departure};
 use cretoai_types::Hash;
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 use tokio::{
     sync::oneshot,
-    time::{Instant, timeout_at},
+    time::{Instant, sleep, timeout_at},
 };
 
 /// The approximate size of an envelope without its event.
 const ENVELOPE_BYTES: usize = 320;
 /// An event in parts has at most one for this many bytes, and one more.
 const BYTES_PER_PART: usize = 64 << 10;
+/// How long a request still waits to be admitted after its client has left. Some clients never wait
+/// for a response, and a brief wait must not lose their events.
+const ABANDONED_WAIT: Duration = Duration::from_millis(250);
 
 /// What is known of a request beside its entries.
 pub(super) struct Write<'a> {
@@ -98,14 +101,19 @@ impl Write<'_> {
         let ids = tokio::select! {
             biased;
             () = guard.taken_over(&departure) => return Err(not_final()),
-            ids = self.store(&state, entries) => ids?,
+            ids = self.store(&state, entries, &departure) => ids?,
         };
         let response = respond(ids)?;
         guard.is_armed &= departure.has_left();
         Ok(response)
     }
 
-    async fn store(&self, shared: &SharedWrite, entries: Entries) -> Result<Vec<Hash>, ApiError> {
+    async fn store(
+        &self,
+        shared: &SharedWrite,
+        entries: Entries,
+        departure: &Departure,
+    ) -> Result<Vec<Hash>, ApiError> {
         let (api, deadline) = (self.api, Instant::now() + TIMEOUT);
         let state = &mut *shared.lock().await;
         self.take_over(shared, state, deadline).await?;
@@ -113,7 +121,16 @@ impl Write<'_> {
         let now_ms = api.live.time_ms()?;
         let is_expired = entries.naming.is_some_and(|naming| naming.valid_until_ms <= now_ms);
         let missing = if is_expired { 0 } else { self.events - state.entries().count() };
-        let permit = self.admit(missing, !state.is_empty(), deadline).await?;
+        // A client that has left may retry at another gateway, which would then store a copy.
+        let abandoned = async {
+            departure.left().await;
+            sleep(ABANDONED_WAIT).await;
+        };
+        let permit = tokio::select! {
+            biased;
+            permit = self.admit(missing, !state.is_empty(), deadline) => permit?,
+            () = abandoned => return Err(not_final()),
+        };
         // The first attempt may have failed only now, if a proxy gave up on it and left it running.
         self.take_over(shared, state, deadline).await?;
 

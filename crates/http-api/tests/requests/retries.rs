@@ -276,7 +276,8 @@ async fn closed_connection_leaves_its_write_to_a_retry_and_a_half_closed_one_doe
         let mut stream = TcpStream::connect(address).await.unwrap();
         stream.write_all(REQUEST).await.unwrap();
         stream.shutdown().await.unwrap();
-        // The first byte comes while the write is pending. Closing without reading it sends a reset.
+        // The first byte comes while the write is pending. Closing without reading it sends a
+        // reset.
         stream.peek(&mut [0]).await.unwrap();
         let mut stream = Some(stream).filter(|_| !is_closed);
         sleep(Duration::from_millis(200)).await;

@@ -28,7 +28,8 @@ const TARGET_DELAY: Duration = Duration::from_millis(1_500);
 /// The bounds of the backlog's limit. The upper one also bounds the memory of the open windows.
 const MIN_BACKLOG: usize = BATCH_WEIGHT;
 const MAX_BACKLOG: usize = 2 * WINDOW;
-/// Requests up to each of these weights have a reserve of their own: single events, and small batches.
+/// Requests up to each of these weights have a reserve of their own: single events, and small
+/// batches.
 const SIZE_CLASSES: [usize; 2] = [4 << 10, SMALL_WEIGHT];
 const RESERVE: usize = 128 << 10;
 /// The memory of the large requests that may wait. It is half of what one caller may hold at the
@@ -36,7 +37,8 @@ const RESERVE: usize = 128 << 10;
 const WAITING_MEMORY: usize = 24 << 20;
 /// The number of requests and senders whose age is kept.
 const AGES: NonZeroUsize = NonZeroUsize::MIN.saturating_add(16_383);
-/// Retries are spread over so many seconds that they come this many times as fast as they are served.
+/// Retries are spread over so many seconds that they come this many times as fast as they are
+/// served.
 const RETRY_SURPLUS: f64 = 4.0;
 const MIN_SPREAD: Duration = Duration::from_secs(3);
 const MAX_SPREAD: Duration = Duration::from_secs(10);

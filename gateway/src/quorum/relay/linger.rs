@@ -1,7 +1,8 @@
 //! Small intake requests that wait to share one batch, and so one decision.
 //!
 //! They wait for the next multiple of their topic's linger time, and not for that time from their
-//! arrival. All gateways thus send at the same moment and to the same node, which joins the batches.
+//! arrival. All gateways thus send at the same moment and to the same node, which joins the
+//! batches.
 
 use super::queue::{BATCH_WEIGHT, Client, RequestId};
 use std::{collections::BTreeMap, time::Duration};
@@ -24,7 +25,8 @@ pub(crate) struct Linger {
 impl Linger {
     /// Returns the end of the current period. `time_ms` is the Unix time of `now`.
     pub(crate) fn aligned(now: Instant, time_ms: u64, period: Duration) -> Option<Self> {
-        // Periods end in the middle of a rotation, so a clock that is a little off picks the same node.
+        // Periods end in the middle of a rotation, so a clock that is a little off picks the same
+        // node.
         let elapsed_ms = (time_ms + ROTATION_MS / 2).checked_rem(period.as_millis() as u64)?;
         let until = now + period - Duration::from_millis(elapsed_ms);
         Some(Self { until, gather: MAX_SKEW.min(period / 4) })

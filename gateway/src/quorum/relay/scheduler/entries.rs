@@ -24,8 +24,8 @@ impl Scheduler {
         self.admission.close(ticket);
     }
 
-    /// Notes that the gateway has skipped records. They may have ordered any of the sent entries, so
-    /// those get a deadline after all.
+    /// Notes that the gateway has skipped records. They may have ordered any of the sent entries,
+    /// so those get a deadline after all.
     pub(in crate::quorum::relay) fn missed_records(&mut self, now: Instant) {
         for request in self.requests.values_mut().filter(|one| one.followed_entries().is_some()) {
             request.deadline.get_or_insert(now + request.write.wait);

@@ -1,7 +1,8 @@
 //! Decides which payloads go to which node, and when a request has its result.
 //!
 //! A batch holds whole requests, in the order of their arrival: those of one client, and all that
-//! linger. Each further attempt carries those of its payloads that still need one, in the same order.
+//! linger. Each further attempt carries those of its payloads that still need one, in the same
+//! order.
 
 mod entries;
 
@@ -380,7 +381,8 @@ impl Scheduler {
             }
         };
         if lingering.is_some() {
-            // A node charges a batch to one client. If most of it has lingered, that is the gateway.
+            // A node charges a batch to one client. If most of it has lingered, that is the
+            // gateway.
             let own = requests.iter().filter_map(|id| self.requests.get(id)).map(|one| one.weight);
             client = client.filter(|_| own.sum::<usize>() > self.lingering.weight());
             for (id, (client, weight)) in self.lingering.take() {

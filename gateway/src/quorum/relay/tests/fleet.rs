@@ -1,7 +1,7 @@
 //! Fleets of shippers that retry, through backlogs and outages. The tests count the stored copies.
 //!
-//! A shipper here also plays the intake's part: it remembers the window of a failed request, and its
-//! retry waits for that outcome. The intake's own tests check that memory.
+//! A shipper here also plays the intake's part: it remembers the window of a failed request, and
+//! its retry waits for that outcome. The intake's own tests check that memory.
 
 use super::{Honest, World, sender_of};
 use crate::quorum::relay::{
