@@ -35,11 +35,11 @@ fn is_loss_reported(roll: &RollCall) -> bool {
         let is_ready = account.ready || account.storage_low;
         account.role == Role::Validator && !is_ready && !(hears_quorum && may_recover)
     };
-    // The account of another owner's validator only repeats what our own validators hear of it.
-    let reporting = roll.ours().filter(|member| {
+    let reporting = roll.members.iter().filter(|member| {
         member.account.as_ref().is_some_and(|account| reports_loss(&member.name, account))
     });
-    roll.ready() < roll.quorum.w && reporting.count() >= roll.quorum.w
+    // In a chain of several owners, `w` counts only ours, and the others may decide without them.
+    roll.ready() < roll.quorum.w && reporting.count() >= roll.quorum.w.max(roll.quorum.f + 1)
 }
 
 pub(super) fn quorum(assessment: &Assessment) -> Finding {
