@@ -7,7 +7,7 @@ use cretoai_control::{
     bootstrap::{CONTROL_KEY, GENESIS_FILE},
     client::ControlClient,
     keys::SecretKey,
-    peer_address::{Host, PeerAddress},
+    peer_address::PeerAddress,
 };
 use cretoai_types::{Hash, SignedGenesis};
 use futures::future::join_all;
@@ -33,18 +33,14 @@ pub struct Survivor {
     pub sequence: u64,
 }
 
-/// Returns the control ports of the peers in a `node.toml`. Each is one below a QUIC port.
+/// Returns the control ports of the peers in a `node.toml`.
 fn control_ports(file: &Path) -> Result<Vec<String>> {
     let config: toml::Table = fs::read_to_string(file)?.parse()?;
     let peers = config.get("network").and_then(|network| network.get("bootstrap_peers"));
     let peers = peers.and_then(toml::Value::as_array).into_iter().flatten();
     let ports = peers.map(|peer| {
-        let PeerAddress { host, port } = peer.as_str().unwrap_or_default().parse()?;
-        let port = port.saturating_sub(1);
-        Ok(match host {
-            Host::Ip(ip) => SocketAddr::new(ip, port).to_string(),
-            Host::Name { name, .. } => format!("{name}:{port}"),
-        })
+        let peer: PeerAddress = peer.as_str().unwrap_or_default().parse()?;
+        Ok(peer.control_address())
     });
     ports.collect()
 }

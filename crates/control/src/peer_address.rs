@@ -116,6 +116,17 @@ impl fmt::Display for PeerAddress {
 }
 
 impl PeerAddress {
+    /// Returns the peer's control port as `HOST:PORT`. In the layout of `cretoai-node init`, it is
+    /// one below the QUIC port.
+    #[must_use]
+    pub fn control_address(&self) -> String {
+        let port = self.port.saturating_sub(1);
+        match &self.host {
+            Host::Ip(ip) => SocketAddr::new(*ip, port).to_string(),
+            Host::Name { name, .. } => format!("{name}:{port}"),
+        }
+    }
+
     /// The socket addresses behind it now, at most 8.
     ///
     /// # Errors

@@ -6,11 +6,11 @@ use clap::Args;
 use cretoai_control::{
     bootstrap::{ADMIN_KEY, CONTROL_KEY, GENESIS_FILE},
     keys::SecretKey,
-    peer_address::{Host, PeerAddress},
+    peer_address::PeerAddress,
 };
 use cretoai_types::SignedGenesis;
 use cretoai_verify::decode_genesis;
-use std::{fs, net::SocketAddr, path::PathBuf};
+use std::{fs, path::PathBuf};
 
 /// The configuration in the directory of a node.
 pub(super) const CONFIG_FILE: &str = "node.toml";
@@ -95,7 +95,7 @@ impl ChainArguments {
         Ok(peers)
     }
 
-    /// The control ports as `HOST:PORT`. In the layout of `init`, each is one below a QUIC port.
+    /// The control ports as `HOST:PORT`.
     pub(super) fn hosts<'a>(
         &self,
         names: impl Iterator<Item = &'a str> + Clone,
@@ -109,13 +109,6 @@ impl ChainArguments {
             return Ok(hosts);
         }
         let peers = self.peers().context("no addresses of the validators; pass --node")?;
-        let ports = peers.into_iter().map(|peer| {
-            let port = peer.port.saturating_sub(1);
-            match peer.host {
-                Host::Ip(ip) => SocketAddr::new(ip, port).to_string(),
-                Host::Name { name, .. } => format!("{name}:{port}"),
-            }
-        });
-        Ok(ports.collect())
+        Ok(peers.iter().map(PeerAddress::control_address).collect())
     }
 }
