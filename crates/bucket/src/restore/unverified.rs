@@ -13,11 +13,14 @@ use crate::{
     manifest::{Object, Summary},
     repository::{Listed, Paging, REPLICAS, Repository},
     timeline::{BUFFERED, TimelineView},
-    verify::{end::unverified_end, replay_after},
+    verify::{
+        end::{certified_end, unverified_end},
+        replay_after,
+    },
     view::ManifestView,
 };
 use cretoai_archive::Lineage;
-use cretoai_types::{Hash, decode};
+use cretoai_types::Hash;
 use tracing::{info, warn};
 
 /// The most backups that are tried. A lost quorum leaves one for each survivor.
@@ -144,9 +147,7 @@ pub(super) async fn end_of_second_copies(repository: &Repository) -> Result<u64,
             Err(_) => continue,
             Ok(encoded) => encoded,
         };
-        let checkpoint =
-            decode::<Lineage>(&encoded).ok().and_then(|mut lineage| lineage.0.pop()?.checkpoint);
-        end = end.max(checkpoint.map_or(0, |checkpoint| checkpoint.state.sequence.0));
+        end = end.max(certified_end(&encoded).unwrap_or(0));
     }
     Ok(end)
 }

@@ -94,6 +94,11 @@ fn encrypted_after(
     Some(format!("records up to {last} are encrypted with key {}; add it to {OLD_KEYS}", key?))
 }
 
+/// Returns the sequence of the last checkpoint in an object, if that holds a backup's certificates.
+pub(crate) fn certified_end(encoded: &[u8]) -> Option<u64> {
+    Some(decode::<Lineage>(encoded).ok()?.0.pop()?.checkpoint?.state.sequence.0)
+}
+
 /// Returns the highest sequence in the unverified backups, and in the newest objects that no backup
 /// names, or 0. Those may be of an interrupted backup as well as of a lost one.
 pub(crate) async fn unverified_end(repository: &Repository) -> Result<u64, BackupError> {
@@ -117,11 +122,9 @@ pub(crate) async fn unverified_end(repository: &Repository) -> Result<u64, Backu
             Err(error) if error.is_unreadable() => continue,
             bytes => bytes?,
         };
-        let certified =
-            || Some(decode::<Lineage>(&bytes).ok()?.0.pop()?.checkpoint?.state.sequence.0);
         let snapshot = || Some(decode::<Snapshot>(&bytes).ok()?.certificate.state.sequence.0);
         let last = Content::detect(&bytes).map(|(.., last)| last);
-        let last = last.or_else(certified).or_else(snapshot);
+        let last = last.or_else(|| certified_end(&bytes)).or_else(snapshot);
         end = end.max(last.unwrap_or(0));
     }
     Ok(end)
