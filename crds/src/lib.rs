@@ -24,6 +24,7 @@ mod members;
 pub mod ownership;
 mod platform;
 pub mod recovery_file;
+pub mod replacement;
 mod resources;
 mod rules;
 mod spec;

@@ -9,19 +9,27 @@ import os
 import socket
 import subprocess
 import time
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
 import pytest
+from bystanders import Follower, repeating
 from harness.manual import commands
 from ledger import (
+    GATEWAY,
     NAMESPACE,
+    Client,
     Writer,
     archived_until,
     condition,
     get,
+    is_healthy,
     is_settled,
     kubectl,
+    pods,
+    report,
     run,
     status,
     until,
@@ -85,17 +93,97 @@ def test_two_hosts_that_return(writer: Writer, outage: Any) -> None:
         assert condition("Ready")[0] == "False"
 
 
-def test_quorum(writer: Writer) -> None:
-    with writer.writing():
-        kubectl("delete", "pvc", "data-prod-2", "data-prod-3", "--wait=false")
-        kubectl("delete", "pod", "prod-2", "prod-3", "--grace-period=1")
-        until("lost quorum", lambda: condition("Ready")[0] == "False")
-    follow("The quorum")
-    # There is no tail, and so no journal, if the last record happens to have a checkpoint.
-    for journal in Path().glob("*.imported"):
-        lines = map(json.loads, journal.read_text().splitlines())
-        new_ids = {line["old"]["id"]: line["id"] for line in lines}
-        writer.acknowledged = {new_ids.get(old, old) for old in writer.acknowledged}
+@contextmanager
+def lost_volumes(validators: dict[str, str]) -> Iterator[list[str]]:
+    kubectl("delete", "pvc", *(f"data-{pod}" for pod in validators), "--wait=false")
+    kubectl("delete", "pod", *validators, "--grace-period=1")
+    until("empty validators", lambda: "--lost-quorum" in condition("QuorumAvailable")[1])
+    yield []
+
+
+@contextmanager
+def lost_hosts(validators: dict[str, str]) -> Iterator[list[str]]:
+    """The hosts return after the recovery, with the validators of the old chain still running."""
+    with partitioned(list(validators.values())):
+        wait_until_unschedulable(list(validators.values()))
+        with pytest.raises(RuntimeError, match="may hold acknowledged events"):
+            kubectl("creto", "restore", "--lost-quorum", "--yes")
+        yield [f"--lost={pod}" for pod in validators]
+
+
+def interrupt(command: list[str], text: str) -> None:
+    """Kills a command as soon as it prints this text."""
+    words = [*command, f"--namespace={NAMESPACE}"]
+    # kubectl replaces itself with the plugin, so the signal reaches that.
+    with subprocess.Popen(words, stderr=subprocess.PIPE, text=True) as process:
+        assert process.stderr
+        for line in process.stderr:
+            print(line, end="", flush=True)
+            if text in line:
+                process.kill()
+                return
+    pytest.fail(f"the command has ended without printing {text!r}")
+
+
+def kept_objects() -> set[str]:
+    names = ["creto/prod", "service/prod-api", "secret/prod-admin-key", "secret/prod-api-seed"]
+    return {item["metadata"]["uid"] for item in get(*names)["items"]}
+
+
+def anonymous_read(url: str) -> int:
+    flags = ["--silent", "--insecure", "--noproxy", "*", "--output", os.devnull, "--max-time", "9"]
+    return int(run("curl", *flags, "--write-out", "%{http_code}", f"{url}/v1/entries?topic=audit"))
+
+
+def check_closed() -> None:
+    assert anonymous_read(f"https://{GATEWAY}:8080") == 401
+    for pod in pods("name=cretoai-node"):
+        # A forwarded port passes the NetworkPolicies, so the node itself has to refuse.
+        forward = ["kubectl", "port-forward", pod["metadata"]["name"], ":8080", "-n", NAMESPACE]
+        with subprocess.Popen(forward, stdout=subprocess.PIPE, text=True) as process:
+            try:
+                assert process.stdout
+                address = process.stdout.readline().split()[2]
+                assert anonymous_read(f"http://{address}") in (401, 403)
+            finally:
+                process.kill()
+
+
+@pytest.mark.parametrize("loss", [lost_volumes, lost_hosts])
+def test_quorum(manifest: Any, writer: Writer, loss: Any) -> None:
+    def sync() -> None:
+        flags = "--server-side", "--force-conflicts", "--field-manager=sync", "--filename=-"
+        kubectl("apply", *flags, stdin=json.dumps(manifest.resource))
+
+    (restore,) = commands("The quorum")
+    kept, shipper, follower = kept_objects(), Client("shipper"), Follower()
+    old_chain = status()["chainId"]
+    with pytest.raises(RuntimeError, match="reports a quorum"):
+        kubectl(*restore[1:], "--yes")
+    with repeating(sync, 3), repeating(follower.poll, 1):
+        with writer.writing():
+            with loss(two_validators()) as flags:
+                assert "--lost-quorum" in report()
+                execute([*restore, *flags, "--dry-run"])
+                command = [*restore, *flags, "--yes"]
+                for step in ("saved prod.recovery.age", "deleting the volumes", "attested"):
+                    interrupt(command, step)
+                execute(command)
+            acknowledged = len(writer.acknowledged)
+            until("write to the new chain", lambda: len(writer.acknowledged) > acknowledged + 20)
+            until("healthy cluster", is_healthy)
+        # There is no tail, and so no journal, if the last record happens to have a checkpoint.
+        for journal in Path().glob("*.imported"):
+            lines = map(json.loads, journal.read_text().splitlines())
+            new_ids = {line["old"]["id"]: line["id"] for line in lines}
+            writer.acknowledged = {new_ids.get(old, old) for old in writer.acknowledged}
+        until("follower with all events", lambda: writer.acknowledged <= follower.seen, 60)
+    assert status()["restored"]["chainId"] == old_chain and kept_objects() == kept
+    # The writer never retries, so no event may be there twice.
+    events = [entry["data"] for entry in Client("auditor").entries()]
+    assert len(set(events)) == len(events)
+    assert shipper.request("/v1/intake/audit", b"%d" % time.time_ns())[0] == 200
+    check_closed()
     finish_restore(writer)
     until("end of the reminder", lambda: "resubmit" not in condition("ConfigWarning")[1])
 

@@ -115,7 +115,10 @@ class Client:
         return all(self.request("/v1/intake/audit", b"probe")[0] == 401 for _ in range(8))
 
     def event_ids(self) -> set[str]:
-        ids, cursor, deadline = set(), "", time.monotonic() + 30
+        return {str(entry["id"]) for entry in self.entries()}
+
+    def entries(self) -> list[Any]:
+        entries, cursor, deadline = [], "", time.monotonic() + 30
         while True:
             code, body = self.request(f"/v1/entries?topic=audit&limit=1000{cursor}", seconds=60)
             page = json.loads(body) if code == 200 else None
@@ -126,9 +129,9 @@ class Client:
                 continue
             if page is None or not page["complete"]:
                 raise RuntimeError(f"a search got {code}: {body[:400]!r}")
-            ids |= {str(entry["id"]) for entry in page["entries"]}
+            entries += page["entries"]
             if not page.get("next"):
-                return ids
+                return entries
             cursor = f"&cursor={page['next']}"
 
 

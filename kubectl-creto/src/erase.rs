@@ -8,7 +8,7 @@ use crate::{
     verify::of_cluster,
 };
 use anyhow::{Context, Result, ensure};
-use clap::{Args, Subcommand};
+use clap::{Args, FromArgMatches, Subcommand};
 use cretoai_client::{Credentials, Server};
 use cretoai_control::{api::decode_base64, keys::SecretKey};
 use cretoai_erasure_cli::{
@@ -95,6 +95,13 @@ pub async fn resubmit(scope: &Scope, wanted: &Named<ResubmitArguments>) -> Resul
     let cluster =
         Cluster { scope, name: &wanted.name, client: None, forwarded: RefCell::default() };
     cretoai_import::command::resubmit(&cluster, &wanted.arguments).await
+}
+
+/// Runs `resubmit` for the cluster `name`, with the defaults of all flags.
+pub async fn resubmit_tail(scope: &Scope, name: &str) -> Result<()> {
+    let command = Named::<ResubmitArguments>::augment_args(clap::Command::new("resubmit"));
+    resubmit(scope, &Named::from_arg_matches(&command.try_get_matches_from(["resubmit", name])?)?)
+        .await
 }
 
 struct Cluster<'a> {

@@ -100,6 +100,7 @@ enum Verb {
     /// Makes a new cluster that continues the chain of a backup.
     #[command(after_help = "Examples:
   kubectl creto restore --recovery-file prod.recovery.age
+  kubectl creto restore prod --lost-quorum
   kubectl creto restore copy --like prod --time 2h")]
     Restore(Box<Restore>),
     /// Saves all that a restore needs besides the bucket, encrypted with a passphrase.
@@ -202,6 +203,11 @@ async fn run(arguments: &Arguments) -> Result<(), Error> {
         Verb::Backup(wanted) => orders::backup(&scope, wanted).await,
         Verb::Check(wanted) => orders::check(&scope, wanted).await,
         Verb::Repair(wanted) => orders::repair(&scope, wanted).await,
+        Verb::Restore(wanted) if wanted.lost_quorum => {
+            let resubmit =
+                async |name: &str| erase::resubmit_tail(&scope, name).await.map_err(Error::Erase);
+            Box::pin(orders::replace_chain(&scope, wanted, resubmit)).await
+        }
         Verb::Restore(wanted) => match &wanted.recovery_file {
             Some(file) => orders::recover(&scope, wanted, file).await,
             None => orders::restore(&scope, wanted).await,

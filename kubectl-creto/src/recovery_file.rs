@@ -290,7 +290,39 @@ fn keep_old(path: &Path, new: &RecoveryFile, passphrase: SecretString) -> Result
     Ok(())
 }
 
-/// Writes the file, and only then records on the cluster what it holds.
+/// Asks for the passphrase of a new file, and warns of a weak one.
+pub fn new_passphrase() -> Result<SecretString, Error> {
+    let passphrase = passphrase(true)?;
+    if is_weak(passphrase.expose_secret()) {
+        eprintln!(
+            "warning: the passphrase is weak, and whoever gets the file can guess it offline; use \
+             at least {ADVISED_LENGTH} random characters, or six random words"
+        );
+    }
+    Ok(passphrase)
+}
+
+impl RecoveryFile {
+    /// Writes the file, and only then records what it holds on the CretoCluster with this `uid`.
+    pub async fn store(
+        &self,
+        scope: &Scope,
+        uid: Option<String>,
+        (path, passphrase): (&Path, &SecretString),
+        replace: bool,
+    ) -> Result<(), Error> {
+        self.write(path, passphrase, replace)?;
+        let metadata = json!({ "uid": uid, "annotations": { ANNOTATION: self.annotation()? } });
+        let (api, patch) =
+            (scope.api::<CretoCluster>(), Patch::Merge(json!({ "metadata": metadata })));
+        let parameters =
+            PatchParams { field_manager: Some(RESTORE_MANAGER.into()), ..PatchParams::default() };
+        limited("annotating the CretoCluster", api.patch(&self.name, &parameters, &patch)).await?;
+        Ok(())
+    }
+}
+
+/// Runs `kubectl creto recovery-file`.
 pub async fn save(scope: &Scope, wanted: &Save) -> Result<String, Error> {
     let name = &wanted.name;
     let path = wanted.file.clone().unwrap_or_else(|| format!("{name}.recovery.age").into());
@@ -300,19 +332,7 @@ pub async fn save(scope: &Scope, wanted: &Save) -> Result<String, Error> {
     let cluster = scope.cluster(name).await?;
     let uid = cluster.uid();
     let file = RecoveryFile::collect(scope, cluster).await?;
-    let passphrase = passphrase(true)?;
-    if is_weak(passphrase.expose_secret()) {
-        eprintln!(
-            "warning: the passphrase is weak, and whoever gets the file can guess it offline; use \
-             at least {ADVISED_LENGTH} random characters, or six random words"
-        );
-    }
-    file.write(&path, &passphrase, wanted.force)?;
-    let metadata = json!({ "uid": uid, "annotations": { ANNOTATION: file.annotation()? } });
-    let (api, patch) = (scope.api::<CretoCluster>(), Patch::Merge(json!({ "metadata": metadata })));
-    let parameters =
-        PatchParams { field_manager: Some(RESTORE_MANAGER.into()), ..PatchParams::default() };
-    limited("annotating the CretoCluster", api.patch(name, &parameters, &patch)).await?;
+    file.store(scope, uid, (&path, &new_passphrase()?), wanted.force).await?;
     Ok(format!(
         "saved {0}; keep it and its passphrase away from the cluster and the bucket\n\
          after a disaster: kubectl creto restore --recovery-file {0}\n",

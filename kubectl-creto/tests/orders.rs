@@ -382,6 +382,38 @@ async fn impersonated_tenant_gets_a_status_without_the_raw_refusal() {
 }
 
 #[tokio::test]
+async fn chain_is_replaced_only_without_a_quorum_and_after_a_confirmation() {
+    let restore = ["restore", "prod", "--lost-quorum", "--yes"];
+    let cluster = async |is_reported: bool, is_ready: bool| {
+        World::new(None, |parts| {
+            with_backups(parts);
+            for condition in parts["cluster"]["status"]["conditions"].as_array_mut().unwrap() {
+                if condition["type"] == "QuorumAvailable" {
+                    condition["status"] = json!(if is_reported { "True" } else { "False" });
+                }
+            }
+            for node in parts["nodes"].as_array_mut().unwrap() {
+                node["ready"] = json!(is_ready);
+            }
+        })
+        .await
+    };
+    for (is_reported, is_ready) in [(true, false), (false, true)] {
+        let world = cluster(is_reported, is_ready).await;
+        assert!(world.refused(&restore).await.contains("reports a quorum"));
+        assert_eq!(world.writes(), []);
+    }
+    let world = cluster(false, false).await;
+    assert!(world.refused(&restore[..3]).await.contains("pass --yes"));
+    assert!(world.refused(&restore).await.contains("passphrase"));
+    world.refused(&["restore", "prod", "--yes"]).await;
+    assert_eq!(world.writes(), []);
+    world.done(&["restore", "prod", "--lost-quorum", "--dry-run"]).await;
+    let writes = world.writes();
+    assert!(writes.len() == 1 && writes[0].1.contains("dryRun=All"), "{writes:?}");
+}
+
+#[tokio::test]
 async fn status_and_logs_are_read_and_nothing_is_written() {
     let world = whole().await;
     let page = world.done(&["status", "prod"]).await;

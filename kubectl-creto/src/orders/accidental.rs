@@ -55,7 +55,14 @@ pub(super) fn check(
     let chain = status.chain_id.unwrap_or_default();
     let backup = spec.backup.as_ref();
     let abandons = |backup: &Backup| lineage.iter().any(|id| backup.abandoned_chains.contains(id));
-    let obstacle = if lineage.contains(&chain) {
+    let has_lost_quorum =
+        status.conditions.iter().any(|it| it.type_ == kind::QUORUM && it.reason == "QuorumLost");
+    let obstacle = if lineage.contains(&chain) && has_lost_quorum && !is_copy {
+        return Err(failed(format!(
+            "CretoCluster {name} exists and runs this ledger without a quorum; --lost-quorum \
+             replaces its chain"
+        )));
+    } else if lineage.contains(&chain) {
         "runs this ledger"
     } else if status.restored.is_some() {
         "runs a restored chain"

@@ -52,7 +52,11 @@ fn replacing(old: &Value, mut new: Value) -> Value {
 }
 
 /// The patch that adds the request of `new` to `live`, and leaves the rest to its manifest.
-fn request(live: &CretoCluster, new: &CretoCluster, take_over_from: Option<&str>) -> Value {
+pub(super) fn request(
+    live: &CretoCluster,
+    new: &CretoCluster,
+    take_over_from: Option<&str>,
+) -> Value {
     let bootstrap = replacing(&json!(live.spec.bootstrap), json!(new.spec.bootstrap));
     let mut spec = json!({ "bootstrap": bootstrap });
     if live.spec.backup.clone().is_some_and(|mut backup| backup.take_over_anchors(None)) {

@@ -14,6 +14,7 @@ use crate::{
     access::{Scope, limited},
     error::Error,
 };
+use clap::ArgGroup;
 use cretoai_args::duration::age;
 use cretoai_bucket::{
     BackupError,
@@ -35,9 +36,11 @@ use kube::{ResourceExt, api::ListParams};
 
 /// From what to what.
 #[derive(clap::Args, Clone, Debug)]
+#[command(group = ArgGroup::new("confirms").args(["recovery_file", "lost_quorum"]).multiple(true))]
+#[command(group = ArgGroup::new("waits").args(["drill", "lost_quorum"]))]
 pub struct Restore {
-    /// The name of the new CretoCluster.
-    #[arg(required_unless_present_any = ["list", "recovery_file"])]
+    /// The name of the new CretoCluster, or with --lost-quorum of the existing one.
+    #[arg(required_unless_present_any = ["list", "recovery_file", "lost_quorum"])]
     #[arg(default_value = "", hide_default_value = true)]
     pub new: String,
     /// Recreate the cluster of this recovery file under its name, with its gateway, clients and
@@ -68,13 +71,29 @@ pub struct Restore {
         help_heading = "From a recovery file"
     )]
     pub topic: cretoai_types::Topic,
-    /// How long a drill waits for its copy, after it has read the bucket.
-    #[arg(long, value_name = "AGE", value_parser = age, default_value = "1h", requires = "drill")]
+    /// How long a drill waits for its copy, after it has read the bucket. --lost-quorum waits as
+    /// long for its backup, and for the new chain.
+    #[arg(long, value_name = "AGE", value_parser = age, default_value = "1h", requires = "waits")]
     #[arg(help_heading = "From a recovery file")]
     pub timeout: SignedDuration,
     /// Skip all confirmations, even the one to delete the volumes of a chain that started empty.
-    #[arg(long, short, requires = "recovery_file", help_heading = "From a recovery file")]
+    #[arg(long, short, requires = "confirms", help_heading = "From a recovery file")]
     pub yes: bool,
+    /// Replace a chain that has no quorum, and keep its CretoCluster, Service and Secrets. This
+    /// refuses clients, saves the keys in --recovery-file or NEW.recovery.age, backs up the
+    /// survivors, deletes the volumes once the bucket proves their records, restores, and resubmits
+    /// the tail. After an interruption, run it again.
+    #[arg(long, help_heading = "After a lost quorum", conflicts_with_all = [
+        "list", "like", "clients_from_file", "keep_secrets", "roll_back", "from", "chain_id",
+        "chain_hash", "replicas", "storage_size", "sequence", "time", "end", "newest",
+        "start_after_hidden", "Location",
+    ])]
+    pub lost_quorum: bool,
+    /// Delete the volume of this node unread, although it may hold acknowledged events. It can be
+    /// repeated.
+    #[arg(long, value_name = "POD", value_delimiter = ',', requires = "lost_quorum")]
+    #[arg(help_heading = "After a lost quorum")]
+    pub lost: Vec<String>,
     /// Restore this chain although a newer one continues it, without the newer one's records.
     #[arg(long, help_heading = "What to restore")]
     pub roll_back: bool,

@@ -9,6 +9,7 @@ use cretoai_crds::{
         rule,
     },
     ownership::is_restorer,
+    replacement::Replacement,
 };
 use cretoai_types::owner_of;
 use kube::ResourceExt;
@@ -82,6 +83,12 @@ pub(super) fn steps(seen: &Seen, account: &Account, word: &Word) -> Vec<Step> {
         waits.filter_map(move |wait| about_wait(seen, account, wait))
     };
     let mut steps = Vec::from_iter(operator(seen, word));
+    let lost_quorum = about_lost_quorum(seen);
+    if let Some((step, true)) = lost_quorum {
+        // The other steps would repair what the replacement removes on purpose.
+        steps.push(step);
+        return steps;
+    }
     steps.extend(causes);
     steps.extend(about(|severity| severity < Severity::Progress));
     steps.extend(blocked_backup(seen));
@@ -99,11 +106,29 @@ pub(super) fn steps(seen: &Seen, account: &Account, word: &Word) -> Vec<Step> {
             unique.push(step);
         }
     }
-    unique.truncate(MOST);
+    unique.truncate(MOST - usize::from(lost_quorum.is_some()));
+    unique.extend(lost_quorum.map(|(step, _)| step));
     if unique.is_empty() {
         unique.push(Step::nothing());
     }
     unique
+}
+
+/// The step that replaces a chain without a quorum, and whether that replacement has begun.
+fn about_lost_quorum(seen: &Seen) -> Option<(Step, bool)> {
+    let (cluster, status) = (&seen.cluster, seen.cluster.status.as_ref()?);
+    let command =
+        format!("kubectl creto restore {} --lost-quorum{}", cluster.name_any(), seen.flags);
+    let begun = Replacement::of(cluster);
+    if begun.is_some_and(|it| it.verified.is_some() || status.chain_id == Some(it.chain_id)) {
+        let why = "finishes the replacement of the chain, unless that command is still running";
+        return Some((Step::new(command, why), true));
+    }
+    condition(status, kind::QUORUM).filter(|quorum| quorum.reason == "QuorumLost")?;
+    cluster.spec.backup.as_ref().filter(|_| cluster.spec.members.is_none())?;
+    let why = "continues the ledger in a new chain; run it only if the absent validators or their \
+               volumes cannot be brought back";
+    Some((Step::new(command, why), false))
 }
 
 /// The step for a request that the API server rejects.

@@ -496,3 +496,17 @@ fn validators_that_are_older_than_the_operator_are_shown_and_fail_no_check() {
         assert_eq!(shown.next, account(&whole()).next);
     }
 }
+
+#[test]
+fn lost_quorum_ends_with_the_restore_and_a_begun_one_has_no_other_step() {
+    let (mut seen, restore) = (whole(), "kubectl creto restore prod --lost-quorum -n team");
+    let backup = json!({ "destination": { "s3": { "bucket": "chains" } } });
+    seen.cluster.spec.backup = serde_json::from_value(backup).unwrap();
+    assert!(!commands(&account(&seen)).contains(&restore));
+    set_condition(&mut seen, "QuorumAvailable", "False", "QuorumLost", "2 of 4");
+    let lost = account(&seen);
+    assert!(commands(&lost).len() > 1 && commands(&lost).ends_with(&[restore]), "{lost:?}");
+    let chain = seen.cluster.status.as_ref().unwrap().chain_id.clone().unwrap();
+    seen.cluster.annotations_mut().insert(cretoai_crds::replacement::ANNOTATION.into(), chain);
+    assert_eq!(commands(&account(&seen)), [restore]);
+}

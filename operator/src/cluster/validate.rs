@@ -13,6 +13,7 @@ use cretoai_crds::{
     conditions::kind::{CREDENTIALS, EARLIER_LEDGER},
     ownership,
     recovery_file::{self, Digests},
+    replacement::Replacement,
 };
 use cretoai_roster::budget::ACCEPT_DISRUPTION;
 use cretoai_types::{
@@ -71,6 +72,8 @@ pub struct Cluster {
     pub protocol: Option<u32>,
     /// What the last recovery file holds, if one was saved.
     pub recovery_file: Option<Digests>,
+    /// The replacement of a chain without a quorum, which may be an earlier chain by now.
+    pub replacement: Option<Replacement>,
     /// Why the manifest does not control the spec, with the fix.
     pub ownership_fault: Option<String>,
     /// Why `spec` has an earlier affinity in place of the one that the resource names.
@@ -240,6 +243,7 @@ impl Cluster {
             spec,
             recovery_file: annotation(recovery_file::ANNOTATION)
                 .and_then(|text| serde_json::from_str(text).ok()),
+            replacement: Replacement::of(cluster),
             ownership_fault: ownership::fault(cluster),
             replicas,
             external,
@@ -253,10 +257,22 @@ impl Cluster {
         })
     }
 
-    /// Whether hibernation keeps clients out. A new cluster is bootstrapped first.
+    /// Whether the chain is being replaced, so that it must acknowledge nothing more.
     #[must_use]
-    pub const fn refuses_clients(&self) -> bool {
+    pub fn is_being_replaced(&self) -> bool {
+        let replaced = self.replacement.as_ref().map(|replacement| &replacement.chain_id);
+        replaced.is_some() && replaced == self.status.chain_id.as_ref()
+    }
+
+    /// Whether the spec asks for hibernation. A new cluster is bootstrapped first.
+    const fn wants_hibernation(&self) -> bool {
         self.spec.hibernate && self.status.bootstrapped
+    }
+
+    /// Whether hibernation or the replacement of the chain keeps clients out.
+    #[must_use]
+    pub fn refuses_clients(&self) -> bool {
+        self.wants_hibernation() || self.is_being_replaced()
     }
 
     /// Whether hibernation waits for the archive. A chain with other members goes on without this
@@ -268,7 +284,7 @@ impl Cluster {
             self.hibernation_reason(),
             Some("Hibernating" | "HibernatingWithoutEnd" | "Hibernated")
         );
-        self.refuses_clients() && archives && self.spec.members.is_none() && !is_drained
+        self.wants_hibernation() && archives && self.spec.members.is_none() && !is_drained
     }
 
     /// The reason of the condition Hibernated, which records how far hibernation has come.
@@ -281,7 +297,7 @@ impl Cluster {
     /// Whether all pods are to be stopped.
     #[must_use]
     pub fn hibernates(&self) -> bool {
-        self.refuses_clients() && !self.drains()
+        self.wants_hibernation() && !self.drains()
     }
 
     /// Whether `spec.backup.waitForRestore` or `standby` applies. One of several owners cannot

@@ -8,7 +8,7 @@ use crate::{
     cluster::validate::Cluster,
     names::{API_PORT, CONTROL_PORT, MANAGER, METRICS_PORT, PEER_PORT},
 };
-use cretoai_crds::{GatewayService, ServiceType, TrafficPolicy};
+use cretoai_crds::{GatewayService, ServiceType, TrafficPolicy, replacement};
 use k8s_openapi::{
     api::{
         core::v1::{Service, ServicePort, ServiceSpec},
@@ -99,6 +99,10 @@ pub(super) fn api_service(blueprint: &Blueprint<'_>) -> Service {
             annotations.insert(AWS_INTERNAL.into(), "true".into());
         }
     }
+    if blueprint.cluster.is_being_replaced() && !blueprint.gateway_serves {
+        // No pod has this label. Otherwise a validator that returns would get clients again.
+        selector.insert(replacement::ANNOTATION.into(), "fenced".into());
+    }
     let spec = ServiceSpec {
         type_: Some(kind.into()),
         external_traffic_policy: traffic_policy,
@@ -152,6 +156,13 @@ pub(super) fn policies(blueprint: &Blueprint<'_>) -> [NetworkPolicy; 4] {
     ]
     .map(|(suffix, port, protocol, from)| {
         let metadata = blueprint.metadata(&names.network_policy(suffix));
-        policy(metadata, names.selector(), vec![way_in(from, port, protocol)])
+        // Validators that return to a chain that is being replaced must find no quorum.
+        let is_fenced =
+            blueprint.cluster.is_being_replaced() && [API_PORT, PEER_PORT].contains(&port);
+        let mut policy = policy(metadata, names.selector(), vec![way_in(from, port, protocol)]);
+        if let Some(spec) = policy.spec.as_mut().filter(|_| is_fenced) {
+            spec.ingress = None;
+        }
+        policy
     })
 }

@@ -1,6 +1,6 @@
 //! What a reconcile has found, as opposed to what it is to do, and to what it has done.
 
-use super::{Membership, downgrade::held_image, drain, owners, volumes};
+use super::{Membership, downgrade::held_image, drain, owners, replacement, volumes};
 use crate::{
     cluster::{
         identity::{ChainIdentity, Refusal},
@@ -139,6 +139,8 @@ pub struct Assessment {
     pub hibernation: Option<usize>,
     /// How far the cluster has come, if it drains.
     pub drain: Option<drain::Drain>,
+    /// Whether nothing is left of a chain that is being replaced, so that its status has to go.
+    pub is_discarded: bool,
     /// The version of the nodes at bootstrap, if the genesis records it.
     pub bootstrap_version: Option<String>,
     /// The maintenance window that all outdated pods wait for.
@@ -233,6 +235,7 @@ impl Assessment {
             restore_warning: None,
             hibernation: None,
             drain,
+            is_discarded: replacement::is_discarded(view),
             bootstrap_version: view.bootstrap_version.clone(),
             window_waits: None,
             gateway_window_waits: None,
@@ -244,7 +247,8 @@ impl Assessment {
                 &view.live,
                 view.gateway_trouble.as_deref(),
                 now_ms,
-            ),
+            )
+            .filter(|_| !view.cluster.is_being_replaced()),
             gateway_warnings: view.gateway_warnings,
             gateway_is_outdated: view.gateway_is_outdated,
             service_waits: resources::unexposed(&view.cluster, &view.live),

@@ -82,6 +82,12 @@ pub(super) fn steps(view: &View, epoch: &ProvenEpoch) -> Vec<Step> {
     if wants_gateway && view.gateway_key.is_none() {
         return vec![Step::CreateGatewayKey];
     }
+    if view.cluster.is_being_replaced() {
+        // A gateway on a Node that is cut off keeps running, so its key is refused too.
+        let nobody = NOBODY.to_string();
+        let open = served(view, epoch).into_iter().filter(|(_, only)| *only != Some(&nobody));
+        return open.map(|(to, _)| Step::AdmitGateway { to, key: Some(NOBODY) }).collect();
+    }
     if view.cluster.drains() {
         let open = served(view, epoch).into_iter().filter(|(_, only)| only.is_none());
         let key = Some(view.gateway_key.unwrap_or(NOBODY));

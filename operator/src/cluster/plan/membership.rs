@@ -308,17 +308,16 @@ fn loss(view: &View, roll: &RollCall) -> Option<String> {
     // owners hears of it from its own validators alone.
     let is_known = view.cluster.spec.owners().is_none() || view.confirms_epoch(false);
     let is_known = is_known && !view.lacks_epochs();
-    // An earlier backup lacks what became final since.
-    let backup = if lost.len() < roll.members.len() {
-        "make a backup of what the others have and restore that"
-    } else {
-        "restore a backup"
+    // An earlier backup lacks what became final since. Only a single owner can replace a chain.
+    let way_out = match (&view.cluster.spec.members, lost.len() < roll.members.len()) {
+        (None, _) => "run `kubectl creto restore --lost-quorum`",
+        (Some(_), true) => "back up the others, and run `kubectl creto restore` and `resubmit`",
+        (Some(_), false) => "restore a backup (`kubectl creto restore`)",
     };
     (is_known && roll.members.len() < roll.quorum.q + lost.len()).then(|| {
         format!(
             "the volumes of {} are new or older copies, so that their keys are lost, and without a \
-             quorum nobody can replace these: restore the original volumes, or {backup} (`kubectl \
-             creto restore`)",
+             quorum nobody can replace these: restore the original volumes, or {way_out}",
             lost.join(", ")
         )
     })

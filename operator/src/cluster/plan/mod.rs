@@ -19,6 +19,7 @@ mod orders;
 mod owners;
 mod protocol;
 mod rejoin;
+mod replacement;
 pub(crate) mod restore;
 mod rollout;
 mod rotation;
@@ -71,8 +72,9 @@ pub fn plan(view: &View, settings: &Settings, now_ms: u64) -> Plan {
     // A living chain goes on without one of its objects, but not without its pods.
     let has_pods = !foreign.iter().any(|(key, _)| key.kind == Kind::StatefulSet);
     let goes_on = view.cluster.status.bootstrapped && has_pods;
-    let decision = match &taken {
-        Some(refusal) if !goes_on => Err(Blocker::Refused(refusal.clone())),
+    let decision = match (replacement::waits(view), &taken) {
+        (Some(waits), _) => Err(Blocker::Departing(waits)),
+        (None, Some(refusal)) if !goes_on => Err(Blocker::Refused(refusal.clone())),
         _ => hindrance(view).map_or_else(|| identity::decide(view), Err),
     };
     let identity = decision.as_ref().ok().cloned();
@@ -332,8 +334,11 @@ fn with_identity(
                 }
             };
     }
-    plan.steps.extend(changes);
-    plan.steps.extend(replaced);
+    // If the quorum returned, a repair could replace a volume that is about to be backed up.
+    if !view.cluster.is_being_replaced() {
+        plan.steps.extend(changes);
+        plan.steps.extend(replaced);
+    }
 }
 
 #[cfg(test)]

@@ -236,6 +236,9 @@ async fn reconcile_cluster(place: &Place, context: &Context) -> Result<Done, Rec
         memory.hibernating = cluster.hibernates().then(|| cluster.names.clone());
     });
     let mut outcome = reconcile_chain(context, place, cluster).await;
+    if outcome.as_ref().is_ok_and(|round| round.plan.assessment.is_discarded) {
+        return forget_chain(context, place).await;
+    }
     let now = context.clock.now();
     let (mut status, done) = match &outcome {
         Ok(round) => (
@@ -290,6 +293,17 @@ async fn reconcile_cluster(place: &Place, context: &Context) -> Result<Done, Rec
         });
     context.memories.of(&place.uid, |memory| memory.idle = idle);
     outcome.map(|_| done).map_err(ReconcileError::from)
+}
+
+/// Clears the status and all that is cached of a chain whose restore is to take its place.
+async fn forget_chain(context: &Context, place: &Place) -> Result<Done, ReconcileError> {
+    context.memories.forget(&place.uid);
+    context.checks.of(&place.uid, |last| *last = checks::LastChecks::default());
+    let status = CretoClusterStatus::default();
+    let written = apply_status::<CretoCluster>(&context.client, &place.metadata(), &status).await;
+    written.map_err(ReconcileError::of_status)?;
+    info!(cluster = place.name, namespace = place.namespace, "the replaced chain is gone");
+    Ok(Done { action: Action::requeue(Duration::ZERO), is_complete: true })
 }
 
 /// Reports an invalid spec in the status, and does nothing else.

@@ -8,7 +8,7 @@ use super::{
     keys::keys,
     progressing::{for_tools, progressing},
     quorum::quorum,
-    ready::{ready, steady},
+    ready::{fenced, ready, steady},
     reason::{Finding, Reason, condition, truth},
     spec,
 };
@@ -28,7 +28,8 @@ pub(super) fn findings(
     now: Timestamp,
 ) -> Vec<Finding> {
     let quorum = steady(quorum(assessment), &assessment.roll, &cluster.status, now);
-    let ready = ready(assessment, &quorum);
+    let fenced = fenced(cluster, assessment);
+    let ready = fenced.clone().unwrap_or_else(|| ready(assessment, &quorum));
     let paused = Finding {
         kind: condition::PAUSED,
         status: truth(cluster.spec.paused),
@@ -41,7 +42,10 @@ pub(super) fn findings(
         },
     };
     let suspicion = suspicion(assessment, &after.suspected);
-    let progressing = progressing(cluster, assessment, applied, after, now);
+    let progressing = match fenced.filter(|_| applied.errors.is_empty()) {
+        Some(fenced) => Finding { kind: condition::PROGRESSING, status: "True", ..fenced },
+        None => progressing(cluster, assessment, applied, after, now),
+    };
     let degraded = degraded(assessment, applied, &suspicion, &progressing);
     let [reconciling, stalled] = for_tools(&progressing);
     let preflight = assessment.preflight.as_ref().map(|found| Finding {

@@ -7,7 +7,8 @@ use super::{
 };
 use crate::cluster::{
     members::{Member, MemberState, RollCall},
-    plan::Assessment,
+    plan::{Assessment, Stage},
+    validate::Cluster,
 };
 use cretoai_crds::CretoClusterStatus;
 use k8s_openapi::{
@@ -40,6 +41,22 @@ pub(super) fn ready(assessment: &Assessment, quorum: &Finding) -> Finding {
         _ => (quorum.status, quorum.reason, quorum.message.clone()),
     };
     Finding { kind: condition::READY, status, reason, message }
+}
+
+/// The condition Ready while the operator keeps clients away from a chain that is being replaced.
+pub(super) fn fenced(cluster: &Cluster, assessment: &Assessment) -> Option<Finding> {
+    let is_acting = assessment.stage == Stage::Bootstrapped && !cluster.spec.paused;
+    (cluster.is_being_replaced() && is_acting).then(|| Finding {
+        kind: condition::READY,
+        status: "False",
+        reason: Reason::ReplacingChain,
+        message: format!(
+            "clients are refused while `kubectl creto restore {} --lost-quorum` backs up the \
+             chain; if it has stopped, run it again, or remove the annotation {} to resume",
+            cluster.names.cluster,
+            cretoai_crds::replacement::ANNOTATION
+        ),
+    })
 }
 
 /// How long payloads have waited although the validators hear each other, if that is too long.

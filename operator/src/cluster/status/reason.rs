@@ -18,6 +18,8 @@ pub enum Reason {
     ChainTimeAhead,
     /// Too few answer us, but Kubernetes says that they are well.
     NodesUnreachable,
+    /// Clients are refused, because a restore is about to replace the chain.
+    ReplacingChain,
     /// There is no genesis yet.
     NotBorn,
     /// The nodes are being attested.
@@ -168,6 +170,7 @@ impl Reason {
             Self::QuorumParticipates => "QuorumParticipates",
             Self::QuorumLost => "QuorumLost",
             Self::NotConnected => "NotConnected",
+            Self::ReplacingChain => cretoai_crds::replacement::FENCED,
             Self::ConsensusStalled => "ConsensusStalled",
             Self::ChainTimeAhead => "ChainTimeAhead",
             Self::NodesUnreachable => "NodesUnreachable",
@@ -246,6 +249,7 @@ impl Reason {
 }
 
 /// A condition before it has a time.
+#[derive(Clone)]
 pub(super) struct Finding {
     pub(super) kind: &'static str,
     pub(super) status: &'static str,

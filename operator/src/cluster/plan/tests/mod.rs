@@ -8,6 +8,7 @@ mod histories;
 mod keys;
 mod membership;
 mod objects;
+mod replacement;
 mod rollout;
 mod volumes;
 

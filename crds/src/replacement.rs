@@ -1,0 +1,43 @@
+//! The annotation with which `kubectl creto restore --lost-quorum` replaces a chain in place.
+//!
+//! It is an annotation because a GitOps sync reverts the spec. It names the chain, so it has no
+//! effect on the chain that follows. The operator deletes nothing because of it.
+
+use crate::CretoCluster;
+use std::fmt;
+
+/// The annotation of the CretoCluster. Its value is `CHAIN`, and later `CHAIN:SEQUENCE`.
+pub const ANNOTATION: &str = "cretoai.io/replace-chain";
+/// The reason of the conditions Ready and Progressing while the operator fences the chain.
+pub const FENCED: &str = "ReplacingChain";
+
+/// How far the replacement of a chain has come.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Replacement {
+    /// The chain that is replaced. Its clients are refused.
+    pub chain_id: String,
+    /// The last record that the bucket was verified to have. Once that is set, the volumes are
+    /// being deleted, and the operator no longer repairs the chain.
+    pub verified: Option<u64>,
+}
+
+impl Replacement {
+    /// Reads the annotation. A malformed one requests nothing.
+    #[must_use]
+    pub fn of(cluster: &CretoCluster) -> Option<Self> {
+        let value = cluster.metadata.annotations.as_ref()?.get(ANNOTATION)?;
+        Some(match value.split_once(':') {
+            Some((chain_id, sequence)) => {
+                Self { chain_id: chain_id.into(), verified: Some(sequence.parse().ok()?) }
+            }
+            None => Self { chain_id: value.clone(), verified: None },
+        })
+    }
+}
+
+impl fmt::Display for Replacement {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.chain_id)?;
+        self.verified.map_or(Ok(()), |sequence| write!(f, ":{sequence}"))
+    }
+}

@@ -1,0 +1,210 @@
+//! What the volumes of a chain hold, and whether the bucket has all of that.
+//!
+//! A volume counts as read only if its node reports its records. Any other volume may hold the only
+//! copy of an acknowledged event, so only the user can give it up.
+
+use crate::{
+    error::Error,
+    recovery_file::failed,
+    seen::{CLUSTER, Seen},
+};
+use cretoai_control::api::Role;
+use cretoai_crds::CretoCluster;
+use k8s_openapi::api::core::v1::PersistentVolumeClaim;
+use kube::ResourceExt;
+use std::ops::RangeInclusive;
+
+/// What is known of a volume.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Content {
+    /// Its node reports these records.
+    Records(RangeInclusive<u64>),
+    /// It holds no record.
+    Empty,
+    /// The user has given it up.
+    Lost,
+}
+
+/// The volume of a node.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Volume {
+    pub(super) pod: String,
+    pub(super) content: Content,
+}
+
+impl Volume {
+    pub(super) fn describe(&self) -> String {
+        let content = match &self.content {
+            Content::Records(records) => {
+                format!("records {} to {}", records.start(), records.end())
+            }
+            Content::Empty => "empty".into(),
+            Content::Lost => "named as lost; it may hold acknowledged events".into(),
+        };
+        format!("  data-{}: {content}", self.pod)
+    }
+}
+
+/// Returns the names of the validators, and of the pods that are to become validators.
+pub(super) fn members(cluster: &CretoCluster) -> Vec<String> {
+    let members = cluster.status.iter().flat_map(|status| &status.members);
+    members.map(|member| member.name.clone()).collect()
+}
+
+/// Returns the pod of `claim`, if that is a claim of the cluster. The claim of a member that was
+/// put back by hand may lack the labels.
+pub(super) fn pod_of(
+    claim: &PersistentVolumeClaim,
+    cluster: &str,
+    members: &[String],
+) -> Option<String> {
+    let pod = claim.metadata.name.as_ref()?.strip_prefix("data-")?;
+    pod.strip_prefix(cluster)?.strip_prefix('-')?.parse::<usize>().ok()?;
+    let is_labelled = claim.labels().get(CLUSTER).is_some_and(|label| label == cluster);
+    (is_labelled || members.iter().any(|member| member == pod)).then(|| pod.to_owned())
+}
+
+/// Returns what the node `pod` reports of its volume, or why that is unknown.
+fn read(seen: &Seen, pod: &str) -> Result<Content, String> {
+    let status = seen.cluster.status.clone().unwrap_or_default();
+    let node = seen.answers.get(pod).ok_or("it has no pod")?.as_ref()?;
+    let member = status.members.iter().find(|member| member.name == pod);
+    if node.chain_id.is_none() {
+        return Ok(Content::Empty);
+    } else if node.chain_id != status.chain_id {
+        return Err("it holds another chain".into());
+    } else if node.role == Role::Waiting {
+        return Err("it is still opening its store".into());
+    } else if member.is_some_and(|member| member.role == "Dissenting") {
+        return Err("its records differ from those of the others".into());
+    }
+    Ok(match node.sequence {
+        0 => Content::Empty,
+        last => Content::Records(node.first.max(1)..=last),
+    })
+}
+
+/// Returns the volumes among `claims`. `lost` names the pods whose volumes the user gives up.
+///
+/// # Errors
+/// If any other volume cannot be read, or `lost` names no node.
+pub(super) fn survey(
+    seen: &Seen,
+    claims: &[PersistentVolumeClaim],
+    lost: &[String],
+) -> Result<Vec<Volume>, Error> {
+    let (name, members) = (seen.cluster.name_any(), members(&seen.cluster));
+    let (mut volumes, mut unread, mut flags) = (Vec::new(), Vec::new(), String::new());
+    for claim in claims {
+        let Some(pod) = pod_of(claim, &name, &members) else { continue };
+        let is_unbound = claim.spec.as_ref().is_some_and(|spec| spec.volume_name.is_none());
+        let content = if lost.contains(&pod) {
+            Ok(Content::Lost)
+        } else if is_unbound {
+            Ok(Content::Empty)
+        } else {
+            read(seen, &pod)
+        };
+        match content {
+            Ok(content) => volumes.push(Volume { pod, content }),
+            Err(why) => {
+                unread.push(format!("{pod} ({why})"));
+                flags += &format!(" --lost {pod}");
+            }
+        }
+    }
+    let is_node = |pod: &String| members.contains(pod) || volumes.iter().any(|it| it.pod == *pod);
+    if let Some(unknown) = lost.iter().find(|pod| !is_node(pod)) {
+        return Err(failed(format!("--lost {unknown}: the nodes are {}", members.join(", "))));
+    }
+    if !unread.is_empty() {
+        return Err(failed(format!(
+            "the volumes of {} cannot be read, and may hold acknowledged events that no other node \
+             has; bring these nodes back, or have their volumes deleted unread with{flags}",
+            unread.join(", ")
+        )));
+    }
+    Ok(volumes)
+}
+
+/// Names the first volume with records outside of those that the bucket has `proved`.
+pub(super) fn unproved(volumes: &[Volume], proved: &RangeInclusive<u64>) -> Option<String> {
+    volumes.iter().find_map(|Volume { pod, content }| {
+        let Content::Records(records) = content else { return None };
+        (!proved.contains(records.start()) || !proved.contains(records.end())).then(|| {
+            format!(
+                "{pod} has records {} to {}, and the bucket proves only {} to {}",
+                records.start(),
+                records.end(),
+                proved.start(),
+                proved.end()
+            )
+        })
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use super::*;
+    use cretoai_control::api::NodeStatus;
+    use serde_json::json;
+
+    /// Surveys one bound claim whose node gives this response.
+    fn survey_of(node: Result<NodeStatus, String>, lost: &[String]) -> Result<Vec<Volume>, Error> {
+        let cluster = json!({
+            "metadata": { "name": "prod" }, "spec": { "replicas": 4 },
+            "status": { "chainId": "old", "members": [{ "name": "prod-0", "role": "Validator" }] },
+        });
+        let seen = Seen {
+            now: Default::default(),
+            flags: String::new(),
+            way: String::new(),
+            cluster: serde_json::from_value(cluster).unwrap(),
+            operator: Err(String::new()),
+            pods: Ok(Default::default()),
+            other_pods: Vec::new(),
+            claims: Ok(Vec::new()),
+            backups: Ok(Vec::new()),
+            answers: [("prod-0".into(), node)].into(),
+        };
+        // Only the first claim is of this cluster.
+        let claims = ["data-prod-0", "data-prod-7", "data-prod-0-1"].map(|name| {
+            let claim = json!({ "metadata": { "name": name }, "spec": { "volumeName": "pv" } });
+            serde_json::from_value(claim).unwrap()
+        });
+        survey(&seen, &claims, lost)
+    }
+
+    fn node(chain: Option<&str>, role: Role) -> Result<NodeStatus, String> {
+        let chain_id = chain.map(Into::into);
+        Ok(NodeStatus { chain_id, role, first: 5, sequence: 94, ..NodeStatus::default() })
+    }
+
+    #[test]
+    fn volume_that_cannot_be_read_is_given_up_only_by_name() {
+        let only = |content| vec![Volume { pod: "prod-0".into(), content }];
+        let read = survey_of(node(Some("old"), Role::Validator), &[]).unwrap();
+        assert_eq!(read, only(Content::Records(5..=94)));
+        assert_eq!(survey_of(node(None, Role::Waiting), &[]).unwrap(), only(Content::Empty));
+        let opening = node(Some("old"), Role::Waiting);
+        for unread in [Err("timeout".into()), opening, node(Some("other"), Role::Validator)] {
+            let error = survey_of(unread.clone(), &[]).unwrap_err().to_string();
+            assert!(error.ends_with("--lost prod-0"), "{error}");
+            assert_eq!(survey_of(unread, &["prod-0".into()]).unwrap(), only(Content::Lost));
+        }
+        assert!(survey_of(node(None, Role::Waiting), &["prod-9".into()]).is_err());
+    }
+
+    #[test]
+    fn bucket_must_prove_the_oldest_and_the_newest_record_of_each_volume() {
+        let volumes = [Content::Records(40..=94), Content::Records(5..=80), Content::Lost]
+            .map(|content| Volume { pod: "prod-0".into(), content });
+        for (proved, is_enough) in
+            [(5..=94, true), (1..=99, true), (6..=94, false), (1..=93, false)]
+        {
+            assert_eq!(unproved(&volumes, &proved).is_none(), is_enough, "{proved:?}");
+        }
+    }
+}

@@ -1,0 +1,49 @@
+//! The operator's part in `kubectl creto restore --lost-quorum`.
+//!
+//! 1. While the annotation names the chain, the operator fences it: the gateways stop, the Service
+//!    selects no node, the nodes refuse clients, and their NetworkPolicies admit no client or peer.
+//! 2. Once the annotation has a verified sequence, the plugin deletes the StatefulSet, the volumes
+//!    and the genesis. The operator must not repair them, and takes no step at all.
+//! 3. When they are gone, the operator clears the status, and the restore in `spec.bootstrap` runs
+//!    as in a new cluster. No empty chain starts in its place, even if that field is removed.
+
+use crate::cluster::view::{GenesisFound, View};
+use cretoai_crds::replacement::{ANNOTATION, Replacement};
+
+/// The replacement, if the plugin has verified the bucket.
+fn verified(view: &View) -> Option<&Replacement> {
+    view.cluster.replacement.as_ref().filter(|replacement| replacement.verified.is_some())
+}
+
+fn is_restore_requested(view: &View, replacement: &Replacement) -> bool {
+    let recovery = view.cluster.spec.bootstrap.as_ref().map(|bootstrap| &bootstrap.recovery);
+    recovery.is_some_and(|recovery| recovery.chain_id.as_ref() == Some(&replacement.chain_id))
+}
+
+/// Says why the operator takes no step, if it has to wait for the plugin.
+pub(super) fn waits(view: &View) -> Option<String> {
+    let (cluster, replacement) = (&view.cluster, verified(view)?);
+    let (chain, name) = (&replacement.chain_id, &cluster.names.cluster);
+    let command = format!("`kubectl creto restore {name} --lost-quorum`");
+    if cluster.is_being_replaced() {
+        return Some(format!(
+            "{command} is deleting the volumes of chain {chain}; if it has stopped, run it again"
+        ));
+    }
+    let may_start_empty = !cluster.status.bootstrapped && cluster.spec.bootstrap.is_none();
+    may_start_empty.then(|| {
+        format!(
+            "chain {chain} is to be restored, but spec.bootstrap was removed; run {command} again, \
+             or remove the annotation {ANNOTATION} to start an empty chain"
+        )
+    })
+}
+
+/// Whether nothing is left of the replaced chain, and its restore is requested.
+pub(super) fn is_discarded(view: &View) -> bool {
+    view.cluster.is_being_replaced()
+        && verified(view).is_some_and(|replacement| is_restore_requested(view, replacement))
+        && view.genesis == GenesisFound::Missing
+        && view.volumes.is_empty()
+        && view.stateful_set().is_none()
+}
