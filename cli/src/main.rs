@@ -142,6 +142,10 @@ enum Verb {
         /// The first sequence. The default is the next decision.
         #[arg(long)]
         from: Option<u64>,
+        /// The chain that a saved --from belongs to. If a restore has discarded records before that
+        /// sequence, it starts with the first record of the new chain.
+        #[arg(long, value_name = "ID", requires = "from")]
+        chain: Option<cretoai_types::Hash>,
         /// Only payloads of this topic.
         #[arg(long)]
         topic: Option<String>,
@@ -357,17 +361,19 @@ async fn run(arguments: &Arguments) -> Result<()> {
         Verb::Sources(options) => search::sources::run(&client, options, json).await?,
         Verb::Count(options) => search::count::run(&client, options, json).await?,
         Verb::Search(options) => search::run(&client, options, json).await?,
-        Verb::Tail { from, topic, count, entries, filter } if *entries || !filter.is_empty() => {
+        Verb::Tail { from, chain, topic, count, entries, filter }
+            if *entries || !filter.is_empty() =>
+        {
             let count = count.unwrap_or(u64::MAX);
-            search::follow(&client, filter, topic.as_ref(), *from, count, json).await?;
+            search::follow(&client, filter, topic.as_ref(), (*from, *chain), count, json).await?;
         }
-        Verb::Tail { from, topic, count, .. } => {
+        Verb::Tail { from, chain, topic, count, .. } => {
             let mut left = count.unwrap_or(u64::MAX);
             if left == 0 {
                 return Ok(());
             }
             // The sequence may be of another chain, and this one may take long to reach it.
-            if let Some(from) = from {
+            if let (Some(from), None) = (from, chain) {
                 let newest = client.get("/v1/status").await?.json::<NodeStatus>()?.sequence;
                 if from.saturating_sub(newest) > 1 {
                     eprintln!("cretoai: the chain ends at record {newest}; waiting for {from}");
@@ -379,7 +385,12 @@ async fn run(arguments: &Arguments) -> Result<()> {
                 left -= 1;
                 anyhow::Ok(left > 0)
             };
-            client.follow(*from, topic.as_deref(), take).await?;
+            let (chain, topic) = (chain.map(|chain| chain.to_string()), topic.as_deref());
+            let on_restore = |resume: &_| {
+                search::warn_of_restore(resume);
+                Ok(())
+            };
+            client.follow_across_restores(*from, chain.as_deref(), topic, take, on_restore).await?;
         }
         Verb::Receipt(options) => {
             receipt::run(&client, options, arguments.home().as_deref(), json).await?;

@@ -9,10 +9,13 @@ pub(crate) mod sources;
 use crate::print;
 use anyhow::{Result, anyhow, ensure};
 use clap::{ArgGroup, Args, builder::NonEmptyStringValueParser};
-use cretoai_client::{Client, Entries, EntryDetails, EntryView, Error, Lacking, Query};
+use cretoai_client::{
+    Client, Entries, EntryDetails, EntryView, Error, Lacking, Query, ResumePoint,
+};
 use cretoai_control::clock::unix_ms;
 use cretoai_entry::Cursor;
 use cretoai_search::{Table, TableFormat};
+use cretoai_types::Hash;
 use cretoai_verify::{extract::parse_time, time::parse_at};
 use export::Exporter;
 use output::{columns, human_line, incomplete_line, printable, table_row, time};
@@ -153,6 +156,10 @@ pub(crate) struct Options {
     /// Continues after this position, SEQUENCE-INDEX.
     #[arg(long, help_heading = "Output")]
     cursor: Option<String>,
+    /// The chain that a saved --cursor belongs to. If a restore has discarded that position, the
+    /// search continues with the first record of the new chain.
+    #[arg(long, value_name = "ID", requires = "cursor", help_heading = "Output")]
+    chain: Option<Hash>,
 }
 
 fn with<const N: usize>(query: Query, pairs: [(&str, Option<String>); N]) -> Query {
@@ -233,6 +240,10 @@ fn advise(advice: &str) {
     eprintln!("cretoai: note: {}", printable(advice));
 }
 
+pub(crate) fn warn_of_restore(resume: &ResumePoint) {
+    eprintln!("cretoai: {}", printable(&resume.to_string()));
+}
+
 fn warn_of_lacking(all: &[Lacking]) {
     for Lacking { field, topics, sampled, .. } in all.iter().filter(|lacking| lacking.needs_note())
     {
@@ -259,6 +270,8 @@ struct Printer {
     printed: u64,
     last: Option<Cursor>,
     warned: Option<String>,
+    /// The last restore that has been reported.
+    resumed_at: Option<ResumePoint>,
     has_advised: bool,
     has_named_lacking: bool,
     /// The number of unevaluated events that have been reported as left out.
@@ -282,6 +295,7 @@ impl Printer {
             printed: 0,
             last: None,
             warned: None,
+            resumed_at: None,
             has_advised: false,
             has_named_lacking: false,
             left_out: 0,
@@ -302,6 +316,12 @@ impl Printer {
     fn warn(&mut self, entries: &Entries) {
         if !entries.lacking().is_empty() && !std::mem::replace(&mut self.has_named_lacking, true) {
             warn_of_lacking(entries.lacking());
+        }
+        if let Some(resume) =
+            entries.resumed_at().filter(|new| Some(*new) != self.resumed_at.as_ref())
+        {
+            warn_of_restore(resume);
+            (self.warned, self.resumed_at) = (Some(resume.to_string()), Some(resume.clone()));
         }
         if let Some(warning) = entries.warning().filter(|it| self.warned.as_deref() != Some(*it)) {
             eprintln!("cretoai: the result may be incomplete: {}", printable(warning));
@@ -438,6 +458,7 @@ pub(crate) async fn run(client: &Client, options: &Options, json: bool) -> Resul
         ("order", options.newest_first.then(|| "desc".into())),
         ("sort", options.by_event_time.then(|| "eventTime".into())),
         ("cursor", options.cursor.clone()),
+        ("chain", options.chain.map(|chain| chain.to_string())),
     ];
     let query = with(options.selection.query(), own);
     let format = options.format.or(json.then_some(TableFormat::JsonLines));
@@ -458,7 +479,9 @@ pub(crate) async fn run(client: &Client, options: &Options, json: bool) -> Resul
     match (printer.last, entries.is_done()) {
         (_, true) if printer.printed == 0 => eprintln!("cretoai: {}", no_match_with_hints(&query)),
         (Some(last), false) => {
-            eprintln!("cretoai: there may be more; continue with --cursor {last}")
+            let chain = entries.chain().map(|chain| format!("--chain {} ", printable(chain)));
+            let chain = chain.unwrap_or_default();
+            eprintln!("cretoai: there may be more; continue with {chain}--cursor {last}")
         }
         _ => {}
     }
@@ -470,13 +493,15 @@ pub(crate) async fn follow(
     client: &Client,
     filter: &Filter,
     topic: Option<&String>,
-    from: Option<u64>,
+    (from, chain): (Option<u64>, Option<Hash>),
     count: u64,
     json: bool,
 ) -> Result<()> {
     let mut printer =
         Printer::new(filter, count, json.then(|| Table::new(TableFormat::JsonLines, &[])))?;
-    let query = with(filter.narrow(of_topics(topic)), [("from", from.map(|it| it.to_string()))]);
+    let position =
+        [("from", from.map(|from| from.to_string())), ("chain", chain.map(|id| id.to_string()))];
+    let query = with(filter.narrow(of_topics(topic)), position);
     let mut entries = client.follow_entries(query.with("limit", count.min(PAGE))).await?;
     loop {
         match printer.print(&mut entries).await {

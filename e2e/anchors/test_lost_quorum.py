@@ -232,7 +232,7 @@ def recover_as_the_manual_says(disaster: Disaster) -> Any:
     return result
 
 
-def test_four_commands_recover_a_closed_ledger_under_a_writer(
+def test_four_commands_recover_a_closed_ledger_under_a_writer_and_followers(
     lab: Lab, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     disaster = Disaster(lab, monkeypatch)
@@ -241,10 +241,15 @@ def test_four_commands_recover_a_closed_ledger_under_a_writer(
         file.unlink()
     disaster.ship()
     wait_for("a checkpoint", lambda: status(HOST)["stable"] == status(HOST)["sequence"])
+    follow = "tail", f"--server={GATEWAY}", "--token=token", "--topic=audit", "--from=1", "-ojson"
+    lab.spawn("entries", "cretoai", *follow, "--entries", CRETO_HOME="entries")
+    lab.spawn("records", "cretoai", *follow, CRETO_HOME="records")
+    logs = [Path("entries.log"), Path("records.log")]
+    wait_for("the followers", lambda: all(log.read_text() for log in logs))
     with disaster.load():
         wait_for("a large event", lambda: disaster.requests > 10)
         wait_for("a tail", lambda: stop_with_a_tail(lab, "node", lab.hosts))
-        recover_as_the_manual_says(disaster)
+        result = recover_as_the_manual_says(disaster)
         before = len(disaster.acknowledged)
         wait_for("writes with the old token", lambda: len(disaster.acknowledged) >= before + 40)
 
@@ -258,6 +263,17 @@ def test_four_commands_recover_a_closed_ledger_under_a_writer(
     assert request("GET", f"{GATEWAY}/v1/entries", {}).status == 401
     for host in NEW_HOSTS:
         assert request("GET", f"http://{host}:8080/v1/entries", {}).json()["code"] == "gateway_only"
+
+    resume = {"chain": result["chainId"], "from": result["sequence"] + 1}
+    saved = f"from={resume['from'] + 1}&chain={lab.chain_id}"
+    assert request("GET", f"{GATEWAY}/v1/entries?{saved}", TOKEN).json()["resume"] == resume
+    ids = {entry["id"] for entry in entries(HOST, port=8000)}
+    for log in logs:
+        wait_for(log.name, lambda log=log: ids <= set(re.findall("[0-9a-f]{64}", log.read_text())))
+        # A follower that had read a part of the tail has had to go back, and has said so.
+        text = log.read_text()
+        order = [int(found) for found in re.findall(r'"sequence": ?(\d+)', text)]
+        assert order == sorted(order) or f"resuming at record {resume['from']}" in text
 
 
 def test_events_of_two_survivors_reach_the_restored_ledger_once(

@@ -43,6 +43,7 @@ import {
   mediaType,
   pause,
   refusal,
+  restoreWarning,
   refusesValidity,
   retryAfter,
   unexpected,
@@ -96,7 +97,13 @@ const LONGEST_WAIT = 60_000;
 // does not say whether an earlier try executed.
 const JUDGEMENTS = [400, 410, 413, 415];
 
-/** The chain that a stream followed was restored from a backup, or a server rolled back. */
+/**
+ * @typedef {Abortable & {
+ *   from?: number, chain?: string, topic?: string, onWarning?: import("./events.js").Listener,
+ * }} StreamOptions
+ */
+
+/** A server rolled back, or one before 0.8 has a chain that was restored from a backup. */
 export class OtherHistory extends Error {
   name = "OtherHistory";
 
@@ -612,7 +619,11 @@ export class Client {
    * another record there by then, it throws `OtherHistory`. `return()` ends it at once, and so does
    * `signal`, by throwing its reason.
    *
-   * @param {Abortable & { from?: number, topic?: string }} [options]
+   * If a restore has discarded records that it has passed, it tells `onWarning` (by default
+   * `console.warn`), and resumes with the first record of the new chain. `chain` is the chain of a
+   * saved `from`.
+   *
+   * @param {StreamOptions} [options]
    * @returns {AsyncGenerator<RecordView, never, void>}
    */
   stream(options) {
@@ -628,16 +639,19 @@ export class Client {
   }
 
   /**
-   * @param {(Abortable & { from?: number, topic?: string }) | undefined} options
+   * @param {StreamOptions | undefined} options
    * @param {AbortSignal} returned
    */
   async *#follow(options, returned) {
-    const { from, topic, signal } = checkedOptions(options);
+    const { from, topic, signal, ...others } = checkedOptions(options);
+    const chain = from == null ? undefined : text("chain", others.chain);
+    /** @type {import("./events.js").Listener} */
+    const onWarning = others.onWarning ?? ((message) => console.warn(message));
     const stop = new Watchdog(signal);
     returned.addEventListener("abort", () => stop.close());
     try {
       const start = from ?? (await this.status({ signal: stop.signal })).sequence + 1;
-      yield* this.#records(start, text("topic", topic), stop.signal);
+      yield* this.#records(start, chain, text("topic", topic), onWarning, stop.signal);
     } catch (error) {
       if (!returned.aborted) throw error;
     } finally {
@@ -647,10 +661,12 @@ export class Client {
 
   /**
    * @param {number} next
+   * @param {string | undefined} chain
    * @param {string | undefined} topic
+   * @param {import("./events.js").Listener} onWarning
    * @param {AbortSignal} signal
    */
-  async *#records(next, topic, signal) {
+  async *#records(next, chain, topic, onWarning, signal) {
     const rotation = new Rotation(this.#servers, this.#first);
     const foreign = new Set();
     let [heard, hasOpened] = [Date.now(), false];
@@ -658,13 +674,16 @@ export class Client {
     let last;
     for (;;) {
       const { server } = rotation;
-      // The last record comes once more, to be compared.
-      const query = { from: last?.sequence === next - 1 ? next - 1 : next, topic };
+      // The last record comes once more, to be compared. No server can tell that its own chain was
+      // rolled back, and one before 0.8 cannot tell of a restore.
+      const query = { from: last?.sequence === next - 1 ? next - 1 : next, topic, chain };
       const authorization = await this.#authorization(server, signal);
       const watchdog = new Watchdog(signal);
       let [opened, backoff] = [false, 0];
       /** @type {unknown} */
       let cause;
+      /** @type {{ chain: string, from: number } | undefined} */
+      let resume;
       try {
         const call = { path: "/v1/stream", query };
         const response = await this.#open(server, authorization, call, watchdog, ANSWER);
@@ -672,6 +691,9 @@ export class Client {
         if (!response.ok) throw refusal(response, await readAll(response, watchdog));
         if (mediaType(response) !== "text/event-stream") throw unexpected(server.base, response);
         opened = true;
+        const served = response.headers.get("x-creto-chain");
+        const successor = chain && served !== chain ? served : null;
+        chain = served ?? chain;
         for await (const { event, id, data } of events(chunks(response, watchdog, SILENCE))) {
           signal.throwIfAborted();
           if (event === "end") break;
@@ -683,17 +705,25 @@ export class Client {
             last = record;
             yield record;
           } else if (record.chainHash !== last.chainHash) {
-            throw new OtherHistory(record.sequence);
+            if (!successor) throw new OtherHistory(record.sequence);
+            // The server has confirmed the records before this one.
+            resume = { chain: successor, from: record.sequence };
+            break;
           }
         }
       } catch (error) {
         signal.throwIfAborted();
         if (error instanceof OtherHistory) throw error;
-        if (error instanceof Refused && !isPassing(error.problem)) throw error;
+        if (error instanceof Refused) resume = error.problem.resume;
+        if (error instanceof Refused && !resume && !isPassing(error.problem)) throw error;
         if (error instanceof Unreachable) foreign.add(server);
         cause = error;
       } finally {
         watchdog.close();
+      }
+      if (resume) {
+        [next, chain, last] = [resume.from, resume.chain, undefined];
+        onWarning(...restoreWarning(resume));
       }
       if (opened) [heard, hasOpened] = [Date.now(), true];
       const delay = rotation.advance(backoff);

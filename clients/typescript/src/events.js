@@ -8,7 +8,7 @@ import { naming, only, payloadBytes, randomKey, text } from "./arguments.js";
 import { isExport, json, octets } from "./bodies.js";
 import { addUp, requestedTop } from "./counts.js";
 import { PAUSE } from "./servers.js";
-import { Refused, UnexpectedResponse, Unreachable, pause } from "./transport.js";
+import { Refused, UnexpectedResponse, Unreachable, pause, restoreWarning } from "./transport.js";
 
 /** @import { components } from "./api.js" */
 /** @import { Parser } from "./bodies.js" */
@@ -38,27 +38,33 @@ import { Refused, UnexpectedResponse, Unreachable, pause } from "./transport.js"
  * @property {Time} [eventSince]
  * @property {Time} [eventUntil]
  * @property {string} [cursor] Continues after the entry with this `cursor`.
+ * @property {string} [chain] The `chain` of that entry. Without it, a saved `cursor` skips events
+ *   after a restore.
  * @property {boolean} [newestFirst]
  * @property {"recordTime" | "eventTime"} [sort] It needs a server of 0.5.
  * @property {boolean} [exactIntegers] Gives the integers of `event` that a number would round, such
  *   as 64-bit ids, as `bigint`.
  * @property {Listener} [onWarning] Hears why the result may be incomplete, which fields of a
- *   `query` a topic lacks, and when `follow` waits for a server. The default is `console.warn`.
+ *   `query` a topic lacks, when `follow` waits for a server, and when it resumes after a restore.
+ *   The default is `console.warn`.
  * @property {Listener} [onAdvice] Hears why the query may not ask what was meant, although its
  *   result is complete. The default is `console.warn`.
  * @property {AbortSignal} [signal]
  */
 /**
  * Takes a message for people, and its codes for programs, such as `pruned`. A warning from a
- * server before 0.6 has the code `unknown`.
+ * server before 0.6 has the code `unknown`. With `chain_restored`, `chain` and `from` are the place
+ * at which the reader resumes.
  *
- * @typedef {(message: string, details: { codes: string[] }) => void} Listener
+ * @typedef {(
+ *   message: string, details: { codes: string[], chain?: string, from?: number },
+ * ) => void} Listener
  */
 /**
  * An entry as a server reports it. `event` is a JSON value, the text of a line, or else `data`.
  *
  * @typedef {Omit<EntryView, "data"> & {
- *   cursor: string, time: Date, eventTime?: Date, data?: Uint8Array, event: any,
+ *   cursor: string, chain?: string, time: Date, eventTime?: Date, data?: Uint8Array, event: any,
  * }} LogEntry
  */
 /**
@@ -98,7 +104,7 @@ const LISTENERS = ["onWarning", "onAdvice"];
 const FILTERS = [
   ...["topic", "subject", "related", "subjectPrefix", "sender", "actor", "action", "outcome"],
   ...["fields", "contains", "sha256", "since", "eventSince", "eventUntil", "cursor"],
-  ...["result", "target", "address", "query", "syntax"],
+  ...["result", "target", "address", "query", "syntax", "chain"],
 ];
 /** The codes of a server that lags behind the others. */
 const EARLY = ["receipt_not_ready", "unknown_record", "unknown_payload"];
@@ -158,6 +164,13 @@ function incompleteness({ warning, complete, from, unevaluated }) {
  * @param {{ warning?: string, warningCodes?: string[] }} page
  */
 const warningCodes = (page) => page.warningCodes ?? [page.warning ? "unknown" : "pruned"];
+
+/**
+ * The chain of the positions in a response. Servers before 0.8 name none.
+ *
+ * @param {Pick<Headers, "get">} [head]
+ */
+const chainOf = (head) => head?.get("x-creto-chain") ?? undefined;
 
 /** @type {Listener} */
 const toConsole = (message) => console.warn(message);
@@ -304,23 +317,22 @@ export class Events {
     const query = toQuery(filters);
     if (newestFirst) query.order = "desc";
     if (follows && !query.since && !query.cursor) {
-      const status = await this.#get("/v1/status", {}, json("sequence"), waiting);
+      /** @type {(field: string) => Parser} */
+      const notingChain = (field) => (body, type, head) => {
+        query.chain = chainOf(head);
+        return json(field)(body, type);
+      };
+      const status = await this.#get("/v1/status", {}, notingChain("sequence"), waiting);
       let newest = status.sequence;
       if (newest === 0 && status.ready === false) {
         // A starting server reports sequence 0, but refuses a search until it knows better.
         const last = { order: "desc", limit: 1 };
-        newest = (await this.#get("/v1/entries", last, json("to"), waiting)).to;
+        newest = (await this.#get("/v1/entries", last, notingChain("to"), waiting)).to;
       }
       query.from = newest + 1;
       waiting.onOutage = onOutage;
     }
-    /** @type {Parser} */
-    const parse = (body, type, head) => {
-      // A relative time must not move from page to page.
-      Object.assign(query, resolvedTimes(body, type, head));
-      return json("entries")(body, type);
-    };
-    const get = () => this.#get("/v1/entries", query, confirmingSyntax(query, parse), waiting);
+    const get = () => this.#page(query, waiting, onWarning);
     for (let [warned, isFirst] = [new Set(), true]; ; isFirst = false) {
       const page = await get().catch(async (error) => {
         const isOld = ["bad_query", "older_nodes"].includes(error.problem?.code);
@@ -346,11 +358,17 @@ export class Events {
       if (follows) waiting.onOutage = onOutage;
       for (const view of page.entries) {
         // An entry in parts may have been hidden since it was listed.
-        const entry = await this.#entry(view, parseJson, waiting).catch((error) => {
+        let isDiscarded = false;
+        const entry = await this.#entry(view, parseJson, waiting).catch(async (error) => {
+          const mayBeGone = follows && error.problem?.code === "unknown_payload";
+          isDiscarded = mayBeGone && (await this.#isDiscarded(view, query.chain, waiting));
+          if (isDiscarded) return;
           if (!(error instanceof Refused && error.problem.code === "erased")) throw error;
           onWarning(`entry ${view.id} is erased`, { codes: ["hidden_entries"] });
         });
-        if (entry) yield entry;
+        // The request for the next page learns where to resume.
+        if (isDiscarded) break;
+        if (entry) yield query.chain ? { ...entry, chain: query.chain } : entry;
       }
       query.cursor = page.next ?? query.cursor;
       if (page.next) continue;
@@ -358,6 +376,68 @@ export class Events {
       // A server that is behind covers less than the one before it.
       query.from = Math.max(page.from, page.to + 1);
       await pause(PAUSE, signal);
+    }
+  }
+
+  /**
+   * The next page of a search. If a restore has discarded the position in `query`, it moves that to
+   * the restore point.
+   *
+   * @param {Record<string, any>} query
+   * @param {Waiting} waiting
+   * @param {Listener} onWarning
+   */
+  async #page(query, waiting, onWarning) {
+    /** @type {string | undefined} */
+    let served;
+    const parse = confirmingSyntax(query, (body, type, head) => {
+      served = chainOf(head);
+      // A relative time must not move from page to page.
+      Object.assign(query, resolvedTimes(body, type, head));
+      return json("entries")(body, type);
+    });
+    for (let isChecked = true; ; ) {
+      /** @type {string | undefined} */
+      const chain = isChecked ? query.chain : undefined;
+      try {
+        const page = await this.#get("/v1/entries", { ...query, chain }, parse, waiting);
+        // A later server may have got the request without the chain.
+        if (isChecked || !served || served === query.chain) {
+          query.chain = served ?? query.chain;
+          return page;
+        }
+      } catch (error) {
+        const { code, resume } = error instanceof Refused ? error.problem : {};
+        // A server before 0.8 refuses the parameter.
+        if (chain && code === "bad_query") {
+          isChecked = false;
+          continue;
+        }
+        // In any other order, the entries so far are not those of the older records.
+        if (!resume || query.order === "desc" || query.sort === "eventTime") throw error;
+        Object.assign(query, { cursor: undefined, ...resume });
+        onWarning(...restoreWarning(resume));
+      }
+      isChecked = true;
+      await pause(PAUSE, waiting.signal);
+    }
+  }
+
+  /**
+   * Whether a restore has discarded the record of an entry since it was listed.
+   *
+   * @param {EntryView} view
+   * @param {string | undefined} chain
+   * @param {Waiting} waiting
+   */
+  async #isDiscarded({ sequence, index }, chain, waiting) {
+    const query = { cursor: `${sequence}-${index}`, chain, limit: 1 };
+    try {
+      if (chain) await this.#get("/v1/entries", query, json("entries"), waiting);
+      return false;
+    } catch (error) {
+      if (!(error instanceof Refused)) throw error;
+      return Boolean(error.problem.resume);
     }
   }
 

@@ -103,10 +103,25 @@ export function refusal({ status }, body) {
     const known = fields.filter(
       ([name, value]) => typeof value === (name === "position" ? "number" : "string"),
     );
+    const { chain, from } = Object.fromEntries(fields).resume ?? {};
+    if (typeof chain === "string" && from >= 1) known.push(["resume", { chain, from }]);
     return new Refused({ ...problem, ...Object.fromEntries(known), status });
   } catch {
     return new Refused({ ...problem, status });
   }
+}
+
+/**
+ * The arguments with which a listener hears that a reader resumes after a restore.
+ *
+ * @param {{ chain: string, from: number }} resume
+ * @returns {[string, { codes: string[], chain: string, from: number }]}
+ */
+export function restoreWarning({ chain, from }) {
+  const message =
+    `the ledger was restored; resuming at record ${from} of chain ${chain}. What was read from ` +
+    "that record on is gone, or comes again under other ids";
+  return [message, { codes: ["chain_restored"], chain, from }];
 }
 
 /**

@@ -1378,6 +1378,7 @@ export interface components {
             field?: string | null;
             /** @description The fix. */
             fix?: string | null;
+            resume?: components["schemas"]["ResumePoint"];
             /**
              * Format: int32
              * @description The status of the response.
@@ -1464,6 +1465,11 @@ export interface components {
              * @description Its time, Unix milliseconds.
              */
             timeMs: number;
+        };
+        /** @description The chain and the first sequence with which a reader goes on after a restore. */
+        ResumePoint: {
+            chain: string;
+            from: number;
         };
         /**
          * @description A node's role in the chain.
@@ -1925,6 +1931,8 @@ export interface operations {
                 time?: string;
                 /** @description The most values of each field. The default is 10. */
                 top?: number;
+                /** @description The `X-Creto-Chain` of the response that the position is from. With it, a position that would skip events after a restore is refused. */
+                chain?: string;
             };
             header?: never;
             path?: never;
@@ -1935,6 +1943,7 @@ export interface operations {
             /** @description The counts */
             200: {
                 headers: {
+                    "X-Creto-Chain"?: string;
                     [name: string]: unknown;
                 };
                 content: {
@@ -1954,6 +1963,15 @@ export interface operations {
             404: {
                 headers: {
                     "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The position is of another chain. After a restore, `resume` is where to go on */
+            409: {
+                headers: {
                     [name: string]: unknown;
                 };
                 content: {
@@ -2100,6 +2118,8 @@ export interface operations {
                 limit?: number;
                 /** @description Lets events in parts pass `field` and `contains` unread, for the caller to check. */
                 skipParts?: boolean;
+                /** @description The `X-Creto-Chain` of the response that the position is from. With it, a position that would skip events after a restore is refused. */
+                chain?: string;
             };
             header?: never;
             path?: never;
@@ -2110,6 +2130,7 @@ export interface operations {
             /** @description A page of entries */
             200: {
                 headers: {
+                    "X-Creto-Chain"?: string;
                     [name: string]: unknown;
                 };
                 content: {
@@ -2129,6 +2150,15 @@ export interface operations {
             404: {
                 headers: {
                     "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The position is of another chain. After a restore, `resume` is where to go on */
+            409: {
+                headers: {
                     [name: string]: unknown;
                 };
                 content: {
@@ -2361,6 +2391,8 @@ export interface operations {
                 from?: number;
                 /** @description Only orders up to this sequence, which the server must have executed. */
                 to?: number;
+                /** @description The `X-Creto-Chain` of the response that the position is from. With it, a position that would skip events after a restore is refused. */
+                chain?: string;
             };
             header?: never;
             path?: never;
@@ -2371,6 +2403,7 @@ export interface operations {
             /** @description The orders, by ascending sequence */
             200: {
                 headers: {
+                    "X-Creto-Chain"?: string;
                     /** @description Why the list may be incomplete, percent-encoded */
                     "X-Creto-Warning"?: string | null;
                     /** @description `catching_up` */
@@ -2394,6 +2427,15 @@ export interface operations {
             404: {
                 headers: {
                     "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The position is of another chain. After a restore, `resume` is where to go on */
+            409: {
+                headers: {
                     [name: string]: unknown;
                 };
                 content: {
@@ -2713,6 +2755,8 @@ export interface operations {
                 format?: string;
                 /** @description A field, `id`, `cursor` or `event`. Repeat it for up to 64 columns. */
                 column?: string;
+                /** @description The `X-Creto-Chain` of the response that the position is from. With it, a position that would skip events after a restore is refused. */
+                chain?: string;
             };
             header?: never;
             path?: never;
@@ -2727,6 +2771,7 @@ export interface operations {
                     "X-Creto-Advice"?: string | null;
                     /** @description The codes of that advice, separated by commas */
                     "X-Creto-Advice-Codes"?: string | null;
+                    "X-Creto-Chain"?: string;
                     /** @description False if records of the period are pruned */
                     "X-Creto-Complete"?: boolean;
                     /** @description Why entries may be missing, percent-encoded */
@@ -2753,6 +2798,15 @@ export interface operations {
             404: {
                 headers: {
                     "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The position is of another chain. After a restore, `resume` is where to go on */
+            409: {
+                headers: {
                     [name: string]: unknown;
                 };
                 content: {
@@ -2827,6 +2881,8 @@ export interface operations {
                 form?: string;
                 /** @description `X-Creto-Cursor` of the previous page. The other parameters must stay the same. */
                 cursor?: string;
+                /** @description The `X-Creto-Chain` of the response that the position is from. With it, a position that would skip events after a restore is refused. */
+                chain?: string;
             };
             header?: never;
             path: {
@@ -2843,6 +2899,7 @@ export interface operations {
             /** @description The next bytes of the file */
             200: {
                 headers: {
+                    "X-Creto-Chain"?: string;
                     "X-Creto-Cursor"?: string;
                     /** @description Names the final records that cannot be proved, percent-encoded */
                     "X-Creto-Warning"?: string | null;
@@ -2867,6 +2924,15 @@ export interface operations {
             404: {
                 headers: {
                     "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The position is of another chain. After a restore, `resume` is where to go on */
+            409: {
+                headers: {
                     [name: string]: unknown;
                 };
                 content: {
@@ -4012,6 +4078,8 @@ export interface operations {
                 topic?: string;
                 /** @description The most records in the page. The default is 256. */
                 limit?: number;
+                /** @description The `X-Creto-Chain` of the response that the position is from. With it, a position that would skip events after a restore is refused. */
+                chain?: string;
             };
             header?: never;
             path?: never;
@@ -4023,6 +4091,7 @@ export interface operations {
             200: {
                 headers: {
                     ETag?: string;
+                    "X-Creto-Chain"?: string;
                     [name: string]: unknown;
                 };
                 content: {
@@ -4049,6 +4118,15 @@ export interface operations {
             404: {
                 headers: {
                     "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The position is of another chain. After a restore, `resume` is where to go on */
+            409: {
+                headers: {
                     [name: string]: unknown;
                 };
                 content: {
@@ -4404,6 +4482,8 @@ export interface operations {
                 interval?: number;
                 /** @description The histogram's clock: `record`, the default, or `event`. */
                 time?: string;
+                /** @description The `X-Creto-Chain` of the response that the position is from. With it, a position that would skip events after a restore is refused. */
+                chain?: string;
             };
             header?: never;
             path?: never;
@@ -4414,6 +4494,7 @@ export interface operations {
             /** @description The page */
             200: {
                 headers: {
+                    "X-Creto-Chain"?: string;
                     [name: string]: unknown;
                 };
                 content: {
@@ -4442,6 +4523,15 @@ export interface operations {
             404: {
                 headers: {
                     "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The position is of another chain. After a restore, `resume` is where to go on */
+            409: {
+                headers: {
                     [name: string]: unknown;
                 };
                 content: {
@@ -4518,6 +4608,8 @@ export interface operations {
                 to?: number;
                 /** @description Adds a histogram with intervals of this many milliseconds. */
                 interval?: number;
+                /** @description The `X-Creto-Chain` of the response that the position is from. With it, a position that would skip events after a restore is refused. */
+                chain?: string;
             };
             header?: never;
             path?: never;
@@ -4528,6 +4620,7 @@ export interface operations {
             /** @description The sources */
             200: {
                 headers: {
+                    "X-Creto-Chain"?: string;
                     [name: string]: unknown;
                 };
                 content: {
@@ -4547,6 +4640,15 @@ export interface operations {
             404: {
                 headers: {
                     "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The position is of another chain. After a restore, `resume` is where to go on */
+            409: {
+                headers: {
                     [name: string]: unknown;
                 };
                 content: {
@@ -4647,6 +4749,8 @@ export interface operations {
                 from?: number;
                 /** @description Shows only payloads of this topic. */
                 topic?: string;
+                /** @description The `X-Creto-Chain` of the response that the position is from. With it, a position that would skip events after a restore is refused. */
+                chain?: string;
             };
             header?: {
                 /** @description The sequence of the client's last event. The stream begins after it. */
@@ -4660,6 +4764,7 @@ export interface operations {
             /** @description The stream */
             200: {
                 headers: {
+                    "X-Creto-Chain"?: string;
                     [name: string]: unknown;
                 };
                 content: {
@@ -4679,6 +4784,15 @@ export interface operations {
             404: {
                 headers: {
                     "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The position is of another chain. After a restore, `resume` is where to go on */
+            409: {
+                headers: {
                     [name: string]: unknown;
                 };
                 content: {
@@ -4795,6 +4909,8 @@ export interface operations {
                 from?: number;
                 /** @description Continues after this position: the `next` of a page, or `SEQUENCE-INDEX` of an entry. */
                 cursor?: string;
+                /** @description The `X-Creto-Chain` of the response that the position is from. With it, a position that would skip events after a restore is refused. */
+                chain?: string;
             };
             header?: {
                 /** @description Takes the place of `cursor` */
@@ -4808,6 +4924,7 @@ export interface operations {
             /** @description The stream */
             200: {
                 headers: {
+                    "X-Creto-Chain"?: string;
                     [name: string]: unknown;
                 };
                 content: {
@@ -4827,6 +4944,15 @@ export interface operations {
             404: {
                 headers: {
                     "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The position is of another chain. After a restore, `resume` is where to go on */
+            409: {
+                headers: {
                     [name: string]: unknown;
                 };
                 content: {

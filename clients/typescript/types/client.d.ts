@@ -1,4 +1,9 @@
-/** The chain that a stream followed was restored from a backup, or a server rolled back. */
+/**
+ * @typedef {Abortable & {
+ *   from?: number, chain?: string, topic?: string, onWarning?: import("./events.js").Listener,
+ * }} StreamOptions
+ */
+/** A server rolled back, or one before 0.8 has a chain that was restored from a backup. */
 export class OtherHistory extends Error {
     /** @param {number} sequence */
     constructor(sequence: number);
@@ -264,13 +269,14 @@ export class Client {
      * another record there by then, it throws `OtherHistory`. `return()` ends it at once, and so does
      * `signal`, by throwing its reason.
      *
-     * @param {Abortable & { from?: number, topic?: string }} [options]
+     * If a restore has discarded records that it has passed, it tells `onWarning` (by default
+     * `console.warn`), and resumes with the first record of the new chain. `chain` is the chain of a
+     * saved `from`.
+     *
+     * @param {StreamOptions} [options]
      * @returns {AsyncGenerator<RecordView, never, void>}
      */
-    stream(options?: Abortable & {
-        from?: number;
-        topic?: string;
-    }): AsyncGenerator<RecordView, never, void>;
+    stream(options?: StreamOptions): AsyncGenerator<RecordView, never, void>;
     #private;
 }
 /**
@@ -305,6 +311,12 @@ export type SubmitOptions = Abortable & {
     topic?: string | null;
     idempotencyKey?: string | null;
     validUntil?: number | null;
+};
+export type StreamOptions = Abortable & {
+    from?: number;
+    chain?: string;
+    topic?: string;
+    onWarning?: import("./events.js").Listener;
 };
 import type { LogOptions } from "./events.js";
 import type { Filters } from "./events.js";

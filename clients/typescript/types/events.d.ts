@@ -97,6 +97,11 @@ export type Filters = {
      * Continues after the entry with this `cursor`.
      */
     cursor?: string | undefined;
+    /**
+     * The `chain` of that entry. Without it, a saved `cursor` skips events
+     * after a restore.
+     */
+    chain?: string | undefined;
     newestFirst?: boolean | undefined;
     /**
      * It needs a server of 0.5.
@@ -109,7 +114,8 @@ export type Filters = {
     exactIntegers?: boolean | undefined;
     /**
      * Hears why the result may be incomplete, which fields of a
-     * `query` a topic lacks, and when `follow` waits for a server. The default is `console.warn`.
+     * `query` a topic lacks, when `follow` waits for a server, and when it resumes after a restore.
+     * The default is `console.warn`.
      */
     onWarning?: Listener | undefined;
     /**
@@ -121,16 +127,20 @@ export type Filters = {
 };
 /**
  * Takes a message for people, and its codes for programs, such as `pruned`. A warning from a
- * server before 0.6 has the code `unknown`.
+ * server before 0.6 has the code `unknown`. With `chain_restored`, `chain` and `from` are the place
+ * at which the reader resumes.
  */
 export type Listener = (message: string, details: {
     codes: string[];
+    chain?: string;
+    from?: number;
 }) => void;
 /**
  * An entry as a server reports it. `event` is a JSON value, the text of a line, or else `data`.
  */
 export type LogEntry = Omit<EntryView, "data"> & {
     cursor: string;
+    chain?: string;
     time: Date;
     eventTime?: Date;
     data?: Uint8Array;

@@ -40,6 +40,20 @@ export function retryAfter(response: Pick<Response, "headers">): number;
  */
 export function refusal({ status }: Pick<Response, "status">, body: Uint8Array): Refused;
 /**
+ * The arguments with which a listener hears that a reader resumes after a restore.
+ *
+ * @param {{ chain: string, from: number }} resume
+ * @returns {[string, { codes: string[], chain: string, from: number }]}
+ */
+export function restoreWarning({ chain, from }: {
+    chain: string;
+    from: number;
+}): [string, {
+    codes: string[];
+    chain: string;
+    from: number;
+}];
+/**
  * The error for a successful response that the ledger would not send.
  *
  * @param {string} server
@@ -101,6 +115,7 @@ export class Refused extends Error {
         detail: string;
         field?: string | null;
         fix?: string | null;
+        resume?: components["schemas"]["ResumePoint"];
         status: number;
         title: string;
         type: string;

@@ -23,6 +23,7 @@
 //! | `race` | hedged requests |
 //! | `submission` | a payload with its key and validity |
 //! | `query` | the filters of a search |
+//! | `resume` | where a reader goes on after a restore |
 //! | `coalesce` | concurrent submissions in batch requests |
 //! | `client` | several servers, and the rule of retrying |
 //! | `signed_point` | points in the history of chains that a quorum signed, and the servers that lack them |
@@ -42,6 +43,7 @@ mod options;
 mod proxy;
 mod query;
 mod race;
+mod resume;
 mod server;
 mod signed_point;
 mod submission;
@@ -64,6 +66,7 @@ pub use options::Options;
 pub use proxy::Proxies;
 pub use query::Query;
 pub use race::{Rule, race};
+pub use resume::{CHAIN_HEADER, ResumePoint};
 pub use server::{Answer, Credentials, Error, Server};
 pub use signed_point::SignedPoint;
 pub use submission::{Naming, Submission, encoded, with_topic_parameter};

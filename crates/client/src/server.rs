@@ -224,11 +224,16 @@ impl Answer {
         if self.status.is_success() {
             return Ok(self);
         }
+        Err(self.refusal())
+    }
+
+    /// Returns the error that a response other than a success reports.
+    pub(crate) fn refusal(&self) -> Error {
         let (code, sentence) = match self.problem() {
             Some(problem) => (problem.code.clone(), problem.sentence()),
             None => (String::new(), format!("{} {}: {}", self.server, self.status, self.cause())),
         };
-        Err(Error::Refused { status: self.status, code, sentence })
+        Error::Refused { status: self.status, code, sentence }
     }
 
     /// Describes an error response that is no problem document, and so is not the API's own.

@@ -24,6 +24,8 @@ let loading;
 /** The server's newest sequence, and the one up to which the list is current. */
 let [head, searched] = [0, undefined];
 let rendered;
+/** The server's chain, and whether another one took its place during the current search. */
+let [chain, isReplaced] = [undefined, false];
 let shown = { entries: [] };
 
 function showRows() {
@@ -94,8 +96,10 @@ async function load(path, from) {
   showMessage("entries-note", notes.filter(Boolean).join(" "));
   // The totals have the same remark, with the number for the whole period.
   const advice = String(page.adviceCodes) !== "missing_event_time" && page.advice;
-  const notices = [page.warning, advice].filter(Boolean).map((text) => `Note: ${text}.`);
-  showMessage("entries-warning", notices.join(" "));
+  const replaced =
+    isReplaced && "the server has another chain now, as after a restore, so the list was reloaded";
+  const notices = [replaced, page.warning, advice].filter(Boolean);
+  showMessage("entries-warning", notices.map((text) => `Note: ${text}.`).join(" "));
   // The page asks for a token itself.
   showFailure(failure?.problem?.status === 401 ? undefined : failure);
   if (failure) clearCounts(view);
@@ -123,7 +127,7 @@ export function search(next, { force = false } = {}) {
     keepCounts(view);
     return showRows();
   }
-  rendered = undefined;
+  [rendered, isReplaced] = [undefined, false];
   at("extracted").hidden = true;
   clearCounts(view);
   at("total").textContent = "Searching…";
@@ -131,8 +135,16 @@ export function search(next, { force = false } = {}) {
 }
 
 /** Reloads the first page if the user follows it and the chain has grown. */
-export function refreshEntries({ sequence }) {
+export function refreshEntries({ sequence, chainId }) {
   head = sequence;
+  const previous = chain;
+  chain = chainId ?? chain;
+  if (previous && chain !== previous) {
+    // A restored chain reuses sequences, so neither the rows nor their positions are valid.
+    search(view, { force: true });
+    isReplaced = true;
+    return;
+  }
   const isDue = rendered === undefined || (at("follow").checked && searched !== sequence);
   if (isDue && !loading && !cursors.length) load([], shown.to && shown.to + 1);
 }

@@ -164,7 +164,9 @@ async function follow() {
       [before, lately, since] = [undefined, [], Date.now()];
       score.clear();
       clearRecords();
-      for await (const record of ledger.stream({ from: Math.max(first, sequence - BEGIN, 1) })) {
+      const from = Math.max(first, sequence - BEGIN, 1);
+      // After a restore, the stream resumes before the records that are shown.
+      for await (const record of ledger.stream({ from, onWarning: clearRecords })) {
         take(record, sequence);
         if (document.hidden || newest - record.sequence > LAG) break;
       }

@@ -9,7 +9,7 @@ use axum::{
     http::{HeaderName, HeaderValue, StatusCode, header},
     response::{IntoResponse, Response},
 };
-use cretoai_client::api::Problem;
+use cretoai_client::{ResumePoint, api::Problem};
 use cretoai_types::{Hash, Sequence};
 use serde::Serialize;
 
@@ -25,6 +25,7 @@ pub struct ApiError {
     detail: String,
     fix: Option<String>,
     position: Option<u16>,
+    resume: Option<Box<ResumePoint>>,
     headers: Vec<(HeaderName, HeaderValue)>,
 }
 
@@ -32,7 +33,7 @@ impl ApiError {
     /// An error with a fixed word and a sentence.
     pub fn new(status: StatusCode, code: &'static str, detail: impl Into<String>) -> Self {
         let (detail, fix, headers) = (detail.into(), None, Vec::new());
-        Self { status, code, field: None, detail, fix, position: None, headers }
+        Self { status, code, field: None, detail, fix, position: None, resume: None, headers }
     }
 
     /// The status of the response.
@@ -81,6 +82,12 @@ impl ApiError {
     /// Names the number of characters before the mistake in a query.
     pub(crate) fn at_position(mut self, position: usize) -> Self {
         self.position = position.try_into().ok();
+        self
+    }
+
+    /// Names the place at which a reader resumes after a restore.
+    pub(crate) fn resume_at(mut self, resume: ResumePoint) -> Self {
+        self.resume = Some(Box::new(resume));
         self
     }
 
@@ -225,8 +232,11 @@ impl IntoResponse for ApiError {
             problem: Problem,
             #[serde(skip_serializing_if = "Option::is_none")]
             position: Option<u16>,
+            #[serde(skip_serializing_if = "Option::is_none")]
+            resume: Option<Box<ResumePoint>>,
         }
-        let document = Document { problem: Problem::from(&self), position: self.position };
+        let problem = Problem::from(&self);
+        let document = Document { problem, position: self.position, resume: self.resume };
         let body = serde_json::to_vec(&document).unwrap_or_default();
         let mut response = Response::new(Body::from(body));
         *response.status_mut() = self.status;

@@ -135,7 +135,8 @@ impl Filter {
     ) -> Result<Self, ApiError> {
         let Query(pairs) = Query::<Vec<(String, String)>>::try_from_uri(uri).map_err(bad_query)?;
         let mut filter = Self::default();
-        for (name, value) in pairs {
+        // The layer around the router has checked the chain of the position.
+        for (name, value) in pairs.into_iter().filter(|(name, _)| name != "chain") {
             let list = match name.as_str() {
                 "topic" => Some(&mut filter.topic),
                 "topicPrefix" => Some(&mut filter.topic_prefix),
@@ -183,7 +184,7 @@ impl Filter {
                         "use q, syntax, now, topic, topicPrefix, excludeTopic, \
                          subject, related, subjectPrefix, sender, sha256, actor, \
                          action, outcome, result, target, address, eventSince, eventUntil, \
-                         field, contains, rule, profile, fieldsVersion, from, cursor{others}"
+                         field, contains, rule, profile, fieldsVersion, from, cursor, chain{others}"
                     )));
             }
         }

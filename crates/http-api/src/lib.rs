@@ -16,6 +16,7 @@ mod cancel;
 mod capacity;
 mod commit;
 mod compat;
+mod continuity;
 mod counts;
 mod dag;
 mod direct;

@@ -3,7 +3,7 @@
 //!
 //! The document is made from the handlers. `docs/openapi.json` is a copy that a test compares.
 
-use crate::{ApiError, caching::tagged, linked_vertex::Edges};
+use crate::{ApiError, caching::tagged, linked_vertex::Edges, parameters::takes_position};
 use axum::{
     Router,
     body::Bytes,
@@ -21,6 +21,7 @@ use utoipa::{
     IntoResponses, OpenApi, PartialSchema, ToSchema,
     openapi::{
         Content, Header, OpenApi as Written, Ref, RefOr, Response as Documented, ResponseBuilder,
+        path::{ParameterBuilder, ParameterIn},
         schema::{ArrayBuilder, KnownFormat, ObjectBuilder, Schema, SchemaFormat, Type},
         security::{Http, HttpAuthScheme, SecurityRequirement, SecurityScheme},
     },
@@ -75,6 +76,10 @@ impl<const STATUS: u16> IntoResponses for Refusal<STATUS> {
             403 => ("The token does not allow this", None),
             404 => ("The server does not have it, or not yet", again),
             408 => ("The body arrived too slowly", None),
+            409 => (
+                "The position is of another chain. After a restore, `resume` is where to go on",
+                None,
+            ),
             410 => (
                 "The payload was ordered too late and will never execute, or the records have expired",
                 outcome,
@@ -197,6 +202,41 @@ fn describe_notices(document: &mut Written) {
     }
 }
 
+/// Adds the chain of a position, which a layer checks and no handler declares.
+fn describe_positions(document: &mut Written) {
+    let chain_id =
+        || ObjectBuilder::new().schema_type(Type::String).pattern(Some("^[0-9a-f]{64}$"));
+    let parameter = ParameterBuilder::new().name("chain").parameter_in(ParameterIn::Query);
+    let parameter = parameter.schema(Some(chain_id())).description(Some(
+        "The `X-Creto-Chain` of the response that the position is from. With it, a position that \
+         would skip events after a restore is refused.",
+    ));
+    let parameter = parameter.build();
+    let paths = document.paths.paths.iter_mut().filter(|(path, _)| takes_position(path));
+    for operation in paths.filter_map(|(_, path)| path.get.as_mut()) {
+        operation.parameters.get_or_insert_default().push(RefOr::T(parameter.clone()));
+        let responses = &mut operation.responses.responses;
+        responses.extend(Refusal::<409>::responses());
+        if let Some(RefOr::T(success)) = responses.get_mut("200") {
+            success.headers.insert("X-Creto-Chain".to_owned(), RefOr::T(Header::new(chain_id())));
+        }
+    }
+    let schemas = &mut document.components.get_or_insert_default().schemas;
+    let from = ObjectBuilder::new().schema_type(Type::Integer).minimum(Some(1));
+    let resume = ObjectBuilder::new()
+        .description(Some(
+            "The chain and the first sequence with which a reader goes on after a restore.",
+        ))
+        .property("chain", String::schema())
+        .required("chain")
+        .property("from", from)
+        .required("from");
+    schemas.insert("ResumePoint".to_owned(), resume.into());
+    if let Some(RefOr::T(Schema::Object(problem))) = schemas.get_mut("Problem") {
+        problem.properties.insert("resume".to_owned(), Ref::from_schema_name("ResumePoint").into());
+    }
+}
+
 /// Adds what a gateway's middleware returns, which no handler declares.
 fn describe_gateway(document: &mut Written) {
     let components = document.components.get_or_insert_default();
@@ -221,6 +261,7 @@ fn text(mut document: Written, description: Description) -> String {
     describe_vertex(&mut document);
     describe_entry(&mut document);
     describe_notices(&mut document);
+    describe_positions(&mut document);
     describe_gateway(&mut document);
     if description.tokens {
         let bearer = Http::new(HttpAuthScheme::Bearer);

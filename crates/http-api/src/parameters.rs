@@ -17,6 +17,22 @@ use std::ops::RangeInclusive;
 /// `docs/openapi.json`.
 pub(crate) const LARGEST: u64 = i64::MAX.unsigned_abs();
 
+/// Whether a route takes a position in the ledger.
+pub(crate) fn takes_position(path: &str) -> bool {
+    let routes = [
+        "/v1/counts",
+        "/v1/entries",
+        "/v1/erasures",
+        "/v1/export",
+        "/v1/records",
+        "/v1/scan",
+        "/v1/sources",
+        "/v1/stream",
+        "/v1/stream/entries",
+    ];
+    routes.contains(&path) || path.starts_with("/v1/extracts")
+}
+
 pub(crate) fn bad_query(rejection: QueryRejection) -> ApiError {
     let detail = format!("the query cannot be read: {}", abridged(&rejection.body_text()));
     ApiError::new(StatusCode::BAD_REQUEST, "bad_query", detail)

@@ -14,12 +14,13 @@ use axum::{
 use cretoai_client::LARGEST_ANSWER;
 pub use cretoai_control::clock::unix_ms;
 use cretoai_serve::{Budget, Caller};
+use cretoai_types::Hash;
 use serde::Serialize;
 use std::{
     convert::Infallible,
     net::{IpAddr, Ipv4Addr},
     ops::Deref,
-    sync::{Arc, atomic::AtomicU64},
+    sync::{Arc, OnceLock, atomic::AtomicU64},
     time::Duration,
 };
 use tokio::sync::Semaphore;
@@ -152,6 +153,8 @@ pub(crate) struct Shared {
     pub(crate) without_scans_ms: AtomicU64,
     /// Whether a monitor has requested an anchor.
     pub(crate) is_monitored: std::sync::atomic::AtomicBool,
+    /// The ID of the server's chain, once a request has needed it.
+    pub(crate) chain_id: OnceLock<Hash>,
 }
 
 impl Shared {
@@ -171,6 +174,7 @@ impl Shared {
             next_marker: tokio::time::Instant::now().into(),
             without_scans_ms: AtomicU64::new(0),
             is_monitored: false.into(),
+            chain_id: OnceLock::new(),
         }
     }
 

@@ -3,8 +3,8 @@
 use crate::{
     ApiError, Backends, Description, Layered, ReadBackend, anchor_log, anchors, batch,
     caching::marked,
-    counts, dag, entry_stream, epochs, erasures, event, evidence, export, extracts, intake,
-    is_intake_path, lookup, named_queries, openapi, page, proposals, receipts, records,
+    continuity, counts, dag, entry_stream, epochs, erasures, event, evidence, export, extracts,
+    intake, is_intake_path, lookup, named_queries, openapi, page, proposals, receipts, records,
     request::{Api, OpenBackends, Shared, WriteApi},
     scan, search, sources, status, submit,
     topic_path::{self, restore_topic_path},
@@ -97,6 +97,10 @@ fn layered(paths: Router<Arc<Shared>>, shared: Shared) -> Layered {
             unrouted(api, request, ApiError::wrong_method(PATHS))
         })
         .with_state(Arc::clone(&shared));
+    let guard = {
+        let shared = Arc::clone(&shared);
+        move |router, request| continuity::guard(Arc::clone(&shared), router, request)
+    };
     // Single submissions are most requests, and need nothing of axum's routing and extractors.
     let submit = move |request: Request| match WriteApi::open(&shared, request.extensions()) {
         Ok(api) => submit::submit(api, request).left_future(),
@@ -106,7 +110,7 @@ fn layered(paths: Router<Arc<Shared>>, shared: Shared) -> Layered {
         restore_topic_path(&mut request);
         marked(paths, request)
     };
-    Layered::from(paths).within(route).with_shortcut(submit::is_submission, submit)
+    Layered::from(paths).within(guard).within(route).with_shortcut(submit::is_submission, submit)
 }
 
 fn no_such_path(path: &str) -> ApiError {

@@ -4,6 +4,8 @@
 
 #[path = "requests/costly_reads.rs"]
 mod costly_reads;
+#[path = "requests/positions.rs"]
+mod positions;
 #[path = "requests/retries.rs"]
 mod retries;
 
@@ -22,7 +24,7 @@ use cretoai_search::Cancellation;
 use cretoai_serve::{Arriving, Limits, Listener, Watch};
 use cretoai_types::{
     Epoch, EpochStep, Hash, Height, MAX_PAYLOAD_DATA, NodeId, Payload, Proposal, Receipt, Sequence,
-    Topic, View,
+    SignedGenesis, Topic, View,
 };
 use futures::{
     FutureExt,
@@ -73,6 +75,8 @@ struct Backend {
     chain: Option<Mutex<retries::Chain>>,
     /// If set, searches never end. Each sends its cancellation.
     searches: Option<mpsc::UnboundedSender<Cancellation>>,
+    /// The server's chain, after those that it continues.
+    chains: Vec<SignedGenesis>,
 }
 
 fn ok<'a, T: Send + 'a>(value: T) -> Answer<'a, T> {
@@ -159,7 +163,10 @@ impl ApiBackend for Backend {
         ok(None)
     }
     fn genesis(&self) -> Result<Vec<u8>, ApiError> {
-        Ok(Vec::new())
+        Ok(self.chains.last().map(SignedGenesis::encode).unwrap_or_default())
+    }
+    fn older_genesis(&self, chain_id: Hash) -> Answer<'_, Option<SignedGenesis>> {
+        ok(self.chains.iter().find(|chain| chain.genesis.chain_id() == chain_id).cloned())
     }
     fn epochs(&self, from: Epoch) -> Answer<'_, Vec<EpochStep>> {
         self.epoch_reads.fetch_add(1, Ordering::Relaxed);

@@ -24,6 +24,8 @@ impl Selection {
             }
             // A cursor makes a stream replay history. Elsewhere it moves within the result.
             "cursor" => is_stream(path),
+            // The chain of a position selects nothing.
+            "chain" => path == "/v1/genesis",
             // The explorer's histogram counts up to the head, which each new entry would move.
             "to" => !matches!(path, "/v1/sources" | "/v1/counts"),
             _ => true,

@@ -3,6 +3,7 @@
 `Client` speaks the HTTP API of a node or a gateway. `verify` checks a receipt without any server.
 """
 
+from ._restores import ChainRestored
 from .async_client import AsyncClient
 from .audit import Audit, audit_extract, audit_receipt
 from .bundle import BundleAudit, audit_bundle
@@ -22,6 +23,7 @@ __all__ = [
     "AsyncClient",
     "Audit",
     "BundleAudit",
+    "ChainRestored",
     "Client",
     "Conflict",
     "Counts",

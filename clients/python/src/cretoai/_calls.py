@@ -8,6 +8,7 @@ import json
 import logging
 import math
 import time
+import warnings
 from collections.abc import Callable, Generator, Iterable, Iterator
 from dataclasses import dataclass
 from typing import Any, TypeVar, cast
@@ -32,6 +33,7 @@ from ._responses import (
     retry_after,
     unexpected,
 )
+from ._restores import CHAIN_HEADER, ChainRestored, restore_of
 from .api import BatchAnswer, BatchedPayload, PayloadStatus, Problem, RecordView
 
 # Seconds.
@@ -376,9 +378,12 @@ class Calls:
 class Follower:
     """The position of a stream, across its connections."""
 
-    def __init__(self, calls: Calls, start: int, topic: str | None) -> None:
+    def __init__(self, calls: Calls, start: int, topic: str | None, chain: str | None) -> None:
         self.rotation = Rotation(calls.servers, calls.first)
         self.next, self.topic = start, arguments.text("topic", topic)
+        self.chain = arguments.text("chain", chain)
+        # The chain of this connection, if it continues that of the last one.
+        self.successor: str | None = None
         self.last: RecordView | None = None
         self.heard = time.monotonic()
         self.foreign: set[str] = set()
@@ -389,17 +394,26 @@ class Follower:
     def request(self) -> tuple[str, dict[str, str]]:
         """The URL and the query of the next connection."""
         self.response, self.text, self.is_open = None, "", False
-        # The last record comes once more, to be compared.
+        # The last record comes once more, to be compared. No server can tell that its own chain was
+        # rolled back, and one before 0.8 cannot tell of a restore.
         again = self.last is not None and self.last["sequence"] == self.next - 1
-        topic = {} if self.topic is None else {"topic": self.topic}
-        return f"{self.rotation.server}/v1/stream", {"from": str(self.next - again)} | topic
+        query = {"from": str(self.next - again), "topic": self.topic, "chain": self.chain}
+        given = {name: value for name, value in query.items() if value is not None}
+        return f"{self.rotation.server}/v1/stream", given
 
     def begin(self, response: httpx.Response) -> None:
         """Takes a response. The body of an error must have been read."""
         self.response = response
         self.is_open = response.is_success and media_type(response) == "text/event-stream"
         if not response.is_success and not is_passing(response.status_code):
-            raise Refused(problem_of(response))
+            refused = Refused(problem_of(response))
+            if (restored := restore_of(refused)) is None:
+                raise refused
+            self.next, self.chain, self.last = restored.start, restored.chain, None
+            warnings.warn(restored, stacklevel=3)
+        served = response.headers.get(CHAIN_HEADER)
+        self.successor = served if self.chain not in (None, served) else None
+        self.chain = served or self.chain
         # The timeout for the headers is not the one for the pause between events.
         response.request.extensions["timeout"]["read"] = SILENCE
 
@@ -413,14 +427,18 @@ class Follower:
             if not data:
                 continue
             record = cast(RecordView, json.loads(data))
-            if self.last is None or record["sequence"] != self.last["sequence"]:
-                self.last = record
-                yield record
-            elif record["chainHash"] != self.last["chainHash"]:
-                raise OtherHistory(
-                    f"record {self.next - 1} is another one than before; begin again with a "
-                    "record that you know"
-                )
+            if self.last is not None and record["sequence"] == self.last["sequence"]:
+                if record["chainHash"] == self.last["chainHash"]:
+                    continue
+                if self.successor is None:
+                    raise OtherHistory(
+                        f"record {self.next - 1} is another one than before; begin again with a "
+                        "record that you know"
+                    )
+                # The server has confirmed the records before this one.
+                warnings.warn(ChainRestored(self.successor, record["sequence"]), stacklevel=3)
+            self.last = record
+            yield record
 
     def backoff(self) -> float:
         """The seconds until the next connection. Only a stream that never opened gives up."""

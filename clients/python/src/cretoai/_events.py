@@ -30,6 +30,7 @@ from ._responses import (
     is_export,
     octets,
 )
+from ._restores import CHAIN_HEADER, restore_of
 from .api import EntryView, SourceList
 from .counts import Counts, add_up, doubtful_in, requested_top
 from .extract import ERASED_VERSION, EXTRACT_MAGIC, VERSION, Extract, verify_extract
@@ -172,6 +173,8 @@ class Pages:
         if follows and "sort" in self.query:
             raise TypeError("follow has no sort; use search")
         self.follows = follows
+        # The chain that the position belongs to.
+        self.chain: str | None = self.query.pop("chain", None)
         # `follow` waits out outages only after a first response, so a wrong address still fails.
         self.is_endless = False
         self.is_at_end = False
@@ -249,34 +252,72 @@ class EventCalls(Calls):
 
     def _start(self, pages: Pages) -> Call[None]:
         if not pages.query.keys() & {"since", "cursor"}:
-            status = yield from self._get("/v1/status", document("sequence"))
+
+            def noting_chain(field: str) -> Parser[Any]:
+                def parse(response: httpx.Response) -> Any:
+                    pages.chain = response.headers.get(CHAIN_HEADER)
+                    return document(field)(response)
+
+                return parse
+
+            status = yield from self._get("/v1/status", noting_chain("sequence"))
             newest = status["sequence"]
             if newest == 0 and status.get("ready") is False:
                 # A starting server reports sequence 0, but refuses a search until it knows better.
-                page = yield from self._get("/v1/entries", document("to"), order="desc", limit=1)
-                newest = page["to"]
+                call = self._get("/v1/entries", noting_chain("to"), order="desc", limit=1)
+                newest = (yield from call)["to"]
             pages.query["from"] = newest + 1
             pages.is_endless = True
 
-    def _next_entry(self, pages: Pages) -> Call[LogEntry | None]:
-        """The next entry, or `None` at the current end of the ledger."""
+    def _page(self, pages: Pages) -> Call[Any]:
+        """The next page. If a restore has discarded the position, the first one after that."""
+        served: str | None = None
 
         def parse(response: httpx.Response) -> Any:
+            nonlocal served
+            served = response.headers.get(CHAIN_HEADER)
             # A relative time must not move from page to page.
             pages.query.update(resolved_times(response))
             return document("entries")(response)
 
+        is_checked = True
+        while True:
+            query = pages.query | ({"chain": pages.chain} if pages.chain and is_checked else {})
+            try:
+                page = yield from self._query("/v1/entries", parse, query, pages.is_endless)
+            except Refused as refused:
+                if "chain" in query and refused.problem["code"] == "bad_query":
+                    # A server before 0.8 refuses the parameter.
+                    is_checked = False
+                    continue
+                # In any other order, the entries so far are not those of the older records.
+                is_in_order = query.get("order") != "desc" and query.get("sort") != "eventTime"
+                if (restored := restore_of(refused)) is None or not is_in_order:
+                    raise
+                pages.query.pop("cursor", None)
+                pages.query["from"], pages.chain = restored.start, restored.chain
+                warnings.warn(restored, stacklevel=5)
+            else:
+                # A later server may have got the request without the chain.
+                if is_checked or served in (None, pages.chain):
+                    pages.chain = served or pages.chain
+                    return page
+            is_checked = True
+            yield PAUSE
+
+    def _next_entry(self, pages: Pages) -> Call[LogEntry | None]:
+        """The next entry, or `None` at the current end of the ledger."""
         while (entry := (yield from self._pop_entry(pages))) is None:
             if pages.is_at_end:
                 pages.is_at_end = False
                 return None
             try:
-                page = yield from self._query("/v1/entries", parse, pages.query, pages.is_endless)
+                page = yield from self._page(pages)
             except Refused as refused:
                 is_old = refused.problem["code"] in ("bad_query", "older_nodes")
                 if not is_old or not pages.query.pop("related", None):
                     raise
-                page = yield from self._query("/v1/entries", parse, pages.query, pages.is_endless)
+                page = yield from self._page(pages)
                 page.setdefault("warning", "before 0.3, servers match only the exact subject")
                 page.setdefault("warningCodes", ["other_release"])
             warn_if_incomplete(page)
@@ -294,19 +335,36 @@ class EventCalls(Calls):
                 pages.query["cursor"] = page["next"]
         return entry
 
+    def _is_discarded(self, view: EntryView, pages: Pages) -> Call[bool]:
+        """Whether a restore has discarded the record of an entry since it was listed."""
+        query = {"cursor": f"{view['sequence']}-{view['index']}", "chain": pages.chain, "limit": 1}
+        try:
+            if pages.chain:
+                yield from self._query("/v1/entries", document("entries"), query, pages.is_endless)
+        except Refused as refused:
+            return restore_of(refused) is not None
+        return False
+
     def _pop_entry(self, pages: Pages) -> Call[LogEntry | None]:
         """The next entry of the current page. One in parts may have been hidden since."""
         while pages.views:
             view = pages.views.popleft()
             if not view.get("parts") or view.get("incomplete"):
                 data = view.get("data")
-                return log_entry(view, None if data is None else base64.b64decode(data))
+                decoded = None if data is None else base64.b64decode(data)
+                return log_entry(view, decoded, pages.chain)
             path = f"/v1/entries/{quote(view['id'], safe='')}"
             try:
-                return log_entry(view, (yield from self._query(path, octets, {}, pages.is_endless)))
+                event = yield from self._query(path, octets, {}, pages.is_endless)
+                return log_entry(view, event, pages.chain)
             except Refused as refused:
                 if refused.problem["code"] == "missing_part":
-                    return dataclasses.replace(log_entry(view, None), incomplete=True)
+                    return dataclasses.replace(log_entry(view, None, pages.chain), incomplete=True)
+                may_be_gone = refused.problem["code"] == "unknown_payload" and pages.follows
+                if may_be_gone and (yield from self._is_discarded(view, pages)):
+                    # The request for the next page learns where to resume.
+                    pages.views.clear()
+                    break
                 if refused.problem["code"] != "erased":
                     raise
             warn(IncompleteResult, f"entry {view['id']} is erased", ["hidden_entries"], 5)

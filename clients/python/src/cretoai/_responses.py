@@ -44,7 +44,7 @@ class Refused(Exception):
 
 
 class OtherHistory(Exception):
-    """The chain that a stream followed was restored from a backup, or a server rolled back."""
+    """A server rolled back, or one before 0.8 has a chain that was restored from a backup."""
 
 
 def redacted(url: str) -> str:
@@ -70,6 +70,9 @@ def problem_of(answer: httpx.Response) -> Problem:
         problem |= {name: text for name, text in members.items() if isinstance(text, str)}
         if isinstance(members.get("position"), int):
             problem["position"] = members["position"]
+        match members.get("resume"):
+            case {"chain": str(), "from": int()} as resume:
+                problem["resume"] = resume
     return cast(Problem, problem | {"status": answer.status_code})
 
 

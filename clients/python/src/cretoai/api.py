@@ -582,41 +582,6 @@ class PendingTail(TypedDict):
     """
 
 
-class Problem(TypedDict):
-    """
-    Every response that is not a success, on every port: a problem document (RFC 9457).
-    """
-
-    code: str
-    """
-    A fixed word for programs.
-    """
-    detail: str
-    """
-    One sentence: what is wrong, with the value that is wrong.
-    """
-    field: NotRequired[str | None]
-    """
-    The header, parameter or field that is wrong, if one is.
-    """
-    fix: NotRequired[str | None]
-    """
-    The fix.
-    """
-    status: int
-    """
-    The status of the response.
-    """
-    title: str
-    """
-    `code` in words.
-    """
-    type: str
-    """
-    A URN that ends with `code`.
-    """
-
-
 class PruningWaitStatus(TypedDict):
     """
     The reason why a node keeps records that exceed a retention limit.
@@ -665,6 +630,15 @@ class RecentRecord(TypedDict):
     """
     The record's sequence.
     """
+
+
+ResumePoint = TypedDict(
+    "ResumePoint",
+    {
+        "chain": str,
+        "from": int,
+    },
+)
 
 
 Role: TypeAlias = Literal["Waiting", "Learner", "Checking", "Validator", "Stale"]
@@ -803,30 +777,6 @@ class Batch(TypedDict):
     payloads: list[BatchedPayload]
     """
     1 to 256 payloads.
-    """
-
-
-class BatchAnswer(TypedDict):
-    """
-    The result for one payload of a batch.
-    """
-
-    payload: NotRequired[PayloadStatus | None]
-    problem: NotRequired[Problem | None]
-    status: int
-    """
-    The status code that a request with this payload alone would have got.
-    """
-
-
-class BatchAnswers(TypedDict):
-    """
-    The results of a batch.
-    """
-
-    answers: list[BatchAnswer]
-    """
-    One for each payload, in the order of the request.
     """
 
 
@@ -1061,6 +1011,42 @@ class OrderedPayload(TypedDict):
     """
 
 
+class Problem(TypedDict):
+    """
+    Every response that is not a success, on every port: a problem document (RFC 9457).
+    """
+
+    code: str
+    """
+    A fixed word for programs.
+    """
+    detail: str
+    """
+    One sentence: what is wrong, with the value that is wrong.
+    """
+    field: NotRequired[str | None]
+    """
+    The header, parameter or field that is wrong, if one is.
+    """
+    fix: NotRequired[str | None]
+    """
+    The fix.
+    """
+    resume: NotRequired[ResumePoint]
+    status: int
+    """
+    The status of the response.
+    """
+    title: str
+    """
+    `code` in words.
+    """
+    type: str
+    """
+    A URN that ends with `code`.
+    """
+
+
 class RecordView(TypedDict):
     """
     A decision, with the payloads that it ordered.
@@ -1156,6 +1142,30 @@ class VertexView(TypedDict):
     timestampMs: int
     """
     The time of sealing as its author claims it, Unix milliseconds.
+    """
+
+
+class BatchAnswer(TypedDict):
+    """
+    The result for one payload of a batch.
+    """
+
+    payload: NotRequired[PayloadStatus | None]
+    problem: NotRequired[Problem | None]
+    status: int
+    """
+    The status code that a request with this payload alone would have got.
+    """
+
+
+class BatchAnswers(TypedDict):
+    """
+    The results of a batch.
+    """
+
+    answers: list[BatchAnswer]
+    """
+    One for each payload, in the order of the request.
     """
 
 

@@ -246,12 +246,12 @@ class AsyncClient(EventCalls):
         return cast(NodeStatus, await self._run(call))
 
     async def stream(
-        self, start: int | None = None, topic: str | None = None
+        self, start: int | None = None, topic: str | None = None, *, chain: str | None = None
     ) -> AsyncGenerator[RecordView, None]:
         """As `Client.stream`."""
         if start is None:
-            start = (await self.status())["sequence"] + 1
-        follower = Follower(self, start, topic)
+            start, chain = (await self.status())["sequence"] + 1, None
+        follower = Follower(self, start, topic, chain)
         while True:
             url, params = follower.request()
             headers = await self._authorization()

@@ -243,7 +243,8 @@ class Client(EventCalls):
     def follow(self, **filters: Unpack[Filters]) -> Iterator[LogEntry]:
         """The entries that match, from now on or from `since` or `cursor`, until `close`.
 
-        Once a server has responded, it waits out any outage.
+        Once a server has responded, it waits out any outage. If a restore has discarded records
+        that it has passed, it warns with `ChainRestored`, and resumes at the restore point.
         """
         pages = Pages(filters, follows=True)
         self._run(self._start(pages))
@@ -392,14 +393,21 @@ class Client(EventCalls):
         """The status that one server reports. No other server confirms it."""
         return cast(NodeStatus, self._run(self._get("/v1/status", document("keyFingerprint"))))
 
-    def stream(self, start: int | None = None, topic: str | None = None) -> Iterator[RecordView]:
+    def stream(
+        self, start: int | None = None, topic: str | None = None, *, chain: str | None = None
+    ) -> Iterator[RecordView]:
         """Follows the chain: every record once and in order, until the client is closed.
 
         Without `start` it begins with the next decision. With `topic` it gives only records with
         such payloads. A broken stream continues after its last record, at the next server. If the
         chain has another record there by then, it raises `OtherHistory`.
+
+        If a restore has discarded records that it has passed, it warns with `ChainRestored`, and
+        resumes with the first record of the new chain. `chain` is the chain of a saved `start`.
         """
-        follower = Follower(self, self.status()["sequence"] + 1 if start is None else start, topic)
+        if start is None:
+            start, chain = self.status()["sequence"] + 1, None
+        follower = Follower(self, start, topic, chain)
         while True:
             url, params = follower.request()
             request = self._session().build_request(

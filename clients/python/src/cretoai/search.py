@@ -46,6 +46,8 @@ class Filters(TypedDict, total=False):
     """The order of `search` and `export`. It needs a server of 0.5."""
     cursor: str | None
     """Continues after the entry with this `cursor`."""
+    chain: str | None
+    """The `chain` of that entry. Without it, a saved `cursor` skips events after a restore."""
 
 
 class IncompleteResult(UserWarning):
@@ -94,6 +96,8 @@ class LogEntry:
     """The source profile that recognized the event."""
     incomplete: bool = False
     """True if the event is stored in parts, and one of them is pruned or hidden. `data` is None."""
+    chain: str | None = None
+    """The chain that `cursor` belongs to. It needs a server of 0.8."""
 
     @property
     def event(self) -> Any:
@@ -110,7 +114,7 @@ class LogEntry:
         return self.data
 
 
-def log_entry(view: EntryView, data: bytes | None) -> LogEntry:
+def log_entry(view: EntryView, data: bytes | None, chain: str | None = None) -> LogEntry:
     """The entry of a view."""
     epoch, event_ms = datetime.fromtimestamp(0, UTC), view.get("eventTimeMs")
     return LogEntry(
@@ -133,6 +137,7 @@ def log_entry(view: EntryView, data: bytes | None) -> LogEntry:
         actor_ids=tuple(view.get("actorIds", ())),
         profile=view.get("profile"),
         incomplete=view.get("incomplete", False),
+        chain=chain,
     )
 
 

@@ -1,7 +1,13 @@
 //! Searches and follows entries.
 
 use super::Client;
-use crate::{Answer, Query, backoff::retry_after, server::Error, submission::encoded};
+use crate::{
+    Answer, Query,
+    backoff::retry_after,
+    resume::{ResumePoint, chain_of},
+    server::Error,
+    submission::encoded,
+};
 use cretoai_control::api::encode_base64;
 use cretoai_entry::{Cursor, EntryDetails, EntryPage, EntryView, Lacking, SourceList};
 use hyper::{HeaderMap, StatusCode};
@@ -43,6 +49,13 @@ pub(super) fn add_codes(list: &mut Vec<String>, codes: impl IntoIterator<Item = 
             list.push(code);
         }
     }
+}
+
+/// Whether a restore has discarded the record of a position since it was listed.
+async fn is_discarded(client: &Client, at: Cursor, chain: Option<&str>) -> Result<bool, Error> {
+    let Some(chain) = chain else { return Ok(false) };
+    let query = Query::new().with("cursor", at).with("chain", chain).with("limit", 1);
+    Ok(ResumePoint::of(&client.page(&query).await?).is_some())
 }
 
 /// The members of a page for which [`EntryPage`] has no place.
@@ -100,6 +113,8 @@ pub struct Entries {
     /// The first and the last sequence, once a page has named them.
     range: Option<(u64, u64)>,
     prefetch: Option<Prefetch>,
+    chain: Option<String>,
+    resumed_at: Option<ResumePoint>,
 }
 
 impl Entries {
@@ -143,6 +158,15 @@ impl Entries {
                     continue;
                 }
                 Some("missing_part") => details.incomplete = true,
+                // The request for the next page then learns where to resume.
+                Some("unknown_payload")
+                    if self.follows
+                        && is_discarded(&self.client, entry.cursor(), self.chain.as_deref())
+                            .await? =>
+                {
+                    self.page.clear();
+                    continue;
+                }
                 _ => entry.data = Some(encode_base64(&response.octets()?)),
             }
             break;
@@ -157,6 +181,20 @@ impl Entries {
     #[must_use]
     pub const fn details(&self) -> &EntryDetails {
         &self.details
+    }
+
+    /// The chain of the entry that [`Self::next`] returned last. Save it with that entry's cursor,
+    /// and pass it as the parameter `chain`. Servers before 0.8 name none.
+    #[must_use]
+    pub fn chain(&self) -> Option<&str> {
+        self.chain.as_deref()
+    }
+
+    /// Where the results have last resumed, because a restore had discarded their position. That is
+    /// also a [warning](Self::warning), with the code `chain_restored`.
+    #[must_use]
+    pub const fn resumed_at(&self) -> Option<&ResumePoint> {
+        self.resumed_at.as_ref()
     }
 
     /// Why the results so far may be incomplete, such as pruned records.
@@ -261,6 +299,20 @@ impl Entries {
             None => self.client.page(&query).await?,
         };
         self.backoff = retry_after(&response.headers).unwrap_or_default();
+        // In any other order, the entries before the position are not those of the older records.
+        let is_in_order =
+            query.get("order") != Some("desc") && query.get("sort") != Some("eventTime");
+        if let Some(resume) = ResumePoint::of(&response).filter(|_| is_in_order) {
+            query.remove("cursor");
+            self.query = Some(query.with("from", resume.from).with("chain", &resume.chain));
+            add_codes(&mut self.warning_codes, ["chain_restored".into()]);
+            (self.warning, self.resumed_at) = (Some(resume.to_string()), Some(resume));
+            self.is_idle = true;
+            return Ok(());
+        }
+        if let Some(chain) = chain_of(&response.headers) {
+            (query, self.chain) = (query.with("chain", chain), Some(chain.to_owned()));
+        }
         // A relative time must not move from page to page.
         query = with_resolved_times(query, &response);
         let mut prefetch = None;
@@ -339,7 +391,23 @@ impl Client {
 
     async fn page(&self, query: &Query) -> Result<Answer, Error> {
         let scans = ["q", "contains", "field", "sort"].iter().any(|name| query.get(name).is_some());
-        self.get_page("/v1/entries", query, scans).await
+        loop {
+            let response = self.get_page("/v1/entries", query, scans).await?;
+            let is_unknown =
+                || response.problem().is_some_and(|problem| problem.code == "bad_query");
+            let Some(chain) = query.get("chain").filter(|_| is_unknown()) else {
+                return Ok(response);
+            };
+            // A server before 0.8 refuses the parameter. The next request may reach a later one,
+            // whose page counts only if its chain is the same.
+            let mut unchecked = query.clone();
+            unchecked.remove("chain");
+            let response = self.get_page("/v1/entries", &unchecked, scans).await?;
+            if chain_of(&response.headers).is_none_or(|served| served == chain) {
+                return Ok(response);
+            }
+            sleep(POLL).await;
+        }
     }
 
     /// The entries that match a query.
@@ -362,11 +430,14 @@ impl Client {
             unevaluated: 0,
             range: None,
             prefetch: None,
+            chain: None,
+            resumed_at: None,
         }
     }
 
     /// As [`Self::search`], but waits for new entries. It starts with the next decision,
-    /// unless the query has `since`, `from` or `cursor`.
+    /// unless the query has `since`, `from` or `cursor`. After a restore, it
+    /// [resumes](Entries::resumed_at) with the first record of the new chain.
     ///
     /// # Errors
     /// The query has an end or an order, or no server responds.
@@ -378,7 +449,10 @@ impl Client {
         }
         let starts_now = ["since", "from", "cursor"].iter().all(|name| query.get(name).is_none());
         if starts_now {
-            query = query.with("from", self.sequence().await?.saturating_add(1));
+            let (newest, chain) = self.head().await?;
+            query = query.with("from", newest.saturating_add(1));
+            query.remove("chain");
+            query = chain.into_iter().fold(query, |query, chain| query.with("chain", chain));
         }
         Ok(Entries { follows: true, has_connected: starts_now, ..self.search(query) })
     }

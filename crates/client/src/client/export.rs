@@ -10,6 +10,7 @@ use super::{
 use crate::{
     LARGEST_ANSWER,
     backoff::Backoff,
+    resume::chain_of,
     server::{media_type, request},
     submission::encoded,
 };
@@ -54,6 +55,7 @@ impl Entries {
         let is_usable = head.status == StatusCode::OK
             && media_type(&head.headers).as_deref() == Some(ExportFrame::MEDIA_TYPE)
             && is_complete
+            && chain_of(&head.headers) == query.get("chain")
             && has_syntax_of(&query, &head.headers)
             && !head.headers.contains_key("x-creto-warning");
         is_usable.then(|| Export { entries: self, body, buffer: BytesMut::new() })

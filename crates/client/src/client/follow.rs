@@ -5,12 +5,14 @@ use crate::{
     api::{NodeStatus, RecordView},
     backoff::Backoff,
     race::PAUSE,
+    resume::{ResumePoint, chain_of},
     server::{Error, Server},
     signed_point::may_be_starting,
     submission::encoded,
 };
 use cretoai_entry::EntryPage;
-use std::sync::atomic::Ordering;
+use hyper::StatusCode;
+use std::{ops::ControlFlow, sync::atomic::Ordering};
 use tokio::time::{Instant, sleep};
 
 /// The chain hash in the data of a record.
@@ -25,14 +27,18 @@ fn other_history(server: &Server, sequence: u64) -> Error {
 }
 
 impl Client {
-    /// The newest sequence that a server executed.
-    pub(super) async fn sequence(&self) -> Result<u64, Error> {
-        let status: NodeStatus = self.get("/v1/status").await?.json()?;
+    /// Returns the newest sequence that a server executed, and its chain if the server names that.
+    pub(super) async fn head(&self) -> Result<(u64, Option<String>), Error> {
+        let response = self.get("/v1/status").await?;
+        let chain = chain_of(&response.headers).map(str::to_owned);
+        let status: NodeStatus = response.json()?;
         if !may_be_starting(&status) {
-            return Ok(status.sequence);
+            return Ok((status.sequence, chain));
         }
         // Unlike the status, a search is refused until the server knows its newest record.
-        Ok(self.get("/v1/entries?order=desc&limit=1").await?.json::<EntryPage>()?.to)
+        let response = self.get("/v1/entries?order=desc&limit=1").await?;
+        let chain = chain_of(&response.headers).map(str::to_owned);
+        Ok((response.json::<EntryPage>()?.to, chain))
     }
 
     /// Follows the stream of records, and gives the data of each to `take`, until that says no. A
@@ -40,19 +46,44 @@ impl Client {
     ///
     /// # Errors
     /// No server opens a stream at first, the stream is refused for good, the chain has another
-    /// record in the place of the last one, or `take` fails.
+    /// record in the place of the last one, a restore has discarded records that the stream has
+    /// passed, or `take` fails.
     pub async fn follow<E: From<Error>>(
         &self,
         from: Option<u64>,
         topic: Option<&str>,
-        mut take: impl FnMut(&str) -> Result<bool, E>,
+        take: impl FnMut(&str) -> Result<bool, E>,
     ) -> Result<(), E> {
+        let fail = |resume: &ResumePoint| {
+            let server = self.server(self.first.load(Ordering::Relaxed), 0);
+            let server = server.map_or("", |(_, server)| server.address()).to_owned();
+            let reason = format!("a restore has discarded the records from {} on", resume.from);
+            Err(Error::RolledBack { server, reason }.into())
+        };
+        self.follow_across_restores(from, None, topic, take, fail).await
+    }
+
+    /// As [`Self::follow`], but if a restore has discarded records that the stream has passed, it
+    /// tells `on_restore`, and resumes with the first record of the new chain. `chain` is the chain
+    /// that a saved `from` belongs to. Servers before 0.8 cannot name the place to resume.
+    ///
+    /// # Errors
+    /// The other ones of [`Self::follow`], and those of `on_restore`.
+    pub async fn follow_across_restores<E: From<Error>>(
+        &self,
+        from: Option<u64>,
+        chain: Option<&str>,
+        topic: Option<&str>,
+        mut take: impl FnMut(&str) -> Result<bool, E>,
+        mut on_restore: impl FnMut(&ResumePoint) -> Result<(), E>,
+    ) -> Result<(), E> {
+        let mut chain = chain.filter(|_| from.is_some()).map(str::to_owned);
         // Without a beginning, a break before the first record would leave records out.
         let mut next = match from {
             Some(from) if self.known.is_empty() => from,
             // If all servers rolled back, this question fails. The stream would be tried for ever.
             _ => {
-                let newest = self.sequence().await?;
+                let (newest, _) = self.head().await?;
                 from.unwrap_or(newest + 1)
             }
         };
@@ -67,20 +98,34 @@ impl Client {
                 sleep(PAUSE).await;
                 continue;
             }
-            // The last record comes once more, to be compared. The chain may have been restored.
+            // The last record comes once more, to be compared. No server can tell that its own
+            // chain was rolled back, and one before 0.8 cannot tell of a restore.
             let again = last.as_ref().filter(|(sequence, _)| sequence + 1 == next);
-            let path = format!("/v1/stream?from={}{topic}", again.map_or(next, |last| last.0));
+            let mut path = format!("/v1/stream?from={}{topic}", again.map_or(next, |last| last.0));
+            path.extend(chain.iter().map(|chain| format!("&chain={}", encoded(chain))));
             let events = async {
                 self.meet(at, server).await?;
                 let response = server.open(&path, ANSWER).await?;
                 backoff.note(at, response.headers());
-                server.stream_of(response, ANSWER).await
+                if response.status() == StatusCode::CONFLICT {
+                    let refusal = server.finish(response, ANSWER).await?;
+                    let resume = ResumePoint::of(&refusal).map(ControlFlow::Break);
+                    return resume.ok_or_else(|| refusal.refusal());
+                }
+                let served = chain_of(response.headers()).map(str::to_owned);
+                Ok(ControlFlow::Continue((server.stream_of(response, ANSWER).await?, served)))
             };
             let is_hopeless = |since: Instant| {
                 since.elapsed() >= self.patience || backoff.outlasts(since + self.patience)
             };
             match events.await {
-                Ok(mut events) => {
+                Ok(ControlFlow::Break(resume)) => {
+                    on_restore(&resume)?;
+                    (next, chain, last) = (resume.from, Some(resume.chain), None);
+                }
+                Ok(ControlFlow::Continue((mut events, served))) => {
+                    let successor = served.clone().filter(|_| chain.is_some() && chain != served);
+                    chain = served.or(chain);
                     opened = true;
                     self.has_told.store(false, Ordering::Relaxed);
                     while let Ok(Some(event)) = events.next().await {
@@ -90,19 +135,22 @@ impl Client {
                         if event.name != "record" {
                             continue;
                         }
-                        match &last {
-                            Some((sequence, data)) if event.id == Some(*sequence) => {
-                                if chain_hash(data) != chain_hash(&event.data) {
-                                    return Err(other_history(server, *sequence).into());
-                                }
+                        if let Some((sequence, data)) = &last
+                            && event.id == Some(*sequence)
+                        {
+                            if chain_hash(data) == chain_hash(&event.data) {
+                                continue;
                             }
-                            _ => {
-                                if !take(&event.data)? {
-                                    return Ok(());
-                                }
-                                last = event.id.map(|sequence| (sequence, event.data));
-                            }
+                            // The server has confirmed the records before this one.
+                            let successor = successor
+                                .clone()
+                                .ok_or_else(|| other_history(server, *sequence))?;
+                            on_restore(&ResumePoint::new(successor, *sequence))?;
                         }
+                        if !take(&event.data)? {
+                            return Ok(());
+                        }
+                        last = event.id.map(|sequence| (sequence, event.data));
                     }
                     since = Instant::now();
                 }

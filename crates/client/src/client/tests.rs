@@ -1,5 +1,6 @@
 #![allow(clippy::unwrap_used)]
 
+mod restores;
 mod validity;
 
 use super::*;
@@ -297,7 +298,7 @@ async fn sequence_0_of_a_starting_server_is_neither_the_newest_nor_a_rollback() 
     let page = told(r#"{"entries":[],"complete":true,"from":1,"to":7}"#);
     let (address, _requests) = server(vec![starting, BUSY, page, starting, BUSY]);
     let client = Client { again: PATIENCE, ..client(std::slice::from_ref(&address)) };
-    assert_eq!(client.sequence().await.unwrap(), 7);
+    assert_eq!(client.head().await.unwrap().0, 7);
     let server = crate::Server::new(&address, &Credentials::default()).unwrap();
     let error = crate::signed_point::meet(&server, &[known], PATIENCE).await.unwrap_err();
     assert!(matches!(error, Error::Refused { .. }), "{error}");
