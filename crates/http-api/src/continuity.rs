@@ -2,7 +2,8 @@
 //!
 //! A restored chain reuses the sequences after its restore point, so a position means something
 //! only together with its chain. Every response to a read names the chain in `X-Creto-Chain`, and a
-//! reader sends that back as `chain` with its position. This layer checks the two for all routes.
+//! page of JSON also in its member `chain`. A reader sends that back as the parameter `chain` with
+//! its position, and this layer checks the two for all routes.
 //!
 //! For example, chain B continues chain A after record 90. A position of A up to record 90 is the
 //! same in B, and is served. A reader that has reached record 95 of A would skip B's records 91 to
@@ -22,6 +23,7 @@ use axum::{
 use cretoai_client::{CHAIN_HEADER, ResumePoint};
 use cretoai_entry::Cursor;
 use cretoai_types::Hash;
+use serde::Serialize;
 use std::sync::Arc;
 
 /// Checks the position of a read, and names the chain in the response.
@@ -43,7 +45,7 @@ pub(crate) async fn guard(shared: Arc<Shared>, router: Layered, request: Request
     let mut response = router.answer(request).await;
     // A node that has no genesis yet serves its status, which has no position.
     if response.status().is_success()
-        && let Ok(chain) = own_chain(&shared)
+        && let Ok(chain) = Api::open(&shared, &Extensions::new()).chain_id()
         && let Ok(value) = HeaderValue::from_str(&chain.to_string())
     {
         response.headers_mut().insert(CHAIN_HEADER, value);
@@ -51,14 +53,30 @@ pub(crate) async fn guard(shared: Arc<Shared>, router: Layered, request: Request
     response
 }
 
-/// Returns the ID of the server's chain. It is computed once, because a server never changes its
-/// chain, and the ID is the hash of a genesis of up to 230 KiB.
-fn own_chain(shared: &Arc<Shared>) -> Result<Hash, ApiError> {
-    if let Some(chain) = shared.chain_id.get() {
-        return Ok(*chain);
+/// A page that hands out a position, with the member `chain`.
+#[derive(Serialize)]
+pub(crate) struct WithChain<T> {
+    #[serde(flatten)]
+    page: T,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    chain: Option<String>,
+}
+
+impl Api {
+    /// Returns the ID of the server's chain. It is computed once, because a server never changes
+    /// its chain, and the ID is the hash of a genesis of up to 230 KiB.
+    fn chain_id(&self) -> Result<Hash, ApiError> {
+        if let Some(chain) = self.chain_id.get() {
+            return Ok(*chain);
+        }
+        let chain = own_genesis(self)?.chain_id();
+        Ok(*self.chain_id.get_or_init(|| chain))
     }
-    let chain = own_genesis(&Api::open(shared, &Extensions::new()))?.chain_id();
-    Ok(*shared.chain_id.get_or_init(|| chain))
+
+    /// Adds the chain to a page. A server that has no genesis names none, as in its header.
+    pub(crate) fn with_chain<T>(&self, page: T) -> WithChain<T> {
+        WithChain { page, chain: self.chain_id().ok().map(|chain| chain.to_string()) }
+    }
 }
 
 /// The position of a reader that names its chain.
@@ -93,11 +111,11 @@ impl Position {
 
     /// Refuses the position unless it is the same in the server's chain.
     async fn check(self, shared: &Arc<Shared>, request: &Extensions) -> Result<(), ApiError> {
-        let own = own_chain(shared)?;
+        let api = Api::open(shared, request);
+        let own = api.chain_id()?;
         if self.chain == own {
             return Ok(());
         }
-        let api = Api::open(shared, request);
         let mut origin = own_genesis(&api)?.origin;
         while let Some(restore) = origin {
             // Each restore point lies after the one before, so the oldest one on the way counts.

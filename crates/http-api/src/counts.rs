@@ -174,5 +174,6 @@ async fn count_entries(
     let mut counts =
         retry_from_first(|| count(&api, search.clone(), period, &grouping, grant)).await?;
     counts.keep_top(top.unwrap_or(DEFAULT_TOP) as usize);
-    Ok((echo, with_resolved_times(api.json(caller, &counts)?, &search, period)).into_response())
+    let response = api.json(caller, &api.with_chain(counts))?;
+    Ok((echo, with_resolved_times(response, &search, period)).into_response())
 }

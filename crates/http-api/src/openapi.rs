@@ -222,6 +222,12 @@ fn describe_positions(document: &mut Written) {
         }
     }
     let schemas = &mut document.components.get_or_insert_default().schemas;
+    for name in ["Counts", "EntryPage", "RecordPage"] {
+        if let Some(RefOr::T(Schema::Object(page))) = schemas.get_mut(name) {
+            let member = chain_id().description(Some("The chain of `next`. Send them together."));
+            page.properties.insert("chain".to_owned(), member.into());
+        }
+    }
     let from = ObjectBuilder::new().schema_type(Type::Integer).minimum(Some(1));
     let resume = ObjectBuilder::new()
         .description(Some(

@@ -179,7 +179,7 @@ async fn list(
     // The caller's place may be in another chain, or this server may be behind.
     let newest = *api.ledger.newest()?.borrow();
     page.newest = newest.filter(|newest| newest.next() < start).map(|newest| newest.0);
-    with_tag(&api, caller, &page)
+    with_tag(&api, caller, &api.with_chain(page))
 }
 
 /// JSON that a client need not read again.

@@ -276,7 +276,8 @@ async fn search_entries(
     if let Some(count) = page.unevaluated.filter(|_| hides_unevaluated) {
         return Err(unevaluated_error(count.get()));
     }
-    Ok((echo, with_resolved_times(api.json(caller, &page)?, &search, period)).into_response())
+    let response = api.json(caller, &api.with_chain(page))?;
+    Ok((echo, with_resolved_times(response, &search, period)).into_response())
 }
 
 /// Repeats a read once if it reached before the first record. That record may have advanced, by

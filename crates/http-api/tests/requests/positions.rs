@@ -70,6 +70,7 @@ async fn position_beyond_the_restore_point_is_refused_with_the_place_to_resume()
     }
     let unnamed = api.get("/v1/entries?from=25").await;
     assert_eq!((unnamed.status, unnamed.headers["x-creto-chain"].to_str().unwrap()), (200, &*own));
+    assert_eq!(unnamed.json["chain"], own);
     assert_eq!(api.get("/v1/status").await.headers["x-creto-chain"], own);
     api.get(&format!("/v1/entries?chain={}", Hash::ZERO)).await.assert_error(409, "other_chain");
     api.get("/v1/entries?chain=short").await.assert_error(400, "bad_parameter");
