@@ -141,11 +141,11 @@ pub(super) async fn end_of_second_copies(repository: &Repository) -> Result<u64,
     let (mut copies, mut end) = (repository.list(REPLICAS).await?, 0);
     copies.sort_by_key(|(_, found)| found.last_modified);
     for (name, found) in copies.into_iter().rev().take(COPIES_PER_BACKUP) {
-        let Some(object) = Object::parse_name(&name) else { continue };
+        let object = Object::parse_name(&name).filter(|object| repository.decrypts(object.key));
+        let Some(object) = object else { continue };
         let encoded = match repository.get_once(found.location, &object, None).await {
-            Err(error) if error.is_outage() => return Err(error),
-            Err(_) => continue,
-            Ok(encoded) => encoded,
+            Err(error) if error.is_unreadable() => continue,
+            encoded => encoded?,
         };
         end = end.max(certified_end(&encoded).unwrap_or(0));
     }
