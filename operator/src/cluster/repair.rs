@@ -36,7 +36,7 @@ fn gateway_pin(view: &View, identity: &ChainIdentity) -> Option<EpochPin> {
 }
 
 /// Every object that is missing or differs from the wanted one. `others` is the number of
-/// validators of other owners that take part, and `kept_gateway_image` is as in [`Blueprint`].
+/// validators of other owners that participate, and `kept_gateway_image` is as in [`Blueprint`].
 #[must_use]
 pub fn objects(
     view: &View,
