@@ -13,7 +13,7 @@ use crate::{
 };
 use cretoai_types::Hash;
 use std::{
-    collections::{BTreeMap, BTreeSet, HashMap},
+    collections::{BTreeMap, BTreeSet, HashMap, hash_map::Entry},
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
@@ -76,6 +76,8 @@ struct Memory {
     bytes: usize,
     last_number: u64,
     last_sweep: Option<Instant>,
+    /// The number of open requests with each fingerprint whose clients may just have left.
+    probed: HashMap<Hash, usize>,
 }
 
 impl Memory {
@@ -122,6 +124,23 @@ impl Memory {
 
 type Metrics<'a> = Option<&'a IntakeMetrics>;
 
+/// A request of which the server does not know yet whether its client has left.
+pub(crate) struct Probing<'a> {
+    retries: &'a Retries,
+    fingerprint: Hash,
+}
+
+impl Drop for Probing<'_> {
+    fn drop(&mut self) {
+        if let Entry::Occupied(mut count) = self.retries.memory().probed.entry(self.fingerprint) {
+            *count.get_mut() -= 1;
+            if *count.get() == 0 {
+                count.remove();
+            }
+        }
+    }
+}
+
 /// The unacknowledged writes of one server.
 #[derive(Default)]
 pub(crate) struct Retries(Mutex<Memory>);
@@ -129,6 +148,17 @@ pub(crate) struct Retries(Mutex<Memory>);
 impl Retries {
     fn memory(&self) -> MutexGuard<'_, Memory> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Notes that the client of a request may have left, until the result is dropped.
+    pub(crate) fn probe(&self, fingerprint: Hash) -> Probing<'_> {
+        *self.memory().probed.entry(fingerprint).or_default() += 1;
+        Probing { retries: self, fingerprint }
+    }
+
+    /// Whether an equal request is about to leave its write to a retry, if its client has left.
+    pub(crate) fn is_probing(&self, fingerprint: Hash) -> bool {
+        self.memory().probed.contains_key(&fingerprint)
     }
 
     pub(crate) fn remember(&self, now: Instant, write: Unacknowledged, metrics: Metrics<'_>) {

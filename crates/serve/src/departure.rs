@@ -44,6 +44,20 @@ impl Departure {
         self.0.as_ref().is_some_and(|exchange| exchange.departed.initialized())
     }
 
+    /// Whether the client has closed its direction, so that it may have left.
+    #[must_use]
+    pub fn is_probed(&self) -> bool {
+        self.0.as_ref().is_some_and(|exchange| exchange.probed.initialized())
+    }
+
+    /// Waits until [`Self::is_probed`] is true.
+    pub async fn probed(&self) {
+        match &self.0 {
+            Some(exchange) => *exchange.probed.wait().await,
+            None => std::future::pending().await,
+        }
+    }
+
     /// Waits until [`Self::has_left`] is true.
     pub async fn left(&self) {
         match &self.0 {

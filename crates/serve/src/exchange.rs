@@ -51,6 +51,8 @@ pub(crate) struct Exchange {
     /// Milliseconds after `opened`, plus 1, at which the reader stopped reading; 0 while it reads.
     stalled: AtomicU64,
     pub(crate) evicted: Notify,
+    /// Set once the server probes a client that has closed its direction.
+    pub(crate) probed: SetOnce<()>,
     /// Set once the client has reset a connection that it had half closed.
     pub(crate) departed: SetOnce<()>,
     timer: Mutex<Option<Pin<Box<Sleep>>>>,
@@ -95,6 +97,7 @@ impl Exchange {
             half_closed: Mutex::default(),
             stalled: AtomicU64::new(0),
             evicted: Notify::new(),
+            probed: SetOnce::new(),
             departed: SetOnce::new(),
             timer: Mutex::default(),
             state,
@@ -213,6 +216,11 @@ impl Exchange {
 
     pub(crate) fn is_departure_watched(&self) -> bool {
         self.half_closed().is_watched && !self.departed.initialized()
+    }
+
+    pub(crate) fn begin_probe(&self) {
+        // An error means that it was set before.
+        self.probed.set(()).unwrap_or_default();
     }
 
     pub(crate) fn depart(&self) {

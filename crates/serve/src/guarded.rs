@@ -183,11 +183,11 @@ impl<S: Socket> AsyncRead for Guarded<S> {
         if self.is_http1 && buffer.filled().len() == before && self.exchange.half_close(cx.waker())
         {
             let this = &mut *self;
-            if this.is_flushed
-                && this.exchange.is_departure_watched()
-                && this.probe.poll_reset(&mut this.inner, cx).is_ready()
-            {
-                this.exchange.depart();
+            if this.is_flushed && this.exchange.is_departure_watched() {
+                this.exchange.begin_probe();
+                if this.probe.poll_reset(&mut this.inner, cx).is_ready() {
+                    this.exchange.depart();
+                }
             }
             let Some(grace) = self.exchange.half_close_grace() else { return Poll::Pending };
             ready!(self.abandoned.get_or_insert_with(|| Box::pin(sleep(grace))).as_mut().poll(cx));

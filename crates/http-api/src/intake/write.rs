@@ -27,6 +27,10 @@ const BYTES_PER_PART: usize = 64 << 10;
 /// How long a request still waits to be admitted after its client has left. Some clients never wait
 /// for a response, and a brief wait must not lose their events.
 const ABANDONED_WAIT: Duration = Duration::from_millis(250);
+/// How long a request waits for the probe of an equal one. That probe takes a round trip, and a
+/// client that retries without a backoff would otherwise overtake it, and store a copy.
+const PROBE_WAIT: Duration = Duration::from_millis(250);
+const PROBE_POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// What is known of a request beside its entries.
 pub(super) struct Write<'a> {
@@ -70,10 +74,13 @@ impl RememberOnDrop<'_> {
     /// Offers the write to a retry as soon as the client has left, and resolves when one takes it.
     /// Until then the request goes on, because some clients never retry.
     async fn taken_over(&mut self, departure: &Departure) {
+        departure.probed().await;
+        let Write { api, fingerprint, events, footprint, .. } = *self.write;
+        let probing = api.intake.retries.probe(fingerprint);
         departure.left().await;
         let (stop, stopped) = oneshot::channel();
-        let slots = self.write.events + 2 * self.write.footprint / BYTES_PER_PART;
-        self.remember(slots * SLOT_BYTES, Some(stop));
+        self.remember((events + 2 * footprint / BYTES_PER_PART) * SLOT_BYTES, Some(stop));
+        drop(probing);
         if stopped.await.is_err() {
             std::future::pending::<()>().await;
         }
@@ -131,6 +138,14 @@ impl Write<'_> {
             permit = self.admit(missing, !state.is_empty(), deadline) => permit?,
             () = abandoned => return Err(not_final()),
         };
+        let until = Instant::now() + PROBE_WAIT;
+        while self.is_remembered
+            && api.intake.retries.is_probing(self.fingerprint)
+            && !departure.is_probed()
+            && Instant::now() < until
+        {
+            sleep(PROBE_POLL_INTERVAL).await;
+        }
         // The first attempt may have failed only now, if a proxy gave up on it and left it running.
         self.take_over(shared, state, deadline).await?;
 

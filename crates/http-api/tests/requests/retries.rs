@@ -261,24 +261,45 @@ impl Watch for Unwatched {
     fn refused(&self, _: &'static str) {}
 }
 
+/// Sends an event, and closes that direction. It returns once the server's probe has arrived,
+/// which comes while the write is pending. Closing the stream without reading that sends a reset.
+async fn half_closed_request(server: &Server) -> (TcpStream, watch::Sender<bool>) {
+    const REQUEST: &[u8] = b"POST /v1/intake/a HTTP/1.1\r\nHost: x\r\nContent-Length: 1\r\n\r\n1";
+    let any = "127.0.0.1:0".parse().unwrap();
+    let listener = Listener::bind(any, "", Limits::new(8)).await.unwrap();
+    let (address, router) = (listener.local_addr().unwrap(), server.router.clone());
+    let service = move |request: Request<Arriving>| router.answer(request.map(Body::new));
+    let (open, closing) = watch::channel(false);
+    tokio::spawn(listener.serve(service, Arc::new(Unwatched), closing));
+
+    let mut stream = TcpStream::connect(address).await.unwrap();
+    stream.write_all(REQUEST).await.unwrap();
+    stream.shutdown().await.unwrap();
+    stream.peek(&mut [0]).await.unwrap();
+    (stream, open)
+}
+
+#[tokio::test]
+async fn retry_that_arrives_before_the_reset_of_the_first_attempt_adds_no_copy() {
+    let server = Server::new(0);
+    let (stream, _open) = half_closed_request(&server).await;
+    // The clock advances only when all tasks wait, so a busy host cannot reorder these steps.
+    tokio::time::pause();
+    let reset_and_resume = async {
+        sleep(Duration::from_millis(20)).await;
+        drop(stream);
+        sleep(Duration::from_secs(1)).await;
+        server.resume(usize::MAX);
+    };
+    let (status, ()) = tokio::join!(server.post("/v1/intake/a", &[], "1"), reset_and_resume);
+    assert_eq!((status, server.entries().len()), (200, 1));
+}
+
 #[tokio::test]
 async fn closed_connection_leaves_its_write_to_a_retry_and_a_half_closed_one_does_not() {
-    const REQUEST: &[u8] = b"POST /v1/intake/a HTTP/1.1\r\nHost: x\r\nContent-Length: 1\r\n\r\n1";
     for (is_closed, entries) in [(true, 1), (false, 2)] {
         let server = Server::new(0);
-        let any = "127.0.0.1:0".parse().unwrap();
-        let listener = Listener::bind(any, "", Limits::new(8)).await.unwrap();
-        let (address, router) = (listener.local_addr().unwrap(), server.router.clone());
-        let service = move |request: Request<Arriving>| router.answer(request.map(Body::new));
-        let (_open, closing) = watch::channel(false);
-        tokio::spawn(listener.serve(service, Arc::new(Unwatched), closing));
-
-        let mut stream = TcpStream::connect(address).await.unwrap();
-        stream.write_all(REQUEST).await.unwrap();
-        stream.shutdown().await.unwrap();
-        // The first byte comes while the write is pending. Closing without reading it sends a
-        // reset.
-        stream.peek(&mut [0]).await.unwrap();
+        let (stream, _open) = half_closed_request(&server).await;
         let mut stream = Some(stream).filter(|_| !is_closed);
         sleep(Duration::from_millis(200)).await;
         server.resume(usize::MAX);
