@@ -223,12 +223,13 @@ impl ReadBackend for TieredBackend {
 
     fn older_genesis(&self, chain_id: Hash) -> Answer<'_, Option<SignedGenesis>> {
         async move {
-            if let Some(genesis) = self.live.older_genesis(chain_id).await? {
-                return Ok(Some(genesis));
+            let live = self.live.older_genesis(chain_id).await;
+            if matches!(live, Ok(Some(_))) {
+                return live;
             }
             let response = self.history.get(&format!("/v1/genesis?chain={chain_id}")).await?;
             if response.problem().is_some_and(|problem| problem.code == "unknown_chain") {
-                return Ok(None);
+                return live;
             }
             let signed = SignedGenesis::decode(&response.octets().map_err(unavailable)?);
             let signed = Some(signed.map_err(unavailable)?);

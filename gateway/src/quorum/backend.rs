@@ -314,7 +314,7 @@ impl ReadBackend for QuorumBackend {
     }
 
     fn older_genesis(&self, chain_id: Hash) -> Answer<'_, Option<SignedGenesis>> {
-        self.find_genesis(chain_id).map(Ok).boxed()
+        self.find_genesis(chain_id).boxed()
     }
 
     fn records(

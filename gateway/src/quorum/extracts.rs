@@ -1,6 +1,9 @@
 //! The parts of an extract that come from nodes: its pages, and the geneses of older chains.
 
-use super::backend::{NEXT, QuorumBackend, READ};
+use super::{
+    backend::{NEXT, QuorumBackend, READ},
+    read::disagree,
+};
 use cretoai_client::{Answer, agree, encoded};
 use cretoai_http_api::ApiError;
 use cretoai_types::{Hash, SignedGenesis};
@@ -8,6 +11,7 @@ use cretoai_verify::{
     extract::{Cursor, Page, Scope},
     verify_genesis,
 };
+use std::sync::atomic::{AtomicBool, Ordering};
 
 pub(crate) fn page_path(scope: &Scope, cursor: Cursor) -> String {
     let (topic, since) = (encoded(scope.topic.as_str()), scope.since_ms);
@@ -31,17 +35,30 @@ impl QuorumBackend {
     }
 
     /// The genesis of an older chain. Its hash is the chain id, so one node suffices.
-    pub(super) async fn find_genesis(&self, chain_id: Hash) -> Option<SignedGenesis> {
-        self.chain.genesis.origin.as_ref()?;
+    pub(super) async fn find_genesis(
+        &self,
+        chain_id: Hash,
+    ) -> Result<Option<SignedGenesis>, ApiError> {
+        if self.chain.genesis.origin.is_none() {
+            return Ok(None);
+        }
+        let is_unknown = &AtomicBool::new(false);
         let (nodes, path) = (self.nodes(), &format!("/v1/genesis?chain={chain_id}"));
         let ask = |nth: usize| {
             let node = nodes.get(nth);
             async move {
-                let body = node?.server.get(path, READ).await.ok()?.octets().ok()?;
+                let response = node?.server.get(path, READ).await.ok()?;
+                is_unknown.fetch_or(response.status.is_client_error(), Ordering::Relaxed);
+                let body = response.octets().ok()?;
                 let signed = tokio::task::spawn_blocking(move || verify_genesis(&body)).await;
                 signed.ok()?.ok().filter(|signed| signed.genesis.chain_id() == chain_id)
             }
         };
-        agree(1, nodes.len(), NEXT, ask).await.ok()
+        match agree(1, nodes.len(), NEXT, ask).await {
+            Ok(signed) => Ok(Some(signed)),
+            Err(_) if is_unknown.load(Ordering::Relaxed) => Ok(None),
+            // No node has responded, which does not mean that the chain is unknown.
+            Err(_) => Err(disagree()),
+        }
     }
 }
