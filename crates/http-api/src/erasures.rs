@@ -75,6 +75,10 @@ struct ErasuresQuery {
     /// Only orders up to this sequence, which the server must have executed.
     #[param(value_type = Option<u64>, minimum = 1)]
     to: Option<String>,
+    /// The layer in `continuity` checks and documents it.
+    #[serde(rename = "chain")]
+    #[param(ignore)]
+    _chain: Option<String>,
 }
 
 /// Lists the valid orders that hide or show entries.
@@ -101,7 +105,7 @@ async fn list_erasures(
     caller: Option<Extension<Caller>>,
     rights: Option<Extension<TopicGrant>>,
 ) -> Result<Response, ApiError> {
-    let Query(ErasuresQuery { from, to }) = query.map_err(bad_query)?;
+    let Query(ErasuresQuery { from, to, .. }) = query.map_err(bad_query)?;
     readable_topic(Some(TOPIC), rights.as_deref())?;
     let (from, to) = (sequence("from", from.as_deref())?, sequence("to", to.as_deref())?);
     let absence = api.absence()?;

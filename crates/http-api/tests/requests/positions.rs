@@ -9,7 +9,8 @@ use cretoai_types::{
     NodeId, Origin, Sequence, SignedGenesis,
 };
 use serde_json::json;
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
+use tokio::time::timeout;
 
 /// A server whose ledger was restored up to record 10, and later up to record 20. Also returns the
 /// IDs of its three chains, oldest first.
@@ -77,9 +78,9 @@ async fn position_beyond_the_restore_point_is_refused_with_the_place_to_resume()
     api.get(&format!("/v1/entries?chain={own}&chain={own}")).await.assert_error(400, "chain");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn every_route_that_takes_a_position_checks_its_chain() {
-    let (api, [_, old, _]) = restored_twice();
+    let (api, [_, old, own]) = restored_twice();
     // These count epochs, evidence and the entries of the anchor log, and not records.
     let others = ["/v1/anchors", "/v1/epochs", "/v1/evidence"];
     let (document, mut checked) = (api.get("/openapi.json").await.json, 0);
@@ -97,6 +98,12 @@ async fn every_route_that_takes_a_position_checks_its_chain() {
             assert!(names.contains(&"chain"), "{path} does not document the parameter");
             let reply = api.send(request.body(Body::empty()).unwrap()).await;
             assert_eq!(reply.json["resume"]["from"], 21, "{name} of {path}: {}", reply.text);
+            let uri = format!("{}?chain={own}", path.replace("{topic}", "audit"));
+            // A stream that is served never ends, so only a refusal is read.
+            let request = api.send(Request::get(uri).body(Body::empty()).unwrap());
+            if let Ok(reply) = timeout(Duration::from_secs(1), request).await {
+                assert_ne!(reply.json["code"], "bad_query", "{path}: {}", reply.text);
+            }
             checked += 1;
         }
     }
