@@ -373,9 +373,13 @@ async fn run(arguments: &Arguments) -> Result<()> {
                 return Ok(());
             }
             // The sequence may be of another chain, and this one may take long to reach it.
-            if let (Some(from), None) = (from, chain) {
-                let newest = client.get("/v1/status").await?.json::<NodeStatus>()?.sequence;
-                if from.saturating_sub(newest) > 1 {
+            if let Some(from) = from {
+                let response = client.get("/v1/status").await?;
+                // A server before 0.8 ignores the chain.
+                let is_checked =
+                    chain.is_some() && response.headers.contains_key(cretoai_client::CHAIN_HEADER);
+                let newest = response.json::<NodeStatus>()?.sequence;
+                if !is_checked && from.saturating_sub(newest) > 1 {
                     eprintln!("cretoai: the chain ends at record {newest}; waiting for {from}");
                 }
             }

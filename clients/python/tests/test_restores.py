@@ -77,3 +77,10 @@ def test_stream_resumes_at_the_restore_point(start):
         records = [tuple(record.values()) for record in islice(ledger.stream(start), 2)]
     assert records == [(start, "old"), (6, "new")]
     assert queries[1]["chain"] == "old" and queries[-1]["from"] == "6"
+
+
+def test_stream_resumes_if_the_restored_chain_is_idle_at_first():
+    idle = httpx.Response(200, text="", headers=EVENTS | {"x-creto-chain": "new"})
+    responses = [stream("old", 6), idle, stream("new", 6)]
+    with scripted(responses, []) as ledger, pytest.warns(ChainRestored):
+        assert [record["chainHash"] for record in islice(ledger.stream(6), 2)] == ["old", "new"]

@@ -672,6 +672,8 @@ export class Client {
     let [heard, hasOpened] = [Date.now(), false];
     /** @type {RecordView | undefined} */
     let last;
+    /** @type {string | undefined} The successor of the chain of `last`, until it sends a record. */
+    let newChain;
     for (;;) {
       const { server } = rotation;
       // The last record comes once more, to be compared. No server can tell that its own chain was
@@ -692,7 +694,7 @@ export class Client {
         if (mediaType(response) !== "text/event-stream") throw unexpected(server.base, response);
         opened = true;
         const served = response.headers.get("x-creto-chain");
-        const successor = chain && served !== chain ? served : null;
+        if (chain && served && served !== chain) newChain = served;
         chain = served ?? chain;
         for await (const { event, id, data } of events(chunks(response, watchdog, SILENCE))) {
           signal.throwIfAborted();
@@ -701,6 +703,8 @@ export class Client {
           if (!data) continue;
           /** @type {RecordView} */
           const record = JSON.parse(data);
+          const successor = newChain;
+          newChain = undefined;
           if (record.sequence !== last?.sequence) {
             last = record;
             yield record;

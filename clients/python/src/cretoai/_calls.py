@@ -382,7 +382,7 @@ class Follower:
         self.rotation = Rotation(calls.servers, calls.first)
         self.next, self.topic = start, arguments.text("topic", topic)
         self.chain = arguments.text("chain", chain)
-        # The chain of this connection, if it continues that of the last one.
+        # The chain that has taken the place of that of `last`, until it has sent a record.
         self.successor: str | None = None
         self.last: RecordView | None = None
         self.heard = time.monotonic()
@@ -412,7 +412,8 @@ class Follower:
             self.next, self.chain, self.last = restored.start, restored.chain, None
             warnings.warn(restored, stacklevel=3)
         served = response.headers.get(CHAIN_HEADER)
-        self.successor = served if self.chain not in (None, served) else None
+        if served and self.chain not in (None, served):
+            self.successor = served
         self.chain = served or self.chain
         # The timeout for the headers is not the one for the pause between events.
         response.request.extensions["timeout"]["read"] = SILENCE
@@ -427,16 +428,17 @@ class Follower:
             if not data:
                 continue
             record = cast(RecordView, json.loads(data))
+            successor, self.successor = self.successor, None
             if self.last is not None and record["sequence"] == self.last["sequence"]:
                 if record["chainHash"] == self.last["chainHash"]:
                     continue
-                if self.successor is None:
+                if successor is None:
                     raise OtherHistory(
                         f"record {self.next - 1} is another one than before; begin again with a "
                         "record that you know"
                     )
                 # The server has confirmed the records before this one.
-                warnings.warn(ChainRestored(self.successor, record["sequence"]), stacklevel=3)
+                warnings.warn(ChainRestored(successor, record["sequence"]), stacklevel=3)
             self.last = record
             yield record
 

@@ -91,6 +91,8 @@ impl Client {
         let first = self.first.load(Ordering::Relaxed);
         let (mut since, mut opened) = (Instant::now(), false);
         let mut last: Option<(u64, String)> = None;
+        // The chain that has taken the place of that of `last`, until it has sent a record.
+        let mut successor: Option<String> = None;
         let backoff = Backoff::new(self.servers.len());
         for nth in 0.. {
             let (at, server) = self.server(first, nth).ok_or(Error::NoServer)?;
@@ -124,7 +126,8 @@ impl Client {
                     (next, chain, last) = (resume.from, Some(resume.chain), None);
                 }
                 Ok(ControlFlow::Continue((mut events, served))) => {
-                    let successor = served.clone().filter(|_| chain.is_some() && chain != served);
+                    let changed = served.clone().filter(|_| chain.is_some() && chain != served);
+                    successor = changed.or(successor);
                     chain = served.or(chain);
                     opened = true;
                     self.has_told.store(false, Ordering::Relaxed);
@@ -135,6 +138,7 @@ impl Client {
                         if event.name != "record" {
                             continue;
                         }
+                        let successor = successor.take();
                         if let Some((sequence, data)) = &last
                             && event.id == Some(*sequence)
                         {
@@ -142,9 +146,8 @@ impl Client {
                                 continue;
                             }
                             // The server has confirmed the records before this one.
-                            let successor = successor
-                                .clone()
-                                .ok_or_else(|| other_history(server, *sequence))?;
+                            let successor =
+                                successor.ok_or_else(|| other_history(server, *sequence))?;
                             on_restore(&ResumePoint::new(successor, *sequence))?;
                         }
                         if !take(&event.data)? {

@@ -74,7 +74,9 @@ async fn stream_resumes_at_the_restore_point_only_for_a_caller_that_hears_of_it(
     // If only the last record was discarded, the server accepts the request that repeats it.
     let far = vec![stream("old", 8), restored(), stream("new", 6)];
     let near = vec![stream("old", 6), stream("new", 6)];
-    for (from, responses) in [(8, far), (6, near)] {
+    let idle = response(200, "text/event-stream", Some("new"), "");
+    let late = vec![stream("old", 6), idle, stream("new", 6)];
+    for (from, responses) in [(8, far), (6, near), (6, late)] {
         let (address, requests) = server(responses.clone());
         let (mut taken, mut points) = (Vec::new(), Vec::new());
         let take = |data: &str| {
