@@ -89,8 +89,8 @@ pub struct Restore {
         "start_after_hidden", "Location",
     ])]
     pub lost_quorum: bool,
-    /// Delete the volume of this node unread, although it may hold acknowledged events. It can be
-    /// repeated.
+    /// Delete the volume of this node even if it cannot be read, and so may hold acknowledged
+    /// events. It can be repeated.
     #[arg(long, value_name = "POD", value_delimiter = ',', requires = "lost_quorum")]
     #[arg(help_heading = "After a lost quorum")]
     pub lost: Vec<String>,

@@ -114,15 +114,17 @@ pub(super) fn steps(seen: &Seen, account: &Account, word: &Word) -> Vec<Step> {
     unique
 }
 
-/// The step that replaces a chain without a quorum, and whether that replacement has begun.
+/// The step that replaces a chain without a quorum, and whether that chain is being removed.
 fn about_lost_quorum(seen: &Seen) -> Option<(Step, bool)> {
     let (cluster, status) = (&seen.cluster, seen.cluster.status.as_ref()?);
     let command =
         format!("kubectl creto restore {} --lost-quorum{}", cluster.name_any(), seen.flags);
-    let begun = Replacement::of(cluster);
-    if begun.is_some_and(|it| it.verified.is_some() || status.chain_id == Some(it.chain_id)) {
-        let why = "finishes the replacement of the chain, unless that command is still running";
-        return Some((Step::new(command, why), true));
+    if let Some(begun) = Replacement::of(cluster) {
+        let is_old_chain = status.chain_id == Some(begun.chain_id);
+        if is_old_chain || begun.verified.is_some() {
+            let why = "finishes the replacement of the chain, unless that command is still running";
+            return Some((Step::new(command, why), is_old_chain));
+        }
     }
     condition(status, kind::QUORUM).filter(|quorum| quorum.reason == "QuorumLost")?;
     cluster.spec.backup.as_ref().filter(|_| cluster.spec.members.is_none())?;

@@ -509,4 +509,9 @@ fn lost_quorum_ends_with_the_restore_and_a_begun_one_has_no_other_step() {
     let chain = seen.cluster.status.as_ref().unwrap().chain_id.clone().unwrap();
     seen.cluster.annotations_mut().insert(cretoai_crds::replacement::ANNOTATION.into(), chain);
     assert_eq!(commands(&account(&seen)), [restore]);
+    // The troubles of the new chain are shown again.
+    seen.cluster
+        .annotations_mut()
+        .insert(cretoai_crds::replacement::ANNOTATION.into(), "a:9".into());
+    assert_eq!(commands(&account(&seen)), commands(&lost));
 }

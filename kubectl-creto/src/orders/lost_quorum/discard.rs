@@ -1,8 +1,8 @@
 //! Deletes the pods, the volumes and the genesis of a chain whose records the bucket has.
 
 use super::{
-    run::{POLL_INTERVAL, Run},
-    volumes::{members, pod_of},
+    run::{POLL_INTERVAL, Run, SURVEYED},
+    volumes::{check_surveyed, members, pod_of},
 };
 use crate::{
     access::limited,
@@ -49,6 +49,14 @@ impl Run<'_> {
             if chain_id != Some(&replacement.chain_id) {
                 return Ok(());
             }
+            let members = members(&cluster);
+            let surveyed = cluster.annotations().get(SURVEYED).map_or("", String::as_str);
+            let mut own = Vec::new();
+            for claim in &claims {
+                let Some(pod) = pod_of(claim, name, &members) else { continue };
+                check_surveyed(claim, &pod, surveyed, &self.wanted.lost)?;
+                own.push(claim);
+            }
             if let Some(set) = &set {
                 delete(scope, trial, set).await?;
             }
@@ -60,8 +68,7 @@ impl Run<'_> {
                     Some(_) => {}
                 }
             }
-            let members = members(&cluster);
-            for claim in claims.iter().filter(|claim| pod_of(claim, name, &members).is_some()) {
+            for claim in own {
                 delete(scope, trial, claim).await?;
             }
             if let Some(genesis) = &genesis {

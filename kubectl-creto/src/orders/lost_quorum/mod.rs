@@ -6,7 +6,7 @@
 //! 1. The operator fences the chain, which then acknowledges nothing more.
 //! 2. The keys are saved, the survivors are backed up, and the bucket is verified to prove every
 //!    record on their volumes. Until here, removing the annotation resumes the old chain.
-//! 3. One patch records that, and requests the restore. Only then are the volumes deleted.
+//! 3. One patch records that. Only then are the volumes deleted, and the restore is requested.
 //! 4. The tail is resubmitted once the new chain is ready, and the annotation is removed.
 //!
 //! The annotation of [`cretoai_crds::replacement`] records the step, so a repeated run resumes.
@@ -32,6 +32,9 @@ use cretoai_crds::{
 };
 use kube::{ResourceExt, api::ListParams};
 use run::Run;
+use secure::is_fenced;
+
+const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
 
 /// Replaces the chain. `resubmit` writes the tail into the new chain of the cluster that it names.
 pub async fn replace_chain(
@@ -50,8 +53,8 @@ pub async fn replace_chain(
                 failed(format!("CretoCluster {name} has no chain; restore without --lost-quorum"))
             })?;
             let fenced = Replacement { chain_id, verified: None };
-            match fence_and_verify(&run, &cluster, &fenced, begun.as_ref() == Some(&fenced)).await?
-            {
+            let is_resumed = begun.as_ref() == Some(&fenced) && is_fenced(&cluster);
+            match fence_and_verify(&run, &cluster, &fenced, is_resumed).await? {
                 Some(verified) => verified,
                 None => return wanted.trial.done(&format!("cretocluster/{name} replaced"), ""),
             }
@@ -63,10 +66,9 @@ pub async fn replace_chain(
         return wanted.trial.done(&what, "");
     }
     if status.chain_id.as_ref().is_none_or(|running| running == chain) {
-        // An earlier run has requested the restore, but somebody may have removed the request.
-        run.request_restore(&replacement, &replacement).await?;
         eprintln!("deleting the volumes of chain {chain}");
         run.discard(&replacement).await?;
+        run.request_restore(&replacement).await?;
     }
     run.wait_until_restored(&replacement).await?;
     resubmit(name).await?;
@@ -95,7 +97,7 @@ async fn cluster_name(scope: &Scope, wanted: &Restore) -> Result<String, Error> 
     }
 }
 
-/// Takes the steps before anything is deleted, and requests the restore. A dry run returns `None`.
+/// Takes the steps before anything is deleted, and records that. A dry run returns `None`.
 async fn fence_and_verify(
     run: &Run<'_>,
     cluster: &CretoCluster,
@@ -127,18 +129,25 @@ async fn fence_and_verify(
     run.annotate(Some(fenced)).await?;
     let mut pods = Pods::default();
     let verified = Box::pin(run.secure(cluster, fenced, &passphrase, &mut pods)).await;
-    let requested = async {
-        let verified = Replacement { verified: Some(verified?), ..fenced.clone() };
-        run.request_restore(fenced, &verified).await.map(|()| Some(verified))
+    let recorded = async {
+        let (last, volumes) = verified?;
+        let verified = Replacement { verified: Some(last), ..fenced.clone() };
+        run.record_verification(fenced, &verified, &volumes).await.map(|()| Some(verified))
     };
-    let requested = requested.await;
+    let recorded = recorded.await;
     pods.delete().await;
-    requested.inspect_err(|_| {
+    // The annotation must not stay for an operator that is down or too old, because a later one
+    // would fence a chain that has recovered meanwhile.
+    if recorded.is_err() && run.cluster(fenced).await.is_ok_and(|live| !is_fenced(&live)) {
+        run.annotate(None).await?;
+        eprintln!("The operator has not fenced chain {chain}, and nothing was deleted.");
+    } else if recorded.is_err() {
         eprintln!(
             "Nothing was deleted, and clients are still refused. Run this again, or resume chain \
              {chain}:\n  kubectl annotate creto {name} {ANNOTATION}-{flags}"
         );
-    })
+    }
+    recorded
 }
 
 /// Fails if the operator could not fence, back up or restore this cluster.
@@ -147,6 +156,11 @@ fn check_replaceable(cluster: &CretoCluster) -> Result<(), Error> {
     let is_in_manifest = cluster.managed_fields().iter().any(|entry| {
         entry.operation.as_deref() == Some("Apply") && owns(entry, "/f:spec/f:bootstrap")
     });
+    // A client-side apply, which is Argo CD's default, keeps its manifest in an annotation.
+    let applied = cluster.annotations().get(LAST_APPLIED);
+    let applied = applied.and_then(|text| serde_json::from_str::<serde_json::Value>(text).ok());
+    let is_in_manifest =
+        is_in_manifest || applied.is_some_and(|manifest| manifest["spec"]["bootstrap"].is_object());
     let obstacle = if spec.backup.is_none() {
         return Err(Error::NoDestination(name));
     } else if spec.members.is_some() {

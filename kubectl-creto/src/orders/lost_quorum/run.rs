@@ -30,6 +30,8 @@ use std::{
 };
 
 pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// The annotation with the UIDs of the claims that were verified or given up, with commas.
+pub(super) const SURVEYED: &str = "cretoai.io/replace-claims";
 /// The operator's status writes change the resource version, too.
 const PATCH_ATTEMPTS: usize = 10;
 
@@ -92,7 +94,7 @@ impl Run<'_> {
 
     /// Sets or removes the annotation.
     pub(super) async fn annotate(&self, value: Option<&Replacement>) -> Result<(), Error> {
-        let annotations = json!({ ANNOTATION: value.map(ToString::to_string) });
+        let annotations = json!({ ANNOTATION: value.map(ToString::to_string), SURVEYED: null });
         self.patch(json!({ "metadata": { "uid": self.uid, "annotations": annotations } })).await
     }
 
@@ -109,25 +111,17 @@ impl Run<'_> {
         Ok(Recovery { chain_id: Some(replaced.chain_id.clone()), requested_at: None, ..latest })
     }
 
-    /// Requests the restore, and in the same patch moves the annotation on to `verified`. The patch
-    /// fails unless the annotation is still `current`, because without it clients may have written.
-    pub(super) async fn request_restore(
+    /// Applies the patch that `change` makes of the live resource, if that still has the `expected`
+    /// annotation. Without the annotation, clients may have written.
+    async fn patch_unchanged(
         &self,
-        current: &Replacement,
-        verified: &Replacement,
+        expected: &Replacement,
+        change: impl Fn(&CretoCluster) -> Result<Option<Value>, Error>,
     ) -> Result<(), Error> {
         let mut attempts = 0;
         loop {
-            let live = self.cluster(current).await?;
-            let mut new = live.clone();
-            new.spec.bootstrap = Some(Bootstrap { recovery: self.recovery(&live, verified)? });
-            let requested = live.spec.bootstrap.as_ref().map(|it| &it.recovery.chain_id);
-            // The user may have corrected a request that failed.
-            if current == verified && requested == Some(&Some(verified.chain_id.clone())) {
-                return Ok(());
-            }
-            let mut patch = request(&live, &new, Some(&verified.chain_id));
-            patch["metadata"]["annotations"][ANNOTATION] = json!(verified.to_string());
+            let live = self.cluster(expected).await?;
+            let Some(mut patch) = change(&live)? else { return Ok(()) };
             patch["metadata"]["resourceVersion"] = json!(live.resource_version());
             attempts += 1;
             match self.patch(patch).await {
@@ -137,9 +131,37 @@ impl Run<'_> {
         }
     }
 
+    /// Moves the annotation on from `fenced` to `verified`, which allows deleting these volumes.
+    pub(super) async fn record_verification(
+        &self,
+        fenced: &Replacement,
+        verified: &Replacement,
+        volumes: &[Volume],
+    ) -> Result<(), Error> {
+        let uids = Vec::from_iter(volumes.iter().filter_map(|volume| volume.uid.as_deref()));
+        let annotations = json!({ ANNOTATION: verified.to_string(), SURVEYED: uids.join(",") });
+        let patch = json!({ "metadata": { "annotations": annotations } });
+        self.patch_unchanged(fenced, |_| Ok(Some(patch.clone()))).await
+    }
+
+    /// Requests the restore. The API server accepts that only once the status has no chain.
+    pub(super) async fn request_restore(&self, replaced: &Replacement) -> Result<(), Error> {
+        let change = |live: &CretoCluster| {
+            let requested = live.spec.bootstrap.as_ref().map(|it| &it.recovery.chain_id);
+            // The user may have corrected a request that failed.
+            if requested == Some(&Some(replaced.chain_id.clone())) {
+                return Ok(None);
+            }
+            let mut new = live.clone();
+            new.spec.bootstrap = Some(Bootstrap { recovery: self.recovery(live, replaced)? });
+            Ok(Some(request(live, &new, Some(&replaced.chain_id))))
+        };
+        self.patch_unchanged(replaced, change).await
+    }
+
     /// Waits until a chain that continues the replaced one is ready.
     pub(super) async fn wait_until_restored(&self, replaced: &Replacement) -> Result<(), Error> {
-        let (started, mut shown) = (Instant::now(), String::new());
+        let (started, mut shown, mut has_warned) = (Instant::now(), String::new(), false);
         let watch = status_of(self.scope, self.name);
         loop {
             let status = self.cluster(replaced).await?.status.unwrap_or_default();
@@ -158,6 +180,16 @@ impl Run<'_> {
             if let Some(found) = progressing.filter(|found| found.message != shown) {
                 shown.clone_from(&found.message);
                 eprintln!("{shown}");
+            }
+            let quorum = condition(&status, kind::QUORUM);
+            if quorum.is_some_and(|quorum| quorum.reason == "QuorumLost")
+                && status.bootstrapped
+                && !std::mem::replace(&mut has_warned, true)
+            {
+                eprintln!(
+                    "the new chain has no quorum; if it does not return, remove the annotation \
+                     {ANNOTATION}, and run this again to replace that chain too"
+                );
             }
             if started.elapsed() > self.wanted.timeout.unsigned_abs() {
                 return Err(failed(format!(

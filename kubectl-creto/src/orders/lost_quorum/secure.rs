@@ -41,10 +41,15 @@ const FENCE_TIMEOUT: Duration = Duration::from_secs(180);
 /// A quorum that returns may still decide the payloads that were pending, so one backup may not do.
 const BACKUP_ATTEMPTS: usize = 3;
 
+/// Whether the operator reports that it keeps clients away from the chain.
+pub(super) fn is_fenced(cluster: &CretoCluster) -> bool {
+    let ready = cluster.status.as_ref().and_then(|status| condition(status, kind::READY));
+    ready.is_some_and(|ready| ready.reason == FENCED)
+}
+
 /// Says what could still acknowledge a write, if anything.
 fn opening(seen: &Seen, volumes: &[Volume]) -> Option<String> {
-    let ready = seen.cluster.status.as_ref().and_then(|status| condition(status, kind::READY));
-    if ready.is_none_or(|ready| ready.reason != FENCED) {
+    if !is_fenced(&seen.cluster) {
         return Some("an operator of 0.8 or later fences the chain".into());
     }
     if let Err(why) = &seen.pods {
@@ -102,14 +107,15 @@ impl Run<'_> {
         }
     }
 
-    /// Backs up the survivors until the bucket proves all their records. Returns the last of them.
+    /// Backs up the survivors until the bucket proves all their records. Returns the last of them,
+    /// and the volumes that may be deleted.
     pub(super) async fn secure(
         &self,
         cluster: &CretoCluster,
         replacement: &Replacement,
         passphrase: &SecretString,
         pods: &mut Pods,
-    ) -> Result<u64, Error> {
+    ) -> Result<(u64, Vec<Volume>), Error> {
         let (scope, wanted) = (self.scope, self.wanted);
         let (recovery, chain) = (self.recovery(cluster, replacement)?, &replacement.chain_id);
         let chain = chain.parse().map_err(failed)?;
@@ -159,7 +165,7 @@ impl Run<'_> {
             let earlier = std::mem::replace(&mut volumes, self.fenced_volumes(replacement).await?);
             let Some(found) = unproved(&volumes, &proved) else {
                 eprintln!("verified records {} to {} in the bucket", proved.start(), proved.end());
-                return Ok(*proved.end());
+                return Ok((*proved.end(), volumes));
             };
             lack = found;
             if volumes == earlier {

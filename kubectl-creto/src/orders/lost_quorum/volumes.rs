@@ -29,6 +29,8 @@ pub(super) enum Content {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Volume {
     pub(super) pod: String,
+    /// The UID of its claim.
+    pub(super) uid: Option<String>,
     pub(super) content: Content,
 }
 
@@ -64,6 +66,29 @@ pub(super) fn pod_of(
     (is_labelled || members.iter().any(|member| member == pod)).then(|| pod.to_owned())
 }
 
+fn is_bound(claim: &PersistentVolumeClaim) -> bool {
+    claim.spec.as_ref().is_none_or(|spec| spec.volume_name.is_some())
+}
+
+/// Fails if `claim` of `pod` may hold records that nobody has verified or given up. `surveyed` has
+/// the UIDs of the claims at the verification. For example, an admin may bind a retained volume
+/// again between two runs of the command.
+pub(super) fn check_surveyed(
+    claim: &PersistentVolumeClaim,
+    pod: &String,
+    surveyed: &str,
+    lost: &[String],
+) -> Result<(), Error> {
+    let is_surveyed = claim.uid().is_some_and(|uid| surveyed.split(',').any(|known| known == uid));
+    if is_surveyed || !is_bound(claim) || lost.contains(pod) {
+        return Ok(());
+    }
+    Err(failed(format!(
+        "the claim data-{pod} is newer than the verified backup, and may hold acknowledged events; \
+         copy its volume or set its reclaim policy to Retain, and run this again with --lost {pod}"
+    )))
+}
+
 /// Returns what the node `pod` reports of its volume, or why that is unknown.
 fn read(seen: &Seen, pod: &str) -> Result<Content, String> {
     let status = seen.cluster.status.clone().unwrap_or_default();
@@ -97,16 +122,12 @@ pub(super) fn survey(
     let (mut volumes, mut unread, mut flags) = (Vec::new(), Vec::new(), String::new());
     for claim in claims {
         let Some(pod) = pod_of(claim, &name, &members) else { continue };
-        let is_unbound = claim.spec.as_ref().is_some_and(|spec| spec.volume_name.is_none());
-        let content = if lost.contains(&pod) {
-            Ok(Content::Lost)
-        } else if is_unbound {
-            Ok(Content::Empty)
-        } else {
-            read(seen, &pod)
-        };
+        let content = if is_bound(claim) { read(seen, &pod) } else { Ok(Content::Empty) };
+        // A node that has returned is backed up like any other, even if it was named as lost.
+        let content =
+            content.or_else(|why| lost.contains(&pod).then_some(Content::Lost).ok_or(why));
         match content {
-            Ok(content) => volumes.push(Volume { pod, content }),
+            Ok(content) => volumes.push(Volume { pod, uid: claim.uid(), content }),
             Err(why) => {
                 unread.push(format!("{pod} ({why})"));
                 flags += &format!(" --lost {pod}");
@@ -129,7 +150,7 @@ pub(super) fn survey(
 
 /// Names the first volume with records outside of those that the bucket has `proved`.
 pub(super) fn unproved(volumes: &[Volume], proved: &RangeInclusive<u64>) -> Option<String> {
-    volumes.iter().find_map(|Volume { pod, content }| {
+    volumes.iter().find_map(|Volume { pod, content, .. }| {
         let Content::Records(records) = content else { return None };
         (!proved.contains(records.start()) || !proved.contains(records.end())).then(|| {
             format!(
@@ -184,7 +205,7 @@ mod tests {
 
     #[test]
     fn volume_that_cannot_be_read_is_given_up_only_by_name() {
-        let only = |content| vec![Volume { pod: "prod-0".into(), content }];
+        let only = |content| vec![Volume { pod: "prod-0".into(), uid: None, content }];
         let read = survey_of(node(Some("old"), Role::Validator), &[]).unwrap();
         assert_eq!(read, only(Content::Records(5..=94)));
         assert_eq!(survey_of(node(None, Role::Waiting), &[]).unwrap(), only(Content::Empty));
@@ -194,13 +215,26 @@ mod tests {
             assert!(error.ends_with("--lost prod-0"), "{error}");
             assert_eq!(survey_of(unread, &["prod-0".into()]).unwrap(), only(Content::Lost));
         }
+        let returned = survey_of(node(Some("old"), Role::Validator), &["prod-0".into()]);
+        assert_eq!(returned.unwrap(), read);
         assert!(survey_of(node(None, Role::Waiting), &["prod-9".into()]).is_err());
+    }
+
+    #[test]
+    fn claim_that_was_bound_after_the_verification_is_given_up_only_by_name() {
+        let pod = "prod-2".to_owned();
+        let check = |uid: &str, volume: Option<&str>, lost: &[String]| {
+            let claim = json!({ "metadata": { "uid": uid }, "spec": { "volumeName": volume } });
+            check_surveyed(&serde_json::from_value(claim).unwrap(), &pod, "a,b", lost).is_ok()
+        };
+        assert!(check("b", Some("pv"), &[]) && check("c", None, &[]));
+        assert!(!check("c", Some("pv"), &[]) && check("c", Some("pv"), &["prod-2".into()]));
     }
 
     #[test]
     fn bucket_must_prove_the_oldest_and_the_newest_record_of_each_volume() {
         let volumes = [Content::Records(40..=94), Content::Records(5..=80), Content::Lost]
-            .map(|content| Volume { pod: "prod-0".into(), content });
+            .map(|content| Volume { pod: "prod-0".into(), uid: None, content });
         for (proved, is_enough) in
             [(5..=94, true), (1..=99, true), (6..=94, false), (1..=93, false)]
         {

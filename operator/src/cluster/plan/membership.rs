@@ -309,10 +309,13 @@ fn loss(view: &View, roll: &RollCall) -> Option<String> {
     let is_known = view.cluster.spec.owners().is_none() || view.confirms_epoch(false);
     let is_known = is_known && !view.lacks_epochs();
     // An earlier backup lacks what became final since. Only a single owner can replace a chain.
-    let way_out = match (&view.cluster.spec.members, lost.len() < roll.members.len()) {
-        (None, _) => "run `kubectl creto restore --lost-quorum`",
-        (Some(_), true) => "back up the others, and run `kubectl creto restore` and `resubmit`",
-        (Some(_), false) => "restore a backup (`kubectl creto restore`)",
+    let spec = &view.cluster.spec;
+    let way_out = if spec.members.is_none() && spec.backup.is_some() {
+        "run `kubectl creto restore --lost-quorum`"
+    } else if lost.len() < roll.members.len() {
+        "make a backup of what the others have, and run `kubectl creto restore` and `resubmit`"
+    } else {
+        "restore a backup (`kubectl creto restore`)"
     };
     (is_known && roll.members.len() < roll.quorum.q + lost.len()).then(|| {
         format!(

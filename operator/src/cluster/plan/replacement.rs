@@ -4,8 +4,8 @@
 //!    selects no node, the nodes refuse clients, and their NetworkPolicies admit no client or peer.
 //! 2. Once the annotation has a verified sequence, the plugin deletes the StatefulSet, the volumes
 //!    and the genesis. The operator must not repair them, and takes no step at all.
-//! 3. When they are gone, the operator clears the status, and the restore in `spec.bootstrap` runs
-//!    as in a new cluster. No empty chain starts in its place, even if that field is removed.
+//! 3. When they are gone, the operator clears the status. The plugin can then set `spec.bootstrap`,
+//!    and the restore runs as in a new cluster. No other chain starts meanwhile.
 
 use crate::cluster::view::{GenesisFound, View};
 use cretoai_crds::replacement::{ANNOTATION, Replacement};
@@ -30,19 +30,20 @@ pub(super) fn waits(view: &View) -> Option<String> {
             "{command} is deleting the volumes of chain {chain}; if it has stopped, run it again"
         ));
     }
-    let may_start_empty = !cluster.status.bootstrapped && cluster.spec.bootstrap.is_none();
-    may_start_empty.then(|| {
+    let may_start_another =
+        !cluster.status.bootstrapped && !is_restore_requested(view, replacement);
+    may_start_another.then(|| {
         format!(
-            "chain {chain} is to be restored, but spec.bootstrap was removed; run {command} again, \
-             or remove the annotation {ANNOTATION} to start an empty chain"
+            "chain {chain} is deleted, and {command} has yet to request its restore; if it has \
+             stopped, run it again, or remove the annotation {ANNOTATION} to start another chain"
         )
     })
 }
 
-/// Whether nothing is left of the replaced chain, and its restore is requested.
+/// Whether nothing is left of the replaced chain.
 pub(super) fn is_discarded(view: &View) -> bool {
     view.cluster.is_being_replaced()
-        && verified(view).is_some_and(|replacement| is_restore_requested(view, replacement))
+        && verified(view).is_some()
         && view.genesis == GenesisFound::Missing
         && view.volumes.is_empty()
         && view.stateful_set().is_none()

@@ -64,8 +64,6 @@ fn verified_chain_is_not_repaired_and_gives_way_only_to_its_restore() {
     let mut world = World::alive(4);
     let chain = chain_id(&world);
     annotate(&mut world, format!("{chain}:90"));
-    let bootstrap = json!({ "recovery": { "id": "latest", "chainId": chain } });
-    world.resource.spec.bootstrap = serde_json::from_value(bootstrap).unwrap();
     let removals: [fn(&mut World); 4] = [
         |world| world.live.retain(|key, _| key.kind != Kind::StatefulSet),
         |world| world.disks.clear(),
@@ -81,9 +79,12 @@ fn verified_chain_is_not_repaired_and_gives_way_only_to_its_restore() {
     }
     removals.iter().for_each(|remove| remove(&mut world));
     assert!(world.plan().assessment.is_discarded);
-    world.resource.spec.bootstrap = None;
-    assert!(!world.plan().assessment.is_discarded);
     world.resource.status = None;
-    world.settle(20);
-    assert!(world.genesis.is_none() && world.disks.is_empty());
+    // Neither an empty chain starts, nor the restore from which the replaced one had come.
+    for bootstrap in
+        [json!(null), json!({ "recovery": { "id": "latest", "chainId": "0".repeat(64) } })]
+    {
+        world.resource.spec.bootstrap = serde_json::from_value(bootstrap).unwrap();
+        assert_eq!(world.plan().steps, []);
+    }
 }
