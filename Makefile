@@ -181,6 +181,7 @@ hosts: ## four Nodes with NetworkPolicies: a drain, lost hosts, full volumes, re
 	@scripts/long/hosts
 
 drills: ## each case of docs/how-to/disaster-recovery.md with four validators under load; needs root and Go
+	@$(TEST_BINARIES) && scripts/check/anchors e2e/anchors/test_recoveries.py e2e/anchors/test_lost_quorum.py
 	@scripts/long/hosts -o python_files=drills.py
 	@VALIDATORS=4 scripts/long/failover
 

@@ -113,6 +113,11 @@ class Region:
     def apply(self, resource: object) -> None:
         self.kubectl("apply", "--filename=-", stdin=json.dumps(resource))
 
+    def sync(self, resource: object) -> None:
+        """Applies a manifest again, as a self-healing sync under Helm's name would."""
+        flags = "--server-side", "--force-conflicts", "--field-manager=helm", "--filename=-"
+        self.kubectl("apply", *flags, stdin=json.dumps(resource))
+
     def create_secret(self, name: str, **data: str) -> None:
         secret = {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": name}}
         self.apply(secret | {"stringData": data})

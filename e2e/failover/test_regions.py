@@ -14,6 +14,7 @@ from typing import Any
 import pytest
 from forger import Signer
 from harness.auditor import Auditor
+from harness.bystanders import Follower, repeating
 from harness.manual import commands
 from harness.replication import Replication
 from harness.witness import Witness
@@ -67,6 +68,15 @@ def check_revoked(state: Any, region: Region, count: int) -> None:
     region.await_conditions(CredentialsApplied="True")
     statuses = [client(state, name, region).write().status for name in WRITERS]
     assert statuses == [401] * count + [200] * (len(WRITERS) - count)
+
+
+def check_closed(state: Any, region: Region) -> None:
+    """Neither the gateway nor a node serves a reader without a token."""
+    assert Client("", state["ca"], region.gateway()).request("/v1/entries").status == 401
+    for pod in region.get("pods", "--selector=app.kubernetes.io/name=cretoai-node")["items"]:
+        path = "/api/v1/namespaces/{namespace}/pods/{name}:8080/proxy".format(**pod["metadata"])
+        with pytest.raises(RuntimeError, match="Forbidden"):
+            region.kubectl("get", f"--raw={path}/v1/entries")
 
 
 def register(state: Any, witness: Witness, key: str) -> None:
@@ -196,8 +206,14 @@ def test_failover_loses_only_the_lag(
     def client_lists() -> set[str]:
         return {key for key in east.bucket.objects() if "/clients/" in key}
 
-    shipper = shipper_of(state, east)
-    with shipper.running():
+    def read(path: str) -> tuple[int, bytes]:
+        auditor = Client(state["tokens"]["auditor"], state["ca"], shipper.client.address)
+        response = auditor.request(path)
+        return response.status, response.body
+
+    shipper, follower = shipper_of(state, east), Follower(read)
+    standby = west.manifest(WRITERS, "ledger.example.com/west-1")
+    with shipper.running(), repeating(follower.poll, 1):
         with replication.running():
             earlier = client_lists()
             east.release(east.manifest(WRITERS[1:]))
@@ -221,11 +237,15 @@ def test_failover_loses_only_the_lag(
 
         [command] = commands("The region", MIB=1)
         flags = command[command.index(RECOVERY_FILE) + 1 :]
-        output = restore(west, *flags, on_wait=deliver_late_increment)
+        with repeating(lambda: west.sync(standby), 3):
+            output = restore(west, *flags, on_wait=deliver_late_increment)
         AUDITOR.add_origin(state["logs"][-1])
         assert not in_transit, "the command has to name the missing records, and wait for them"
         shipper.client.address = west.gateway()
         resumed = await_acknowledgement(west, shipper)
+        ids = {entry["id"] for entry in entries_of(state, west)}
+        west.until("follower with all events", lambda: ids <= follower.seen, 60)
+    check_closed(state, west)
     print(f"the first write was acknowledged {resumed - state['lost_at']:.0f} s after the command")
     print(f"the replication lagged by {state['lost_at'] - replicated:.0f} s")
     state["restored"] = west.status()["restored"]

@@ -1,6 +1,7 @@
 """Causes each loss of the recovery page under load, and runs the commands of that page.
 
-`make drills` runs this file, and then e2e/failover for the lost region. After each test, the
+`make drills` runs this file, and then e2e/failover for the lost region. The fixture `bystanders`
+runs a sync and a follower beside each test. Afterwards it checks that all clients work, and the
 fixture `writer` compares the ledger with what was acknowledged.
 """
 
@@ -12,10 +13,11 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
+from threading import Event
 from typing import Any
 
 import pytest
-from bystanders import Follower, repeating
+from harness.bystanders import Follower, repeating
 from harness.manual import commands
 from ledger import (
     GATEWAY,
@@ -36,12 +38,41 @@ from ledger import (
 )
 from outages import partitioned, powered_off, two_validators, wait_until_unschedulable
 
+is_deleting_namespace = Event()
+
 
 @pytest.fixture(autouse=True)
 def recovery_file(writer: Writer, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
     until("settled cluster", is_settled, 700)
     follow("Save the file")
+
+
+@pytest.fixture(autouse=True)
+def bystanders(manifest: Any, recovery_file: None) -> Iterator[None]:
+    def sync() -> None:
+        namespace = {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": NAMESPACE}}
+        flags = "--server-side", "--force-conflicts", "--field-manager=sync", "--filename=-"
+        resources = {"apiVersion": "v1", "kind": "List", "items": [namespace, manifest.resource]}
+        try:
+            kubectl("apply", *flags, stdin=json.dumps(resources))
+        except RuntimeError:
+            # A namespace takes no new object while it is being deleted.
+            if not is_deleting_namespace.is_set():
+                raise
+
+    # Both clients keep the URL, the token and the CA that they have now.
+    shipper, follower = Client("shipper"), Follower(Client("auditor").request)
+    with repeating(sync, 3), repeating(follower.poll, 1):
+        yield
+        until("healthy cluster", is_healthy)
+        assert shipper.request("/v1/intake/audit", b"%d" % time.time_ns())[0] == 200
+        entries = Client("auditor").entries()
+        ids = {entry["id"] for entry in entries}
+        until("follower with all events", lambda: ids <= follower.seen, 60)
+    # The writer never retries, so no event may be there twice.
+    assert len({entry["data"] for entry in entries}) == len(entries)
+    check_closed()
 
 
 def execute(command: list[str]) -> None:
@@ -150,40 +181,28 @@ def check_closed() -> None:
 
 
 @pytest.mark.parametrize("loss", [lost_volumes, lost_hosts])
-def test_quorum(manifest: Any, writer: Writer, loss: Any) -> None:
-    def sync() -> None:
-        flags = "--server-side", "--force-conflicts", "--field-manager=sync", "--filename=-"
-        kubectl("apply", *flags, stdin=json.dumps(manifest.resource))
-
+def test_quorum(writer: Writer, loss: Any) -> None:
     (restore,) = commands("The quorum")
-    kept, shipper, follower = kept_objects(), Client("shipper"), Follower()
-    old_chain = status()["chainId"]
+    kept, old_chain = kept_objects(), status()["chainId"]
     with pytest.raises(RuntimeError, match="reports a quorum"):
         kubectl(*restore[1:], "--yes")
-    with repeating(sync, 3), repeating(follower.poll, 1):
-        with writer.writing():
-            with loss(two_validators()) as flags:
-                assert "--lost-quorum" in report()
-                execute([*restore, *flags, "--dry-run"])
-                command = [*restore, *flags, "--yes"]
-                for step in ("saved prod.recovery.age", "deleting the volumes", "attested"):
-                    interrupt(command, step)
-                execute(command)
-            acknowledged = len(writer.acknowledged)
-            until("write to the new chain", lambda: len(writer.acknowledged) > acknowledged + 20)
-            until("healthy cluster", is_healthy)
-        # There is no tail, and so no journal, if the last record happens to have a checkpoint.
-        for journal in Path().glob("*.imported"):
-            lines = map(json.loads, journal.read_text().splitlines())
-            new_ids = {line["old"]["id"]: line["id"] for line in lines}
-            writer.acknowledged = {new_ids.get(old, old) for old in writer.acknowledged}
-        until("follower with all events", lambda: writer.acknowledged <= follower.seen, 60)
+    with writer.writing():
+        with loss(two_validators()) as flags:
+            assert "--lost-quorum" in report()
+            execute([*restore, *flags, "--dry-run"])
+            command = [*restore, *flags, "--yes"]
+            for step in ("saved prod.recovery.age", "deleting the volumes", "attested"):
+                interrupt(command, step)
+            execute(command)
+        acknowledged = len(writer.acknowledged)
+        until("write to the new chain", lambda: len(writer.acknowledged) > acknowledged + 20)
+        until("healthy cluster", is_healthy)
+    # There is no tail, and so no journal, if the last record happens to have a checkpoint.
+    for journal in Path().glob("*.imported"):
+        lines = map(json.loads, journal.read_text().splitlines())
+        new_ids = {line["old"]["id"]: line["id"] for line in lines}
+        writer.acknowledged = {new_ids.get(old, old) for old in writer.acknowledged}
     assert status()["restored"]["chainId"] == old_chain and kept_objects() == kept
-    # The writer never retries, so no event may be there twice.
-    events = [entry["data"] for entry in Client("auditor").entries()]
-    assert len(set(events)) == len(events)
-    assert shipper.request("/v1/intake/audit", b"%d" % time.time_ns())[0] == 200
-    check_closed()
     finish_restore(writer)
     until("end of the reminder", lambda: "resubmit" not in condition("ConfigWarning")[1])
 
@@ -193,7 +212,10 @@ def test_namespace(writer: Writer) -> None:
     with writer.writing():
         archived, written = set(writer.acknowledged), time.time()
         until("archive", lambda: archived_until() > written + 2)
+        is_deleting_namespace.set()
         run("kubectl", "delete", "namespace", NAMESPACE)
+        until("synchronized manifest", lambda: get("creto")["items"], 60)
+        is_deleting_namespace.clear()
     with socket.socket() as closed, pytest.MonkeyPatch.context() as environment:
         closed.bind(("127.0.0.1", 0))
         environment.setenv("HTTP_PROXY", f"http://127.0.0.1:{closed.getsockname()[1]}")
@@ -219,6 +241,10 @@ def test_bucket(manifest: Any, writer: Writer) -> None:
         # Unlike AWS, SeaweedFS deletes a bucket together with its objects.
         until("lost bucket", lambda: s3_status("DELETE", lost) == 404, 60)
         assert s3_status("PUT", f"{old['endpoint']}/second") == 200
+        # The page asks for the same change in the manifest, or else the sync would undo it.
+        backup = manifest.resource["spec"]["backup"]
+        destination = {"s3": old | {"bucket": "second", "prefix": "ledgers"}}
+        backup |= {"destination": destination, "abandonedDestinations": [lost]}
         follow("The bucket", LOST=lost, BUCKET="second", PREFIX="ledgers")
 
 
