@@ -102,6 +102,26 @@ def test_person_stays_hidden_by_their_own_order_after_an_undo_and_an_import(lab:
     assert actors["values"] == [{"value": f"user-{day}", "count": 1} for day in (1, 3, 4, 5, 6, 7)]
 
 
+def test_plan_selects_a_password_that_its_source_has_encoded(lab: Lab) -> None:
+    lab.init()
+    start(lab)
+    lab.run("cretoai-node", "protocol", "3", "--dir=chain")
+    command = b"psql --password hunter2\r"
+    lines = [
+        f"type=PROCTITLE msg=audit(1709294400.000:7): proctitle={command.hex().upper()}",
+        json.dumps({"_TRANSPORT": "stdout", "MESSAGE": list(command)}),
+        json.dumps({"_TRANSPORT": "stdout", "MESSAGE": "psql --list"}),
+    ]
+    route, headers = f"{NODE}/v1/intake/host", {"Content-Type": "text/plain"}
+    assert request("POST", route, headers, "\n".join(lines)).status == 200
+    wait_for("the index", lambda: b'"total":3' in get(f"{NODE}/v1/counts?topic=host"))
+    planned = lab.run("cretoai-node", "erase", "plan", f"--server={NODE}", "contains:hunter2")
+    assert "matches 2," in planned
+    lab.run("cretoai-node", "erase", "hide", "--dir=chain", "--no-bucket", f"--server={NODE}")
+    page = json.loads(get(f"{NODE}/v1/entries?q=psql&column=MESSAGE"))
+    assert [entry["columns"] for entry in page["entries"]] == [{"MESSAGE": ["psql --list"]}]
+
+
 def test_lost_segment_keeps_no_intact_entry_from_being_hidden(lab: Lab) -> None:
     lab.init()
     file = Path("chain/node-0/node.toml")

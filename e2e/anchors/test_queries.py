@@ -196,7 +196,7 @@ def test_documented_query_finds_the_failed_sign_ins_of_each_source(client):
     assert query in (ROOT / "docs/reference/profiles.md").read_text()
     ingest("samples", samples())
     found = Counter(entry.profile for entry in client.search(query=query))
-    once = "gcp microsoft-365 google-workspace github gitlab vault ecs".split()
+    once = "gcp microsoft-365 google-workspace github gitlab vault ecs cef fortigate".split()
     twice = "auditd pgaudit keycloak ocsf".split()
     more = Counter(cloudtrail=3, entra=3, okta=3, windows=5, sshd=5)
     assert found == Counter(once + 2 * twice) + more

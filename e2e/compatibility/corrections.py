@@ -37,8 +37,11 @@ EXIT_CODES = {
 }
 
 NOON = "2024-03-01T12:00:00.000Z"
+# A later event of the same request counts as its action.
+RECEIVED = Correction('"stage":"RequestReceived"', "action", "get-received")
 FIELDS = {
     "c3529222": [
+        RECEIVED,
         # A failed sign-in to AWS has no error code.
         Correction('"CredentialVerification":"Failure"', "outcome", "failure"),
         Correction('"ConsoleLogin":"Failure"', "outcome", "failure"),
@@ -68,6 +71,7 @@ FIELDS = {
         Correction('"status":"info"', "outcome", "failure"),
     ],
     "78b17372": [
+        RECEIVED,
         # Only the verdict of an attempt is a login.
         Correction('"message":"Invalid user eve', "action", "authenticate"),
         Correction("Invalid user eve from 2001:db8::1", "action", "authenticate"),
@@ -79,4 +83,7 @@ FIELDS = {
         Correction('"user_id":"u-1"', "actorIds", ["u-1"]),
         Correction('"user_id":"u-1"', "eventTime", NOON),
     ],
+    "b0f36f16": [RECEIVED],
+    "1af9391f": [RECEIVED],
+    "a21f7270": [RECEIVED],
 }

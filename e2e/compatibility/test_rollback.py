@@ -457,6 +457,30 @@ def test_every_query_of_the_previous_revision_works_during_an_upgrade(programs, 
             assert "code" not in ask(server, query), query
 
 
+@pytest.mark.parametrize("release", [RELEASES["0.7"]])
+def test_layers_are_warned_of_on_older_nodes_and_found_beside_their_index(
+    programs, released, tmp_path
+):
+    def ask(server, query):
+        return request("GET", f"{server}/v1/{query}", {}).json()
+
+    chain = tmp_path / "chain"
+    released.run("cretoai-node", "init", "--host", HOST, chain)
+    line = f"type=USER_CMD msg=audit(1.0:7): cmd={b'su hunter2'.hex().upper()}"
+    counts = ("counts?q=hunter2", "counts?contains=hunter2", "counts?field=type=USER_CMD")
+    with released.chain(chain), programs.gateway(chain) as server:
+        audit_trail.log([json.dumps({"log": line})])
+        wait_for("the index", lambda: ask(server, "counts?q=USER_CMD").get("total") == 1)
+        for query in (*counts, "counts?by=cmd", "entries?contains=hunter2"):
+            assert "other_release" in ask(server, query)["warningCodes"], query
+        assert "sources" in ask(server, "sources?eventSince=2020-01-01")
+    for build in (programs, released):
+        with programs.chain(chain), build.gateway(chain) as server:
+            wait_for("the index", lambda: "total" in ask(server, "counts?topic=audit"))
+            for query in counts:
+                assert ask(server, query)["total"] == 1, query
+
+
 @pytest.mark.parametrize("release", since("0.4"))
 def test_released_python_client_gets_no_warning_on_a_complete_result(programs, release, tmp_path):
     source = subprocess.check_output(["git", "archive", release, "clients/python/src"], cwd=ROOT)

@@ -195,6 +195,25 @@ async function chooseColumnsAndExport() {
   await listed(page, ["900000000000000123"]);
 }
 
+/** A column has the values that the sidebar counts, in whichever wrapper they arrive. */
+async function showMembersInsideWrappers() {
+  const orders = [
+    { time: 1_709_294_400, event: { currency: "EUR", items: ["pen", "ink"] } },
+    { log: `${JSON.stringify({ currency: "USD", items: ["cup", "tea"] })}\n` },
+    { message: "currency=CHF order=17" },
+  ];
+  await ingest(server, "wrapped", orders);
+  await page.goto(`${server}/#search?topic=wrapped`);
+  await total(3);
+  await page.getByLabel("Show currency as a column").check();
+  const cells = (name) => page.locator(`#entries [data-column="${name}"]`).allTextContents();
+  await page.locator("#entries [data-column=currency]").first().waitFor();
+  assert.deepEqual(await cells("currency"), ["CHF", "USD", "EUR"]);
+  await page.goto(`${server}/#search?topic=wrapped&column=/items/1`);
+  await shows('#entries [data-column="/items/1"]', "ink");
+  assert.deepEqual(await cells("/items/1"), ["", "tea", "ink"]);
+}
+
 async function searchInKqlOldestFirst() {
   await page.goto(`${server}/#search?q=topic:shop`);
   await total(3);
@@ -334,6 +353,7 @@ try {
   await zoomByEventTime();
   await followTimeline();
   await chooseColumnsAndExport();
+  await showMembersInsideWrappers();
   await searchInKqlOldestFirst();
   await reviewNamedQueries();
   await showFaultOfQuery();

@@ -46,6 +46,7 @@ export async function showEntry(id, { sequence, index, topic }, isNewest) {
   highlight("details", view, [at("data")]);
   if (sequence == null || !topic) return;
   const query = new URLSearchParams({ topic, from: sequence, to: sequence, limit: 1 });
+  query.set("column", "*");
   if (index) query.set("cursor", `${sequence}-${index - 1}`);
   try {
     const [entry] = (await searchEntries(query)).entries;

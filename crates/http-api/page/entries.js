@@ -5,6 +5,7 @@
  */
 
 import { clearCounts, keepCounts, showCounts, showLacking } from "./totals.js";
+import { memberColumns } from "./fields.js";
 import { showFailure, showForm, typedView } from "./form.js";
 import { searchEntries } from "./ledger.js";
 import { clockOf, filtersOf, fragment, orderOf } from "./query.js";
@@ -47,6 +48,7 @@ async function load(path, from) {
   loading = new AbortController();
   const [{ signal }, sequence, filters] = [loading, head, filtersOf(view)];
   const query = new URLSearchParams([...filters, ["order", orderOf(view)]]);
+  for (const name of ["*", ...memberColumns(view)]) query.append("column", name);
   if (from) query.set("from", from);
   const [isTimeline, isAscending] = [clockOf(view) === "event", orderOf(view) === "asc"];
   if (isTimeline && !from) query.set("sort", "eventTime");
@@ -88,7 +90,7 @@ async function load(path, from) {
     page.next &&
       page.entries.length < PAGE_SIZE &&
       `The search paused here; ${onward} continues it.`,
-    page.unevaluated && `Events left out as too costly for a profile: ${page.unevaluated}.`,
+    page.unevaluated && `Events left out as too costly to evaluate: ${page.unevaluated}.`,
     page.entries.some((entry) => entry.unevaluated) &&
       "Some rows have no fields, because a source profile exceeded its budget on them.",
     page.complete === false && "This server lacks some records of this period.",
@@ -125,7 +127,12 @@ export function search(next, { force = false } = {}) {
   at("tabs").firstElementChild.href = currentSearch();
   if (isSame) {
     keepCounts(view);
-    return showRows();
+    showRows();
+    // The list of all members lacks a path with an index, and ends early for a large event.
+    const isListed = (name) => shown.entries.some((one) => Object.hasOwn(one.columns ?? {}, name));
+    if (!shown.entries.length || memberColumns(view).every(isListed)) return;
+    rendered = undefined;
+    return load(cursors);
   }
   [rendered, isReplaced] = [undefined, false];
   at("extracted").hidden = true;

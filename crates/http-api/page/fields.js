@@ -1,11 +1,11 @@
 /**
- * The fields of an entry: those that the server derives, and the members of its JSON event.
+ * The fields of an entry: those that the server derives, and the members of its event, which the
+ * server lists in `columns`.
  *
  * @module
  */
 
-import { plain } from "./content.js";
-import { element, escaped, fromBase64, wallClock } from "./text.js";
+import { element, escaped, wallClock } from "./text.js";
 
 /** The built-in fields that have values to count, in the order of the sidebar. */
 export const BUILT_IN = [
@@ -20,46 +20,12 @@ const RESERVED = [
 ];
 /** In an entry without these fields, their names stand for the members of the event. */
 const OPTIONAL = ["target", "address", "message", "profile"];
-const MAX_DEPTH = 6;
-const STRING_OR_NUMBER = /"(?:[^"\\]|\\.)*"|-?\d[\d.eE+-]*/g;
+/** The most columns that the server accepts in one request, beside `*`. */
+const MAX_COLUMNS = 63;
 /** A longer value may be cut in a cell. */
 const SHORT = 20;
 
-const documents = new WeakMap();
-
-/** The event if it is JSON. Numbers become strings, because parsing would round large ones. */
-function documentOf(entry) {
-  if (!documents.has(entry)) {
-    const text = plain(fromBase64(entry.data ?? ""), entry.contentType);
-    const quote = (token) => (token.startsWith('"') ? token : `"${token}"`);
-    try {
-      documents.set(entry, JSON.parse(text.replace(STRING_OR_NUMBER, quote)));
-    } catch {
-      documents.set(entry, null);
-    }
-  }
-  return documents.get(entry);
-}
-
-const isObject = (value) => typeof value === "object" && value !== null;
-const scalars = (value) =>
-  [value].flat().flatMap((one) => (one == null || isObject(one) ? [] : [`${one}`]));
-
-/** The values at a dotted path. A name may have dots, and an array stands for its elements. */
-function atPath(value, path) {
-  if (Array.isArray(value)) return value.flatMap((one) => atPath(one, path));
-  return Object.entries(isObject(value) ? value : {}).flatMap(([name, member]) => {
-    if (name === path) return scalars(member);
-    return path.startsWith(`${name}.`) ? atPath(member, path.slice(name.length + 1)) : [];
-  });
-}
-
-function atPointer(value, pointer) {
-  const names = pointer.split("/").slice(1);
-  const step = (parent, name) =>
-    isObject(parent) ? parent[name.replaceAll("~1", "/").replaceAll("~0", "~")] : undefined;
-  return scalars(names.reduce(step, value));
-}
+const scalars = (value) => (value == null ? [] : [`${value}`]);
 
 export const isTime = (field) => Object.hasOwn(TIMES, field);
 
@@ -67,25 +33,22 @@ export const isTime = (field) => Object.hasOwn(TIMES, field);
 export function valuesOf(entry, field, isLocal = false) {
   if (isTime(field)) return scalars(entry[TIMES[field]]).map((ms) => wallClock(+ms, isLocal));
   if (field === "actor") return scalars(entry.actorIds?.[0] ?? entry.actor);
-  const isOwn = OPTIONAL.includes(field) ? entry[field] != null : RESERVED.includes(field);
-  if (isOwn) return scalars(entry[field]);
-  if (field.startsWith("/")) return atPointer(documentOf(entry), field);
-  return atPath({ attributes: entry.attributes }, field).concat(atPath(documentOf(entry), field));
+  if (OPTIONAL.includes(field) && entry[field] == null) return entry.columns?.[`/${field}`] ?? [];
+  if (RESERVED.includes(field)) return scalars(entry[field]);
+  return Object.hasOwn(entry.columns ?? {}, field) ? entry.columns[field] : [];
 }
 
-function paths(value, path, depth) {
-  if (!isObject(value)) return value === null || !path ? [] : [path];
-  if (depth === MAX_DEPTH) return [];
-  if (Array.isArray(value)) return value.flatMap((one) => paths(one, path, depth + 1));
-  const below = ([name, member]) => paths(member, path ? `${path}.${name}` : name, depth + 1);
-  return Object.entries(value).flatMap(below);
-}
+/** The columns of a view whose values the server has to read from the events. */
+export const memberColumns = (view) =>
+  view
+    .getAll("column")
+    .filter((name) => name && !RESERVED.includes(name))
+    .slice(0, MAX_COLUMNS);
 
 /** The names of the other fields that these entries have, sorted. */
 export function eventFields(entries) {
-  const own = (entry) => [documentOf(entry), { attributes: entry.attributes }];
-  const names = entries.flatMap(own).flatMap((value) => paths(value, "", 0));
-  return [...new Set(names.map((name) => (RESERVED.includes(name) ? `/${name}` : name)))].sort();
+  const columns = entries.flatMap((entry) => Object.entries(entry.columns ?? {}));
+  return [...new Set(columns.filter(([, values]) => values.length).map(([name]) => name))].sort();
 }
 
 /**

@@ -42,6 +42,13 @@ export async function searchEntries(query, signal) {
   try {
     return await (await getRelated("v1/entries", query, limited(signal))).json();
   } catch (error) {
+    // During an upgrade, the request may reach another gateway than the one that sent the page.
+    if (error.problem?.code === "bad_query" && query.has("column")) {
+      const plain = new URLSearchParams([...query].filter(([name]) => name !== "column"));
+      const page = await searchEntries(plain, signal);
+      const note = "until the server is upgraded, the columns of members are empty";
+      return { ...page, warning: [page.warning, note].filter(Boolean).join("; also, ") };
+    }
     if (error.problem?.code === "older_nodes" && query.has("sort")) {
       const unsorted = new URLSearchParams([...query].filter(([name]) => name !== "sort"));
       const warning = "until the nodes are upgraded, rows are in the order of their records";

@@ -4,7 +4,7 @@ use crate::{
     ApiError, TopicGrant,
     advice::{FirstPage, omissions},
     cancel::end_with_caller,
-    filter::{Filter, bad},
+    filter::{Filter, bad, check_names},
     openapi::Refusal,
     parameters::{LARGEST, number, period, sequence},
     request::{Api, Shared},
@@ -25,7 +25,6 @@ use utoipa::IntoParams;
 use utoipa_axum::{router::OpenApiRouter, routes};
 
 const MAX_FIELDS: usize = 8;
-const MAX_NAME_BYTES: usize = 512;
 const DEFAULT_TOP: u64 = 10;
 
 pub(crate) fn documented() -> OpenApiRouter<Arc<Shared>> {
@@ -47,22 +46,6 @@ pub(crate) struct GroupingParameters {
 }
 
 /// Checks the names of the fields in a repeated parameter.
-pub(crate) fn check_names(
-    parameter: &'static str,
-    names: &[String],
-    most: usize,
-) -> Result<(), ApiError> {
-    if let Some(name) = names.get(most) {
-        return Err(bad(parameter, name, "is one too many", &format!("send at most {most}")));
-    }
-    match names.iter().find(|name| name.is_empty() || name.len() > MAX_NAME_BYTES) {
-        Some(name) => {
-            Err(bad(parameter, name, "is no field", "send one such as actor or user.name"))
-        }
-        None => Ok(()),
-    }
-}
-
 pub(crate) fn grouping(parameters: GroupingParameters) -> Result<Grouping, ApiError> {
     let GroupingParameters { by, interval, time } = parameters;
     check_names("by", &by, MAX_FIELDS)?;

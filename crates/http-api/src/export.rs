@@ -7,8 +7,7 @@ use crate::{
     ApiError, Rights, TopicGrant,
     advice::{FirstPage, lacking_advice, omissions},
     cancel::end_with_caller,
-    counts::check_names,
-    filter::{Filter, bad},
+    filter::{Filter, MAX_COLUMNS, bad, check_names},
     large_line::LargeLine,
     matches::{Described, OLDER_WARNING},
     openapi::Refusal,
@@ -38,7 +37,6 @@ use tokio::{
 use utoipa::IntoParams;
 use utoipa_axum::{router::OpenApiRouter, routes};
 
-const MAX_COLUMNS: usize = 64;
 /// The memory that an export reserves for a chunk, which may end with a large part of a line.
 const RESERVED_BYTES: usize = 1 << 20;
 /// A chunk is sent once it has this size, so that it stays in the CPU's cache until it is written.
@@ -127,7 +125,7 @@ async fn export_entries(
     check_names("column", &layout.column, MAX_COLUMNS)?;
     let name = layout.format.as_deref().unwrap_or("jsonl");
     let format = name.parse().map_err(|fix| bad("format", name, "is unknown", fix))?;
-    let table = Arc::new(Table::new(format, &layout.column));
+    let table = Arc::new(Table::new(format, &layout.column).with_profiles(api.mapping(&search).1));
     search.listing = table.listing();
     let is_framed = headers.get(header::ACCEPT).is_some_and(|own| own == ExportFrame::MEDIA_TYPE);
     let ends = [("since", range.since.as_deref()), ("until", range.until.as_deref())];
@@ -281,7 +279,7 @@ impl Export {
         if page.found.unevaluated > 0 {
             let count = page.found.unevaluated;
             let detail =
-                format!("a source profile exceeded its budget on {count} events that may match");
+                format!("{count} events that may match exceed a profile's budget or a bound");
             return Err(ApiError::new(StatusCode::BAD_REQUEST, "bad_parameter", detail)
                 .field("profile")
                 .fix(
@@ -338,7 +336,19 @@ impl Export {
             let mapping = Mapping { rules, profiles: &[] };
             *details = Fields::of_entry(view, event.as_deref(), mapping).assign_to(view);
         }
-        let next = self.table.write_part(lines, view, details, event.as_deref(), self.column);
+        let next = if self.table.runs_profiles(&view.topic) {
+            let (table, column) = (Arc::clone(&self.table), self.column);
+            let (view, details, event) = (view.clone(), details.clone(), event.map(Vec::from));
+            let write = move || {
+                let mut part = Vec::new();
+                (table.write_part(&mut part, &view, &details, event.as_deref(), column), part)
+            };
+            let (next, part) = self.api.evaluate(write).await?;
+            lines.extend(part);
+            next
+        } else {
+            self.table.write_part(lines, view, details, event.as_deref(), self.column)
+        };
         let next = next.map_err(|error| ApiError::internal(error.to_string()))?;
         self.column = next.unwrap_or(0);
         Ok(next.is_none())
@@ -390,7 +400,7 @@ impl Export {
             && let Some((entry, mut details)) = self.pending.pop_front()
         {
             if self.is_large(&entry) {
-                let described = Described { entry: entry.into(), details };
+                let described = Described { entry: entry.into(), details, columns: None };
                 self.large = Some(self.begin_large(described).await?);
                 break;
             }

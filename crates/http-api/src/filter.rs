@@ -23,6 +23,8 @@ pub const ACCEPT_UNEVALUATED: &str = "x-creto-accept-unevaluated";
 const DEFAULT_LIMIT: usize = 100;
 /// Each is evaluated for every entry of a scan.
 const MAX_FIELD_FILTERS: usize = 16;
+pub(crate) const MAX_COLUMNS: usize = 64;
+const MAX_NAME_BYTES: usize = 512;
 
 /// The parameters that a search and a stream share.
 #[derive(Debug, Default, IntoParams)]
@@ -67,7 +69,7 @@ pub(crate) struct Filter {
     result: Option<String>,
     /// Only events that acted on this.
     target: Option<String>,
-    /// Only events from this address.
+    /// Only events from this address, or from this network in CIDR notation.
     address: Option<String>,
     /// Only events that name this time or a later one.
     event_since: Option<String>,
@@ -110,6 +112,22 @@ pub(crate) struct Filter {
 pub(crate) fn bad(field: &'static str, value: &str, why: &str, fix: &str) -> ApiError {
     let detail = format!("{field}={:?} {why}", abridged(value));
     ApiError::new(StatusCode::BAD_REQUEST, "bad_parameter", detail).field(field).fix(fix)
+}
+
+pub(crate) fn check_names(
+    parameter: &'static str,
+    names: &[String],
+    most: usize,
+) -> Result<(), ApiError> {
+    if let Some(name) = names.get(most) {
+        return Err(bad(parameter, name, "is one too many", &format!("send at most {most}")));
+    }
+    match names.iter().find(|name| name.is_empty() || name.len() > MAX_NAME_BYTES) {
+        Some(name) => {
+            Err(bad(parameter, name, "is no field", "send one such as actor or user.name"))
+        }
+        None => Ok(()),
+    }
 }
 
 pub(crate) fn cursor(field: &'static str, text: &str) -> Result<Cursor, ApiError> {

@@ -46,7 +46,7 @@ impl LargeLine {
     ) -> Self {
         let (sender, pieces) = mpsc::channel(1);
         let writer = spawn_blocking(move || {
-            let (Described { mut entry, details }, _charge) = (described, charge);
+            let (Described { mut entry, details, .. }, _charge) = (described, charge);
             entry.data = event.as_deref().filter(|_| table.has_entry()).map(encode_base64);
             let (mut out, mut next) =
                 (BufWriter::with_capacity(PIECE_BYTES, Pieces(sender)), Some(0));

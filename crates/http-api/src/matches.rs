@@ -7,10 +7,13 @@ use crate::{
 use axum::http::StatusCode;
 use cretoai_entry::{EntryDetails, EntryView};
 use cretoai_intake::{FieldRule, profile::Profile};
-use cretoai_search::{Cancellation, Fields, Found, ListedEntry, Mapping, Search};
+use cretoai_search::{Cancellation, Fields, Found, ListedEntry, Mapping, Search, column_values};
 use cretoai_serve::CancelOnDrop;
 use serde::Serialize;
-use std::sync::{Arc, atomic::Ordering::Relaxed};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, atomic::Ordering::Relaxed},
+};
 use tokio::task::spawn_blocking;
 
 /// The most bytes of large events that one page reads for their fields. Further events show the
@@ -31,8 +34,9 @@ const SCAN_BACKOFF_MS: u64 = 10_000;
 pub(crate) const OLDER_WARNING: &str = "some nodes or the history reader run another release, so \
     the filters matched by its source profiles and query rules; finish the upgrade";
 
-pub(crate) const UNEVALUATED_WARNING: &str = "a source profile exceeded its budget on some events, \
-    which are left out; try it on them with `cretoai fields`";
+pub(crate) const UNEVALUATED_WARNING: &str = "some events are left out, because they are too \
+    long or too deeply wrapped to decode, or a source profile exceeded its budget on them; try \
+    your own profiles with `cretoai fields`";
 
 /// The refusal of a page whose caller would hide its unevaluated events. After `bad_query`, a
 /// gateway would try another request.
@@ -50,6 +54,9 @@ pub(crate) struct Described {
     pub(crate) entry: EntryView,
     #[serde(flatten)]
     pub(crate) details: EntryDetails,
+    /// The values that the parameter `column` has asked for.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) columns: Option<BTreeMap<String, Vec<String>>>,
 }
 
 #[derive(Default)]
@@ -142,6 +149,16 @@ impl Api {
         search: &Search,
         views: Vec<ListedEntry>,
     ) -> Result<Vec<Described>, ApiError> {
+        self.describe_with_columns(search, views, &[]).await
+    }
+
+    /// As [`Self::describe`], and reads the values of some columns.
+    pub(crate) async fn describe_with_columns(
+        &self,
+        search: &Search,
+        views: Vec<ListedEntry>,
+        names: &[String],
+    ) -> Result<Vec<Described>, ApiError> {
         let (rules, profiles) = self.mapping(search);
         let (mut entries, mut budget) = (Vec::with_capacity(views.len()), ASSEMBLED_BYTES);
         let mut probes = PART_PROBES;
@@ -171,7 +188,8 @@ impl Api {
                 bytes += event.as_ref().map_or(0, Vec::len);
                 batch.push((entry, event, is_incomplete));
             }
-            let is_costly = is_large || !profiles.is_empty();
+            let is_costly = is_large || !profiles.is_empty() || !names.is_empty();
+            let names = names.to_vec();
             let (rules, profiles) = (Arc::clone(&rules), Arc::clone(&profiles));
             let cancellation = Cancellation::from(cancel.flag());
             let derive = move || -> Vec<Described> {
@@ -184,9 +202,12 @@ impl Api {
                             mapping,
                             &cancellation,
                         );
+                        let columns = (!names.is_empty()).then(|| {
+                            column_values(&entry, event.as_deref(), &names, mapping, &cancellation)
+                        });
                         let mut details = fields.assign_to(&mut entry);
                         details.incomplete = is_incomplete;
-                        Described { details, entry }
+                        Described { details, entry, columns }
                     };
                 batch.into_iter().map(described).collect()
             };

@@ -178,6 +178,14 @@ fn describe_entry(document: &mut Written) {
         && let RefOr::T(Schema::Object(details)) = EntryDetails::schema()
     {
         entry.properties.extend(details.properties);
+        let values = ArrayBuilder::new().items(ObjectBuilder::new().schema_type(Type::String));
+        let columns = ObjectBuilder::new()
+            .schema_type(Type::Object)
+            .additional_properties(Some(Schema::Array(values.build())))
+            .description(Some(
+                "For each requested `column`, its first 32 values, cut to 512 bytes.",
+            ));
+        entry.properties.insert("columns".to_owned(), columns.into());
     }
     if let Some(RefOr::T(Schema::Object(page))) = schemas.get_mut("EntryPage") {
         let count = ObjectBuilder::new().schema_type(Type::Integer).minimum(Some(1)).description(Some(

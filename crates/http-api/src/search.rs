@@ -7,7 +7,7 @@ use crate::{
     ApiError, TopicGrant,
     advice::{FirstPage, catching_up, omissions},
     cancel::end_with_caller,
-    filter::{Filter, bad},
+    filter::{Filter, MAX_COLUMNS, bad, check_names},
     matches::{Described, Matches, unevaluated_error},
     notices::NoticeMembers,
     openapi::Refusal,
@@ -69,6 +69,10 @@ struct Paging {
     /// Lets events in parts pass `field` and `contains` unread, for the caller to check.
     #[param(rename = "skipParts", value_type = Option<bool>)]
     skip_parts: Option<String>,
+    /// A field whose values each entry gets in `columns`, or `*` for the members of its event. May
+    /// be repeated.
+    #[param(value_type = Option<String>, min_length = 1)]
+    column: Vec<String>,
 }
 
 /// An [`EntryPage`] whose entries have all their derived fields.
@@ -181,6 +185,7 @@ impl Api {
         period: [Option<u64>; 2],
         position: &Position,
         grant: Option<&TopicGrant>,
+        columns: &[String],
     ) -> Result<Page, ApiError> {
         let started = Instant::now();
         // Readers that name their first record rely on getting every later one.
@@ -195,7 +200,7 @@ impl Api {
         }
         let mut notices = omissions(found.unreadable, found.unevaluated, is_other_version);
         notices.warnings.extend(held.warning());
-        let entries = self.describe(&search, found.entries).await?;
+        let entries = self.describe_with_columns(&search, found.entries, columns).await?;
         if position.is_start() {
             let (since_ms, has_from, is_empty) = (period[0], !may_skip, entries.is_empty());
             let first = FirstPage {
@@ -248,7 +253,7 @@ async fn search_entries(
 ) -> Result<Response, ApiError> {
     end_with_caller();
     let Period { mut since, mut until, mut to } = Period::default();
-    let Paging { mut order, mut sort, mut limit, mut skip_parts } = Paging::default();
+    let Paging { mut order, mut sort, mut limit, mut skip_parts, mut column } = Paging::default();
     let mut paging = [
         ("since", &mut since),
         ("until", &mut until),
@@ -258,7 +263,8 @@ async fn search_entries(
         ("limit", &mut limit),
         ("skipParts", &mut skip_parts),
     ];
-    let mut filter = Filter::parse(&uri, &mut paging)?;
+    let mut filter = Filter::parse_with(&uri, &mut paging, Some(("column", &mut column)))?;
+    check_names("column", &column, MAX_COLUMNS)?;
     let position = filter.position(sort.as_deref())?;
     let (now_ms, hides_unevaluated) = (filter.now_ms()?, filter.hides_unevaluated(&headers));
     let (echo, grant) = (filter.echo()?, rights.as_deref());
@@ -272,7 +278,8 @@ async fn search_entries(
         search.limit = number("limit", &limit, 1..=MAX_LIMIT)? as usize;
     }
     let period = period([("since", since.as_deref()), ("until", until.as_deref())], now_ms)?;
-    let page = retry_from_first(|| api.page(search.clone(), period, &position, grant)).await?;
+    let page =
+        retry_from_first(|| api.page(search.clone(), period, &position, grant, &column)).await?;
     if let Some(count) = page.unevaluated.filter(|_| hides_unevaluated) {
         return Err(unevaluated_error(count.get()));
     }

@@ -131,6 +131,8 @@ async fn list_sources(
     ];
     let rules = api.rules();
     let mut search = Filter::parse(&uri, &mut others)?.search(rights.as_deref(), &rules)?;
+    // This route takes no `revision`, so the nodes of any revision may count by event time.
+    search.event.accepts_any_revision = true;
     let known = [
         "topic",
         "topicPrefix",

@@ -12,6 +12,7 @@ patterns:
   - ['^(?P<from>\S+) \S+ (?P<user>\S+)', *time, *request, *protocol, *status]
 # A shipper that has parsed the line keeps it beside its own fields, and may know more than it says.
 yieldsToWrapper: true
+decode: {path: $text, as: backslash}
 empty: ['-', '""']
 timeFormat: '%d/%b/%Y:%H:%M:%S%.f %z'
 actor: user

@@ -4,12 +4,24 @@ patterns:
   - ['^(?:\[[ \d.]+\] )?(?:audit: )?(?:node=\S+ )?type=(?P<type>[\w\[\]]+) (?:msg=)?audit\((?:',
     '(?P<time>\d+\.\d+)|[^)]*):\d+\) ?:?(?P<rest>.*)']
   - '^(?P<type>[A-Z][A-Z_]+) (?P<rest>(?:pid|arch)=.* auid=.*)'
+  - '^(?P<type>PROCTITLE|EXECVE|CWD|PATH) (?P<rest>(?:proctitle|argc|cwd|item)=.*)'
 # The single quotes of msg='...' enclose further pairs.
-pairs: '([\w-]+)=(?:"([^"]*)"|([^\s''\x1d]*))'
+pairs: '([\w-]+(?:\[\d+\])?)=(?:"([^"]*)"|([^\s''\x1d]*))'
+# The kernel writes a text in hexadecimal if it has a space, a quote or a control character.
+# ausearch -i has decoded it already, and a number such as `a1=10` then stands for itself.
+decode:
+  - when: [{time: true}, {$text: {pattern: '^[A-Z]'}}]
+    names: ['^(?:proctitle|cmd|comm|ocomm|exe|cwd|name|path|dir|file|watch|key|acct|grp|new_group|',
+      'data|device|vm|root_dir)$']
+    as: hex
+  # In other records, these are the numbers that were passed to a system call.
+  - when: [{type: [EXECVE, '1309'], time: true}, {$text: {pattern: '^EXECVE '}}]
+    names: '^a\d+(?:\[\d+\])?$'
+    as: hex
 empty: ['?', '4294967295', '-1', unset, (unknown), (unknown user), (invalid user), (none), (null)]
 actor:
-  # At a sign-in, the account signs in, and `uid` is the daemon's. Without quotes, the raw log has
-  # a name in hexadecimal.
+  # At a sign-in, the account signs in, and `uid` is the daemon's. A name that has only hexadecimal
+  # digits may still be encoded.
   - when: &signs_in {type: [USER_AUTH, USER_ACCT, USER_LOGIN, USER_ERR, CRED_ACQ, '1100', '1101',
       '1103', '1109', '1112'], auid: false}
     path: acct

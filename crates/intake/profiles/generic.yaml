@@ -2,6 +2,8 @@
 # where shippers put the event proper.
 name: generic
 zone: UTC
+# The binary data of a CloudEvent.
+decode: {path: data_base64, as: base64}
 unwrap:
   - [$body, line, log, message, msg, MESSAGE, Message, textPayload, _raw, result._raw]
   - [jsonPayload, _source, detail, AuditData, auditData, CloudTrailEvent, event, log_processed]

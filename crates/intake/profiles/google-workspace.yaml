@@ -1,11 +1,12 @@
-# Activities of the Reports API. One with several events has the action of the first.
+# Activities of the Reports API. One with several events shows the action of the first, and a
+# filter matches that of each.
 name: google-workspace
 events: items
 when:
   - {id.applicationName: true, id.time: true}
   - {kind: 'admin#reports#activity'}
 actor: [[actor.email, actor.profileId], actor.key]
-action: [events.name, event.name]
+action: [{path: events.name, also: true}, event.name]
 result:
   path: [events.name, event.name]
   map: {login_success: success, login_failure: failure}

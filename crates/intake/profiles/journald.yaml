@@ -2,6 +2,8 @@
 name: journald
 when: [{__REALTIME_TIMESTAMP: true}, {_BOOT_ID: true}, {_TRANSPORT: true}]
 empty: ['4294967295']
+# A value with a control character or with invalid UTF-8 is an array of bytes.
+decode: {names: '.', as: bytes}
 unwrap: [MESSAGE, message]
 program: [SYSLOG_IDENTIFIER, _COMM]
 actor:

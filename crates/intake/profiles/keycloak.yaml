@@ -26,6 +26,7 @@ patterns:
     '(?:[^=]*org\.keycloak\.events[^=]*? )?(?P<rest>(?:type|',
     'operationType)="?[A-Z0-9_]+"?, realmId=.*)']
 pairs: '(\w+)=(?:"((?:[^"\\]|\\.)*)"|''([^'']*)''|([^,\s]*))'
+decode: {path: $text, as: quoted}
 empty: ['null']
 actor:
   - {when: {type: IMPERSONATE}, path: impersonator}

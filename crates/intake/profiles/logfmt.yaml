@@ -3,6 +3,7 @@ name: logfmt
 patterns:
   - ['^[\w.@/-]+=(?:"(?:[^"\\]|\\.)*"|[^\s"]*)(?: +[\w.@/-]+=(?:"(?:[^"\\]|\\.)*"|[^\s"]*))+\s*$']
 pairs: true
+decode: {path: $text, as: quoted}
 empty: ['-', 'null', <nil>]
 actor:
   - [actor, actor.name, actor_name, actor.email, actor_email, actor.id, actor_id]

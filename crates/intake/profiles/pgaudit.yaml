@@ -10,6 +10,7 @@ when:
   error_severity: [DEBUG, DEBUG1, DEBUG2, DEBUG3, DEBUG4, DEBUG5, INFO, NOTICE, WARNING, ERROR, LOG,
     FATAL, PANIC]
 empty: ['[unknown]', '[local]']
+decode: {path: message, as: csv}
 actor: [user, user_name]
 action:
   - audit.command
@@ -35,6 +36,7 @@ patterns:
     '(?P<from>[^",]*)"?,.*?,"AUDIT: (?:SESSION|OBJECT),\d+,\d+,\w+,(?P<command>[^,]+),[^,]*,',
     '(?P<object>[^,"]*)']
 empty: ['[unknown]', '[local]']
+decode: {path: $text, as: csv}
 actor: user
 action: command
 target: object
@@ -50,6 +52,7 @@ patterns:
   - {command: login, result: failure,
     pattern: ['^(?P<prefix>[^"''\n]*?)FATAL:  (?:28\w{3}: )?\w+ authentication failed for user ',
       '"(?P<user>[^"]*)"']}
+decode: {path: $text, as: csv}
 actor:
   - user
   - {path: prefix, pattern: '\buser=([^\s,\[]+)'}

@@ -58,6 +58,7 @@ patterns:
     pattern: ['^pam_\w+\(sshd:auth\): authentication success;.*? rhost=(?P<from>\S*) +user=',
       '(?P<user>.+)']}
   - {action: connect, pattern: '^Connection from (?P<from>\S+) port \d+'}
+decode: {path: $text, as: backslash}
 actor: user
 action: action
 result: result

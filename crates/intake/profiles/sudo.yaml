@@ -21,6 +21,7 @@ patterns:
       '(?P<target>[^\s(]+)\S* by (?P<user>[^\s(]*)']}
   - {action: session-close, result: success,
     pattern: '^pam_\w+\(sudo(?:-i)?:session\): session closed for user (?P<target>[^\s(]+)'}
+decode: [{path: $text, as: octal}, {path: $text, as: backslash}]
 actor: [user, asked]
 action: action
 result: result

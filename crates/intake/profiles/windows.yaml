@@ -95,6 +95,7 @@ patterns:
   - ['^\s*(?:<\?xml[^>]*>\s*)?<Event[ >].*?<EventID[^>]*>(?P<id>\d+)<.*?<Keywords>',
     '(?P<keywords>\w+)<.*?SystemTime=["''](?P<time>[^"'']+)']
 pairs: '<(?:Data Name=["''])?(\w+)["'']?>([^<]+)</'
+decode: {names: '.', path: $text, as: xml}
 empty: ['-', S-1-0-0, NULL SID]
 actor:
   - when: &signs_in {id: [4624, 4625, 4634, 4647, 4768, 4769, 4770, 4771, 4776, 4800, 4801, 4802,

@@ -50,28 +50,28 @@ impl IndexedRecord {
     /// Adds an entry whose `data` is decoded already, or whose parts are reassembled.
     pub fn add_event(&mut self, entry: impl Borrow<EntryView>, event: Option<&[u8]>) {
         let entry: &EntryView = entry.borrow();
-        let fields = Fields::indexed(entry, event);
-        let posting = |term: Term<'_>| (term.hash(&self.seed), entry.index);
-        self.postings.extend(terms(entry, event, &fields).map(posting));
         let content_type = entry.content_type.as_deref().unwrap_or_default();
         let text = decoded(content_type, event.unwrap_or_default());
-        event_hashes(content_type, &text, &mut self.words);
+        let (fields, layers) = Fields::indexed(entry, event.map(|_| &*text));
+        let posting = |term: Term<'_>| (term.hash(&self.seed), entry.index);
+        self.postings.extend(terms(entry, event, &fields).map(posting));
+        event_hashes(content_type, &text, &layers, &mut self.words);
         let attributes = entry.attributes.iter().flatten().flat_map(|(name, value)| [name, value]);
         for text in attributes.chain(&fields.target).chain(&fields.address) {
             text_hashes(text, &mut self.words);
         }
         if entry.parts.is_some() {
             // Once its parts are pruned, the entry matches by the fields that it carries.
-            let carried = Fields::indexed(entry, None);
+            let (carried, _) = Fields::indexed(entry, None);
             self.postings.extend(terms(entry, None, &carried).map(posting));
             carried.target.iter().for_each(|text| text_hashes(text, &mut self.words));
             if event.is_none() || carried.time_ms.is_some_and(|time| fields.time_ms != Some(time)) {
                 self.postings.push(posting(Term::UNINDEXED));
             }
         }
-        let is_partial = entry.parts.is_some() && event.is_none();
+        let is_partial = (entry.parts.is_some() && event.is_none()) || layers.omissions.any();
         self.word_ends.push((entry.index, self.words.len(), is_partial));
-        self.rows.add(entry, &fields);
+        self.rows.add(entry, &fields, &layers);
         let Fields { actor_ids, action, outcome, target, address, .. } = fields;
         pool::release(actor_ids, [action, outcome, target, address].into_iter().flatten());
         self.weight += 4 + entry.size.unwrap_or(0) / 1_024;

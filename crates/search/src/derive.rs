@@ -1,9 +1,12 @@
 //! Chooses the profile of an event, and combines its fields with those of a shipper's wrapper.
+//!
+//! This is the only code that opens an event. On request it records the [`Layers`] that it passes.
 
 use crate::{
     Fields,
     budget::{Budget, footprint},
-    scope::{Layer, Scope},
+    layers::{Layers, Precedence},
+    scope::{Layer, Scope, is_structured},
     time::Reader,
 };
 use cretoai_entry::clip_subject;
@@ -12,12 +15,13 @@ use cretoai_intake::{
     profile::{Clock, Profile, shipped_profiles},
 };
 use std::{
+    cell::RefCell,
     net::{IpAddr, SocketAddr},
     sync::Arc,
 };
 
 /// How many wrappers may be around an event.
-const MAX_WRAPPERS: usize = 4;
+const MAX_WRAPPERS: usize = 8;
 /// The steps of trying all profiles on the content of a wrapper, and of parsing one of its bytes.
 const LAYER_STEPS: usize = 32 << 10;
 const LAYER_BYTE_STEPS: usize = 16;
@@ -118,12 +122,17 @@ impl Derived {
             Some(outcome) => (Some(outcome), outer.result),
             None => (content.outcome, content.result),
         };
+        let (action, all_actions) = match outer.action {
+            Some(action) => (Some(action), outer.all_actions),
+            None => (content.action, content.all_actions),
+        };
         let fields = Fields {
             actor,
             actor_ids,
             outcome,
             result,
-            action: outer.action.or(content.action),
+            action,
+            all_actions,
             target: outer.target.or(content.target),
             address: outer.address.or(content.address),
             time_ms: outer.time_ms.or(content.time_ms),
@@ -154,6 +163,8 @@ pub(crate) struct Derivation<'a> {
     pub(crate) budget: &'a Budget<'a>,
     /// That of the shipped ones. They share `budget` in what an own profile has unwrapped.
     pub(crate) shipped_budget: &'a Budget<'a>,
+    /// Where the layers are recorded, if they are wanted.
+    pub(crate) layers: Option<&'a RefCell<Layers>>,
 }
 
 impl Derivation<'_> {
@@ -192,8 +203,10 @@ impl Derivation<'_> {
         if decides(profile.time.is_empty(), own.time_ms.is_some()) {
             (fields.time_ms, fields.unread_time) = (own.time_ms, own.unread_time);
         }
+        if decides(profile.action.is_empty(), own.action.is_some()) {
+            (fields.action, fields.all_actions) = (own.action, own.all_actions);
+        }
         for (definition, value, field) in [
-            (&profile.action, own.action, &mut fields.action),
             (&profile.target, own.target, &mut fields.target),
             (&profile.address, own.address, &mut fields.address),
             (&profile.message, own.message, &mut fields.message),
@@ -206,6 +219,9 @@ impl Derivation<'_> {
             fields.profile = own.profile;
             (derived.is_generic, derived.is_own) = (false, derived.names_deed());
             derived.yields_to_wrapper = profile.yields_to_wrapper;
+        }
+        if let Some(layers) = self.layers {
+            scope.record(&mut layers.borrow_mut(), self.depth, Precedence::OwnCaptures);
         }
         derived
     }
@@ -222,16 +238,43 @@ impl Derivation<'_> {
         let Some((scope, generic)) = recognized.zip(all.last()) else { return Derived::default() };
         let is_generic = GENERIC.contains(&scope.profile.name.as_str());
         let mut fields = self.read(&scope, is_generic);
-        if !is_generic {
-            self.complete(&mut fields, &Scope::assume(generic, layer, budget, shape));
+        let generic = (!is_generic).then(|| Scope::assume(generic, layer, budget, shape));
+        if let Some(generic) = &generic {
+            self.complete(&mut fields, generic);
         }
         let may_wrap = fields.actor.is_none() || (fields.action.is_none() && !is_generic);
         let yields_to_wrapper = scope.profile.yields_to_wrapper;
         let outer = Derived { fields, is_generic, is_own: false, yields_to_wrapper };
-        match may_wrap.then(|| self.unwrapped(&scope)).flatten() {
+        let inner = may_wrap.then(|| self.unwrapped(&scope)).flatten();
+        if let Some(layers) = self.layers {
+            // A pass with own profiles must not spend more of their budget than their fields do.
+            if self.own.is_empty() {
+                for wrapper in [&scope].into_iter().chain(&generic) {
+                    self.record_unread(wrapper, scope.profile, layers);
+                }
+            }
+            scope.record(&mut layers.borrow_mut(), self.depth, Precedence::Captures);
+        }
+        match inner {
             Some(inner) => outer.around(inner),
             None => outer,
         }
+    }
+
+    /// Records the JSON and the pairs in texts that the fields did not need, because the wrapper
+    /// names the actor itself. An object has paths already, so it is opened only if `source` reads
+    /// the event there, as `pgaudit` does in `{"record":{...}}`.
+    fn record_unread(self, scope: &Scope<'_>, source: &Profile, layers: &RefCell<Layers>) {
+        scope.unwrap_all(&source.roots, &mut |content, is_text| {
+            if self.depth >= MAX_WRAPPERS {
+                layers.borrow_mut().omit_content();
+            } else if layers.borrow_mut().open(self.depth + 1, content, is_text) {
+                let program = scope.value(&scope.profile.program);
+                let inside = Self { depth: self.depth + 1, ..self };
+                inside.derive(&Layer::new("", content, program.as_deref()));
+            }
+            false
+        });
     }
 
     /// Adds what the common names say, such as the time of an OTLP record.
@@ -254,20 +297,35 @@ impl Derivation<'_> {
     /// The first content of a wrapper that names an actor or an action, or else one with a time.
     /// Of any other content from a known source, it returns only the message.
     fn unwrapped(self, scope: &Scope<'_>) -> Option<Derived> {
-        if scope.profile.unwrap.is_empty() || self.depth >= MAX_WRAPPERS {
+        if scope.profile.unwrap.is_empty() {
+            return None;
+        }
+        if self.depth >= MAX_WRAPPERS {
+            if let Some(layers) = self.layers {
+                scope.unwrap(&mut |content, is_text| {
+                    let is_omitted = !is_text || is_structured(content);
+                    if is_omitted {
+                        layers.borrow_mut().omit_content();
+                    }
+                    is_omitted
+                });
+            }
             return None;
         }
         let program = scope.value(&scope.profile.program);
         let (inside, mut found) = (Self { depth: self.depth + 1, ..self }, None);
         let mut message = None;
-        scope.unwrap(&mut |content| {
+        scope.unwrap(&mut |content, is_text| {
             let (budget, steps) =
                 (self.shipped_budget, LAYER_STEPS + LAYER_BYTE_STEPS * content.len());
             if self.budget.is_exceeded() || !budget.spend(steps) || !budget.allocate(content.len())
             {
                 return true;
             }
-            let inner = inside.derive(&Layer::new("", content, program.as_deref()));
+            let layers =
+                self.layers.filter(|all| all.borrow_mut().open(inside.depth, content, is_text));
+            let inner =
+                Self { layers, ..inside }.derive(&Layer::new("", content, program.as_deref()));
             let ends = inner.names_deed();
             if ends || (found.is_none() && inner.is_event()) {
                 found = Some(inner);
@@ -323,6 +381,7 @@ impl Derivation<'_> {
                 .map(|id| if self.is_for_index { String::new() } else { id.clone() }),
             actor_ids,
             action: scope.value(&profile.action),
+            all_actions: scope.added_values(&profile.action),
             outcome: outcome.or_else(|| result.map(String::from)),
             result,
             time_ms,

@@ -40,7 +40,7 @@ pub(crate) struct Document<'a> {
     /// The first steps of the paths that may have a value.
     pub(crate) names: NameFilter,
     /// Nested keys are joined by dots.
-    attributes: Vec<(String, String)>,
+    attributes: Cow<'a, [(String, String)]>,
     /// The text of an OTLP body or of a HEC event, which may be JSON itself.
     pub(crate) body: Option<String>,
 }
@@ -72,6 +72,10 @@ impl<'a> Leaf<'a> {
         }
     }
 
+    pub(crate) const fn is_null(self) -> bool {
+        matches!(self, Self::Json([b'n', b'u', b'l', b'l']))
+    }
+
     pub(crate) const fn object(self) -> Option<&'a [u8]> {
         match self {
             Self::Json(value @ [b'{', ..]) => Some(value),
@@ -84,7 +88,7 @@ impl<'a> Leaf<'a> {
 pub(crate) const ATTRIBUTES: &str = "attributes.";
 
 /// Takes a value, and returns whether that ends the search.
-type Visit<'v> = &'v mut dyn FnMut(Leaf<'_>) -> bool;
+pub(crate) type Visit<'v> = &'v mut dyn FnMut(Leaf<'_>) -> bool;
 
 /// Visits the values at a path. An array stands for each of its elements, unless the path has an
 /// index. The search also ends with the budget.
@@ -151,6 +155,9 @@ impl<'a> Document<'a> {
             document.add_record(Encoded::Protobuf(event));
             return document.with_names();
         }
+        if !event.trim_ascii_start().starts_with(b"{") {
+            return document;
+        }
         document.members.reserve(USUAL_MEMBERS);
         document.members.extend(json::members(event).take(MAX_VALUES));
         let mut inner = [None; 2];
@@ -178,6 +185,11 @@ impl<'a> Document<'a> {
         Self { members, ..Self::default() }.with_names()
     }
 
+    /// The groups and pairs of a line.
+    pub(crate) fn of_pairs(pairs: &'a [(String, String)]) -> Self {
+        Self { attributes: pairs.into(), ..Self::default() }.with_names()
+    }
+
     /// Passes every value to `visit`, until that returns true.
     pub(crate) fn walk(&self, visit: VisitNamed<'_>) -> bool {
         self.attributes.iter().any(|(key, value)| visit(key, Leaf::Text(value)))
@@ -201,12 +213,12 @@ impl<'a> Document<'a> {
     }
 
     /// Whether the event is neither a JSON object nor an OTLP record.
-    pub(crate) const fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.members.is_empty() && self.attributes.is_empty()
     }
 
     /// The number of its members and attributes.
-    pub(crate) const fn width(&self) -> usize {
+    pub(crate) fn width(&self) -> usize {
         self.members.len() + self.attributes.len()
     }
 
@@ -214,11 +226,16 @@ impl<'a> Document<'a> {
         self.members.iter().find(|(own, _)| own == name).map(|(_, value)| *value)
     }
 
-    /// The names of the values at the top of the event, except for nulls, booleans and empty texts.
-    pub(crate) fn valued_names(&self) -> impl Iterator<Item = Cow<'_, str>> {
+    /// The names and the JSON values at the top of the event.
+    pub(crate) fn entries(&self) -> impl Iterator<Item = (Cow<'_, str>, &[u8])> {
         let body = self.json_body().into_iter().flat_map(|body| json::members(body.as_bytes()));
         let own = self.members.iter().map(|(name, value)| (Cow::Borrowed(&**name), *value));
         own.chain(body)
+    }
+
+    /// The names of the values at the top of the event, except for nulls, booleans and empty texts.
+    pub(crate) fn valued_names(&self) -> impl Iterator<Item = Cow<'_, str>> {
+        self.entries()
             .filter(|(_, value)| !matches!(value, [b'n' | b't' | b'f', ..] | [b'"', b'"']))
             .map(|(name, _)| name)
             .chain(self.attributes.iter().map(|(key, _)| key.into()))
@@ -234,7 +251,9 @@ impl<'a> Document<'a> {
             (3, "severityText"),
             (12, "eventName"),
         ] {
-            self.attributes.extend(record.text(number, name).map(|text| (name.into(), text)));
+            self.attributes
+                .to_mut()
+                .extend(record.text(number, name).map(|text| (name.into(), text)));
         }
         if let Some(body) = record.child(5, "body") {
             self.body = body.text(1, "stringValue");
@@ -262,27 +281,12 @@ impl<'a> Document<'a> {
             return;
         }
         if let Some(text) = value.scalar() {
-            self.attributes.push((key.into(), text));
+            self.attributes.to_mut().push((key.into(), text));
         } else if let Some(array) = value.child(5, "arrayValue") {
             array.repeated(1, "values").for_each(|value| self.add_value(key, value, depth + 1));
         } else if let Some(map) = value.child(6, "kvlistValue") {
             self.add_pairs(key, map.repeated(1, "values"), depth);
         }
-    }
-
-    /// The first string, number or boolean at a JSON Pointer or a dotted path that is wanted.
-    pub(crate) fn find(
-        &self,
-        path: &str,
-        budget: &Budget<'_>,
-        is_wanted: impl Fn(&str) -> bool,
-    ) -> Option<String> {
-        let mut found = None;
-        self.search(&json::steps(path), budget, &mut |leaf| {
-            found = leaf.text().filter(|text| is_wanted(text)).map(String::from);
-            found.is_some()
-        });
-        found
     }
 
     /// Passes the values at a path to `visit`, until that returns true.

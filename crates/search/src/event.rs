@@ -1,29 +1,29 @@
 //! The values of an entry's fields. Each form of the event is computed when it is first needed.
 
 use crate::{
-    Field, Fields, Mapping, Pager, Search,
+    Field, Fields, Mapping,
     budget::{Budget, Cancellation},
-    document::{ATTRIBUTES, Document, Leaf, readable},
+    document::{ATTRIBUTES, Leaf, readable},
+    fields::Input,
     language::{Expr, Number, Predicate, Test, Wildcard, address, lowercase, selects_text, tokens},
+    terms::{has_subject_prefix, is_related},
     time::{rfc3339, utc_ms},
+    view::View,
     words,
 };
 use cretoai_entry::EntryView;
 use cretoai_intake::decoded;
 use std::{cell::OnceCell, ops::RangeBounds};
 
-pub(crate) struct Event<'a> {
+pub(crate) struct Event<'a, 'v> {
     pub(crate) entry: &'a EntryView,
     /// The event, unless it is withheld or one of its parts is pruned.
     pub(crate) bytes: Option<&'a [u8]>,
-    /// The same in UTF-8, or else empty.
-    text: &'a [u8],
+    /// Its view, which is empty without `bytes`.
+    pub(crate) view: &'a View<'v>,
     mapping: Mapping<'a>,
     cancellation: &'a Cancellation,
-    document: OnceCell<Document<'a>>,
     pub(crate) fields: OnceCell<Fields>,
-    /// Without the names of members, and with them.
-    phrase_text: [OnceCell<String>; 2],
 }
 
 impl Predicate {
@@ -74,48 +74,72 @@ impl Predicate {
     }
 }
 
-impl Event<'_> {
+impl Event<'_, '_> {
     /// Lends the event of an entry to `inspect`.
     pub(crate) fn with<T>(
         entry: &EntryView,
         bytes: Option<&[u8]>,
         mapping: Mapping<'_>,
         cancellation: &Cancellation,
-        inspect: impl FnOnce(&Event<'_>) -> T,
+        inspect: impl FnOnce(&Event<'_, '_>) -> T,
     ) -> T {
         let content_type = entry.content_type.as_deref().unwrap_or_default();
         let text = &decoded(content_type, bytes.unwrap_or_default());
-        let (document, fields, phrase_text) = Default::default();
-        inspect(&Event { entry, bytes, text, mapping, cancellation, document, fields, phrase_text })
-    }
-
-    fn content_type(&self) -> &str {
-        self.entry.content_type.as_deref().unwrap_or_default()
-    }
-
-    pub(crate) fn document(&self) -> &Document<'_> {
-        self.document.get_or_init(|| Document::parse(self.content_type(), self.text))
+        let (topic, recorded_ms) = (entry.topic.as_str(), entry.time_ms);
+        let input = Input { topic, content_type, text, recorded_ms, is_for_index: false };
+        let open = || input.layers(mapping, cancellation);
+        View::with(content_type, text, cancellation, &open, |view| {
+            inspect(&Event { entry, bytes, view, mapping, cancellation, fields: OnceCell::new() })
+        })
     }
 
     /// Passes the values of the text fields whose names fit a pattern to `visit`.
     fn any_text(&self, names: &[String], visit: &mut dyn FnMut(Leaf<'_>) -> bool) -> bool {
-        let has_message = Wildcard::fits(names, "message");
-        if self.document().is_empty() {
-            return has_message && visit(Leaf::Text(&readable("", self.text)));
-        }
-        self.document().walk(&mut |path, value| selects_text(names, path) && visit(value))
-            || (has_message && self.any(&Field::OwnMessage, visit))
+        let (has_message, is_line) =
+            (Wildcard::fits(names, "message"), self.view.stored().is_empty());
+        let mut decoded = std::iter::once_with(|| &self.view.layers().decoded).flatten();
+        (has_message && is_line && visit(Leaf::Text(&readable("", self.view.text))))
+            || self.view.walk(&mut |path, value| selects_text(names, path) && visit(value))
+            || (has_message && !is_line && self.any(&Field::OwnMessage, visit))
+            || (has_message && decoded.any(|text| visit(Leaf::Text(text))))
     }
 
     /// Whether an object inside the event passes an expression.
     fn object_passes(&self, object: &[u8], expr: &Expr<Test>) -> bool {
-        let (document, (fields, phrase_text)) =
-            (Document::of_object(object).into(), Default::default());
         let Self { entry, mapping, cancellation, .. } = *self;
-        let (bytes, text) = (Some(object), object);
-        let inner =
-            Event { entry, bytes, text, mapping, cancellation, document, fields, phrase_text };
-        expr.eval(&|test| inner.passes(test)) == Some(true)
+        self.view.with_object(object, |view| {
+            let (bytes, fields) = (Some(object), OnceCell::new());
+            let inner = Event { entry, bytes, view, mapping, cancellation, fields };
+            expr.eval(&|test| inner.passes(test)) == Some(true)
+        })
+    }
+
+    /// Whether a member passes a test in its stored form, although the view has decoded it. Thus
+    /// `MESSAGE:104` also matches the array of bytes that the view reads as `hi`.
+    fn passes_as_stored(&self, field: &Field, predicate: &Predicate) -> bool {
+        if !field.reads_members() || self.view.decoding_layers() == 0 {
+            return false;
+        }
+        let Self { entry, bytes, mapping, cancellation, .. } = *self;
+        !field.is_derived()
+            && Event::with(entry, bytes, mapping, cancellation, |stored| {
+                stored.view.assume_flat();
+                stored.any(field, &mut |value| predicate.fits_leaf(value))
+            })
+    }
+
+    /// Whether it is an event of a Kubernetes object. An index knows the objects by the shipped
+    /// profiles, so the server's own do not apply.
+    fn is_about(&self, subject: &str, is_prefix: bool, related: bool) -> bool {
+        let Self { entry, bytes, mapping, cancellation, .. } = *self;
+        let shipped = (!mapping.rules.is_empty() || !mapping.profiles.is_empty())
+            .then(|| Fields::of_entry_until(entry, bytes, Mapping::default(), cancellation));
+        let fields = shipped.as_ref().unwrap_or_else(|| self.fields());
+        if is_prefix {
+            has_subject_prefix(entry, fields, subject, related)
+        } else {
+            is_related(entry, fields, subject)
+        }
     }
 
     pub(crate) fn fields(&self) -> &Fields {
@@ -124,34 +148,43 @@ impl Event<'_> {
         })
     }
 
-    /// Whether the field is a derived one, and a profile has exceeded its budget.
+    /// Whether the field may have values that a budget or a bound has left out.
     pub(crate) fn is_unknown(&self, field: &Field) -> bool {
-        field.is_derived() && self.fields().is_unevaluated
+        (field.is_derived() && self.fields().is_unevaluated) || self.may_lack(field)
+    }
+
+    /// Whether the field may have values in a layer that the view lacks.
+    fn may_lack(&self, field: &Field) -> bool {
+        if !field.reads_members() || self.view.is_flat() {
+            return false;
+        }
+        let name = match field {
+            Field::Members(..) => return self.view.may_omit(""),
+            // A line is text as a whole, with all its pairs.
+            Field::Texts(_) => return self.view.layers().omissions.members,
+            Field::MultiField(_, steps) => steps.first().map_or("", String::as_str),
+            Field::Path(_, steps) => steps.last().map_or("", String::as_str),
+            _ => field.name(),
+        };
+        // The layers that are left out are the innermost, and decide no member that another has.
+        !self.any(field, &mut |value| !value.is_null()) && self.view.may_omit(name)
     }
 
     /// Returns `None` if the result is unknown. It never is for a test that an index can decide.
     pub(crate) fn passes(&self, test: &Test) -> Option<bool> {
-        Some(match test {
+        let is_match = match test {
             _ if self.cancellation.is_set() => return None,
-            Test::Field(field, _) if self.is_unknown(field) => return None,
-            Test::Phrase(phrase) => {
-                let has_names = phrase.has_member_name();
-                let text = || words::phrase_text(self.content_type(), self.text, has_names);
-                phrase.is_in(self.phrase_text[usize::from(has_names)].get_or_init(text))
+            Test::Field(field, _) if field.is_derived() && self.fields().is_unevaluated => {
+                return None;
             }
+            Test::Phrase(phrase) => self.view.has_phrase(phrase)?,
             Test::Positions(positions) => positions.binary_search(&self.entry.cursor()).is_ok(),
             Test::Nested(field, inner) => self.any(field, &mut |value| {
                 value.object().is_some_and(|object| self.object_passes(object, inner))
             }),
-            Test::Contains(wanted) => self.bytes.is_some() && words::contains(self.text, wanted),
+            Test::Contains(wanted) => self.bytes.is_some() && self.view.contains(wanted)?,
             Test::Object { subject, is_prefix, related } => {
-                let mut search = Search::default();
-                search.event.related = *related;
-                let slot =
-                    if *is_prefix { &mut search.event.subject_prefix } else { &mut search.subject };
-                *slot = Some(subject.clone());
-                search.cancellation = self.cancellation.clone();
-                Pager::new(&search).accepts(self.entry, self.bytes)
+                self.is_about(subject, *is_prefix, *related)
             }
             Test::Field(Field::RecordTime, predicate) => {
                 predicate.fits_time(Some(self.entry.time_ms))
@@ -160,14 +193,27 @@ impl Event<'_> {
             Test::Field(Field::Actor, predicate) => {
                 self.fields().actor_ids.iter().any(|id| predicate.fits(id))
             }
+            Test::Field(Field::Action, predicate) => {
+                self.fields().actions().any(|action| predicate.fits(action))
+            }
             Test::Field(field, predicate) => {
                 self.any(field, &mut |value| predicate.fits_leaf(value))
+                    || self.passes_as_stored(field, predicate)
             }
-        })
+        };
+        let is_unknown = !is_match
+            && match test {
+                Test::Field(field, Predicate::Equals(value)) => {
+                    self.may_lack(field) && self.view.may_omit(value)
+                }
+                Test::Field(field, _) | Test::Nested(field, _) => self.may_lack(field),
+                _ => false,
+            };
+        (!is_unknown).then_some(is_match)
     }
 
     /// Passes the values of a field to `visit`, until that returns true. An actor has one value, the
-    /// most readable identifier.
+    /// most readable identifier, and an action only the first.
     pub(crate) fn any(&self, field: &Field, visit: &mut dyn FnMut(Leaf<'_>) -> bool) -> bool {
         let entry = self.entry;
         let time = |time_ms: Option<u64>| time_ms.map(rfc3339);
@@ -194,17 +240,19 @@ impl Event<'_> {
             Field::Address => self.fields().address.as_deref(),
             Field::Message => self.fields().message.as_deref(),
             Field::OwnMessage => {
-                let has_member = self.search(&["message".into()], &mut |own| own.text().is_some());
+                let (steps, budget) = (["message".into()], Budget::unlimited(self.cancellation));
+                let has_member =
+                    self.view.stored().search(&steps, &budget, &mut |own| own.text().is_some());
                 if has_member { None } else { self.fields().message.as_deref() }
             }
             Field::MultiField(_, steps) => {
                 let parent = &steps[..steps.len().saturating_sub(1)];
-                return self.search(steps, visit) || self.search(parent, visit);
+                return self.view.search(steps, visit) || self.view.search(parent, visit);
             }
             Field::Members(_, names) => {
                 let mut visit =
                     |path: &str, own: Leaf<'_>| Wildcard::fits(names, path) && visit(own);
-                return self.document().walk(&mut visit);
+                return self.view.walk(&mut visit);
             }
             Field::Texts(names) => return self.any_text(names, visit),
             Field::Profile => self.fields().profile.as_deref(),
@@ -219,14 +267,10 @@ impl Event<'_> {
         match value {
             Some(value) => visit(Leaf::Text(value)),
             None if field.reads_members() => match field {
-                Field::Path(_, steps) => self.search(steps, visit),
-                _ => self.search(&[field.name().into()], visit),
+                Field::Path(_, steps) => self.view.search(steps, visit),
+                _ => self.view.search(&[field.name().into()], visit),
             },
             None => false,
         }
-    }
-
-    fn search(&self, steps: &[String], visit: &mut dyn FnMut(Leaf<'_>) -> bool) -> bool {
-        self.document().search(steps, &Budget::unlimited(self.cancellation), visit)
     }
 }

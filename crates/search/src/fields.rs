@@ -3,12 +3,14 @@
 use crate::{
     budget::{Budget, Cancellation},
     derive::{Derivation, result_of},
+    layers::Layers,
     scope::Layer,
     time::utc_ms,
+    view::View,
 };
-use cretoai_entry::{EntryDetails, EntryView, MAX_SUBJECT_BYTES, clip_subject};
+use cretoai_entry::{EntryDetails, EntryView, MAX_SUBJECT_BYTES, clip_subject, json};
 use cretoai_intake::{Field, FieldRule, decoded, profile::Profile};
-use std::sync::Arc;
+use std::{cell::RefCell, sync::Arc};
 
 /// The version of the shipped profiles and of their evaluation.
 ///
@@ -20,7 +22,7 @@ pub const FIELDS_VERSION: u8 = 3;
 /// Counts the corrections of profiles and queries within [`FIELDS_VERSION`]; 0.4 has none. If too
 /// few nodes accept it, a gateway asks again with the least that can read the query, and warns its
 /// caller.
-pub const REVISION: u8 = 3;
+pub const REVISION: u8 = 4;
 
 /// The attributes in which an entry whose event is in parts carries the fields that the intake
 /// derived. They stand in where the parts cannot be read.
@@ -34,6 +36,13 @@ pub struct Mapping<'a> {
     pub rules: &'a [FieldRule],
     /// Its own profiles.
     pub profiles: &'a [Arc<Profile>],
+}
+
+impl Mapping<'_> {
+    /// Whether one of the own profiles that apply to a topic has a property.
+    pub(crate) fn has_profile(self, topic: &str, has_it: fn(&Profile) -> bool) -> bool {
+        self.profiles.iter().any(|profile| has_it(profile) && profile.applies_to(topic))
+    }
 }
 
 /// What an event says about itself.
@@ -63,18 +72,68 @@ pub struct Fields {
     pub is_unevaluated: bool,
     /// The Kubernetes object or collection. It does not depend on [`FIELDS_VERSION`].
     pub(crate) object: Option<String>,
+    /// The actions of an event that may name several. A filter matches each, as it does `action`.
+    pub(crate) all_actions: Vec<String>,
     /// Unlike the others, it is not cut.
     pub(crate) message: Option<String>,
 }
 
 /// An event, and what its derivation has to know about it.
 #[derive(Clone, Copy, Default)]
-struct Input<'a> {
-    topic: &'a str,
-    content_type: &'a str,
-    event: &'a [u8],
-    recorded_ms: u64,
-    is_for_index: bool,
+pub(crate) struct Input<'a> {
+    pub(crate) topic: &'a str,
+    pub(crate) content_type: &'a str,
+    /// The event in UTF-8, unless it is protobuf.
+    pub(crate) text: &'a [u8],
+    pub(crate) recorded_ms: u64,
+    pub(crate) is_for_index: bool,
+}
+
+impl Input<'_> {
+    /// Passes over the event with some own profiles and the shipped ones. Returns its fields,
+    /// unless the pass has exceeded its budget or was cancelled.
+    fn derive(
+        self,
+        own: &[Arc<Profile>],
+        layers: Option<&RefCell<Layers>>,
+        cancellation: &Cancellation,
+    ) -> Option<Fields> {
+        let Self { topic, content_type, text, recorded_ms, is_for_index } = self;
+        let budget = &Budget::for_event(text.len(), cancellation);
+        let shipped_budget = &Budget::unlimited(cancellation);
+        if let Some(layers) = layers {
+            layers.borrow_mut().start_pass(text.len());
+        }
+        let derivation = Derivation {
+            topic,
+            own,
+            recorded_ms,
+            is_for_index,
+            uses_shapes: true,
+            clock: None,
+            depth: 0,
+            budget,
+            shipped_budget,
+            layers,
+        };
+        let fields = derivation.fields(&Layer::new(content_type, text, None));
+        (!budget.is_exceeded() && !shipped_budget.is_exceeded()).then_some(fields)
+    }
+
+    /// The layers of the event. They always include those that the shipped profiles find, because
+    /// an index knows only these.
+    pub(crate) fn layers(self, mapping: Mapping<'_>, cancellation: &Cancellation) -> Layers {
+        let layers = RefCell::<Layers>::default();
+        if mapping.has_profile(self.topic, Profile::adds_paths)
+            && self.derive(mapping.profiles, Some(&layers), cancellation).is_none()
+        {
+            let omissions = &mut layers.borrow_mut().omissions;
+            omissions.members = true;
+            omissions.text |= mapping.has_profile(self.topic, Profile::adds_text);
+        }
+        Self { is_for_index: true, ..self }.derive(&[], Some(&layers), cancellation);
+        layers.into_inner()
+    }
 }
 
 impl Fields {
@@ -87,53 +146,49 @@ impl Fields {
         recorded_ms: u64,
         mapping: Mapping<'_>,
     ) -> Self {
-        let input = Input { topic, content_type, event, recorded_ms, is_for_index: false };
+        let text = &decoded(content_type, event);
+        let input = Input { topic, content_type, text, recorded_ms, is_for_index: false };
         Self::derived(input, mapping, &Cancellation::default())
     }
 
     fn derived(input: Input<'_>, mapping: Mapping<'_>, cancellation: &Cancellation) -> Self {
-        let Input { topic, content_type, event, recorded_ms, is_for_index } = input;
-        let text = decoded(content_type, event);
-        let layer = Layer::new(content_type, &text, None);
-        let budget = &Budget::for_event(text.len(), cancellation);
-        let shipped_budget = &Budget::unlimited(cancellation);
-        let (own, clock, depth) = (mapping.profiles, None, 0);
-        let mut fields = Derivation {
-            topic,
-            own,
-            recorded_ms,
-            is_for_index,
-            uses_shapes: true,
-            clock,
-            depth,
-            budget,
-            shipped_budget,
-        }
-        .fields(&layer);
-        for rule in mapping.rules.iter().filter(|rule| rule.topic.as_str() == topic) {
-            let Some(value) = layer.first(&rule.pointer, shipped_budget) else { continue };
-            match rule.field {
-                Field::Actor => {
-                    (fields.actor_ids, fields.actor) = (vec![value.clone()], Some(value))
-                }
-                Field::Action => fields.action = Some(value),
-                Field::Outcome => {
-                    (fields.result, fields.outcome) = (result_of(&value), Some(value))
-                }
-                Field::Time => (fields.time_ms, fields.unread_time) = (utc_ms(&value), Some(value)),
-            }
-        }
-        if budget.is_exceeded() || shipped_budget.is_exceeded() {
+        let Some(mut fields) = input.derive(mapping.profiles, None, cancellation) else {
+            return Self { is_unevaluated: true, ..Self::default() };
+        };
+        let rules = mapping.rules.iter().filter(|rule| rule.topic.as_str() == input.topic);
+        let open = || input.layers(mapping, cancellation);
+        View::with(input.content_type, input.text, cancellation, &open, |view| {
+            rules.for_each(|rule| fields.apply(rule, view));
+        });
+        if cancellation.is_set() {
             return Self { is_unevaluated: true, ..Self::default() };
         }
-        fields.unread_time.take_if(|_| fields.time_ms.is_some());
-        fields.clipped()
+        fields.finished()
     }
 
-    fn clipped(mut self) -> Self {
-        let Self { actor, actor_ids, action, outcome, target, address, object, .. } = &mut self;
+    /// Takes a field from the first value at a rule's path that is not empty.
+    fn apply(&mut self, rule: &FieldRule, view: &View<'_>) {
+        let mut found = None;
+        view.search(&json::steps(&rule.pointer), &mut |leaf| {
+            found = leaf.text().filter(|text| !text.is_empty()).map(String::from);
+            found.is_some()
+        });
+        let Some(value) = found else { return };
+        match rule.field {
+            Field::Actor => (self.actor_ids, self.actor) = (vec![value.clone()], Some(value)),
+            Field::Action => (self.action, self.all_actions) = (Some(value), Vec::new()),
+            Field::Outcome => (self.result, self.outcome) = (result_of(&value), Some(value)),
+            Field::Time => (self.time_ms, self.unread_time) = (utc_ms(&value), Some(value)),
+        }
+    }
+
+    fn finished(mut self) -> Self {
+        self.unread_time.take_if(|_| self.time_ms.is_some());
+        let Self {
+            actor, actor_ids, action, outcome, target, address, object, all_actions, ..
+        } = &mut self;
         let texts = [actor, action, outcome, target, address, object];
-        for text in texts.into_iter().flatten().chain(actor_ids) {
+        for text in texts.into_iter().flatten().chain(actor_ids).chain(all_actions) {
             if text.len() > MAX_SUBJECT_BYTES {
                 // Truncating would keep the memory.
                 *text = clip_subject(text).to_owned();
@@ -142,12 +197,22 @@ impl Fields {
         self
     }
 
-    /// As [`Self::of_entry`] by the shipped profiles, but with only the fields that are indexed.
-    pub(crate) fn indexed(entry: &EntryView, event: Option<&[u8]>) -> Self {
+    /// Its action, and the others that its event names.
+    pub(crate) fn actions(&self) -> impl Iterator<Item = &str> {
+        let others = self.all_actions.iter().filter(|own| self.action.as_ref() != Some(own));
+        self.action.iter().chain(others).map(String::as_str)
+    }
+
+    /// What an index needs of an entry: the indexed fields and the layers of its event, both by the
+    /// shipped profiles. `text` is the event in UTF-8, unless it is protobuf.
+    pub(crate) fn indexed(entry: &EntryView, text: Option<&[u8]>) -> (Self, Layers) {
         let content_type = entry.content_type.as_deref().unwrap_or("");
-        let input = |event| Input { content_type, event, is_for_index: true, ..Input::default() };
-        let own = |event| Self::derived(input(event), Mapping::default(), &Cancellation::default());
-        Self::with_attributes(event.map(own), entry)
+        let layers = RefCell::default();
+        let own = text.and_then(|text| {
+            let input = Input { content_type, text, is_for_index: true, ..Input::default() };
+            input.derive(&[], Some(&layers), &Cancellation::default())
+        });
+        (Self::with_attributes(own.map(Self::finished), entry), layers.into_inner())
     }
 
     /// The fields of an entry. One that holds only a digest has none.
@@ -172,8 +237,11 @@ impl Fields {
     ) -> Self {
         let (topic, recorded_ms) = (entry.topic.as_str(), entry.time_ms);
         let content_type = entry.content_type.as_deref().unwrap_or("");
-        let input = |event| Input { topic, content_type, event, recorded_ms, is_for_index: false };
-        let own = event.map(|event| Self::derived(input(event), mapping, cancellation));
+        let own = event.map(|event| {
+            let text = &decoded(content_type, event);
+            let input = Input { topic, content_type, text, recorded_ms, is_for_index: false };
+            Self::derived(input, mapping, cancellation)
+        });
         Self::with_attributes(own, entry)
     }
 

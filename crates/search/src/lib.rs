@@ -4,18 +4,23 @@
 //! candidates. A [`Pager`] checks each against the entry itself, so a page depends on the chain and
 //! the [`Search`] alone, and not on how a server has divided its index.
 //!
-//! A [`Query`] and a count need a [`Scan`], whose pages are larger and equally deterministic.
+//! A [`Query`] and a count need a [`Scan`], whose pages are larger and equally deterministic. Both
+//! kinds of page test an entry with the same expression, against the view of its event.
 
 mod bloom;
 mod budget;
 mod builder;
+mod columns;
+mod decode;
 mod derive;
 mod document;
 mod event;
 mod fields;
+mod flags;
 mod keys;
 mod language;
 mod large;
+mod layers;
 mod listed;
 mod notice;
 mod pager;
@@ -31,11 +36,13 @@ mod summary;
 mod table;
 mod terms;
 mod time;
+mod view;
 mod words;
 
 pub use bloom::{FilterSize, WordMatches};
 pub use budget::{Cancellation, footprint};
 pub use builder::{Builder, IndexedRecord};
+pub use columns::column_values;
 pub use document::readable;
 pub use fields::{FIELDS_VERSION, Fields, Mapping, REVISION};
 pub use keys::records_with_key;

@@ -1,8 +1,13 @@
 //! Fills one page from candidates. Where a page ends is part of the protocol between a gateway and
 //! its nodes, so none of the limits here may change.
+//!
+//! The verdict on an entry is that of a scan. What remains beside scans is the choice of candidates
+//! by postings and the end of a page: gateways and nodes of earlier releases compare these pages.
 
 use crate::{
     EventFilter, Fields, Mapping, Part, Search,
+    event::Event,
+    language::{Expr, Test},
     terms::{Clause, Term, clauses, remapped, terms},
 };
 use cretoai_entry::{Content, Cursor, EntryView, MAX_EVENT_BYTES, Stored, read, sha256};
@@ -47,6 +52,9 @@ pub struct Pager<'a> {
     clauses: Vec<Clause<'a>>,
     /// The terms of the entries whose time the index may not have.
     untimed: Vec<Term<'a>>,
+    /// The filters on the entry and its fields, and those on the content of its event.
+    field_tests: Expr<Test>,
+    content_tests: Expr<Test>,
     reads_events: bool,
     bytes: usize,
     rejected: usize,
@@ -66,6 +74,8 @@ impl<'a> Pager<'a> {
             search,
             clauses,
             untimed: remapped(&search.event, Field::Time),
+            field_tests: search.all_of(search.field_tests()),
+            content_tests: search.all_of(search.content_tests()),
             reads_events,
             bytes: 0,
             rejected: 0,
@@ -172,7 +182,7 @@ impl<'a> Pager<'a> {
         };
         let is_indexed = self.is_named(&entry, event.as_deref(), &fields);
         let mut verdict = if is_indexed {
-            filter.matches_fields(&entry, event.as_deref(), fields, cancellation)
+            self.judge(&self.field_tests, &entry, event.as_deref(), Some(fields))
         } else {
             Some(false)
         };
@@ -182,9 +192,10 @@ impl<'a> Pager<'a> {
             if entry.parts.is_some() && !is_assembled {
                 event = read_parts();
             }
-            if !event.is_some_and(|event| filter.matches_content(&entry, &event, cancellation)) {
-                verdict = Some(false);
-            }
+            verdict = match self.judge(&self.content_tests, &entry, event.as_deref(), None) {
+                Some(true) => verdict,
+                other => other,
+            };
         }
         if cancellation.is_set() {
             (self.found.next, unreadable) = (Some(at), Some(at.sequence));
@@ -210,12 +221,21 @@ impl<'a> Pager<'a> {
         }
     }
 
-    /// Whether an entry passes all filters but the query and those on its content.
-    pub(crate) fn accepts(&self, entry: &EntryView, event: Option<&[u8]>) -> bool {
-        let cancellation = &self.search.cancellation;
-        let fields = Fields::of_entry_until(entry, event, Mapping::default(), cancellation);
-        self.is_named(entry, event, &fields)
-            && self.search.event.matches_fields(entry, event, fields, cancellation) == Some(true)
+    /// Tests an entry. `shipped` are its fields by the shipped profiles, if the caller has them.
+    fn judge(
+        &self,
+        tests: &Expr<Test>,
+        entry: &EntryView,
+        bytes: Option<&[u8]>,
+        shipped: Option<Fields>,
+    ) -> Option<bool> {
+        let EventFilter { rules, profiles, .. } = &self.search.event;
+        Event::with(entry, bytes, Mapping { rules, profiles }, &self.search.cancellation, |event| {
+            if let Some(fields) = shipped.filter(|_| rules.is_empty() && profiles.is_empty()) {
+                event.fields.get_or_init(|| fields);
+            }
+            tests.eval(&|test| event.passes(test))
+        })
     }
 
     /// Whether every index names the entry as a candidate. No other entry may affect the page.
@@ -331,6 +351,24 @@ mod tests {
         assert_eq!(page(&field, 1, Ok(Some(Payload { topic: None, ..last() }))), (0, None, None));
         assert_eq!(page(&field, 1, Ok(None)), (0, None, None));
         assert_eq!(page(&field, 1, Err(())), (0, None, Some(1)));
+    }
+
+    #[test]
+    fn contains_ignores_colour_codes() {
+        let mut search = Search::default();
+        search.event.contains = Some("error: disk".into());
+        let pager = Pager::new(&search);
+        for (event, expected) in [
+            ("\x1b[1;31mERROR\x1b[0m: disk full", true),
+            ("error: \x1b[38:5:9m\x1b[Kdisk\x1b[m", true),
+            (r#"{"log":"\u001b[31merror\u001b[0m: disk"}"#, true),
+            ("error[0m: disk", false),
+            ("error: \x1b[1disk\x1b[", false),
+        ] {
+            let (entry, bytes) = (EntryView::default(), Some(event.as_bytes()));
+            let found = pager.judge(&pager.content_tests, &entry, bytes, None);
+            assert_eq!(found, Some(expected), "{event:?}");
+        }
     }
 
     fn end(search: &Search, per_record: u32, size: usize) -> (usize, Option<String>) {

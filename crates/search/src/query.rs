@@ -1,13 +1,10 @@
 //! What a search asks for.
 
 use crate::{
-    FIELDS_VERSION, Fields, Listing, Mapping, Query, REVISION, Selection,
-    budget::{Budget, Cancellation},
-    document::{ATTRIBUTES, Document},
-    words,
+    FIELDS_VERSION, Listing, Query, REVISION, Selection, budget::Cancellation, document::ATTRIBUTES,
 };
-use cretoai_entry::{Cursor, EntryView};
-use cretoai_intake::{FieldRule, decoded, profile::Profile};
+use cretoai_entry::Cursor;
+use cretoai_intake::{FieldRule, profile::Profile};
 use std::{
     collections::BTreeSet,
     ops::{Range, RangeInclusive},
@@ -132,9 +129,8 @@ impl EventFilter {
     /// Whether its query names [`REVISION`], so that other releases refuse it.
     #[must_use]
     pub fn is_revised(&self) -> bool {
-        let Self { actor, action, outcome, result, target, address, .. } = self;
-        let is_derived = [actor, action, outcome, result, target, address].map(Option::is_some);
-        (self.query.is_some() || is_derived.contains(&true)) && !self.accepts_any_revision
+        let reads_event = self.query.is_some() || self.reads_fields() || self.reads_content();
+        reads_event && !self.accepts_any_revision
     }
 
     /// The revision that its query names. One that need not be the newest still demands the first
@@ -146,76 +142,10 @@ impl EventFilter {
         is_revised.then_some(REVISION).or(needs_first.then_some(1)).map(|it| it.to_string())
     }
 
-    /// `fields` are the entry's by the shipped profiles. Returns `None` if an own one exceeds its
-    /// budget.
-    pub(crate) fn matches_fields(
-        &self,
-        entry: &EntryView,
-        event: Option<&[u8]>,
-        fields: Fields,
-        cancellation: &Cancellation,
-    ) -> Option<bool> {
-        let mapping = Mapping { rules: &self.rules, profiles: &self.profiles };
-        let own = (!self.rules.is_empty() || !self.profiles.is_empty())
-            .then(|| Fields::of_entry_until(entry, event, mapping, cancellation));
-        let own = own.as_ref().unwrap_or(&fields);
-        if own.is_unevaluated {
-            // As in a scan, the shipped profiles can still rule the subject out.
-            return (!self.has_prefix(entry, &fields)).then_some(false);
-        }
-        Some(self.accepts(entry, own))
-    }
-
-    fn has_prefix(&self, entry: &EntryView, fields: &Fields) -> bool {
-        let deletes_collection =
-            self.related && fields.action.as_deref() == Some("deletecollection");
-        self.subject_prefix.as_deref().is_none_or(|prefix| {
-            let collection = prefix.rsplit_once('/').filter(|_| deletes_collection).map(|it| it.0);
-            let mut subjects = entry.subject.iter().chain(&fields.object);
-            subjects.any(|it| it.starts_with(prefix) || collection == Some(it))
-        })
-    }
-
-    fn accepts(&self, entry: &EntryView, fields: &Fields) -> bool {
-        let is =
-            |wanted: &Option<String>, value: &Option<String>| wanted.is_none() || wanted == value;
-        self.actor.as_ref().is_none_or(|actor| fields.actor_ids.contains(actor))
-            && (is(&self.action, &fields.action)
-                || self.related_action().is_some_and(|it| fields.action.as_deref() == Some(it)))
-            && is(&self.outcome, &fields.outcome)
-            && self.result.as_deref().is_none_or(|result| fields.result == Some(result))
-            && is(&self.target, &fields.target)
-            && is(&self.address, &fields.address)
-            && self
-                .period()
-                .is_none_or(|all| fields.time_ms.is_some_and(|time| all.contains(&time)))
-            && self.has_prefix(entry, fields)
-    }
-
     /// Whether a filter needs the event itself.
     #[must_use]
     pub const fn reads_content(&self) -> bool {
         !self.values.is_empty() || self.contains.is_some()
-    }
-
-    pub(crate) fn matches_content(
-        &self,
-        entry: &EntryView,
-        event: &[u8],
-        cancellation: &Cancellation,
-    ) -> bool {
-        let content_type = entry.content_type.as_deref().unwrap_or_default();
-        let text = decoded(content_type, event);
-        let document = Document::parse(content_type, &text);
-        let contains = |wanted: String| words::contains(&text, &wanted);
-        let attribute = |path: &str| entry.attributes.as_ref()?.get(path.strip_prefix(ATTRIBUTES)?);
-        let budget = &Budget::unlimited(cancellation);
-        let has_value = |(path, value): &(String, String)| {
-            attribute(path) == Some(value)
-                || document.find(path, budget, |own| own == value).is_some()
-        };
-        self.values.iter().all(has_value)
-            && self.contains.as_deref().map(str::to_lowercase).is_none_or(contains)
     }
 }
 
@@ -321,47 +251,5 @@ impl Search {
             .chain(event.rules.iter().map(|rule| ("rule", rule.to_string())))
             .chain(event.profiles.iter().map(|profile| ("profile", profile.to_string())))
             .collect()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn related_prefix_matches_the_deletion_of_its_collection() {
-        for (prefix, related, action, expected) in [
-            ("prod/secrets/", true, "deletecollection", true),
-            ("prod/secrets/db-", true, "deletecollection", true),
-            ("prod/", true, "deletecollection", true),
-            ("prod/secrets/", false, "deletecollection", false),
-            ("prod/secrets/", true, "list", false),
-            ("prod/secrets-2/", true, "deletecollection", false),
-        ] {
-            let filter =
-                EventFilter { related, subject_prefix: Some(prefix.into()), ..Default::default() };
-            let entry = EntryView { subject: Some("prod/secrets".into()), ..Default::default() };
-            let fields = Fields { action: Some(action.into()), ..Fields::default() };
-            assert_eq!(filter.accepts(&entry, &fields), expected, "{filter:?} {action}");
-        }
-    }
-
-    #[test]
-    fn contains_ignores_colour_codes() {
-        let filter = EventFilter { contains: Some("error: disk".into()), ..Default::default() };
-        for (event, expected) in [
-            ("\x1b[1;31mERROR\x1b[0m: disk full", true),
-            ("error: \x1b[38:5:9m\x1b[Kdisk\x1b[m", true),
-            (r#"{"log":"\u001b[31merror\u001b[0m: disk"}"#, true),
-            ("error[0m: disk", false),
-            ("error: \x1b[1disk\x1b[", false),
-        ] {
-            let found = filter.matches_content(
-                &EntryView::default(),
-                event.as_bytes(),
-                &Cancellation::default(),
-            );
-            assert_eq!(found, expected, "{event:?}");
-        }
     }
 }

@@ -3,7 +3,7 @@
 //! Rows are stored in groups of whole records. A group has a dictionary of kinds, one of actors, and
 //! columns of numbers.
 
-use crate::{Fields, summary::varint};
+use crate::{Fields, layers::Layers, summary::varint};
 use borsh::{BorshDeserialize, BorshSerialize};
 use cretoai_entry::{Cursor, EntryView};
 use cretoai_intake::{charset, otlp::PROTOBUF};
@@ -34,8 +34,33 @@ pub(crate) struct Kind {
     pub(crate) result: Option<String>,
     /// Whether the event is in parts. Its derived fields then depend on what is pruned.
     pub(crate) is_in_parts: bool,
-    /// Whether it is in protobuf, or names a charset other than UTF-8.
-    pub(crate) is_encoded: bool,
+    /// What the row and the stored bytes do not show, as a set of the bits below.
+    pub(crate) traits: u8,
+}
+
+impl Kind {
+    /// The bytes may lack text of the event: it is in protobuf, names a charset other than UTF-8,
+    /// or has text that its source has encoded.
+    pub(crate) const ENCODED: u8 = 1;
+    /// The event has layers, so it may have paths whose names are not in its bytes.
+    pub(crate) const LAYERED: u8 = 2;
+    /// The event has further actions.
+    pub(crate) const SEVERAL_ACTIONS: u8 = 4;
+    /// The derived fields may not be those of the scan. Only a scan sets this and the next two.
+    pub(crate) const REMAPPED: u8 = 8;
+    /// An own profile may add paths, whose names and values the index does not know.
+    pub(crate) const OWN_PATHS: u8 = 16;
+    /// The filters of words cannot rule the event out.
+    pub(crate) const UNFILTERED: u8 = 32;
+
+    pub(crate) const fn has(&self, traits: u8) -> bool {
+        self.traits & traits != 0
+    }
+
+    /// Whether the row's derived fields are those of the scan.
+    pub(crate) const fn is_exact(&self) -> bool {
+        !self.is_in_parts && !self.has(Self::REMAPPED)
+    }
 }
 
 struct Pending {
@@ -56,12 +81,18 @@ pub(crate) struct RecordRows {
 }
 
 impl RecordRows {
-    pub(crate) fn add(&mut self, entry: &EntryView, fields: &Fields) {
+    pub(crate) fn add(&mut self, entry: &EntryView, fields: &Fields, layers: &Layers) {
         let (start, is_in_parts) = (self.encoded.len(), entry.parts.is_some());
         let Fields { action, outcome, result, actor_ids, time_ms, .. } = fields;
         let content_type = entry.content_type.as_deref().unwrap_or_default();
-        let is_encoded = content_type == PROTOBUF || charset(content_type).is_some();
-        let kind = (&entry.topic, &entry.sender, action, outcome, result, is_in_parts, is_encoded);
+        let is_encoded = content_type == PROTOBUF
+            || charset(content_type).is_some()
+            || !layers.decoded.is_empty()
+            || layers.omissions.any();
+        let traits = (u8::from(is_encoded) * Kind::ENCODED)
+            | (u8::from(!layers.is_empty()) * Kind::LAYERED)
+            | (u8::from(fields.actions().nth(1).is_some()) * Kind::SEVERAL_ACTIONS);
+        let kind = (&entry.topic, &entry.sender, action, outcome, result, is_in_parts, traits);
         // Writing to memory cannot fail.
         kind.serialize(&mut self.encoded).unwrap_or_default();
         let middle = self.encoded.len();

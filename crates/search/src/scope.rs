@@ -1,5 +1,7 @@
 //! An event as one profile sees it: its values, and those that the profile's patterns capture.
 
+mod decoding;
+
 use crate::{
     budget::{Budget, MAX_TEXT_BYTES},
     document::{Document, ITEM_STEPS, Leaf, strip_colours},
@@ -9,7 +11,12 @@ use crate::{
 use cretoai_intake::profile::{Alternative, Compiled, Condition, Path, Pattern, Profile, Test};
 use std::{borrow::Cow, ops::Range, rc::Rc};
 
+/// The most pairs that a server's own profile reads. The shipped ones read all of a text's start.
 const MAX_PAIRS: usize = 256;
+/// The most values that the alternatives with `also` add to an action.
+const MAX_ADDED_VALUES: usize = 256;
+/// The group in which `pairs` are searched.
+const REST: &str = "rest";
 /// The search for a further pair may read all remaining text, but seldom does. It is charged this
 /// fraction.
 const PAIR_DISCOUNT: usize = 8;
@@ -17,8 +24,10 @@ const PAIR_DISCOUNT: usize = 8;
 /// An event, or what a wrapper holds.
 pub(crate) struct Layer<'a> {
     document: Document<'a>,
-    /// The event, if it is text and not JSON.
+    /// The start of the event, if it is text and not JSON.
     text: Option<Cow<'a, str>>,
+    /// The remainder of that text, which patterns do not see.
+    tail: &'a [u8],
     /// The program that logged it, according to its wrapper.
     program: Option<&'a str>,
 }
@@ -27,21 +36,51 @@ impl<'a> Layer<'a> {
     /// `event` is in UTF-8, unless it is protobuf.
     pub(crate) fn new(content_type: &str, event: &'a [u8], program: Option<&'a str>) -> Self {
         let document = Document::parse(content_type, event);
-        let start = &event[..event.len().min(MAX_TEXT_BYTES)];
+        let is_boundary = |at: &usize| event.get(*at).is_none_or(|byte| byte & 0xc0 != 0x80);
+        let end = (MAX_TEXT_BYTES - 3..=MAX_TEXT_BYTES).rfind(is_boundary);
+        let start = &event[..event.len().min(end.unwrap_or(MAX_TEXT_BYTES))];
         let is_text = document.is_empty() && !start.contains(&0);
-        let text = is_text.then(|| String::from_utf8_lossy(start.trim_ascii_end()));
+        let start = start.trim_ascii_end();
+        let text = is_text.then(|| String::from_utf8_lossy(start));
         let text = text.map(|text| strip_colours(&text).map_or(text, Cow::Owned));
-        Self { document, text, program }
+        let tail = if is_text { event[start.len()..].trim_ascii_end() } else { &[] };
+        Self { document, text, tail, program }
     }
 
     pub(crate) fn shape(&self) -> Option<Rc<Shape>> {
         Shape::of(&self.document)
     }
 
-    /// The first value at a path that is not empty.
-    pub(crate) fn first(&self, path: &str, budget: &Budget<'_>) -> Option<String> {
-        self.document.find(path, budget, |value| !value.is_empty())
+    /// A part of its text, with the tail if the part reaches the end of what patterns see.
+    fn completed<'t>(&self, part: &'t str) -> Cow<'t, [u8]> {
+        if !self.tail.is_empty() && self.text.as_ref().is_some_and(|text| text.ends_with(part)) {
+            [part.as_bytes(), self.tail].concat().into()
+        } else {
+            part.as_bytes().into()
+        }
     }
+}
+
+/// Whether a text may be JSON, or a line with pairs.
+pub(crate) fn is_structured(text: &[u8]) -> bool {
+    text.trim_ascii_start().starts_with(b"{") || text.contains(&b'=')
+}
+
+/// Takes the content of a wrapper and whether that is text, and returns whether the search ends.
+type VisitContent<'v> = &'v mut dyn FnMut(&[u8], bool) -> bool;
+
+/// The values that a profile has found beside the members of an event.
+#[derive(Default)]
+struct Captured {
+    /// The constants of its pattern, the groups, the pairs, and then the decoded members. The first
+    /// of a name counts.
+    values: Vec<(String, String)>,
+    constants: usize,
+    decoded_members: usize,
+    /// The positions of the values that were decoded.
+    decoded: Vec<usize>,
+    /// Whether the text may have further pairs.
+    lacks_pairs: bool,
 }
 
 pub(crate) struct Scope<'a> {
@@ -50,8 +89,7 @@ pub(crate) struct Scope<'a> {
     budget: &'a Budget<'a>,
     /// The layer's shape, unless the budget is limited or a value has been captured.
     shape: Option<&'a Shape>,
-    /// The first of a name counts.
-    captured: Vec<(String, String)>,
+    captured: Captured,
 }
 
 fn mapped<'m>(map: &'m [(String, String)], value: &str) -> Option<&'m str> {
@@ -66,13 +104,13 @@ fn mapped<'m>(map: &'m [(String, String)], value: &str) -> Option<&'m str> {
 
 impl<'a> Scope<'a> {
     /// The event without a test of whether the profile fits it.
-    pub(crate) const fn assume(
+    pub(crate) fn assume(
         profile: &'a Profile,
         layer: &'a Layer<'a>,
         budget: &'a Budget<'a>,
         shape: Option<&'a Shape>,
     ) -> Self {
-        Self { profile, layer, budget, shape, captured: Vec::new() }
+        Self { profile, layer, budget, shape, captured: Captured::default() }
     }
 
     /// The event, if the profile recognizes it.
@@ -86,12 +124,17 @@ impl<'a> Scope<'a> {
         if reads_text && profile.from.is_empty() && layer.text.is_none() {
             return None;
         }
-        let scope = Self::assume(profile, layer, budget, shape);
+        let mut scope = Self::assume(profile, layer, budget, shape);
         if !scope.holds(&profile.when) {
             return None;
         }
-        let captured = if reads_text { scope.capture()? } else { Vec::new() };
-        Some(Self { shape: shape.filter(|_| captured.is_empty()), captured, ..scope })
+        if reads_text {
+            scope.captured = scope.capture()?;
+        }
+        scope.shape.take_if(|_| !scope.captured.values.is_empty());
+        scope.decode_values();
+        scope.shape.take_if(|_| !scope.captured.values.is_empty());
+        Some(scope)
     }
 
     /// A pattern, if the budget allows a search of the text with it.
@@ -119,10 +162,14 @@ impl<'a> Scope<'a> {
         self.copy(text, found.range())
     }
 
-    fn pairs(&self, pattern: &Pattern, text: &str) -> Option<Vec<(String, String)>> {
+    /// Returns the pairs of a text, and whether it has too many.
+    fn pairs(&self, pattern: &Pattern, text: &str) -> Option<(Vec<(String, String)>, bool)> {
         let Compiled { regex, steps_per_byte, .. } = self.afford(pattern, text)?;
         let mut pairs = Vec::new();
-        for groups in regex.captures_iter(text).take(MAX_PAIRS) {
+        for (number, groups) in regex.captures_iter(text).enumerate() {
+            if number == MAX_PAIRS && !pattern.is_shipped() {
+                return Some((pairs, true));
+            }
             let (whole, mut parts) = (groups.get_group(0)?, groups.iter().skip(1).flatten());
             if let Some((name, value)) = parts.next().zip(parts.next()) {
                 let mut value = self.copy(text, value.range())?;
@@ -135,18 +182,20 @@ impl<'a> Scope<'a> {
                 return None;
             }
         }
-        Some(pairs)
+        Some((pairs, false))
     }
 
-    fn capture(&self) -> Option<Vec<(String, String)>> {
+    fn capture(&self) -> Option<Captured> {
         let Profile { from, patterns, .. } = self.profile;
         let member = from.iter().find_map(|path| self.first(path));
         let text = if from.is_empty() { self.layer.text.as_deref() } else { member.as_deref() }?;
+        let is_cut = text.len() > MAX_TEXT_BYTES || !self.layer.tail.is_empty();
         let text = &text[..text.floor_char_boundary(MAX_TEXT_BYTES)];
-        let mut captured = Vec::new();
+        let mut captured = Captured::default();
         if !patterns.is_empty() {
             let (pattern, constants) = patterns.iter().find(|(own, _)| self.is_match(own, text))?;
-            captured.clone_from(constants);
+            captured.values.clone_from(constants);
+            captured.constants = constants.len();
             let regex = &pattern.compiled().ok()?.regex;
             // The search is charged already, but its caller may have left.
             if regex.captures_len() > 1 && self.budget.spend(0) {
@@ -156,13 +205,14 @@ impl<'a> Scope<'a> {
                 let named = names.zip(groups.iter()).filter_map(|(name, group)| {
                     Some((name?.to_owned(), self.copy(text, group?.range())?))
                 });
-                captured.extend(named);
+                captured.values.extend(named);
             }
         }
         if let Some(pattern) = &self.profile.pairs {
-            let rest = captured.iter().find(|(name, _)| name == "rest");
-            let found = self.pairs(pattern, rest.map_or(text, |(_, rest)| rest))?;
-            captured.extend(found);
+            let rest = captured.values.iter().find(|(name, _)| name == REST);
+            let (found, has_more) = self.pairs(pattern, rest.map_or(text, |(_, rest)| rest))?;
+            captured.values.extend(found);
+            captured.lacks_pairs = is_cut || has_more;
         }
         Some(captured)
     }
@@ -170,14 +220,14 @@ impl<'a> Scope<'a> {
     /// Whether a path may have a value. This quick test rules out most paths.
     #[inline]
     fn may_have(&self, path: &Path) -> bool {
-        (self.layer.document.names.intersects(&path.starts) || !self.captured.is_empty())
+        (self.layer.document.names.intersects(&path.starts) || !self.captured.values.is_empty())
             && self.shape.is_none_or(|shape| shape.may_have(path))
     }
 
     /// Passes the values at a path to `visit`, until that returns true.
     fn any(&self, path: &Path, visit: &mut dyn FnMut(Leaf<'_>) -> bool) -> bool {
-        let Layer { document, text, program } = self.layer;
-        if !self.budget.spend(ITEM_STEPS * (path.steps.len() + self.captured.len())) {
+        let Layer { document, text, program, .. } = self.layer;
+        if !self.budget.spend(ITEM_STEPS * (path.steps.len() + self.captured.values.len())) {
             return true;
         }
         if path.name.starts_with('$') {
@@ -185,7 +235,7 @@ impl<'a> Scope<'a> {
                 "$names" => {
                     let steps = ITEM_STEPS * document.width()
                         + document.body.as_ref().map_or(0, String::len);
-                    let captured = self.captured.iter().map(|(name, _)| name.into());
+                    let captured = self.captured.values.iter().map(|(name, _)| name.into());
                     let mut names = document.valued_names().chain(captured);
                     return !self.budget.spend(steps) || names.any(|name| visit(Leaf::Text(&name)));
                 }
@@ -198,7 +248,7 @@ impl<'a> Scope<'a> {
                 return value.is_some_and(|value| visit(Leaf::Text(value)));
             }
         }
-        match self.captured.iter().find(|(name, _)| *name == path.name) {
+        match self.captured.values.iter().find(|(name, _)| *name == path.name) {
             Some((_, value)) => visit(Leaf::Text(value)),
             None => path.steps.iter().any(|steps| document.any(steps, self.budget, visit)),
         }
@@ -346,23 +396,62 @@ impl<'a> Scope<'a> {
         all
     }
 
+    /// All values of the alternatives with `also`.
+    pub(crate) fn added_values(&self, field: &[Alternative]) -> Vec<String> {
+        let mut all = Vec::<String>::new();
+        for alternative in field.iter().filter(|one| one.also && self.holds(&one.when)) {
+            for path in &alternative.paths {
+                self.any(path, &mut |leaf| {
+                    let value = self.text(leaf).and_then(|text| self.convert(alternative, text));
+                    let is_new = |value: &Cow<'_, str>| all.iter().all(|known| known != value);
+                    let value = value.filter(is_new).filter(|own| self.budget.allocate(own.len()));
+                    all.extend(value.map(Cow::into_owned));
+                    all.len() >= MAX_ADDED_VALUES
+                });
+            }
+        }
+        all
+    }
+
+    /// Passes the content at a path to `visit`. Of an array, only the first element is tried.
+    fn open(&self, path: &Path, visit: VisitContent<'_>) -> bool {
+        let mut is_done = false;
+        self.any(path, &mut |leaf| {
+            is_done = match leaf.object() {
+                Some(object) => visit(object, false),
+                None => self.text(leaf).is_some_and(|text| {
+                    if is_structured(text.as_bytes()) {
+                        visit(&self.layer.completed(&text), true)
+                    } else {
+                        visit(text.as_bytes(), true)
+                    }
+                }),
+            };
+            true
+        });
+        is_done
+    }
+
     /// Passes each text or object that the profile unwraps to `visit`, until that returns true.
-    pub(crate) fn unwrap(&self, visit: &mut dyn FnMut(&[u8]) -> bool) {
-        let mut open = |leaf: Leaf<'_>| match leaf.object() {
-            Some(object) => visit(object),
-            None => self.text(leaf).is_some_and(|text| visit(text.as_bytes())),
-        };
+    pub(crate) fn unwrap(&self, visit: VisitContent<'_>) {
         let applying = self.profile.unwrap.iter().filter(|one| self.holds(&one.when));
         for path in applying.flat_map(|alternative| &alternative.paths) {
-            let mut is_done = false;
-            // Of an array, only the first element is tried.
-            self.any(path, &mut |leaf| {
-                is_done = open(leaf);
-                true
-            });
-            if is_done {
+            if self.open(path, visit) {
                 return;
             }
+        }
+    }
+
+    /// As [`Self::unwrap`], but regardless of the conditions. It passes only texts that may be JSON
+    /// or have pairs, and objects that are among `roots`.
+    pub(crate) fn unwrap_all(&self, roots: &[Vec<String>], visit: VisitContent<'_>) {
+        let paths = self.profile.unwrap.iter().flat_map(|alternative| &alternative.paths);
+        for path in paths.filter(|path| self.may_have(path)) {
+            self.open(path, &mut |content, is_text| {
+                let is_root = || path.steps.iter().any(|steps| roots.contains(steps));
+                let is_wanted = if is_text { is_structured(content) } else { is_root() };
+                is_wanted && visit(content, is_text)
+            });
         }
     }
 }

@@ -29,12 +29,14 @@ use std::{
 };
 
 /// The version of the derived fields in a summary. Raise it with any change that gives an event
-/// other fields, so that stored summaries are rebuilt.
-const VERSION: u8 = 6;
+/// other fields or words, so that stored summaries are rebuilt.
+const VERSION: u8 = 7;
 /// Seven letters name the encoding, and a digit the version of the fields.
 const MAGIC: &[u8; 8] = &[b'C', b'R', b'E', b'T', b'O', b'S', b'I', b'0' + VERSION];
 /// The first version in this encoding, that of 0.3.
 const FIRST_VERSION: u8 = 2;
+/// The first version whose rows and weights this release reads, that of 0.7.
+const FIRST_ROWS_VERSION: u8 = 6;
 const SPAN_BYTES: usize = 12;
 /// The slots of the header. The shards come first.
 const SOURCES: usize = 256;
@@ -55,7 +57,8 @@ pub const SUMMARY_FORMAT: &[u8] = MAGIC;
 pub const SUMMARY_IDENTITY: Range<usize> =
     MAGIC.len() + EXTENT * SPAN_BYTES..MAGIC.len() + (EXTENT + 1) * SPAN_BYTES;
 /// The formats of earlier releases that can be opened, the newest first.
-pub const EARLIER_SUMMARY_FORMATS: &[&[u8]] = &[b"CRETOSI5", b"CRETOSI4", b"CRETOSI3", b"CRETOSI2"];
+pub const EARLIER_SUMMARY_FORMATS: &[&[u8]] =
+    &[b"CRETOSI6", b"CRETOSI5", b"CRETOSI4", b"CRETOSI3", b"CRETOSI2"];
 
 /// The records that a part of an index covers.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
@@ -105,6 +108,12 @@ pub trait Part {
     /// Whether its derived fields are those of this release. Its other terms hold either way.
     fn is_current(&self) -> bool;
 
+    /// Whether it has weights and rows. Unless it is current, only the position, the record's time,
+    /// the topic and the sender of a row hold.
+    fn has_rows(&self) -> bool {
+        self.is_current()
+    }
+
     /// The topics of its entries.
     ///
     /// # Errors
@@ -114,7 +123,7 @@ pub trait Part {
     /// The sequence and the weight of each of some records that has entries, in ascending order.
     ///
     /// # Errors
-    /// As [`Self::postings`]. A part that is not current returns [`io::ErrorKind::Unsupported`].
+    /// As [`Self::postings`]. A part without rows returns [`io::ErrorKind::Unsupported`].
     fn weights(&self, records: &RangeInclusive<u64>) -> io::Result<Vec<(u64, u64)>>;
 
     /// The wanted groups with the rows of some records, in ascending order. They may have others.
@@ -130,19 +139,20 @@ pub trait Part {
     /// Tests some texts, each given by the hashes of its words, against its filters.
     ///
     /// # Errors
-    /// As [`Self::weights`].
+    /// As [`Self::postings`]. A part that is not current returns [`io::ErrorKind::Unsupported`].
     fn word_matches(&self, texts: &[&[u64]]) -> io::Result<WordMatches>;
 
     /// Visits the topic and sender, the position and the event time of the entries in a period.
     ///
     /// # Errors
-    /// As [`Self::weights`].
+    /// As [`Self::word_matches`].
     fn event_times(
         &self,
         records: &RangeInclusive<u64>,
         period: &Range<u64>,
         visit: &mut dyn FnMut(&Origin, Cursor, u64),
     ) -> io::Result<()> {
+        supported(self.is_current())?;
         for group in self.row_groups(records, &|head| head.may_have_event_in(period))? {
             let group = group.decode()?;
             let origins: Vec<Origin> =
@@ -175,6 +185,11 @@ struct Span {
 
 fn damaged() -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, "the summary is damaged, or of another version")
+}
+
+fn supported(is_supported: bool) -> io::Result<()> {
+    let why = "the summary has the fields of another release";
+    if is_supported { Ok(()) } else { Err(io::Error::new(io::ErrorKind::Unsupported, why)) }
 }
 
 #[inline]
@@ -392,15 +407,6 @@ impl<S: ReadAt> Summary<S> {
         hashes.shrink_to_fit();
         Ok(hashes)
     }
-
-    /// Reads a slot whose content depends on the version.
-    fn current_slot(&self, number: usize) -> io::Result<Vec<u8>> {
-        if !self.is_current() {
-            let why = "the summary has the fields of another release";
-            return Err(io::Error::new(io::ErrorKind::Unsupported, why));
-        }
-        slot(&self.storage, number)
-    }
 }
 
 impl<S: ReadAt> Part for Summary<S> {
@@ -430,12 +436,17 @@ impl<S: ReadAt> Part for Summary<S> {
         self.version == VERSION
     }
 
+    fn has_rows(&self) -> bool {
+        (FIRST_ROWS_VERSION..=VERSION).contains(&self.version)
+    }
+
     fn topics(&self) -> io::Result<BTreeSet<String>> {
         Ok(self.totals()?.into_iter().map(|((topic, _), ..)| topic).collect())
     }
 
     fn weights(&self, records: &RangeInclusive<u64>) -> io::Result<Vec<(u64, u64)>> {
-        let list = self.current_slot(WEIGHTS)?;
+        supported(self.has_rows())?;
+        let list = slot(&self.storage, WEIGHTS)?;
         let (mut list, mut sequence, mut weights) = (&list[..], 0_u64, Vec::new());
         while !list.is_empty() {
             sequence = sequence.saturating_add(varint(&mut list)?);
@@ -450,7 +461,8 @@ impl<S: ReadAt> Part for Summary<S> {
         records: &RangeInclusive<u64>,
         is_wanted: &dyn Fn(&GroupHead) -> bool,
     ) -> io::Result<Vec<EncodedGroup>> {
-        let mut heads: Vec<(GroupHead, Span)> = borsh::from_slice(&self.current_slot(ROWS)?)?;
+        supported(self.has_rows())?;
+        let mut heads: Vec<(GroupHead, Span)> = borsh::from_slice(&slot(&self.storage, ROWS)?)?;
         heads.retain(|(head, _)| head.overlaps(records) && is_wanted(head));
         let Some(((_, first), (_, last))) = heads.first().zip(heads.last()) else {
             return Ok(Vec::new());
@@ -467,8 +479,9 @@ impl<S: ReadAt> Part for Summary<S> {
     }
 
     fn word_matches(&self, texts: &[&[u64]]) -> io::Result<WordMatches> {
+        supported(self.is_current())?;
         let (filters, offset, stripes): (Vec<Reach>, u64, u32) =
-            borsh::from_slice(&self.current_slot(WORDS)?)?;
+            borsh::from_slice(&slot(&self.storage, WORDS)?)?;
         let size = (filters.len() * BUCKET_BYTES + size_of::<u32>()) as u64;
         let test = |hashes: &&[u64]| {
             let mut passing = vec![true; filters.len()];

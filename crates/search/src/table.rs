@@ -10,19 +10,20 @@ use crate::{
 };
 use cretoai_entry::{EntryDetails, EntryView, MAX_SUBJECT_BYTES, is_json, json};
 use cretoai_erasure::SignedOrder;
-use cretoai_intake::{decoded, otlp_to_json};
+use cretoai_intake::{decoded, otlp_to_json, profile::Profile};
 use serde::Serialize;
 use serde_json::ser::{Formatter, Serializer};
 use std::{
     borrow::Cow,
     io::{self, Write},
+    sync::Arc,
 };
 
 /// A spreadsheet rounds longer numbers, so those are escaped like text.
 const EXACT_DIGITS: usize = 15;
 /// A part of a line has as many cells as copies of its event fit into this size, and at least one.
 const PART_BYTES: usize = 1 << 20;
-/// Stands for a derived field if a profile has exceeded its budget.
+/// Stands for a value that is unknown, because the event has exceeded a budget or a bound.
 const UNEVALUATED: &str = "(unevaluated)";
 /// Stands for an event that lacks a part, and for its members.
 const INCOMPLETE: &str = "(incomplete)";
@@ -127,6 +128,8 @@ impl Formatter for Unclosed {
 pub struct Table {
     format: TableFormat,
     columns: Vec<Field>,
+    /// The own profiles whose layers the columns read.
+    profiles: Arc<[Arc<Profile>]>,
 }
 
 impl Table {
@@ -139,7 +142,24 @@ impl Table {
         } else {
             columns.iter().map(|name| Field::named(name)).collect()
         };
-        Self { format, columns }
+        Self { format, columns, profiles: Arc::default() }
+    }
+
+    /// Lets the columns read the groups, pairs and contents that a server's own profiles find.
+    #[must_use]
+    pub fn with_profiles(self, profiles: Arc<[Arc<Profile>]>) -> Self {
+        Self { profiles, ..self }
+    }
+
+    fn mapping(&self) -> Mapping<'_> {
+        Mapping { rules: &[], profiles: &self.profiles }
+    }
+
+    /// Whether a line of this topic may run an own profile, which can take long.
+    #[must_use]
+    pub fn runs_profiles(&self, topic: &str) -> bool {
+        self.mapping().has_profile(topic, Profile::adds_paths)
+            && self.columns.iter().any(Field::reads_members)
     }
 
     /// What precedes the lines.
@@ -252,7 +272,7 @@ impl Table {
         }
         let count = (PART_BYTES / bytes.map_or(1, |bytes| bytes.len().max(1))).max(1);
         let end = self.columns.len().min(first + count);
-        Event::with(entry, bytes, Mapping::default(), &Cancellation::default(), |event| {
+        Event::with(entry, bytes, self.mapping(), &Cancellation::default(), |event| {
             let mut fields = assigned_fields(entry, details);
             // The server has cut a long message.
             if let Some(start) =
@@ -321,7 +341,7 @@ fn assigned_fields(entry: &EntryView, details: &EntryDetails) -> Fields {
 }
 
 /// The value of a column. Several become a JSON array.
-fn value<'a>(event: &'a Event<'_>, column: &Field) -> Option<Value<'a>> {
+fn value<'a>(event: &'a Event<'_, '_>, column: &Field) -> Option<Value<'a>> {
     let entry = event.entry;
     match column.name() {
         "id" => return Some((entry.id.as_str().into(), false)),

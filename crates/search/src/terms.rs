@@ -1,6 +1,6 @@
 //! The values by which entries are indexed.
 
-use crate::{EventFilter, Fields, Search};
+use crate::{EventFilter, Fields, Search, language::is_network};
 use cretoai_entry::EntryView;
 use cretoai_intake::{Field, canonical_object};
 use siphasher::sip::SipHasher13;
@@ -66,13 +66,44 @@ pub(crate) fn terms<'a>(
         (Kind::Digest, event.and_then(|event| entry.notarized_in(event))),
         (Kind::Subject, subject),
         (Kind::Sender, entry.sender.as_deref()),
-        (Kind::Action, fields.action.as_deref()),
         (Kind::Outcome, fields.outcome.as_deref()),
         (Kind::Result, fields.result),
         (Kind::Object, object.filter(|_| object != subject)),
         (Kind::Collection, object.filter(|_| fields.action.as_deref() == Some("deletecollection"))),
     ])
     .chain(fields.actor_ids.iter().map(|id| Term(Kind::Actor, id)))
+    .chain(fields.actions().map(|action| Term(Kind::Action, action)))
+}
+
+/// The terms of the entries that have a subject, or with `related` are events of that object.
+fn subject_terms(subject: Option<&str>, related: bool) -> Vec<Term<'_>> {
+    let object = subject.filter(|_| related).map(canonical_object);
+    any_of([
+        (Kind::Subject, subject),
+        (Kind::Subject, object.filter(|_| object != subject)),
+        (Kind::Object, object),
+        (Kind::Collection, object.and_then(|object| Some(object.rsplit_once('/')?.0))),
+    ])
+}
+
+/// Whether an entry has this subject, names this Kubernetes object, or deletes its collection.
+pub(crate) fn is_related(entry: &EntryView, fields: &Fields, subject: &str) -> bool {
+    let wanted = subject_terms(Some(subject), true);
+    terms(entry, None, fields).any(|term| wanted.contains(&term))
+}
+
+/// Whether the subject or the Kubernetes object of an entry starts with a prefix. With `related`,
+/// the deletion of the collection that holds such objects matches too.
+pub(crate) fn has_subject_prefix(
+    entry: &EntryView,
+    fields: &Fields,
+    prefix: &str,
+    related: bool,
+) -> bool {
+    let deletes_collection = related && fields.action.as_deref() == Some("deletecollection");
+    let collection = prefix.rsplit_once('/').filter(|_| deletes_collection).map(|(path, _)| path);
+    let mut subjects = entry.subject.iter().chain(&fields.object);
+    subjects.any(|subject| subject.starts_with(prefix) || collection == Some(subject))
 }
 
 /// A match has one of its terms.
@@ -97,8 +128,9 @@ pub(crate) fn remapped(filter: &EventFilter, field: Field) -> Vec<Term<'_>> {
 
 /// A match has a term of each clause. Clauses that are likely to be rare come first.
 pub(crate) fn clauses<'a>(search: &'a Search) -> Vec<Clause<'a>> {
-    let (event, subject) = (&search.event, search.subject.as_deref());
-    let object = subject.filter(|_| event.related).map(canonical_object);
+    let event = &search.event;
+    // A network also matches each of its addresses, which are other terms.
+    let exact = |value: &'a Option<String>| value.as_deref().filter(|text| !is_network(text));
     let stored = |terms| Clause { terms, is_derived: false };
     let derived = |kind, field, values: [Option<&'a str>; 2]| {
         let mut terms = any_of(values.map(|value| (kind, value)));
@@ -109,20 +141,37 @@ pub(crate) fn clauses<'a>(search: &'a Search) -> Vec<Clause<'a>> {
     };
     let mut clauses = vec![
         stored(any_of([(Kind::Digest, search.sha256.as_deref())])),
-        stored(any_of([
-            (Kind::Subject, subject),
-            (Kind::Subject, object.filter(|_| object != subject)),
-            (Kind::Object, object),
-            (Kind::Collection, object.and_then(|object| Some(object.rsplit_once('/')?.0))),
-        ])),
-        derived(Kind::Actor, Field::Actor, [event.actor.as_deref(), None]),
-        derived(Kind::Action, Field::Action, [event.action.as_deref(), event.related_action()]),
-        derived(Kind::Outcome, Field::Outcome, [event.outcome.as_deref(), None]),
+        stored(subject_terms(exact(&search.subject), event.related)),
+        derived(Kind::Actor, Field::Actor, [exact(&event.actor), None]),
+        derived(Kind::Action, Field::Action, [exact(&event.action), event.related_action()]),
+        derived(Kind::Outcome, Field::Outcome, [exact(&event.outcome), None]),
         derived(Kind::Result, Field::Outcome, [event.result.as_deref(), None]),
-        stored(any_of([(Kind::Sender, search.sender.as_deref())])),
+        stored(any_of([(Kind::Sender, exact(&search.sender))])),
     ];
     clauses.retain(|clause| !clause.terms.is_empty());
     let topics = search.topics.as_ref().filter(|_| search.topic_prefixes.is_empty());
     clauses.extend(topics.map(|all| stored(all.iter().map(|name| Term::topic(name)).collect())));
     clauses
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn related_prefix_matches_the_deletion_of_its_collection() {
+        for (prefix, related, action, expected) in [
+            ("prod/secrets/", true, "deletecollection", true),
+            ("prod/secrets/db-", true, "deletecollection", true),
+            ("prod/", true, "deletecollection", true),
+            ("prod/secrets/", false, "deletecollection", false),
+            ("prod/secrets/", true, "list", false),
+            ("prod/secrets-2/", true, "deletecollection", false),
+        ] {
+            let entry = EntryView { subject: Some("prod/secrets".into()), ..Default::default() };
+            let fields = Fields { action: Some(action.into()), ..Fields::default() };
+            let is_match = has_subject_prefix(&entry, &fields, prefix, related);
+            assert_eq!(is_match, expected, "{prefix} {related} {action}");
+        }
+    }
 }

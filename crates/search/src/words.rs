@@ -2,11 +2,12 @@
 //!
 //! Invariant: if an event matches a phrase, a substring or a value, then [`event_hashes`] includes
 //! the [`required_hashes`] of that text. Summaries store these hashes, so a change here needs a new
-//! [`crate::FIELDS_VERSION`].
+//! [`crate::SUMMARY_FORMAT`].
 
 use crate::{
     document::{Document, readable, strip_colours},
     language::{Number, Phrase, Wildcard, is_word, lowercase},
+    layers::Layers,
 };
 use cretoai_entry::json;
 use cretoai_intake::otlp::PROTOBUF;
@@ -148,8 +149,21 @@ fn lenient(text: &[u8]) -> Cow<'_, str> {
 }
 
 /// Adds the hashes of the words in every form in which a test may read an event.
-pub(crate) fn event_hashes(content_type: &str, text: &[u8], hashes: &mut Vec<u64>) {
+pub(crate) fn event_hashes(
+    content_type: &str,
+    text: &[u8],
+    layers: &Layers,
+    hashes: &mut Vec<u64>,
+) {
     nested_hashes(&lenient(text), 0, hashes);
+    for text in layers.texts() {
+        nested_hashes(&lenient(text), 0, hashes);
+    }
+    if !layers.recorded.is_empty() {
+        // The name of a group is not in the line, and its value may start inside a word.
+        let pairs = layers.pairs().flat_map(|(name, value)| [name, " ", value, " "]);
+        text_hashes(&pairs.collect::<String>(), hashes);
+    }
     if content_type == PROTOBUF {
         for text in Document::parse(content_type, text).attribute_texts() {
             nested_hashes(text, 1, hashes);

@@ -31,8 +31,8 @@ macro_rules! files {
 pub const SHIPPED_PROFILES: &[(&str, &str)] = files!(
     "kubernetes" "cloudtrail" "gcp" "entra" "azure-activity" "microsoft-365" "azure-devops"
     "google-workspace" "okta" "gitlab" "github" "vault" "keycloak" "minio" "ocsf" "windows"
-    "pgaudit" "journald" "ecs" "sentinel" "syslog" "auditd" "sshd" "sudo" "su" "doas" "access-log"
-    "logfmt" "generic"
+    "pgaudit" "journald" "ecs" "sentinel" "cloudwatch" "syslog" "auditd" "sshd" "sudo" "su" "doas"
+    "access-log" "cef" "fortigate" "logfmt" "generic"
 );
 
 /// The text of the alternatives that end the actor, action and outcome of shipped profiles.
@@ -111,10 +111,46 @@ pub struct Alternative {
     pub map: Vec<(String, String)>,
     /// A constant, in which `{}` stands for the value at `paths`. An empty one ends the search.
     pub value: Option<String>,
-    /// Whether it adds an identifier to those of the actor that another alternative has found.
+    /// Whether it adds an identifier to those of the actor that another alternative has found. For
+    /// an action, it adds all values at its paths.
     pub also: bool,
     /// The zone of a time without an offset.
     pub zone: Option<TimeZone>,
+}
+
+/// A form in which a source writes text.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TextEncoding {
+    /// Upper-case hexadecimal digits without quotes.
+    Hex,
+    /// A JSON array of bytes.
+    Bytes,
+    /// Base64 with padding.
+    Base64,
+    /// Escapes such as `\n`, `\x22` and `\303`.
+    Backslash,
+    /// The same escapes, but only between double quotes.
+    Quoted,
+    /// Control characters and the space as `#` and three octal digits.
+    Octal,
+    /// The entity and character references of XML.
+    Xml,
+    /// Doubled quotes.
+    Csv,
+}
+
+/// Where a source has encoded text, and how.
+#[derive(Clone, Debug)]
+pub struct Decoding {
+    /// When it applies.
+    pub when: Condition,
+    /// The encoding.
+    pub encoding: TextEncoding,
+    /// The groups and pairs whose values are replaced by the decoded text. For
+    /// [`TextEncoding::Bytes`], it selects members instead.
+    pub names: Option<Arc<Pattern>>,
+    /// The values that stay as they are, and whose decoded text only adds words.
+    pub paths: Vec<Path>,
 }
 
 /// The year of a time that names none.
@@ -153,6 +189,8 @@ pub struct Profile {
     pub columns: Vec<String>,
     /// Recognizes an event.
     pub when: Condition,
+    /// The steps of the paths under which every other path is also tried.
+    pub roots: Vec<Vec<String>>,
     /// Placeholders that stand for no value.
     pub empty: Vec<String>,
     /// Where the text for `patterns` and `pairs` is.
@@ -161,6 +199,8 @@ pub struct Profile {
     pub patterns: Vec<TextRule>,
     /// Finds names and values in the group `rest`, or else in the text.
     pub pairs: Option<Arc<Pattern>>,
+    /// The text that the source encodes.
+    pub decode: Vec<Decoding>,
     /// Where a shipper has put the event proper.
     pub unwrap: Vec<Alternative>,
     /// The program that logged the unwrapped text.
@@ -309,6 +349,21 @@ impl Profile {
             .flat_map(|Alternative { when, paths, .. }| tested(when).chain(paths))
             .chain(tested(&mut self.when))
             .chain(&mut self.from)
+            .chain(
+                self.decode.iter_mut().flat_map(|one| tested(&mut one.when).chain(&mut one.paths)),
+            )
+    }
+
+    /// Whether it may find text in an event that the event does not have literally.
+    #[must_use]
+    pub const fn adds_text(&self) -> bool {
+        !self.unwrap.is_empty() || !self.decode.is_empty()
+    }
+
+    /// Whether it may find paths in an event that are no members of the event as it is stored.
+    #[must_use]
+    pub const fn adds_paths(&self) -> bool {
+        self.adds_text() || !self.patterns.is_empty() || self.pairs.is_some()
     }
 
     /// Whether it is tried on the events of a topic.
@@ -360,6 +415,8 @@ mod tests {
             ("name: a\nactor: user, login", "list"),
             ("name: a\nzone: Berlin", "zone"),
             ("name: a\nyear: 24", "year"),
+            ("name: a\ndecode: {path: x, as: rot13}", "rot13"),
+            ("name: a\ndecode: {as: hex}", "names or a path"),
             ("name: a\nresult: {path: code, map: {'0': fine}}", "fine"),
             ("name: a\nwhen: {kind: {regex: x}}", "kind"),
             ("name: a\npatterns: ['(']", "unclosed group"),

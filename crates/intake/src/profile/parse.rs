@@ -1,7 +1,9 @@
 //! Builds a profile from its YAML or JSON. Most keys take one value or a list, so errors are worded
 //! here: serde would only say that no variant matched.
 
-use super::{Alternative, Condition, Path, Pattern, Profile, Test, TextRule, Year};
+use super::{
+    Alternative, Condition, Decoding, Path, Pattern, Profile, Test, TextEncoding, TextRule, Year,
+};
 use cretoai_entry::json::steps;
 use cretoai_types::Topic;
 use jiff::tz::{TimeZone, TimeZoneDatabase};
@@ -9,8 +11,8 @@ use serde_json::{Map, Value};
 use std::sync::Arc;
 
 const KEYS: &str = "name, topics, events, columns, when, roots, empty, from, patterns, pairs, \
-    unwrap, program, yieldsToWrapper, zone, year, timeFormat, actor, action, outcome, result, \
-    target, address, time or message";
+    decode, unwrap, program, yieldsToWrapper, zone, year, timeFormat, actor, action, outcome, \
+    result, target, address, time or message";
 /// Every path has a copy of all roots.
 const MAX_ROOTS: usize = 12;
 const MAX_ROOT_STEPS: usize = 48;
@@ -61,6 +63,23 @@ fn year(value: &Value) -> Parsed<Year> {
         other => (other.parse().ok().filter(|year| (1970..=9999).contains(year)).map(Year::Fixed))
             .ok_or_else(|| format!("{other:?} is neither a year such as 2026 nor `recorded`")),
     }
+}
+
+fn text_encoding(value: &Value) -> Parsed<TextEncoding> {
+    Ok(match text(value)?.as_str() {
+        "hex" => TextEncoding::Hex,
+        "bytes" => TextEncoding::Bytes,
+        "base64" => TextEncoding::Base64,
+        "backslash" => TextEncoding::Backslash,
+        "quoted" => TextEncoding::Quoted,
+        "octal" => TextEncoding::Octal,
+        "xml" => TextEncoding::Xml,
+        "csv" => TextEncoding::Csv,
+        other => {
+            let known = "hex, bytes, base64, backslash, quoted, octal, xml or csv";
+            return Err(format!("{other:?} is no encoding; use {known}"));
+        }
+    })
 }
 
 fn pointer(path: &str) -> String {
@@ -173,6 +192,27 @@ impl Parser {
         list(value).iter().map(|value| self.alternative(value)).collect()
     }
 
+    fn decoding(&mut self, value: &Value) -> Parsed<Decoding> {
+        let keys = mapping(value)?;
+        let encoding =
+            keys.get("as").ok_or("an item lacks its encoding; add one like `as: hex`")?;
+        let (encoding, when, paths) = (text_encoding(encoding)?, Vec::new(), Vec::new());
+        let mut parsed = Decoding { when, encoding, names: None, paths };
+        for (key, value) in keys {
+            match key.as_str() {
+                "as" => {}
+                "when" => parsed.when = self.condition(value)?,
+                "names" => parsed.names = Some(self.pattern(value)?),
+                "path" => parsed.paths = self.paths(value)?,
+                _ => return Err(format!("{key:?} is unknown; use as, names, path or when")),
+            }
+        }
+        if parsed.names.is_none() && parsed.paths.is_empty() {
+            return Err("an item needs names or a path".into());
+        }
+        Ok(parsed)
+    }
+
     fn text_rule(&mut self, value: &Value) -> Parsed<TextRule> {
         let Value::Object(keys) = value else { return Ok((self.pattern(value)?, Vec::new())) };
         let pattern = self.pattern(keys.get("pattern").ok_or("an item lacks its pattern")?)?;
@@ -200,6 +240,10 @@ impl Parser {
             "pairs" if *value == false => {}
             "pairs" if *value == true => profile.pairs = Some(self.pattern(&PAIRS.into())?),
             "pairs" => profile.pairs = Some(self.pattern(value)?),
+            "decode" => {
+                let items = list(value).iter().map(|item| self.decoding(item));
+                profile.decode = items.collect::<Parsed<_>>()?;
+            }
             "unwrap" => profile.unwrap = self.field(value)?,
             "program" => profile.program = self.field(value)?,
             "yieldsToWrapper" => {
@@ -246,5 +290,5 @@ pub(super) fn profile(value: &Value, is_shipped: bool) -> Parsed<Profile> {
     for (key, value) in keys {
         parser.set(&mut profile, key, value).map_err(|why| failed(key, why))?;
     }
-    Ok(Profile { all_patterns: parser.patterns, ..profile })
+    Ok(Profile { all_patterns: parser.patterns, roots: parser.roots, ..profile })
 }

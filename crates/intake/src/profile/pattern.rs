@@ -116,6 +116,12 @@ impl Pattern {
         Self { text, is_shipped, compiled: OnceLock::new() }
     }
 
+    /// Whether it belongs to a shipped profile.
+    #[must_use]
+    pub const fn is_shipped(&self) -> bool {
+        self.is_shipped
+    }
+
     /// The compiled expression.
     ///
     /// # Errors

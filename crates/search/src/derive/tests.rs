@@ -81,6 +81,7 @@ fn shapes_change_neither_fields_nor_the_remaining_budget() {
                     depth: 0,
                     budget,
                     shipped_budget: &Budget::unlimited(&cancellation),
+                    layers: None,
                 };
                 (derivation.fields(&Layer::new("", event.as_bytes(), None)), budget.left())
             });

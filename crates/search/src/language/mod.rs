@@ -26,9 +26,10 @@ use std::{
     str::FromStr,
     sync::OnceLock,
 };
+pub(crate) use term::equals;
 use token::Literal;
 pub use token::SyntaxError;
-pub(crate) use value::{Wildcard, address};
+pub(crate) use value::{Wildcard, address, is_network};
 
 /// In KQL, the names of our own fields start with this, as in `creto.actor`.
 const PREFIX: &str = "creto.";

@@ -66,10 +66,18 @@ pub(super) fn field_term(field: Field, literal: Literal) -> Result<Expr<Test>, &
         Field::Path(..) => text,
         _ => clip_subject(&text).to_owned(),
     };
-    let typed = typed(&field, &text).filter(|_| !is_prefix);
-    let predicate = if is_prefix { Predicate::Prefix(text) } else { Predicate::Equals(text) };
+    Ok(if is_prefix {
+        Expr::Leaf(Test::Field(field, Predicate::Prefix(text)))
+    } else {
+        equals(field, text)
+    })
+}
+
+/// Returns the test of a field for a whole value, or for the number, network or period it spells.
+pub(crate) fn equals(field: Field, text: String) -> Expr<Test> {
+    let typed = typed(&field, &text);
     let test = |predicate| Expr::Leaf(Test::Field(field.clone(), predicate));
-    Ok(Expr::any([predicate].into_iter().chain(typed).map(test).collect()))
+    Expr::any([Predicate::Equals(text)].into_iter().chain(typed).map(test).collect())
 }
 
 /// Whether a field's name suggests a date. That of a duration, such as `response_time`, does not.

@@ -71,6 +71,11 @@ pub(super) fn network(text: &str) -> Option<RangeInclusive<u128>> {
     Some(base & mask..=base | !mask)
 }
 
+/// Whether a value is a network in CIDR notation.
+pub(crate) fn is_network(text: &str) -> bool {
+    network(text).is_some()
+}
+
 /// The length of the last unit that an ISO 8601 date or time names, in milliseconds.
 pub(super) fn precision_ms(text: &str) -> Option<u64> {
     match text.as_bytes().split_at_checked(10)? {

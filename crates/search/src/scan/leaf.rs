@@ -5,7 +5,7 @@ use crate::{
     Field,
     document::ATTRIBUTES,
     language::{Number, Predicate, Test},
-    rows::{Row, RowGroup},
+    rows::{Kind, Row, RowGroup},
     words::required_hashes,
 };
 use memchr::memmem::Finder;
@@ -19,6 +19,8 @@ pub(super) struct Leaf {
     pub(super) hashes: Vec<u64>,
     /// Text that the payload of each such entry has.
     pub(super) needle: Option<Finder<'static>>,
+    /// Whether the needle is the name of a member, which may also be that of a pattern's group.
+    is_needle_a_name: bool,
 }
 
 /// The hashes and the needle of the last name in a path.
@@ -33,6 +35,7 @@ fn by_name<'s>(
 
 impl Leaf {
     pub(super) fn new(test: Test, number: usize, has_own_profiles: bool) -> Self {
+        let mut is_needle_a_name = false;
         let (hashes, needle) = match &test {
             Test::Phrase(phrase) => {
                 (required_hashes(&phrase.text, false, phrase.is_prefix), needle(&phrase.text))
@@ -57,15 +60,23 @@ impl Leaf {
                 (required_hashes(&word, false, false), needle(&word))
             }
             Test::Field(Field::Path(_, steps), _) | Test::Nested(Field::Path(_, steps), _) => {
+                is_needle_a_name = true;
                 by_name(steps.iter().map(String::as_str))
             }
             Test::Field(Field::Members(_, names), _) => {
                 let parent = names.first().and_then(|start| start.rsplit_once('.'));
+                is_needle_a_name = true;
                 by_name(parent.map_or("", |(parent, _)| parent).split('.'))
             }
             _ => (Vec::new(), None),
         };
-        Self { test, number, hashes, needle }
+        Self { test, number, hashes, needle, is_needle_a_name }
+    }
+
+    /// Whether it tests a path of the event's view.
+    pub(super) const fn reads_members(&self) -> bool {
+        let (Test::Field(field, _) | Test::Nested(field, _)) = &self.test else { return false };
+        field.reads_members()
     }
 
     /// Whether it tests the subject or an attribute, which an envelope has beside its event.
@@ -77,14 +88,15 @@ impl Leaf {
         }
     }
 
-    /// `is_exact` says whether the row's derived fields are those of the scan.
-    pub(super) fn judge_row(&self, group: &RowGroup, row: &Row, is_exact: bool) -> Option<bool> {
+    pub(super) fn judge_row(&self, group: &RowGroup, row: &Row) -> Option<bool> {
         let Test::Field(field, predicate) = &self.test else { return None };
+        let kind = &group.kinds[row.kind];
         let by_value = || group.value(row, field).is_some_and(|value| predicate.fits(value));
         match field {
             Field::Topic | Field::Sender => Some(by_value()),
             Field::RecordTime => Some(predicate.fits_time(Some(row.time_ms))),
-            _ if !is_exact => None,
+            _ if !kind.is_exact() => None,
+            Field::Action if kind.has(Kind::SEVERAL_ACTIONS) => by_value().then_some(true),
             Field::Action | Field::Outcome | Field::Result => Some(by_value()),
             Field::Actor => Some(group.actors[row.actor].iter().any(|id| predicate.fits(id))),
             Field::EventTime => Some(predicate.fits_time(row.event_ms)),
@@ -92,8 +104,10 @@ impl Leaf {
         }
     }
 
-    pub(super) fn judge_bytes(&self, haystack: Option<&[u8]>) -> Option<bool> {
-        let haystack = haystack?;
+    pub(super) fn judge_bytes(&self, kind: &Kind, haystack: Option<&[u8]>) -> Option<bool> {
+        let is_blind = (self.is_needle_a_name && kind.has(Kind::LAYERED))
+            || (kind.has(Kind::OWN_PATHS) && self.reads_members());
+        let haystack = haystack.filter(|_| !is_blind)?;
         let may_pass = self.needle.as_ref()?.find(haystack).is_some()
             || matches!(&self.test, Test::Field(_, Predicate::Number(wanted))
                 if Number::with_exponent_in(haystack).any(|number| number == *wanted));

@@ -25,7 +25,7 @@ pub use task::{Plan, Task};
 
 use crate::{
     FIELDS_VERSION, Field, ListedEntry, Search,
-    language::{Expr, Predicate, Test},
+    language::{Expr, Test},
 };
 use cretoai_entry::{Counts, Cursor};
 use std::{
@@ -94,7 +94,9 @@ impl Scan {
     #[must_use]
     pub fn is_revised(&self) -> bool {
         match &self.goal {
-            Goal::Counts(grouping) if grouping.by.iter().any(Field::is_derived) => {
+            Goal::Counts(grouping)
+                if grouping.is_by_event_time || !grouping.by.iter().all(Field::is_of_entry) =>
+            {
                 !self.search.event.accepts_any_revision
             }
             _ => self.search.event.is_revised(),
@@ -143,23 +145,6 @@ impl Scan {
 }
 
 impl Test {
-    /// Widens a test for a search with `related`.
-    fn with_related(self) -> Expr<Self> {
-        let action = |name: &str| Self::Field(Field::Action, Predicate::Equals(name.into()));
-        Expr::Leaf(match self {
-            Self::Field(Field::Subject, Predicate::Equals(subject)) => {
-                Self::Object { subject, is_prefix: false, related: true }
-            }
-            Self::Field(Field::Subject, Predicate::Prefix(subject)) => {
-                Self::Object { subject, is_prefix: true, related: true }
-            }
-            test if test == action("delete") => {
-                return Expr::Any([test, action("deletecollection")].map(Expr::Leaf).into());
-            }
-            test => test,
-        })
-    }
-
     fn reads_content(&self) -> bool {
         match self {
             Self::Phrase(_) | Self::Contains(_) | Self::Nested(..) => true,
@@ -170,40 +155,16 @@ impl Test {
 }
 
 impl Search {
-    /// Its query and its filters as one expression, except for the topics. It is wider than the
-    /// filters `target` and `address`, which never mean a member of the event.
+    /// Its query and its filters as one expression, except for the topics.
     fn expr(&self) -> Expr<Test> {
         let event = &self.event;
-        let equal = [
-            (Field::Sender, self.sender.as_ref()),
-            (Field::Subject, self.subject.as_ref()),
-            (Field::Sha256, self.sha256.as_ref()),
-            (Field::Actor, event.actor.as_ref()),
-            (Field::Action, event.action.as_ref()),
-            (Field::Outcome, event.outcome.as_ref()),
-            (Field::Result, event.result.as_ref()),
-            (Field::Target, event.target.as_ref()),
-            (Field::Address, event.address.as_ref()),
-        ];
-        let values = event.values.iter().map(|(path, value)| (Field::path(path), value));
-        let tests = (equal.into_iter().filter_map(|(field, value)| Some((field, value?))))
-            .chain(values)
-            .map(|(field, value)| Test::Field(field, Predicate::Equals(value.clone())))
-            .chain(event.subject_prefix.clone().map(|subject| Test::Object {
-                subject,
-                is_prefix: true,
-                related: event.related,
-            }))
-            .chain(event.period().map(|all| Test::Field(Field::EventTime, Predicate::Times(all))))
-            .chain(event.contains.as_ref().map(|text| Test::Contains(text.to_lowercase())));
         let query = event.query.as_ref().map(|query| match event.selection {
             Some(Selection::KqlDifferences) => {
                 query.kql_differences().cloned().unwrap_or(Expr::Any(Vec::new()))
             }
             _ => query.expr.clone(),
         });
-        let expr = Expr::All(tests.map(Expr::Leaf).chain(query).collect());
-        let expr = if event.related { expr.map(&mut Test::with_related) } else { expr };
+        let expr = self.all_of(self.field_tests().chain(self.content_tests()).chain(query));
         match &event.selection {
             Some(selection) => selection.apply(expr),
             None => expr,

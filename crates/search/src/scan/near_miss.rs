@@ -178,7 +178,7 @@ impl Search {
     ) -> Notice {
         let mut found = None;
         Event::with(entry, bytes, Mapping::default(), &self.cancellation, |event| {
-            event.document().walk(&mut |path, _| {
+            event.view.walk(&mut |path, _| {
                 let steps: Vec<&str> = path.split('.').collect();
                 let last = steps.iter().position(|step| step.eq_ignore_ascii_case(word));
                 found = last.map(|last| steps[..=last].join("."));
@@ -198,7 +198,7 @@ impl Search {
     pub fn explain_near_miss(&self, entry: &EntryView, bytes: Option<&[u8]>) -> Option<Notice> {
         let mapping = Mapping { rules: &self.event.rules, profiles: &self.event.profiles };
         let is_kql = self.event.query.as_ref().is_some_and(|query| query.syntax() == Syntax::Kql);
-        let explain = |event: &Event<'_>, test: &Test| {
+        let explain = |event: &Event<'_, '_>, test: &Test| {
             let (Loose { anywhere, inside }, at) = (loosen(test)?, entry.cursor());
             let Test::Field(field, predicate) = test else { return None };
             let text = text_of(predicate)?;

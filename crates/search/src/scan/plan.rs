@@ -8,7 +8,7 @@ use super::{
 use crate::{
     Field, Pager, Part, Search,
     language::{Predicate, Test},
-    rows::GroupHead,
+    rows::{GroupHead, Kind},
 };
 use cretoai_entry::Cursor;
 use std::{collections::BTreeSet, io, ops::RangeInclusive};
@@ -44,17 +44,22 @@ impl Scanner<'_> {
         records: &RangeInclusive<u64>,
         is_weighed: bool,
     ) -> io::Result<Plan> {
-        let mut plan = Plan::default();
+        let mut plan = Plan { is_outdated: !part.is_current(), ..Plan::default() };
         let holes = || part.extent().holes.range(records.clone());
-        if part.is_current() && holes().next().is_none() {
+        if part.has_rows() && holes().next().is_none() {
             plan.weights = if is_weighed { part.weights(records)? } else { Vec::new() };
-            plan.candidates = self.candidates(part, records)?;
+            match self.named_positions(part, records)? {
+                Some(named) => plan.candidates = named,
+                None => self.filter_by_words(part, records, &mut plan)?,
+            }
             let skips_parts = self.scan.search.skip_parts;
-            if skips_parts || !plan.candidates.is_empty() {
+            if skips_parts || plan.has_unfiltered_topic || !plan.candidates.is_empty() {
                 let is_wanted = |head: &GroupHead| {
                     let (first, last) = positions(&head.records()).into_inner();
-                    let is_named = plan.overlaps(first, last) || (skips_parts && head.has_parts);
-                    is_named && head.overlaps(records) && self.may_match(head)
+                    let is_named = plan.has_unfiltered_topic
+                        || plan.overlaps(first, last)
+                        || (skips_parts && head.has_parts);
+                    is_named && head.overlaps(records) && (plan.is_outdated || self.may_match(head))
                 };
                 let groups = part.row_groups(records, &is_wanted)?;
                 plan.tasks.extend(groups.into_iter().map(Work::Rows).map(Task));
@@ -96,35 +101,54 @@ impl Scanner<'_> {
         search
     }
 
-    /// The positions that neither the postings nor the word filters rule out.
-    fn candidates(
+    /// The positions that a selection or the postings of a key name, if the scan has either.
+    fn named_positions(
         &self,
         part: &dyn Part,
         records: &RangeInclusive<u64>,
-    ) -> io::Result<Vec<RangeInclusive<Cursor>>> {
+    ) -> io::Result<Option<Vec<RangeInclusive<Cursor>>>> {
         if self.scan.goal == Goal::Fields {
-            return Ok(vec![positions(records)]);
+            return Ok(Some(vec![positions(records)]));
         }
         if let Some(Selection::Positions(named)) = &self.scan.search.event.selection {
             let own = named.iter().filter(|at| records.contains(&at.sequence));
-            return Ok(own.map(|at| *at..=*at).collect());
+            return Ok(Some(own.map(|at| *at..=*at).collect()));
         }
         let keyed = self.keyed();
-        if keyed.subject.is_some() || keyed.sha256.is_some() {
-            let named = Pager::new(&keyed).candidates(part, records)?;
-            return Ok(named.into_iter().map(|at| at..=at).collect());
+        if keyed.subject.is_none() && keyed.sha256.is_none() {
+            return Ok(None);
+        }
+        let named = Pager::new(&keyed).candidates(part, records)?;
+        Ok(Some(named.into_iter().map(|at| at..=at).collect()))
+    }
+
+    /// Sets the candidates of a plan to the positions that the word filters do not rule out.
+    fn filter_by_words(
+        &self,
+        part: &dyn Part,
+        records: &RangeInclusive<u64>,
+        plan: &mut Plan,
+    ) -> io::Result<()> {
+        // A filter only ever tells that a word is absent, and even that may not rule anything out.
+        // That of an earlier release lacks the words of decoded text.
+        let if_absent = self.expr.eval(&|leaf| (!leaf.hashes.is_empty()).then_some(false));
+        if plan.is_outdated || if_absent != Some(false) {
+            plan.candidates = vec![positions(records)];
+            return Ok(());
         }
         let texts: Vec<&[u64]> = self.expr.leaves().iter().map(|leaf| &leaf.hashes[..]).collect();
-        // A filter only ever tells that a word is absent, and even that may not rule anything out.
-        if self.expr.eval(&|leaf| (!leaf.hashes.is_empty()).then_some(false)) != Some(false) {
-            return Ok(vec![positions(records)]);
-        }
         let matches = part.word_matches(&texts)?;
         let passing = matches.filters.iter().enumerate().filter(|(filter, reach)| {
             let is_absent = |number: usize| !reach.is_partial && !matches.texts[number][*filter];
             self.expr.eval(&|leaf| is_absent(leaf.number).then_some(false)) != Some(false)
         });
-        Ok(merged(passing.map(|(_, reach)| reach.positions()).collect()))
+        plan.candidates = merged(passing.map(|(_, reach)| reach.positions()).collect());
+        if self.mapping().profiles.iter().any(|profile| profile.adds_paths()) {
+            plan.has_unfiltered_topic = part.topics()?.iter().any(|topic| {
+                self.scan.search.has_topic(topic) && self.own_traits(topic) & Kind::UNFILTERED != 0
+            });
+        }
+        Ok(())
     }
 
     fn may_match(&self, head: &GroupHead) -> bool {

@@ -1,11 +1,11 @@
 //! Finds the matches in the records of one task. Several threads share a scanner.
 
 use super::{
-    Goal, Grouping, PackedPayload, PayloadBuffer, PayloadForm, Plan, Scan, ScanPayload, Selection,
-    SortKey, Task, leaf::Leaf, prefilter::Haystack, tally::Tally, task::Work,
+    Goal, Grouping, PackedPayload, PayloadBuffer, PayloadForm, Plan, Scan, ScanPayload, SortKey,
+    Task, leaf::Leaf, prefilter::Haystack, tally::Tally, task::Work,
 };
 use crate::{
-    Field, Fields, Mapping,
+    Field, Mapping,
     event::Event,
     language::{Expr, Predicate, Test},
     listed::{ListedEntry, Lister},
@@ -13,6 +13,7 @@ use crate::{
     rows::{Kind, Row, RowGroup, weight},
 };
 use cretoai_entry::{Cursor, EntryView, Head};
+use cretoai_intake::profile::Profile;
 use std::{
     cell::Cell,
     collections::{BTreeMap, BTreeSet},
@@ -45,7 +46,7 @@ pub struct RecordMatches<E> {
     pub(super) entries: Vec<ListedEntry>,
     pub(super) tally: Tally,
     pub(super) keys: Vec<SortKey>,
-    /// The events that may match or count, but on which a profile exceeded its budget.
+    /// The events that may match or count, but that exceeded a budget or a bound.
     pub(super) unevaluated: Vec<Cursor>,
     /// The records that its task has left for a further run.
     pub rest: Option<RangeInclusive<u64>>,
@@ -65,7 +66,7 @@ impl<E> RecordMatches<E> {
     pub(super) fn add_event(
         &mut self,
         goal: &Goal,
-        event: &Event<'_>,
+        event: &Event<'_, '_>,
         verdict: Option<bool>,
     ) -> bool {
         match (verdict, goal) {
@@ -175,11 +176,34 @@ impl<'a> Scanner<'a> {
         Mapping { rules: &event.rules, profiles: &event.profiles }
     }
 
-    fn is_exact(&self, kind: &Kind) -> bool {
-        let Mapping { rules, profiles } = self.mapping();
-        !kind.is_in_parts
-            && rules.iter().all(|rule| rule.topic.as_str() != kind.topic)
-            && profiles.iter().all(|profile| !profile.applies_to(&kind.topic))
+    /// The traits that the search's rules and profiles give the rows of a topic.
+    pub(super) fn own_traits(&self, topic: &str) -> u8 {
+        let mapping = self.mapping();
+        if mapping.has_profile(topic, Profile::adds_paths) {
+            let traits = Kind::REMAPPED | Kind::LAYERED | Kind::OWN_PATHS;
+            let filters_path = |leaf: &&Leaf| leaf.reads_members() && !leaf.hashes.is_empty();
+            if mapping.has_profile(topic, Profile::adds_text) {
+                traits | Kind::ENCODED | Kind::UNFILTERED
+            } else if self.expr.leaves().iter().any(filters_path) {
+                traits | Kind::UNFILTERED
+            } else {
+                traits
+            }
+        } else {
+            let has_rule = mapping.rules.iter().any(|rule| rule.topic.as_str() == topic);
+            u8::from(has_rule || mapping.has_profile(topic, |_| true)) * Kind::REMAPPED
+        }
+    }
+
+    /// Adds the traits that the index of a plan could not know to the kinds of a group.
+    fn add_traits(&self, plan: &Plan, mut group: RowGroup) -> RowGroup {
+        let outdated =
+            u8::from(plan.is_outdated) * (Kind::REMAPPED | Kind::LAYERED | Kind::ENCODED);
+        group
+            .kinds
+            .iter_mut()
+            .for_each(|kind| kind.traits |= outdated | self.own_traits(&kind.topic));
+        group
     }
 
     /// Whether [`Self::judge`] and a count need an event, and not just its entry.
@@ -197,23 +221,11 @@ impl<'a> Scanner<'a> {
 
     /// Whether an event matches. Without `reads_content`, tests of its content are unknown. So are
     /// those of derived fields if a profile exceeds its budget.
-    pub(super) fn judge(&self, event: &Event<'_>, reads_content: bool) -> Option<bool> {
+    pub(super) fn judge(&self, event: &Event<'_, '_>, reads_content: bool) -> Option<bool> {
         let passes = |leaf: &Leaf| {
             (reads_content || !leaf.test.reads_content()).then(|| event.passes(&leaf.test))?
         };
-        let verdict = self.expr.eval(&passes);
-        let filter = &self.scan.search.event;
-        if filter.selection == Some(Selection::NearMisses) {
-            return verdict;
-        }
-        let differs = |wanted: &Option<String>, value: fn(&Fields) -> &Option<String>| {
-            wanted.is_some() && !event.fields().is_unevaluated && wanted != value(event.fields())
-        };
-        let is_excluded = || {
-            differs(&filter.target, |own| &own.target)
-                || differs(&filter.address, |own| &own.address)
-        };
-        if reads_content && verdict != Some(false) && is_excluded() { Some(false) } else { verdict }
+        self.expr.eval(&passes)
     }
 
     fn seen(&self) -> MutexGuard<'_, BTreeMap<String, BTreeSet<usize>>> {
@@ -245,7 +257,7 @@ impl<'a> Scanner<'a> {
 
     /// Notes the fields of an event. An unevaluated one may have any derived field, and one that
     /// has lost a part may have any field at all.
-    pub(super) fn probe_event(&self, event: &Event<'_>) {
+    pub(super) fn probe_event(&self, event: &Event<'_, '_>) {
         let is_incomplete = event.entry.parts.is_some() && event.bytes.is_none();
         let may_have = |probe: &Leaf| is_incomplete || event.passes(&probe.test) != Some(false);
         self.probe(&event.entry.topic, |probe| Some(may_have(probe)));
@@ -306,7 +318,7 @@ impl<'a> Scanner<'a> {
         };
         match &task.0 {
             Work::Rows(encoded) => match encoded.decode() {
-                Ok(group) => worker.rows(plan, &group, records),
+                Ok(group) => worker.rows(plan, &self.add_traits(plan, group), records),
                 // The checksum was right, so no rebuilt summary would do better.
                 Err(_) => {
                     let own = task.records().filter(|sequence| records.contains(sequence));
@@ -354,7 +366,7 @@ impl<E> Worker<'_, E> {
                 |worker, payload, bytes| {
                     result.weight += weight(&worker.view);
                     if search.has_topic(&worker.view.topic) && search.is_ahead(payload.at) {
-                        worker.entry(payload, bytes, false, &mut result);
+                        worker.entry(payload, bytes, None, false, &mut result);
                     }
                 },
             );
@@ -370,9 +382,8 @@ impl<E> Worker<'_, E> {
         records: &RangeInclusive<u64>,
     ) -> Vec<RecordMatches<E>> {
         let (scanner, search) = (self.scanner, &self.scanner.scan.search);
-        // For each kind of a searched topic, whether its derived fields are those of the scan.
-        let judge = |kind: &Kind| search.has_topic(&kind.topic).then(|| scanner.is_exact(kind));
-        let exactness: Vec<Option<bool>> = group.kinds.iter().map(judge).collect();
+        let is_searched: Vec<bool> =
+            group.kinds.iter().map(|kind| search.has_topic(&kind.topic)).collect();
         let mut by_record: Vec<&[Row]> =
             group.rows.chunk_by(|one, next| one.at.sequence == next.at.sequence).collect();
         by_record.retain(|rows| records.contains(&rows[0].at.sequence));
@@ -389,19 +400,19 @@ impl<E> Worker<'_, E> {
             // The rows whose payloads are needed, each with whether it is known to match.
             let (mut wanted, mut has_counted) = (Vec::new(), false);
             for row in rows.iter().filter(|row| search.is_ahead(row.at)) {
-                let (Some(is_exact), kind) = (exactness[row.kind], &group.kinds[row.kind]) else {
-                    continue;
-                };
-                if !(plan.overlaps(row.at, row.at) || (search.skip_parts && kind.is_in_parts)) {
+                let kind = &group.kinds[row.kind];
+                let is_candidate = (plan.has_unfiltered_topic && kind.has(Kind::UNFILTERED))
+                    || (search.skip_parts && kind.is_in_parts);
+                if !is_searched[row.kind] || !(is_candidate || plan.overlaps(row.at, row.at)) {
                     continue;
                 }
-                let judge = |leaf: &Leaf| leaf.judge_row(group, row, is_exact);
+                let judge = |leaf: &Leaf| leaf.judge_row(group, row);
                 let verdict = scanner.screen(&kind.topic, judge);
                 let is_match = verdict == Some(true);
-                if is_match && self.count_row(group, row, is_exact, &mut result) {
+                if is_match && self.count_row(group, row, &mut result) {
                     has_counted = true;
                 } else if verdict != Some(false) {
-                    wanted.push((row, is_exact, is_match));
+                    wanted.push((row, is_match));
                 }
             }
             if has_counted || !wanted.is_empty() {
@@ -418,13 +429,8 @@ impl<E> Worker<'_, E> {
     }
 
     /// Counts a match or takes its key, if that is the goal and the row suffices for it.
-    fn count_row(
-        &self,
-        group: &RowGroup,
-        row: &Row,
-        is_exact: bool,
-        result: &mut RecordMatches<E>,
-    ) -> bool {
+    fn count_row(&self, group: &RowGroup, row: &Row, result: &mut RecordMatches<E>) -> bool {
+        let is_exact = group.kinds[row.kind].is_exact();
         if is_exact && matches!(self.scanner.scan.goal, Goal::Keys(_)) {
             result.keys.extend(row.event_ms.map(|time_ms| SortKey { time_ms, at: row.at }));
             return true;
@@ -444,7 +450,7 @@ impl<E> Worker<'_, E> {
     fn read_rows(
         &mut self,
         group: &RowGroup,
-        mut wanted: &[(&Row, bool, bool)],
+        mut wanted: &[(&Row, bool)],
         result: &mut RecordMatches<E>,
     ) -> Result<(), E> {
         let Scan { search, goal, .. } = self.scanner.scan;
@@ -514,7 +520,7 @@ impl<E> Worker<'_, E> {
         &mut self,
         payload: ScanPayload<'_>,
         group: &RowGroup,
-        (row, is_exact, is_match): (&Row, bool, bool),
+        (row, is_match): (&Row, bool),
         result: &mut RecordMatches<E>,
     ) {
         let (scanner, kind) = (self.scanner, &group.kinds[row.kind]);
@@ -522,7 +528,7 @@ impl<E> Worker<'_, E> {
         let is_wanted = |haystack: &mut Haystack, searchable: Searchable<'_>| {
             if scanner.has_needles && !is_match {
                 let haystack = match searchable {
-                    _ if kind.is_in_parts || kind.is_encoded => None,
+                    _ if kind.is_in_parts || kind.has(Kind::ENCODED) => None,
                     Searchable::Payload(data) => haystack.load(&[data]),
                     // A malformed envelope is a raw payload, all of whose bytes are its event.
                     Searchable::Packed(_) if kind.sender.is_none() => None,
@@ -535,7 +541,7 @@ impl<E> Worker<'_, E> {
                     }
                 };
                 let judge = |leaf: &Leaf| {
-                    leaf.judge_row(group, row, is_exact).or_else(|| leaf.judge_bytes(haystack))
+                    leaf.judge_row(group, row).or_else(|| leaf.judge_bytes(kind, haystack))
                 };
                 verdict.set(scanner.screen(&kind.topic, judge));
             }
@@ -543,24 +549,28 @@ impl<E> Worker<'_, E> {
         };
         self.parse_if(payload, is_wanted, |worker, payload, bytes| {
             let is_match = verdict.get() == Some(true);
-            if !(is_match && worker.count_row(group, row, is_exact, result)) {
-                worker.entry(payload, bytes, is_match, result);
+            if !(is_match && worker.count_row(group, row, result)) {
+                worker.entry(payload, bytes, Some(kind), is_match, result);
             }
         });
     }
 
-    /// Judges the entry in `view`.
+    /// Judges the entry in `view`. `kind` is that of its row, if it has one.
     fn entry(
         &mut self,
         payload: ScanPayload<'_>,
         bytes: Option<&[u8]>,
+        kind: Option<&Kind>,
         is_match: bool,
         result: &mut RecordMatches<E>,
     ) {
         let (scanner, entry, is_in_parts) = (self.scanner, &self.view, self.view.parts.is_some());
         let (mapping, cancellation) = (scanner.mapping(), &scanner.scan.search.cancellation);
-        let is_listed =
-            Event::with(entry, bytes, mapping, cancellation, |event| match &scanner.scan.goal {
+        let is_listed = Event::with(entry, bytes, mapping, cancellation, |event| {
+            if kind.is_some_and(|kind| !kind.has(Kind::LAYERED)) {
+                event.view.assume_flat();
+            }
+            match &scanner.scan.goal {
                 _ if is_in_parts => true,
                 Goal::Fields => {
                     scanner.probe_event(event);
@@ -570,7 +580,8 @@ impl<E> Worker<'_, E> {
                     let verdict = if is_match { Some(true) } else { scanner.judge(event, true) };
                     result.add_event(goal, event, verdict)
                 }
-            });
+            }
+        });
         if is_listed {
             result.entries.push(self.lister.list(
                 payload,

@@ -62,7 +62,7 @@ impl Grouping {
     }
 
     /// Whether an event has been evaluated for all that it needs.
-    pub(super) fn is_known_for(&self, event: &Event<'_>) -> bool {
+    pub(super) fn is_known_for(&self, event: &Event<'_, '_>) -> bool {
         let time = self.is_by_event_time.then_some(&Field::EventTime);
         !self.by.iter().chain(time).any(|field| event.is_unknown(field))
     }
@@ -149,7 +149,7 @@ impl Tally {
         }
     }
 
-    pub(super) fn add_event(&mut self, grouping: &Grouping, event: &Event<'_>) {
+    pub(super) fn add_event(&mut self, grouping: &Grouping, event: &Event<'_, '_>) {
         let is_own = grouping.is_by_event_time;
         self.add(grouping, if is_own { event.fields().time_ms } else { Some(event.entry.time_ms) });
         for (at, field) in grouping.by.iter().enumerate() {

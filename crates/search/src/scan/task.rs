@@ -34,6 +34,10 @@ pub struct Plan {
     pub(super) weights: Vec<(u64, u64)>,
     /// The positions that may match, in ascending order and without overlaps.
     pub(super) candidates: Vec<RangeInclusive<Cursor>>,
+    /// Whether the part has a topic whose entries may match outside of `candidates`.
+    pub(super) has_unfiltered_topic: bool,
+    /// Whether the part is of an earlier release, which derived other fields and knew no layers.
+    pub(super) is_outdated: bool,
 }
 
 impl Plan {

@@ -1,26 +1,16 @@
 //! Pages are the same with any index, and without one.
 
+use crate::ledger::Stored;
 use cretoai_entry::{Cursor, EntryView, ExecutedPayload, Metadata};
 use cretoai_intake::profile::Profile;
-use cretoai_search::{
-    Builder, EventFilter, Found, Pager, Part, ReadAt, Reassembly, Search, Summary,
-};
+use cretoai_search::{Builder, EventFilter, Found, Pager, Part, Reassembly, Search, Summary};
 use cretoai_types::{Hash, Payload};
-use std::{io, sync::Arc};
+use std::sync::Arc;
 
 const NOON_MS: u64 = 1_709_294_400_000;
 const WRONG_PASSWORD: &str = r#"{"eventSource":"signin.amazonaws.com","eventName":"Verify",
     "userIdentity":{"arn":"arn:ada","userName":"ada"},"eventTime":"2024-03-01T12:00:00Z",
     "serviceEventDetails":{"CredentialVerification":"Failure"}}"#;
-
-struct Stored(Vec<u8>);
-
-impl ReadAt for Stored {
-    fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()> {
-        buffer.copy_from_slice(&self.0[offset as usize..][..buffer.len()]);
-        Ok(())
-    }
-}
 
 /// One record of payloads.
 struct Record(Vec<Payload>);

@@ -1,8 +1,11 @@
 //! The integration tests, in one binary so that the crate is linked once.
 
-#![allow(clippy::unwrap_used)]
+#![allow(clippy::panic, clippy::unwrap_used)]
 
+mod flags;
 mod index;
 mod kql;
 mod language;
+mod ledger;
 mod profiles;
+mod view;

@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 const NOON_MS: u64 = 1_709_294_400_000;
 
-fn samples() -> Vec<(&'static str, &'static str)> {
+pub fn samples() -> Vec<(&'static str, &'static str)> {
     let files = [
         include_str!("samples/cloud.txt"),
         include_str!("samples/services.txt"),
@@ -154,7 +154,14 @@ fn truncated_sample_does_not_panic_and_invents_no_identifier() {
         for end in (0..event.len()).step_by(23) {
             let cut = &event[..end];
             // An ARN may be composed of its account and name.
-            let is_stated = |id: &String| cut.contains(id.rsplit(['/', '\\']).next().unwrap());
+            let is_stated = |id: &String| {
+                let hexadecimal: String = id.bytes().map(|byte| format!("{byte:02X}")).collect();
+                let bytes = json!(id.as_bytes()).to_string();
+                let name = id.rsplit(['/', '\\']).next().unwrap();
+                [name, &hexadecimal, bytes.trim_matches(['[', ']'])]
+                    .iter()
+                    .any(|form| cut.contains(form))
+            };
             let ids = derive(cut, "").actor_ids;
             // A Windows account is also listed in lower case.
             let is_folded =
@@ -242,7 +249,7 @@ fn change_of_the_shipped_profiles_needs_a_new_version() {
     let text: String = profiles.filter(|line| !line.trim_start().starts_with('#')).collect();
     assert_eq!(
         (SUMMARY_FORMAT, &cretoai_entry::sha256(text.as_bytes())[..16]),
-        (&b"CRETOSI6"[..], "2574f99b38dee2ba"),
+        (&b"CRETOSI7"[..], "9f45ac59df4011d7"),
         "if this version is released, raise it, and add its format to EARLIER_SUMMARY_FORMATS"
     );
 }

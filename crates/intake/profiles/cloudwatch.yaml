@@ -1,0 +1,7 @@
+# The files that CloudWatch Logs exports to S3. Each line has the time of its delivery, and then
+# the event.
+name: cloudwatch
+patterns: '^(?P<time>\d{4}-\d\d-\d\dT[\d:.]+Z) (?P<message>\{.*)'
+unwrap: message
+time: time
+message: message
