@@ -24,7 +24,7 @@ RECORDED_QUERIES = 400
 RECORDED_KQL = ROOT / "e2e/opensearch/kql-matches.txt"
 RECORDED_KQL_QUERIES = 100
 # The manual names this difference, which gets no advice.
-WORD_INSIDE = "default: a plain word is inside a keyword"
+WORD_INSIDE = "default: a plain word is inside a keyword or a token"
 JSON = {"Content-Type": "application/json"}
 
 
@@ -134,6 +134,8 @@ def test_kql_equals_opensearch_and_the_default_never_differs_in_silence(lab: Lab
         elif "kql_differs" in counts.get("adviceCodes", []):
             verdicts["default: advised"] += 1
         elif kql_trees.INSIDE in json.dumps(tree.kibana):
+            verdicts[WORD_INSIDE] += 1
+        elif found and found | kibana == found and '"_name": "word"' in json.dumps(tree.kibana):
             verdicts[WORD_INSIDE] += 1
         else:
             verdicts[f"default: {tree.text!r} differs"] += 1

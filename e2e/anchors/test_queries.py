@@ -166,8 +166,9 @@ def test_default_syntax_advises_the_switch_with_which_kibanas_queries_match(lab,
     assert advice("application") == advice("NOT args", "entries") == ["word_is_member_name"]
     assert advice("sh absent", "entries") == ["kql_differs"]
     assert advice("sh AND absent") == advice("portal", "entries") == []
-    # KQL's token is `example.com`. A page judges its own matches, and a count scans for them.
-    assert advice("example", "entries") == advice("example") == ["kql_differs"]
+    # KQL's token is `example.com`. That matters only if the word excludes entries.
+    assert advice("example", "entries") == advice("example") == []
+    assert advice("NOT example", "entries") == advice("NOT example") == ["kql_differs"]
     with pytest.warns(QueryAdvice, match="compared as a whole"):
         assert client.count(query="portal", syntax="kql").total == 0
     assert advice("proces.args:sh", "export") == ["lacking_field"]

@@ -17,7 +17,7 @@ use crate::Notice;
 pub(crate) use analyzer::{is_word, lowercase, tokens};
 use cretoai_entry::Cursor;
 pub(crate) use ecs::selects_text;
-use kql::{Differences, Reading};
+use kql::Reading;
 pub(crate) use number::Number;
 pub use outline::WantedTopic;
 use std::{
@@ -110,7 +110,7 @@ pub struct Query {
 struct Comparison {
     /// That of the query's own parser, and that on the differences.
     advice: Vec<Notice>,
-    differences: Option<Differences>,
+    differences: Option<Expr<Test>>,
 }
 
 impl PartialEq for Query {
@@ -169,8 +169,7 @@ impl Query {
             match is_lucene.then(|| kql::compare(&self.text, &self.expr, time)) {
                 Some(Reading::SameTree(found)) => differences = found,
                 Some(Reading::OtherTree(source)) if self.syntax.is_none() => {
-                    let message = format!("KQL reads `{source:.80}` differently; {CHOOSE_SYNTAX}");
-                    advice.push(Notice::new("kql_differs", message));
+                    advice.push(other_tree_advice(source, time));
                 }
                 Some(Reading::Refused) if self.syntax.is_none() => {
                     advice.extend(escape_advice(&self.text));
@@ -203,12 +202,12 @@ impl Query {
     /// Whether it matches every entry that KQL judges otherwise.
     #[must_use]
     pub fn matches_kql_differences(&self) -> bool {
-        self.comparison().differences.as_ref().is_none_or(|all| all.are_matches)
+        self.kql_differences().is_none()
     }
 
     /// Matches the entries that KQL judges otherwise, although it builds the same tree.
     pub(crate) fn kql_differences(&self) -> Option<&Expr<Test>> {
-        Some(&self.comparison().differences.as_ref()?.expr)
+        self.comparison().differences.as_ref()
     }
 
     /// Whether it has a form that 0.4 accepts with an unrelated meaning, such as a CIDR.
@@ -248,6 +247,22 @@ impl Query {
     pub fn clock_ms(&self) -> Option<u64> {
         self.expr.leaves().into_iter().any(Test::compares_time).then_some(self.now_ms)
     }
+}
+
+/// The advice for a part of a query that KQL splits differently.
+fn other_tree_advice(source: &str, time: date_math::ParseTime<'_>) -> Notice {
+    let is_word = |operand: &Expr<Test>| matches!(operand, Expr::Leaf(Test::Phrase(_)));
+    let source = source.trim();
+    let message = match parse::query(source, time) {
+        Ok((Expr::All(operands), _)) if operands.len() > 1 && operands.iter().all(is_word) => {
+            let words = if operands.len() == 2 { "both words" } else { "all these words" };
+            format!(
+                "`{source:.80}` finds entries with {words}; put it in double quotes for the phrase"
+            )
+        }
+        _ => format!("KQL reads `{source:.80}` differently; {CHOOSE_SYNTAX}"),
+    };
+    Notice::new("kql_differs", message)
 }
 
 /// Lucene decodes some escapes too, so they get advice also in a text that is no KQL.

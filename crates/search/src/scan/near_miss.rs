@@ -163,7 +163,10 @@ impl Search {
             Some(name) => {
                 format!("entry {at} has its own member {name}, here /{name}, which KQL means")
             }
-            None => format!("KQL judges entry {at} otherwise, by its rules for words and objects"),
+            None => format!(
+                "Kibana would give another result for entry {at}, because it reads a.b as one \
+                 word, a-b as two, and an empty object as no value"
+            ),
         };
         Notice::new("kql_differs", format!("{reason}; {CHOOSE_SYNTAX}"))
     }

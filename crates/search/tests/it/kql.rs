@@ -196,9 +196,10 @@ fn is_advised(query: &Query, event: &str) -> bool {
 fn default_advises_the_switch_only_where_it_matters() {
     let advised = "args:(-c or -l)|app: Azure Portal|a b|topic:orders|topic:audit|sender:ada*|\
                    message:example|message:\"failed-password\"|empty:*|topic:*|\
-                   topic:(orders and *)|t > 2024-03-01|port*|topic:audit or code:403";
+                   topic:(orders and *)|t > 2024-03-01|port*|topic:audit or code:403|NOT example";
     let silent = "actor:ada|NOT action:get|a:1 b:2|a:(b OR c*) and not d >= 5|message:failed|\
-                  /topic:orders|contains:zure|os:*|portal|code:{1 TO 5}|recordTime > now-1h";
+                  /topic:orders|contains:zure|os:*|portal|code:{1 TO 5}|recordTime > now-1h|\
+                  example|example and not absent|example or code:403|\"db.example\"";
     for (list, expected) in [(advised, true), (silent, false)] {
         for text in list.split('|') {
             let [default, chosen] = [None, Some(Syntax::Lucene)]
@@ -206,6 +207,16 @@ fn default_advises_the_switch_only_where_it_matters() {
             assert_eq!(is_advised(&default, EVENT), expected, "{text}");
             assert!(!is_advised(&chosen, EVENT), "{text}");
         }
+    }
+}
+
+#[test]
+fn several_plain_words_get_the_advice_to_quote_them() {
+    for (text, is_quotable) in [("Failed password", true), ("a b c or d:1", true), ("a -b", false)]
+    {
+        let query = Query::parse(text, NOON_MS, parse_at).unwrap();
+        let [notice] = query.advice() else { panic!("{text}") };
+        assert_eq!(notice.message.contains("double quotes"), is_quotable, "{}", notice.message);
     }
 }
 
@@ -223,12 +234,14 @@ fn any_text_that_both_grammars_accept_has_the_same_result_or_advice() {
         };
         let is_match = matches(default.clone(), false, &payload);
         if matches(kql.clone(), false, &payload) != is_match {
-            // A plain word inside a keyword gets no advice. It is a near miss of the KQL query.
+            // A plain word gets no advice for finding more. Inside a keyword it is a near miss of
+            // the KQL query, also if it is negated.
             let selection = Some(Selection::NearMisses);
             let near = EventFilter { query: Some(kql.into()), selection, ..Default::default() };
+            let has_word = default.redacted("_", false).split([' ', '(', ')']).any(|t| t == "_");
             let is_inside = !text.contains([':', '*']) && passes(near, &payload);
-            assert!(is_advised(&default, EVENT) || is_inside, "{text}");
-            assert!(is_match || !default.advice().is_empty() || !default.matches_kql_differences());
+            let is_plain = (has_word && is_match) || is_inside;
+            assert!(is_advised(&default, EVENT) || is_plain, "{text}");
             different += 1;
         }
     }

@@ -42,17 +42,8 @@ pub(super) enum Reading<'a> {
     Refused,
     /// It builds another tree. The text is that of the first term which the default one lacks.
     OtherTree(&'a str),
-    /// It builds the same tree, but may still judge some entries otherwise.
-    SameTree(Option<Differences>),
-}
-
-/// The entries that two readings with the same tree judge otherwise.
-#[derive(Clone, Debug)]
-pub(super) struct Differences {
-    pub(super) expr: Expr<Test>,
-    /// Whether the default syntax matches all of them, so that a server that has its matches need
-    /// not look further.
-    pub(super) are_matches: bool,
+    /// It builds the same tree, but judges the entries that match this expression otherwise.
+    SameTree(Option<Expr<Test>>),
 }
 
 /// Returns a term as KQL splits it, with the names and the rules for words of the default syntax.
@@ -75,8 +66,6 @@ struct Conditions {
     necessary: Vec<Expr<Test>>,
     /// An entry that matches one of these counts as a difference, whatever the results for it are.
     sufficient: Vec<Expr<Test>>,
-    /// Whether some term can match more in KQL.
-    may_widen: bool,
 }
 
 /// Returns the text of a term that has no field and no star.
@@ -98,11 +87,14 @@ fn in_every_member(expr: Expr<Test>) -> Expr<Test> {
     })
 }
 
-fn has_negation(expr: &Expr<Test>) -> bool {
+/// Collects the tests below a negation.
+fn negated_tests<'e>(expr: &'e Expr<Test>, tests: &mut Vec<&'e Test>) {
     match expr {
-        Expr::All(operands) | Expr::Any(operands) => operands.iter().any(has_negation),
-        Expr::Not(_) => true,
-        Expr::Leaf(_) => false,
+        Expr::All(operands) | Expr::Any(operands) => {
+            operands.iter().for_each(|operand| negated_tests(operand, tests));
+        }
+        Expr::Not(operand) => tests.extend(operand.leaves()),
+        Expr::Leaf(_) => {}
     }
 }
 
@@ -111,11 +103,13 @@ fn has_negation(expr: &Expr<Test>) -> bool {
 ///
 /// One of our names keeps our meaning for an event that has no such member, because nobody who
 /// writes `actor:ada` for CloudTrail means a member `actor`. Likewise, nobody is surprised that a
-/// plain word finds `{"error": "disk full"}`, although ECS would compare that value as a whole.
+/// plain word finds more: `{"error": "disk full"}`, which ECS would compare as a whole, or
+/// `s3.amazonaws.com`, which is one token. Below a negation, that would exclude more.
 fn with_kql_meaning(
     translator: &Translator<'_>,
     term: &Term<'_>,
     ours: Expr<Test>,
+    negated: &[&Test],
     conditions: &mut Conditions,
 ) -> Expr<Test> {
     let name = term.name.as_ref().map(|name| name.literal.text.as_str());
@@ -126,8 +120,13 @@ fn with_kql_meaning(
     };
     // A single token is also a word. A number has further spellings, which are not.
     let is_token = |text: &str| tokens(text).eq([text]) && Number::parse(text).is_none();
-    conditions.may_widen |= !bare_text(term).is_some_and(is_token);
-    let theirs = if bare_text(term).is_some() { in_every_member(theirs) } else { theirs };
+    let is_wanted = ours.leaves().iter().all(|test| !negated.contains(test));
+    let theirs = match bare_text(term) {
+        Some(text) if is_wanted && is_token(text) => return ours,
+        Some(_) if is_wanted => Expr::Any(vec![ours.clone(), in_every_member(theirs)]),
+        Some(_) => in_every_member(theirs),
+        None => theirs,
+    };
     match name.map(Field::named) {
         Some(field) if !matches!(field, Field::Path(..) | Field::Message) => {
             let has_member =
@@ -178,17 +177,18 @@ pub(super) fn compare<'a>(
         Ok(_) => return Reading::OtherTree(first_other.unwrap_or(text)),
         Err(source) => return Reading::OtherTree(source),
     }
+    let mut negated = Vec::new();
+    negated_tests(default, &mut negated);
     let theirs = terms.try_map(&mut |term| {
         let ours = with_default_meaning(translator, term).ok_or(())?;
-        Ok::<_, ()>(with_kql_meaning(translator, term, ours, &mut conditions))
+        Ok::<_, ()>(with_kql_meaning(translator, term, ours, &negated, &mut conditions))
     });
-    let Conditions { necessary, sufficient: mut differences, may_widen } = conditions;
+    let Conditions { necessary, sufficient: mut differences } = conditions;
     Reading::SameTree(theirs.ok().filter(|_| !necessary.is_empty()).map(|theirs| {
         let only = |one: &Expr<Test>, other: &Expr<Test>| {
             Expr::All(vec![one.clone(), Expr::Not(other.clone().into())])
         };
         differences.extend([only(default, &theirs), only(&theirs, default)]);
-        let expr = Expr::All(vec![Expr::Any(necessary), Expr::Any(differences)]);
-        Differences { expr, are_matches: !may_widen && !has_negation(default) }
+        Expr::All(vec![Expr::Any(necessary), Expr::Any(differences)])
     }))
 }
