@@ -3,10 +3,13 @@
 import base64
 import json
 import os
+from collections.abc import Iterator
+from contextlib import contextmanager
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
 from conftest import HOST, Lab, get
-from harness import request, wait_for
+from harness import request, serving, wait_for
 
 NODE = f"http://{HOST}:8080"
 CONFIG = "--config=chain/node-0/node.toml"
@@ -73,6 +76,61 @@ def test_plan_spares_the_equal_line_of_another_host_and_finds_an_encoded_value(l
     store("web", {"user": "pat@example.com"})
     store("web", {"path": "/reset?email=pat%40example.com"})
     assert "pat%40example.com" in plan(lab, 'contains:"pat@example.com"', "--dry-run")
+
+
+@contextmanager
+def proxy(refusals: dict[str, tuple[int, str | None]]) -> Iterator[tuple[str, list[str]]]:
+    """Yields the flag for a proxy of the node, and the URLs that it has seen.
+
+    `refusals` has, by method, the status and the problem's code with which searches are refused.
+    """
+    urls: list[str] = []
+
+    class Handler(BaseHTTPRequestHandler):
+        def forward(self) -> None:
+            urls.append(self.path)
+            body = self.rfile.read(int(self.headers.get("Content-Length", 0))) or None
+            if self.path.startswith("/v1/entries") and self.command in refusals:
+                status, code = refusals[self.command]
+                problem = {"type": "", "title": "", "status": status, "code": code, "detail": ""}
+                headers, body = {}, json.dumps(problem).encode() if code else b"refused"
+            else:
+                response = request(self.command, NODE + self.path, dict(self.headers), body)
+                status, headers, body = response.status, response.headers, response.body
+            self.send_response(status)
+            for name, value in headers.items():
+                if name.lower().startswith(("x-creto-", "content-type")):
+                    self.send_header(name, value)
+            self.send_header("Connection", "close")
+            self.end_headers()
+            self.wfile.write(body)
+
+        do_GET = do_POST = forward
+
+    server = ThreadingHTTPServer((HOST, 0), Handler)
+    with serving(server):
+        yield f"--server=http://{HOST}:{server.server_port}", urls
+
+
+def test_plan_puts_its_query_into_a_url_only_after_a_warning(lab: Lab) -> None:
+    lab.init()
+    start(lab)
+    store("app", {"password": "hunter2"})
+    for refusals, exit_code, is_in_url in [
+        ({}, 0, False),
+        ({"POST": (405, None)}, 0, True),
+        ({"POST": (405, "wrong_method")}, 0, True),
+        ({"POST": (403, "forbidden_role")}, 0, True),
+        ({"POST": (403, "forbidden_topic")}, 1, False),
+        ({"POST": (403, "forbidden_role"), "GET": (403, "forbidden_role")}, 1, False),
+    ]:
+        with proxy(refusals) as (server, urls):
+            command = "erase", "plan", server, "contains:hunter2", "--topic=app", "--dry-run"
+            result = lab.attempt("cretoai-node", *command)
+        assert result.returncode == exit_code, (refusals, result.stderr)
+        assert ("matches 1," in result.stdout) == (exit_code == 0), refusals
+        assert any("hunter2" in url for url in urls) == is_in_url, refusals
+        assert result.stderr.count("sent in URLs") == is_in_url, refusals
 
 
 def test_person_stays_hidden_by_their_own_order_after_an_undo_and_an_import(lab: Lab) -> None:

@@ -83,3 +83,5 @@ pub const LARGEST_ANSWER: usize = cretoai_types::MAX_RECEIPT;
 pub const CLIENT_ADDRESS: HeaderName = HeaderName::from_static("x-forwarded-for");
 /// The only content type that a payload has.
 pub const OCTETS: &str = "application/octet-stream";
+/// The content type of the parameters of a search, count or export that is sent as a POST.
+pub const FORM: &str = "application/x-www-form-urlencoded";

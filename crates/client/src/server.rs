@@ -545,6 +545,21 @@ impl Server {
         self.call(request(Method::GET, path, &JSON, Bytes::new())?, limit).await
     }
 
+    /// As [`Self::get_json`], but sends the percent-encoded `parameters` in the body of a POST, so
+    /// that they appear in no URL. Servers of 0.8 accept that for searches, counts and exports.
+    ///
+    /// # Errors
+    /// As [`Self::call`].
+    pub async fn post_form(
+        &self,
+        path: &str,
+        parameters: &str,
+        limit: Duration,
+    ) -> Result<Answer, Error> {
+        let headers = [(CONTENT_TYPE, crate::FORM), (ACCEPT, "application/json")];
+        self.call(request(Method::POST, path, &headers, parameters.to_owned().into())?, limit).await
+    }
+
     /// Asks for a path, and gives the answer as soon as its head is there.
     ///
     /// # Errors

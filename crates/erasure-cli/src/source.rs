@@ -12,7 +12,7 @@ use cretoai_erasure::Position;
 use cretoai_types::{Hash, Outcome, decode_text_lossy, quoted};
 use cretoai_verify::extract::{self, Cursor, PageReader};
 use std::{
-    cell::RefCell,
+    cell::{Cell, RefCell},
     collections::BTreeSet,
     fs,
     ops::{ControlFlow, Range},
@@ -24,6 +24,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 const RETRIES: usize = 20;
 const BACKOFF: Duration = Duration::from_millis(500);
 const PAGE_ENTRIES: usize = 1_000;
+const ENTRIES: &str = "/v1/entries";
 /// The codes with which a node or a history reader refuses a damaged record.
 const DAMAGE_CODES: [&str; 3] = ["internal", "unreadable", "records_lost"];
 /// The code of a gateway whose nodes do that. It may also pass within seconds.
@@ -102,7 +103,12 @@ impl Filter {
         Self { since_ms: Some(period.start), until_ms: Some(period.end), ..Self::of_topic(topic) }
     }
 
-    fn path(&self, now_ms: u64, limit: usize) -> String {
+    /// Whether its parameters may hold a secret, or a digest that would confirm a guess of one.
+    const fn is_confidential(&self) -> bool {
+        self.query.is_some() || self.sha256.is_some()
+    }
+
+    fn parameters(&self, now_ms: u64, limit: usize) -> String {
         let now_ms = self.query.as_ref().map(|_| now_ms);
         let numbers = [
             ("now", now_ms),
@@ -118,10 +124,10 @@ impl Filter {
             ("action", self.action),
         ];
         let texts = topics.chain(texts);
-        let mut path = format!("/v1/entries?limit={limit}");
-        path.extend(texts.filter_map(|(name, text)| Some(format!("&{name}={}", encoded(text?)))));
-        path.extend(numbers.iter().filter_map(|&(name, it)| Some(format!("&{name}={}", it?))));
-        path
+        let mut all = format!("limit={limit}");
+        all.extend(texts.filter_map(|(name, text)| Some(format!("&{name}={}", encoded(text?)))));
+        all.extend(numbers.iter().filter_map(|&(name, it)| Some(format!("&{name}={}", it?))));
+        all
     }
 }
 
@@ -194,6 +200,16 @@ pub(crate) fn is_forbidden(error: &anyhow::Error) -> bool {
     matches!(error.downcast_ref(), Some(Error::Refused { status, .. }) if *status == 403)
 }
 
+/// Whether a response may refuse the method POST, and not the search. A node of 0.7 has no such
+/// route. A gateway of 0.7 takes every POST for a write, which needs the role `submit` and which a
+/// fence stops. A proxy responds without a problem document.
+fn may_refuse_post(response: &Answer) -> bool {
+    match response.problem() {
+        Some(problem) => ["wrong_method", "forbidden_role", "superseded"].contains(&&*problem.code),
+        None => matches!(response.status.as_u16(), 400..=407 | 411 | 413 | 415 | 501),
+    }
+}
+
 /// A gateway or a node.
 pub(crate) struct Source {
     server: Server,
@@ -204,12 +220,15 @@ pub(crate) struct Source {
     warnings: RefCell<BTreeSet<String>>,
     /// Some records that the server has failed to read.
     unreadable: RefCell<BTreeSet<u64>>,
+    /// Whether the server or a proxy has refused a search by POST, and the user has been warned.
+    is_get_only: Cell<bool>,
 }
 
 impl Source {
     pub(crate) async fn connect(server: Server) -> Result<Self> {
-        let (chain_id, warnings, unreadable) = Default::default();
-        let source = Self { server, chain_id, now_ms: unix_ms(), warnings, unreadable };
+        let (chain_id, warnings, unreadable, is_get_only) = Default::default();
+        let source =
+            Self { server, chain_id, now_ms: unix_ms(), warnings, unreadable, is_get_only };
         let status: NodeStatus = source.get("/v1/status").await?.json()?;
         Ok(Self { chain_id: status.chain_id.context("the server runs no chain yet")?, ..source })
     }
@@ -218,22 +237,59 @@ impl Source {
         self.get_unless(path, |_| false).await
     }
 
-    /// Retries a refusal that may pass, unless its code `is_final`.
     async fn get_unless(&self, path: &str, is_final: impl Fn(&str) -> bool) -> Result<Answer> {
-        let mut response = self.server.get_json(path, TIMEOUT).await?;
+        Ok(self.call(path, None, is_final).await?.success()?)
+    }
+
+    /// Sends a GET, or a POST of `form`. Retries a refusal that may pass, unless its code
+    /// `is_final`.
+    async fn call(
+        &self,
+        path: &str,
+        form: Option<&str>,
+        is_final: impl Fn(&str) -> bool,
+    ) -> Result<Answer> {
+        let send = async || match form {
+            Some(form) => self.server.post_form(path, form, TIMEOUT).await,
+            None => self.server.get_json(path, TIMEOUT).await,
+        };
+        let mut response = send().await?;
         for _ in 0..RETRIES {
             if !response.is_passing() || response.problem().is_some_and(|it| is_final(&it.code)) {
                 break;
             }
             tokio::time::sleep(BACKOFF).await;
-            response = self.server.get_json(path, TIMEOUT).await?;
+            response = send().await?;
         }
-        Ok(response.success()?)
+        Ok(response)
+    }
+
+    /// Returns one page of a search. Confidential parameters go into the body of a POST, because
+    /// the log of a proxy would keep a URL, and may itself be shipped to the ledger.
+    async fn page(&self, filter: &Filter, limit: usize, cursor: Option<&str>) -> Result<Answer> {
+        let mut parameters = filter.parameters(self.now_ms, limit);
+        parameters.extend(cursor.map(|cursor| format!("&cursor={cursor}")));
+        if filter.is_confidential() && !self.is_get_only.get() {
+            let response =
+                self.call(ENTRIES, Some(&parameters), |code| code == "superseded").await?;
+            if !may_refuse_post(&response) {
+                return Ok(response.success()?);
+            }
+            // If this fails too, the method was not the cause, and no URL gets the secret.
+            self.get(&format!("{ENTRIES}?limit=1")).await?;
+            eprintln!(
+                "warning: the server or a proxy refuses a search by POST ({}), so the query is now \
+                 sent in URLs; remove it from the logs of proxies",
+                response.status
+            );
+            self.is_get_only.set(true);
+        }
+        self.get(&format!("{ENTRIES}?{parameters}")).await
     }
 
     /// Returns the first page of a search, with at most one entry.
     pub(crate) async fn probe(&self, filter: &Filter) -> Result<EntryPage> {
-        Ok(self.get(&filter.path(self.now_ms, 1)).await?.json()?)
+        Ok(self.page(filter, 1, None).await?.json()?)
     }
 
     /// Returns the warnings of the searches since the last call.
@@ -296,9 +352,8 @@ impl Ledger for Source {
         filter: &Filter,
         mut each: impl FnMut(EntryView) -> ControlFlow<()>,
     ) -> Result<()> {
-        let mut path = filter.path(self.now_ms, PAGE_ENTRIES);
+        let mut response = self.page(filter, PAGE_ENTRIES, None).await?;
         loop {
-            let response = self.get(&path).await?;
             let page: EntryPage = response.clone().json()?;
             self.note_warnings(&page);
             if filter.query.is_some() {
@@ -307,7 +362,7 @@ impl Ledger for Source {
             let flow = page.entries.into_iter().try_for_each(&mut each);
             let Some(cursor) = page.next.filter(|_| flow.is_continue()) else { return Ok(()) };
             let fixed = Filter { to: Some(page.to), ..filter.clone() };
-            path = format!("{}&cursor={cursor}", fixed.path(self.now_ms, PAGE_ENTRIES));
+            response = self.page(&fixed, PAGE_ENTRIES, Some(&cursor)).await?;
         }
     }
 

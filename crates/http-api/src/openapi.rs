@@ -3,7 +3,9 @@
 //!
 //! The document is made from the handlers. `docs/openapi.json` is a copy that a test compares.
 
-use crate::{ApiError, caching::tagged, linked_vertex::Edges, parameters::takes_position};
+use crate::{
+    ApiError, caching::tagged, linked_vertex::Edges, parameters::takes_position, posted_read,
+};
 use axum::{
     Router,
     body::Bytes,
@@ -11,7 +13,7 @@ use axum::{
     response::{IntoResponse, Redirect, Response},
     routing::get,
 };
-use cretoai_client::api::Problem;
+use cretoai_client::{FORM, api::Problem};
 use cretoai_control::report::{
     BackfillStatus, Conversion, NodeReport, PruningWaitStatus, StorageStatus,
 };
@@ -22,6 +24,7 @@ use utoipa::{
     openapi::{
         Content, Header, OpenApi as Written, Ref, RefOr, Response as Documented, ResponseBuilder,
         path::{ParameterBuilder, ParameterIn},
+        request_body::RequestBodyBuilder,
         schema::{ArrayBuilder, KnownFormat, ObjectBuilder, Schema, SchemaFormat, Type},
         security::{Http, HttpAuthScheme, SecurityRequirement, SecurityScheme},
     },
@@ -251,6 +254,40 @@ fn describe_positions(document: &mut Written) {
     }
 }
 
+/// Adds the POST of each read that also takes its parameters in a form. It is derived from the GET.
+fn describe_posted_reads(document: &mut Written) {
+    for route in posted_read::ROUTES {
+        let Some(path) = document.paths.paths.get_mut(route) else { continue };
+        let Some(mut operation) = path.get.clone() else { continue };
+        let mut form = ObjectBuilder::new();
+        for parameter in operation.parameters.take().into_iter().flatten() {
+            match parameter {
+                RefOr::T(parameter) if parameter.parameter_in == ParameterIn::Query => {
+                    let Some(mut schema) = parameter.schema else { continue };
+                    if let RefOr::T(Schema::Object(value)) = &mut schema {
+                        value.description = parameter.description;
+                    }
+                    form = form.property(parameter.name, schema);
+                }
+                other => operation.parameters.get_or_insert_default().push(other),
+            }
+        }
+        let body = RequestBodyBuilder::new().content(FORM, Content::new(Some(form)));
+        operation.request_body = Some(body.build().into());
+        operation.operation_id = operation.operation_id.map(|id| format!("{id}_by_post"));
+        operation.summary = Some("As the GET, with the parameters in the body.".to_owned());
+        operation.description = Some(
+            "Use it for a secret, because proxies log URLs. It is a read: it needs the same \
+             rights as the GET, and has the same response. The body has at most 32 KiB."
+                .to_owned(),
+        );
+        let refusals =
+            [Refusal::<408>::responses(), Refusal::<413>::responses(), Refusal::<415>::responses()];
+        operation.responses.responses.extend(refusals.into_iter().flatten());
+        path.post = Some(operation);
+    }
+}
+
 /// Adds what a gateway's middleware returns, which no handler declares.
 fn describe_gateway(document: &mut Written) {
     let components = document.components.get_or_insert_default();
@@ -276,6 +313,7 @@ fn text(mut document: Written, description: Description) -> String {
     describe_entry(&mut document);
     describe_notices(&mut document);
     describe_positions(&mut document);
+    describe_posted_reads(&mut document);
     describe_gateway(&mut document);
     if description.tokens {
         let bearer = Http::new(HttpAuthScheme::Bearer);

@@ -48,6 +48,9 @@ pub(crate) const BINARY_BATCH: Form = Form { content_type: crate::PAYLOAD_LIST, 
 /// The events of a log shipper, in any of the intake's types.
 pub(crate) const INTAKE: Form =
     Form { what: "a request", content_type: "*/*", most: cretoai_intake::MAX_BODY_BYTES };
+/// The parameters of a read. They may be as long as in the head of a request.
+pub(crate) const PARAMETERS: Form =
+    Form { what: "a form of parameters", content_type: cretoai_client::FORM, most: 32 << 10 };
 
 fn content_type(headers: &HeaderMap) -> &str {
     headers.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok()).unwrap_or_default()

@@ -4,7 +4,9 @@ use crate::{
     ApiError, Backends, Description, Layered, ReadBackend, anchor_log, anchors, batch,
     caching::marked,
     continuity, counts, dag, entry_stream, epochs, erasures, event, evidence, export, extracts,
-    intake, is_intake_path, lookup, named_queries, openapi, page, proposals, receipts, records,
+    intake, is_intake_path, lookup, named_queries, openapi, page,
+    posted_read::{self, is_posted_read},
+    proposals, receipts, records,
     request::{Api, OpenBackends, Shared, WriteApi},
     scan, search, sources, status, submit,
     topic_path::{self, restore_topic_path},
@@ -12,7 +14,7 @@ use crate::{
 use axum::{
     Router,
     extract::Request,
-    http::Extensions,
+    http::{Extensions, HeaderValue, header},
     response::{IntoResponse, Response},
 };
 use futures::{FutureExt, future::ready};
@@ -93,8 +95,9 @@ fn layered(paths: Router<Arc<Shared>>, shared: Shared) -> Layered {
             let error = no_such_path(request.uri().path());
             unrouted(api, request, error)
         })
-        .method_not_allowed_fallback(async |api, request| {
-            unrouted(api, request, ApiError::wrong_method(PATHS))
+        .method_not_allowed_fallback(async |api, request: Request| {
+            let error = wrong_method(request.uri().path());
+            unrouted(api, request, error)
         })
         .with_state(Arc::clone(&shared));
     let guard = {
@@ -110,7 +113,23 @@ fn layered(paths: Router<Arc<Shared>>, shared: Shared) -> Layered {
         restore_topic_path(&mut request);
         marked(paths, request)
     };
-    Layered::from(paths).within(guard).within(route).with_shortcut(submit::is_submission, submit)
+    let guarded = Layered::from(paths).within(guard);
+    let is_posted = |request: &Request| is_posted_read(request.method(), request.uri().path());
+    let posted = {
+        let guarded = guarded.clone();
+        move |request| posted_read::serve(guarded.clone(), request)
+    };
+    let routed = guarded.with_shortcut(is_posted, posted).within(route);
+    routed.with_shortcut(submit::is_submission, submit)
+}
+
+fn wrong_method(path: &str) -> ApiError {
+    let error = ApiError::wrong_method(PATHS);
+    // A layer serves POST on these routes, so axum would leave it out of the header.
+    if posted_read::ROUTES.contains(&path) {
+        return error.header(header::ALLOW, HeaderValue::from_static("GET,HEAD,POST"));
+    }
+    error
 }
 
 fn no_such_path(path: &str) -> ApiError {

@@ -6,6 +6,8 @@
 mod costly_reads;
 #[path = "requests/positions.rs"]
 mod positions;
+#[path = "requests/posted_reads.rs"]
+mod posted_reads;
 #[path = "requests/retries.rs"]
 mod retries;
 

@@ -7,7 +7,7 @@ use axum::{
     extract::Request,
     http::{Method, StatusCode, Uri},
 };
-use cretoai_http_api::{ResolvedTopic, Sender, TopicGrant, is_intake_path};
+use cretoai_http_api::{PostedRead, ResolvedTopic, Sender, TopicGrant, is_intake_path};
 use std::{net::IpAddr, sync::Arc};
 
 /// A request to the API, and who made it.
@@ -18,7 +18,9 @@ pub(crate) struct Access {
     pub(crate) grant: Option<TopicGrant>,
     pub(crate) resolved: ResolvedTopic,
     pub(crate) client: IpAddr,
+    /// The method by which the request is judged. That of a posted read is GET.
     pub(crate) method: Method,
+    is_posted_read: bool,
     pub(crate) uri: Uri,
     /// The header after whose position a stream resumes.
     pub(crate) last_event_id: Option<String>,
@@ -45,13 +47,15 @@ impl Access {
             resolved,
             client,
             method,
+            is_posted_read: request.extensions().get::<PostedRead>().is_some(),
             uri,
             last_event_id,
         })
     }
 
     pub(crate) fn log(self, status: StatusCode, redaction: Redaction) {
-        let Self { caller, client, method, uri, .. } = self;
+        let Self { caller, client, method, is_posted_read, uri, .. } = self;
+        let method = if is_posted_read { Method::POST } else { method };
         let (caller, status) = (caller.as_deref().unwrap_or("-"), status.as_u16());
         let uri = redaction.uri(&uri);
         tracing::info!(caller, %client, %method, %uri, status, "access");

@@ -249,7 +249,11 @@ mod tests {
         let mut unrecorded = Vec::new();
         for (path, methods) in document["paths"].as_object().unwrap() {
             for method in methods.as_object().unwrap().keys() {
-                if !is_read(&method.to_uppercase().parse().unwrap(), path) {
+                let mut judged_as = method.to_uppercase().parse().unwrap();
+                if cretoai_http_api::is_posted_read(&judged_as, path) {
+                    judged_as = Method::GET;
+                }
+                if !is_read(&judged_as, path) {
                     unrecorded.push(format!("{method} {path}"));
                 }
             }

@@ -22,7 +22,7 @@ use axum::{
 use cretoai_control::api::decode_base64;
 use cretoai_http_api::{
     ApiError, Layered, ReservedTopics, Rights, Sender, SignInProviders, Tally, TopicGrant,
-    is_hec_probe, is_intake_path, restore_topic_path,
+    is_hec_probe, is_intake_path, is_posted_read, restore_topic_path, rewrite_posted_read,
 };
 use cretoai_serve::{Caller, PeerCertificate};
 use std::{
@@ -240,7 +240,14 @@ impl Guard {
     }
 }
 
-async fn admit_and_serve(guard: &Arc<Guard>, api: Layered, mut request: Request) -> Response {
+/// `form_error` is the reason why the body of a posted read is unusable. A caller without the right
+/// to read is told that instead.
+async fn admit_and_serve(
+    guard: &Arc<Guard>,
+    api: Layered,
+    mut request: Request,
+    form_error: Option<ApiError>,
+) -> Response {
     let client = address(&request).into();
     let (admitted, record) = (guard.admit(&mut request), guard.access_record.as_deref());
     let is_wanted = guard.access_log || record.is_some();
@@ -255,7 +262,7 @@ async fn admit_and_serve(guard: &Arc<Guard>, api: Layered, mut request: Request)
     let is_admitted = admitted.is_ok();
     let charge = request.extensions_mut().remove::<Arc<BatchCharge>>();
     let fenced = || guard.fence.as_ref()?.refusal(request.method());
-    let mut response = match admitted.err().or_else(fenced) {
+    let mut response = match admitted.err().or(form_error).or_else(fenced) {
         None => api.answer(request).await,
         Some(error) => {
             let error = uncached(error);
@@ -285,13 +292,19 @@ async fn admit_and_serve(guard: &Arc<Guard>, api: Layered, mut request: Request)
 pub(crate) async fn guard(guard: Arc<Guard>, api: Layered, mut request: Request) -> Response {
     let began = Instant::now();
     restore_topic_path(&mut request);
+    let form_error = if is_posted_read(request.method(), request.uri().path()) {
+        // Boxed, so that the future of every other request stays small.
+        Box::pin(rewrite_posted_read(&mut request)).await.err()
+    } else {
+        None
+    };
     let origin = guard.cors.as_ref().map(|cors| cors.allowed_origin(&request));
     let preflight = guard.cors.as_ref().and_then(|cors| cors.preflight(&request));
     let is_write = request.method() == Method::POST;
     let is_status = request.method() == Method::GET && request.uri().path() == "/v1/status";
     let mut response = match preflight {
         Some(response) => response,
-        None => admit_and_serve(&guard, api, request).await,
+        None => admit_and_serve(&guard, api, request, form_error).await,
     };
     if is_status {
         response = guard.with_warnings(response).await;

@@ -77,6 +77,54 @@ async fn read_is_final_in_the_record_before_its_response_and_without_the_searche
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn posted_read_has_the_rights_and_the_record_of_its_get() {
+    let (world, gateway, directory) = setup(Honest, "required").await;
+    let callers = [
+        ("reader", "roles = ['read']"),
+        ("shipper", "roles = ['submit']"),
+        ("tenant", "roles = ['read', 'submit']\ntopics = ['shop']"),
+    ];
+    // Each form has its own callers, because one entry covers a caller's equal requests.
+    let tokens = callers.map(|(name, rights)| {
+        token(&format!("{name}-get"), rights) + "\n" + &token(&format!("{name}-post"), rights)
+    });
+    let new = directory.path().join("new");
+    std::fs::write(&new, tokens.join("\n")).unwrap();
+    std::fs::rename(new, directory.path().join("tokens")).unwrap();
+    let is_loaded = async || get(&gateway, "reader-get", "/v1/status").await.status == 200;
+    until_true("the tokens", is_loaded).await;
+    let digest = "a".repeat(64);
+    // These nodes cannot scan, so the count and the export have a mistake that their routes report.
+    let reads = [
+        ("/v1/entries", "limit=1", 200),
+        ("/v1/counts", "top=0", 400),
+        ("/v1/export", "format=none", 400),
+    ];
+    for (name, _) in callers {
+        for (path, last, status) in reads {
+            let parameters = format!("topic=orders&sha256={digest}&{last}");
+            let got = get(&gateway, &format!("{name}-get"), &format!("{path}?{parameters}")).await;
+            let poster = caller(&gateway, &format!("{name}-post"));
+            let posted = poster.post_form(path, &parameters, LIMIT).await.unwrap();
+            assert_eq!(posted.status, got.status, "{name} {path}: {posted:?}");
+            match (name, status) {
+                ("reader", _) => assert_eq!(posted.status, status, "{path}: {posted:?}"),
+                ("shipper", _) => assert_eq!(posted.problem().unwrap().code, "forbidden_role"),
+                (_, 200) => assert_eq!(posted.problem().unwrap().code, "forbidden_topic"),
+                _ => {}
+            }
+        }
+    }
+    let mut found = events(&world, "creto.access");
+    assert_eq!(found.len(), 2 * reads.len() * callers.len());
+    for event in &mut found {
+        assert_eq!([&event["query"]["sha256"], &event["query"]["topic"]], ["REDACTED", "orders"]);
+        event.as_object_mut().unwrap().retain(|name, _| name != "actor" && name != "time");
+    }
+    found.chunks(2).for_each(|pair| assert_eq!(pair[0], pair[1]));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn read_that_cannot_be_recorded_is_served_only_with_best_effort() {
     for (mode, status) in [("required", 503), ("bestEffort", 200)] {
         let (world, gateway, _directory) = setup(Full, mode).await;

@@ -13,7 +13,7 @@ use axum::{
 };
 use cretoai_client::CLIENT_ADDRESS;
 use cretoai_control::tls::{TlsError, peer_key, server_config};
-use cretoai_http_api::{AuthenticatedGateway, Layered, Rights};
+use cretoai_http_api::{AuthenticatedGateway, Layered, Rights, is_posted_read};
 use cretoai_serve::{Caller, PeerCertificate};
 use cretoai_types::{Hash, PublicKey};
 use std::{
@@ -121,7 +121,8 @@ pub(super) async fn guard(
         request.extensions_mut().insert(AuthenticatedGateway);
     }
     let node = Arc::clone(&server);
-    let submits = request.method() == Method::POST;
+    let submits =
+        request.method() == Method::POST && !is_posted_read(request.method(), request.uri().path());
     let is_admitted = move || server.gateway().is_none_or(|gateway| key == Some(gateway));
     if is_admitted() || request.uri().path() == "/v1/status" {
         // A stream that began before there was a gateway ends.
