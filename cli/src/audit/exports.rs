@@ -23,13 +23,16 @@ pub(super) struct Flags {
     /// Writes the evidence report and each topic's events into this new directory, for any verdict.
     #[arg(long, value_name = "DIR")]
     report: Option<PathBuf>,
-    /// Adds a random sample of so many events of each topic to the report.
+    /// Adds a random sample of so many rows of each topic to the report.
     #[arg(long, value_name = "N", requires_all = ["report", "seed"])]
     #[arg(value_parser = clap::value_parser!(u16).range(1..=10_000))]
     sample: Option<u16>,
     /// Any text, which decides the sample. Choose it after you have received the bundle.
     #[arg(long, requires = "sample", value_parser = NonEmptyStringValueParser::new())]
     seed: Option<String>,
+    /// Draws no file entries, which describe imported files, into the sample.
+    #[arg(long, requires = "sample")]
+    sample_events_only: bool,
     /// Writes the entries of each topic whose extract verifies into this directory.
     #[arg(long, value_name = "DIR")]
     entries: Option<PathBuf>,
@@ -46,7 +49,8 @@ pub(super) struct Flags {
 
 impl Flags {
     fn sample(&self) -> Option<Sample> {
-        Some(Sample { size: self.sample?.into(), seed: self.seed.clone()? })
+        let events_only = self.sample_events_only;
+        Some(Sample { size: self.sample?.into(), seed: self.seed.clone()?, events_only })
     }
 
     /// The profiles of a topic, for rows that do not know its name.

@@ -129,6 +129,8 @@ impl Workpapers {
             "payloads": summary.payloads,
             "parts": summary.payloads - number("entries")?,
             "entries": fields["entries"],
+            "events": fields["events"],
+            "fileEntries": fields["fileEntries"],
             "witnessedEntries": fields["witnessedEntries"],
             "coverage": format!("{}.{:02}%", share / 100, share % 100),
             "gaps": gaps.collect::<Value>(),

@@ -14,9 +14,12 @@ const MAX_SENDERS: usize = 1_000;
 
 /// The rows with the lowest SHA-256 of `SEED:ID`, which anybody can find again.
 #[derive(Clone, Serialize)]
+#[serde(rename_all = "camelCase")]
 pub(crate) struct Sample {
     pub(crate) size: usize,
     pub(crate) seed: String,
+    /// Whether file entries are never drawn.
+    pub(crate) events_only: bool,
 }
 
 #[derive(Default)]
@@ -32,8 +35,8 @@ pub(crate) struct Population {
     /// For each sender, the number of its first row and its count.
     senders: BTreeMap<String, (u64, u64)>,
     sample: Option<Sample>,
-    /// The rank, number and line of each sampled row.
-    drawn: BinaryHeap<(String, u64, String)>,
+    /// The rank, number and line of each sampled row, and whether it is a file entry.
+    drawn: BinaryHeap<(String, u64, String, bool)>,
 }
 
 impl Population {
@@ -54,9 +57,13 @@ impl Population {
     }
 
     /// Considers the row that was counted last for the sample.
-    pub(super) fn offer(&mut self, id: &str, line: &str) {
-        let Some(Sample { size, seed }) = &self.sample else { return };
-        self.drawn.push((sha256(format!("{seed}:{id}").as_bytes()), self.rows, line.to_owned()));
+    pub(super) fn offer(&mut self, id: &str, line: &str, is_file_entry: bool) {
+        let Some(Sample { size, seed, events_only }) = &self.sample else { return };
+        if is_file_entry && *events_only {
+            return;
+        }
+        let rank = sha256(format!("{seed}:{id}").as_bytes());
+        self.drawn.push((rank, self.rows, line.to_owned(), is_file_entry));
         if self.drawn.len() > *size {
             self.drawn.pop();
         }
@@ -65,7 +72,8 @@ impl Population {
     /// The sample as a CSV file, in the order of the ledger.
     pub(crate) fn sample_file(&self) -> Option<String> {
         self.sample.as_ref()?;
-        let lines: BTreeMap<_, _> = self.drawn.iter().map(|(_, nth, line)| (nth, line)).collect();
+        let lines: BTreeMap<_, _> =
+            self.drawn.iter().map(|(_, nth, line, _)| (nth, line)).collect();
         Some(lines.values().fold(self.header.clone(), |text, line| text + line + "\r\n"))
     }
 
@@ -78,6 +86,7 @@ impl Population {
             "rows": self.rows,
             "withheldRows": self.withheld,
             "incompleteRows": self.incomplete,
+            "sampledFileEntries": self.drawn.iter().filter(|(.., is_file)| *is_file).count(),
             "strayParts": self.stray_parts,
             "escapedCells": self.escaped_cells,
             "longCells": self.long_cells,

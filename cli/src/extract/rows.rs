@@ -4,7 +4,9 @@
 
 use super::population::Population;
 use cretoai_control::api::encode_base64;
-use cretoai_entry::{Entry, EntryView, Metadata, Part, Stored, WaitingParts, read, sha256};
+use cretoai_entry::{
+    Entry, EntryView, Metadata, Part, Stored, WaitingParts, is_file_entry, read, sha256,
+};
 use cretoai_erasure::SignedOrder;
 use cretoai_intake::{FieldRule, otlp_to_json, profile::Profile};
 use cretoai_search::{Fields, Mapping, spreadsheet};
@@ -37,6 +39,9 @@ const COLUMNS: [&str; 14] = [
 
 const FIELD_COLUMNS: [&str; 7] =
     ["actor", "action", "outcome", "eventTime", "result", "target", "address"];
+/// The last column of a population. Other CSV files lack it, because programs load them into
+/// tables with a fixed number of columns.
+const FILE_ENTRY: &str = "fileEntry";
 /// Marks a row whose fields are unknown. It may lie in any period.
 const UNEVALUATED: &str = "unevaluated";
 
@@ -80,6 +85,9 @@ struct Row {
     /// A readable form of an OTLP/protobuf event.
     #[serde(skip_serializing_if = "Option::is_none")]
     otlp_json: Option<String>,
+    /// Whether the event describes an imported file.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    file_entry: bool,
     #[serde(flatten)]
     fields: BTreeMap<&'static str, String>,
     #[serde(skip)]
@@ -142,10 +150,12 @@ pub(crate) struct Rows<W> {
     /// The rules of the extract's topic, if the derived fields are wanted.
     rules: Option<Vec<FieldRule>>,
     profiles: Vec<Arc<Profile>>,
-    /// The event times of the rows to write, and how many rows lay outside or had none.
+    /// The event times of the rows to write, and how many rows lay outside, had none, or were file
+    /// entries.
     period: Option<Range<u64>>,
     outside: u64,
     untimed: u64,
+    file_entries: u64,
     /// The number of events on which a profile exceeded its budget.
     unevaluated: u64,
     parts: WaitingParts<Extracted>,
@@ -169,7 +179,9 @@ impl<W: Write> Rows<W> {
         rules: Option<Vec<FieldRule>>,
         mut population: Option<Population>,
     ) -> io::Result<Self> {
-        let columns = [&COLUMNS[..], if rules.is_some() { &FIELD_COLUMNS } else { &[] }].concat();
+        let mut columns = COLUMNS.to_vec();
+        columns.extend(rules.iter().flat_map(|_| FIELD_COLUMNS));
+        columns.extend(population.is_some().then_some(FILE_ENTRY));
         if format != Format::Jsonl {
             // Excel reads UTF-8 only after a byte order mark.
             let mark = if format == Format::CsvExact { "" } else { "\u{feff}" };
@@ -195,6 +207,7 @@ impl<W: Write> Rows<W> {
             period: None,
             outside: 0,
             untimed: 0,
+            file_entries: 0,
             unevaluated: 0,
             parts: WaitingParts::default(),
             fragments: 0,
@@ -211,9 +224,14 @@ impl<W: Write> Rows<W> {
 
     /// Says what the period has left out.
     pub(super) fn omission(&self) -> Option<String> {
-        let Self { outside, untimed, .. } = self;
-        (outside + untimed > 0).then(|| {
-            format!("left out {outside} rows of other event times, and {untimed} without one")
+        let Self { outside, untimed, file_entries, .. } = self;
+        let files =
+            (*file_entries > 0).then(|| format!(", as well as {file_entries} file entries"));
+        (outside + untimed + file_entries > 0).then(|| {
+            let files = files.unwrap_or_default();
+            format!(
+                "left out {outside} rows of other event times, and {untimed} without one{files}"
+            )
         })
     }
 
@@ -295,6 +313,7 @@ impl<W: Write> Rows<W> {
         let (fields, event_time_ms) = self.fields(payload, event.as_deref(), &metadata);
         self.write(&Row {
             otlp_json,
+            file_entry: event.as_deref().is_some_and(is_file_entry),
             fields,
             event_time_ms,
             envelope: Some(metadata.id),
@@ -365,7 +384,11 @@ impl<W: Write> Rows<W> {
             && row.kind != ERASED
             && !row.event_time_ms.is_some_and(|time| period.contains(&time))
         {
-            *if row.event_time_ms.is_some() { &mut self.outside } else { &mut self.untimed } += 1;
+            *match row.event_time_ms {
+                Some(_) => &mut self.outside,
+                None if row.file_entry => &mut self.file_entries,
+                None => &mut self.untimed,
+            } += 1;
             return Ok(());
         }
         if self.format == Format::Jsonl {
@@ -377,13 +400,14 @@ impl<W: Write> Rows<W> {
             _ if is_unevaluated && FIELD_COLUMNS.contains(&column) => self.cell("(unevaluated)"),
             Value::Null => String::new(),
             Value::Number(number) => number.to_string(),
+            Value::Bool(value) => value.to_string(),
             Value::String(text) => self.cell(text),
             other => self.cell(&other.to_string()),
         });
         let line = cells.collect::<Vec<_>>().join(",");
         if let Some(population) = &mut self.population {
             population.count(&row.time, row.sender.as_deref(), row.kind);
-            population.offer(&row.id, &line);
+            population.offer(&row.id, &line, row.file_entry);
         }
         write!(self.out, "{line}\r\n")
     }
@@ -449,6 +473,21 @@ mod tests {
         }
         assert_eq!(serde_json::from_slice::<Value>(&rows.out).unwrap()["index"], 1);
         assert_eq!((rows.outside, rows.untimed), (1, 1));
+    }
+
+    #[test]
+    fn file_entry_is_marked_and_is_no_event_without_a_time() {
+        let events = [r#"{"action":"creto.import","events":1}"#, r#"{"action":"login"}"#];
+        let payloads = events.map(|event| metadata().inline(event.as_bytes()).unwrap());
+        let marks: Vec<_> = rows(&payloads).0.iter().map(|row| row[FILE_ENTRY].as_bool()).collect();
+        assert_eq!(marks, [Some(true), None]);
+        let rows = Rows::new(io::sink(), Format::Jsonl, Some(Vec::new())).unwrap();
+        let mut rows = rows.selecting(Vec::new(), Some(0..1));
+        for (index, data) in (0..).zip(payloads) {
+            let sequence = Sequence(1);
+            rows.add(Extracted { sequence, index, time_ms: 0, id: Hash::ZERO, data }).unwrap();
+        }
+        assert_eq!((rows.untimed, rows.file_entries), (1, 1));
     }
 
     #[test]

@@ -181,7 +181,7 @@ impl Lab {
     fn take(&self) -> (Vec<String>, Vec<Value>) {
         let all = std::mem::take(&mut self.intake.lock().unwrap().events).into_iter();
         let (files, mut events): (Vec<_>, Vec<_>) =
-            all.partition(|one| one.contains("creto.import"));
+            all.partition(|one| cretoai_entry::is_file_entry(one.as_bytes()));
         events.sort();
         (events, files.iter().map(|entry| serde_json::from_str(entry).unwrap()).collect())
     }

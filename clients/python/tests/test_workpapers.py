@@ -5,6 +5,7 @@ import json
 import os
 import re
 import subprocess
+from collections import Counter
 from hashlib import sha256
 from pathlib import Path
 
@@ -70,9 +71,26 @@ def test_report_reconciles_with_its_files(check, name: str, tmp_path: Path) -> N
         totals = [sum(group["rows"] for group in topic[by]) for by in ("months", "senders")]
         totals += [topic["rows"], topic["entries"], topic["payloads"] - topic["parts"]]
         assert set(totals) == {len(rows)}
+        marks = Counter(row["fileEntry"] for row in rows)
+        assert marks == Counter({"": topic["events"], "true": topic["fileEntries"]})
         lowest = sorted(rows, key=lambda row: sha256(f"2026:{row['id']}".encode()).digest())[:5]
         sample = rows_of((out / topic["population"]).with_suffix(".sample.csv"))
         assert sample == [row for row in rows if row in lowest]
+        assert topic["sampledFileEntries"] == sum(row["fileEntry"] == "true" for row in sample)
+
+
+@pytest.mark.parametrize("check", [run, run_rust])
+def test_sample_of_events_only_is_filled_up_with_the_next_events(check, tmp_path: Path) -> None:
+    [usual] = REPORTS["imported"]["json"]["topics"]
+    assert (usual["events"], usual["fileEntries"]) == (10, 6) and usual["sampledFileEntries"] > 0
+    assert check("imported", f"--report={tmp_path}", *SAMPLE, "--sample-events-only")[0] == 0
+    events = [row for row in rows_of(tmp_path / "1-audit.csv") if not row["fileEntry"]]
+    lowest = sorted(events, key=lambda row: sha256(f"2026:{row['id']}".encode()).digest())[:5]
+    assert len(events) == 10
+    assert rows_of(tmp_path / "1-audit.sample.csv") == [row for row in events if row in lowest]
+    page = " ".join((tmp_path / "report.html").read_text().split())
+    assert "Events: <b>10</b>; file entries: <b>6</b>" in page
+    assert "dated by their import" in page and "File entries are not drawn" in page
 
 
 @pytest.mark.parametrize("name", REPORTED)
@@ -90,7 +108,8 @@ def test_rust_differs_only_by_its_derived_columns(name: str, tmp_path: Path) -> 
 @pytest.mark.parametrize("check", [run, run_rust])
 def test_wrong_use_writes_nothing_and_keeps_an_earlier_report(check, tmp_path: Path) -> None:
     out = f"--report={tmp_path}/out"
-    for flags in ("--sample=5", "--seed=1", "--sample=0 --seed=1", "--format=jsonl"):
+    samples = "--sample=5", "--seed=1", "--sample=0 --seed=1", "--sample-events-only"
+    for flags in (*samples, "--format=jsonl"):
         assert check("witnesses", out, *flags.split())[0] in (1, 2)
     assert "outside" in check("witnesses", out, f"--entries={tmp_path}/out/entries")[1]
     assert not list(tmp_path.iterdir())

@@ -29,6 +29,7 @@ POLICY = f"log {LOG.text}\nwitness a {ONE.text}\nwitness b {TWO.text}\ngroup g a
 REPORTED = ["population", "two-topics", "open-period", "idle-copy", "origin-added", "restore"]
 REPORTED += ["test-event-late", "conflict-in-one", "kept-conflict", "look-alike", "erased"]
 REPORTED += ["erased-beside-its-order", "erased-in-the-period", "digests-only", "no-orders"]
+REPORTED += ["imported"]
 index: dict[str, object] = {}
 
 
@@ -276,6 +277,16 @@ def main() -> None:
     own = {"a.anchors": monitored(mixed.seen(*range(-23, 63, 5)))}
     members = {"1.extract": mixed.file(-20)}
     case("population", 0, "33 entries (1 incomplete)", own, members, quiet.chain, sinceMs=at(-20))
+
+    # Six file entries, of which one is not UTF-8, and ten events, of which three resemble one.
+    described = '{"action":"creto.import","events":1,"file":"%d.log"}'
+    latin = b'{"action":"creto.import","file":"\xe9.log"}'
+    files = [event(described % nth) for nth in range(5)]
+    files.append(envelope(latin, f'"data_base64":"{b64encode(latin).decode()}"'))
+    similar = [event('{"action":"creto.imported"}'), event(f'{{"request":{described % 6}}}')]
+    imported = base.add(30, *logins[:6], *files, *similar, (described % 7).encode()).add(61)
+    own = {"a.anchors": monitored(imported.seen(*range(2, 63, 5)))}
+    case("imported", 0, "events: 10; file entries: 6,", own, {"1.extract": imported.file()})
 
     new = base.restore(40).add(41).add(61)
     own = {"a.anchors": monitored(steady[:8] + new.seen(42, 52, 62))}

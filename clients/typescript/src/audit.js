@@ -57,6 +57,8 @@ const EVIDENCE = ["pin", "epochs", "earlier", "restored", "nowMs"];
  * @property {number} startMs The start of the period or, if it has none, of the chain.
  * @property {number} endMs
  * @property {number} entries
+ * @property {number} events The entries that are not known to be file entries.
+ * @property {number} fileEntries The entries that describe imported files.
  * @property {string} firstChainHash
  * @property {string} lastChainHash
  * @property {{ name: string, entries: number, silentFromMs: number, silentToMs: number }[]} senders
@@ -107,6 +109,9 @@ const OUTSIDERS = new Map([
 const INCOMPLETE =
   "is in parts that precede the period or are erased; ask for an extract that starts an hour " +
   "earlier";
+const IMPORTED =
+  "which describe imported files; imported events are dated by their import, and the times that " +
+  "they name are not proved";
 // The ledger records its own exceptions in these topics, so it is good news if one is empty.
 const EXCEPTION_TOPICS = ["creto.erasure", "creto.expiry", "creto.loss"];
 // The report lists this many gaps of each kind.
@@ -189,6 +194,7 @@ function describe(audit, { isAnchored, hasUnsigned }) {
   const incomplete = audit.incompleteEntries ?? 0;
   const kinds = Object.entries({ erased: extract.erasedPayloads, incomplete });
   const lacking = kinds.flatMap(([kind, rows]) => (rows ? `${rows} ${kind}` : [])).join(", ");
+  const imports = `events: ${audit.events}; file entries: ${audit.fileEntries}, ${IMPORTED}`;
   const entries = count(audit.entries) + (lacking && ` (${lacking})`);
   if (["witnessed", "erased", "withheld"].includes(verdict) && hasUnsigned) {
     outside += ", if you kept the unsigned anchors yourself";
@@ -204,6 +210,7 @@ function describe(audit, { isAnchored, hasUnsigned }) {
     ...describeRows("unproved", unprovedPayloads, audit.unproved ?? []),
     ...(isAnchored ? describeCoverage(audit) : []),
     ...(incomplete ? [`incomplete: the content of ${count(incomplete)} ${INCOMPLETE}`] : []),
+    ...(audit.fileEntries ? [imports] : []),
     extract.report,
     `the chain was created at ${at(audit.createdMs)}`,
     `record ${extract.firstSequence} has chain hash ${audit.firstChainHash}`,
@@ -390,6 +397,8 @@ export function judge(scan, files, options) {
     startMs: scan.start,
     endMs: scan.end,
     entries: scan.entries,
+    events: scan.entries - scan.fileEntries,
+    fileEntries: scan.fileEntries,
     firstChainHash: scan.first.chainHash,
     lastChainHash: scan.last.chainHash,
     senders: scan.senders,

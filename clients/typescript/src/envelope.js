@@ -281,3 +281,15 @@ export class Entries {
     return event;
   }
 }
+
+// Every release of `cretoai import` starts the entry that describes a file like this.
+const FILE_ENTRY_PREFIX = utf8ToBytes('{"action":"creto.import"');
+
+/**
+ * Whether an entry describes an imported file. Any sender can write such an entry.
+ *
+ * @param {{ kind?: string | null, data?: Uint8Array }} entry
+ */
+export function isFileEntry({ kind, data }) {
+  return kind === "event" && FILE_ENTRY_PREFIX.every((byte, at) => data?.[at] === byte);
+}

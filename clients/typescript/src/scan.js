@@ -4,6 +4,7 @@
  * @module
  */
 
+import { isFileEntry } from "./envelope.js";
 import { walkExtract } from "./extract.js";
 import { History } from "./history.js";
 import { TestSearch } from "./test-events.js";
@@ -58,14 +59,17 @@ class Heads {
 
 class Tally {
   entries = 0;
+  fileEntries = 0;
   withheld = 0;
   incomplete = 0;
   /** @type {Map<string, { entries: number, first: number, last: number, silence: Interval }>} */
   #senders = new Map();
 
   /** @param {Entry} entry */
-  add({ kind, sender, timeMs }) {
+  add(entry) {
+    const { kind, sender, timeMs } = entry;
     if (kind !== "part") this.entries += 1;
+    if (isFileEntry(entry)) this.fileEntries += 1;
     if (kind === "withheld") this.withheld += 1;
     if (kind === "incomplete") this.incomplete += 1;
     if (sender === undefined) return;
@@ -155,6 +159,7 @@ export async function scanExtract(source, genesis, wanted, options) {
     incomplete: tally.incomplete,
     runs: [...runs.values()],
     entries: tally.entries,
+    fileEntries: tally.fileEntries,
     senders: tally.senders([start, end]),
   };
 }

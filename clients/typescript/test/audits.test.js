@@ -59,6 +59,7 @@ for (const [name, { given, refuses, says, json }] of Object.entries(cases)) {
     const audit = await run(given);
     assert.deepEqual(audit.report.split("\n"), says);
     assert.deepEqual(audit.extract?.erased ?? [], json.erased ?? []);
+    assert.deepEqual([audit.events, audit.fileEntries], [json.events, json.fileEntries]);
     const sizes = ["witnessedMs", "witnessedEntries", "cutRecords", "idleToMs", "files"];
     for (const field of ["isComplete", "senders", "restores", "gaps", "warnings", ...sizes]) {
       assert.deepEqual(audit[field] ?? [], json[field] ?? []);

@@ -102,7 +102,7 @@ for (const name of CRETO_LARGE ? Object.keys(bundles) : BUNDLES) {
 const reports = JSON.parse(readFileSync(resolve(CRETO_VECTORS, "bundles/reports.json")));
 const REPORTS = [
   "population", "two-topics", "origin-added", "conflict-in-one", "look-alike", "erased",
-  "erased-in-the-period",
+  "erased-in-the-period", "imported",
 ];
 for (const name of CRETO_LARGE ? Object.keys(reports) : REPORTS) {
   const { json, htmlSha256 } = reports[name];

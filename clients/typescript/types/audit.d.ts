@@ -94,6 +94,14 @@ export type Audit = {
     startMs: number;
     endMs: number;
     entries: number;
+    /**
+     * The entries that are not known to be file entries.
+     */
+    events: number;
+    /**
+     * The entries that describe imported files.
+     */
+    fileEntries: number;
     firstChainHash: string;
     lastChainHash: string;
     senders: {

@@ -10,6 +10,15 @@ export function decodeEnvelope(payload: Uint8Array): Envelope | {
     part: string;
     event: Uint8Array;
 } | undefined;
+/**
+ * Whether an entry describes an imported file. Any sender can write such an entry.
+ *
+ * @param {{ kind?: string | null, data?: Uint8Array }} entry
+ */
+export function isFileEntry({ kind, data }: {
+    kind?: string | null;
+    data?: Uint8Array;
+}): boolean;
 /** Turns payloads into entries. */
 export class Entries {
     /**

@@ -40,6 +40,7 @@ export function scanExtract(source: Source, genesis: Chain, wanted: Set<bigint>,
     incomplete: number;
     runs: Run[];
     entries: number;
+    fileEntries: number;
     senders: {
         name: string;
         entries: number;

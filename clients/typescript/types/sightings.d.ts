@@ -74,6 +74,7 @@ export class Comparison {
         incomplete: number;
         runs: import("./scan.js").Run[];
         entries: number;
+        fileEntries: number;
         senders: {
             name: string;
             entries: number;

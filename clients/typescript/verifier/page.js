@@ -213,9 +213,10 @@ evidence.addEventListener("input", () => {
 evidence.addEventListener("submit", (event) => {
   event.preventDefault();
   const [size, seed] = [evidence.size.valueAsNumber, evidence.seed.value];
+  const eventsOnly = evidence.eventsOnly.checked;
   const assets = JSON.parse(at("assets").innerText);
   at("saved").textContent = "Saving…";
-  worker?.postMessage({ evidence: { assets, sample: size ? { size, seed } : null } });
+  worker?.postMessage({ evidence: { assets, sample: size ? { size, seed, eventsOnly } : null } });
 });
 topic.addEventListener("change", showTopic);
 filter.addEventListener("input", () => list(0));

@@ -84,6 +84,8 @@ function describeTopic(audit) {
       ...interval(silentFromMs, silentToMs),
     })),
     parts: payloads - entries,
+    events: audit.events,
+    fileEntries: audit.fileEntries,
     coverage: `${share / 100n}.${`${share % 100n}`.padStart(2, "0")}%`,
     gaps: gaps.map(({ kind, fromMs, toMs }) => ({ kind, from: at(fromMs), to: at(toMs) })),
     testsDue: testsFound + audit.missingTestEvents.length,

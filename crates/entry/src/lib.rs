@@ -10,6 +10,7 @@ mod assemble;
 mod counts;
 mod envelope;
 mod export;
+mod file_entry;
 pub mod json;
 mod sources;
 mod view;
@@ -19,10 +20,10 @@ pub use assemble::{Assembler, MissingPart};
 pub use counts::{Counts, FieldCounts, Interval, Lacking, ValueCount};
 pub use envelope::{Content, Entry, Head, Metadata, Part, Stored, is_reserved, read};
 pub use export::ExportFrame;
+pub use file_entry::{FILE_ENTRY_MEMBERS, IMPORT_ACTION, is_file_entry};
 pub use sources::{Bucket, ExpectedSender, Source, SourceList};
 pub use view::{
-    Cursor, Delivery, EntryDetails, EntryPage, EntryView, ExecutedPayload, IMPORT_ACTION,
-    IntakeResult,
+    Cursor, Delivery, EntryDetails, EntryPage, EntryView, ExecutedPayload, IntakeResult,
 };
 pub use waiting::WaitingParts;
 

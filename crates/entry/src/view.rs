@@ -9,9 +9,6 @@ use cretoai_types::{Hash, Payload};
 use serde::{Deserialize, Serialize};
 use std::{borrow::Cow, collections::BTreeMap, fmt, mem::take, str::FromStr};
 
-/// The action of the entry that describes an imported file.
-pub const IMPORT_ACTION: &str = "creto.import";
-
 /// The position of a payload in the ledger. Its text, `SEQUENCE-INDEX`, is the cursor of searches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Cursor {

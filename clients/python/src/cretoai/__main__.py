@@ -58,8 +58,9 @@ def audit_parser() -> ArgumentParser:
     parser.add_argument("-o", "--output", choices=["human", "json"], default="human")
     parser.add_argument("--strict", action="store_true", help="also exit with 3 on a warning")
     parser.add_argument("--report", type=Path, help="a new directory for the evidence report")
-    parser.add_argument("--sample", type=int, help="add a sample of so many events to the report")
+    parser.add_argument("--sample", type=int, help="add a sample of so many rows to the report")
     parser.add_argument("--seed", help="any text, which decides the sample")
+    parser.add_argument("--sample-events-only", action="store_true", help="draw no file entries")
     parser.add_argument("--entries", type=Path, help="a directory for each topic's entries")
     parser.add_argument("--format", choices=FORMATS, default="csv-excel", help="of the events")
     return parser

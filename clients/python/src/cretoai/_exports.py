@@ -20,7 +20,7 @@ MAX_SAMPLE = 10_000
 
 
 def check_flags(flags: Namespace) -> None:
-    if (flags.sample, flags.seed) != (None, None):
+    if (flags.sample, flags.seed) != (None, None) or flags.sample_events_only:
         if not (flags.report and flags.seed) or flags.sample is None:
             raise ValueError("a sample needs --report, --sample and --seed")
         if not 1 <= flags.sample <= MAX_SAMPLE:
@@ -63,7 +63,7 @@ def check_and_export(flags: Namespace) -> BundleAudit:
         papers, entries = None, {}
         with writing():
             if bundle:
-                sample = Sample(flags.sample, flags.seed) if flags.sample else None
+                sample = flags.sample and Sample(flags.sample, flags.seed, flags.sample_events_only)
                 papers = Workpapers(stack, flags.report, own, bundle, flags.format, sample)
             for topic in own.topics if flags.entries else []:
                 entries[topic] = Rows(stack.enter_context(TemporaryFile()), flags.format)

@@ -8,7 +8,7 @@ from typing import IO, NamedTuple
 from .encoding import quoted
 from .entries import Entry
 from .receipt import date
-from .rows import Rows
+from .rows import COLUMNS, Rows
 from .scan import MAX_SENDERS
 
 
@@ -17,16 +17,23 @@ class Sample(NamedTuple):
 
     size: int
     seed: str
+    events_only: bool = False
+    """Whether file entries are never drawn."""
+
+    def to_json(self) -> dict[str, object]:
+        return {"size": self.size, "seed": self.seed, "eventsOnly": self.events_only}
 
 
 class Population(Rows):
-    """One row for each event."""
+    """One row for each event and each file entry."""
+
+    columns = f"{COLUMNS},fileEntry"
 
     def __init__(self, out: IO[bytes], form: str, sample: Sample | None) -> None:
         super().__init__(out, form)
         self._kinds, self._months, self._senders = Counter[str](), Counter[str](), Counter[str]()
         self._sample, self._rows = sample, 0
-        self._drawn: list[tuple[bytes, int, bytes]] = []
+        self._drawn: list[tuple[bytes, int, bytes, bool]] = []
 
     def add(self, entry: Entry) -> None:
         self._kinds[entry.kind] += 1
@@ -38,9 +45,9 @@ class Population(Rows):
         name = "(none)" if entry.sender is None else quoted(entry.sender)
         has_room = name in self._senders or len(self._senders) < MAX_SENDERS
         self._senders[name if has_room else "(others)"] += 1
-        if self._sample:
+        if self._sample and not (self._sample.events_only and entry.is_file_entry):
             rank = sha256(f"{self._sample.seed}:{entry.id}".encode()).digest()
-            insort(self._drawn, (rank, self._rows, line))
+            insort(self._drawn, (rank, self._rows, line, entry.is_file_entry))
             del self._drawn[self._sample.size :]
 
     def sample_file(self) -> bytes:
@@ -52,6 +59,7 @@ class Population(Rows):
             "rows": self._rows,
             "withheldRows": self._kinds["withheld"],
             "incompleteRows": self._kinds["incomplete"],
+            "sampledFileEntries": sum(is_file_entry for *_, is_file_entry in self._drawn),
             "strayParts": self._kinds["part"],
             "escapedCells": self.escaped,
             "longCells": self.long,

@@ -110,6 +110,8 @@ def describe_topic(audit: Audit) -> dict[str, object]:
         "payloads": audit.extract.payloads,
         "parts": audit.extract.payloads - audit.entries,
         "entries": audit.entries,
+        "events": audit.events,
+        "fileEntries": audit.file_entries,
         "witnessedEntries": audit.witnessed_entries,
         "coverage": f"{share // 100}.{share % 100:02}%",
         "gaps": [
@@ -156,7 +158,7 @@ class Workpapers:
             "bundle": bundle["name"],
             "inputs": [bundle, *kept],
             "format": form,
-            "sample": sample and sample._asdict(),
+            "sample": sample and sample.to_json(),
             "hasDerivedFields": False,
         }
         self._target, self._stems, self._period = target.resolve(), stems(own.topics), own.period

@@ -148,6 +148,21 @@ class Audit:
     """The first 1,000 erased rows that no proved order covers."""
     incomplete_entries: int = 0
     """The large events that cannot be reassembled from the parts in the extract."""
+    file_entries: int = 0
+    """Those of `entries` that describe imported files."""
+
+    @property
+    def events(self) -> int:
+        """The entries that are not known to be file entries."""
+        return self.entries - self.file_entries
+
+    def _imports(self) -> list[str]:
+        line = (
+            f"events: {self.events}; file entries: {self.file_entries}, which describe imported "
+            "files; imported events are dated by their import, and the times that they name are "
+            "not proved"
+        )
+        return [line] if self.file_entries else []
 
     def _incomplete(self) -> list[str]:
         line = (
@@ -199,6 +214,7 @@ class Audit:
             f"verdict: {self.verdict}",
             *self._coverage(),
             *self._incomplete(),
+            *self._imports(),
             extract.report,
             f"the chain was created at {date(self.created_ms)}",
             f"record {extract.first_sequence} has chain hash {self.first_chain_hash}",
@@ -238,6 +254,8 @@ class Audit:
             "chainName": self.chain_name,
             "createdMs": self.created_ms,
             "entries": self.entries,
+            "events": self.events,
+            "fileEntries": self.file_entries,
             "firstChainHash": self.first_chain_hash,
             "lastChainHash": self.last_chain_hash,
             "senders": rows("name entries silentFromMs silentToMs", senders),
@@ -384,6 +402,7 @@ def judge(
         chain_name=chain.name,
         created_ms=chain.created_ms,
         entries=scan.entries,
+        file_entries=scan.file_entries,
         first_chain_hash=scan.first.chain_hash.hex(),
         last_chain_hash=scan.last.chain_hash.hex(),
         senders=list(scan.senders.values()),

@@ -15,6 +15,8 @@ from typing import Any, Literal, NoReturn
 from ._order import decode_order
 
 PREFIX = b'{"specversion":"1.0","type":"ai.creto.entry.'
+# Every release of `cretoai import` starts the entry that describes a file like this.
+FILE_ENTRY_PREFIX = b'{"action":"creto.import"'
 MAX_EVENT = 32 << 20
 # Parts that wait for their entries. Beyond these limits the oldest become entries of their own.
 BUFFERED, BUFFERED_PARTS = 8 * MAX_EVENT, 8192
@@ -58,6 +60,11 @@ class Entry:
     subject: str | None = None
     content_type: str | None = None
     attributes: dict[str, str] = field(default_factory=dict)
+
+    @property
+    def is_file_entry(self) -> bool:
+        """Whether it describes an imported file. Any sender can write such an entry."""
+        return self.kind == "event" and (self.data or b"").startswith(FILE_ENTRY_PREFIX)
 
 
 def malformed(_: object = None) -> NoReturn:

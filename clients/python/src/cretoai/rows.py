@@ -40,6 +40,7 @@ def row(entry: Entry) -> dict[str, object]:
     names = ("sequence", "index", "id", "kind", "digest", "envelope", "sender", "subject")
     fields = {name: getattr(entry, name) for name in names} | {"time": date(entry.time_ms)}
     fields |= {"contentType": entry.content_type, "attributes": entry.attributes or None}
+    fields["fileEntry"] = entry.is_file_entry or None
     return {name: value for name, value in fields.items() if value is not None} | content
 
 
@@ -50,10 +51,12 @@ def compact(value: object) -> str:
 class Rows:
     """Writes one of `FORMATS`, and counts the cells that it changes."""
 
+    columns = COLUMNS
+
     def __init__(self, out: IO[bytes], form: str) -> None:
         self.out, self.form = out, form
         self.escaped = self.long = 0
-        self.header = f"{COLUMNS}\r\n".encode("utf-8" if form == "csv-exact" else "utf-8-sig")
+        self.header = f"{self.columns}\r\n".encode("utf-8" if form == "csv-exact" else "utf-8-sig")
         if form != "jsonl":
             out.write(self.header)
 
@@ -65,7 +68,8 @@ class Rows:
         if self.form == "jsonl":
             line = compact(fields) + "\n"
         else:
-            line = ",".join(self._cell(fields.get(name)) for name in COLUMNS.split(",")) + "\r\n"
+            cells = (self._cell(fields.get(name)) for name in self.columns.split(","))
+            line = ",".join(cells) + "\r\n"
         return line.encode()
 
     @property
@@ -83,7 +87,7 @@ class Rows:
 
     def _cell(self, value: object) -> str:
         if value is None or isinstance(value, int):
-            return "" if value is None else str(value)
+            return "" if value is None else str(value).lower()
         text = exact = value if isinstance(value, str) else compact(value)
         if self.form != "csv-exact":
             is_interpreted = INTERPRETED.match(exact) and not INERT_ADDRESS.fullmatch(exact)

@@ -77,7 +77,7 @@ class Scan:
         on_entry: Callable[[Entry], object] | None = None,
         test_events: Sequence[tuple[str, int]] = (),
     ) -> None:
-        self.entries = self.withheld = self.incomplete = 0
+        self.entries = self.file_entries = self.withheld = self.incomplete = 0
         self.senders: dict[str, Sender] = {}
         self.runs: dict[int, Run] = {}
         self.test_events = test_events
@@ -127,6 +127,7 @@ class Scan:
             self._add_payload(entry)
         if entry.kind != "part":
             self.entries, self._run.entries = self.entries + 1, self._run.entries + 1
+            self.file_entries += entry.is_file_entry
             self.withheld += entry.kind == "withheld"
             self.incomplete += entry.kind == "incomplete"
         if entry.kind not in ("part", "erased"):

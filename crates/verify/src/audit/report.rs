@@ -23,6 +23,8 @@ const UNSPANNED: &str = "the witnessed anchors are absent or do not span the per
                          conflict that only witnesses saw may be hidden";
 const INCOMPLETE: &str = "is in parts that precede the period or are erased; ask for an extract \
                           that starts an hour earlier";
+const IMPORTED: &str = "which describe imported files; imported events are dated by their import, \
+                        and the times that they name are not proved";
 /// The ledger records its own exceptions in these topics, so it is good news if one is empty.
 const EXCEPTION_TOPICS: [&str; 3] = ["creto.erasure", "creto.expiry", "creto.loss"];
 
@@ -267,6 +269,8 @@ impl Audit {
             "chainName": self.genesis().chain_name,
             "createdMs": self.genesis().created_ms,
             "entries": tally.entries,
+            "events": tally.events(),
+            "fileEntries": tally.file_entries,
             "firstChainHash": first.chain_hash.to_string(),
             "lastChainHash": last.chain_hash.to_string(),
             "senders": senders.collect::<Value>(),
@@ -377,6 +381,10 @@ impl fmt::Display for Audit {
         self.write_coverage(f)?;
         if tally.incomplete > 0 {
             writeln!(f, "incomplete: the content of {} {INCOMPLETE}", entries(tally.incomplete))?;
+        }
+        if tally.file_entries > 0 {
+            let (events, files) = (tally.events(), tally.file_entries);
+            writeln!(f, "events: {events}; file entries: {files}, {IMPORTED}")?;
         }
         write!(f, "{summary}")?;
         writeln!(f, "the chain was created at {}", date(self.genesis().created_ms))?;

@@ -5,7 +5,7 @@ use crate::{
     anchor::Anchor,
     extract::{ExtractRow, Scope},
 };
-use cretoai_entry::{Content, Metadata, Stored, WaitingParts};
+use cretoai_entry::{Content, Metadata, Stored, WaitingParts, is_file_entry};
 use cretoai_types::Sequence;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -72,6 +72,8 @@ pub(super) struct Run {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Tally {
     pub(super) entries: u64,
+    /// Those of the entries that describe imported files.
+    pub(super) file_entries: u64,
     pub(super) withheld: u64,
     /// The large events that cannot be reassembled from the parts in the extract.
     pub(super) incomplete: u64,
@@ -84,6 +86,11 @@ pub(super) struct Tally {
 }
 
 impl Tally {
+    /// The entries that are not known to be file entries.
+    pub(super) const fn events(&self) -> u64 {
+        self.entries - self.file_entries
+    }
+
     pub(super) fn add(&mut self, row: &ExtractRow, anchored: &BTreeSet<Sequence>) {
         let (id, last, time_ms, data) = match row {
             ExtractRow::Payload(row) => (row.id, row.sequence, row.time_ms, Some(&row.data[..])),
@@ -113,9 +120,15 @@ impl Tally {
         self.withheld += u64::from(matches!(entry.content, Content::Withheld));
         if matches!(entry.content, Content::Parts { .. }) {
             self.test_events.has_skipped = true;
-            self.incomplete += u64::from(self.parts.event(&entry).is_err());
+            match self.parts.event(&entry) {
+                Ok(event) => {
+                    self.file_entries += u64::from(event.as_deref().is_some_and(is_file_entry));
+                }
+                Err(_) => self.incomplete += 1,
+            }
         }
         let data = if let Content::Inline(data) = &entry.content { &data[..] } else { &[] };
+        self.file_entries += u64::from(is_file_entry(data));
         self.test_events.add(time_ms, &entry.metadata, data);
         let name = entry.metadata.sender;
         if let Some(sender) = self.positions.get(&name).map(|nth| &mut self.senders[*nth]) {
