@@ -8,11 +8,14 @@ use crate::{
     request::Api,
     scan_loop::{FIRST_BUDGET, scaled, untimed_events, untimed_scan},
 };
-use cretoai_entry::{EntryView, Lacking};
-use cretoai_search::{Goal, Listing, Notice, Query, Scan, Scanned, Search, Selection, Syntax};
+use cretoai_entry::{EntryView, FILE_ENTRY_MEMBERS, IMPORT_ACTION, Lacking};
+use cretoai_search::{
+    EventFilter, Field, Goal, Grouping, Listing, Notice, Query, Scan, Scanned, Search, Selection,
+    Syntax,
+};
 use cretoai_verify::time::parse_at;
 use futures::future::{OptionFuture, join3};
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 use tokio::time::{Instant, timeout, timeout_at};
 
 /// The newest entries by which a topic is said to lack a field, and the time to examine them.
@@ -157,18 +160,76 @@ impl Api {
         found.into_iter().flatten().flatten().collect()
     }
 
-    /// Returns which of the filtered fields each topic has in its newest entries.
+    /// Returns the topics in which a query has a match, or `None` if one page cannot tell.
+    async fn topics_with(
+        &self,
+        scope: &Search,
+        query: &str,
+    ) -> Result<Option<BTreeSet<String>>, ApiError> {
+        let Some(search) = with_query(scope, query) else { return Ok(None) };
+        let goal = Goal::Counts(Grouping { by: vec![Field::Topic], ..Grouping::default() });
+        // The scope may have one record more than the sample.
+        let page = self.scan(&Scan { search, goal, budget: 2 * SAMPLE_BUDGET }).await?;
+        let is_whole =
+            page.next.is_none() && page.unreadable.is_none() && page.counts.unevaluated == 0;
+        let topics = page.counts.fields.into_iter().flat_map(|field| field.values);
+        Ok(is_whole.then(|| topics.map(|topic| topic.value).collect()))
+    }
+
+    /// Removes from a sample the fields that a topic has only in file entries. For example, no
+    /// event of an imported log may have an action, although the entry of its file has one.
+    async fn ignore_file_entries(
+        &self,
+        search: &Search,
+        sample: &mut Scanned,
+    ) -> Result<(), ApiError> {
+        let is_member = |name: &&String| FILE_ENTRY_MEMBERS.contains(&name.trim_start_matches('/'));
+        let names: BTreeSet<_> =
+            sample.fields.values().flatten().filter(is_member).cloned().collect();
+        if names.is_empty() {
+            return Ok(());
+        }
+        let (rules, profiles) = (search.event.rules.clone(), search.event.profiles.clone());
+        let scope = Search {
+            topics: search.topics.clone(),
+            topic_prefixes: search.topic_prefixes.clone(),
+            excluded_topics: search.excluded_topics.clone(),
+            event: EventFilter { rules, profiles, ..EventFilter::default() },
+            from: sample.next.map_or(search.from, |next| next.sequence.max(search.from)),
+            to: search.to,
+            limit: search.limit,
+            ..Search::default()
+        };
+        let file_entries = format!("action:{IMPORT_ACTION}");
+        let imported = self.topics_with(&scope, &file_entries).await?;
+        let Some(imported) = imported.filter(|topics| !topics.is_empty()) else { return Ok(()) };
+        for name in names {
+            let query = format!("{name}:* AND NOT {file_entries}");
+            let Some(with_events) = self.topics_with(&scope, &query).await? else { continue };
+            for topic in imported.difference(&with_events) {
+                if let Some(fields) = sample.fields.get_mut(topic) {
+                    fields.remove(&name);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns which of the filtered fields each topic has in its newest events.
     pub(crate) async fn sample_fields(&self, search: &Search) -> Result<Scanned, ApiError> {
         // Older nodes refuse such a query, although they can scan for others.
         let is_extended = search.event.query.as_ref().is_some_and(|query| query.is_extended());
         let search = Search { descending: true, skip_parts: false, ..search.clone() };
-        let page = self.scan(&Scan { search, goal: Goal::Fields, budget: SAMPLE_BUDGET }).await;
+        let scan = Scan { search, goal: Goal::Fields, budget: SAMPLE_BUDGET };
+        let page = self.scan(&scan).await;
         if let Err(error) = &page
             && !is_extended
         {
             self.note_scan_failure(error);
         }
-        page
+        let mut sample = page?;
+        self.ignore_file_entries(&scan.search, &mut sample).await?;
+        Ok(sample)
     }
 
     /// Returns the topics that lack a filtered field, or `None` if they could not be examined.
@@ -183,7 +244,7 @@ impl Api {
         if page.fields.is_empty() && page.next.is_some() {
             return None;
         }
-        let of_field = |field: &cretoai_search::Field| {
+        let of_field = |field: &Field| {
             let without = page.fields.iter().filter(|(_, names)| !names.contains(field.name()));
             let mut lacking = Lacking::default();
             lacking.field = field.to_string();

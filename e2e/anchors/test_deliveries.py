@@ -1,0 +1,37 @@
+"""What a user is told about the events that they have delivered, through a gateway."""
+
+import json
+from pathlib import Path
+
+import pytest
+from conftest import GATEWAY, HOST, Lab, get
+from harness import gateway_arguments, request, wait_for
+
+CLI = "cretoai", f"--server={GATEWAY}"
+
+
+def start_gateway(lab: Lab, *flags: str) -> None:
+    addresses = [f"http://{HOST}:8080"], f"{HOST}:8000", f"{HOST}:8001"
+    lab.spawn("gateway", "cretoai-api", *gateway_arguments("chain", *addresses), *flags)
+    wait_for("the gateway", lambda: bool(get(f"http://{HOST}:8001/ready")))
+
+
+@pytest.fixture
+def ledger(lab: Lab) -> Lab:
+    lab.init()
+    lab.start_node(0)
+    wait_for("the node", lambda: bool(get(f"http://{HOST}:9090/ready")))
+    start_gateway(lab, "--intake-events=split=/data/events")
+    return lab
+
+
+def test_file_entry_lends_no_field_to_the_events_of_its_topic(ledger: Lab) -> None:
+    Path("notes.log").write_text("started\nstopped\n")
+    Path("app.jsonl").write_text(json.dumps({"action": "login", "file": "a.txt"}) + "\n")
+    for topic, file in [("notes", "notes.log"), ("app", "app.jsonl")]:
+        ledger.run(*CLI, "import", f"--topic={topic}", file)
+    for field in ("action", "/action", "file"):
+        counts = json.loads(ledger.run(*CLI, "-ojson", "count", f"{field}:logout"))
+        assert [(it["field"], it["topics"]) for it in counts["lacking"]] == [(field, ["notes"])]
+    assert "field action" in ledger.attempt(*CLI, "count", "--topic=notes", "--action=stop").stderr
+    assert ledger.attempt(*CLI, "count", "--topic=app", "action:logout").stderr == ""
