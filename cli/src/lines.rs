@@ -1,6 +1,6 @@
 //! `cretoai submit --lines`: each line of a file or a pipe becomes an entry.
 
-use crate::print;
+use crate::{print, search::output::printable};
 use anyhow::{Context, Result, ensure};
 use cretoai_client::{Client, encoded, with_topic_parameter};
 use cretoai_entry::{IntakeResult, json};
@@ -154,7 +154,7 @@ pub(crate) async fn run(
             drop(sender.blocking_send(Err(error.context(reading))));
         }
     });
-    let (mut entries, mut last) = (0, 0);
+    let (mut entries, mut last, mut has_warned) = (0, 0, false);
     while let Some(batch) = receiver.recv().await {
         let stored = async {
             let Batch { content_type, body, last } = batch?;
@@ -162,6 +162,10 @@ pub(crate) async fn run(
             let body = [b"\n", &body[..], b"\n"].concat();
             let result: IntakeResult =
                 client.post(&path, content_type, body.into()).await?.json()?;
+            if let Some(warning) = result.warning.filter(|_| !has_warned) {
+                eprintln!("cretoai: warning: {}", printable(&warning));
+                has_warned = true;
+            }
             anyhow::Ok((entries + result.entries, last))
         };
         let stored = stored.await;

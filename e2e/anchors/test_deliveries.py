@@ -35,3 +35,23 @@ def test_file_entry_lends_no_field_to_the_events_of_its_topic(ledger: Lab) -> No
         assert [(it["field"], it["topics"]) for it in counts["lacking"]] == [(field, ["notes"])]
     assert "field action" in ledger.attempt(*CLI, "count", "--topic=notes", "--action=stop").stderr
     assert ledger.attempt(*CLI, "count", "--topic=app", "action:logout").stderr == ""
+
+
+def test_batch_that_becomes_one_entry_is_counted_and_reported_with_its_rule(ledger: Lab) -> None:
+    sign_ins = [{"user": f"user-{nth}", "time": "2026-03-01T10:00:00Z"} for nth in range(6)]
+    hook = json.dumps({"data": {"events": sign_ins}})
+
+    def post(path: str) -> dict[str, object]:
+        return request("POST", GATEWAY + path, {"Content-Type": "application/json"}, hook).json()
+
+    assert post("/v1/intake/split") == {"entries": 6}
+    result = post("/v1/intake/whole")
+    assert result["entries"] == 1 and "--intake-events whole=/data/events" in result["warning"]
+    assert post("/services/collector?topic=whole")["code"] == 0
+    Path("hook.json").write_text(f"{hook}\n")
+    submitted = ledger.attempt(*CLI, "submit", "--lines", "--topic=whole", "hook.json")
+    assert result["warning"] in submitted.stderr
+    metrics = get(f"http://{HOST}:8001/metrics").decode()
+    for topic, count in [("split", 0), ("whole", 3)]:
+        assert f'unsplit_batches_total{{sender="anonymous",topic="{topic}"}} {count}\n' in metrics
+    assert "whole=/data/events" in Path("gateway.log").read_text()

@@ -5,7 +5,7 @@
 use super::{Doubt, MAX_EVENT_BYTES, Reading, Settings, Sink, Tail, not_utf8};
 use anyhow::{Result, anyhow, bail, ensure};
 use cretoai_entry::json;
-use cretoai_intake::profile::Profile;
+use cretoai_intake::{dominant_array, profile::Profile};
 use serde::de::IgnoredAny;
 use std::io::{BufRead, Read};
 
@@ -205,16 +205,8 @@ impl Wrapper<'_> {
 
 type Member<'d> = (std::borrow::Cow<'d, str>, &'d [u8]);
 
-/// The path of an array of several objects that makes up most of a document.
-fn dominant_array(object: &[u8], depth: usize) -> Option<String> {
-    let (name, value) = json::members(object).find(|(_, value)| 2 * value.len() > object.len())?;
-    let is_list = is_object_array(value) && json::elements(value).nth(1).is_some();
-    let rest = if is_list { String::new() } else { dominant_array(value, depth.checked_sub(1)?)? };
-    Some(format!("/{name}{rest}"))
-}
-
 fn check_single(document: &[u8], line: u64, settings: &Settings) -> Result<()> {
-    let Some(path) = dominant_array(document, 2) else { return Ok(()) };
+    let Some(path) = dominant_array(document) else { return Ok(()) };
     let fields = settings.fields(document);
     if fields.actor.is_none() && fields.profile.is_none_or(|name| name == "generic") {
         bail!(

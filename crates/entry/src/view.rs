@@ -62,6 +62,10 @@ pub struct IntakeResult {
     /// What a retry does, if the request has an `Idempotency-Key`.
     #[serde(skip_serializing_if = "Option::is_none", default)]
     pub delivery: Option<Delivery>,
+    /// Present if the request seems to hold a batch that became one entry. It says what would split
+    /// such a request.
+    #[serde(skip_serializing_if = "Option::is_none", default)]
+    pub warning: Option<String>,
 }
 
 /// An entry, or a raw payload with a topic. A raw payload has no `sender`.

@@ -5,6 +5,7 @@
 
 mod cadence;
 mod headers;
+mod unsplit;
 mod write;
 
 use crate::{
@@ -48,17 +49,25 @@ const LARGE_BYTES: usize = 64 << 10;
 /// An uncompressed body up to this size is split in less time than another thread takes to wake.
 const INLINE_BYTES: usize = 4 << 10;
 
+/// The content of a request's body.
+struct Decoded {
+    events: Events,
+    /// The hash of the decompressed body.
+    hash: Hash,
+    /// Set if the body seems to hold a batch that was not split.
+    warning: Option<String>,
+}
+
 impl Capacity {
-    /// Decompresses and splits a body, and charges its events in place of `received`. Also returns
-    /// the hash of the decompressed body.
+    /// Decompresses and splits a body, and charges its events in place of `received`.
     async fn decode(
         &self,
         caller: Caller,
         received: Charge,
         is_small: bool,
-        decode: impl FnOnce() -> Result<(Events, Hash), Rejection> + Send + 'static,
-    ) -> Result<(Events, Hash, Charge), ApiError> {
-        let (events, _permit) = if is_small {
+        decode: impl FnOnce() -> Result<Decoded, Rejection> + Send + 'static,
+    ) -> Result<(Decoded, Charge), ApiError> {
+        let (decoded, _permit) = if is_small {
             (decode(), None)
         } else {
             let permit = timeout(DECODER_WAIT, Arc::clone(&self.decoders).acquire_owned()).await;
@@ -67,10 +76,10 @@ impl Capacity {
             let decoded = tokio::task::spawn_blocking(move || (decode(), Some(permit))).await;
             decoded.map_err(|e| ApiError::internal(e.to_string()))?
         };
-        let (events, hash) = events.map_err(rejected)?;
+        let decoded = decoded.map_err(rejected)?;
         drop(received);
-        let charge = self.charge(caller, events.footprint)?;
-        Ok((events, hash, charge))
+        let charge = self.charge(caller, decoded.events.footprint)?;
+        Ok((decoded, charge))
     }
 }
 
@@ -187,7 +196,8 @@ async fn ingest(api: &WriteApi, shipper: &Shipper, request: Request) -> Result<R
     let charset = charset(&headers::text(&parts.headers, header::CONTENT_TYPE));
     // A server that is not ready says so before it reads the body.
     let (naming, delivery) = intake_naming(&parts.headers, api.live.time_ms()?)?;
-    let rule = api.live.intake_rules().unwrap_or_default().splitting(&topic);
+    let rules = api.live.intake_rules().unwrap_or_default();
+    let rule = rules.splitting(&topic);
 
     let caller = of(parts.extensions.get::<Caller>().copied().map(Extension));
     let linger = api.live.linger(&topic);
@@ -207,14 +217,19 @@ async fn ingest(api: &WriteApi, shipper: &Shipper, request: Request) -> Result<R
     let is_small = encoding == Encoding::Identity && body.len() <= INLINE_BYTES;
     let salt = rule.salt.clone();
     let rule_hash = Hash::of_bytes(&encode(&(&rule.subject, &rule.events, salt.as_deref())));
+    let name = topic.clone();
     let decode = move || {
         // A shipper may compress each attempt again, with the time in gzip's header.
         let body = encoding.decode(body)?;
         let hash = Hash::of_bytes(&body);
-        Ok((split(&format, body, charset.as_deref(), &rule)?, hash))
+        let mut events = split(&format, body, charset.as_deref(), &rule)?;
+        let list = events.unsplit.take();
+        let warning = list.and_then(|list| unsplit::warning(&list, name.as_str(), &rules));
+        Ok(Decoded { events, hash, warning })
     };
-    let (Events { content_type, mut events, opaque, footprint }, body_hash, _charge) =
+    let (Decoded { events, hash: body_hash, warning }, _charge) =
         api.intake.decode(caller, received, is_small, decode).await?;
+    let Events { content_type, mut events, opaque, footprint, .. } = events;
     let lists_absent = query.list_absent == Some(true);
     if lists_absent && events.len() > WINDOW_PAYLOADS {
         let detail = format!("with listAbsent, a request has at most {WINDOW_PAYLOADS} events");
@@ -252,11 +267,13 @@ async fn ingest(api: &WriteApi, shipper: &Shipper, request: Request) -> Result<R
         is_remembered: delivery != Some(Delivery::ExactlyOnce),
         events: count,
         opaque,
+        unsplit_warning: warning.as_deref(),
         footprint,
     };
     let respond = |ids: Vec<Hash>| {
         let (entries, opaque) = (ids.len() as u64, (opaque > 0).then_some(opaque as u64));
-        let mut result = IntakeResult { entries, opaque, ids: None, delivery };
+        let mut result =
+            IntakeResult { entries, opaque, ids: None, delivery, warning: warning.clone() };
         if query.ids != Some(true) {
             return Ok(shipper.protocol.success(&result));
         }

@@ -35,6 +35,7 @@ pub(crate) enum Forgotten {
 pub struct IntakeMetrics {
     events: IntCounterVec,
     opaque: IntCounterVec,
+    unsplit: IntCounterVec,
     refused: IntCounterVec,
     retries: IntCounter,
     expired: IntCounter,
@@ -81,6 +82,11 @@ impl IntakeMetrics {
                 "Stored events that are not valid in their format",
                 &["topic", "sender"],
             )?,
+            unsplit: counters(
+                "cretoai_intake_unsplit_batches_total",
+                "Stored requests that seem to hold a batch, which became one entry",
+                &["topic", "sender"],
+            )?,
             refused,
             retries,
             expired: forgotten.with_label_values(&["expired"]),
@@ -90,7 +96,14 @@ impl IntakeMetrics {
         })
     }
 
-    pub(crate) fn stored(&self, Shipper { sender, topic, .. }: &Shipper, events: u64, opaque: u64) {
+    /// Counts a successful request. It has a warning if it seems to hold an unsplit batch.
+    pub(crate) fn stored(
+        &self,
+        Shipper { sender, topic, .. }: &Shipper,
+        events: u64,
+        opaque: u64,
+        warning: Option<&str>,
+    ) {
         let mut sources = self.sources.lock().unwrap_or_else(PoisonError::into_inner);
         let source = (topic.clone(), Arc::clone(sender));
         let has_series =
@@ -98,6 +111,13 @@ impl IntakeMetrics {
         let labels = if has_series { [topic.as_str(), sender] } else { [""; 2] };
         self.events.with_label_values(&labels).inc_by(events);
         self.opaque.with_label_values(&labels).inc_by(opaque);
+        self.unsplit.with_label_values(&labels).inc_by(warning.is_some().into());
+        drop(sources);
+        if let Some(cause) = warning
+            && self.should_log(sender, "unsplit", Instant::now())
+        {
+            tracing::warn!(?sender, ?topic, ?cause, "intake request not split");
+        }
     }
 
     pub(crate) fn recognized_retry(&self) {
@@ -163,6 +183,7 @@ mod tests {
                 &Shipper { protocol: Protocol::Plain, sender: "a".into(), topic, is_batch: false },
                 1,
                 0,
+                None,
             );
         }
         assert_eq!(metrics.events.with_label_values(&["", ""]).get(), 5);

@@ -1,6 +1,6 @@
 //! The events of a request, collected within the limits.
 
-use crate::{MAX_DECODED_BYTES, MAX_EVENTS, Rejection, TopicRule};
+use crate::{MAX_DECODED_BYTES, MAX_EVENTS, Rejection, TopicRule, UnsplitList};
 use bytes::Bytes;
 use cretoai_entry::clip_subject;
 use prost::encoding::{WireType, encode_key, encode_varint};
@@ -70,6 +70,8 @@ pub struct Events {
     pub opaque: usize,
     /// The bytes of memory that they occupy.
     pub footprint: usize,
+    /// A list inside the first event, which may have been meant as a batch.
+    pub unsplit: Option<UnsplitList>,
 }
 
 pub(crate) struct Collector<'a> {
@@ -80,7 +82,8 @@ pub(crate) struct Collector<'a> {
 
 impl<'a> Collector<'a> {
     pub(crate) fn new(body: Bytes, content_type: String, rule: &'a TopicRule) -> Self {
-        let found = Events { content_type, events: Vec::new(), opaque: 0, footprint: body.len() };
+        let (events, footprint) = (Vec::new(), body.len());
+        let found = Events { content_type, events, opaque: 0, footprint, unsplit: None };
         Self { rule, found, body }
     }
 

@@ -19,7 +19,7 @@ pub use events::{Event, Events};
 pub use field_rule::{Field, FieldRule};
 pub use otlp::to_json as otlp_to_json;
 pub use rules::{IntakeArguments, Rules, TopicRule};
-pub use split::{Format, split};
+pub use split::{Format, UnsplitList, dominant_array, split};
 pub use subject::{canonical_object, hec_event};
 pub use text::{WideEncoding, charset, decoded};
 

@@ -43,6 +43,8 @@ pub(super) struct Write<'a> {
     pub(super) is_remembered: bool,
     pub(super) events: usize,
     pub(super) opaque: usize,
+    /// Set if the request seems to hold a batch that was not split.
+    pub(super) unsplit_warning: Option<&'a str>,
     /// The memory of the decoded events.
     pub(super) footprint: usize,
 }
@@ -156,7 +158,12 @@ impl Write<'_> {
         if !std::mem::replace(&mut state.is_counted, true)
             && let Some(metrics) = api.live.intake_metrics()
         {
-            metrics.stored(self.shipper, self.events as u64, self.opaque as u64);
+            metrics.stored(
+                self.shipper,
+                self.events as u64,
+                self.opaque as u64,
+                self.unsplit_warning,
+            );
         }
         Ok(state.entries().collect())
     }

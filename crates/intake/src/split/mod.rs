@@ -3,7 +3,10 @@
 mod otlp;
 #[cfg(test)]
 mod tests;
+mod unsplit;
 mod values;
+
+pub use unsplit::{UnsplitList, dominant_array};
 
 use crate::{
     Events, Rejection, TopicRule,
@@ -14,6 +17,7 @@ use crate::{
 };
 use bytes::Bytes;
 use cretoai_entry::{is_json, json};
+use unsplit::unsplit_list;
 use values::{is_object_array, values};
 
 const JSON: &str = "application/json";
@@ -100,14 +104,19 @@ pub fn split(
         Format::Lines if is_wrapped(&body, rule) => {
             return split(&Format::Json, body, charset, rule);
         }
-        Format::Lines => lines(&body).try_for_each(|line| add(format, line, &mut out))?,
+        Format::Lines if is_from_import(&body) => {
+            lines(&body).try_for_each(|line| add(format, line, &mut out))?;
+        }
+        Format::Lines => {
+            lines(&body).try_for_each(|line| add_unsplit(format, &body, line, &mut out))?;
+        }
         Format::JsonLines => {
             for line in lines(&body).filter(|line| !line.trim_ascii().is_empty()) {
                 match named_array(line, rule) {
                     Some(array) => {
                         json::elements(array).try_for_each(|it| add(format, it, &mut out))?
                     }
-                    None => add(format, line, &mut out)?,
+                    None => add_unsplit(format, &body, line, &mut out)?,
                 }
             }
         }
@@ -122,7 +131,7 @@ pub fn split(
                 // alone as in a batch.
                 let is_file = value.trim_ascii().len() == whole && value.contains(&b'\n');
                 if !unpack(format, value, &mut out)? {
-                    add(format, if is_file { &body } else { value }, &mut out)?;
+                    add_unsplit(format, &body, if is_file { &body } else { value }, &mut out)?;
                 }
             }
         }
@@ -149,6 +158,19 @@ fn add(format: &Format, event: &[u8], out: &mut Collector<'_>) -> Result<(), Rej
     out.add(event, None, subject_of(&text, out.rule.subject.as_deref()), !is_valid)
 }
 
+/// As [`add`], for a whole line or document, which a rule could have split.
+fn add_unsplit(
+    format: &Format,
+    body: &Bytes,
+    event: &[u8],
+    out: &mut Collector<'_>,
+) -> Result<(), Rejection> {
+    if out.found.events.is_empty() {
+        out.found.unsplit = unsplit_list(format, body, event);
+    }
+    add(format, event, out)
+}
+
 /// The member of a wrapper. There is none if unwrapping could lose events: the name is repeated,
 /// or the structure is broken.
 fn only_member<'a>(object: &'a [u8], name: &str) -> Option<&'a [u8]> {
@@ -164,16 +186,24 @@ fn is_array(value: &&[u8]) -> bool {
 
 /// The array of events that the topic's rule names.
 fn named_array<'a>(value: &'a [u8], rule: &TopicRule) -> Option<&'a [u8]> {
-    json::tokens(rule.events.as_deref()?)
+    array_at(value, rule.events.as_deref()?)
+}
+
+fn array_at<'a>(value: &'a [u8], pointer: &str) -> Option<&'a [u8]> {
+    json::tokens(pointer)
         .try_fold(value.trim_ascii(), |object, name| only_member(object, &name))
         .filter(is_array)
 }
 
+/// An import starts a batch of lines with a line end, and each line must stay one entry.
+fn is_from_import(body: &[u8]) -> bool {
+    body.starts_with(b"\r\n")
+}
+
 /// Whether a body consists of documents that have the array of the topic's rule.
 fn is_wrapped(body: &[u8], rule: &TopicRule) -> bool {
-    // An import starts a batch of lines with a line end, and each line must stay one entry.
     rule.events.is_some()
-        && !body.starts_with(b"\r\n")
+        && !is_from_import(body)
         && body.trim_ascii_start().starts_with(b"{")
         && values(body).all(|value| named_array(value, rule).is_some())
 }

@@ -1,0 +1,78 @@
+//! Decides whether a request looks like a batch although it becomes one entry, and says what would
+//! split it. Six failed sign-ins in one entry count as one, and entries cannot be changed.
+
+use crate::{json::abridged, request::unix_ms};
+use cretoai_intake::{Rules, UnsplitList};
+use cretoai_search::{Fields, Mapping};
+
+/// Returns the warning for a list whose elements seem to be events. They do if they name a time or
+/// an actor, and the document around them names no actor of its own. So neither the items of an
+/// order nor the changes of one user's action are reported.
+pub(super) fn warning(list: &UnsplitList, topic: &str, rules: &Rules) -> Option<String> {
+    let mapping = Mapping { rules: &rules.fields, profiles: &rules.profiles };
+    let fields = |event| Fields::of_event(topic, "application/json", event, unix_ms(), mapping);
+    let first = fields(&list.first);
+    if first.time_ms.is_none() && first.actor.is_none() {
+        return None;
+    }
+    let fix = match &list.pointer {
+        None => "send the array with Content-Type: application/json".to_owned(),
+        Some(_) if fields(&list.document).actor.is_some() => return None,
+        Some(pointer) => {
+            let pointer = abridged(pointer);
+            format!(
+                "give the topic the rule `events: {pointer}` (--intake-events {topic}={pointer})"
+            )
+        }
+    };
+    Some(format!(
+        "the request seems to hold a batch, but that became one entry; to split it, {fix}"
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use super::*;
+    use cretoai_intake::{Format, TopicRule, split};
+    use serde_json::{Value, json};
+
+    fn warning_for(format: &Format, body: &Value) -> Option<String> {
+        let events = split(format, body.to_string().into(), None, &TopicRule::default()).unwrap();
+        warning(&events.unsplit.unwrap(), "logs", &Rules::default())
+    }
+
+    #[test]
+    fn list_of_events_is_reported_with_its_rule() {
+        let time = "2026-03-01T10:00:00Z";
+        let sign_in = json!({
+            "uuid": "1", "published": time, "eventType": "user.session.start", "version": "0",
+            "actor": {"id": "u1", "type": "User", "alternateId": "ada@example.com"},
+            "outcome": {"result": "FAILURE"},
+        });
+        let line = json!({"id": "1", "timestamp": 1_772_359_200_000_u64, "message": "started"});
+        let hook = json!({"eventTime": time, "data": {"events": [sign_in, sign_in]}});
+        for (body, expected) in [
+            (hook, "logs=/data/events"),
+            (json!({"logGroup": "app", "logEvents": [line, line]}), "logs=/logEvents"),
+            (json!({"records": [{"time": time}, {"time": time}]}), "logs=/records"),
+            (json!([line, line]), "application/json"),
+        ] {
+            let warning = warning_for(&Format::Lines, &body).unwrap();
+            assert!(warning.contains(expected), "{warning}");
+        }
+    }
+
+    #[test]
+    fn details_of_one_event_are_not_reported() {
+        let item = json!({"type": "book", "price": 12});
+        let change = json!({"time": "2026-03-01T10:00:00Z", "field": "title"});
+        for body in [
+            json!({"order": 17, "items": [item, item]}),
+            json!({"user": "ada", "changes": [change, change]}),
+        ] {
+            assert_eq!(warning_for(&Format::Json, &body), None, "{body}");
+        }
+    }
+}
