@@ -233,7 +233,13 @@ def test_stored_audit_gives_the_same_report(programs, saved):
     directory = saved / "history"
     old = json.loads((directory / "audit-report.json").read_text())
     assert old["verdict"] == "witnessed"
-    assert list(differences(old, auditor.report(programs, directory), stable=True)) == []
+    new = auditor.report(programs, directory)
+    # The note on an open period now names the end that the owner chose.
+    old["notes"].remove(
+        "the directory leaves the period open, so check the one that the owner chose"
+    )
+    assert new["notes"][-1].startswith("you set no end; the owner chose")
+    assert list(differences(old, new, stable=True)) == []
     audits = audit_bundle(directory / "auditor", directory / "audit.zip").audits
     assert [audit.verdict for audit in audits] == ["witnessed"]
 

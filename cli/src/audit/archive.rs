@@ -3,7 +3,12 @@
 use super::directory::{Directory, named};
 use anyhow::{Context, Result, ensure};
 use cretoai_types::{Genesis, Hash, quoted};
-use cretoai_verify::{anchor::Anchors, audit::ProvedOrders, extract::Header, verify_genesis};
+use cretoai_verify::{
+    anchor::Anchors,
+    audit::ProvedOrders,
+    extract::{EXTRACT_MAGIC, Header},
+    verify_genesis,
+};
 use std::{
     collections::BTreeMap,
     fs::File,
@@ -15,6 +20,7 @@ use zip::ZipArchive;
 const MAX_MEMBERS: u64 = 1_000;
 const MAX_GENESIS: u64 = 1 << 20;
 const NOT_ZIP: &str = "the bundle is not a ZIP file, or is cut short";
+const AN_EXTRACT: &str = "this is an extract, not a bundle; check it with `cretoai verify`";
 const AMBIGUOUS: &str =
     "the bundle has other data before its files, or is several ZIP files; ask for the original";
 /// The end record with the longest comment, and the two records of ZIP64 before it.
@@ -76,6 +82,9 @@ impl Bundle {
     pub(super) fn open(path: &Path) -> Result<Self> {
         ensure!(!path.is_dir(), "{} is a directory; name the ZIP file itself", path.display());
         let mut file = File::open(path).with_context(|| format!("reading {}", path.display()))?;
+        let mut start = Vec::new();
+        (&mut file).take(EXTRACT_MAGIC.len() as u64).read_to_end(&mut start)?;
+        ensure!(start != EXTRACT_MAGIC, AN_EXTRACT);
         let ((count, offset), size) = (layout(&mut file)?, file.metadata()?.len());
         let archive = ZipArchive::new(BufReader::new(file)).context(NOT_ZIP)?;
         ensure!(archive.central_directory_start() == offset, AMBIGUOUS);

@@ -7,7 +7,9 @@ use super::{
     staging::Unwritten,
 };
 use crate::{
-    evidence::Incomplete, extract::verify::statement, is_broken_pipe, print,
+    evidence::Incomplete,
+    extract::{date, verify::statement},
+    is_broken_pipe, print,
     verify::report_conflict,
 };
 use anyhow::{Context, Result, ensure};
@@ -44,6 +46,17 @@ pub(crate) struct Options {
     strict: bool,
 }
 
+/// Names the ends of the period that the auditor has left to the owner.
+fn open_period_note(own: (Option<u64>, Option<u64>), (since, until): (u64, u64)) -> Option<String> {
+    let (what, chosen) = match own {
+        (None, None) => ("period", format!("{} to {}", date(since), date(until))),
+        (None, Some(_)) => ("start", date(since)),
+        (Some(_), None) => ("end", date(until)),
+        (Some(_), Some(_)) => return None,
+    };
+    Some(format!("you set no {what}; the owner chose {chosen}. Is that the agreed one?"))
+}
+
 impl Options {
     fn audit(
         &self,
@@ -76,11 +89,6 @@ impl Options {
         evidence.expects_witnesses = !policies.is_empty();
         evidence.max_delay_ms = settings.max_delay_ms;
         let (mut since, mut until) = (settings.since_ms, settings.until_ms);
-        if since.and(until).is_none() {
-            let open =
-                "the directory leaves the period open, so check the one that the owner chose";
-            notes.push(open.to_owned());
-        }
         let (chains, extracts) = (bundle.chains(&genesis)?, bundle.extracts()?);
         let mut shown = bundle.orders(&[restored, vec![genesis.clone()]].concat())?;
         let checks = cretoai_verify::Options::default().allowing_erased();
@@ -136,6 +144,9 @@ impl Options {
                 notes.push(restored);
             }
             audits.push(audit);
+        }
+        if let Some(chosen) = since.zip(until) {
+            notes.extend(open_period_note((settings.since_ms, settings.until_ms), chosen));
         }
         if !has_orders && audits.iter().any(|audit| audit.scan.summary.erased().count > 0) {
             notes.push(UNSHOWN_ORDERS.into());

@@ -32,8 +32,12 @@ fn paragraph(files: &[&File]) -> String {
     let unread = files.iter().find(|file| file.census.unread_time.is_some());
     if let Some((file, time)) = unread.zip(census.unread_time.as_ref()) {
         text += &format!("  Note: in {}, {}.\n", printable(&file.input.name), time_note(time));
-    } else if census.untimed() > 0 {
-        text += "  Note: a profile can say where the event time is.\n";
+    } else if let Some(file) = files.iter().find(|file| file.census.untimed() > 0) {
+        text += &format!(
+            "  Note: no known format finds the time of some events; try `cretoai fields {} \
+             --profile YOURS`.\n",
+            printable(&file.input.name)
+        );
     }
     text
 }

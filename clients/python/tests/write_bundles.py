@@ -180,11 +180,14 @@ def main() -> None:
 
     case("look-alike", 1, "has no extract of topic", whole, topics=["\u0430udit"])
     case("other-period", 1, "its period starts at", whole, {"1.extract": true.file(20)})
-    case("open-period", 0, "leaves the period open", whole, sinceMs=None, untilMs=None)
+    case("open-period", 0, "no period; the owner chose", whole, sinceMs=None, untilMs=None)
+    case("open-start", 0, "no start; the owner chose 2026-03-01T00:10:00", whole, sinceMs=None)
+    case("open-end", 0, "no end; the owner chose 2026-03-01T01:00:00", whole, untilMs=None)
     case("open-ended", 1, "open-ended", whole, {"1.extract": true.file(10, None)}, untilMs=None)
     case("two-extracts", 1, "second extract", whole, honest | {"2.extract": true.file(20)})
     case("later-version", 1, "later version", whole, version=2)
-    case("not-a-zip", 1, "not a ZIP file", whole, true.file())
+    case("not-a-zip", 1, "this is an extract", whole, true.file())
+    case("text-file", 1, "not a ZIP file", whole, b"The bundle is attached.\n")
     case("cut-short", 1, "cut short", whole, bundle(honest)[:-30])
     repacked = {"march/1.extract": true.file(), "__MACOSX/march/._1.extract": b"x", "a.txt": b""}
     case("repacked", 0, 'ignored: the bundle\'s "a.txt"', whole, bundle(repacked, ZIP_STORED))

@@ -237,8 +237,8 @@ function* timeWarnings(timeMs, isChecked, nowMs = Date.now()) {
     yield `a record is dated ${at(timeMs)}, which is in the future`;
   }
   if (!isChecked) {
-    yield "the dates are unchecked, so retired keys could have signed them; supply the timed " +
-      "trust file from `cretoai epochs`";
+    yield "the dates are unchecked, so retired keys could have signed them; to check them, ask " +
+      "the owner for the .timed file that `cretoai epochs` writes, and pass it as --epochs";
   }
 }
 

@@ -326,6 +326,9 @@ export async function judgeBundle(own, file, notes, { nowMs, onEntry, onRead }) 
   const { topics, genesis, policies, maxDelayMs, events, digestTopics } = own;
   const [[policy], files] = [policies, [...own.anchors]];
   let { period } = own;
+  if ((await file.slice(0, 13).text()) === "creto extract") {
+    refuse("this is an extract, not a bundle; check it with `cretoai verify`");
+  }
   const bundle = new Bundle(file, await membersOf(file));
   const [log, second] = bundle.members(".anchors");
   for (const { log, sinceMs } of own.later) {
@@ -347,9 +350,6 @@ export async function judgeBundle(own, file, notes, { nowMs, onEntry, onRead }) 
     notes.push("the bundle's anchors are ignored, because the directory has no policy");
   } else if (policy) {
     notes.push("the directory has a policy, but the bundle has no witnessed anchors");
-  }
-  if (period.sinceMs === undefined || period.untilMs === undefined) {
-    notes.push("the directory leaves the period open, so check the one that the owner chose");
   }
   const [chains, extracts] = [await bundle.chains(genesis), await bundle.extracts()];
   const shown = await bundle.orders([genesis, ...own.restored], onRead);
@@ -403,6 +403,7 @@ export async function judgeBundle(own, file, notes, { nowMs, onEntry, onRead }) 
     const rules = { isKept: true, orders, allowsDigests: digestTopics?.includes(topic) };
     audits.push(judge(scan, files, { maxDelayMs, nowMs, notes: [], warnings, ...rules }));
   }
+  notes.push(...openPeriodNotes(own.period, period));
   if (!shown && audits.some((audit) => audit.extract.erasedPayloads)) notes.push(UNSHOWN_ORDERS);
   if (!digestTopics && audits.some((audit) => audit.withheldEntries)) notes.push(UNAGREED_DIGESTS);
   const isFound = (/** @type {string} */ kind) => audits.some((audit) => audit.verdict === kind);
@@ -410,4 +411,21 @@ export async function judgeBundle(own, file, notes, { nowMs, onEntry, onRead }) 
   const head = [`verdict of the audit: ${verdict}`, ...notes].join("\n");
   const report = [head, ...audits.map((audit) => audit.report)].join("\n\n");
   return { verdict, audits, notes, report };
+}
+
+/**
+ * Names the ends of the period that the auditor has left to the owner.
+ *
+ * @param {{ sinceMs?: number, untilMs?: number }} own
+ * @param {{ sinceMs?: number, untilMs?: number }} chosen
+ */
+function openPeriodNotes(own, { sinceMs, untilMs }) {
+  if (sinceMs === undefined || untilMs === undefined) return [];
+  const chosen = new Map();
+  if (own.sinceMs === undefined) chosen.set("start", date(BigInt(sinceMs)));
+  if (own.untilMs === undefined) chosen.set("end", date(BigInt(untilMs)));
+  if (chosen.size === 0) return [];
+  const [what] = chosen.size === 2 ? ["period"] : chosen.keys();
+  const times = [...chosen.values()].join(" to ");
+  return [`you set no ${what}; the owner chose ${times}. Is that the agreed one?`];
 }

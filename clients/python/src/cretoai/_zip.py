@@ -6,9 +6,11 @@ from typing import BinaryIO
 from zipfile import BadZipFile, ZipFile, ZipInfo
 
 from .encoding import refuse
+from .extract import EXTRACT_MAGIC
 
 MAX_MEMBERS = 1000
 NOT_ZIP = "the bundle is not a ZIP file, or is cut short"
+AN_EXTRACT = "this is an extract, not a bundle; check it with `cretoai verify`"
 AMBIGUOUS = (
     "the bundle has other data before its files, or is several ZIP files; ask for the original"
 )
@@ -25,6 +27,9 @@ def name_of(member: ZipInfo) -> str:
 
 def open_zip(file: BinaryIO) -> ZipFile:
     """The list of members must end at the last end record."""
+    file.seek(0)
+    if file.read(len(EXTRACT_MAGIC)) == EXTRACT_MAGIC:
+        refuse(AN_EXTRACT)
     start = file.seek(max(file.seek(0, os.SEEK_END) - TAIL_BYTES, 0))
     tail = file.read(TAIL_BYTES)
     end, fields = tail[:-18].rfind(b"PK\5\6"), "<10xHII"

@@ -339,8 +339,6 @@ def check(
         notes.append("the bundle's anchors are ignored, because the directory has no policy")
     elif own.policies:
         notes.append("the directory has a policy, but the bundle has no witnessed anchors")
-    if None in own.period:
-        notes.append("the directory leaves the period open, so check the one that the owner chose")
     chains, extracts, audits = bundle.chains(own.genesis), bundle.extracts(), []
     since, until = own.period
     shown = bundle.orders([own.genesis, *own.restored])
@@ -380,11 +378,21 @@ def check(
         warnings += [UNSPANNED] if own.policies and not is_spanned(scan, files.values()) else []
         rules = rows, own.digest_topics is None or topic in own.digest_topics
         audits.append(judge(scan, files, own.max_delay_ms, now_ms, ([], warnings), True, *rules))
+    if None in own.period and since is not None and until is not None:
+        notes.append(open_period_note(own, since, until))
     if not shown and any(audit.extract.erased for audit in audits):
         notes.append(UNSHOWN_ORDERS)
     if own.digest_topics is None and any(audit.withheld_entries for audit in audits):
         notes.append(UNAGREED_DIGESTS)
     return BundleAudit(audits, notes)
+
+
+def open_period_note(own: Directory, since_ms: int, until_ms: int) -> str:
+    """Names the ends of the period that the auditor has left to the owner."""
+    ends = zip(("start", "end"), own.period, (since_ms, until_ms), strict=True)
+    chosen = {name: date(time_ms) for name, agreed, time_ms in ends if agreed is None}
+    what, times = "period" if len(chosen) == 2 else "".join(chosen), " to ".join(chosen.values())
+    return f"you set no {what}; the owner chose {times}. Is that the agreed one?"
 
 
 def pass_on(

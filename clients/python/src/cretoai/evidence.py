@@ -93,7 +93,7 @@ def time_warnings(
         warnings.append(f"a record is dated {date(time_ms)}, which is in the future")
     if not receipt.are_dates_checked and not is_anchored:
         warnings.append(
-            "the dates are unchecked, so retired keys could have signed them; supply the timed "
-            "trust file from `cretoai epochs`"
+            "the dates are unchecked, so retired keys could have signed them; to check them, ask "
+            "the owner for the .timed file that `cretoai epochs` writes, and pass it as --epochs"
         )
     return warnings

@@ -60,8 +60,9 @@ impl Evidence {
     /// The warnings about the times of a file that reaches `time_ms`.
     #[must_use]
     pub fn time_warnings(&self, verified: &Verified, time_ms: u64) -> Vec<String> {
-        let unchecked = "the dates are unchecked, so retired keys could have signed them; supply \
-                         the timed trust file from `cretoai epochs`";
+        let unchecked = "the dates are unchecked, so retired keys could have signed them; to check \
+                         them, ask the owner for the .timed file that `cretoai epochs` writes, \
+                         and pass it as --epochs";
         let is_unchecked = !verified.are_dates_checked() && self.anchors.is_empty();
         let future = (time_ms > self.now_ms.saturating_add(CLOCK_SKEW_MS))
             .then(|| format!("a record is dated {}, which is in the future", date(time_ms)));
