@@ -15,7 +15,7 @@ use cretoai_client::{
 use cretoai_control::clock::unix_ms;
 use cretoai_entry::Cursor;
 use cretoai_search::{Table, TableFormat};
-use cretoai_types::Hash;
+use cretoai_types::{Hash, quoted};
 use cretoai_verify::{extract::parse_time, time::parse_at};
 use export::Exporter;
 use output::{columns, human_line, incomplete_line, printable, table_row, time};
@@ -26,6 +26,10 @@ const PAGE: u64 = 1_000;
 /// Output is written when the next entry has to be waited for, or at this size.
 const BUFFER_BYTES: usize = 64 << 10;
 const BACKOFF: Duration = Duration::from_millis(200);
+/// How long an empty result waits to learn whether its topics exist.
+const TOPIC_CHECK_TIMEOUT: Duration = Duration::from_secs(2);
+const UNTIL_HINT: &str =
+    "--until is about when an entry was recorded, --event-until about the event's time";
 
 /// The flags that `search` and `tail` share, beside the topic.
 #[derive(Args)]
@@ -130,6 +134,26 @@ impl Selection {
     fn query(&self) -> Query {
         let own = [("q", self.text.clone()), ("until", self.until.map(time))];
         with(self.filter.narrow(of_topics(&self.topic)), own)
+    }
+
+    /// Names the topics that have no entry at all, which explains an empty result. This is only a
+    /// hint, so it is left out if the server fails or is slow.
+    async fn warn_of_unknown_topics(&self, client: &Client) {
+        let check = async {
+            for topic in &self.topic {
+                let mut entries = client.search(Query::new().topic(topic).with("limit", 1));
+                if !matches!(entries.next().await, Ok(None)) {
+                    continue;
+                }
+                // After a warning, the topic's entries may all be pruned or hidden.
+                let what = match entries.warning() {
+                    None => "no topic is named",
+                    Some(_) => "the server shows no entry of any time for the topic",
+                };
+                eprintln!("cretoai: {what} {}; see `cretoai sources`", quoted(topic));
+            }
+        };
+        drop(tokio::time::timeout(TOPIC_CHECK_TIMEOUT, check).await);
     }
 }
 
@@ -443,8 +467,7 @@ fn no_match_with_hints(query: &Query) -> String {
         text += "; * is no wildcard, use --subject-prefix or --contains";
     }
     if query.parameters().any(|(name, _)| name == "until") {
-        text +=
-            "; --until is about when an entry was recorded, --event-until about the event's time";
+        text.extend(["; ", UNTIL_HINT]);
     }
     let derived = ["actor", "action", "outcome", "result", "target", "address"];
     if query.parameters().any(|(name, _)| derived.contains(&name) || name.starts_with("event")) {
@@ -477,7 +500,10 @@ pub(crate) async fn run(client: &Client, options: &Options, json: bool) -> Resul
         Err(error) => error,
     })?;
     match (printer.last, entries.is_done()) {
-        (_, true) if printer.printed == 0 => eprintln!("cretoai: {}", no_match_with_hints(&query)),
+        (_, true) if printer.printed == 0 => {
+            eprintln!("cretoai: {}", no_match_with_hints(&query));
+            options.selection.warn_of_unknown_topics(&client).await;
+        }
         (Some(last), false) => {
             let chain = entries.chain().map(|chain| format!("--chain {} ", printable(chain)));
             let chain = chain.unwrap_or_default();

@@ -55,3 +55,14 @@ def test_batch_that_becomes_one_entry_is_counted_and_reported_with_its_rule(ledg
     for topic, count in [("split", 0), ("whole", 3)]:
         assert f'unsplit_batches_total{{sender="anonymous",topic="{topic}"}} {count}\n' in metrics
     assert "whole=/data/events" in Path("gateway.log").read_text()
+
+
+def test_empty_result_names_a_misspelt_topic_and_the_flag_for_event_times(ledger: Lab) -> None:
+    Path("auth.jsonl").write_text('{"user":"ada","time":"2024-03-05T10:00:00Z"}\n{"user":"bob"}\n')
+    assert "fields auth.jsonl --profile" in ledger.run(*CLI, "import", "--topic=ssh", "auth.jsonl")
+    for command in ("count", "search"):
+        misspelt = ledger.attempt(*CLI, command, "--topic=sshd", "--topic=ssh", "actor:eve").stderr
+        assert 'no topic is named "sshd"' in misspelt and 'named "ssh"' not in misspelt
+        march = ledger.attempt(*CLI, command, "--since=2024-03-01", "--until=2024-04-01")
+        assert "--event-until" in march.stderr
+    assert ledger.attempt(*CLI, "count", "--topic=ssh", "--until=2100-01-01").stderr == ""

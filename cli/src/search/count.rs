@@ -1,7 +1,7 @@
 //! `cretoai count`.
 
 use super::{
-    Selection, advise, duration, explain,
+    Selection, UNTIL_HINT, advise, duration, explain,
     output::{printable, time},
     progress::Progress,
     warn_of_lacking, warn_of_unevaluated,
@@ -63,6 +63,12 @@ pub(crate) async fn run(client: &Client, options: &Options, json: bool) -> Resul
     let counted = client.count_with_progress(&query, |share, total| progress.show(share, total));
     let counts = counted.await.map_err(|error| explain(error, &query))?;
     progress.clear();
+    if counts.total == 0 {
+        options.selection.warn_of_unknown_topics(&client).await;
+        if options.selection.until.is_some() {
+            advise(UNTIL_HINT);
+        }
+    }
     warn_of_lacking(&counts.lacking);
     if counts.missing_event_time > 0 {
         eprintln!(
