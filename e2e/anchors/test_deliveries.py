@@ -66,3 +66,14 @@ def test_empty_result_names_a_misspelt_topic_and_the_flag_for_event_times(ledger
         march = ledger.attempt(*CLI, command, "--since=2024-03-01", "--until=2024-04-01")
         assert "--event-until" in march.stderr
     assert ledger.attempt(*CLI, "count", "--topic=ssh", "--until=2100-01-01").stderr == ""
+
+
+def test_import_through_a_gateway_before_dev_nodes_stops_with_the_fix(lab: Lab) -> None:
+    lab.spawn("dev", "cretoai-node", "dev", "--nodes=1", f"--host={HOST}", "--dir=chain")
+    wait_for("the node", lambda: bool(get(f"http://{HOST}:9090/ready")))
+    start_gateway(lab)
+    Path("app.log").write_text("started\n")
+    result = lab.attempt(*CLI, "import", "--topic=app", "app.log")
+    assert result.returncode == 1 and "start them with `cretoai-node run`" in result.stderr
+    assert "retrying" not in result.stderr and "another server" not in result.stderr
+    assert request("POST", f"{GATEWAY}/v1/intake/app", {}, "started").status == 503

@@ -98,6 +98,11 @@ fn absent(batch: &Batch, list: &str) -> Option<Content> {
     (!ranges.is_empty()).then_some(Content::Events(ranges))
 }
 
+/// Whether a gateway says that its nodes accept no entries from it. No retry changes that.
+fn needs_other_nodes(response: &Answer) -> bool {
+    response.problem().is_some_and(|problem| problem.code == "entries_refused")
+}
+
 /// Cuts the numbers of an ascending list out of some ranges.
 fn without(ranges: impl IntoIterator<Item = Range<u64>>, removed: &[u64]) -> Vec<Range<u64>> {
     let mut left = Vec::new();
@@ -139,7 +144,9 @@ impl Sender<'_> {
         loop {
             let why = match self.client.post_named(&route, content_type, body.clone(), naming).await
             {
-                Ok(response) if response.is_passing() => response.message(),
+                Ok(response) if response.is_passing() && !needs_other_nodes(&response) => {
+                    response.message()
+                }
                 Ok(response) if derives_keys && response.status == 404 => {
                     let why = "a batch was begun with a server of 0.5, and this one is older; \
                                upgrade it, or pass a new --journal and --skip-stored";

@@ -112,4 +112,4 @@ pub use sources::sender_state;
 pub use status::ServerStatus;
 pub use submission::{Settlement, Submission, not_final};
 pub use topic_path::restore_topic_path;
-pub use writer::{AuthenticatedGateway, RELAYED, ReservedTopics};
+pub use writer::{AuthenticatedGateway, RELAYED, RELAYED_FIELD, ReservedTopics};

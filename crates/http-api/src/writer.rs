@@ -19,6 +19,8 @@ use std::sync::Arc;
 
 /// The header with which a gateway passes the entries of its intake to a node.
 pub const RELAYED: HeaderName = HeaderName::from_static("x-creto-relayed-entries");
+/// The `field` of the problem with which a server refuses all relayed entries.
+pub const RELAYED_FIELD: &str = "X-Creto-Relayed-Entries";
 
 /// Marks a request whose caller proved the key of the node's gateway. A layer before the router
 /// adds it to the extensions.
@@ -53,6 +55,8 @@ pub(crate) fn check_reserved(
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Relay {
     No,
+    /// It does, but the server is its own intake.
+    Refused,
     /// It may name no sender. Such a caller could get the same entries from the node's own intake.
     Unauthenticated,
     Authenticated,
@@ -76,9 +80,10 @@ impl FromRequestParts<Arc<Shared>> for Writer {
 
 impl Writer {
     pub(crate) fn of(parts: &Parts, api: &WriteApi) -> Self {
-        let is_marked = api.live.accepts_relayed_entries() && parts.headers.contains_key(RELAYED);
+        let is_marked = parts.headers.contains_key(RELAYED);
         let relay = match (is_marked, parts.extensions.get::<AuthenticatedGateway>()) {
             (false, _) => Relay::No,
+            (true, _) if !api.live.accepts_relayed_entries() => Relay::Refused,
             (true, None) => Relay::Unauthenticated,
             (true, Some(_)) => Relay::Authenticated,
         };
@@ -89,7 +94,7 @@ impl Writer {
 
     /// Whether the request relays entries, and may write to any topic.
     pub(crate) fn is_relay(&self) -> bool {
-        self.relay != Relay::No && self.topics.is_none()
+        matches!(self.relay, Relay::Unauthenticated | Relay::Authenticated) && self.topics.is_none()
     }
 
     /// Rejects a raw payload that a reader could mistake for an entry.
@@ -104,6 +109,12 @@ impl Writer {
         } else if cretoai_entry::is_reserved(data) {
             if self.relay == Relay::Unauthenticated {
                 return check_anonymous(data);
+            }
+            if self.relay == Relay::Refused {
+                let detail = "this server is its own intake, and accepts no entries from a gateway";
+                return Err(ApiError::new(StatusCode::BAD_REQUEST, "reserved_envelope", detail)
+                    .field(RELAYED_FIELD)
+                    .fix("send the event to POST /v1/intake/{topic}"));
             }
             let detail = "the payload is an entry envelope, which only the intake writes";
             ("reserved_envelope", "data", detail.to_owned())

@@ -17,12 +17,22 @@ fn describe(refusal: &Refusal) -> String {
     format!("no node accepts payloads now; last error: {}", refusal.detail)
 }
 
+/// The status is one that shippers retry, so that they keep their events. A person has to restart
+/// the nodes, so the delay is longer than our clients wait, and they report the error at once.
+fn entries_refused() -> ApiError {
+    let detail = "these nodes refuse a gateway's entries, as those of `cretoai-node dev` do";
+    ApiError::new(axum::http::StatusCode::SERVICE_UNAVAILABLE, "entries_refused", detail)
+        .fix("start them with `cretoai-node run`, or send the events to a node")
+        .retry_after_ms(120_000)
+}
+
 fn progress(verdict: Verdict) -> Result<Progress, ApiError> {
     match verdict {
         Verdict::Ordered(place) => Ok(Progress::Ordered(place)),
         Verdict::Pending => Ok(Progress::Pending),
         Verdict::Unknown => Ok(Progress::GivenUp),
         Verdict::NotSent => Err(queue_full()),
+        Verdict::Refused(refusal) if refusal.is_own_intake => Err(entries_refused()),
         Verdict::Refused(refusal) => Err(match refusal.status {
             429 => ApiError::full(&describe(&refusal), 1_000),
             507 => ApiError::no_space(describe(&refusal)),

@@ -29,6 +29,8 @@ pub(crate) struct Refusal {
     pub(crate) detail: String,
     /// Whether the node is only busy, and may accept the payload soon.
     pub(super) is_transient: bool,
+    /// Whether the node is its own intake, and accepts entries from no gateway.
+    pub(crate) is_own_intake: bool,
 }
 
 /// The result of one attempt for one payload.

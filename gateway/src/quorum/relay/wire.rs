@@ -13,7 +13,7 @@ use cretoai_client::{
     api::{Batch, BatchAnswer, BatchAnswers, BatchedPayload, Problem},
 };
 use cretoai_control::api::encode_base64;
-use cretoai_http_api::{ACCEPT_POST, ACCEPTED, GATHER, PAYLOAD_LIST, RELAYED};
+use cretoai_http_api::{ACCEPT_POST, ACCEPTED, GATHER, PAYLOAD_LIST, RELAYED, RELAYED_FIELD};
 use cretoai_types::{Payload, encode};
 use std::{
     sync::{Arc, PoisonError},
@@ -34,7 +34,7 @@ const JSON_PERIOD: Duration = Duration::from_secs(60);
 
 fn refused(status: u16, detail: &str, is_transient: bool) -> Reply {
     let detail = detail.chars().take(DETAIL_CHARS).collect();
-    Reply::Refused(Arc::new(Refusal { status, detail, is_transient }))
+    Reply::Refused(Arc::new(Refusal { status, detail, is_transient, is_own_intake: false }))
 }
 
 fn is_busy(reply: &Reply) -> bool {
@@ -47,6 +47,15 @@ fn reply_of(problem: &Problem) -> Reply {
         "expired" | "early" => Reply::Accepted,
         "not_kept" | "undecided" | "internal" => Reply::Unknown,
         "overloaded" | "too_many_connections" => refused(problem.status, &problem.detail, true),
+        "reserved_envelope" if problem.field.as_deref() == Some(RELAYED_FIELD) => {
+            let (status, detail) = (problem.status, String::new());
+            Reply::Refused(Arc::new(Refusal {
+                status,
+                detail,
+                is_transient: false,
+                is_own_intake: true,
+            }))
+        }
         // The fix is for those who run the gateway, and only the node knows it.
         "reserved_envelope" => refused(problem.status, &problem.sentence(), false),
         _ => refused(problem.status, &problem.detail, problem.status == 429),

@@ -110,7 +110,8 @@ fn sender_of(token: u8) -> Arc<str> {
 }
 
 fn refused(is_transient: bool) -> Reply {
-    Reply::Refused(Arc::new(Refusal { status: 503, detail: String::new(), is_transient }))
+    let detail = String::new();
+    Reply::Refused(Arc::new(Refusal { status: 503, detail, is_transient, is_own_intake: false }))
 }
 
 impl World {
