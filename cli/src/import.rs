@@ -14,6 +14,7 @@ mod preview;
 mod progress;
 mod repeats;
 mod scan;
+mod secrets;
 mod send;
 mod stored;
 mod writers;
@@ -225,6 +226,10 @@ pub(crate) async fn run(
     let census = census::Census::sum(files.iter().map(|file| &file.census));
     summary["examinedEvents"] = census.examined.into();
     summary["missingFields"] = census.missing_fields();
+    summary["suspectedSecrets"] = json!(census.secrets);
+    if let Some(warning) = census.secrets.warning(census.examined).filter(|_| new > 0) {
+        eprintln!("cretoai: warning: {warning}");
+    }
     let waiting: Vec<_> =
         files.iter().filter(|file| file.has_tail).map(|file| &file.input.name).collect();
     for name in &waiting {

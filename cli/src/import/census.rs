@@ -1,5 +1,6 @@
-//! Counts the events of a file that lack a derived field, for the preview.
+//! Counts the events of a file that lack a derived field or may hold a secret, for the preview.
 
+use super::secrets::Secrets;
 use cretoai_search::Fields;
 
 const NAMES: [&str; 5] = ["event time", "actor", "action", "result", "address"];
@@ -21,10 +22,12 @@ pub(super) struct Census {
     missing: [u64; 5],
     /// The first time that could not be read.
     pub(super) unread_time: Option<String>,
+    pub(super) secrets: Secrets,
 }
 
 impl Census {
-    pub(super) fn add(&mut self, fields: &Fields) {
+    pub(super) fn add(&mut self, event: &[u8], fields: &Fields) {
+        self.secrets.add(event);
         let Fields { time_ms, actor, action, result, address, .. } = fields;
         let lacks = [
             time_ms.is_none(),
@@ -47,6 +50,7 @@ impl Census {
             examined: sum.examined + next.examined,
             missing: std::array::from_fn(|nth| sum.missing[nth] + next.missing[nth]),
             unread_time: sum.unread_time.or_else(|| next.unread_time.clone()),
+            secrets: sum.secrets.merged(&next.secrets),
         })
     }
 

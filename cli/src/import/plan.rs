@@ -156,7 +156,7 @@ fn read(
             let imported = prefixes.last().map_or(0, |id: &usize| sources[*id].fingerprint.count);
             if running.count - imported <= examined {
                 let fields = settings.fields(event);
-                census.add(&fields);
+                census.add(event, &fields);
                 if running.count <= SAMPLED_EVENTS {
                     sample.push(fields);
                 }
