@@ -4,6 +4,7 @@
 mod audit;
 mod bench;
 mod connection;
+mod digests;
 mod epochs;
 mod evidence;
 mod extract;
@@ -129,6 +130,11 @@ enum Verb {
   cretoai fields sample.json --profile billing.yaml
   cretoai fields --show okta")]
     Fields(fields::Options),
+    /// Prints the digest that each event of a file or a saved request has as an entry.
+    #[command(after_help = "Examples:
+  cretoai digests --salt-file salt patients.csv
+  cretoai digests --request application/x-protobuf otlp-request.bin")]
+    Digests(digests::Options),
     /// Writes a payload's bytes to standard output. With -o json, its position comes with them.
     Get {
         /// The payload's id.
@@ -232,7 +238,7 @@ impl std::str::FromStr for Key {
 fn is_ignored(command: &[&str], flag: &str) -> bool {
     let is_offline = match command {
         ["audit", step] => !matches!(*step, "bundle" | "watch"),
-        _ => matches!(command, ["verify" | "fields" | "completion"]),
+        _ => matches!(command, ["verify" | "fields" | "digests" | "completion"]),
     };
     match flag {
         "server" | "token" | "token-file" | "ca" | "cert" | "cert-key" => is_offline,
@@ -298,6 +304,7 @@ async fn run(arguments: &Arguments) -> Result<()> {
                 .await;
         }
         Verb::Fields(options) => return fields::run(options, json),
+        Verb::Digests(options) => return digests::run(options, json),
         Verb::Completion { shell } => {
             let mut script: Vec<u8> = Vec::new();
             generate(*shell, &mut Arguments::command(), "cretoai", &mut script);
@@ -414,6 +421,7 @@ async fn run(arguments: &Arguments) -> Result<()> {
         | Verb::Monitor(_)
         | Verb::Audit(_)
         | Verb::Fields(_)
+        | Verb::Digests(_)
         | Verb::Completion { .. } => {}
     }
     Ok(())

@@ -72,7 +72,7 @@ pub(crate) struct Flags {
     /// Where a JSON document has its array of events, such as /hits/hits. Profiles know the usual
     /// ones.
     #[arg(long, value_name = "/PATH")]
-    events: Option<String>,
+    pub(crate) events: Option<String>,
     /// The character encoding, such as windows-1252. The default is UTF-8, or UTF-16 with a BOM.
     #[arg(long, value_name = "NAME", value_parser = encoding)]
     encoding: Option<&'static Encoding>,

@@ -1,5 +1,6 @@
 """What a user is told about the events that they have delivered, through a gateway."""
 
+import gzip
 import json
 from pathlib import Path
 
@@ -16,12 +17,16 @@ def start_gateway(lab: Lab, *flags: str) -> None:
     wait_for("the gateway", lambda: bool(get(f"http://{HOST}:8001/ready")))
 
 
-@pytest.fixture
-def ledger(lab: Lab) -> Lab:
+def start(lab: Lab, *gateway_flags: str) -> None:
     lab.init()
     lab.start_node(0)
     wait_for("the node", lambda: bool(get(f"http://{HOST}:9090/ready")))
-    start_gateway(lab, "--intake-events=split=/data/events")
+    start_gateway(lab, *gateway_flags)
+
+
+@pytest.fixture
+def ledger(lab: Lab) -> Lab:
+    start(lab, "--intake-events=split=/data/events")
     return lab
 
 
@@ -77,3 +82,35 @@ def test_import_through_a_gateway_before_dev_nodes_stops_with_the_fix(lab: Lab) 
     assert result.returncode == 1 and "start them with `cretoai-node run`" in result.stderr
     assert "retrying" not in result.stderr and "another server" not in result.stderr
     assert request("POST", f"{GATEWAY}/v1/intake/app", {}, "started").status == 503
+
+
+def test_digests_of_a_saved_request_or_file_are_those_of_its_entries(lab: Lab) -> None:
+    Path("salt").write_text(f"{'s' * 32}\n")
+    rules = "--intake-digest-topic=salted", f"--intake-salt={'s' * 32}"
+    start(lab, *rules, "--intake-events=salted=/records", "--intake-events=plain=/records")
+    records = [{"body": {"stringValue": text}} for text in ("one", "two")]
+    otlp = json.dumps({"resourceLogs": [{"scopeLogs": [{"logRecords": records}]}]}).encode()
+    # One resource and one scope with two records, whose bodies are strings.
+    protobuf = b"\x0a\x14\x12\x12\x12\x07\x2a\x05\x0a\x03six\x12\x07\x2a\x05\x0a\x03ten"
+    requests = [
+        ("/v1/intake/{}/v1/logs", "application/json", otlp),
+        ("/v1/intake/{}/v1/logs", "application/x-protobuf", protobuf),
+        ("/services/collector?topic={}", "application/json", b'{"event":"a"} {"event":"b"}'),
+        ("/v1/intake/{}", "application/json", b'{"records": [{"n": 1}, {"n": 2}]}'),
+    ]
+    Path("rows.csv").write_text("time,user\n2026-03-01T10:00:00Z,ada\n2026-03-02T10:00:00Z,bob\n")
+    for topic, salt in [("plain", []), ("salted", ["--salt-file=salt"])]:
+        lines = ""
+        for route, content_type, body in requests:
+            headers = {"Content-Type": content_type}
+            assert request("POST", GATEWAY + route.format(topic), headers, body).status == 200
+            Path("request").write_bytes(gzip.compress(body))
+            flags = f"--request={content_type}", "--events=/records", *salt
+            lines += lab.run("cretoai", "digests", "request", *flags)
+        lab.run(*CLI, "import", f"--topic={topic}", "rows.csv")
+        lines += lab.run("cretoai", "digests", "rows.csv", *salt)
+        *events, _file_entry = json.loads(get(f"{GATEWAY}/v1/entries?topic={topic}"))["entries"]
+        stored = [event.get("sha256") or event["hmacSha256"] for event in events]
+        assert [line.split()[0] for line in lines.splitlines()] == stored and len(stored) == 10
+    Path("salt").write_text("short")
+    assert lab.attempt("cretoai", "digests", "rows.csv", "--salt-file=salt").returncode == 1

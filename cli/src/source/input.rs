@@ -203,9 +203,14 @@ impl Input {
         Ok(Self { name: name.display().to_string(), path: "-".into(), size, copy, reading })
     }
 
+    /// The path at which its bytes are. That of a pipe is a temporary copy.
+    pub(crate) fn readable_path(&self) -> &Path {
+        self.copy.as_deref().map_or(&self.path, NamedTempFile::path)
+    }
+
     /// Opens the file, and removes its compression.
     fn decompress(&self) -> Result<Decompressed> {
-        let file = File::open(self.copy.as_deref().map_or(&*self.path, NamedTempFile::path))?;
+        let file = File::open(self.readable_path())?;
         let state = (file.take(self.size), Some(digest::Context::new(&digest::SHA256)));
         let (file, mut layers) = (Digested(Rc::new(RefCell::new(state))), Vec::new());
         let (mut start, mut stream) = peek(Box::new(file.clone()), 512)?;

@@ -24,7 +24,7 @@ pub const CLI: Program = Program {
     name: "cretoai",
     purpose: "writes, searches and proves the entries of a ledger",
     groups: &[
-        ("Write commands", &["submit", "import", "notarize", "fields"]),
+        ("Write commands", &["submit", "import", "notarize", "fields", "digests"]),
         ("Read commands", &["search", "count", "tail", "get", "sources"]),
         ("Proof commands", &["extract", "receipt", "verify", "epochs", "monitor", "audit"]),
         ("Utility commands", &["status", "bench", "completion"]),

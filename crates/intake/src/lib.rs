@@ -18,7 +18,7 @@ pub use encoding::Encoding;
 pub use events::{Event, Events};
 pub use field_rule::{Field, FieldRule};
 pub use otlp::to_json as otlp_to_json;
-pub use rules::{IntakeArguments, Rules, TopicRule};
+pub use rules::{IntakeArguments, Rules, TopicRule, salt_of};
 pub use split::{Format, UnsplitList, dominant_array, split};
 pub use subject::{canonical_object, hec_event};
 pub use text::{WideEncoding, charset, decoded};

@@ -8,6 +8,13 @@ use std::{collections::BTreeMap, fmt, path::PathBuf, sync::Arc};
 /// The size of the shortest salt, in bytes.
 const MIN_SALT_BYTES: usize = 16;
 
+/// Returns the salt in the text of a variable or a file, unless it is too short.
+#[must_use]
+pub fn salt_of(text: &str) -> Option<&str> {
+    // A salt from a file or a Secret often ends in a newline.
+    Some(text.trim_end()).filter(|salt| salt.len() >= MIN_SALT_BYTES)
+}
+
 /// The flags of a server that has an intake. In the environment, newlines separate the values,
 /// because a topic may contain a comma.
 #[derive(Clone, Default, Args)]
@@ -136,10 +143,9 @@ impl IntakeArguments {
             let (topic, pointer) = topic_and_pointer("events", value)?;
             rules.entry(topic).or_default().events = Some(pointer);
         }
-        // A salt from a file or a Secret often ends in a newline.
-        let salt = self.intake_salt.as_deref().map(str::trim_end);
+        let salt = self.intake_salt.as_deref().and_then(salt_of);
         for topic in &self.intake_digest_topic {
-            let salt = salt.filter(|salt| salt.len() >= MIN_SALT_BYTES).ok_or_else(|| {
+            let salt = salt.ok_or_else(|| {
                 format!(
                     "--intake-digest-topic {topic} needs a salt of at least {MIN_SALT_BYTES} \
                      bytes; set CRETO_INTAKE_SALT to the output of `openssl rand -hex 32`"
