@@ -12,6 +12,7 @@ use crate::{
     prune::{Retention, Tracked, prune_tracked},
     repository::{BadCopy, Repository, Rewrite},
     tail::TailRecords,
+    take_back::take_back,
     verify::{Reread, verify_with},
 };
 use anyhow::{Result, bail};
@@ -101,15 +102,6 @@ pub async fn verify<N: Nodes>(
     }
     result["bytesRead"] = json!(repository.bytes_read());
     Ok(result)
-}
-
-/// Takes back from the trash what the archive lacks, and returns whether there was anything. After
-/// a failure, the caller goes on to report the damage that it has met.
-pub(crate) async fn take_back(repository: &Repository) -> bool {
-    let taken = Box::pin(repository.take_back()).await;
-    taken
-        .inspect_err(|error| tracing::warn!(%error, "cannot take objects back from the trash"))
-        .is_ok_and(|paths| !paths.is_empty())
 }
 
 /// Re-reads the share of the records before the newest backup that is due, and names a hole as

@@ -18,6 +18,7 @@ pub mod jobs;
 pub mod reader;
 pub mod repair;
 pub mod request;
+mod take_back;
 
 #[doc(inline)]
 pub use cretoai_bucket::{

@@ -1,7 +1,7 @@
 //! Watches the inventory: reports holes, and asks for the merge that mends them.
 
 use super::{Archiver, Inventory, MAX_TIMEOUT, announce::Announcement};
-use crate::BackupError;
+use crate::{BackupError, take_back::take_back};
 use cretoai_control::archiver::Loss;
 use cretoai_types::Hash;
 use jiff::SignedDuration;
@@ -114,7 +114,7 @@ impl Archiver {
             inventory.problem().is_none() && inventory.intact_backup().is_some()
         };
         if !inventory.as_ref().map_or_else(BackupError::is_outage, is_whole)
-            && self.take_back().await
+            && take_back(&self.repository).await
         {
             inventory = Inventory::open_sparse(&self.repository).await;
         }
@@ -123,11 +123,6 @@ impl Archiver {
             Err(BackupError::Settings(_) | BackupError::Key { .. }) => None,
             inventory => self.note_inventory(inventory).await,
         }
-    }
-
-    /// Takes back from the trash what the archive lacks, and returns whether there was anything.
-    pub(super) async fn take_back(&self) -> bool {
-        crate::jobs::take_back(&self.repository).await
     }
 
     /// As [`Self::take_inventory`] within a round, which leaves a long one to the background.

@@ -23,6 +23,7 @@ use crate::{
     history::{LATEST, claimed_hash},
     manifest::{MERGED, Summary},
     repository::{Paging, Repository},
+    take_back::take_back,
     timeline::TimelineView,
 };
 use cretoai_archive_rules::status::{self, DEGRADED_PREFIX};
@@ -411,7 +412,7 @@ impl Archiver {
         }
         self.state().base = None;
         let mut opened = Box::pin(self.open()).await;
-        if opened.as_ref().is_err_and(|error| !error.is_outage()) && self.take_back().await {
+        if opened.as_ref().is_err_and(|error| !error.is_outage()) && take_back(repository).await {
             opened = Box::pin(self.open()).await;
         }
         match opened {
