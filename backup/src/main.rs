@@ -33,7 +33,7 @@ use cretoai_backup::{
     jobs::{self, Verification},
     point::parse_timestamp,
     prune::{Retention, Tracked},
-    repository::Repository,
+    repository::{Consent, Repository, discard},
     request::{SERVICE_ACCOUNT, request},
     rollback::Relatives,
     verify::Reread,
@@ -45,6 +45,7 @@ use jiff::{SignedDuration, Timestamp};
 use serde_json::{Value, json};
 use std::{
     io::Write,
+    ops::RangeInclusive,
     path::{Path, PathBuf},
     process::ExitCode,
 };
@@ -113,10 +114,8 @@ enum Command {
         place: Place,
         #[command(flatten)]
         keep: Keep,
-        /// Delete what is removed now instead of after the delay, unless it may be a last copy. Stop
-        /// the archiver and all backups first. Exits with 1 if anything has to stay.
-        #[arg(long, help_heading = "Retention")]
-        empty_trash: bool,
+        #[command(flatten)]
+        trash: commands::removal::TrashFlags,
     },
     /// Undo the expiry of the records that are still in the bucket or its trash. Correct the
     /// archiver's age limit first.
@@ -127,14 +126,20 @@ enum Command {
         #[arg(long)]
         cluster: Option<String>,
     },
-    /// Delete entries of the trash, or objects that cannot be read, for good. They may be the last
-    /// copies of their records.
+    /// Delete entries of the trash, or objects that cannot be read, for good. Refused while a
+    /// backup is held.
     Discard {
         #[command(flatten)]
         place: Place,
         /// The paths, as `prune` or `copy` prints them.
         #[arg(value_name = "PATH", required = true)]
         paths: Vec<String>,
+        /// Also delete entries that have the only copy of records, if all are in this range.
+        #[arg(long, value_name = "FIRST-LAST", value_parser = commands::inventory::sequences)]
+        accept_loss: Option<RangeInclusive<u64>>,
+        /// Also delete entries whose content cannot be checked, because their key is lost.
+        #[arg(long)]
+        unchecked: bool,
     },
     /// Exempt a backup from retention.
     Hold(Named),
@@ -413,16 +418,17 @@ async fn run(command: Command) -> Result<Value> {
         Command::Serve(arguments) => commands::serve::run(arguments).await?,
         Command::Extract(arguments) => commands::extract::run(arguments).await?,
         Command::Bundle(arguments) => arguments.run().await?,
-        Command::Prune { place, keep, empty_trash } => {
-            commands::removal::prune(place.open()?, keep.retention(), empty_trash).await?
+        Command::Prune { place, keep, trash } => {
+            commands::removal::prune(place.open()?, keep.retention(), trash).await?
         }
         Command::WithdrawCutoff { place, cluster } => {
             commands::removal::withdraw_cutoff(&place, cluster).await?
         }
-        Command::Discard { place, paths } => {
+        Command::Discard { place, paths, accept_loss, unchecked } => {
             let repository = place.open()?;
+            let consent = Consent { records: accept_loss, is_unchecked: unchecked };
             for path in &paths {
-                repository.discard(path).await?;
+                discard(&repository, path, &consent).await?;
             }
             json!({ "discarded": paths })
         }

@@ -6,7 +6,7 @@
 //! chains that this one continues expire only on request.
 
 use super::{Archiver, Inventory, announce::Announcement};
-use crate::{manifest::owner, timeline::TimelineView, view::Part};
+use crate::{manifest::owner, repository::ExpirySettings, timeline::TimelineView, view::Part};
 use anyhow::{Context, Result, bail};
 use cretoai_archive_rules::expiry::{self, Candidate, Step};
 use cretoai_control::archiver::Cutoff;
@@ -20,6 +20,7 @@ use tracing::{info, warn};
 /// The directory of the wait, and how often it is saved within one delay.
 const WAITS: &str = "expiry";
 const SAVES: u32 = 24;
+const DAY_SECONDS: u64 = 24 * 3600;
 const ANCESTORS_STAY: &str = "the records of earlier chains stay";
 
 /// The running time since the archiver read its clock for the next expiry.
@@ -38,10 +39,38 @@ impl Archiver {
         Self { expires_ancestors, ..self }
     }
 
+    /// Sets the age from which records expire. Without one, none leaves the trash either.
+    #[must_use]
+    pub fn with_max_age_days(self, days: Option<u64>) -> Self {
+        self.state().max_age_days = days;
+        self
+    }
+
+    /// Returns the settings for the trash, which computes the age by itself.
+    pub(super) fn expiry_settings(&self) -> ExpirySettings {
+        let (max_age_days, expires_ancestors) = (self.state().max_age_days, self.expires_ancestors);
+        ExpirySettings { max_age_days, expires_ancestors, has_hold: false }
+    }
+
+    /// As [`Self::run_expiry`], with the age of [`Self::with_max_age_days`]. It never returns.
+    pub async fn run_configured_expiry(&self, delay: Duration) {
+        let Some(days) = self.expiry_settings().max_age_days else {
+            return std::future::pending().await;
+        };
+        let unit = if cretoai_bucket::guard!(AgeCountsDays) { DAY_SECONDS } else { 3600 };
+        self.run_expiry(Duration::from_secs(days.saturating_mul(unit)), delay).await;
+    }
+
+    /// Takes the age of a caller that has not set one in days.
+    fn adopt_age(&self, max_age: Duration) {
+        self.state().max_age_days.get_or_insert(max_age.as_secs() / DAY_SECONDS);
+    }
+
     /// Expires records older than `max_age`, once per `delay`, until it is dropped. A record goes
     /// only if it was that old both before and after the delay, which the monotonic clock measures.
     /// The delay adds up across restarts.
     pub async fn run_expiry(&self, max_age: Duration, delay: Duration) {
+        self.adopt_age(max_age);
         let mut resumed = self.load_wait(max_age).await;
         loop {
             let fresh = Wait { max_age, before: self.repository.now(), waited: Duration::ZERO };
@@ -91,6 +120,7 @@ impl Archiver {
     /// A backup is held, the archive is not current, no node logged the cutoff, or another chain
     /// may need an ancestor's records.
     pub async fn expire(&self, max_age: Duration, now: Timestamp) -> Result<Option<Cutoff>> {
+        self.adopt_age(max_age);
         let mut timeline = self.current_timeline().await?;
         let includes_ancestors = self.expires_ancestors && timeline.lineage.0.len() > 1;
         let before_ms = self.expiry_time(&timeline, max_age, now).await?;
@@ -177,7 +207,9 @@ impl Archiver {
         let bucket_time = self.repository.published_at(&timeline.id).await?;
         let clocks =
             [now, chain_time, bucket_time].map(|time| time.as_millisecond().max(0).unsigned_abs());
-        Ok(expiry::horizon(clocks, max_age.as_millis().try_into()?))
+        let is_in_ms = cretoai_bucket::guard!(HorizonCountsMilliseconds);
+        let max_age = if is_in_ms { max_age.as_millis().try_into()? } else { max_age.as_secs() };
+        Ok(expiry::horizon(clocks, max_age))
     }
 
     /// Returns the last sequence of the timeline that may expire, and the chain hash after it.

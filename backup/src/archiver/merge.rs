@@ -4,7 +4,7 @@ use super::{Archiver, Frozen, Inventory, needs_merge, too_few};
 use crate::{
     BackupError,
     create::{Outcome, Subject, create_with_outcome},
-    prune::{Pruned, Retention, Tracked, prune_with_outcome},
+    prune::{self, Pruned, Request, Retention, Tracked},
     verify::{Reread, verify_with},
 };
 use futures::future::join_all;
@@ -143,8 +143,9 @@ impl Archiver {
             warn!(%error, "cannot repair the second copies of older manifests and documents");
         }
         let retention = Retention { count: Some(1), max_age: None };
-        let (tracked, now) = (Tracked::default(), repository.now());
-        let outcome = prune_with_outcome(&repository, retention, Some(id), tracked, now).await;
+        let (tracked, expiry) = (Tracked::default(), self.expiry_settings());
+        let request = Request { retention, verified: Some(id), tracked, expiry };
+        let outcome = prune::run(&repository, request, repository.now()).await;
         if sweeps {
             self.state().trash_warning = outcome.trash.warning();
         }

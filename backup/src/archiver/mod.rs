@@ -109,6 +109,8 @@ struct State {
     prune_warning: Option<PruneWarning>,
     /// Names the old entries that have to stay in the trash.
     trash_warning: Option<String>,
+    /// The age from which records expire, as a person has set it.
+    max_age_days: Option<u64>,
     expiry_warning: Option<String>,
     loss_warning: Option<String>,
     scrub_warning: Option<String>,

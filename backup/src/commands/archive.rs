@@ -93,7 +93,7 @@ pub async fn run(arguments: Arguments) -> Result<Value> {
     let anchorer = anchorer.map(Arc::new);
     let max_lag = if anchorer.is_some() { max_lag.min(interval) } else { max_lag };
     let archiver = Archiver::new(repository, nodes, (place.chain_id, &cluster), max_lag);
-    let archiver = archiver.with_ancestor_expiry(expire_ancestors);
+    let archiver = archiver.with_max_age_days(max_age_days).with_ancestor_expiry(expire_ancestors);
     let archiver = Arc::new(archiver.with_client_list(crate::client_list()?));
     // An archiver that still ran at the earlier destination would add an anchor in this time.
     let settle = if anchorer.is_some() { 2 * interval } else { Duration::ZERO };
@@ -114,18 +114,12 @@ pub async fn run(arguments: Arguments) -> Result<Value> {
             None => std::future::pending().await,
         }
     };
-    let expiry = async {
-        match max_age_days {
-            Some(days) => archiver.run_expiry(Duration::from_hours(24 * days), EXPIRY_DELAY).await,
-            None => std::future::pending().await,
-        }
-    };
     let mut terminate = signal(SignalKind::terminate())?;
     tokio::select! {
         () = archiver.run() => {}
         () = archiver.run_successor_search() => {}
         () = anchors => {}
-        () = expiry => {}
+        () = archiver.run_configured_expiry(EXPIRY_DELAY) => {}
         () = reception => {}
         () = archiver.run_summaries(), if summaries => {}
         _ = terminate.recv() => {}

@@ -119,7 +119,7 @@ pub enum Command {
     },
 }
 
-fn sequences(text: &str) -> Result<RangeInclusive<u64>, &'static str> {
+pub fn sequences(text: &str) -> Result<RangeInclusive<u64>, &'static str> {
     let (first, last) = text.split_once('-').unwrap_or((text, text));
     let range = first.trim().parse().ok().zip(last.trim().parse().ok());
     let range = range.map(|(first, last)| first..=last).filter(|range| !range.is_empty());

@@ -4,36 +4,76 @@
 use super::inventory::run_repair;
 use crate::Place;
 use anyhow::{Context, Result, bail, ensure};
+use clap::Args;
 use cretoai_backup::{
     inventory::Inventory,
     manifest::owner,
-    prune::{Outcome, Retention, Tracked, prune_with_outcome},
+    prune::{self, Outcome, Request, Retention, Tracked},
     repair::Options,
-    repository::{Listed, Repository},
+    repository::{ExpirySettings, KeptEntry, Listed, Repository},
 };
 use jiff::Timestamp;
 use serde_json::{Value, json};
 use std::time::Duration;
 
+/// The flags of `prune` that decide what leaves the trash.
+#[derive(Args)]
+pub struct TrashFlags {
+    /// Delete what is removed now instead of after the delay, unless it may be a last copy. Stop
+    /// the archiver and all backups first. Exits with 1 if anything has to stay.
+    #[arg(long, help_heading = "Trash")]
+    empty_trash: bool,
+    /// The archiver's --max-age-days. Expired records leave the trash only if they are this old.
+    /// Without it they stay, unless --empty-trash confirms the stored cutoff.
+    #[arg(long, env = "CRETO_RECORDS_MAX_AGE_DAYS", value_name = "DAYS", help_heading = "Trash")]
+    #[arg(value_parser = clap::value_parser!(u64).range(1..=36_500))]
+    max_age_days: Option<u64>,
+    /// The archiver's --expire-ancestors. Without it, the age leaves the records of earlier chains
+    /// in their trash.
+    #[arg(long, env = "CRETO_RECORDS_EXPIRE_ANCESTORS", requires = "max_age_days")]
+    #[arg(help_heading = "Trash")]
+    expire_ancestors: bool,
+}
+
+fn describe(entry: &KeptEntry) -> Value {
+    let mut described =
+        json!({ "path": entry.path, "code": entry.code(), "reason": entry.explanation() });
+    if let Some(records) = &entry.records {
+        described["records"] = json!({ "first": records.start(), "last": records.end() });
+    }
+    if let Some(command) = entry.command() {
+        described["command"] = json!(command);
+    }
+    described
+}
+
 pub async fn prune(
     repository: Repository,
     retention: Retention,
-    empties_trash: bool,
+    TrashFlags { empty_trash, max_age_days, expire_ancestors }: TrashFlags,
 ) -> Result<Value> {
     let repository =
-        if empties_trash { repository.with_trash_delay(Duration::ZERO) } else { repository };
-    let Outcome { pruned, trash, .. } =
-        prune_with_outcome(&repository, retention, None, Tracked::default(), repository.now())
-            .await;
+        if empty_trash { repository.with_trash_delay(Duration::ZERO) } else { repository };
+    let expiry =
+        ExpirySettings { max_age_days, expires_ancestors: expire_ancestors, has_hold: false };
+    let request = Request { retention, verified: None, tracked: Tracked::default(), expiry };
+    let Outcome { mut pruned, trash, .. } =
+        prune::run(&repository, request, repository.now()).await;
     if let Some(why) = &pruned.failure {
         bail!("{} backups were removed, and then: {why}", pruned.backups.len());
     }
+    let mut expired =
+        trash.entries.iter().filter(|entry| entry.reason.is_setting() && entry.records.is_some());
+    if let Some(first) = expired.next() {
+        let (count, why) = (1 + expired.count(), first.explanation());
+        let warning = format!("kept {count} expired entries in the trash, the first because {why}");
+        tracing::warn!("{warning}");
+        pruned.warning.get_or_insert(warning);
+    }
     let mut result = json!(pruned);
-    let kept = trash.kept.iter().map(
-        |(path, why)| json!({ "reason": why, "command": format!("cretoai-backup discard {path}") }),
-    );
-    result["trash"] = json!({ "deleted": trash.deleted, "kept": Vec::from_iter(kept) });
-    ensure!(!empties_trash || pruned.warning.is_none(), "not everything was deleted\n{result:#}");
+    let kept = Vec::from_iter(trash.entries.iter().map(describe));
+    result["trash"] = json!({ "deleted": trash.deleted, "kept": kept });
+    ensure!(!empty_trash || pruned.warning.is_none(), "not everything was deleted\n{result:#}");
     Ok(result)
 }
 

@@ -10,6 +10,7 @@ mod destinations;
 mod directory;
 mod drill;
 mod erasure;
+mod expired_trash;
 mod expiry;
 mod extracts;
 mod failing;

@@ -28,14 +28,14 @@ use std::{
 use tempfile::TempDir;
 
 const MINUTE: Duration = Duration::from_mins(1);
-const DAY: Duration = Duration::from_hours(24);
+pub const DAY: Duration = Duration::from_hours(24);
 
-struct Disk {
+pub struct Disk {
     root: TempDir,
-    chain_id: Hash,
+    pub chain_id: Hash,
     /// The key ring. The first key encrypts.
-    keys: Vec<String>,
-    delay: &'static str,
+    pub keys: Vec<String>,
+    pub delay: &'static str,
 }
 
 fn files_below(path: &Path) -> Vec<PathBuf> {
@@ -48,7 +48,7 @@ fn files_below(path: &Path) -> Vec<PathBuf> {
 }
 
 impl Disk {
-    fn new(chain: &Chain) -> Self {
+    pub fn new(chain: &Chain) -> Self {
         let keys = vec!["a".repeat(64), "b".repeat(64)];
         Self { root: tempfile::tempdir().unwrap(), chain_id: chain.id, keys, delay: "" }
     }
@@ -57,18 +57,18 @@ impl Disk {
         format!("file://{}", self.root.path().display())
     }
 
-    fn open(&self) -> Repository {
+    pub fn open(&self) -> Repository {
         let (prefix, encryption_key) = (String::new(), Some(self.keys[0].clone()));
         let bucket = Bucket { endpoint: None, prefix, encryption_key, ..bucket(&self.url(), "") };
         let old_keys = self.keys[1..].iter().map(|key| BackupKey::read(key).unwrap());
         bucket.repository(self.chain_id).unwrap().with_old_keys(old_keys.collect())
     }
 
-    async fn back_up(&self, chain: &Chain) -> String {
+    pub async fn back_up(&self, chain: &Chain) -> String {
         chain.verified_backup(&self.open(), "prod").await
     }
 
-    async fn attempt(&self, line: &str) -> Result<Value, String> {
+    pub async fn attempt(&self, line: &str) -> Result<Value, String> {
         let variables = [
             ("CRETO_BACKUP_BUCKET", &*self.url()),
             ("CRETO_CHAIN_ID", &self.chain_id.to_string()),
@@ -79,22 +79,27 @@ impl Disk {
         Ok(serde_json::from_str(&run(&Vec::from_iter(line.split(' ')), &variables).await?).unwrap())
     }
 
-    async fn run(&self, line: &str) -> Value {
+    pub async fn run(&self, line: &str) -> Value {
         self.attempt(line).await.unwrap_or_else(|error| panic!("{line}: {error}"))
     }
 
-    fn files(&self, directory: &str) -> Vec<PathBuf> {
+    /// Runs a `prune`, and returns the entries that it has kept in the trash.
+    pub async fn kept(&self, line: &str) -> Vec<Value> {
+        self.run(line).await["trash"]["kept"].as_array().unwrap().clone()
+    }
+
+    pub fn files(&self, directory: &str) -> Vec<PathBuf> {
         files_below(&self.root.path().join(self.chain_id.to_string()).join(directory))
     }
 
-    fn age(&self, time: Duration) {
+    pub fn age(&self, time: Duration) {
         for path in files_below(self.root.path()) {
             let file = File::open(path).unwrap();
             file.set_modified(file.metadata().unwrap().modified().unwrap() - time).unwrap();
         }
     }
 
-    async fn assert_whole(&self, first: u64, last: u64) {
+    pub async fn assert_whole(&self, first: u64, last: u64) {
         let report = self.run("check").await;
         assert_eq!(
             json!([report["first"], report["archivedTo"], report["holes"]]),
@@ -111,7 +116,7 @@ impl Disk {
     }
 
     /// Stores a cutoff after the record `sequence`, and prunes up to there.
-    async fn expire(&self, chain: &Chain, sequence: u64) {
+    pub async fn expire(&self, chain: &Chain, sequence: u64) {
         let manifest = self.open().manifest(&self.back_up(chain).await).await.unwrap();
         let last = manifest.segments.iter().find(|segment| segment.last == sequence).unwrap();
         let cutoff = Cutoff {
@@ -212,7 +217,7 @@ async fn empty_trash_leaves_nothing_under_a_leaked_key() {
 }
 
 #[tokio::test]
-async fn entry_that_cannot_be_judged_stays_until_its_command_gives_it_up() {
+async fn entry_without_its_key_stays_until_it_is_discarded_unchecked() {
     let chain = chain_of(1);
     let mut disk = Disk::new(&chain);
     disk.back_up(&chain).await;
@@ -221,11 +226,14 @@ async fn entry_that_cannot_be_judged_stays_until_its_command_gives_it_up() {
     disk.keys.pop();
     disk.attempt("prune --keep=1 --empty-trash").await.unwrap_err();
     disk.age(8 * DAY);
-    let kept = disk.run("prune").await["trash"]["kept"].as_array().unwrap().clone();
+    let kept = disk.kept("prune").await;
     assert_eq!((kept.len(), disk.files("trash").len()), (3, 3));
     disk.attempt(&format!("discard {}", disk.files("objects")[0].display())).await.unwrap_err();
     for entry in kept {
-        disk.run(entry["command"].as_str().unwrap().trim_start_matches("cretoai-backup ")).await;
+        assert_eq!(json!([entry["code"], entry["command"]]), json!(["undecodable", null]));
+        let discard = format!("discard {}", entry["path"].as_str().unwrap());
+        disk.attempt(&discard).await.unwrap_err();
+        disk.run(&format!("{discard} --unchecked")).await;
     }
     assert!(disk.files("trash").is_empty());
 }
@@ -311,7 +319,8 @@ async fn bucket_that_refuses_deletes_collects_no_entries_and_keeps_old_ones() {
     // Only the first refusal costs a copy.
     for refuses in [true, true, false] {
         mock.state().refuses_deletes = refuses;
-        let pruned = cretoai_backup::prune::prune(&open(), crate::KEEP_ONE, None, &[]).await;
+        let repository = open().with_trash_delay(Duration::from_nanos(1));
+        let pruned = cretoai_backup::prune::prune(&repository, crate::KEEP_ONE, None, &[]).await;
         assert_eq!((pruned.failure.is_some(), entries() == 1), (refuses, refuses));
     }
     mock.state().refuses_deletes = true;
@@ -383,7 +392,10 @@ async fn copy_carries_holds_and_fails_on_an_orphan_that_it_cannot_read() {
     fs::write(&from.files(&orphan)[0], "damage").unwrap();
     let copy = format!("copy --from-bucket={}", from.url());
     assert!(to.attempt(&copy).await.unwrap_err().contains(&orphan));
-    from.run(&format!("discard {orphan}")).await;
+    from.attempt(&format!("discard {orphan}")).await.unwrap_err();
+    for line in [format!("release {held}"), format!("discard {orphan}"), format!("hold {held}")] {
+        from.run(&line).await;
+    }
     to.run(&copy).await;
     to.run("prune --keep=1").await;
     assert_eq!(ids(&to.open()).await, [held.clone(), kept]);

@@ -158,6 +158,12 @@ pub enum Guard {
     TailIsStoredTwice,
     /// A verification copies the tails to a new key.
     TailIsReencrypted,
+    /// The trash deletes an expired record only if the present settings give it up too.
+    TrashNeedsSettings,
+    /// The archiver counts its age in days, and not in hours.
+    AgeCountsDays,
+    /// A cutoff subtracts the age in milliseconds, and not in seconds.
+    HorizonCountsMilliseconds,
 }
 
 thread_local! {

@@ -19,13 +19,15 @@ use crate::{
     increment::IncrementName,
     key::KeyId,
     manifest::is_merged,
-    repository::{ChainStore, Emptied, INCREMENTS, Listed, Paging, Repository, age},
+    repository::{
+        ChainStore, Emptied, ExpirySettings, INCREMENTS, KeptEntry, Listed, Paging, Repository, age,
+    },
 };
 use cretoai_archive_rules::{
     prune::{self as rules, Comparison, Verdict},
     retention,
 };
-use cretoai_trash::Decoder;
+use cretoai_trash::{Decoder, Reason};
 use jiff::{SignedDuration, Timestamp};
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
@@ -243,13 +245,32 @@ pub async fn prune_with_outcome(
     tracked: Tracked<'_>,
     now: Timestamp,
 ) -> Outcome {
+    let expiry = ExpirySettings::default();
+    run(repository, Request { retention, verified, tracked, expiry }, now).await
+}
+
+/// The arguments of [`run`].
+#[derive(Clone, Copy, Debug)]
+pub struct Request<'a> {
+    /// The backups that are kept.
+    pub retention: Retention,
+    /// The backup that was verified just now. Only its cluster is pruned.
+    pub verified: Option<&'a str>,
+    /// The backups that the caller tracks.
+    pub tracked: Tracked<'a>,
+    /// The caller's settings for expired records. [`Retention::max_age`] has no effect on those.
+    pub expiry: ExpirySettings,
+}
+
+/// As [`prune_with_outcome`], and also deletes the expired records that the request gives up.
+pub async fn run(repository: &Repository, mut request: Request<'_>, now: Timestamp) -> Outcome {
+    request.expiry.has_hold |= !request.tracked.held.is_empty();
     let (mut outcome, mut collector) = (Outcome::default(), Collector::new(repository));
     // This comes first, because a move needs free space. Most merges of an archiver skip it.
     if repository.shows_superseded() {
-        empty_trash(repository, &mut outcome).await;
+        empty_trash(repository, request.expiry, &mut outcome).await;
     }
-    let removed =
-        remove(repository, retention, verified, tracked, now, &mut collector, &mut outcome);
+    let removed = remove(repository, request, now, &mut collector, &mut outcome);
     if let Err(error) = Box::pin(removed).await {
         outcome.pruned.fail(&error);
     }
@@ -258,7 +279,7 @@ pub async fn prune_with_outcome(
         outcome.pruned.warn(&format!("{NOT_MOVED}: {error}"));
     }
     if repository.trash_delay().is_zero() {
-        empty_trash(repository, &mut outcome).await;
+        empty_trash(repository, request.expiry, &mut outcome).await;
     }
     if let Some(warning) = outcome.trash.warning() {
         outcome.pruned.warn(&warning);
@@ -266,10 +287,10 @@ pub async fn prune_with_outcome(
     outcome
 }
 
-async fn empty_trash(repository: &Repository, outcome: &mut Outcome) {
-    match Box::pin(repository.empty_trash()).await {
-        Ok(Emptied { deleted, kept }) => {
-            outcome.trash = Emptied { deleted: outcome.trash.deleted + deleted, kept }
+async fn empty_trash(repository: &Repository, expiry: ExpirySettings, outcome: &mut Outcome) {
+    match Box::pin(crate::repository::empty_trash(repository, expiry)).await {
+        Ok(emptied) => {
+            outcome.trash = Emptied { deleted: outcome.trash.deleted + emptied.deleted, ..emptied };
         }
         Err(error) => outcome.pruned.fail(&error),
     }
@@ -277,9 +298,7 @@ async fn empty_trash(repository: &Repository, outcome: &mut Outcome) {
 
 async fn remove(
     repository: &Repository,
-    retention: Retention,
-    verified: Option<&str>,
-    tracked: Tracked<'_>,
+    Request { retention, verified, tracked, expiry }: Request<'_>,
     now: Timestamp,
     collector: &mut Collector<'_>,
     Outcome { pruned, keeps_last_copy, .. }: &mut Outcome,
@@ -353,7 +372,8 @@ async fn remove(
     }
     if !has_conflict
         && let Err(error) =
-            Box::pin(remove_increments(repository, &plan, increments, collector, pruned)).await
+            Box::pin(remove_increments(repository, &plan, expiry, increments, collector, pruned))
+                .await
     {
         pruned.fail(&error);
     }
@@ -410,6 +430,7 @@ async fn merged_increments(
 async fn remove_increments(
     repository: &Repository,
     plan: &Plan<'_>,
+    expiry: ExpirySettings,
     mut names: Vec<IncrementName>,
     collector: &mut Collector<'_>,
     pruned: &mut Pruned,
@@ -418,7 +439,7 @@ async fn remove_increments(
         return Ok(());
     }
     let store = ChainStore::new(repository);
-    let (mut purge, expired) = (store.purge().await?, store.expiry().await?.sequence);
+    let (mut purge, expired) = (store.purge(expiry).await?, store.expiry().await?.sequence);
     for name in Vec::from_iter(names.extract_if(.., |name| name.last <= expired)) {
         let result = repository.remove(&repository.increment_path(&name.to_string())).await;
         collector.note_removal(result, 1)?;
@@ -428,12 +449,18 @@ async fn remove_increments(
     for (id, within) in plan.merged(names, &repository.key_id()) {
         repository.check_listed(&repository.view(id).await?).await?;
         for name @ IncrementName { first, last, .. } in within {
-            let why = match purge.delete(&format!("{INCREMENTS}/{name}")).await? {
-                cretoai_trash::Verdict::Needed => {
-                    format!("it conflicts with backup {id}, or its copy there does not count yet")
+            let path = format!("{INCREMENTS}/{name}");
+            let why = match purge.delete(&path).await? {
+                // It starts before the cutoff, and goes with a program that has the age.
+                cretoai_trash::Verdict::Kept(reason, _) if reason.is_setting() => continue,
+                cretoai_trash::Verdict::Kept(Reason::Fork, _) => {
+                    format!("it conflicts with backup {id}")
                 }
-                cretoai_trash::Verdict::Unknown => {
-                    tracing::warn!("to give it up: cretoai-backup discard {INCREMENTS}/{name}");
+                cretoai_trash::Verdict::Kept(Reason::LastCopy | Reason::WrongCutoff, _) => {
+                    format!("its copy in backup {id} does not count yet")
+                }
+                cretoai_trash::Verdict::Kept(reason, records) => {
+                    KeptEntry { path, reason, records }.log();
                     format!("it cannot be compared with backup {id}")
                 }
                 verdict => {

@@ -5,22 +5,31 @@
 //!
 //! 1. [`remove`] moves an object to the trash, and [`take_back`] undoes that.
 //! 2. [`write()`] never replaces an object that reads intact.
-//! 3. A [`Purge`] deletes for good, once it has read everything in an object elsewhere.
+//! 3. A [`Purge`] deletes for good, once it has read everything in an object elsewhere, or both a
+//!    stored cutoff and the present [`Settings`] give it up.
 //! 4. A [`Reader`] confirms a watermark only for records that it has read in the bucket.
+//! 5. [`discard()`] deletes the only copy of a record only if a person names that record.
 //!
 //! The crate assumes that a request reaches the bucket within the delay of the trash, or never.
 //! A *key* is `DIRECTORY/NAME` within the directory of one chain.
 
+mod discard;
 mod moves;
 mod purge;
 mod reader;
+mod settings;
 mod store;
 #[cfg(test)]
 mod tests;
+mod verdict;
 
-pub use moves::{Written, discard, release_hold, remove, take_back, write};
-pub use purge::{Purge, Verdict};
+pub use discard::{Consent, discard};
+pub use moves::{Written, release_hold, remove, take_back, write};
+pub use purge::Purge;
 pub use reader::Reader;
+pub use settings::Settings;
 pub use store::{
-    Decoder, Error, Expiry, Fact, Integrity, Listed, Read, Records, Store, Subject, TRASH, original,
+    Decoder, Error, Expiry, Fact, Integrity, Listed, Read, Records, Store, Subject, TRASH,
+    delay_of, original,
 };
+pub use verdict::{Reason, Verdict};

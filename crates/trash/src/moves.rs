@@ -52,7 +52,8 @@ pub async fn write<S: Store>(
     Ok(Written::Stored)
 }
 
-async fn kept<S: Store>(store: &S, key: &str, read: &Read<S::Error>) -> Option<Written> {
+/// Returns the size of an object that was found, unless it is damaged.
+pub(crate) async fn kept<S: Store>(store: &S, key: &str, read: &Read<S::Error>) -> Option<Written> {
     let Read::Found(stored) = read else { return None };
     (store.integrity(key, stored).await != Integrity::Damaged)
         .then_some(Written::Kept(stored.len()))
@@ -109,7 +110,8 @@ async fn add_entry<S: Store>(
     key: &str,
     bytes: &Bytes,
 ) -> Result<String, Error<S::Error>> {
-    let entry = format!("{TRASH}/{}.{:016x}", key.replacen('/', ".", 1), store.nonce());
+    let (name, seconds) = (key.replacen('/', ".", 1), store.delay().as_secs());
+    let entry = format!("{TRASH}/{name}.{:016x}-{seconds}s", store.nonce());
     store.put(&entry, bytes.clone()).await.map_err(Error::NotCopied)?;
     if matches!(store.read(&entry).await?, Read::Found(stored) if stored == *bytes) {
         return Ok(entry);
@@ -128,19 +130,6 @@ pub async fn take_back<S: Store>(store: &S, entry: &str) -> Result<bool, Error<S
     let Read::Found(bytes) = store.read(entry).await? else { return Ok(false) };
     Ok(store.integrity(&key, &bytes).await != Integrity::Damaged
         && write(store, &key, bytes).await? == Written::Stored)
-}
-
-/// Deletes an entry, or an object that is damaged or unreadable, because a person has named it.
-///
-/// # Errors
-/// [`Error::Refused`] for any other object, and [`Error::Store`].
-pub async fn discard<S: Store>(store: &S, key: &str) -> Result<(), Error<S::Error>> {
-    let is_allowed = match (Class::of(key), store.read(key).await?) {
-        (_, Read::Missing) => false,
-        (Class::Recoverable | Class::Increment, read) => kept(store, key, &read).await.is_none(),
-        _ => directory(key) == TRASH,
-    };
-    if is_allowed { Ok(store.delete(key).await?) } else { Err(Error::Refused) }
 }
 
 /// Deletes the hold of a backup, because a person has released it.

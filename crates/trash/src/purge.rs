@@ -1,33 +1,31 @@
 //! Deletes entries of the trash and merged increments for good.
 //!
-//! 1. An entry stays for the delay, by both the bucket's clock and the program's.
+//! 1. An entry stays for its own delay and for this program's, by both the bucket's clock and the
+//!    program's.
 //! 2. Each [`Fact`] in it must have expired, or this run must have read it in another object.
 //! 3. That object is neither an entry nor an increment, which a concurrent run may delete.
 //! 4. It has no entry younger than the delay either, because its delete may be on its way.
-//! 5. Nothing expires while a backup is held.
+//! 5. A fact has expired only if a stored cutoff and the present [`Settings`] both give it up, and
+//!    no backup is held.
+//! 6. An order to empty the trash now overrides every delay. Unless it states an age, it also
+//!    confirms the stored cutoffs.
 //!
 //! For example, objects A and B have the same records, and two prunes each remove one of them.
 //! Neither entry has a copy outside the trash, so both stay until one is taken back.
 
-use crate::store::{Class, Decoder, Expiry, Fact, Read, Records, Subject, TRASH, original};
+use crate::{
+    settings::Settings,
+    store::{
+        Class, Decoder, Expiry, Fact, Integrity, Listed, Read, Records, Subject, TRASH, delay_of,
+        original,
+    },
+    verdict::{Reason, Verdict},
+};
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// The number of other copies whose facts are remembered. Neighbouring entries share their copies.
 const RECENT_COPIES: usize = 8;
-
-/// What has happened to an entry or an increment.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Verdict {
-    /// It is gone.
-    Deleted,
-    /// It stays, because no other copy of something in it could be read.
-    Needed,
-    /// It stays, because it is damaged or unreadable, needs another key, or has an unknown format.
-    Unknown,
-    /// It stays, because it is neither an increment nor an entry that is due.
-    NotDue,
-}
 
 /// One run over the directory of a chain.
 pub struct Purge<'a, D> {
@@ -37,18 +35,24 @@ pub struct Purge<'a, D> {
     /// The originals of all other entries (rule 4).
     unsettled: BTreeSet<String>,
     expiry: Expiry,
+    settings: Settings,
+    now_ms: u64,
     recent: VecDeque<BTreeMap<Subject, Records>>,
 }
 
 impl<'a, D: Decoder> Purge<'a, D> {
-    /// Starts a run. A delay of zero is safe only while no other program writes to the bucket.
+    /// Starts a run.
     ///
     /// # Errors
     /// A request failed.
-    pub async fn begin(store: &'a D, delay_ms: u64) -> Result<Self, D::Error> {
+    pub async fn begin(store: &'a D, mut settings: Settings) -> Result<Self, D::Error> {
         let (entries, mut now_ms) = (store.list(TRASH).await?, store.now_ms());
-        let is_due = |written_ms, now_ms: u64| now_ms.saturating_sub(written_ms) >= delay_ms;
-        if entries.iter().any(|entry| is_due(entry.written_ms, now_ms)) {
+        let delay = store.delay();
+        let is_due = |entry: &Listed, now_ms: u64| {
+            let age_ms = u128::from(now_ms.saturating_sub(entry.written_ms));
+            delay.is_zero() || age_ms >= delay_of(&entry.key, delay).as_millis()
+        };
+        if entries.iter().any(|entry| is_due(entry, now_ms)) {
             // The probe is empty, so that it fits on a full disk. If its write fails, older objects
             // give a time that is too early.
             drop(store.put("probes/clock", Bytes::new()).await);
@@ -58,15 +62,18 @@ impl<'a, D: Decoder> Purge<'a, D> {
         }
         let (mut due, mut unsettled) = (BTreeMap::new(), BTreeSet::new());
         for entry in entries {
-            if is_due(entry.written_ms, now_ms) {
+            if is_due(&entry, now_ms) {
                 due.insert(entry.key, entry.written_ms);
             } else {
                 unsettled.extend(original(&entry.key));
             }
         }
-        let is_held = !store.list("held").await?.is_empty();
-        let expiry = if is_held { Expiry::default() } else { store.expiry().await? };
-        Ok(Self { store, due, unsettled, expiry, recent: VecDeque::new() })
+        if delay.is_zero() && settings.max_age_days.is_none() {
+            (settings.max_age_days, settings.expires_ancestors) = (Some(0), true);
+        }
+        settings.has_hold |= !store.list("held").await?.is_empty();
+        let expiry = store.expiry().await?;
+        Ok(Self { store, due, unsettled, expiry, settings, now_ms, recent: VecDeque::new() })
     }
 
     /// Returns the entries that are older than the delay, oldest first.
@@ -82,6 +89,9 @@ impl<'a, D: Decoder> Purge<'a, D> {
     /// # Errors
     /// A request failed.
     pub async fn delete(&mut self, key: &str) -> Result<Verdict, D::Error> {
+        if !self.due.contains_key(key) && Class::of(key) != Class::Increment {
+            return Ok(Verdict::NotDue);
+        }
         let verdict = self.judge(key).await?;
         if verdict == Verdict::Deleted {
             self.store.delete(key).await?;
@@ -89,44 +99,88 @@ impl<'a, D: Decoder> Purge<'a, D> {
         Ok(verdict)
     }
 
-    async fn judge(&mut self, key: &str) -> Result<Verdict, D::Error> {
-        if !self.due.contains_key(key) && Class::of(key) != Class::Increment {
-            return Ok(Verdict::NotDue);
-        }
+    /// Applies rules 2 to 5, and deletes nothing.
+    pub(crate) async fn judge(&mut self, key: &str) -> Result<Verdict, D::Error> {
+        let source = original(key);
         // A name determines its content, so an intact original has all that its entry ever had.
-        if let Some(original) = original(key)
-            && self.read_copy(&original).await?
+        if let Some(source) = &source
+            && self.read_copy(source).await?
         {
             return Ok(Verdict::Deleted);
         }
-        let facts = match self.store.read(key).await? {
-            Read::Found(bytes) => self.store.facts(key, &bytes).await?,
+        let bytes = match self.store.read(key).await? {
+            Read::Found(bytes) => bytes,
             Read::Missing => return Ok(Verdict::NotDue),
-            Read::Unreadable(_) => None,
+            Read::Unreadable(_) => return Ok(Verdict::Kept(Reason::Unreadable, None)),
         };
-        let Some(facts) = facts else { return Ok(Verdict::Unknown) };
-        for fact in facts {
-            if !self.survives(&fact).await? {
-                return Ok(Verdict::Needed);
+        let Some(facts) = self.store.facts(key, &bytes).await? else {
+            let reason = match self.store.integrity(source.as_deref().unwrap_or(key), &bytes).await
+            {
+                Integrity::Damaged => Reason::Damaged,
+                Integrity::Intact | Integrity::Unknown => Reason::Undecodable,
+            };
+            return Ok(Verdict::Kept(reason, None));
+        };
+        let mut reason = None;
+        for fact in &facts {
+            reason = self.check(fact, reason).await?;
+            // A setting must not hide a fault, so only a fault ends the search.
+            if reason.is_some_and(|reason| !reason.is_setting()) {
+                break;
             }
         }
-        Ok(Verdict::Deleted)
+        Ok(reason.map_or(Verdict::Deleted, |reason| Verdict::Kept(reason, records_of(&facts))))
     }
 
-    /// Applies rule 2.
-    async fn survives(&mut self, fact: &Fact) -> Result<bool, D::Error> {
-        let is_old = fact.time_ms.is_some_and(|time_ms| time_ms < self.expiry.before_ms);
+    /// Applies rule 2, and returns why the object stays. `reason` is the result for earlier facts.
+    async fn check(
+        &mut self,
+        fact: &Fact,
+        mut reason: Option<Reason>,
+    ) -> Result<Option<Reason>, D::Error> {
         let mut next = *fact.records.start();
         loop {
-            let end = if is_old && next <= self.expiry.sequence {
-                Some(self.expiry.sequence)
-            } else {
-                self.find(fact.subject, next).await?
+            let end = match self.cutoff_over(fact, next) {
+                // Once a setting keeps the object, no copy of an expired record changes that.
+                Some((end, objection)) if objection.is_none() || reason.is_some() => end,
+                cutoff => match (self.find(fact.subject, next).await?, cutoff) {
+                    (Some(end), _) => end,
+                    (None, Some((end, objection))) => {
+                        reason = objection;
+                        end
+                    }
+                    (None, None) => return Ok(Some(self.diagnose(fact, next))),
+                },
             };
-            match end {
-                Some(end) if end < *fact.records.end() => next = end + 1,
-                end => return Ok(end.is_some()),
+            if end >= *fact.records.end() {
+                return Ok(reason);
             }
+            next = end + 1;
+        }
+    }
+
+    /// Returns the end of the stored cutoff that gives `fact` up at `sequence`, and the objection
+    /// of the settings (rule 5).
+    fn cutoff_over(&self, fact: &Fact, sequence: u64) -> Option<(u64, Option<Reason>)> {
+        let time_ms = fact.time_ms?;
+        let (cutoff, is_inherited) = [(self.expiry, false), (self.store.inherited_expiry(), true)]
+            .into_iter()
+            .find(|(cutoff, _)| sequence <= cutoff.sequence && time_ms < cutoff.before_ms)?;
+        // A withdrawal needs the manifests, so they stay as long as any of their records may.
+        let time_ms =
+            if fact.subject == Subject::Manifest { cutoff.before_ms - 1 } else { time_ms };
+        Some((cutoff.sequence, self.settings.objection(time_ms, is_inherited, self.now_ms)))
+    }
+
+    /// Says why `fact` has neither expired nor another copy at `sequence`.
+    fn diagnose(&self, fact: &Fact, sequence: u64) -> Reason {
+        let is_rival = |(subject, records): (&Subject, &Records)| {
+            matches!(subject, Subject::Record(_)) && records.contains(&sequence)
+        };
+        match fact.subject {
+            Subject::Record(_) if self.recent.iter().flatten().any(is_rival) => Reason::Fork,
+            Subject::Record(_) if sequence <= self.expiry.sequence => Reason::WrongCutoff,
+            _ => Reason::LastCopy,
         }
     }
 
@@ -158,4 +212,12 @@ impl<'a, D: Decoder> Purge<'a, D> {
         self.recent.truncate(RECENT_COPIES);
         Ok(true)
     }
+}
+
+/// Returns the first and the last record that an object holds.
+fn records_of(facts: &[Fact]) -> Option<Records> {
+    let mut records =
+        facts.iter().filter(|fact| matches!(fact.subject, Subject::Record(_) | Subject::Tail(_)));
+    let first = records.next()?;
+    Some(*first.records.start()..=*records.next_back().unwrap_or(first).records.end())
 }

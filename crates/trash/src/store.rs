@@ -2,9 +2,9 @@
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use std::ops::RangeInclusive;
+use std::{ops::RangeInclusive, time::Duration};
 
-/// The directory of the trash. An entry is `trash/DIRECTORY.NAME.NONCE`.
+/// The directory of the trash. An entry is `trash/DIRECTORY.NAME.NONCE-DELAY`.
 pub const TRASH: &str = "trash";
 
 /// Consecutive records, by their first and last sequence.
@@ -16,6 +16,16 @@ pub fn original(entry: &str) -> Option<String> {
     let (name, _nonce) = entry.strip_prefix("trash/")?.rsplit_once('.')?;
     let (directory, name) = name.split_once('.')?;
     Some(format!("{directory}/{name}"))
+}
+
+/// Returns the time for which an entry stays: the delay in its name, or the program's `own` if that
+/// is longer. The names of release 0.7 state none.
+#[must_use]
+pub fn delay_of(entry: &str, own: Duration) -> Duration {
+    let given = entry.rsplit_once('.').and_then(|(_, suffix)| {
+        suffix.split_once('-')?.1.strip_suffix('s')?.parse().ok().map(Duration::from_secs)
+    });
+    given.map_or(own, |given| given.max(own))
 }
 
 pub(crate) fn directory(key: &str) -> &str {
@@ -129,6 +139,9 @@ pub trait Store: Sync {
     fn now_ms(&self) -> u64;
     /// Returns a number that no other call in any process returns.
     fn nonce(&self) -> u64;
+    /// Returns this program's delay of the trash. Zero is a person's order to empty it now, which
+    /// is safe only while no other program writes to the bucket.
+    fn delay(&self) -> Duration;
 }
 
 /// What a [`Fact`] is about. Two objects hold the same only if their subjects are equal.
@@ -136,6 +149,8 @@ pub trait Store: Sync {
 pub enum Subject {
     /// The record with this digest, which covers its payloads.
     Record([u8; 32]),
+    /// The tail with this hash. No other object has its commit certificates.
+    Tail([u8; 32]),
     /// The genesis or the end of an epoch with this digest.
     Certificate([u8; 32]),
     /// A checkpoint that proves the records.
@@ -175,8 +190,10 @@ pub trait Decoder: Store {
     async fn facts(&self, key: &str, bytes: &Bytes) -> Result<Option<Vec<Fact>>, Self::Error>;
     /// Reads an object, and returns its content with the records in it, if it has any.
     async fn records(&self, key: &str) -> Result<(Bytes, Option<Records>), Self::Error>;
-    /// Reads the cutoff that applies to this directory. Without one, nothing has expired.
+    /// Reads the cutoff of this directory. Without one, nothing has expired.
     async fn expiry(&self) -> Result<Expiry, Self::Error>;
+    /// Returns what a chain that continues this one has given up of it.
+    fn inherited_expiry(&self) -> Expiry;
     /// Suggests objects that may have `subject` at `sequence`. A wrong one only costs a read.
     async fn suggest(&self, subject: Subject, sequence: u64) -> Result<Vec<String>, Self::Error>;
     /// Returns the records of the backups that are marked as verified.

@@ -2,16 +2,18 @@
 //! Record N has the time 10 N, and those of a name with `fork` belong to another history.
 #![allow(clippy::unwrap_used, clippy::panic)]
 
-use crate::{Verdict::*, *};
+use crate::{Reason::*, Verdict::*, *};
 use async_trait::async_trait;
 use bytes::Bytes;
 use std::{
     collections::BTreeMap,
     sync::{Mutex, MutexGuard},
     task::{Context, Poll, Waker},
+    time::Duration,
 };
 
-const DELAY: u64 = 100;
+const DELAY: u64 = 1000;
+const DAY: u64 = 86_400_000;
 const A: &str = "objects/1-4_a";
 const B: &str = "objects/1-4_b";
 
@@ -30,7 +32,11 @@ struct State {
     misses: bool,
     /// An object that another program deletes during the next write.
     vanishing: Option<&'static str>,
+    /// The delay of the program, if it is not [`DELAY`].
+    delay_ms: Option<u64>,
+    settings: Settings,
     expiry: Expiry,
+    inherited_expiry: Expiry,
     verified: Vec<Records>,
 }
 
@@ -51,6 +57,15 @@ fn content(key: &str) -> Bytes {
 fn range(bytes: &[u8]) -> Option<Records> {
     let mut numbers = str::from_utf8(bytes).ok()?.split(['-', '_']);
     Some(numbers.next()?.parse().ok()?..=numbers.next()?.parse().ok()?)
+}
+
+/// The verdict on an object with the records of [`A`].
+const fn kept(reason: Reason) -> Verdict {
+    Kept(reason, Some(1..=4))
+}
+
+const fn age(days: u64) -> Settings {
+    Settings { max_age_days: Some(days), expires_ancestors: false, has_hold: false }
 }
 
 impl Memory {
@@ -99,8 +114,17 @@ impl Memory {
     }
 
     fn purge(&self, key: &str) -> Verdict {
-        let verdict = run(run(Purge::begin(self, DELAY)).unwrap().delete(key)).unwrap();
+        let settings = self.state().settings;
+        let verdict = run(run(Purge::begin(self, settings)).unwrap().delete(key)).unwrap();
         assert_eq!(self.keys(key).is_empty(), verdict == Deleted);
+        verdict
+    }
+
+    fn discard(&self, key: &str, consent: &Consent) -> Result<Verdict, Error<()>> {
+        let has_hold = self.state().settings.has_hold;
+        let before = self.keys(key).len();
+        let verdict = run(discard(self, key, consent, has_hold));
+        assert_eq!(before - self.keys(key).len(), usize::from(verdict == Ok(Deleted)));
         verdict
     }
 }
@@ -160,6 +184,10 @@ impl Store for Memory {
     fn nonce(&self) -> u64 {
         self.count("") as u64
     }
+
+    fn delay(&self) -> Duration {
+        Duration::from_millis(self.state().delay_ms.unwrap_or(DELAY))
+    }
 }
 
 #[async_trait]
@@ -173,9 +201,12 @@ impl Decoder for Memory {
                 time_ms: Some(10 * sequence),
             }
         };
-        Ok(range(bytes).map(|records| match key {
+        Ok(range(bytes).filter(|_| !key.contains("locked")).map(|records| match key {
             _ if key.contains("backups") => {
                 vec![Fact { subject: Subject::Manifest, records, time_ms: Some(0) }]
+            }
+            _ if key.contains("tails") => {
+                vec![Fact { subject: Subject::Tail([0; 32]), records, time_ms: Some(40) }]
             }
             _ if key.contains("replicas") => {
                 vec![Fact { subject: Subject::Checkpoint, records, time_ms: None }]
@@ -191,6 +222,10 @@ impl Decoder for Memory {
 
     async fn expiry(&self) -> Result<Expiry, ()> {
         Ok(self.state().expiry)
+    }
+
+    fn inherited_expiry(&self) -> Expiry {
+        self.state().inherited_expiry
     }
 
     /// It also suggests what must not count.
@@ -293,13 +328,14 @@ fn entry_goes_only_if_each_record_is_read_in_an_object_outside_the_trash() {
         (A, &[B][..], Deleted),
         (A, &["objects/1-2", "objects/3-9"], Deleted),
         (A, &["objects/1-4_0fork", B], Deleted),
-        (A, &["objects/1-2", "objects/4-9"], Needed),
-        (A, &["objects/1-3"], Needed),
-        (A, &["objects/1-4_fork"], Needed),
-        (A, &["continuous/1-4", "trash/1-4", "summaries/1-4", "backups/1-4"], Needed),
+        (A, &["objects/1-2", "objects/4-9"], kept(LastCopy)),
+        (A, &["objects/1-3"], kept(LastCopy)),
+        (A, &["objects/1-4_fork"], kept(Fork)),
+        ("tails/1-4", &[B], kept(LastCopy)),
+        (A, &["continuous/1-4", "trash/1-4", "summaries/1-4", "backups/1-4"], kept(LastCopy)),
         ("backups/2-6", &["backups/1-3", "backups/4-6"], Deleted),
-        ("backups/2-6", &["backups/1-3", "backups/5-6"], Needed),
-        ("backups/2-6", &["backups/1-5"], Needed),
+        ("backups/2-6", &["backups/1-3", "backups/5-6"], Kept(LastCopy, None)),
+        ("backups/2-6", &["backups/1-5"], Kept(LastCopy, None)),
     ] {
         let store = Memory::with(&[&[key], others].concat());
         assert_eq!(store.purge(&store.due_entry(key)), verdict, "{others:?}");
@@ -307,26 +343,28 @@ fn entry_goes_only_if_each_record_is_read_in_an_object_outside_the_trash() {
     }
     let store = Memory::with(&[A, B]);
     store.damage(B);
-    assert_eq!(store.purge(&store.due_entry(A)), Needed);
+    assert_eq!(store.purge(&store.due_entry(A)), kept(LastCopy));
 }
 
 #[test]
 fn object_whose_delete_may_be_under_way_is_no_copy() {
     let store = Memory::with(&[A, B, "continuous/2-3"]);
     let (older, newer) = (store.due_entry(B), store.due_entry(A));
-    assert_eq!(run(Purge::begin(&store, DELAY)).unwrap().due(), [&*older, &*newer]);
-    assert_eq!([store.purge(&older), store.purge(&newer)], [Needed; 2]);
+    assert_eq!(run(Purge::begin(&store, Settings::default())).unwrap().due(), [&*older, &*newer]);
+    assert_eq!([store.purge(&older), store.purge(&newer)], [kept(LastCopy), kept(LastCopy)]);
     run(take_back(&store, &newer)).unwrap();
     store.state().now_ms -= 1;
     let purge_all = || [&*older, &newer, "continuous/2-3", A].map(|key| store.purge(key));
-    assert_eq!(purge_all(), [Needed, NotDue, Needed, NotDue]);
+    assert_eq!(purge_all(), [kept(LastCopy), NotDue, Kept(LastCopy, Some(2..=3)), NotDue]);
     store.state().now_ms += 1;
     assert_eq!(purge_all(), [Deleted, Deleted, Deleted, NotDue]);
 }
 
 #[test]
 fn delay_must_have_passed_on_both_clocks() {
-    for (now_ms, skew_ms, verdict) in [(99, 500, NotDue), (500, -401, NotDue), (100, 0, Deleted)] {
+    for (now_ms, skew_ms, verdict) in
+        [(999, 5000, NotDue), (5000, -4001, NotDue), (1000, 0, Deleted)]
+    {
         let store = Memory::with(&[A, B]);
         let entry = store.due_entry(A);
         store.state().now_ms = now_ms;
@@ -336,19 +374,103 @@ fn delay_must_have_passed_on_both_clocks() {
 }
 
 #[test]
+fn entry_stays_for_the_longer_of_two_delays_unless_the_trash_is_emptied_now() {
+    for (given, own, now_ms, verdict) in [
+        (30_000, 7_000, 29_999, NotDue),
+        (30_000, 7_000, 30_000, Deleted),
+        (7_000, 30_000, 29_999, NotDue),
+        (30_000, 0, 0, Deleted),
+    ] {
+        let store = Memory::with(&[A, B]);
+        store.state().delay_ms = Some(given);
+        let entry = store.due_entry(A);
+        store.state().delay_ms = Some(own);
+        store.state().now_ms = now_ms;
+        assert_eq!(store.purge(&entry), verdict, "{given} and {own}");
+    }
+}
+
+#[test]
+fn entry_of_release_0_7_has_the_delay_of_the_program() {
+    let (store, entry) = (Memory::with(&[B]), "trash/objects.1-4_a.0000000000000001");
+    run(store.put(entry, content(A))).unwrap();
+    for (now_ms, verdict) in [(DELAY - 1, NotDue), (DELAY, Deleted)] {
+        store.state().now_ms = now_ms;
+        assert_eq!(store.purge(entry), verdict);
+    }
+}
+
+#[test]
 fn record_expires_only_within_both_limits_and_without_a_hold() {
     for (keys, sequence, before_ms, verdict) in [
         (&[A][..], 4, 41, Deleted),
-        (&[A], 3, 41, Needed),
-        (&[A], 4, 40, Needed),
+        (&[A], 3, 41, kept(LastCopy)),
+        (&[A], 4, 40, kept(WrongCutoff)),
         (&[A, "objects/4-9"], 3, 41, Deleted),
-        (&[A, "held/x"], 4, 41, Needed),
-        (&["replicas/1-4"], 4, 41, Needed),
+        (&[A, "held/x"], 4, 41, kept(Held)),
+        (&[A, "held/x"], 3, 41, kept(LastCopy)),
+        (&[A, B, "held/x"], 4, 41, Deleted),
+        (&["replicas/1-4"], 4, 41, Kept(LastCopy, None)),
     ] {
         let store = Memory::with(keys);
         store.state().expiry = Expiry { sequence, before_ms };
+        store.state().settings = age(0);
         assert_eq!(store.purge(&store.due_entry(keys[0])), verdict, "{keys:?}");
     }
+}
+
+#[test]
+fn stored_cutoff_counts_only_as_far_as_the_present_settings_agree() {
+    let with_ancestors = Settings { expires_ancestors: true, ..age(2) };
+    for (settings, is_inherited, delay_ms, now_ms, verdict) in [
+        (age(2), false, DELAY, 2 * DAY + 41, Deleted),
+        (age(2), false, DELAY, 2 * DAY + 40, kept(WithinAge)),
+        (age(u64::MAX), false, DELAY, 9 * DAY, kept(WithinAge)),
+        (Settings::default(), false, DELAY, 9 * DAY, kept(NoAge)),
+        (Settings { has_hold: true, ..age(2) }, false, DELAY, 9 * DAY, kept(Held)),
+        (age(2), true, DELAY, 9 * DAY, kept(OfAncestor)),
+        (with_ancestors, true, DELAY, 9 * DAY, Deleted),
+        (with_ancestors, true, DELAY, DAY, kept(WithinAge)),
+        // The order to empty the trash now confirms a cutoff, unless it states an age.
+        (Settings::default(), false, 0, DELAY, Deleted),
+        (Settings::default(), true, 0, DELAY, Deleted),
+        (age(2), false, 0, DAY, kept(WithinAge)),
+        (Settings { has_hold: true, ..Settings::default() }, false, 0, DAY, kept(Held)),
+    ] {
+        let (store, cutoff) = (Memory::with(&[A]), Expiry { sequence: 4, before_ms: 41 });
+        let entry = store.due_entry(A);
+        let mut state = store.state();
+        if is_inherited {
+            state.inherited_expiry = cutoff
+        } else {
+            state.expiry = cutoff
+        }
+        (state.settings, state.delay_ms, state.now_ms) = (settings, Some(delay_ms), now_ms);
+        drop(state);
+        assert_eq!(store.purge(&entry), verdict, "{settings:?} at {now_ms}");
+    }
+}
+
+#[test]
+fn manifest_stays_until_the_settings_agree_with_the_whole_cutoff() {
+    for (now_ms, verdict) in [(DAY + 40, Kept(WithinAge, None)), (DAY + 41, Deleted)] {
+        let store = Memory::with(&["backups/1-4"]);
+        let entry = store.due_entry("backups/1-4");
+        store.state().expiry = Expiry { sequence: 4, before_ms: 41 };
+        store.state().settings = age(1);
+        store.state().now_ms = now_ms;
+        assert_eq!(store.purge(&entry), verdict);
+    }
+}
+
+#[test]
+fn age_is_counted_on_the_earlier_clock_and_seeks_only_one_copy() {
+    let store = Memory::with(&[A, "objects/2-4"]);
+    let entry = store.due_entry(A);
+    store.state().expiry = Expiry { sequence: 4, before_ms: 41 };
+    store.state().settings = age(2);
+    store.state().skew_ms = 9 * DAY.cast_signed();
+    assert_eq!((store.purge(&entry), store.count("GET objects/2-4")), (kept(WithinAge), 0));
 }
 
 #[test]
@@ -356,7 +478,10 @@ fn damaged_entry_stays_until_its_original_is_intact() {
     let store = Memory::with(&[A, B]);
     let entry = store.due_entry(A);
     store.damage(&entry);
-    assert_eq!((run(take_back(&store, &entry)), store.purge(&entry)), (Ok(false), Unknown));
+    assert_eq!(
+        (run(take_back(&store, &entry)), store.purge(&entry)),
+        (Ok(false), Kept(Damaged, None))
+    );
     run(write(&store, A, content(A))).unwrap();
     assert_eq!(store.purge(&entry), Deleted);
 }
@@ -386,15 +511,54 @@ fn late_delete_of_a_damaged_page_does_not_cost_its_repair() {
 
 #[test]
 fn only_an_entry_or_a_bad_object_can_be_discarded() {
-    let store = Memory::with(&[A, B, "erasures/x"]);
+    let (store, consent) = (Memory::with(&[A, B, "erasures/x"]), Consent::default());
     for key in [A, "erasures/x", "trash/absent"] {
-        assert_eq!(run(discard(&store, key)), Err(Error::Refused));
+        assert_eq!(store.discard(key, &consent), Err(Error::Refused));
     }
+    assert_eq!(store.discard(&store.due_entry(A), &consent), Ok(Deleted));
     store.damage(B);
-    for key in [&store.due_entry(A), B] {
-        run(discard(&store, key)).unwrap();
+    assert_eq!(store.discard(B, &consent), Ok(Deleted));
+}
+
+#[test]
+fn only_copy_is_discarded_only_if_all_its_records_are_named() {
+    for (sequence, reason) in [(0, LastCopy), (4, NoAge)] {
+        let store = Memory::with(&[A]);
+        store.state().expiry = Expiry { sequence, before_ms: 41 };
+        let entry = store.due_entry(A);
+        let discard = |records| store.discard(&entry, &Consent { records, is_unchecked: true });
+        for records in [None, Some(1..=3), Some(2..=4)] {
+            assert_eq!(discard(records), Ok(kept(reason)));
+        }
+        assert_eq!(discard(Some(1..=4)), Ok(Deleted));
     }
-    assert_eq!(store.keys(""), ["erasures/x"]);
+}
+
+#[test]
+fn entry_without_its_key_is_discarded_only_unchecked() {
+    let store = Memory::with(&["objects/1-4_locked"]);
+    let entry = store.due_entry("objects/1-4_locked");
+    for (is_unchecked, verdict) in [(false, Kept(Undecodable, None)), (true, Deleted)] {
+        let consent = Consent { records: Some(1..=4), is_unchecked };
+        assert_eq!(store.discard(&entry, &consent), Ok(verdict));
+    }
+}
+
+#[test]
+fn hold_refuses_every_discard_but_that_of_another_backups_manifest() {
+    let consent = Consent { records: Some(1..=4), is_unchecked: true };
+    let store = Memory::with(&[A, B, "backups/kept", "backups/other", "held/kept"]);
+    let entry = store.due_entry(A);
+    for key in [B, "backups/kept", "backups/other"] {
+        store.damage(key);
+    }
+    for key in [&entry, B, "backups/kept"] {
+        assert_eq!(store.discard(key, &consent), Ok(Kept(Held, None)));
+    }
+    assert_eq!(store.discard("backups/other", &consent), Ok(Deleted));
+    run(release_hold(&store, "kept")).unwrap();
+    store.state().settings.has_hold = true;
+    assert_eq!(store.discard(&entry, &consent), Ok(Kept(Held, None)));
 }
 
 #[test]

@@ -31,7 +31,7 @@
 //! PREFIX/CHAIN/scrub/NAME         the re-read cursor of an archiver without scheduled backups
 //! PREFIX/CHAIN/expiry/NAME        the running time that the next expiry has waited; encrypted
 //! PREFIX/CHAIN/verifying/NAME     how far an interrupted verification has come; encrypted
-//! PREFIX/CHAIN/trash/DIRECTORY.NAME.NONCE  a removed object, as it was stored
+//! PREFIX/CHAIN/trash/DIRECTORY.NAME.NONCE-DELAY  a removed object, as it was stored
 //! PREFIX/CHAIN/deleted/ID         there while a backup that was deleted on purpose is in the trash
 //! PREFIX/CHAIN/read/FIRST-LAST    the records over which a watermark may advance
 //! PREFIX/anchors/CHAIN/...        the anchor log that the chain started
@@ -65,6 +65,7 @@ mod unreadable;
 mod versioning;
 
 pub use anchors::PACK_LEAVES;
+pub use cretoai_trash::{Consent, Reason as KeptReason, Settings as ExpirySettings};
 pub(crate) use erasures::{BlindSpot, ERASURES};
 pub(crate) use identity::{ABANDON_EARLIER, IDENTITY};
 pub(crate) use io::or_replica;
@@ -74,8 +75,8 @@ pub(crate) use pages::PAGES;
 pub use pages::Paging;
 pub use replicas::{BadCopy, CopyFault, Rewrite};
 pub(crate) use replicas::{COPY, DOCUMENTS};
-pub(crate) use trash::{ANCESTORS_EXPIRE, ChainStore, trash_delay};
-pub use trash::{Emptied, Withdrawn};
+pub(crate) use trash::{ANCESTORS_EXPIRE, ChainStore, empty_trash, trash_delay};
+pub use trash::{Emptied, KeptEntry, Withdrawn, discard};
 pub(crate) use unfinished::note_of;
 pub(crate) use unreadable::UNREADABLE;
 pub use versioning::LOCK_WARNING;

@@ -100,7 +100,7 @@ fn page_in(bytes: &[u8]) -> Option<Vec<Fact>> {
 fn tail_in(name: &str) -> Option<Vec<Fact>> {
     let TailName { records, time_ms, object } = TailName::parse(name.trim_start_matches(COPY))?;
     let records = records.first..=records.last.max(records.first);
-    Some(vec![Fact { subject: Subject::Record(object.hash.0), records, time_ms: Some(time_ms) }])
+    Some(vec![Fact { subject: Subject::Tail(object.hash.0), records, time_ms: Some(time_ms) }])
 }
 
 impl ChainStore {
@@ -160,6 +160,7 @@ impl ChainStore {
             Subject::Record(_) => {
                 self.repository.segment_at(manifest, sequence).await?.map(|segment| segment.object)
             }
+            Subject::Tail(_) => None,
             Subject::Snapshot => manifest.snapshot,
             Subject::Certificate(_) | Subject::Checkpoint => Some(manifest.lineage),
             Subject::Manifest | Subject::Cutoff(_) => {
@@ -236,8 +237,11 @@ impl Decoder for ChainStore {
                 });
             }
         }
-        let own = all.into_iter().min_by_key(|expiry| expiry.sequence).unwrap_or_default();
-        Ok(std::cmp::max_by_key(own, self.inherited_expiry, |expiry| expiry.sequence))
+        Ok(all.into_iter().min_by_key(|expiry| expiry.sequence).unwrap_or_default())
+    }
+
+    fn inherited_expiry(&self) -> Expiry {
+        self.inherited_expiry
     }
 
     async fn suggest(&self, subject: Subject, sequence: u64) -> Result<Vec<String>, BackupError> {

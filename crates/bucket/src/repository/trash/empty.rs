@@ -1,13 +1,13 @@
 //! Empties the trash of a chain and of the chains that it continues.
 
-use super::{ChainStore, DELETED};
+use super::{ChainStore, DELETED, KeptEntry};
 use crate::{
     BackupError,
     inventory::MARKERS,
     repository::{Paging, Repository, age},
     verify::read_lineage,
 };
-use cretoai_trash::{Decoder, Expiry, Purge, Verdict};
+use cretoai_trash::{Decoder, Expiry, Purge, Settings, Verdict};
 use cretoai_types::Hash;
 use tracing::warn;
 
@@ -25,37 +25,51 @@ pub struct Emptied {
     pub deleted: usize,
     /// The paths of the entries that are older than the delay and stay, each with the reason.
     pub kept: Vec<(String, &'static str)>,
+    /// The same entries, with their records and the commands that apply.
+    pub entries: Vec<KeptEntry>,
 }
 
 impl Emptied {
-    /// Describes the entries that stay, briefly enough for a status.
+    /// Describes the entries that stay because of a fault, briefly enough for a status. It leaves
+    /// out those that the settings keep, because the archiver has other settings than a backup.
     #[must_use]
     pub fn warning(&self) -> Option<String> {
-        let (count, (_, why)) = (self.kept.len(), self.kept.first()?);
+        let mut faults = self.entries.iter().filter(|entry| !entry.reason.is_setting());
+        let (why, count) = (faults.next()?.explanation(), 1 + faults.count());
         Some(format!(
-            "kept {count} old entries in the trash, the first because {why}; the log names each, \
-             and `cretoai-backup discard PATH` gives one up"
+            "kept {count} old entries in the trash, the first because {why}; the log names each"
         ))
     }
 }
 
 impl ChainStore {
     /// Starts a run that deletes for good.
-    pub(crate) async fn purge(&self) -> Result<Purge<'_, Self>, BackupError> {
-        let delay_ms = u64::try_from(self.repository.trash_delay.as_millis()).unwrap_or(u64::MAX);
-        Box::pin(Purge::begin(self, if crate::guard!(TrashWaits) { delay_ms } else { 0 })).await
+    pub(crate) async fn purge(&self, settings: Settings) -> Result<Purge<'_, Self>, BackupError> {
+        let any_age = Settings { max_age_days: Some(0), expires_ancestors: true, ..settings };
+        let settings = if crate::guard!(TrashNeedsSettings) { settings } else { any_age };
+        Box::pin(Purge::begin(self, settings)).await
     }
 
     /// Deletes at most `limit` entries.
-    async fn empty(mut self, limit: usize, emptied: &mut Emptied) -> Result<(), BackupError> {
-        match self.delete_due(limit, emptied).await {
+    async fn empty(
+        mut self,
+        settings: Settings,
+        limit: usize,
+        emptied: &mut Emptied,
+    ) -> Result<(), BackupError> {
+        match self.delete_due(settings, limit, emptied).await {
             // A retention policy that is longer than the delay releases the entries later.
             Err(error) if error.is_retained() && !self.repository.trash_delay.is_zero() => Ok(()),
             result => result,
         }
     }
 
-    async fn delete_due(&mut self, limit: usize, emptied: &mut Emptied) -> Result<(), BackupError> {
+    async fn delete_due(
+        &mut self,
+        settings: Settings,
+        limit: usize,
+        emptied: &mut Emptied,
+    ) -> Result<(), BackupError> {
         let repository = self.repository.clone();
         let is_old = |found: &_| {
             age(found, repository.now()).max(0).unsigned_abs() >= repository.trash_delay.as_secs()
@@ -74,25 +88,23 @@ impl ChainStore {
         }
         // The rules keep every record, but not every backup: its certificates may have successors.
         repository.copy_back(&self.needed_entries().await?).await?;
-        let mut purge = self.purge().await?;
+        let mut purge = self.purge(settings).await?;
         let deleted_before = emptied.deleted;
         for entry in purge.due() {
             if emptied.deleted - deleted_before >= limit {
                 break;
             }
-            let why = match purge.delete(&entry).await? {
-                Verdict::Needed => "it may be a last copy, so run `cretoai-backup repair`",
-                Verdict::Unknown => "it is damaged, unreadable or under a key that the ring lacks",
-                verdict => {
-                    emptied.deleted += usize::from(verdict == Verdict::Deleted);
-                    continue;
+            match purge.delete(&entry).await? {
+                Verdict::Deleted => emptied.deleted += 1,
+                Verdict::NotDue => {}
+                Verdict::Kept(reason, records) => {
+                    let path = format!("{}/{entry}", repository.chain_id()?);
+                    let entry = KeptEntry { path, reason, records };
+                    entry.log();
+                    emptied.kept.push((entry.path.clone(), entry.explanation()));
+                    emptied.entries.push(entry);
                 }
-            };
-            let path = format!("{}/{entry}", repository.chain_id()?);
-            warn!(
-                "kept an entry of the trash: {why}; to give it up: cretoai-backup discard {path}"
-            );
-            emptied.kept.push((path, why));
+            }
         }
         for (id, found) in repository.list(DELETED).await? {
             if is_old(&found)
@@ -145,25 +157,36 @@ impl Repository {
         })))
     }
 
-    /// Deletes the entries of the trash that are older than the delay, and whose content has expired
-    /// or can be read elsewhere. It also covers the chains that this one continues, in batches.
+    /// Deletes the entries of the trash that are older than the delay, and whose content can be
+    /// read elsewhere. It has no age, so expired records go only with a delay of zero. It also
+    /// covers the chains that this one continues, in batches.
     ///
     /// # Errors
     /// [`BackupError::Bucket`].
     pub async fn empty_trash(&self) -> Result<Emptied, BackupError> {
-        let mut emptied = Emptied::default();
-        Box::pin(ChainStore::new(self).empty(usize::MAX, &mut emptied)).await?;
-        for store in self.ancestor_stores().await? {
-            let has_deadline = self.trash_delay.is_zero() || store.inherited_expiry.sequence > 0;
-            let limit = if has_deadline { usize::MAX } else { ANCESTOR_BATCH };
-            match Box::pin(store.empty(limit, &mut emptied)).await {
-                // A restored cluster may only have read access to its ancestors' directories.
-                Err(error) if error.is_forbidden() && !self.trash_delay.is_zero() => {
-                    warn!(%error, "the trash of an earlier chain stays");
-                }
-                result => result?,
-            }
-        }
-        Ok(emptied)
+        empty_trash(self, Settings::default()).await
     }
+}
+
+/// As [`Repository::empty_trash`], and also deletes the expired records that `settings` give up.
+pub(crate) async fn empty_trash(
+    repository: &Repository,
+    mut settings: Settings,
+) -> Result<Emptied, BackupError> {
+    let (mut emptied, is_urgent) = (Emptied::default(), repository.trash_delay.is_zero());
+    Box::pin(ChainStore::new(repository).empty(settings, usize::MAX, &mut emptied)).await?;
+    for store in repository.ancestor_stores().await? {
+        // An ancestor may have a cutoff of its own, and does not see the running chain's holds.
+        settings.has_hold |= !repository.held().await?.is_empty();
+        let has_deadline = is_urgent || store.inherited_expiry.sequence > 0;
+        let limit = if has_deadline { usize::MAX } else { ANCESTOR_BATCH };
+        match Box::pin(store.empty(settings, limit, &mut emptied)).await {
+            // A restored cluster may only have read access to its ancestors' directories.
+            Err(error) if error.is_forbidden() && !is_urgent => {
+                warn!(%error, "the trash of an earlier chain stays");
+            }
+            result => result?,
+        }
+    }
+    Ok(emptied)
 }

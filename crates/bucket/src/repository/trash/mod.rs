@@ -1,7 +1,9 @@
 //! Sends every write and every removal through [`cretoai_trash`], which has the rules.
 
 mod decoder;
+mod discard;
 mod empty;
+mod kept;
 mod overlay;
 #[cfg(feature = "mutants")]
 mod sabotage;
@@ -9,15 +11,17 @@ mod store;
 mod take_back;
 mod withdrawal;
 
-pub(crate) use empty::ANCESTORS_EXPIRE;
+pub use discard::discard;
 pub use empty::Emptied;
+pub(crate) use empty::{ANCESTORS_EXPIRE, empty_trash};
+pub use kept::KeptEntry;
 pub(crate) use store::ChainStore;
 pub use withdrawal::Withdrawn;
 
 use super::Repository;
 use crate::{BackupError, environment::Environment, manifest::Object, view::ManifestView};
 use bytes::Bytes;
-use cretoai_trash::{Error, Reader, TRASH, Written, original};
+use cretoai_trash::{Consent, Error, Reader, TRASH, Written, original};
 use object_store::{ObjectMeta, path::Path};
 use std::{
     sync::{Arc, PoisonError},
@@ -136,27 +140,12 @@ impl Repository {
         removed.map_err(|error| self.explain("removing", path, error))
     }
 
-    /// Deletes an entry of the trash for good, or an object that is damaged or cannot be read. Only
-    /// a person may decide that. `name` is its path, or its `DIRECTORY/NAME` in this chain.
+    /// As [`discard()`], without the consent to lose a record.
     ///
     /// # Errors
-    /// [`BackupError::Settings`] for any other object, and [`BackupError::Bucket`].
+    /// Those of [`discard()`].
     pub async fn discard(&self, name: &str) -> Result<(), BackupError> {
-        let mut parts = name.rsplit('/');
-        let (file, directory) = (parts.next().unwrap_or_default(), parts.next().unwrap_or(TRASH));
-        let chain = parts.next().and_then(|chain| chain.parse().ok());
-        let chain = chain.map_or_else(|| self.clone(), |id| self.of_chain(id));
-        let path = chain.path_in(directory, file);
-        let (mut store, key) = self.locate(&path);
-        store.marks_damage = false;
-        match Box::pin(cretoai_trash::discard(&store, &key)).await {
-            Err(Error::Refused) => Err(BackupError::Settings(format!(
-                "{} is neither in the trash nor a damaged object; name a path that `prune` or \
-                 `copy` has printed",
-                self.shown(&path)
-            ))),
-            result => result.map_err(|error| self.explain("removing", &path, error)),
-        }
+        discard(self, name, &Consent::default()).await
     }
 
     /// Subjects a backup to retention again.

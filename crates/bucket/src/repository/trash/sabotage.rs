@@ -1,7 +1,7 @@
 //! Lets a test take the place of the callers of [`cretoai_trash`].
 
 use crate::{BackupError, manifest::Object, repository::Repository};
-use cretoai_trash::Store;
+use cretoai_trash::{Settings, Store};
 use object_store::path::Path;
 
 impl Repository {
@@ -23,7 +23,7 @@ impl Repository {
     /// [`Self::empty_trash`], it takes nothing back first.
     pub async fn request_purge(&self, path: &Path) -> Result<(), BackupError> {
         let (store, key) = self.locate(path);
-        let mut purge = store.purge().await?;
+        let mut purge = store.purge(Settings::default()).await?;
         for key in [key].into_iter().chain(purge.due()) {
             purge.delete(&key).await?;
         }

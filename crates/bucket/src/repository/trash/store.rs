@@ -13,6 +13,7 @@ use object_store::{Error, ObjectStore, ObjectStoreExt, PutMode, path::Path};
 use std::{
     collections::BTreeMap,
     sync::{PoisonError, atomic::Ordering},
+    time::Duration,
 };
 use tokio::sync::{Mutex, OnceCell};
 
@@ -149,5 +150,9 @@ impl Store for ChainStore {
 
     fn nonce(&self) -> u64 {
         self.repository.clock.nonce()
+    }
+
+    fn delay(&self) -> Duration {
+        if crate::guard!(TrashWaits) { self.repository.trash_delay } else { Duration::ZERO }
     }
 }

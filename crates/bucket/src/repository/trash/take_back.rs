@@ -241,7 +241,7 @@ impl ChainStore {
                 }
             }
         }
-        let (expired, mut listed) = (self.expiry().await?.sequence, BTreeMap::new());
+        let (expired, mut listed) = (self.expiry().await?.sequence.max(given_up), BTreeMap::new());
         ranges.push(0..=expired);
         let mut needed = Vec::new();
         for entry in entries {

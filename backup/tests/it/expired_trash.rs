@@ -1,0 +1,104 @@
+//! Expired records in the trash, and the settings that delete or keep them.
+
+use crate::{
+    chain::Chain,
+    continuous::Cluster,
+    trash::{DAY, Disk},
+};
+use jiff::Timestamp;
+use serde_json::{Value, json};
+use std::{collections::BTreeSet, fs};
+
+/// Returns five records of 30 days ago. The first three have expired, and only the trash has them.
+pub async fn expired() -> (Chain, Disk) {
+    let mut chain = Chain::raised();
+    chain.start_ms = (Timestamp::now() - 30 * DAY).as_millisecond().unsigned_abs();
+    let disk = Disk::new(&chain);
+    for _ in 0..5 {
+        chain.grow(1, 0);
+    }
+    disk.expire(&chain, 3).await;
+    chain.first = 4;
+    (chain, disk)
+}
+
+fn codes(kept: &[Value]) -> BTreeSet<&str> {
+    kept.iter().map(|entry| entry["code"].as_str().unwrap()).collect()
+}
+
+#[tokio::test]
+async fn prune_deletes_expired_records_only_with_an_age_that_gives_them_up() {
+    for is_withdrawn in [false, true] {
+        let (_, disk) = expired().await;
+        disk.age(8 * DAY);
+        let result = disk.run("prune --max-age=1s").await;
+        assert!(result["warning"].as_str().unwrap().contains("--max-age-days"), "{result}");
+        assert_eq!(codes(&disk.kept("prune").await), ["no_age"].into());
+        assert_eq!(codes(&disk.kept("prune --max-age-days=31").await), ["within_age"].into());
+        disk.attempt("prune --max-age-days=31 --empty-trash").await.unwrap_err();
+        if is_withdrawn {
+            disk.run("withdraw-cutoff").await;
+            disk.assert_whole(1, 5).await;
+        } else {
+            disk.run("prune --max-age-days=29").await;
+            assert_eq!(disk.files("trash"), [] as [std::path::PathBuf; 0]);
+        }
+    }
+}
+
+#[tokio::test]
+async fn scheduled_backup_skips_expired_records_silently_and_the_archiver_deletes_them() {
+    let (chain, disk) = expired().await;
+    disk.age(8 * DAY);
+    let verified = disk.run("verify latest --prune --keep=1").await;
+    assert_eq!(verified["pruned"]["warning"], Value::Null);
+    let expired = disk.files("trash");
+    assert!(expired.len() >= 3, "{expired:?}");
+    for (days, stays) in [(None, true), (Some(29), false)] {
+        let archiver = Cluster::of(&chain).archiver(&disk.open()).with_max_age_days(days);
+        archiver.merge().await.unwrap();
+        assert!(expired.iter().all(|entry| entry.exists() == stays), "{days:?}");
+    }
+}
+
+#[tokio::test]
+async fn discard_is_not_advised_for_expired_records_and_needs_their_range_and_no_hold() {
+    let (_, disk) = expired().await;
+    let held = disk.run("hold latest").await;
+    disk.age(8 * DAY);
+    let kept = disk.kept("prune --max-age-days=1").await;
+    assert_eq!(codes(&kept), ["held"].into());
+    assert!(kept.iter().all(|entry| entry["command"].is_null()), "{kept:?}");
+    let entry = kept.iter().find(|entry| entry["records"] == json!({ "first": 2, "last": 2 }));
+    let discard = format!("discard {}", entry.unwrap()["path"].as_str().unwrap());
+    disk.attempt(&format!("{discard} --accept-loss=2-2")).await.unwrap_err();
+    disk.run(&format!("release {}", held["id"].as_str().unwrap())).await;
+    assert!(disk.attempt(&discard).await.unwrap_err().contains("--accept-loss 2-2"));
+    disk.run(&format!("{discard} --accept-loss=2-2")).await;
+    assert_eq!(disk.files("trash").len(), kept.len() - 1);
+}
+
+#[tokio::test]
+async fn damaged_entry_comes_with_the_command_that_gives_it_up() {
+    let (_, disk) = expired().await;
+    let mut entries = disk.files("trash").into_iter();
+    let entry = entries.find(|path| path.to_str().unwrap().contains("/objects.")).unwrap();
+    fs::write(&entry, "damage").unwrap();
+    disk.age(8 * DAY);
+    let kept = disk.kept("prune --max-age-days=1").await;
+    assert_eq!(codes(&kept), ["damaged"].into());
+    disk.run(kept[0]["command"].as_str().unwrap().trim_start_matches("cretoai-backup ")).await;
+    assert!(!entry.exists());
+}
+
+#[tokio::test]
+async fn hold_of_the_running_chain_keeps_what_an_ancestors_own_cutoff_has_given_up() {
+    let (old, mut disk) = expired().await;
+    let mut new = old.restored();
+    disk.chain_id = new.id;
+    disk.back_up(new.grow(1, 0)).await;
+    disk.run("hold latest").await;
+    disk.age(8 * DAY);
+    let kept = disk.kept("prune --max-age-days=1 --expire-ancestors").await;
+    assert_eq!(codes(&kept), ["held"].into());
+}

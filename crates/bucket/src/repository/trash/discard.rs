@@ -1,0 +1,60 @@
+//! Carries out a person's order to delete one object for good.
+
+use super::KeptEntry;
+use crate::{BackupError, repository::Repository};
+use cretoai_trash::{Consent, Error, Reason, TRASH, Verdict};
+
+/// Deletes an entry of the trash for good, or an object that is damaged or cannot be read. Only a
+/// person may decide that. `name` is its path, or its `DIRECTORY/NAME` in this chain.
+///
+/// # Errors
+/// [`BackupError::Settings`] for any other object, under a hold, and for an entry that `consent`
+/// does not cover; and [`BackupError::Bucket`].
+pub async fn discard(
+    repository: &Repository,
+    name: &str,
+    consent: &Consent,
+) -> Result<(), BackupError> {
+    let mut parts = name.rsplit('/');
+    let (file, directory) = (parts.next().unwrap_or_default(), parts.next().unwrap_or(TRASH));
+    let chain = parts.next().and_then(|chain| chain.parse().ok());
+    let chain = chain.map_or_else(|| repository.clone(), |id| repository.of_chain(id));
+    let path = chain.path_in(directory, file);
+    let (mut store, key) = repository.locate(&path);
+    store.marks_damage = false;
+    // A hold in the running chain also protects the directories of its ancestors.
+    let has_hold = chain.root != repository.root && !repository.held().await?.is_empty();
+    let why = match Box::pin(cretoai_trash::discard(&store, &key, consent, has_hold)).await {
+        Ok(Verdict::Kept(Reason::Held, _)) => {
+            "stays while a backup is held; `cretoai-backup list` shows the holds".to_owned()
+        }
+        Ok(Verdict::Kept(reason, records)) => {
+            refusal(&KeptEntry { path: name.to_owned(), reason, records })
+        }
+        Ok(Verdict::Deleted | Verdict::NotDue) => return Ok(()),
+        Err(Error::Refused) => "is neither in the trash nor a damaged object; name a path that \
+                                `prune` or `copy` has printed"
+            .to_owned(),
+        Err(error) => return Err(repository.explain("removing", &path, error)),
+    };
+    Err(BackupError::Settings(format!("{} {why}", repository.shown(&path))))
+}
+
+fn refusal(entry: &KeptEntry) -> String {
+    let Some(records) = &entry.records else {
+        return format!(
+            "stays, because {}; if that is lost, pass --unchecked",
+            entry.explanation()
+        );
+    };
+    let (first, last) = (records.start(), records.end());
+    let way_back = match entry.reason {
+        Reason::Fork => "they belong to a fork",
+        Reason::LastCopy => "`cretoai-backup repair` brings them back",
+        _ => "they have expired, and `cretoai-backup withdraw-cutoff` brings them back",
+    };
+    format!(
+        "has the only copy of some of records {first} to {last}; {way_back}. To give them up, pass \
+         --accept-loss {first}-{last}"
+    )
+}

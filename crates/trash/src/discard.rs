@@ -1,0 +1,75 @@
+//! Deletes one object for good, because a person has named it.
+//!
+//! 1. The object is an entry of the trash, or else damaged or unreadable.
+//! 2. Nothing goes while a backup is held, apart from the bad manifest of another backup.
+//! 3. An intact entry with the only copy of a record goes only if the person names its records.
+//! 4. An entry that cannot be decoded goes only if the person waives that check. Otherwise a shell
+//!    without the backup key would get around rule 3.
+
+use crate::{
+    moves::kept,
+    purge::Purge,
+    settings::Settings,
+    store::{Class, Decoder, Error, Read, Records, TRASH, directory},
+    verdict::{Reason, Verdict},
+};
+
+/// What a person gives up beyond needless and damaged objects. The default is nothing.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Consent {
+    /// The records whose only copy may go.
+    pub records: Option<Records>,
+    /// Whether an entry may go whose content cannot be checked.
+    pub is_unchecked: bool,
+}
+
+impl Consent {
+    fn covers(&self, verdict: &Verdict) -> bool {
+        match verdict {
+            Verdict::Kept(Reason::Undecodable, _) => self.is_unchecked,
+            Verdict::Kept(_, Some(own)) => self
+                .records
+                .as_ref()
+                .is_some_and(|named| named.contains(own.start()) && named.contains(own.end())),
+            _ => true,
+        }
+    }
+}
+
+/// Deletes an object if the rules allow that. `has_hold` is as in [`Settings`].
+///
+/// # Errors
+/// [`Error::Refused`] if rule 1 does not apply to the object, and [`Error::Store`].
+pub async fn discard<D: Decoder>(
+    store: &D,
+    key: &str,
+    consent: &Consent,
+    has_hold: bool,
+) -> Result<Verdict, Error<D::Error>> {
+    let is_entry = directory(key) == TRASH;
+    let is_allowed = match (Class::of(key), store.read(key).await?) {
+        (_, Read::Missing) => false,
+        (Class::Recoverable | Class::Increment, read) => kept(store, key, &read).await.is_none(),
+        _ => is_entry,
+    };
+    if !is_allowed {
+        return Err(Error::Refused);
+    }
+    let holds = store.list("held").await?;
+    let is_held = if matches!(directory(key), "backups" | "catalog") {
+        holds.iter().any(|hold| key.contains(hold.key.trim_start_matches("held/")))
+    } else {
+        has_hold || !holds.is_empty()
+    };
+    if is_held {
+        return Ok(Verdict::Kept(Reason::Held, None));
+    }
+    if is_entry {
+        let verdict = Purge::begin(store, Settings::default()).await?.judge(key).await?;
+        if !consent.covers(&verdict) {
+            return Ok(verdict);
+        }
+    }
+    store.delete(key).await?;
+    Ok(Verdict::Deleted)
+}
