@@ -183,11 +183,30 @@ pub struct ArchiveStatus {
     /// Codes of the problems that degrade the archive, such as "rollback".
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub problems: Vec<String>,
+    /// Expired records that only the trash has.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub trash: Option<TrashStatus>,
     /// Destinations that hold records, each as JSON. An earlier one is listed until its history is
     /// copied into the present one.
     #[serde(default, skip_serializing_if = "Vec::is_empty", with = "crate::destination::as_json")]
     #[schemars(with = "Vec<String>", length(max = MAX_DESTINATIONS))]
     pub destinations: Vec<Destination>,
+}
+
+/// Expired records that only the bucket's trash has.
+#[derive(KubeSchema, Clone, Debug, Deserialize, Serialize, PartialEq)]
+#[serde(rename_all = "camelCase")]
+pub struct TrashStatus {
+    /// Number of these records.
+    pub records: i64,
+    /// Time at which the first of them entered the trash.
+    pub since: Time,
+    /// Time from which the first of them are deleted for good. Absent while something keeps them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub until: Option<Time>,
+    /// What keeps them beyond the delay: "hold", "settings" or "retentionPolicy".
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub kept_by: Option<String>,
 }
 
 /// CPU and memory of a backup pod.

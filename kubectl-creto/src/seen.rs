@@ -7,6 +7,7 @@ use crate::{
     access::{Scope, limited},
     error::{Error, told},
 };
+use cretoai_archive_rules::status::CUTOFF_DISPUTED;
 use cretoai_control::api::NodeStatus;
 use cretoai_crds::{CretoBackup, CretoCluster};
 use futures::future::join_all;
@@ -39,6 +40,12 @@ const NODE_LIMIT: Duration = Duration::from_secs(3);
 
 /// Something that was read, or why it was not.
 pub type Known<T> = Result<T, String>;
+
+/// Whether the archiver reports that its settings would keep records which have expired.
+pub fn disputes_cutoff(cluster: &CretoCluster) -> bool {
+    let archive = cluster.status.as_ref().and_then(|status| status.archive.as_ref());
+    archive.is_some_and(|archive| archive.problems.iter().any(|code| code == CUTOFF_DISPUTED))
+}
 
 /// The operator that looks after a namespace.
 #[derive(Clone, Debug, PartialEq, Eq)]

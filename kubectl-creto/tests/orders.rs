@@ -1117,6 +1117,10 @@ async fn check_and_repair_run_in_a_copy_of_the_pod_that_writes_to_the_bucket() {
         (&["check", "prod", "--quick"][..], json!(["check", "--quick"])),
         (&["repair", "prod", "--dry-run"], json!(["repair", "--cluster=team/prod", "--dry-run"])),
         (&["repair", "prod", "--accept-loss=3-5", "--yes"], json!(["accept-loss", "--", "3-5"])),
+        (
+            &["repair", "prod", "--withdraw-cutoff", "--yes"],
+            json!(["withdraw-cutoff", "--cluster=team/prod"]),
+        ),
     ] {
         assert_eq!(healthy.done(arguments).await, "the report\n");
         let writes = healthy.writes();
@@ -1134,6 +1138,16 @@ async fn check_and_repair_run_in_a_copy_of_the_pod_that_writes_to_the_bucket() {
     }
     healthy.refused(&["repair", "prod", "--delete=an-id"]).await;
     assert_eq!(healthy.writes(), []);
+
+    let disputed = World::new(None, |parts| {
+        with_backups(parts);
+        (parts["archiver"], parts["exitCode"]) = (workload(parts, "chains"), json!(0));
+        parts["cluster"]["status"]["archive"] =
+            json!({ "place": "s3://chains", "problems": ["cutoff_disputed"] });
+    });
+    let disputed = disputed.await;
+    assert!(disputed.refused(&["repair", "prod"]).await.contains("--withdraw-cutoff"));
+    disputed.done(&["repair", "prod", "--withdraw-cutoff", "--yes"]).await;
 
     let damaged = world("earlier", "chains", 1).await;
     let output = damaged.run(&["repair", "prod"]).await;

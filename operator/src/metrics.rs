@@ -114,7 +114,7 @@ impl Metrics {
             archive_degraded: IntGaugeVec::new(
                 Opts::new(
                     "creto_operator_archive_degraded",
-                    "1 if the continuous archive has a gap, or its merges keep failing",
+                    "1 if the continuous archive has a gap or a disputed cutoff, or merges fail",
                 ),
                 &["cluster_namespace", "cluster_name"],
             )?,

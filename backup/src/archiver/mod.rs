@@ -15,6 +15,7 @@ mod receive;
 pub mod serve;
 mod successors;
 mod summaries;
+mod trash;
 pub mod watermark;
 
 use crate::{
@@ -22,7 +23,7 @@ use crate::{
     cutoff::expired_segments,
     history::{LATEST, claimed_hash},
     manifest::{MERGED, Summary},
-    repository::{Paging, Repository},
+    repository::{Paging, Repository, TrashWatch},
     take_back::take_back,
     timeline::TimelineView,
 };
@@ -111,6 +112,7 @@ struct State {
     trash_warning: Option<String>,
     /// The age from which records expire, as a person has set it.
     max_age_days: Option<u64>,
+    expired: trash::Expired,
     expiry_warning: Option<String>,
     loss_warning: Option<String>,
     scrub_warning: Option<String>,
@@ -149,6 +151,8 @@ pub struct Archiver {
     needs_merge: Notify,
     merged: Notify,
     needs_inventory: Notify,
+    needs_trash_check: Notify,
+    trash_watch: tokio::sync::Mutex<TrashWatch>,
 }
 
 /// A node that responded, and its newest checkpoint as it claims.
@@ -175,6 +179,8 @@ impl Archiver {
             needs_merge: Notify::new(),
             merged: Notify::new(),
             needs_inventory: Notify::new(),
+            needs_trash_check: Notify::new(),
+            trash_watch: tokio::sync::Mutex::default(),
         }
     }
 
@@ -203,11 +209,13 @@ impl Archiver {
         let prune_warning = state.prune_warning.clone();
         let prune_warning =
             prune_warning.map(|(PruneWarning::LastCopy(text) | PruneWarning::Failed(text))| text);
+        let dispute = state.expired.dispute();
         let errors = [
             &state.rollback,
             &state.reception.pending,
             &state.inventory.problem,
             &state.refusal,
+            &dispute,
             &state.error,
             &state.merge_error,
             &state.inventory.error,
@@ -231,6 +239,7 @@ impl Archiver {
             (status::MERGES_FAILING, state.merge_failures >= MERGE_FAILURES),
             (status::INVENTORY_FAILING, state.inventory.keeps_failing()),
             (status::UNNAMED_LAST_COPY, keeps_last_copy),
+            (status::CUTOFF_DISPUTED, dispute.is_some()),
         ];
         let problems: Vec<_> =
             problems.into_iter().filter_map(|(code, holds)| holds.then_some(code)).collect();
@@ -297,7 +306,7 @@ impl Archiver {
                 }
             }
         };
-        tokio::join!(biased; rounds, merges, self.run_inventory());
+        tokio::join!(biased; rounds, merges, self.run_inventory(), self.run_trash_watch());
     }
 
     /// Uploads what the nodes have certified since the last round. Returns whether it could; if
@@ -460,6 +469,11 @@ impl Archiver {
         state.permit = Some(permit);
         state.audited_at = Some(Instant::now());
         state.has_expired_segments = has_expired_segments;
+        state.expired.has_ancestors = timeline.lineage.0.len() > 1;
+        if cutoff.is_some() {
+            state.expired.has_cutoff = true;
+            self.needs_trash_check.notify_one();
+        }
         (state.lacks_marker, state.merges_without_base) = (lacks_marker, 0);
         Ok(timeline)
     }

@@ -21,6 +21,9 @@ fn respond(archiver: &Archiver, anchorer: Option<&Anchorer>, path: &str) -> Resp
         ARCHIVER_STATUS_PATH => {
             let mut body = serde_json::json!(status);
             body["problems"] = problems.into();
+            if let Some(trash) = archiver.only_in_trash() {
+                body["trash"] = serde_json::json!(trash);
+            }
             (StatusCode::OK, "application/json", body.to_string())
         }
         SUCCESSORS_PATH => (
@@ -39,6 +42,7 @@ fn respond(archiver: &Archiver, anchorer: Option<&Anchorer>, path: &str) -> Resp
                 StatusCode::OK,
                 "text/plain; version=0.0.4",
                 text + &archiver.successor_metric()
+                    + &archiver.trash_metrics()
                     + &anchorer.map(Anchorer::metrics).unwrap_or_default(),
             )
         }

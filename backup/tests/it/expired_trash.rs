@@ -5,6 +5,7 @@ use crate::{
     continuous::Cluster,
     trash::{DAY, Disk},
 };
+use cretoai_archive_rules::status::CUTOFF_DISPUTED;
 use jiff::Timestamp;
 use serde_json::{Value, json};
 use std::{collections::BTreeSet, fs};
@@ -101,4 +102,34 @@ async fn hold_of_the_running_chain_keeps_what_an_ancestors_own_cutoff_has_given_
     disk.age(8 * DAY);
     let kept = disk.kept("prune --max-age-days=1 --expire-ancestors").await;
     assert_eq!(codes(&kept), ["held"].into());
+}
+
+#[tokio::test]
+async fn archiver_counts_what_only_the_trash_has_and_disputes_a_cutoff_until_it_is_withdrawn() {
+    let (chain, disk) = expired().await;
+    let look = async |days| {
+        let archiver = Cluster::of(&chain).archiver(&disk.open()).with_max_age_days(days);
+        archiver.check_trash().await.unwrap();
+        let is_disputed = archiver.status_and_problems().1.contains(&CUTOFF_DISPUTED);
+        (archiver.only_in_trash(), is_disputed)
+    };
+    let (Some(trash), false) = look(Some(29)).await else { panic!("no report, or a dispute") };
+    assert_eq!((trash.records, trash.until), (3, Some(trash.since + 7 * DAY)));
+    for days in [Some(31), None] {
+        let (Some(trash), true) = look(days).await else { panic!("no dispute with {days:?}") };
+        assert_eq!((trash.records, trash.until, trash.kept_by), (3, None, Some("settings")));
+    }
+    disk.run("hold latest").await;
+    assert_eq!(look(Some(29)).await.0.unwrap().kept_by, Some("hold"));
+    disk.run("withdraw-cutoff").await;
+    assert_eq!(look(None).await, (None, false));
+}
+
+#[tokio::test]
+async fn cutoff_whose_records_are_gone_is_not_disputed() {
+    let (chain, disk) = expired().await;
+    disk.run("prune --empty-trash").await;
+    let archiver = Cluster::of(&chain).archiver(&disk.open());
+    archiver.check_trash().await.unwrap();
+    assert_eq!((archiver.only_in_trash(), archiver.status().error), (None, None));
 }

@@ -169,6 +169,18 @@ pub async fn check_expiry(bucket: &Bucket) {
     assert_eq!(rotated.cutoff("prod").await.unwrap(), Some(*cutoff));
 }
 
+#[tokio::test(start_paused = true)]
+async fn running_archiver_without_the_age_is_degraded_before_anything_reaches_the_trash() {
+    let world = World::of(crate::in_memory(&Chain::new()), ()).await;
+    world.scheduled_backup().await;
+    world.expire().await.unwrap();
+    for (days, problems) in [(Some(1), &[][..]), (None, &["cutoff_disputed"])] {
+        let archiver = world.archiver().with_max_age_days(days);
+        tokio::time::timeout(LAG, archiver.run()).await.unwrap_err();
+        assert_eq!(archiver.status_and_problems().1, problems);
+    }
+}
+
 #[tokio::test]
 async fn one_clock_that_is_ahead_expires_nothing() {
     let archiver = World::new().await.archiver();

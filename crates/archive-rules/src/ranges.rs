@@ -29,12 +29,36 @@ pub fn covers(ranges: impl IntoIterator<Item = Records>, wanted: &Records) -> bo
     wanted.is_empty()
 }
 
+/// Returns the number of records that are in any of `ranges`, which may overlap.
+#[must_use]
+pub fn count(ranges: impl IntoIterator<Item = Records>) -> u64 {
+    let mut ranges: Vec<_> = ranges.into_iter().map(RangeInclusive::into_inner).collect();
+    ranges.sort_unstable();
+    let (mut count, mut next) = (0, 0);
+    for (first, last) in ranges {
+        let end = last.saturating_add(1);
+        count += end.saturating_sub(first.max(next));
+        next = next.max(end);
+    }
+    count
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
     fn all_ranges() -> impl Iterator<Item = Records> {
         (0..5).flat_map(|first| (0..5).map(move |last| first..=last))
+    }
+
+    #[test]
+    fn count_agrees_with_a_test_of_each_record() {
+        for one in all_ranges() {
+            for other in all_ranges() {
+                let held = (0..5).filter(|record| one.contains(record) || other.contains(record));
+                assert_eq!(count([one.clone(), other.clone()]), held.count() as u64);
+            }
+        }
     }
 
     #[test]

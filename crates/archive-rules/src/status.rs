@@ -17,6 +17,8 @@ pub const INVENTORY_FAILING: &str = "inventory_failing";
 pub const UNNAMED_LAST_COPY: &str = "unnamed_last_copy";
 /// The merges keep failing.
 pub const MERGES_FAILING: &str = "merges_failing";
+/// The cutoff has expired records that the present settings would keep.
+pub const CUTOFF_DISPUTED: &str = "cutoff_disputed";
 /// A release without codes has reported a problem.
 pub const UNKNOWN: &str = "unknown";
 

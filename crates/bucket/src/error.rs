@@ -246,7 +246,10 @@ impl BackupError {
 
     /// Returns the error for a delete that a retention policy has refused.
     pub(crate) fn retained(object: String) -> Self {
-        let why = "the bucket's retention policy refuses deletes".to_owned();
+        let why =
+            "the bucket's retention policy refuses deletes; with the trash, an object is gone \
+                   only after two to three of its periods"
+                .to_owned();
         Self::Bucket { action: RETAINED, object, why }
     }
 

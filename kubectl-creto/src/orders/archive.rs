@@ -7,7 +7,7 @@ use super::{Trial, confirm, temporary_pod};
 use crate::{
     access::{Scope, limited},
     error::Error,
-    seen::CLUSTER,
+    seen::{CLUSTER, disputes_cutoff},
 };
 use cretoai_crds::{CretoCluster, StandbyStatus};
 use k8s_openapi::api::{
@@ -51,6 +51,10 @@ pub struct Repair {
     /// Remove a backup whose manifest cannot be read.
     #[arg(long, value_name = "ID", group = "mode", help_heading = "Decisions")]
     pub delete: Option<String>,
+    /// Undo the expiry of the records that the bucket or its trash still has. Correct
+    /// spec.backup.records first.
+    #[arg(long, group = "mode", help_heading = "Decisions")]
+    pub withdraw_cutoff: bool,
     /// Make the decision without a confirmation.
     #[arg(long, short, help_heading = "Decisions")]
     pub yes: bool,
@@ -120,16 +124,23 @@ async fn check_standby(
 
 /// Repairs the cluster's bucket, or makes one decision that a repair has left.
 pub async fn repair(scope: &Scope, wanted: &Repair) -> Result<(), Error> {
-    let arguments = match wanted.decision() {
+    let owner = format!("--cluster={}/{}", scope.namespace, wanted.name);
+    let decision = wanted.decision();
+    let is_decision = decision.is_some() || wanted.withdraw_cutoff;
+    let arguments = match decision {
         Some((command, argument)) => {
             let question = format!("This runs `cretoai-backup {command} {argument}`.");
             confirm(wanted.yes, Trial { dry_run: false }, &question)?;
             vec![command.to_owned(), "--".to_owned(), argument]
         }
+        None if wanted.withdraw_cutoff => {
+            let question = "This runs `cretoai-backup withdraw-cutoff`.";
+            confirm(wanted.yes, Trial { dry_run: false }, question)?;
+            vec!["withdraw-cutoff".to_owned(), owner]
+        }
         None => {
-            let cluster = format!("--cluster={}/{}", scope.namespace, wanted.name);
             let dry_run = wanted.dry_run.then(|| "--dry-run".to_owned());
-            ["repair".to_owned(), cluster].into_iter().chain(dry_run).collect()
+            ["repair".to_owned(), owner].into_iter().chain(dry_run).collect()
         }
     };
     let cluster = scope.cluster(&wanted.name).await?;
@@ -137,7 +148,17 @@ pub async fn repair(scope: &Scope, wanted: &Repair) -> Result<(), Error> {
         let fix = "repair the bucket of the active region, and let the replication copy the result";
         return Err(Error::Check(format!("CretoCluster {} is a standby; {fix}", wanted.name)));
     }
-    run(scope, &cluster, arguments).await
+    let repaired = run(scope, &cluster, arguments).await;
+    // Only the archiver knows its settings, so this decision comes from its status.
+    if is_decision || !disputes_cutoff(&cluster) {
+        return repaired;
+    }
+    let earlier = repaired.err().map(|error| format!("{error}. Besides, ")).unwrap_or_default();
+    Err(Error::Check(format!(
+        "{earlier}records have expired that spec.backup.records or a hold would now keep; \
+         `kubectl creto repair {} --withdraw-cutoff` brings them back",
+        wanted.name
+    )))
 }
 
 async fn run(scope: &Scope, cluster: &CretoCluster, arguments: Vec<String>) -> Result<(), Error> {

@@ -1,7 +1,7 @@
 //! The commands to type next, the most urgent first.
 
 use super::{Account, Member, Trouble, Wait, Word, condition, member::stuck};
-use crate::seen::{OPERATOR, Seen};
+use crate::seen::{OPERATOR, Seen, disputes_cutoff};
 use cretoai_crds::{
     LostVolume,
     conditions::{
@@ -425,6 +425,10 @@ fn about_reason(seen: &Seen, account: &Account, reason: &str) -> Option<Step> {
         "RereadOverdue" => Step::new(
             format!("kubectl edit creto {name}{flags}"),
             "raise spec.backup.rereadLimitMb or rereadWithinDays",
+        ),
+        "ArchivingFailed" if disputes_cutoff(&seen.cluster) => Step::new(
+            format!("kubectl creto repair {name}{flags} --withdraw-cutoff"),
+            "brings back the expired records that the present settings would keep",
         ),
         "ArchivingFailed" | "ArchiverUnavailable" | "ArchiveLagging" => Step::new(
             format!("kubectl logs deployment/{name}-archiver{flags}"),

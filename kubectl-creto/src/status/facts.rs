@@ -3,7 +3,7 @@
 use super::{ACTS, ago, condition};
 use crate::seen::Seen;
 use cretoai_control::forecast::Forecast;
-use cretoai_crds::{CretoCluster, CretoClusterStatus, StorageStatus};
+use cretoai_crds::{CretoCluster, CretoClusterStatus, StorageStatus, TrashStatus};
 use cretoai_types::owner_of;
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use k8s_openapi::jiff::Timestamp;
@@ -25,6 +25,7 @@ pub(super) fn backup(seen: &Seen, status: &CretoClusterStatus) -> String {
     {
         phase += &format!("; archived up to sequence {sequence}, {} ago", ago(seen.now, until.0));
     }
+    phase.extend(archive.and_then(|archive| archive.trash.as_ref()).map(trash));
     match &status.last_backup {
         Some(last) => format!(
             "{} is {} old and verified, up to sequence {}{phase}",
@@ -37,6 +38,18 @@ pub(super) fn backup(seen: &Seen, status: &CretoClusterStatus) -> String {
         }
         None => format!("none was verified yet{phase}"),
     }
+}
+
+fn trash(TrashStatus { records, since, until, kept_by }: &TrashStatus) -> String {
+    let end = match (until, kept_by.as_deref()) {
+        (Some(until), _) => format!("and are deleted for good from {} on", until.0),
+        (None, Some("retentionPolicy")) => {
+            format!("for one period of the bucket's retention policy from {} on", since.0)
+        }
+        (None, Some("hold")) => "where a hold keeps them".to_owned(),
+        (None, _) => "where the present settings keep them".to_owned(),
+    };
+    format!("; {records} expired records are only in the trash, {end}")
 }
 
 /// The volumes, with the operator's forecast if that is current.

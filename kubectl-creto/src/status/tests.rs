@@ -405,6 +405,19 @@ fn client_with_a_retiring_token_is_to_be_restarted_before_the_deadline() {
 }
 
 #[test]
+fn records_in_the_trash_have_a_number_and_a_date_and_a_disputed_cutoff_has_its_command() {
+    let (mut seen, date) = (whole(), "2027-01-08T00:00:00Z");
+    let trash = json!({ "records": 274, "since": "2027-01-01T00:00:00Z", "until": date });
+    let archive = json!({ "place": "s3://a", "trash": trash, "problems": ["cutoff_disputed"] });
+    seen.cluster.status.as_mut().unwrap().archive = serde_json::from_value(archive).unwrap();
+    add_condition(&mut seen, "ContinuousArchiving", "False", "ArchivingFailed", "any wording");
+    let account = account(&seen);
+    let page = page(&account, seen.now, false);
+    assert!(page.contains("274") && page.contains(date), "{page}");
+    assert_eq!(commands(&account), ["kubectl creto repair prod -n team --withdraw-cutoff"]);
+}
+
+#[test]
 fn unprocessed_spec_is_something_to_wait_for() {
     let mut seen = whole();
     seen.cluster.metadata.generation = Some(4);

@@ -92,7 +92,8 @@ groups:
         annotations:
           summary: The archive of {{ $labels.cluster_namespace }}/{{ $labels.cluster_name }} is
             degraded
-          description: Records are missing from the bucket, or merges keep failing.
+          description: Records are missing from the bucket or have expired too early, or merges
+            keep failing.
           runbook_url: docs/runbooks/ArchiveDegraded.md
 
       - alert: AnchorsUnwitnessed

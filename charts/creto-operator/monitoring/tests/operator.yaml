@@ -345,7 +345,7 @@ tests:
               cluster_namespace: 'apps'
               cluster_name: 'prod'
             exp_annotations:
-              description: 'Records are missing from the bucket, or merges keep failing.'
+              description: 'Records are missing from the bucket or have expired too early, or merges keep failing.'
               runbook_url: 'docs/runbooks/ArchiveDegraded.md'
               summary: 'The archive of apps/prod is degraded'
   - name: a backup fails, and the next one makes up for it

@@ -76,7 +76,7 @@ pub use pages::Paging;
 pub use replicas::{BadCopy, CopyFault, Rewrite};
 pub(crate) use replicas::{COPY, DOCUMENTS};
 pub(crate) use trash::{ANCESTORS_EXPIRE, ChainStore, empty_trash, trash_delay};
-pub use trash::{Emptied, KeptEntry, Withdrawn, discard};
+pub use trash::{Emptied, ExpiryReport, KeptEntry, OnlyInTrash, TrashWatch, Withdrawn, discard};
 pub(crate) use unfinished::note_of;
 pub(crate) use unreadable::UNREADABLE;
 pub use versioning::LOCK_WARNING;
@@ -180,6 +180,8 @@ pub(crate) struct Caches {
     removed_starts: Cache<Path, u64>,
     /// Whether the server has refused a conditional write as not implemented.
     lacks_conditions: AtomicBool,
+    /// Whether a retention policy has refused a delete.
+    has_retention_policy: AtomicBool,
     /// The probes whose delete has succeeded since the last delete that failed.
     passed_probes: Mutex<BTreeSet<Path>>,
     started: Instant,
@@ -269,6 +271,7 @@ impl Repository {
                 readers: Mutex::default(),
                 removed_starts: Cache::new(REMOVED_CACHE_BYTES),
                 lacks_conditions: AtomicBool::new(false),
+                has_retention_policy: AtomicBool::new(false),
                 passed_probes: Mutex::default(),
                 started: Instant::now(),
             }),

@@ -12,7 +12,7 @@ use cretoai_archive_rules::status::{
     DEGRADED_PREFIX, RECEIVING_HISTORY, ROLLBACK, of_released_message,
 };
 use cretoai_control::archiver::ArchiverStatus;
-use cretoai_crds::{ArchiveStatus, Continuous};
+use cretoai_crds::{ArchiveStatus, Continuous, TrashStatus};
 use k8s_openapi::{
     apimachinery::pkg::apis::meta::v1::Time,
     jiff::{SignedDuration, Timestamp},
@@ -27,6 +27,8 @@ pub(crate) struct Report {
     status: ArchiverStatus,
     /// The codes of the problems that degrade the archive. Releases before 0.6 send none.
     problems: Option<Vec<String>>,
+    /// The expired records that only the trash has. Releases before 0.8 do not tell.
+    trash: Option<TrashStatus>,
 }
 
 impl Report {
@@ -114,6 +116,10 @@ impl Lag {
         let state = observed.note.map_or(state.clone(), |note| format!("{state}; {note}"));
         let is_stopped = cluster.hibernates() || cluster.status.chain_id.is_none();
         status.problems = best.filter(|_| !is_stopped).map(Report::problems).unwrap_or_default();
+        // A silent archiver has not emptied the trash, so its last report stands.
+        if let Some(report) = best {
+            status.trash.clone_from(&report.trash);
+        }
         let finding = match (status.lag_seconds, cause) {
             _ if is_stopped => ("Unknown", "NotRunning", format!("no chain runs; {state}")),
             (_, Some(cause)) if !status.problems.is_empty() => {
@@ -299,6 +305,21 @@ mod tests {
             assert_eq!(lag.status.problems, problems);
             lag.await_history(&world.cluster, "s3://old");
             assert_eq!(lag.finding.1 == "ReceivingHistory", problems != [ROLLBACK]);
+        }
+    }
+
+    #[test]
+    fn records_in_the_trash_are_shown_until_an_archiver_reports_none() {
+        let (mut world, mut response) = (World::healthy(), json!(report(9, 5)));
+        let trash = json!({ "records": 274, "since": "2026-01-01T00:00:00Z", "keptBy": "hold" });
+        response["trash"] = trash.clone();
+        for (reports, expected) in [
+            (json!([response]), trash.clone()),
+            (json!([]), trash),
+            (json!([report(9, 5)]), json!(null)),
+        ] {
+            assert_eq!(world.check_json(1010, reports).0, "True");
+            assert_eq!(json!(world.lag.as_ref().unwrap().status.trash), expected);
         }
     }
 

@@ -9,6 +9,7 @@ mod overlay;
 mod sabotage;
 mod store;
 mod take_back;
+mod watch;
 mod withdrawal;
 
 pub use discard::discard;
@@ -16,6 +17,7 @@ pub use empty::Emptied;
 pub(crate) use empty::{ANCESTORS_EXPIRE, empty_trash};
 pub use kept::KeptEntry;
 pub(crate) use store::ChainStore;
+pub use watch::{ExpiryReport, OnlyInTrash, TrashWatch};
 pub use withdrawal::Withdrawn;
 
 use super::Repository;

@@ -128,6 +128,7 @@ impl Store for ChainStore {
                 passed().clear();
                 let error = repository.failed("removing", &path, &error);
                 Err(if is_immutable(&error) {
+                    repository.caches.has_retention_policy.store(true, Ordering::Relaxed);
                     BackupError::retained(repository.shown(&path))
                 } else {
                     error
