@@ -13,6 +13,7 @@ use cretoai_test_support::poll::until_true;
 use cretoai_verify::anchor::Anchor;
 use futures::TryStreamExt;
 use http::{Request, response::Parts};
+use http_body_util::BodyExt;
 use hyper_util::{client::legacy::Client, rt::TokioExecutor};
 use jiff::Timestamp;
 use md5::{Digest, Md5};
@@ -22,10 +23,14 @@ use object_store::{
     azure::{AzureAccessKey, AzureAuthorizer, AzureCredential},
     client::{HttpRequest, HttpRequestBody},
 };
-use std::{process::Stdio, time::Duration};
+use std::{
+    process::Stdio,
+    sync::{Arc, Mutex},
+    time::Duration,
+};
 use tempfile::TempDir;
 use tokio::{
-    net::TcpSocket,
+    net::{TcpListener, TcpSocket},
     process::{Child, Command},
 };
 
@@ -229,31 +234,104 @@ async fn minio_with_object_lock_locks_reused_objects_and_recovers_deleted_ones()
     assert_eq!(check(&descendant, &[old.id]).await.unwrap()[0].anchors, Some(1));
 }
 
-#[tokio::test]
-async fn azurite_passes_the_backup_cycle() {
+/// Starts Azurite with the container `chains`, and returns its port and the account's key.
+async fn azurite() -> (u16, String, (Child, TempDir)) {
     let ([port], _sockets) = reserve_ports::<1>();
     let key = BASE64_STANDARD.encode("account key");
-    let _server = start(
+    let server = start(
         Command::new("azurite-blob")
             .args(["--blobHost", "127.0.0.1", "--blobPort", &port.to_string()])
             .args(["--inMemoryPersistence", "--disableTelemetry", "--silent"])
             .env("AZURITE_ACCOUNTS", format!("creto:{key}")),
     );
-    let endpoint = format!("http://127.0.0.1:{port}/creto");
-    let credential = AzureCredential::AccessKey(AzureAccessKey::try_new(&key).unwrap());
     until_true("Azurite", async || {
-        let request = Request::put(format!("{endpoint}/chains?restype=container"));
-        let mut request = request.body(HttpRequestBody::empty()).unwrap();
-        AzureAuthorizer::new(&credential, "creto").try_authorize(&mut request).unwrap();
-        send(request).await.is_some()
+        let request =
+            Request::put(format!("http://127.0.0.1:{port}/creto/chains?restype=container"));
+        azure_request(request, &key).await.is_some()
     })
     .await;
+    (port, key, server)
+}
+
+async fn azure_request(request: http::request::Builder, key: &str) -> Option<Parts> {
+    let credential = AzureCredential::AccessKey(AzureAccessKey::try_new(key).unwrap());
+    let mut request = request.body(HttpRequestBody::empty()).unwrap();
+    AzureAuthorizer::new(&credential, "creto").try_authorize(&mut request).unwrap();
+    send(request).await
+}
+
+fn open_azure(name: &str, port: u16, key: &str) -> Repository {
     let environment =
-        Environment::from_iter([("AZURE_STORAGE_ACCOUNT", "creto"), ("AZURE_STORAGE_KEY", &key)]);
-    let open = |name: &str| -> Repository {
-        bucket(name, &endpoint).repository_with(Chain::new().id, &environment).unwrap()
-    };
-    exercise(&open("az://chains")).await;
-    let error = open("az://absent").backups().await.unwrap_err().to_string();
+        Environment::from_iter([("AZURE_STORAGE_ACCOUNT", "creto"), ("AZURE_STORAGE_KEY", key)]);
+    let bucket = bucket(name, &format!("http://127.0.0.1:{port}/creto"));
+    bucket.repository_with(Chain::new().id, &environment).unwrap()
+}
+
+#[tokio::test]
+async fn azurite_passes_the_backup_cycle() {
+    let (port, key, _server) = azurite().await;
+    exercise(&open_azure("az://chains", port, &key)).await;
+    let error = open_azure("az://absent", port, &key).backups().await.unwrap_err().to_string();
     assert!(error.contains("does not exist"), "{error}");
+}
+
+/// The statuses and codes that take the place of Azurite's next refusals.
+type Refusals = Arc<Mutex<Vec<(&'static str, &'static str)>>>;
+
+/// Starts a proxy for Azurite, and returns its port. Azurite has no retention policies, but refuses
+/// to delete a leased blob, and the proxy changes only the status and code of that response.
+async fn rewriting_proxy(port: u16, refusals: Refusals) -> u16 {
+    let forward = move |mut request: axum::extract::Request| {
+        let refusals = Arc::clone(&refusals);
+        async move {
+            *request.uri_mut() =
+                format!("http://127.0.0.1:{port}{}", request.uri()).parse().unwrap();
+            let client = Client::builder(TokioExecutor::new()).build_http();
+            let (mut head, body) = client.request(request).await.unwrap().into_parts();
+            let mut body = body.collect().await.unwrap().to_bytes();
+            let text = String::from_utf8_lossy(&body).into_owned();
+            if text.contains("HTTP/1.1 412")
+                && let Some((status, code)) = refusals.lock().unwrap().pop()
+            {
+                let text = text.replace("HTTP/1.1 412", &format!("HTTP/1.1 {status}"));
+                body = text.replace("LeaseIdMissing", code).into();
+                head.headers.remove("content-length");
+            }
+            head.headers.remove("transfer-encoding");
+            http::Response::from_parts(head, axum::body::Body::from(body))
+        }
+    };
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let own = listener.local_addr().unwrap().port();
+    tokio::spawn(axum::serve(listener, axum::Router::new().fallback(forward)).into_future());
+    own
+}
+
+#[tokio::test]
+async fn azurite_delete_that_fails_inside_its_batch_is_retained_forbidden_or_retried() {
+    let ((port, key, _server), refusals) = (azurite().await, Refusals::default());
+    let proxy = rewriting_proxy(port, Arc::clone(&refusals)).await;
+    let repository =
+        open_azure("az://chains", proxy, &key).with_trash_delay(Duration::from_nanos(1));
+    let id = Chain::new().grow(1, 0).verified_backup(&repository, "prod").await;
+    repository.withdraw(&id).await.unwrap();
+    let objects: Vec<_> = repository.shared().0.list(None).try_collect().await.unwrap();
+    for entry in objects.iter().filter(|object| object.location.as_ref().contains("/trash/")) {
+        let path = entry.location.as_ref().replace(' ', "%20");
+        let lease = Request::put(format!("http://127.0.0.1:{port}/creto/chains/{path}?comp=lease"))
+            .header("x-ms-lease-action", "acquire")
+            .header("x-ms-lease-duration", "-1");
+        azure_request(lease, &key).await.unwrap();
+    }
+    let empty = async |refusal| {
+        refusals.lock().unwrap().push(refusal);
+        repository.empty_trash().await
+    };
+    assert_eq!(empty(("409", "BlobImmutableDueToPolicy")).await.unwrap().deleted, 0);
+    let denied = empty(("403", "AuthorizationPermissionMismatch")).await.unwrap_err();
+    assert!(denied.is_forbidden(), "{denied}");
+    // The second attempt meets the lease itself.
+    let retried = empty(("503", "ServerBusy")).await.unwrap_err().to_string();
+    assert!(retried.contains("LeaseIdMissing"), "{retried}");
+    assert!(refusals.lock().unwrap().is_empty());
 }

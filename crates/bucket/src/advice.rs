@@ -1,6 +1,6 @@
 //! Turns the errors of object stores into messages with a fix.
 
-use crate::{BackupError, http::ListingDenied};
+use crate::{BackupError, http::AccessDenied};
 use object_store::Error;
 use std::error::Error as _;
 
@@ -84,8 +84,7 @@ pub(crate) fn failed(action: &'static str, object: String, error: &Error) -> Bac
         why = format!("{advice} ({why})");
     }
     let mut causes = std::iter::successors(error.source(), |cause| (*cause).source());
-    if matches!(error, Error::PermissionDenied { .. }) || causes.any(|it| it.is::<ListingDenied>())
-    {
+    if matches!(error, Error::PermissionDenied { .. }) || causes.any(|it| it.is::<AccessDenied>()) {
         return BackupError::denied(action, object, why);
     }
     BackupError::Bucket { action, object, why }
@@ -100,7 +99,7 @@ mod tests {
         let is_forbidden = |error| failed("listing", "chains".into(), &error).is_forbidden();
         let generic = |source| Error::Generic { store: "S3", source };
         assert!(is_forbidden(Error::PermissionDenied { path: "a".into(), source: "no".into() }));
-        assert!(is_forbidden(generic(Box::new(ListingDenied(String::new())))));
+        assert!(is_forbidden(generic(Box::new(AccessDenied(String::new())))));
         assert!(!is_forbidden(generic("no space for /mnt/403 Forbidden".into())));
     }
 

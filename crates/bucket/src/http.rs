@@ -4,7 +4,7 @@
 //! retried too. An object larger than its limit is not read. Every request may be repeated, because
 //! an object's name determines its content.
 
-use crate::{BackupError, environment::Environment};
+use crate::{BackupError, azure_batch, environment::Environment};
 use ::http::{
     HeaderValue, Method, Response, StatusCode, Uri,
     header::{AUTHORIZATION, PROXY_AUTHORIZATION},
@@ -50,11 +50,11 @@ const MAX_ANSWER: u64 = 16 << 20;
 #[derive(Clone, Copy, Debug)]
 pub struct Most(pub u64);
 
-/// The body of a 403 to a listing. `object_store` has a type for that status only if the request is
-/// for one object.
+/// The body of a 403 to a listing or a batch. `object_store` has a type for that status only if the
+/// request is for one object.
 #[derive(Debug, thiserror::Error)]
 #[error("the server responded with 403 Forbidden: {0}")]
-pub(crate) struct ListingDenied(pub(crate) String);
+pub(crate) struct AccessDenied(pub(crate) String);
 
 /// An HTTP client.
 pub type Https = Client<cretoai_client::Connector, HttpRequestBody>;
@@ -209,10 +209,15 @@ impl HttpService for Connector {
     async fn call(&self, mut request: HttpRequest) -> Result<HttpResponse, HttpError> {
         let is_upload = request.method() == Method::PUT;
         if !is_upload || !self.needs_md5.load(Ordering::Relaxed) {
-            let response = self.exchange(request.clone()).await?;
-            if response.status() == StatusCode::FORBIDDEN && is_listing(request.uri()) {
+            let mut response = self.exchange(request.clone()).await?;
+            let is_batch = azure_batch::is_batch(request.uri());
+            if is_batch {
+                response = azure_batch::classify(response);
+            }
+            if response.status() == StatusCode::FORBIDDEN && (is_batch || is_listing(request.uri()))
+            {
                 let body = String::from_utf8_lossy(response.body()).into_owned();
-                return Err(HttpError::new(HttpErrorKind::Unknown, ListingDenied(body)));
+                return Err(HttpError::new(HttpErrorKind::Unknown, AccessDenied(body)));
             }
             if !is_upload || !asks_for_checksum(&response) {
                 return Ok(response.map(HttpResponseBody::from));

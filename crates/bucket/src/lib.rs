@@ -31,6 +31,7 @@
 //! Nothing that is read is believed: neither the node, nor the bucket, nor the file.
 
 mod advice;
+mod azure_batch;
 pub mod bucket;
 mod cache;
 mod client_list;
