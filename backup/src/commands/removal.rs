@@ -7,6 +7,7 @@ use anyhow::{Context, Result, bail, ensure};
 use clap::Args;
 use cretoai_backup::{
     inventory::Inventory,
+    leftovers::{self, Leftovers},
     manifest::owner,
     prune::{self, Outcome, Request, Retention, Tracked},
     repair::Options,
@@ -16,11 +17,20 @@ use jiff::Timestamp;
 use serde_json::{Value, json};
 use std::time::Duration;
 
+/// What `--empty-trash` cannot delete.
+const OUT_OF_REACH: [&str; 4] = [
+    "noncurrent versions, and objects under Object Lock",
+    "soft-deleted objects in Azure and Google Cloud Storage, where soft delete is on by default",
+    "replicas of the bucket, earlier destinations, exported files and extracts",
+    "the records on the nodes",
+];
+
 /// The flags of `prune` that decide what leaves the trash.
 #[derive(Args)]
 pub struct TrashFlags {
     /// Delete what is removed now instead of after the delay, unless it may be a last copy. Stop
-    /// the archiver and all backups first. Exits with 1 if anything has to stay.
+    /// the archiver and all backups first. It counts scheduled and merged backups together, and
+    /// exits with 1 if records stay that have expired or are under an old key.
     #[arg(long, help_heading = "Trash")]
     empty_trash: bool,
     /// The archiver's --max-age-days. Expired records leave the trash only if they are this old.
@@ -73,7 +83,17 @@ pub async fn prune(
     let mut result = json!(pruned);
     let kept = Vec::from_iter(trash.entries.iter().map(describe));
     result["trash"] = json!({ "deleted": trash.deleted, "kept": kept });
-    ensure!(!empty_trash || pruned.warning.is_none(), "not everything was deleted\n{result:#}");
+    if empty_trash {
+        let Leftovers { remaining, by_design, .. } =
+            Box::pin(leftovers::sweep(&repository)).await?;
+        if !by_design.is_empty() {
+            tracing::warn!("an old key still reads the objects that `keptByDesign` lists");
+        }
+        (result["remaining"], result["keptByDesign"]) = (json!(remaining), json!(by_design));
+        result["outOfReach"] = json!(OUT_OF_REACH);
+        let is_done = pruned.warning.is_none() && remaining.is_empty();
+        ensure!(is_done, "not everything was deleted\n{result:#}");
+    }
     Ok(result)
 }
 

@@ -9,6 +9,7 @@ mod continuous;
 mod destinations;
 mod directory;
 mod drill;
+mod empty_trash;
 mod erasure;
 mod expired_trash;
 mod expiry;

@@ -29,7 +29,7 @@ const ADVICE: [(&[&str], &str); 11] = [
         "the workload identity was rejected; check that the role trusts this ServiceAccount",
     ),
     (
-        &["QuotaExceeded", "StorageFull", "507 Insufficient Storage"],
+        &["QuotaExceeded", "StorageFull", "507 Insufficient Storage", "No space left on device"],
         "the bucket is full; raise its quota, or keep fewer backups",
     ),
     (&["RequestTimeTooSkewed"], "this machine's clock differs from the server's; enable NTP"),

@@ -23,6 +23,7 @@
 //! | [`tail`] | the final records that no checkpoint covers, after a lost quorum |
 //! | [`point`] | finds the place in a backup up to which it is restored |
 //! | [`prune`] | removes old backups, and objects whose records are elsewhere |
+//! | [`leftovers`] | what an emptied trash has left under an old key, or has expired |
 //! | [`watermark`] | the evidence with which a program lets the nodes prune |
 //! | [`mod@file`] | one backup as one file |
 //!
@@ -52,6 +53,7 @@ pub mod http;
 pub mod increment;
 pub mod inventory;
 pub mod key;
+pub mod leftovers;
 pub mod manifest;
 mod map;
 mod pack;

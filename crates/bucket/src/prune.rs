@@ -18,7 +18,7 @@ use crate::{
     history::{self, Records},
     increment::IncrementName,
     key::KeyId,
-    manifest::is_merged,
+    manifest::{is_merged, owner},
     repository::{
         ChainStore, Emptied, ExpirySettings, INCREMENTS, KeptEntry, Listed, Paging, Repository, age,
     },
@@ -71,8 +71,9 @@ pub struct Pruned {
 
 impl Pruned {
     fn fail(&mut self, error: &BackupError) {
-        if error.is_failed_move() {
-            return self.warn(&format!("kept an object: {error}"));
+        if let (true, BackupError::Bucket { object, why, .. }) = (error.is_failed_move(), error) {
+            // The warning is cut short, so the cause comes before the long path.
+            return self.warn(&format!("kept an object: {why} ({object})"));
         }
         self.failure.get_or_insert_with(|| error.to_string().chars().take(MAX_FAILURE).collect());
     }
@@ -85,12 +86,15 @@ impl Pruned {
 
 type Plan<'a> = rules::Plan<'a, Option<KeyId>>;
 
-/// Plans for each cluster, or only for that of the backup that was `verified` just now.
+/// Plans for each cluster, or only for that of the backup that was `verified` just now. An urgent
+/// run counts a cluster's scheduled and merged backups together, because the newest of one kind
+/// would otherwise keep an old key or expired records.
 fn plan<'a>(
     backups: &'a [Listed],
     held: &BTreeSet<String>,
     retention: Retention,
     verified: Option<&str>,
+    is_urgent: bool,
     now: Timestamp,
 ) -> Plan<'a> {
     let facts = backups.iter().map(|backup| rules::Backup {
@@ -98,7 +102,7 @@ fn plan<'a>(
         is_verified: backup.verified,
         is_held: crate::guard!(PruneKeepsHeld, held.contains(&backup.id)),
         summary: backup.manifest.as_ref().ok().map(|summary| rules::Summary {
-            cluster: &summary.cluster,
+            cluster: if is_urgent { owner(&summary.cluster) } else { &summary.cluster },
             records: summary.first..=summary.sequence,
             key: summary.key,
             is_too_old: retention
@@ -118,7 +122,7 @@ pub fn outdated(
     verified: Option<&str>,
     now: Timestamp,
 ) -> Vec<String> {
-    let clusters = plan(backups, &BTreeSet::new(), retention, verified, now).clusters;
+    let clusters = plan(backups, &BTreeSet::new(), retention, verified, false, now).clusters;
     let ids: BTreeSet<&str> = clusters.into_iter().flat_map(|cluster| cluster.outdated).collect();
     ids.into_iter().take(AT_A_TIME).map(str::to_owned).collect()
 }
@@ -329,7 +333,8 @@ async fn remove(
     }
     let mut held = repository.held().await?;
     held.extend(tracked.held.iter().cloned());
-    let (mut plan, mut gone) = (plan(&backups, &held, retention, verified, now), BTreeMap::new());
+    let (mut plan, mut gone) =
+        (plan(&backups, &held, retention, verified, is_urgent, now), BTreeMap::new());
     let mut has_conflict = false;
     for cluster in &plan.clusters {
         if !cluster.outdated.is_empty() {
@@ -665,6 +670,13 @@ mod tests {
             assert_eq!(pruned.objects, objects, "after {days} days");
         }
         assert!(bucket.notes().await.unwrap().is_empty());
+    }
+
+    #[test]
+    fn warning_about_a_failed_move_has_its_cause_however_long_the_path_is() {
+        let mut pruned = Pruned::default();
+        pruned.fail(&BackupError::not_moved("p".repeat(MAX_WARNING), "the disk is full".into()));
+        assert!(pruned.warning.unwrap().contains("the disk is full"));
     }
 
     #[test]

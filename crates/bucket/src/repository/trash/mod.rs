@@ -105,6 +105,9 @@ impl Repository {
         match error {
             Error::Store(error) => error,
             Error::NotCopied(error) if error.is_unreadable() => error,
+            Error::NotCopied(BackupError::Bucket { why, .. }) => {
+                BackupError::not_moved(object, why)
+            }
             Error::NotCopied(error) => BackupError::not_moved(object, error.to_string()),
             Error::Damaged => {
                 BackupError::Damaged { object, why: "it has another hash".to_owned() }
