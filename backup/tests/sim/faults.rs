@@ -106,6 +106,11 @@ pub enum Fault {
     Races,
     /// The same, and a saboteur calls the trash.
     Saboteur,
+    /// As [`Self::Races`], and records expire after an age that is longer than the delay of the
+    /// trash. The run ends with a withdrawal of the cutoff.
+    Expiry,
+    /// The same, but the age starts short and changes between a cutoff and its deletes.
+    AgeChange,
 }
 
 impl Fault {
@@ -182,6 +187,8 @@ impl Fault {
             MarkedAncestor,
             Races,
             Saboteur,
+            Expiry,
+            AgeChange,
         ]);
         all.find(|fault| format!("{fault:?}") == name).expect("no such fault")
     }
@@ -200,7 +207,7 @@ impl Fault {
     pub const fn weight(self) -> usize {
         match self {
             Self::Damage | Self::FailedRound | Self::WatchedLoss => 4,
-            Self::Races | Self::MarkedAncestor => 6,
+            Self::Races | Self::MarkedAncestor | Self::Expiry | Self::AgeChange => 6,
             Self::Saboteur => 10,
             Self::PutBack | Self::Unmount | Self::Node | Self::PagedDamage => 2,
             Self::Disrupt
@@ -271,7 +278,9 @@ impl World {
             order.is_discarded |= order.sequence > end;
             order.records = *order.records.start()..=end.min(*order.records.end());
         }
-        for accepted in [&mut self.accepted, &mut self.ever_accepted, &mut self.archived] {
+        for accepted in
+            [&mut self.accepted, &mut self.ever_accepted, &mut self.archived, &mut self.given_up]
+        {
             accepted.retain(|sequence| *sequence <= end);
         }
         for Bucket { objects, deleted, archived_end } in &mut self.buckets {
@@ -359,6 +368,8 @@ impl Simulation {
             Fault::MarkedAncestor => self.restore_after_a_mark().await,
             Fault::Races => self.race(launch).await,
             Fault::Saboteur => self.sabotage(launch),
+            Fault::Expiry => self.let_records_expire().await,
+            Fault::AgeChange => self.change_age().await,
             Fault::TrashDamage => self.damage_the_trash(),
             Fault::PutBack => self.put_back(),
             Fault::Disrupt => {

@@ -10,6 +10,7 @@ mod contents;
 mod drills;
 mod ending;
 mod erasure;
+mod expiry;
 mod faults;
 mod ledger;
 mod lost_quorum;
@@ -70,6 +71,16 @@ fn races_and_a_saboteur_lose_no_record_explored() {
             if let Some(kind) = run.violations.keys().next() {
                 panic!("seed {seed} with {fault:?}:\n{}", run.explain(kind));
             }
+        }
+    }
+}
+
+#[test]
+fn changes_of_the_age_lose_no_record_explored() {
+    for seed in seeds(1, 4) {
+        let run = run_until(seed, &[Fault::AgeChange], Until::End);
+        if let Some(kind) = run.violations.keys().next() {
+            panic!("seed {seed}:\n{}", run.explain(kind));
         }
     }
 }

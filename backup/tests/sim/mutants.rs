@@ -2,11 +2,12 @@
 
 use crate::{
     ALL_SEEDS,
+    expiry::SAVED,
     faults::Fault::{
-        self, ArchiverOnly, BadSector, Brief, Damage, Disaster, EarlyIncrement, FailedRound,
-        FailedVerification, FinalCopy, Hold, LastIncrement, LateStart, Leak, LongPause, LostBackup,
-        MarkedAncestor, MissingKey, Move, PagedDamage, PutBack, Races, Relapse, RepairCommand,
-        Saboteur, Truncation, Unmount, WatchedLoss, WithOperator,
+        self, AgeChange, ArchiverOnly, BadSector, Brief, Damage, Disaster, EarlyIncrement, Expiry,
+        FailedRound, FailedVerification, FinalCopy, Hold, LastIncrement, LateStart, Leak,
+        LongPause, LostBackup, MarkedAncestor, MissingKey, Move, PagedDamage, PutBack, Races,
+        Relapse, RepairCommand, Saboteur, Truncation, Unmount, WatchedLoss, WithOperator,
     },
     scenario::{Until, run_until},
 };
@@ -89,6 +90,7 @@ const MUTANTS: &[(Guard, &[Fault], u64)] = &[
     (Guard::RepairTakesBack, &[Saboteur], 3),
     (Guard::ReadsFindTrash, &[Saboteur], 0),
     (Guard::WatermarkNeedsRead, &[Saboteur], 7),
+    (Guard::TrashNeedsSettings, &[AgeChange, Brief], 14),
 ];
 
 /// Returns each guard with the number of seeds in which its condition has held, the rarest first.
@@ -125,6 +127,23 @@ fn each_planted_breakage_is_caught_in_even_rows() {
 #[test]
 fn each_planted_breakage_is_caught_in_odd_rows() {
     assert_caught(MUTANTS.iter().copied().skip(1).step_by(2));
+}
+
+/// These mutants store a cutoff that is far too late. The trash has to make that harmless.
+#[test]
+fn age_in_the_wrong_unit_loses_no_record() {
+    for (guard, listed) in [(Guard::AgeCountsDays, 0), (Guard::HorizonCountsMilliseconds, 0)] {
+        remove(Some(guard));
+        let has_saved = (listed..=listed + SPARE_SEEDS).any(|seed| {
+            let run = run_until(seed, &[Expiry, Brief], Until::End);
+            if let Some(kind) = run.violations.keys().next() {
+                panic!("seed {seed} without {guard:?}:\n{}", run.explain(kind));
+            }
+            run.trace.iter().any(|line| line.contains(SAVED))
+        });
+        remove(None);
+        assert!(has_saved, "without {guard:?}, no wanted record has reached the trash");
+    }
 }
 
 /// The mutants are divided between tests, so that they use more than one CPU.

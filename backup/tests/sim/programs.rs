@@ -20,10 +20,10 @@ use cretoai_backup::{
     jobs::{self, Report, Verification},
     key::BackupKey,
     point::Point,
-    prune::{Retention, Tracked, prune_tracked},
+    prune::{self, Retention, Tracked},
     reader::Reader,
     repair::{Options, repair},
-    repository::Repository,
+    repository::{ExpirySettings, Repository},
     restore::{Request, run_preflight},
     timeline::Retained,
     verify::Reread,
@@ -183,7 +183,16 @@ impl Simulation {
             launch,
             async move |process, repository| {
                 let retention = Retention { count: Some(keep), max_age: None };
-                let pruned = prune_tracked(&repository, retention, None, Tracked::default()).await;
+                let max_age_days = process.shared.with(|world| world.max_age_days());
+                let expiry =
+                    ExpirySettings { max_age_days, expires_ancestors: true, has_hold: false };
+                let request = prune::Request {
+                    retention,
+                    verified: None,
+                    tracked: Tracked::default(),
+                    expiry,
+                };
+                let pruned = prune::run(&repository, request, repository.now()).await.pruned;
                 process.log(format_args!("{pruned:?}"));
                 Ok(())
             },
@@ -380,10 +389,10 @@ impl Simulation {
 
     pub fn start_archiver(&mut self, launch: &Launch) {
         let (process, own) = self.register(Actor::Archiver, "archive", launch);
-        let (chain_id, earlier, max_age) =
-            self.shared.with(|world| (world.ledger.chain_id, world.earlier, world.max_age));
+        let (chain_id, earlier, days) =
+            self.shared.with(|world| (world.ledger.chain_id, world.earlier, world.max_age_days()));
         let archiver = Archiver::new(own, process.clone(), (chain_id, CLUSTER), MAX_LAG);
-        let archiver = Rc::new(archiver.with_ancestor_expiry(true));
+        let archiver = Rc::new(archiver.with_max_age_days(days).with_ancestor_expiry(true));
         let source = earlier.map(|earlier| repository(&process, earlier, &launch.keys));
         let (running, Process { shared, id }) = (Rc::clone(&archiver), process.clone());
         self.scheduler.spawn(&process, async move {
@@ -395,11 +404,7 @@ impl Simulation {
                     shared.with(|world| (world.earlier == earlier).then(|| world.retire(id)));
                 }
             };
-            let expiry = async {
-                if let Some(max_age) = max_age {
-                    running.run_expiry(max_age, EXPIRY_DELAY).await;
-                }
-            };
+            let expiry = running.run_configured_expiry(EXPIRY_DELAY);
             tokio::join!(biased; running.run(), reception, expiry);
         });
         self.archivers.push(RunningArchiver { process, archiver, keys: launch.keys.clone() });

@@ -25,9 +25,10 @@ use cretoai_control::archiver::{SetWatermark, WatermarkSource};
 use object_store::path::Path;
 use std::{collections::BTreeSet, time::Duration};
 
-/// Returns the faults of a seed if `focus` asks for races or a saboteur.
+/// Returns the faults of a seed if `focus` asks for races, a saboteur or an expiry.
 pub fn hostile_faults(seed: u64, focus: &[Fault]) -> Option<Vec<Fault>> {
-    focus.iter().find(|fault| [Fault::Races, Fault::Saboteur].contains(fault))?;
+    let hostile = [Fault::Races, Fault::Saboteur, Fault::Expiry, Fault::AgeChange];
+    focus.iter().find(|fault| hostile.contains(fault))?;
     let mut rng = Rng::new(seed, "hostile");
     let drawn = Fault::HARMLESS.into_iter().filter(|_| rng.percent(35));
     Some(drawn.chain([Fault::Races, Fault::RepairCommand]).chain(focus.iter().copied()).collect())
@@ -169,11 +170,14 @@ impl Simulation {
     pub async fn end_with_repair(&mut self) {
         self.scheduler.settle().await;
         self.shared.lock().thaw(Duration::ZERO);
+        let withdraws = self.faults.iter().any(|it| matches!(it, Fault::Expiry | Fault::AgeChange));
         self.stop_faults().await;
         self.stop_services();
         self.scheduler.settle().await;
         self.shared.lock().nodes.clear();
-        if self.rng.percent(60) {
+        if withdraws {
+            self.end_expiry().await;
+        } else if self.rng.percent(60) {
             self.skip(TRASH_DELAY + DAY).await;
             let paths = self.shared.with(|world| {
                 let paths = world.buckets[world.destination].objects.keys();

@@ -138,7 +138,9 @@ impl Simulation {
         let mut rng = Rng::new(seed, "scenario");
         let (has_archiver, has_operator) = (rng.percent(45), rng.percent(40));
         let is_archiver_only = focus.contains(&Fault::ArchiverOnly);
-        let has_archiver = has_archiver || is_archiver_only;
+        let ages = [(Fault::Expiry, 60 * DAY), (Fault::AgeChange, 4 * DAY)];
+        let asked_age = ages.into_iter().find(|(fault, _)| focus.contains(fault)).map(|it| it.1);
+        let has_archiver = has_archiver || is_archiver_only || asked_age.is_some();
         let has_operator = has_operator || focus.contains(&Fault::WithOperator);
         let period = SignedDuration::from_hours(rng.pick(&[0, 7 * 24, 7 * 24]));
         let has = |fault, purpose, chance| {
@@ -163,6 +165,7 @@ impl Simulation {
         let mut world =
             World::new(rng.pick(&[1, 1, 3]), rng.pick(&[1, 4, 12]), rng.pick(&protocols));
         world.max_age = (has_archiver && rng.percent(35)).then_some(4 * DAY);
+        world.max_age = asked_age.or(world.max_age);
         world.is_encrypted = rng.percent(60);
         let keys = if world.is_encrypted { vec![0] } else { Vec::new() };
         let faults: Vec<Fault> = Fault::ALL

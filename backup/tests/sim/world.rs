@@ -40,6 +40,8 @@ pub struct World {
     pub mount_point: Option<usize>,
     /// The age from which the administrator wants records to expire.
     pub max_age: Option<Duration>,
+    /// The records that an earlier age has rightly deleted.
+    pub given_up: BTreeSet<u64>,
     pub is_encrypted: bool,
     /// The records whose loss the administrator has accepted, and that have not returned since.
     pub accepted: BTreeSet<u64>,
@@ -94,6 +96,7 @@ impl World {
             earlier: None,
             mount_point: None,
             max_age: None,
+            given_up: BTreeSet::new(),
             is_encrypted: false,
             accepted: BTreeSet::new(),
             ever_accepted: BTreeSet::new(),
@@ -135,10 +138,15 @@ impl World {
         self.mount_point.filter(|_| bucket == self.destination).unwrap_or(bucket)
     }
 
+    pub fn max_age_days(&self) -> Option<u64> {
+        self.max_age.map(|max_age| max_age.as_secs() / DAY.as_secs())
+    }
+
     pub fn is_expired(&self, sequence: u64) -> bool {
-        self.max_age.zip(self.ledger.get(sequence)).is_some_and(|(max_age, entry)| {
-            entry.record.proposal.time_ms + max_age.as_millis() as u64 <= self.now_ms()
-        })
+        self.given_up.contains(&sequence)
+            || self.max_age.zip(self.ledger.get(sequence)).is_some_and(|(max_age, entry)| {
+                entry.record.proposal.time_ms + max_age.as_millis() as u64 <= self.now_ms()
+            })
     }
 
     pub fn log(&mut self, line: impl fmt::Display) {
