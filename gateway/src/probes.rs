@@ -1,7 +1,7 @@
 //! Port 9090: metrics and probes in plain HTTP, and nothing else.
 
 use crate::{
-    auth::{oidc::Keys, tokens::Tokens},
+    auth::{access_record::AccessRecordMode, oidc::Keys, tokens::Tokens},
     fence::Fence,
     kept::Kept,
     metrics::Metrics,
@@ -17,6 +17,7 @@ use axum::{
 };
 use cretoai_control::gateway::{CONFIG_PATH, LoadedConfig};
 use cretoai_http_api::ApiError;
+use cretoai_intake::Rules;
 use rustls::sign::CertifiedKey;
 use serde::Serialize;
 use std::sync::{
@@ -25,6 +26,25 @@ use std::sync::{
 };
 
 const PATHS: &str = "GET /metrics, /config, /health and /ready";
+
+/// The rules that protect content. The operator grants no new access to it before every gateway
+/// reports them.
+#[derive(Clone, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Protection {
+    digest_topics: Vec<String>,
+    access_record: Option<&'static str>,
+}
+
+impl Protection {
+    pub(crate) fn new(rules: &Rules, access_record: Option<AccessRecordMode>) -> Self {
+        let access_record = access_record.map(|mode| match mode {
+            AccessRecordMode::Required => "required",
+            AccessRecordMode::BestEffort => "bestEffort",
+        });
+        Self { digest_topics: rules.digest_topics().map(str::to_owned).collect(), access_record }
+    }
+}
 
 /// The state that the probes look at.
 pub(crate) struct Probes {
@@ -35,6 +55,7 @@ pub(crate) struct Probes {
     pub(crate) tokens: Option<Arc<Kept<Tokens>>>,
     pub(crate) certificate: Option<Arc<Kept<CertifiedKey>>>,
     pub(crate) fence: Option<Arc<Fence>>,
+    pub(crate) protection: Protection,
     /// Why a part of `--queries-toml` is ignored.
     pub(crate) query_error: Option<String>,
     /// Until then the gateway is not ready, so that a rollout keeps the pods that have one.
@@ -97,6 +118,7 @@ struct Config {
     loaded: LoadedConfig,
     fenced: bool,
     query_error: Option<String>,
+    rules: Protection,
 }
 
 async fn config(State(probes): State<Arc<Probes>>) -> Json<Config> {
@@ -115,7 +137,12 @@ async fn config(State(probes): State<Arc<Probes>>) -> Json<Config> {
         certificate_error: certificate.and_then(|it| it.loaded().1),
     };
     let fenced = probes.fence.as_ref().is_some_and(|fence| fence.is_closed());
-    Json(Config { loaded, fenced, query_error: probes.query_error.clone() })
+    Json(Config {
+        loaded,
+        fenced,
+        query_error: probes.query_error.clone(),
+        rules: probes.protection.clone(),
+    })
 }
 
 async fn metrics(State(probes): State<Arc<Probes>>) -> Result<impl IntoResponse, ApiError> {

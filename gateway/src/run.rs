@@ -21,7 +21,7 @@ use crate::{
     kept::Kept,
     metrics::Metrics,
     named_queries::{self, NamedQueries, Source},
-    probes::{self, Probes},
+    probes::{self, Probes, Protection},
     quorum::{
         backend::{QuorumBackend, Settings},
         epochs::{EpochSync, PinSource, Store},
@@ -409,6 +409,7 @@ pub async fn run_until(
     let archiver = arguments.anchor_log.map(|url| Server::new(&url, &Credentials::default()));
     let anchor_log = archiver.transpose().context("--anchor-log")?;
     let redaction = Redaction { hides_names: rules.digest_topics().next().is_some() };
+    let protection = Protection::new(&rules, arguments.access_record);
     let (name, linger) = (arguments.name.clone(), arguments.intake_linger.into_iter().collect());
     let settings = Settings { name, genesis: bytes, rules, linger, anchor_log };
     let backend = Arc::new(QuorumBackend::new(Arc::clone(&chain), Arc::clone(&metrics), settings));
@@ -498,6 +499,7 @@ pub async fn run_until(
         metrics: Arc::clone(&metrics),
         keys: asked,
         fence,
+        protection,
         query_error,
         had_valid_certificate: false.into(),
         certificate,

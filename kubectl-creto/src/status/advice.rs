@@ -434,6 +434,11 @@ fn about_reason(seen: &Seen, account: &Account, reason: &str) -> Option<Step> {
             format!("kubectl logs deployment/{name}-archiver{flags}"),
             "the archiver catches up once the cause is corrected",
         ),
+        "WaitingForRule" => Step::new(
+            format!("kubectl rollout status deployment/{name}-api{flags}"),
+            "the clients get their new access once all gateways have the rule; if a new pod does \
+             not start, check its log and the Secret of the salt",
+        ),
         "FailoverAtRisk" => Step::new(
             format!("kubectl creto check {name}{flags} --quick"),
             "reads the replica again; first correct what the message names, such as objects that \

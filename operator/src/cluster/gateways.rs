@@ -1,6 +1,6 @@
 //! What the gateway's pods have loaded, and the conditions that follow from it.
 
-use super::{Finding, validate::Cluster};
+use super::{Finding, protection::Protection, validate::Cluster};
 use anyhow::Result;
 use cretoai_control::gateway::LoadedConfig;
 use k8s_openapi::{api::core::v1::Pod, jiff::Timestamp};
@@ -28,6 +28,8 @@ pub(crate) struct Gateways {
     reports: Vec<LoadedConfig>,
     /// Those of the pods that are not terminating.
     pub(crate) diagnostics: Vec<Diagnostics>,
+    /// The name and the protective rules of each pod that serves clients, or may come to.
+    pub(crate) protections: Vec<(String, Protection)>,
     /// Why the reports are incomplete.
     missing: Option<String>,
     /// Whether a pod has no such route, and so is older than 0.3.

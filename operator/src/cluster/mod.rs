@@ -7,6 +7,7 @@
 //! | [`identity`], [`members`] | whose chain this is, and the state of each member |
 //! | `snapshot` | the same for the components: credentials, archiver, reader and schedule |
 //! | `backups`, `destinations`, `gateways` | facts that both plan and status derive from it |
+//! | `protection` | which grants wait for a rule that a gateway lacks: pure |
 //! | [`plan`] | the steps of the pass: pure, at most one of them disruptive |
 //! | [`preflight`] | disks, clocks and the network before the birth of the chain: pure |
 //! | [`repair`] | what has to be made or put back: pure, part of the plan |
@@ -25,6 +26,7 @@ pub mod observe;
 mod placement;
 pub mod plan;
 pub mod preflight;
+mod protection;
 pub mod reconcile;
 pub mod repair;
 mod snapshot;

@@ -4,11 +4,14 @@
 use cretoai_crds::{AccessRecord, Gateway, IntakeTopic};
 use k8s_openapi::api::core::v1::{EnvVar, EnvVarSource, SecretKeySelector};
 
+pub(crate) const ACCESS_RECORD: &str = "CRETO_ACCESS_RECORD";
+pub(crate) const DIGEST_TOPICS: &str = "CRETO_INTAKE_DIGEST_TOPICS";
+
 fn linger(topic: &IntakeTopic) -> Option<String> {
     topic.linger_ms.filter(|ms| *ms > 0).map(|ms| format!("{}={ms}ms", topic.name))
 }
 
-pub(super) fn variables(gateway: &Gateway) -> Vec<EnvVar> {
+pub(crate) fn variables(gateway: &Gateway) -> Vec<EnvVar> {
     let topics = gateway.intake.as_ref().map_or(&[][..], |intake| &intake.topics);
     let list = |item: fn(&IntakeTopic) -> Option<String>| {
         topics.iter().filter_map(item).collect::<Vec<_>>().join("\n")
@@ -25,10 +28,10 @@ pub(super) fn variables(gateway: &Gateway) -> Vec<EnvVar> {
     let profiles = gateway.intake.as_ref().and_then(|intake| intake.profiles.as_deref());
     let values = [
         ("CRETO_ACCESS_LOG", if gateway.access_log == Some(true) { "true" } else { "" }.to_owned()),
-        ("CRETO_ACCESS_RECORD", record.to_owned()),
+        (ACCESS_RECORD, record.to_owned()),
         ("CRETO_INTAKE_TOPICS", list(|it| Some(it.name.clone()))),
         ("CRETO_INTAKE_SUBJECTS", list(|it| Some(format!("{}={}", it.name, it.subject.as_ref()?)))),
-        ("CRETO_INTAKE_DIGEST_TOPICS", list(|it| it.digest_only?.then(|| it.name.clone()))),
+        (DIGEST_TOPICS, list(|it| it.digest_only?.then(|| it.name.clone()))),
         ("CRETO_INTAKE_EVENTS", list(|it| Some(format!("{}={}", it.name, it.events.as_ref()?)))),
         ("CRETO_INTAKE_LINGER", list(linger)),
         ("CRETO_INTAKE_FIELDS", fields.collect::<Vec<_>>().join("\n")),

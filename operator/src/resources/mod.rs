@@ -6,7 +6,7 @@
 pub(crate) mod backup;
 mod config;
 pub(crate) mod gateway;
-mod intake;
+pub(crate) mod intake;
 pub mod key;
 pub(crate) mod metadata;
 mod monitoring;

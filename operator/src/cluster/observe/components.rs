@@ -5,6 +5,7 @@ use crate::{
     api,
     cluster::{
         gateways::{Diagnostics, Gateways},
+        protection::Protection,
         snapshot::{Due, Read, ScheduleRuns, Snapshot, running_ip, text},
         validate::{Cluster, Settings},
     },
@@ -203,13 +204,17 @@ async fn poll_gateways(
     }
     let pods = match snapshot.pods(&gateway_managed_selector(&cluster.names)) {
         Ok(pods) => pods,
-        Err(error) => return Gateways::new(cluster, Some(error.to_string())),
+        Err(error) => {
+            let mut unknown = Gateways::new(cluster, Some(error.to_string()));
+            unknown.protections.push(("the gateway".to_owned(), Protection::default()));
+            return unknown;
+        }
     };
     let lost = match &snapshot.lost_hosts {
         Some(lost) => lost.keys().map(String::as_str).collect(),
         None => lost_nodes(&cluster.status),
     };
-    let requests = Vec::from_iter(pods.into_iter().filter_map(|pod| {
+    let requests = Vec::from_iter(pods.iter().copied().filter_map(|pod| {
         let status = pod.status.as_ref()?;
         let container =
             status.container_statuses.iter().flatten().find(|container| container.name == "api")?;
@@ -217,12 +222,27 @@ async fn poll_gateways(
         let report = async move { connector.pod_status(ip.parse()?, CONFIG_PATH).await };
         Some(async move { (pod, report.await) })
     }));
+    let mut reported = BTreeMap::new();
     for (pod, response) in join_all(requests).await {
+        if let Ok(Some(response)) = &response {
+            // A gateway before 0.8 does not report its rules.
+            reported.insert(pod.name_any(), Protection::deserialize(&response["rules"]).ok());
+        }
         if let (Ok(Some(response)), None) = (&response, &pod.metadata.deletion_timestamp) {
             gateways.diagnostics.extend(Diagnostics::deserialize(response));
         }
         let report = response.and_then(|body| Ok(body.map(serde_json::from_value).transpose()?));
         gateways.add(pod, report, &lost);
+    }
+    for pod in pods {
+        let phase = pod.status.as_ref().and_then(|status| status.phase.as_deref());
+        let is_over = pod.metadata.deletion_timestamp.is_some()
+            || matches!(phase, Some("Failed" | "Succeeded"));
+        let report = reported.remove(&pod.name_any());
+        if report.is_some() || !is_over {
+            let rules = report.flatten().unwrap_or_else(|| Protection::of_pod(pod));
+            gateways.protections.push((pod.name_any(), rules));
+        }
     }
     gateways
 }

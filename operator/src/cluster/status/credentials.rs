@@ -52,7 +52,8 @@ pub(super) fn derive(
         let tls = cluster.spec.api.as_ref()?.tls.as_ref()?;
         Some(gateways.certificate(&tls.secret(&cluster.names.cluster), now))
     });
-    let TokenFiles { sources, hashes, withholds_prefixes } = &outcome.assessment.token_files;
+    let TokenFiles { sources, hashes, withholds_prefixes, waiting } =
+        &outcome.assessment.token_files;
     let loaded = match gateways.credentials(sources, hashes) {
         ("True", ..) if *withholds_prefixes => {
             let why = "topicPrefixes needs a gateway image of 0.4.0 or later; until then those \
@@ -60,6 +61,12 @@ pub(super) fn derive(
             ("Unknown", "WaitingForImage", why.to_owned())
         }
         finding => check_deadline(finding, status, now),
+    };
+    let loaded = match (loaded, waiting) {
+        (("True", ..), Some(waiting)) => ("False", "WaitingForRule", waiting.clone()),
+        // A revocation that is still on its way matters more.
+        ((status, reason, why), Some(waiting)) => (status, reason, format!("{why}; {waiting}")),
+        (loaded, None) => loaded,
     };
     let credentials = failure(Component::Clients).or(cluster.authenticates().then_some(loaded));
     let recovery = recovery_file::check(cluster, snapshot, outcome).unwrap_or_else(|error| {

@@ -1,11 +1,16 @@
 //! Issues, rotates and revokes the tokens of `spec.api.clients`.
 //!
 //! Invariant: a client's Secret shows only a token that every gateway admits. A new token is
-//! published once all gateways have loaded it, and the old one expires an overlap after that.
+//! published once all gateways have loaded it, and the old one expires an overlap after that. The
+//! list has only the grants that [need not wait](crate::cluster::protection) for a rule.
 
 use super::{Planner, secrets::Secrets};
 use crate::{
-    cluster::{snapshot::text, validate::Cluster},
+    cluster::{
+        protection::{MissingRules, has_no_topic},
+        snapshot::text,
+        validate::Cluster,
+    },
     resources::api_port,
 };
 use anyhow::{Context, Result, ensure};
@@ -29,6 +34,8 @@ pub(crate) struct TokenFiles {
     pub(crate) hashes: Vec<String>,
     /// Whether they lack `topicPrefixes`, because a gateway is too old.
     pub(crate) withholds_prefixes: bool,
+    /// Says which clients wait for a rule that a gateway lacks.
+    pub(crate) waiting: Option<String>,
 }
 
 /// The tokens of a client after `before`. A new token gets `nonce`.
@@ -155,10 +162,10 @@ fn stored_list(secrets: &mut Secrets<'_>, cluster: &Cluster) -> Result<ClientLis
 }
 
 /// Writes the clients' Secrets. One that fails does not hold up the others.
-fn publish(
+fn publish<'a>(
     secrets: &mut Secrets<'_>,
     cluster: &Cluster,
-    clients: &mut [Issued],
+    clients: impl Iterator<Item = &'a mut Issued>,
     seed: &[u8],
     now: i64,
 ) -> Result<()> {
@@ -193,10 +200,13 @@ pub(super) fn plan(planner: &mut Planner<'_>) -> Result<()> {
     let declared = api.and_then(|api| api.clients.as_ref());
     let (seed, live) = (seed(secrets, cluster)?, secrets.get_owned(&name)?);
     let before = stored_list(secrets, cluster)?;
+    let (missing, mut waiting) = (MissingRules::new(api, &gateways.protections), Vec::new());
     let clients = declared.into_iter().flatten().map(|spec| {
         let before = before.clients.iter().find(|it| it.spec.name == spec.name);
         let nonce = secrets.random(&format!("nonce of {}", spec.name));
-        advance(spec, before, &seed, now.as_second(), nonce)
+        let permitted = missing.permitted(spec, before.map(|client| &client.spec));
+        waiting.extend((permitted != *spec).then(|| spec.name.clone()));
+        advance(&permitted, before, &seed, now.as_second(), nonce)
     });
     let mut list =
         ClientList { revision: before.revision, clients: clients.collect(), tokens_file: None };
@@ -233,8 +243,11 @@ pub(super) fn plan(planner: &mut Planner<'_>) -> Result<()> {
     if declared.is_some() {
         let hash = Hash::of_bytes(file.as_bytes()).to_string();
         if gateways.have_loaded(&hash) {
-            result =
-                result.and(publish(secrets, cluster, &mut list.clients, &seed, now.as_second()));
+            // Most shippers drop a batch that gets 403, so they had better wait for their Secret.
+            let usable = list.clients.iter_mut().filter(|client| {
+                !has_no_topic(&client.spec) || !waiting.contains(&client.spec.name)
+            });
+            result = result.and(publish(secrets, cluster, usable, &seed, now.as_second()));
         }
         sources.push("spec.api.clients".to_owned());
         hashes.push(hash);
@@ -249,8 +262,9 @@ pub(super) fn plan(planner: &mut Planner<'_>) -> Result<()> {
         list.revision = now.as_millisecond().max(before.revision.saturating_add(1));
     }
     secrets.put(&name, &[(LIST_KEY, &list.encode(&seed)), (TOKENS_KEY, &file)])?;
+    let waiting = missing.explain(&waiting);
     plan.assessment.token_files =
-        TokenFiles { sources: sources.join(" and "), hashes, withholds_prefixes };
+        TokenFiles { sources: sources.join(" and "), hashes, withholds_prefixes, waiting };
     result
 }
 

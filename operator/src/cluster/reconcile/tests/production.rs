@@ -37,6 +37,8 @@ pub(super) struct Production {
     /// Those that the user has asked to change.
     rotated: Vec<(&'static str, &'static str)>,
     ring: String,
+    /// The rules that the gateway reports.
+    rules: Value,
     /// The number of writes from one kill to the next, if there are several.
     period: Option<usize>,
 }
@@ -55,6 +57,7 @@ impl Production {
             values: BTreeMap::new(),
             rotated: Vec::new(),
             ring: String::new(),
+            rules: json!({ "accessRecord": "bestEffort" }),
             period: None,
         }
     }
@@ -90,8 +93,9 @@ impl Production {
     fn run_pods(&self) {
         let file = self.text(("prod-api-clients", "clients.toml"));
         let tokens = Vec::from_iter(file.map(|file| Hash::of_bytes(file.as_bytes()).to_string()));
-        let report = LoadedConfig { tokens, ..LoadedConfig::default() };
-        self.nodes.pod_reports.lock().unwrap().insert(CONFIG_PATH, json!(report));
+        let mut report = json!(LoadedConfig { tokens, ..LoadedConfig::default() });
+        report["rules"] = self.rules.clone();
+        self.nodes.pod_reports.lock().unwrap().insert(CONFIG_PATH, report);
         let labels =
             crate::resources::gateway_managed_selector(&crate::names::Names::new("apps", "prod"));
         let running = json!([{ "name": "api", "state": { "running": {} } }]);
@@ -176,5 +180,35 @@ async fn kill_after_each_write(period: Option<usize>) {
         let mut run = Production { period, ..Production::new() };
         *run.nodes.fuse.fatal.lock().unwrap() = Some(fatal);
         assert_eq!(run.install_and_change().await, expected);
+    }
+}
+
+#[tokio::test]
+async fn client_of_a_new_digest_topic_waits_for_the_rule_and_no_other_does() {
+    let mut production = Production::new();
+    production.install().await;
+    let mut api = production.setup.get(CLUSTER).unwrap()["spec"]["api"].take();
+    api["intake"] = json!({
+        "topics": [{ "name": "patients", "digestOnly": true }],
+        "saltSecretRef": { "name": "intake", "key": "salt" },
+    });
+    for (name, topic) in [("clinic", "patients"), ("shop", "orders")] {
+        let client = json!({ "name": name, "roles": ["submit"], "topics": [topic] });
+        api["clients"].as_array_mut().unwrap().push(client);
+    }
+    production.setup.edit_spec(&json!({ "api": api }));
+    for (topics, is_granted, reason) in
+        [(json!([]), false, "WaitingForRule"), (json!(["patients"]), true, "Applied")]
+    {
+        production.rules["digestTopics"] = topics;
+        production.reconcile(4).await;
+        let tokens = production.text(("prod-api-clients", "clients.toml")).unwrap();
+        let has_secret = |name| production.text((name, "token")).is_some();
+        assert!(tokens.contains("orders") && has_secret("prod-client-shop"), "{tokens}");
+        assert_eq!(
+            [tokens.contains("patients"), has_secret("prod-client-clinic")],
+            [is_granted; 2]
+        );
+        assert_eq!(production.setup.condition(condition::CREDENTIALS)[1], reason);
     }
 }
