@@ -144,6 +144,21 @@ fn fault(text: &str, error: &toml::de::Error) -> Error {
     }
 }
 
+/// Returns the warnings about a file that is valid, but is probably not what was meant. `names` are
+/// those of its tokens and certificates.
+fn oddities(text: &str, names: &HashSet<String>) -> Vec<String> {
+    let is_own = |name: &&String| name.starts_with("creto.") || *name == cretoai_entry::ANONYMOUS;
+    let renames = BTreeSet::from_iter(names.iter().filter(is_own)).into_iter().map(|name| {
+        format!("entries of {name:?} cannot be told from those that Creto names so; rename it")
+    });
+    let empty = text.trim().is_empty().then(|| {
+        "a tokens file is empty, which revokes all its tokens; if a script is still writing it, \
+         let that write another file and rename it"
+            .to_owned()
+    });
+    empty.into_iter().chain(renames).collect()
+}
+
 impl Tokens {
     /// Reads the tokens file, and adds the bearer tokens of further files.
     pub(crate) fn parse(files: &[Vec<u8>]) -> Result<Self> {
@@ -268,7 +283,7 @@ impl Tokens {
         });
         let certificates = certificates.collect::<Result<_>>()?;
         let certificates = Certificates::new(file.authorities.as_deref(), certificates)?;
-        for warning in &warnings {
+        for warning in warnings.iter().chain(&oddities(&text, &names)) {
             tracing::warn!("{warning}");
         }
         Ok(Self { hashes, retiring, providers, certificates, warnings })
@@ -309,6 +324,15 @@ mod tests {
             assert!(tokens.holder(other).is_none(), "{other:?}");
         }
         assert!(parse("").unwrap().holder("").is_none());
+    }
+
+    #[test]
+    fn empty_file_and_the_names_of_cretos_own_senders_get_a_warning() {
+        let names = |all: &[&str]| all.iter().map(|name| (*name).to_owned()).collect();
+        assert_eq!(oddities(" \n", &names(&[])).len(), 1);
+        assert_eq!(oddities("# Nobody is admitted.", &names(&[])).len(), 0);
+        let all = names(&["creto.gateway", "creto.resubmit", "anonymous", "cretonne", "shop"]);
+        assert_eq!(oddities("[[token]]", &all).len(), 3);
     }
 
     #[test]
