@@ -32,7 +32,7 @@ def call(token: str, path: str, body: str | None = None):
     return request("GET" if body is None else "POST", GATEWAY + path, headers, body)
 
 
-def start(lab) -> dict[str, dict]:
+def start(lab, queries: str = QUERIES) -> dict[str, dict]:
     """Returns an entry of each topic, as the node shows it."""
     lab.init()
     lab.start()
@@ -45,7 +45,7 @@ def start(lab) -> dict[str, dict]:
     Path("tokens.toml").write_text("".join(rules))
     flags = [f"--node=node-0=http://{HOST}:8080", "--genesis=chain/genesis", "--tokens=tokens.toml"]
     flags += [f"--listen={HOST}:8000", f"--metrics-listen={HOST}:8001", "--access-record=required"]
-    flags += [f"--queries-toml={QUERIES}"]
+    flags += [f"--queries-toml={queries}"]
     lab.spawn("gateway", "cretoai-api", *flags, "--intake-expected-interval=anonymous=1d")
     wait_for("the gateway", lambda: bool(get(f"http://{HOST}:8001/ready")))
     for topic in WRITTEN:
@@ -185,3 +185,15 @@ def test_one_query_says_who_read_a_topic_and_who_was_refused(lab):
     assert found == [(who, f"/v1/{path.split('?')[0]}", end) for who, path, end in cases if end]
     assert entries[0]["event"]["query"]["q"] == "topic:acme-eu AND (actor:REDACTED OR NOT REDACTED)"
     assert "secret" not in text
+
+
+def test_advice_from_the_entries_of_other_topics_is_not_listed(lab):
+    typo = 'query = [{name = "typo", q = "adress:a"}]'
+    start(lab, typo)
+
+    def codes(token: str) -> list[str]:
+        [query] = call(token, "/v1/queries").json()["queries"]
+        return [note["code"] for note in query.get("advice", [])]
+
+    wait_for("the advice", lambda: "lacking_field" in codes("root"))
+    assert codes("tenant") == []

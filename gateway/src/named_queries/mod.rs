@@ -18,7 +18,7 @@ use crate::{kept::Kept, metrics::Metrics};
 use anyhow::{Context, Result};
 use axum::extract::Request;
 use counter::Counter;
-use cretoai_http_api::{ApiError, Backends, NamedQueryAdvice, unix_ms};
+use cretoai_http_api::{ApiError, Backends, NamedQueryAdvice, TopicGrant, unix_ms};
 use file::NamedQuery;
 use groups::{Groups, Step};
 use std::{
@@ -78,9 +78,15 @@ impl Source {
     pub(crate) fn attach(&self, mut request: Request) -> Request {
         if request.uri().path() == cretoai_http_api::NamedQueries::PATH {
             let queries = self.get();
+            let is_confined = matches!(request.extensions().get(), Some(TopicGrant::Only { .. }));
             let listed = queries.iter().map(|named| {
-                let advice = self.advice.borrow().get(&named.name).cloned();
-                (named.view(advice.unwrap_or_default()), Arc::clone(&named.query))
+                let mut advice = self.advice.borrow().get(&named.name).cloned().unwrap_or_default();
+                // The check reads all topics, so even a code would tell of the others' entries.
+                let from_text = named.query.advice();
+                advice.retain(|listed| {
+                    !is_confined || from_text.iter().any(|notice| notice.message == listed.message)
+                });
+                (named.view(advice), Arc::clone(&named.query))
             });
             request.extensions_mut().insert(cretoai_http_api::NamedQueries(listed.collect()));
         }
