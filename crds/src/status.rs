@@ -137,7 +137,7 @@ pub struct CretoClusterStatus {
     /// Ready, Degraded and ConfigWarning sum up the others; kstatus reads Reconciling and Stalled.
     /// `kubectl creto status` lists those that need attention, each with its next step.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[schemars(length(max = 32))]
+    #[schemars(length(max = 40))]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["type".into()]))]
     pub conditions: Vec<Condition>,
 }

@@ -197,3 +197,29 @@ def test_advice_from_the_entries_of_other_topics_is_not_listed(lab):
 
     wait_for("the advice", lambda: "lacking_field" in codes("root"))
     assert codes("tenant") == []
+
+
+def test_gateway_reports_its_rules_and_clear_text_that_follows_a_digest(lab):
+    lab.init()
+    lab.start()
+    flags = [f"--node=node-0=http://{HOST}:8080", "--genesis=chain/genesis"]
+    flags += [f"--listen={HOST}:8000", f"--metrics-listen={HOST}:8001"]
+
+    def config() -> dict:
+        return json.loads(get(f"http://{HOST}:8001/config"))
+
+    def restart_and_write(*rules: str) -> None:
+        lab.kill("gateway")
+        lab.spawn("gateway", "cretoai-api", *flags, *rules)
+        wait_for("the gateway", lambda: bool(get(f"http://{HOST}:8001/ready")))
+        for topic in ("orders", "patients"):
+            url = f"{GATEWAY}/v1/intake/{topic}"
+            assert request("POST", url, {"Content-Type": "text/plain"}, "visit").status == 200
+
+    digests = ["--intake-digest-topic=patients", f"--intake-salt={'s' * 16}"]
+    restart_and_write(*digests, "--access-record=bestEffort")
+    assert config()["rules"] == {"digestTopics": ["patients"], "accessRecord": "bestEffort"}
+    restart_and_write()
+    wait_for("the warning", lambda: config()["clearTextTopics"] == ["patients"])
+    assert b"\ncretoai_api_clear_text_topics 1\n" in get(f"http://{HOST}:8001/metrics")
+    assert "writing clear text" in Path("gateway.log").read_text()

@@ -6,6 +6,7 @@
 //! when they change (`kept`).
 
 mod auth;
+mod clear_text;
 mod fence;
 mod history;
 mod kept;

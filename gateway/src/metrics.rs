@@ -45,6 +45,8 @@ pub struct Metrics {
     pub(crate) ready: IntGauge,
     /// Whether the fence refuses writes.
     pub(crate) fenced: IntGauge,
+    /// The topics in which clear text has followed a digest.
+    pub(crate) clear_text_topics: IntGauge,
     /// Warnings about the tokens file.
     pub(crate) config_warnings: IntGauge,
     /// Whether a client still uses a token that is being replaced.
@@ -180,6 +182,10 @@ impl Metrics {
             fenced: gauge(
                 "cretoai_api_fenced",
                 "1 while writes are refused, because a restored chain continues this one",
+            )?,
+            clear_text_topics: gauge(
+                "cretoai_api_clear_text_topics",
+                "Topics in which this gateway has written clear text after a digest, up to 32",
             )?,
             sender_silent,
             retiring_token,

@@ -2,6 +2,7 @@
 
 use crate::{
     auth::{access_record::AccessRecordMode, oidc::Keys, tokens::Tokens},
+    clear_text::ClearText,
     fence::Fence,
     kept::Kept,
     metrics::Metrics,
@@ -56,6 +57,7 @@ pub(crate) struct Probes {
     pub(crate) certificate: Option<Arc<Kept<CertifiedKey>>>,
     pub(crate) fence: Option<Arc<Fence>>,
     pub(crate) protection: Protection,
+    pub(crate) clear_text: Arc<ClearText>,
     /// Why a part of `--queries-toml` is ignored.
     pub(crate) query_error: Option<String>,
     /// Until then the gateway is not ready, so that a rollout keeps the pods that have one.
@@ -119,6 +121,7 @@ struct Config {
     fenced: bool,
     query_error: Option<String>,
     rules: Protection,
+    clear_text_topics: Vec<String>,
 }
 
 async fn config(State(probes): State<Arc<Probes>>) -> Json<Config> {
@@ -142,6 +145,7 @@ async fn config(State(probes): State<Arc<Probes>>) -> Json<Config> {
         fenced,
         query_error: probes.query_error.clone(),
         rules: probes.protection.clone(),
+        clear_text_topics: probes.clear_text.topics(),
     })
 }
 

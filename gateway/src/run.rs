@@ -456,6 +456,8 @@ pub async fn run_until(
         stopping: Arc::clone(&stopping),
     });
     tasks.spawn(senders::watch(backend.clone(), Arc::clone(&metrics)));
+    let clear_text = Arc::clone(&backend.clear_text);
+    tasks.spawn(Arc::clone(&clear_text).watch(backend.clone(), Arc::clone(&metrics)));
     let history = match arguments.history.zip(arguments.history_key) {
         Some((url, key)) => {
             let key = own_key(&key).context("--history-key")?;
@@ -500,6 +502,7 @@ pub async fn run_until(
         keys: asked,
         fence,
         protection,
+        clear_text,
         query_error,
         had_valid_certificate: false.into(),
         certificate,

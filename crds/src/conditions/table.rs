@@ -224,6 +224,17 @@ pub const RULES: &[Rule] = &[
         advice: "correct spec.api.queries; the alerts on that query do not fire meanwhile",
     },
     Rule {
+        kind: kind::DIGESTS,
+        meaning: "present only as False, while a gateway has written [clear text after a \
+            digest](authentication.md#a-lost-rule)",
+        healthy: "True",
+        severity: Warning,
+        deadline_minutes: 0,
+        exceptions: &[],
+        command: Some("kubectl edit creto NAME"),
+        advice: "set digestOnly for that topic again; if clear text is meant, restart the gateway",
+    },
+    Rule {
         kind: kind::RECOVERY_FILE,
         meaning: "the last [recovery file](../how-to/disaster-recovery.md) has all that a restore \
             needs",

@@ -34,7 +34,7 @@ fn every_declared_type_has_exactly_one_rule() {
     let ruled: BTreeSet<&str> = RULES.iter().map(|rule| rule.kind).collect();
     assert_eq!(declared.collect::<BTreeSet<_>>(), ruled);
     // The CRD's limit on `status.conditions`.
-    assert!(ruled.len() == RULES.len() && RULES.len() <= 32);
+    assert!(ruled.len() == RULES.len() && RULES.len() <= 40);
 }
 
 #[test]

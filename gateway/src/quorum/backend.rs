@@ -17,7 +17,7 @@ use super::{
     relay::{OpenRequest, Relay},
     spans,
 };
-use crate::metrics::Metrics;
+use crate::{clear_text::ClearText, metrics::Metrics};
 use axum::http::StatusCode;
 use cretoai_client::api::{EvidenceList, NodeStatus, RecordPage, VertexView};
 use cretoai_control::api::{QuorumStatus, Role};
@@ -71,6 +71,7 @@ pub(crate) struct QuorumBackend {
     settings: Arc<Settings>,
     turn: Arc<AtomicUsize>,
     pub(crate) relay: Arc<Relay>,
+    pub(crate) clear_text: Arc<ClearText>,
     pub(super) client: Option<IpAddr>,
     /// Counts the client's request for as long as its handler has this backend.
     _request: Option<Arc<OpenRequest>>,
@@ -108,8 +109,18 @@ pub(crate) struct Settings {
 
 impl QuorumBackend {
     pub(crate) fn new(chain: Arc<Chain>, metrics: Arc<Metrics>, settings: Settings) -> Self {
+        let clear_text = Arc::new(ClearText::new(settings.rules.clone()));
         let (settings, relay) = (Arc::new(settings), Arc::new(Relay::new()));
-        Self { chain, metrics, settings, relay, turn: Arc::default(), client: None, _request: None }
+        Self {
+            chain,
+            metrics,
+            settings,
+            relay,
+            clear_text,
+            turn: Arc::default(),
+            client: None,
+            _request: None,
+        }
     }
 
     /// Returns a backend that names `client` to the nodes. They see all requests come from the

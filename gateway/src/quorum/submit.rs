@@ -5,6 +5,7 @@ use super::{
     follower::Chain,
     relay::{Entries, Linger, Observer, Refusal, Ticket, Verdict, Verdicts, Write},
 };
+use crate::clear_text::ClearText;
 use cretoai_http_api::{ApiError, Demand, Permit, Progress, Submission, Submitted};
 use cretoai_types::{Hash, Outcome, Payload};
 use std::{net::IpAddr, sync::Arc, time::Duration};
@@ -66,6 +67,7 @@ impl Observer for Submission {
 pub(super) struct RelayPermit {
     ticket: Ticket,
     chain: Arc<Chain>,
+    clear_text: Arc<ClearText>,
     client: Option<IpAddr>,
     is_named: bool,
 }
@@ -77,6 +79,7 @@ impl Permit for RelayPermit {
             submission.settle(Vec::new());
             return submission;
         };
+        self.clear_text.note(&payloads, self.chain.sequence());
         let (now, time_ms) = (Instant::now(), self.chain.clock.time_ms());
         let entries = Some(Entries {
             ticket: self.ticket.id,
@@ -107,6 +110,7 @@ impl QuorumBackend {
             all => Payload::ids(all, self.chain.id),
         };
         let verdicts = if self.relay.admits(self.client) {
+            self.clear_text.note(&payloads, self.chain.sequence());
             let write = Write { client: self.client, payloads, ids, wait, entries: None };
             self.relay.write(write).await?
         } else {
@@ -121,7 +125,8 @@ impl QuorumBackend {
     pub(super) async fn permit(&self, demand: Demand) -> Result<RelayPermit, ApiError> {
         let is_named = demand.is_named;
         let ticket = self.relay.admit(demand, !self.chain.is_catching_up()).await?;
-        Ok(RelayPermit { ticket, chain: Arc::clone(&self.chain), client: self.client, is_named })
+        let (chain, clear_text) = (Arc::clone(&self.chain), Arc::clone(&self.clear_text));
+        Ok(RelayPermit { ticket, chain, clear_text, client: self.client, is_named })
     }
 
     /// Submits one window of the gateway's own entries, if it is admitted within `timeout`.

@@ -20,6 +20,8 @@ pub(crate) struct Diagnostics {
     fenced: bool,
     /// Why it ignores a part of `spec.api.queries`.
     query_error: Option<String>,
+    /// The topics in which it has written clear text after a digest.
+    clear_text_topics: Vec<String>,
 }
 
 /// The reports of the running gateways, including terminating ones.
@@ -103,6 +105,18 @@ impl Gateways {
         let message = |error| format!("the gateway ignores a part of spec.api.queries: {error}");
         let finding = error.map(|error| ("False", "InvalidQuery", message(error)));
         (!self.diagnostics.is_empty()).then_some(finding)
+    }
+
+    /// The condition DigestsOnly. It is present only while it is False.
+    pub(crate) fn clear_text(&self) -> Option<Finding> {
+        let topics = self.diagnostics.iter().flat_map(|gateway| &gateway.clear_text_topics);
+        let topics = Vec::from_iter(topics.map(String::as_str).collect::<BTreeSet<_>>());
+        let why = format!(
+            "a gateway without digestOnly has written clear text after digests, which cannot be \
+             deleted, to these topics: {}",
+            topics.join(", ")
+        );
+        (!topics.is_empty()).then_some(("False", "ClearTextWritten", why))
     }
 
     /// Whether gateways run, and all of them report.

@@ -197,8 +197,9 @@ async fn poll_gateways(
 ) -> Gateways {
     let mut gateways = Gateways::new(cluster, None);
     let mut api = cluster.spec.api.iter();
-    let has_files =
-        api.any(|api| api.authenticates() || api.tls.is_some() || api.queries.is_some());
+    let has_files = api.any(|api| {
+        api.authenticates() || api.tls.is_some() || api.queries.is_some() || api.intake.is_some()
+    });
     if !has_files && !cluster.fences() {
         return gateways;
     }

@@ -26,6 +26,7 @@ pub(crate) fn inputs(cluster: &Cluster, status: &CretoClusterStatus) -> Value {
         condition::TOKENS,
         condition::HOSTS,
         condition::QUERIES,
+        condition::DIGESTS,
     ];
     let found = kinds.map(|kind| find(&status.conditions, kind));
     let participating = status.quorum.as_ref().map(|quorum| quorum.participating);
@@ -76,6 +77,7 @@ pub(super) fn derive(
     set(status, condition::CERTIFICATE, certificate, now);
     set(status, condition::CREDENTIALS, credentials, now);
     set(status, condition::TOKENS, gateways.retiring_tokens(), now);
+    set(status, condition::DIGESTS, gateways.clear_text(), now);
     set(status, condition::RECOVERY_FILE, recovery, now);
     // Only a gateway can parse the queries, so its last word stands while none reports.
     if cluster.spec.api.iter().all(|api| api.queries.is_none()) {
