@@ -3006,6 +3006,33 @@ spec:
                     format: int64
                     nullable: true
                     type: integer
+                  trash:
+                    description: Expired records that only the trash has.
+                    nullable: true
+                    properties:
+                      keptBy:
+                        description: "What keeps them beyond the delay: \"hold\", \"settings\" or \"retentionPolicy\"."
+                        nullable: true
+                        type: string
+                      records:
+                        description: Number of these records.
+                        format: int64
+                        type: integer
+                      since:
+                        description: Time at which the first of them entered the trash.
+                        format: date-time
+                        type: string
+                      until:
+                        description: >-
+                          Time from which the first of them are deleted for good. Absent while something
+                          keeps them.
+                        format: date-time
+                        nullable: true
+                        type: string
+                    required:
+                    - records
+                    - since
+                    type: object
                 required:
                 - place
                 type: object
@@ -3078,7 +3105,7 @@ spec:
                   - status
                   - type
                   type: object
-                maxItems: 32
+                maxItems: 40
                 type: array
                 x-kubernetes-list-map-keys:
                 - type
