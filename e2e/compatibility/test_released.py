@@ -23,6 +23,25 @@ from history import ARCHIVER, GATEWAY, METRICS, READER
 from releases import since
 
 
+def remove_open_period_note(old, new):
+    """The note on an open period now names the end that the owner chose."""
+    old["notes"].remove(
+        "the directory leaves the period open, so check the one that the owner chose"
+    )
+    assert any(note.startswith("you set no end; the owner chose") for note in new["notes"])
+
+
+def reword_unchecked_dates(old):
+    """The warning about unchecked dates now names the file to ask for."""
+    before = "supply the timed trust file from `cretoai epochs`"
+    now = (
+        "to check them, ask the owner for the .timed file that `cretoai epochs` writes, "
+        "and pass it as --epochs"
+    )
+    if old.get("warnings"):
+        old["warnings"] = [warning.replace(before, now) for warning in old["warnings"]]
+
+
 def differences(old, new, stable, path="$"):
     """Where `new` lacks something of `old`. It may have more fields, and lists may have grown."""
     if isinstance(old, dict) and isinstance(new, dict):
@@ -147,6 +166,7 @@ def test_stored_proofs_extracts_and_archive_give_the_same_results(programs, save
     assert len(reports) == 7
     for name, old in reports.items():
         new = audit_trail.report(programs, saved / name)
+        reword_unchecked_dates(old)
         assert list(differences(old, new, stable=True)) == [], name
 
     genesis, rows = saved / "chain/genesis", json.loads((saved / "entries.json").read_text())
@@ -234,10 +254,7 @@ def test_stored_audit_gives_the_same_report(programs, saved):
     old = json.loads((directory / "audit-report.json").read_text())
     assert old["verdict"] == "witnessed"
     new = auditor.report(programs, directory)
-    # The note on an open period now names the end that the owner chose.
-    old["notes"].remove(
-        "the directory leaves the period open, so check the one that the owner chose"
-    )
+    remove_open_period_note(old, new)
     assert new["notes"][-1].startswith("you set no end; the owner chose")
     assert list(differences(old, new, stable=True)) == []
     audits = audit_bundle(directory / "auditor", directory / "audit.zip").audits
@@ -307,7 +324,9 @@ def test_stored_bundle_proves_its_order_and_stored_undo_still_works(programs, sa
     directory = saved / "hiding"
     old = json.loads((directory / "report.json").read_text())
     assert old["verdict"] == "erased"
-    assert list(differences(old, hiding.audit_report(programs, directory), stable=True)) == []
+    new = hiding.audit_report(programs, directory)
+    remove_open_period_note(old, new)
+    assert list(differences(old, new, stable=True)) == []
     with programs.chain(directory / "chain"):
         hiding.erase(programs, directory, "show", "undo")
         assert senders.subjects(hiding.TOPIC) == hiding.SUBJECTS
