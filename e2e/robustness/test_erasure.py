@@ -35,6 +35,8 @@ CONTENT = {
     "/v1/stream/entries": [f"topic={TOPIC}&from={{sequence}}"],
 }
 FILTERED = ["/v1/entries", "/v1/export", "/v1/counts", "/v1/scan"]
+# These also take their parameters in the body of a POST.
+POSTED = ["/v1/entries", "/v1/export", "/v1/counts"]
 GUESSES = ["sha256={sha256}", "contains={note}", "field=/note={note}", "q=note:%22{note}%22"]
 # These return positions, ids and proofs. An order does not change the first group's responses.
 PROOFS = {
@@ -61,6 +63,7 @@ WRITES |= {"/v1/intake/{topic}/batch", "/v1/intake/{topic}/v1/logs"}
 def test_every_route_is_classified():
     paths = json.loads((ROOT / "docs/openapi.json").read_text())["paths"]
     reads = {(path, "get") for path in [*CONTENT, *PROOFS, *METADATA]}
+    reads |= {(path, "post") for path in POSTED}
     writes = {(path, "post") for path in WRITES}
     assert {(path, method) for path in paths for method in paths[path]} == reads | writes
 
