@@ -6,6 +6,8 @@ processors:
     error_mode: propagate
     log_statements:
       - delete_key(log.attributes, "password")
+      # Without a key, anybody could confirm a guess of the address by its hash.
+      - delete_key(log.attributes, "email") where "${env:MASK_KEY}" == ""
       - >-
         set(log.attributes["email"],
         SHA256(Concat(["${env:MASK_KEY}", log.attributes["email"]], "")))
