@@ -7,7 +7,7 @@ use crate::{
     notices::Notices,
     request::{Api, unix_ms},
 };
-use cretoai_entry::{EntryView, Lacking};
+use cretoai_entry::Lacking;
 use cretoai_search::{Field, Notice, Search, Syntax};
 use std::time::Duration;
 use tokio::time::Instant;
@@ -27,8 +27,6 @@ pub(crate) struct FirstPage<'a> {
     /// Whether this server holds all records of the period.
     pub(crate) is_held: bool,
     pub(crate) is_empty: bool,
-    /// All matches of the search, if the response has them.
-    pub(crate) matches: Option<Vec<&'a EntryView>>,
     /// Whether it is a page of `/v1/entries`. Every release reports a future period as a warning
     /// there, and programs rely on it. In a count or an export it is advice.
     pub(crate) is_listing: bool,
@@ -118,8 +116,8 @@ impl Api {
             )),
         });
         if !page.has_from && self.has_scans() {
-            let (matches, deadline) = (page.matches.as_deref(), page.started + DEADLINE);
-            advice.extend(self.probe(search, page.is_empty, matches, deadline).await);
+            let deadline = page.started + DEADLINE;
+            advice.extend(self.probe(search, page.is_empty, deadline).await);
             if !page.is_count {
                 advice.extend(self.untimed_advice(search, deadline).await);
             }

@@ -98,7 +98,6 @@ async fn count(
         has_from,
         is_held: held.has_start,
         is_empty,
-        matches: (is_empty && scanned.next.is_none()).then(Vec::new),
         is_listing: false,
         is_count: true,
     };

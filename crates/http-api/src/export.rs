@@ -155,7 +155,6 @@ async fn export_entries(
         has_from: false,
         is_held: true,
         is_empty,
-        matches: None,
         is_listing: false,
         is_count: false,
     };

@@ -148,7 +148,7 @@ pub async fn diagnose(
         return Ok(Diagnosis { advice, ..Diagnosis::default() });
     }
     let is_empty = api.recent_match(&search, None, false).await?.is_none();
-    advice.extend(api.probe(&search, is_empty, None, Instant::now() + PROBE_TIME).await);
+    advice.extend(api.probe(&search, is_empty, Instant::now() + PROBE_TIME).await);
     let mut newest = None;
     for topic in query.wanted_topics() {
         let topics = Some([topic.start.to_owned()].into());

@@ -25,8 +25,6 @@ const SAMPLE_TIME: Duration = Duration::from_secs(2);
 const MAX_LACKING: usize = 1_000;
 /// The most words of a query that are tried as the names of members.
 const MAX_WORDS: usize = 3;
-/// The most matches that are examined one by one, which spares a second scan for a rare word.
-const FEW_MATCHES: usize = 16;
 
 /// Returns a search with another query, in the same topics and records.
 fn with_query(search: &Search, text: &str) -> Option<Search> {
@@ -94,25 +92,11 @@ impl Api {
         self.describe_entry(search, entry, Search::explain_near_miss).await
     }
 
-    async fn kql_difference(
-        &self,
-        search: &Search,
-        is_empty: bool,
-        matches: Option<&[&EntryView]>,
-    ) -> Option<Notice> {
+    async fn kql_difference(&self, search: &Search, is_empty: bool) -> Option<Notice> {
         let query = search.event.query.as_ref().filter(|query| query.may_differ_in_kql())?;
         let describe = |search: &Search, entry: &EntryView, event: Option<&[u8]>| {
             search.differs_in_kql(entry, event).then(|| search.explain_kql_difference(entry, event))
         };
-        let few = matches.filter(|all| all.len() <= FEW_MATCHES && query.matches_kql_differences());
-        if let Some(matches) = few {
-            for &entry in matches {
-                if let Some(notice) = self.describe_entry(search, entry.clone(), describe).await {
-                    return Some(notice);
-                }
-            }
-            return None;
-        }
         // The search for a rare word has just read the whole period, and must not do so twice.
         let is_thorough = is_empty && query.possible_names(false).next().is_none();
         let probe = self.recent_match(search, Some(Selection::KqlDifferences), is_thorough);
@@ -141,18 +125,17 @@ impl Api {
     }
 
     /// Returns the advice that recent entries give rise to. `is_empty` says that the search has
-    /// found nothing, and `matches` are all of its matches, if the caller has them.
+    /// found nothing.
     pub(crate) async fn probe(
         &self,
         search: &Search,
         is_empty: bool,
-        matches: Option<&[&EntryView]>,
         deadline: Instant,
     ) -> Vec<Notice> {
         let near_miss = search.may_have_near_misses().then(|| self.near_miss(search, is_empty));
         let (near_miss, difference, name) = join3(
             timeout_at(deadline, OptionFuture::from(near_miss)),
-            timeout_at(deadline, self.kql_difference(search, is_empty, matches)),
+            timeout_at(deadline, self.kql_difference(search, is_empty)),
             timeout_at(deadline, self.member_name(search, is_empty)),
         )
         .await;

@@ -211,7 +211,6 @@ impl Api {
                 has_from,
                 is_held: held.has_start,
                 is_empty,
-                matches: next.is_none().then(|| entries.iter().map(|it| &it.entry).collect()),
                 is_listing: true,
                 is_count: false,
             };

@@ -199,12 +199,6 @@ impl Query {
         self.syntax.is_none() && self.kql_differences().is_some()
     }
 
-    /// Whether it matches every entry that KQL judges otherwise.
-    #[must_use]
-    pub fn matches_kql_differences(&self) -> bool {
-        self.kql_differences().is_none()
-    }
-
     /// Matches the entries that KQL judges otherwise, although it builds the same tree.
     pub(crate) fn kql_differences(&self) -> Option<&Expr<Test>> {
         self.comparison().differences.as_ref()
