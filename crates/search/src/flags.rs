@@ -35,9 +35,13 @@ impl Search {
     /// The tests of its filters on the entry and on derived fields, except for the topics.
     pub(crate) fn field_tests(&self) -> impl Iterator<Item = Expr<Test>> {
         let event = &self.event;
+        // These are keys, which every release looks up as they are: the subject `10.0.0.0/24` has
+        // a history of its own, apart from that of `10.0.0.5`.
+        let keys = [(Field::Sender, &self.sender), (Field::Subject, &self.subject)];
+        let keys = keys.into_iter().filter_map(|(field, own)| {
+            Some(Expr::Leaf(Test::Field(field, Predicate::Equals(own.clone()?))))
+        });
         let values = [
-            (Field::Sender, &self.sender),
-            (Field::Subject, &self.subject),
             (Field::Sha256, &self.sha256),
             (Field::Actor, &event.actor),
             (Field::Action, &event.action),
@@ -53,7 +57,7 @@ impl Search {
         ];
         let values =
             values.into_iter().filter_map(|(field, own)| Some(equals(field, own.clone()?)));
-        values.chain(ranges.into_iter().flatten().map(Expr::Leaf))
+        keys.chain(values).chain(ranges.into_iter().flatten().map(Expr::Leaf))
     }
 
     /// The tests of its filters `field` and `contains`.

@@ -141,12 +141,12 @@ pub(crate) fn clauses<'a>(search: &'a Search) -> Vec<Clause<'a>> {
     };
     let mut clauses = vec![
         stored(any_of([(Kind::Digest, search.sha256.as_deref())])),
-        stored(subject_terms(exact(&search.subject), event.related)),
+        stored(subject_terms(search.subject.as_deref(), event.related)),
         derived(Kind::Actor, Field::Actor, [exact(&event.actor), None]),
         derived(Kind::Action, Field::Action, [exact(&event.action), event.related_action()]),
         derived(Kind::Outcome, Field::Outcome, [exact(&event.outcome), None]),
         derived(Kind::Result, Field::Outcome, [event.result.as_deref(), None]),
-        stored(any_of([(Kind::Sender, exact(&search.sender))])),
+        stored(any_of([(Kind::Sender, search.sender.as_deref())])),
     ];
     clauses.retain(|clause| !clause.terms.is_empty());
     let topics = search.topics.as_ref().filter(|_| search.topic_prefixes.is_empty());

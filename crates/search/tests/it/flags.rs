@@ -84,6 +84,10 @@ fn each_flag_equals_its_query() {
     {
         let mut matches = 0;
         for value in WANTED.into_iter().chain([digest.as_str()]) {
+            let is_key = ["sender:{}", "subject:{}"].contains(&term);
+            if is_key && ["203.0.113.0/24", "2001:db8::1"].contains(&value) {
+                continue;
+            }
             let text = term.replace("{}", &quoted(value));
             let (mut by_flag, mut by_query) =
                 (ledger.search(), ledger.query(&text, Syntax::Lucene));
@@ -95,6 +99,22 @@ fn each_flag_equals_its_query() {
             matches += expected.len();
         }
         assert!(matches > 0, "{term} never matches");
+    }
+}
+
+#[test]
+fn subject_and_sender_are_exact_even_if_they_look_like_a_network() {
+    let entry = |name: &str| {
+        (Metadata { sender: name.into(), subject: Some(name.into()), ..Metadata::default() }, "{}")
+    };
+    let ledger = Ledger::with_metadata(["10.0.0.5", "10.0.0.0/24"].into_iter().map(entry));
+    let network = || Some("10.0.0.0/24".to_owned());
+    for search in [
+        Search { subject: network(), ..ledger.search() },
+        Search { sender: network(), ..ledger.search() },
+    ] {
+        assert_eq!(ledger.paged(&search), [1]);
+        assert_eq!(ledger.scanned(search), [1]);
     }
 }
 
