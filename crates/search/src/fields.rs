@@ -8,7 +8,9 @@ use crate::{
     time::utc_ms,
     view::View,
 };
-use cretoai_entry::{EntryDetails, EntryView, MAX_SUBJECT_BYTES, clip_subject, json};
+use cretoai_entry::{
+    EntryDetails, EntryView, MAX_SUBJECT_BYTES, clip_subject, is_file_entry, json,
+};
 use cretoai_intake::{Field, FieldRule, decoded, profile::Profile};
 use std::{cell::RefCell, sync::Arc};
 
@@ -99,6 +101,8 @@ impl Input<'_> {
         cancellation: &Cancellation,
     ) -> Option<Fields> {
         let Self { topic, content_type, text, recorded_ms, is_for_index } = self;
+        // A profile for the events of a topic would take the action away from its file entries.
+        let own: &[Arc<Profile>] = if is_file_entry(text) { &[] } else { own };
         let budget = &Budget::for_event(text.len(), cancellation);
         let shipped_budget = &Budget::unlimited(cancellation);
         if let Some(layers) = layers {

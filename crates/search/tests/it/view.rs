@@ -302,6 +302,13 @@ fn own_profile_adds_layers_that_no_index_knows() {
 }
 
 #[test]
+fn own_profile_leaves_a_file_entry_its_action() {
+    let ledger = Ledger::new([r#"{"action":"creto.import","bytes":9}"#, r#"{"deed":"open"}"#])
+        .with_profiles("{name: door, topics: [audit], action: deed}");
+    assert_eq!([ledger.matches("action:creto.import"), ledger.matches("action:open")], [[0], [1]]);
+}
+
+#[test]
 fn rule_of_a_topic_reads_the_event_inside_its_wrapper() {
     let (rules, event) =
         (["t=actor:/clerk".parse().unwrap()], json!({ "log": r#"{"clerk":"ada"}"# }));
