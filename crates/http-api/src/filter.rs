@@ -350,7 +350,9 @@ impl Filter {
             rules,
             ..EventFilter::default()
         };
-        if is_for_scan || event.reads_fields() {
+        let needs_layers =
+            event.reads_content() && profiles.iter().any(|profile| profile.adds_paths());
+        if is_for_scan || event.reads_fields() || needs_layers {
             event.profiles = profiles;
         }
         Ok(event)
@@ -428,4 +430,23 @@ pub(crate) fn hidden_topic<'a>(search: &Search, rules: &'a Rules) -> Option<&'a 
             != EventFilter { related, rules: own_rules, profiles, ..EventFilter::default() };
     let is_searched = |topic: &&str| search.may_match_topic(topic);
     rules.digest_topics().find(is_searched).filter(|_| needs_content)
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use super::*;
+
+    #[test]
+    fn filters_on_content_carry_the_profiles_that_add_layers() {
+        for (yaml, carried) in [("{name: a, unwrap: relayed}", 1), ("{name: a, actor: clerk}", 0)] {
+            for query in ["/?field=by=ada", "/?contains=ada"] {
+                let mut filter = Filter::parse(&Uri::from_static(query), &mut []).unwrap();
+                filter.profile = vec![Profile::from_yaml(yaml).unwrap()[0].to_string()];
+                let search = filter.search(None, &Rules::default()).unwrap();
+                assert_eq!(search.event.profiles.len(), carried, "{yaml} {query}");
+            }
+        }
+    }
 }
