@@ -100,6 +100,13 @@ impl Writer {
     /// Rejects a raw payload that a reader could mistake for an entry.
     pub(crate) fn check(&self, topic: Option<&Topic>, data: &[u8]) -> Result<(), ApiError> {
         check_reserved(self.reserved.as_ref(), topic)?;
+        // This precedes the rules of topics, so that a gateway learns that no retry will succeed.
+        if self.relay == Relay::Refused && cretoai_entry::is_reserved(data) {
+            let detail = "this server is its own intake, and accepts no entries from a gateway";
+            return Err(ApiError::new(StatusCode::BAD_REQUEST, "reserved_envelope", detail)
+                .field(RELAYED_FIELD)
+                .fix("send the event to POST /v1/intake/{topic}"));
+        }
         let is_reserved = |topic: &&Topic| self.rules.iter().any(|all| all.get(topic).is_some());
         let (code, field, detail) = if self.relay == Relay::Authenticated {
             return Ok(());
@@ -109,12 +116,6 @@ impl Writer {
         } else if cretoai_entry::is_reserved(data) {
             if self.relay == Relay::Unauthenticated {
                 return check_anonymous(data);
-            }
-            if self.relay == Relay::Refused {
-                let detail = "this server is its own intake, and accepts no entries from a gateway";
-                return Err(ApiError::new(StatusCode::BAD_REQUEST, "reserved_envelope", detail)
-                    .field(RELAYED_FIELD)
-                    .fix("send the event to POST /v1/intake/{topic}"));
             }
             let detail = "the payload is an entry envelope, which only the intake writes";
             ("reserved_envelope", "data", detail.to_owned())
@@ -141,5 +142,26 @@ fn check_anonymous(data: &[u8]) -> Result<(), ApiError> {
                  `gateway` in each node's data directory; on Kubernetes, wait for the operator",
                 ))
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use super::*;
+    use cretoai_entry::Metadata;
+    use cretoai_intake::IntakeArguments;
+
+    #[test]
+    fn refusal_of_relayed_entries_precedes_the_rule_of_their_topic() {
+        let topic = Topic::new("orders").unwrap();
+        let arguments =
+            IntakeArguments { intake_topic: vec![topic.clone()], ..IntakeArguments::default() };
+        let rules = Some(arguments.rules().unwrap());
+        let writer = Writer { topics: None, reserved: None, rules, relay: Relay::Refused };
+        let entry = Metadata::default().inline(b"x").unwrap();
+        assert_eq!(writer.check(Some(&topic), &entry).unwrap_err().code(), "reserved_envelope");
+        assert_eq!(writer.check(Some(&topic), b"raw").unwrap_err().code(), "reserved_topic");
     }
 }
