@@ -277,10 +277,10 @@ fn warn_of_lacking(all: &[Lacking]) {
     }
 }
 
-/// Names the number of events on which a source profile exceeded its budget, and the effect.
+/// Names the number of events that exceeded a budget or a bound of decoding, and the effect.
 pub(crate) fn warn_of_unevaluated(count: u64, effect: &str) {
     if count > 0 {
-        eprintln!("cretoai: events too costly for a source profile, {effect}: {count}");
+        eprintln!("cretoai: events too costly to evaluate in full, {effect}: {count}");
     }
 }
 
@@ -371,7 +371,7 @@ impl Printer {
 
     fn report_unevaluated(&mut self, entries: &Entries) {
         let reported = std::mem::replace(&mut self.left_out, entries.unevaluated());
-        warn_of_unevaluated(self.left_out - reported, "left out");
+        warn_of_unevaluated(self.left_out - reported, "possibly left out");
         warn_of_unevaluated(std::mem::take(&mut self.without_fields), "shown without fields");
     }
 

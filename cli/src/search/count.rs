@@ -83,7 +83,7 @@ pub(crate) async fn run(client: &Client, options: &Options, json: bool) -> Resul
     if let Some(advice) = &counts.advice {
         advise(advice);
     }
-    warn_of_unevaluated(counts.unevaluated, "not counted");
+    warn_of_unevaluated(counts.unevaluated, "possibly not counted");
     if !counts.complete {
         eprintln!("cretoai: the server lacks some records of this period; they are not counted");
     }

@@ -85,7 +85,8 @@ pub struct Counts {
     /// they name none. The entries that describe imported files are not among them.
     #[serde(rename = "missingEventTime", skip_serializing_if = "is_zero", default)]
     pub missing_event_time: u64,
-    /// The events that no other number includes, because a profile exceeded its budget on them.
+    /// The events that the other numbers may lack, because a profile exceeded its budget on them or
+    /// they were decoded only in part.
     #[serde(skip_serializing_if = "is_zero", default)]
     pub unevaluated: u64,
     /// The filtered fields that some topics lack.

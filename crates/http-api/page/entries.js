@@ -90,7 +90,7 @@ async function load(path, from) {
     page.next &&
       page.entries.length < PAGE_SIZE &&
       `The search paused here; ${onward} continues it.`,
-    page.unevaluated && `Events left out as too costly to evaluate: ${page.unevaluated}.`,
+    page.unevaluated && `Events possibly left out as too costly to evaluate: ${page.unevaluated}.`,
     page.entries.some((entry) => entry.unevaluated) &&
       "Some rows have no fields, because a source profile exceeded its budget on them.",
     page.complete === false && "This server lacks some records of this period.",

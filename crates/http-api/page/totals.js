@@ -88,7 +88,7 @@ function show(failure) {
     failure && `Counting failed: ${failure.message}.`,
     next && `The counts and the histogram are partial${running ? "; counting goes on" : ""}.`,
     complete === false && "Records that this server lacks are not counted.",
-    unevaluated && `The counts omit ${count(unevaluated, "event")} too costly for a profile.`,
+    unevaluated && `The counts may omit ${count(unevaluated, "event")} too costly to evaluate.`,
     counts?.missingEventTime &&
       `The period omits ${count(counts.missingEventTime, "event")} without an event time.`,
     untimed && `The histogram omits ${count(untimed, "event")} without an event time.`,

@@ -137,7 +137,7 @@ async fn export_entries(
     if !reserved.grow(RESERVED_BYTES) {
         return Err(ApiError::overloaded("this server has reached its limit of exports"));
     }
-    let (first, lacking, search, held) = retry_from_first(|| async {
+    let (mut first, lacking, mut search, held) = retry_from_first(|| async {
         let mut search = search.clone();
         let held = api.resolve(&mut search, period).await?;
         let lacking = api.lacking(&search, position.is_start() && search.cursor.is_none());
@@ -145,6 +145,14 @@ async fn export_entries(
         Ok((first?, lacking, search, held))
     })
     .await?;
+    // An event that exceeds a bound of decoding gets a warning, because any sender can write one.
+    // What is still unevaluated without the bounds has exceeded a profile's budget, and fails.
+    let unevaluated = first.0.found.unevaluated;
+    // Without a filter on the event, the search must stay one that reads no events.
+    search.event.ignores_bounds = search.event.is_revised();
+    if unevaluated > 0 {
+        first = api.locate_sorted(&search, position.clone()).await?;
+    }
     // Pruned records have their own header.
     let (since_ms, is_empty) = (period[0], first.0.found.entries.is_empty());
     let page = FirstPage {
@@ -158,7 +166,7 @@ async fn export_entries(
         is_listing: false,
         is_count: false,
     };
-    let mut notices = omissions(None, 0, first.0.is_other_version);
+    let mut notices = omissions(None, unevaluated, first.0.is_other_version);
     notices.warnings.extend(held.warning());
     if position.is_start() {
         api.explain(&search, page, &mut notices).await;
@@ -277,8 +285,7 @@ impl Export {
         }
         if page.found.unevaluated > 0 {
             let count = page.found.unevaluated;
-            let detail =
-                format!("{count} events that may match exceed a profile's budget or a bound");
+            let detail = format!("a source profile exceeded its budget on {count} events");
             return Err(ApiError::new(StatusCode::BAD_REQUEST, "bad_parameter", detail)
                 .field("profile")
                 .fix(

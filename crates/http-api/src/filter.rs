@@ -104,6 +104,9 @@ pub(crate) struct Filter {
     /// Continues after this position: the `next` of a page, or `SEQUENCE-INDEX` of an entry.
     #[param(pattern = "^([0-9]{1,18}-[0-9]{1,10}|[tu][0-9_-]*)$")]
     pub(crate) cursor: Option<String>,
+    /// Servers set it among themselves, for [`EventFilter::ignores_bounds`].
+    #[param(ignore)]
+    ignore_bounds: Option<String>,
     /// Whether a count or a query may need any rule and any profile.
     #[param(ignore)]
     pub(crate) is_for_scan: bool,
@@ -174,6 +177,7 @@ impl Filter {
                 "now" => Some(&mut filter.now),
                 "fieldsVersion" => Some(&mut filter.fields_version),
                 "revision" => Some(&mut filter.revision),
+                "ignoreBounds" => Some(&mut filter.ignore_bounds),
                 "result" => Some(&mut filter.result),
                 "target" => Some(&mut filter.target),
                 "address" => Some(&mut filter.address),
@@ -286,6 +290,17 @@ impl Filter {
         Ok(profiles)
     }
 
+    /// A gateway of an earlier revision takes every unevaluated event for the fault of a profile,
+    /// and compares the page with those of nodes that know no bounds.
+    fn ignores_bounds(&self) -> Result<bool, ApiError> {
+        let is_earlier = self.revision.as_ref().is_some_and(|text| *text != REVISION.to_string());
+        let text = self.ignore_bounds.as_deref().unwrap_or("false");
+        let is_asked: bool = text
+            .parse()
+            .map_err(|_| bad("ignoreBounds", text, "is no boolean", "send true or false"))?;
+        Ok(is_asked || is_earlier)
+    }
+
     fn event(&self, rules: &Rules) -> Result<EventFilter, ApiError> {
         let is_result = |text: &&str| ["success", "failure", "denied"].contains(text);
         if let Some(text) = self.result.as_deref().filter(|text| !is_result(text)) {
@@ -348,6 +363,7 @@ impl Filter {
             contains: self.contains.clone(),
             query,
             rules,
+            ignores_bounds: self.ignores_bounds()?,
             ..EventFilter::default()
         };
         let needs_layers =
@@ -424,10 +440,17 @@ fn is_digest(text: &str) -> bool {
 /// A topic of the search that stores only digests, if its filters need more. The server does not
 /// hash a subject for the caller, who could then test guesses without the salt.
 pub(crate) fn hidden_topic<'a>(search: &Search, rules: &'a Rules) -> Option<&'a str> {
-    let EventFilter { related, rules: own_rules, profiles, .. } = search.event.clone();
+    let EventFilter { related, rules: own_rules, profiles, ignores_bounds, .. } =
+        search.event.clone();
     let needs_content = search.subject.as_deref().is_some_and(|subject| !is_digest(subject))
         || search.event
-            != EventFilter { related, rules: own_rules, profiles, ..EventFilter::default() };
+            != EventFilter {
+                related,
+                rules: own_rules,
+                profiles,
+                ignores_bounds,
+                ..EventFilter::default()
+            };
     let is_searched = |topic: &&str| search.may_match_topic(topic);
     rules.digest_topics().find(is_searched).filter(|_| needs_content)
 }
@@ -437,6 +460,18 @@ mod tests {
     #![allow(clippy::unwrap_used)]
 
     use super::*;
+
+    #[test]
+    fn bounds_are_ignored_on_request_and_for_an_earlier_gateway() {
+        for (query, expected) in
+            [("/?q=a", false), ("/?q=a&ignoreBounds=true", true), ("/?q=a&revision=3", true)]
+        {
+            let filter = Filter::parse(&Uri::from_static(query), &mut []).unwrap();
+            let search = filter.search(None, &Rules::default()).unwrap();
+            let is_passed_on = search.parameters().iter().any(|(name, _)| *name == "ignoreBounds");
+            assert_eq!([search.event.ignores_bounds, is_passed_on], [expected; 2], "{query}");
+        }
+    }
 
     #[test]
     fn filters_on_content_carry_the_profiles_that_add_layers() {

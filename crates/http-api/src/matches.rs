@@ -34,9 +34,9 @@ const SCAN_BACKOFF_MS: u64 = 10_000;
 pub(crate) const OLDER_WARNING: &str = "some nodes or the history reader run another release, so \
     the filters matched by its source profiles and query rules; finish the upgrade";
 
-pub(crate) const UNEVALUATED_WARNING: &str = "some events are left out, because they are too \
-    long or too deeply wrapped to decode, or a source profile exceeded its budget on them; try \
-    your own profiles with `cretoai fields`";
+pub(crate) const UNEVALUATED_WARNING: &str = "some events are too long or too deeply wrapped to \
+    decode, and are judged by the part that was read, or are left out because a source profile \
+    exceeded its budget on them; try your own profiles with `cretoai fields`";
 
 /// The refusal of a page whose caller would hide its unevaluated events. After `bad_query`, a
 /// gateway would try another request.

@@ -148,6 +148,26 @@ impl Event<'_, '_> {
         })
     }
 
+    /// Answers a question that returns `None` if it depends on an unread part of the event. Also
+    /// returns whether the event counts as unevaluated.
+    ///
+    /// Any sender can exceed a bound of decoding, and must not thereby escape a query such as
+    /// `NOT word`. So the question is then asked again, of the layers that were read. Only the
+    /// budget of an own profile leaves it without an answer.
+    pub(crate) fn decide<T>(
+        &self,
+        ignores_bounds: bool,
+        mut question: impl FnMut() -> Option<T>,
+    ) -> (Option<T>, bool) {
+        if !ignores_bounds && let Some(answer) = question() {
+            return (Some(answer), false);
+        }
+        self.view.ignore_bounds();
+        let answer = question();
+        let is_unevaluated = !ignores_bounds || answer.is_none();
+        (answer, is_unevaluated)
+    }
+
     /// Whether the field may have values that a budget or a bound has left out.
     pub(crate) fn is_unknown(&self, field: &Field) -> bool {
         (field.is_derived() && self.fields().is_unevaluated) || self.may_lack(field)
@@ -161,7 +181,7 @@ impl Event<'_, '_> {
         let name = match field {
             Field::Members(..) => return self.view.may_omit(""),
             // A line is text as a whole, with all its pairs.
-            Field::Texts(_) => return self.view.layers().omissions.members,
+            Field::Texts(_) => return self.view.omissions().members,
             Field::MultiField(_, steps) => steps.first().map_or("", String::as_str),
             Field::Path(_, steps) => steps.last().map_or("", String::as_str),
             _ => field.name(),

@@ -33,7 +33,7 @@ pub struct Found<E = EntryView> {
     pub next: Option<Cursor>,
     /// The first record that was skipped because it is damaged.
     pub unreadable: Option<u64>,
-    /// The events up to `next` that may match, but on which a profile exceeded its budget.
+    /// The events up to `next` whose result depends on what a budget or a bound left unread.
     pub unevaluated: u64,
 }
 
@@ -181,21 +181,24 @@ impl<'a> Pager<'a> {
             Fields::default()
         };
         let is_indexed = self.is_named(&entry, event.as_deref(), &fields);
-        let mut verdict = if is_indexed {
+        let (mut verdict, mut is_unevaluated) = if is_indexed {
             self.judge(&self.field_tests, &entry, event.as_deref(), Some(fields))
         } else {
-            Some(false)
+            (Some(false), false)
         };
         let is_skipped = self.search.skip_parts && entry.parts.is_some();
-        let reads_content = verdict != Some(false) && filter.reads_content() && !is_skipped;
+        let is_open = verdict != Some(false) || is_unevaluated;
+        let reads_content = is_open && filter.reads_content() && !is_skipped;
         if reads_content {
             if entry.parts.is_some() && !is_assembled {
                 event = read_parts();
             }
-            verdict = match self.judge(&self.content_tests, &entry, event.as_deref(), None) {
-                Some(true) => verdict,
-                other => other,
-            };
+            let (content, is_unread) =
+                self.judge(&self.content_tests, &entry, event.as_deref(), None);
+            is_unevaluated = is_unread || (is_unevaluated && content != Some(false));
+            if verdict != Some(false) && content != Some(true) {
+                verdict = content;
+            }
         }
         if cancellation.is_set() {
             (self.found.next, unreadable) = (Some(at), Some(at.sequence));
@@ -209,10 +212,10 @@ impl<'a> Pager<'a> {
             self.scanned_bytes += entry.size.unwrap_or(0) as usize / 3 * 4;
         }
         let size = entry.data.as_ref().map_or(0, String::len);
+        self.found.unevaluated += u64::from(is_unevaluated);
         if verdict == Some(true) {
             self.push(entry, size);
         } else {
-            self.found.unevaluated += u64::from(verdict.is_none());
             self.rejected += 1;
             self.scanned_bytes += size;
         }
@@ -221,20 +224,21 @@ impl<'a> Pager<'a> {
         }
     }
 
-    /// Tests an entry. `shipped` are its fields by the shipped profiles, if the caller has them.
+    /// Tests an entry, and also returns whether it counts as unevaluated. `shipped` are its fields
+    /// by the shipped profiles, if the caller has them.
     fn judge(
         &self,
         tests: &Expr<Test>,
         entry: &EntryView,
         bytes: Option<&[u8]>,
         shipped: Option<Fields>,
-    ) -> Option<bool> {
-        let EventFilter { rules, profiles, .. } = &self.search.event;
+    ) -> (Option<bool>, bool) {
+        let EventFilter { rules, profiles, ignores_bounds, .. } = &self.search.event;
         Event::with(entry, bytes, Mapping { rules, profiles }, &self.search.cancellation, |event| {
             if let Some(fields) = shipped.filter(|_| rules.is_empty() && profiles.is_empty()) {
                 event.fields.get_or_init(|| fields);
             }
-            tests.eval(&|test| event.passes(test))
+            event.decide(*ignores_bounds, || tests.eval(&|test| event.passes(test)))
         })
     }
 

@@ -89,6 +89,9 @@ pub struct EventFilter {
     pub accepts_any_version: bool,
     /// Whether they may lack the corrections of [`REVISION`].
     pub accepts_any_revision: bool,
+    /// Whether an event counts as unevaluated only if an own profile exceeds its budget, and not if
+    /// it exceeds a bound of decoding. The matches are the same.
+    pub ignores_bounds: bool,
 }
 
 impl EventFilter {
@@ -215,6 +218,8 @@ impl Search {
         // Older servers refuse the parameter, which tells a gateway that they need an upgrade.
         let compares = event.selection == Some(Selection::KqlDifferences);
         let extended = event.query.as_ref().filter(|query| query.is_extended() || compares);
+        // Releases that lack this parameter refuse the revision too.
+        let ignores_bounds = event.ignores_bounds && event.is_revised();
         let single = [
             ("syntax", extended.map(|query| query.syntax().name().to_owned())),
             ("from", Some(self.from.to_string())),
@@ -238,6 +243,7 @@ impl Search {
             ("now", event.query.and_then(|query| query.clock_ms()).map(|ms| ms.to_string())),
             ("select", event.selection.map(|selection| selection.to_string())),
             ("skipParts", self.skip_parts.then(|| "true".into())),
+            ("ignoreBounds", ignores_bounds.then(|| "true".into())),
             ("revision", self.event.revision(self.event.is_revised())),
             ("fieldsVersion", self.event.is_versioned().then(|| FIELDS_VERSION.to_string())),
         ];

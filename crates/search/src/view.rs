@@ -12,10 +12,13 @@ use crate::{
     decode::byte_arrays,
     document::{Document, Visit, VisitNamed},
     language::Phrase,
-    layers::{Content, Layers, Precedence},
+    layers::{Content, Layers, Omissions, Precedence},
     words,
 };
-use std::{cell::OnceCell, collections::BTreeSet};
+use std::{
+    cell::{Cell, OnceCell},
+    collections::BTreeSet,
+};
 
 pub(crate) struct View<'a> {
     content_type: &'a str,
@@ -31,6 +34,7 @@ pub(crate) struct View<'a> {
     /// The texts in which phrases are searched: without the names of members, and with them.
     stored_words: [OnceCell<String>; 2],
     inner_words: [OnceCell<Vec<String>>; 2],
+    ignores_bounds: Cell<bool>,
 }
 
 impl View<'_> {
@@ -55,6 +59,7 @@ impl View<'_> {
             inner,
             stored_words,
             inner_words,
+            ignores_bounds: Cell::new(false),
         })
     }
 
@@ -73,12 +78,23 @@ impl View<'_> {
             inner,
             stored_words,
             inner_words,
+            ignores_bounds: Cell::new(false),
         })
     }
 
     /// Skips the search for layers, because an index knows that the event has none.
     pub(crate) fn assume_flat(&self) {
         self.layers.get_or_init(Layers::default);
+    }
+
+    /// From now on, the layers that were read count as the whole event.
+    pub(crate) fn ignore_bounds(&self) {
+        self.ignores_bounds.set(true);
+    }
+
+    /// What a bound has left out, unless bounds are ignored.
+    pub(crate) fn omissions(&self) -> Omissions {
+        if self.ignores_bounds.get() { Omissions::default() } else { self.layers().omissions }
     }
 
     /// Whether the event is known to have no layers.
@@ -188,12 +204,12 @@ impl View<'_> {
     }
 
     fn unless_omitted(&self, is_found: bool) -> Option<bool> {
-        (is_found || !self.layers().omissions.text).then_some(is_found)
+        (is_found || !self.omissions().text).then_some(is_found)
     }
 
     /// Whether a bound may have left out a member that has this text in its name or its value.
     pub(crate) fn may_omit(&self, text: &str) -> bool {
-        let omissions = self.layers().omissions;
+        let omissions = self.omissions();
         omissions.members || (omissions.pairs && self.contains(&text.to_lowercase()) != Some(false))
     }
 }

@@ -30,6 +30,8 @@ impl Pages {
             query: Some(query.query.clone()),
             rules: rules.fields.to_vec(),
             profiles: rules.profiles.to_vec(),
+            // Otherwise any sender could take the query down with one deeply wrapped event.
+            ignores_bounds: true,
             ..EventFilter::default()
         };
         let ((from, to), by) = (records.into_inner(), Vec::from_iter(by.cloned()));

@@ -120,7 +120,12 @@ fn each_event_matches_a_query_or_its_negation_or_is_unevaluated_explored() {
         let [index, other] = [1, 5].map(|span| Index::new(&events, 3, span));
         let (text, exceeding) = (costly::query(rng), exceeding(&profiles));
         let (limit, descending) = (rng.random_range(1..4), rng.random());
-        let of = |text| Search { limit, descending, ..search_of(&index, &profiles, text) };
+        let of = |text| {
+            let mut search = Search { limit, descending, ..search_of(&index, &profiles, text) };
+            // An event whose paths were read in part would be both judged and unevaluated.
+            search.event.ignores_bounds = true;
+            search
+        };
         let negation = format!("NOT ({text})");
 
         let listed = pages(&index, of(Some(&text)), &Goal::Entries);

@@ -139,9 +139,10 @@ impl<'a> ScanPager<'a> {
             if scanner.needs_event(!is_deferred) { assemble(&entry, lookup)? } else { None };
         let is_listed =
             Event::with(&entry, bytes.as_deref(), scanner.mapping(), cancellation, |event| {
-                match scanner.judge(event, !is_deferred) {
-                    verdict if is_deferred => verdict != Some(false),
-                    verdict => record.add_event(&scan.goal, event, verdict),
+                if is_deferred {
+                    scanner.judge(event, false) != Some(false)
+                } else {
+                    record.add_event(scan, event, || scanner.judge(event, true))
                 }
             });
         if is_listed {

@@ -62,26 +62,36 @@ impl<E> RecordMatches<E> {
         Self { sequence, weight: 0, entries, tally, keys, unevaluated, rest: None, error: None }
     }
 
-    /// Counts an event according to its verdict. Returns whether the page has to list it.
+    /// Counts an event by the verdict of `judge`. Returns whether the page has to list it.
     pub(super) fn add_event(
         &mut self,
-        goal: &Goal,
+        scan: &Scan,
         event: &Event<'_, '_>,
-        verdict: Option<bool>,
+        judge: impl Fn() -> Option<bool>,
     ) -> bool {
-        match (verdict, goal) {
-            (Some(false), _) => {}
-            (Some(true), Goal::Entries | Goal::Fields) => return true,
-            (Some(true), Goal::Counts(grouping)) if grouping.is_known_for(event) => {
+        let (is_listed, is_unevaluated) = event
+            .decide(scan.search.event.ignores_bounds, || self.try_add(&scan.goal, event, judge()?));
+        if is_unevaluated {
+            self.unevaluated.push(event.entry.cursor());
+        }
+        is_listed == Some(true)
+    }
+
+    /// As [`Self::add_event`]. Adds nothing if the goal needs a field that is unknown.
+    fn try_add(&mut self, goal: &Goal, event: &Event<'_, '_>, is_match: bool) -> Option<bool> {
+        match goal {
+            _ if !is_match => {}
+            Goal::Entries | Goal::Fields => return Some(true),
+            Goal::Counts(grouping) if grouping.is_known_for(event) => {
                 self.tally.add_event(grouping, event);
             }
-            (Some(true), Goal::Keys(_)) if !event.is_unknown(&Field::EventTime) => {
+            Goal::Keys(_) if !event.is_unknown(&Field::EventTime) => {
                 let at = event.entry.cursor();
                 self.keys.extend(event.fields().time_ms.map(|time_ms| SortKey { time_ms, at }));
             }
-            _ => self.unevaluated.push(event.entry.cursor()),
+            _ => return None,
         }
-        false
+        Some(false)
     }
 }
 
@@ -576,9 +586,9 @@ impl<E> Worker<'_, E> {
                     scanner.probe_event(event);
                     false
                 }
-                goal => {
-                    let verdict = if is_match { Some(true) } else { scanner.judge(event, true) };
-                    result.add_event(goal, event, verdict)
+                _ => {
+                    let judge = || if is_match { Some(true) } else { scanner.judge(event, true) };
+                    result.add_event(scanner.scan, event, judge)
                 }
             }
         });

@@ -318,13 +318,14 @@ fn rule_of_a_topic_reads_the_event_inside_its_wrapper() {
 }
 
 #[test]
-fn what_exceeds_a_bound_is_unevaluated_and_not_absent() {
+fn what_exceeds_a_bound_is_unevaluated_and_judged_by_what_was_read() {
     let nested = |depth| (0..depth).fold(json!({ "n": 1 }), |inner, _| json!({ "data": inner }));
     let long = format!("first=1 pad={} last=1", "x".repeat(20_000));
     let ledger = Ledger::new([nested(8).to_string(), nested(9).to_string(), long]);
     for (query, matches, unevaluated) in [
         ("n:1", 1, 1),
-        ("NOT n:1", 1, 1),
+        ("NOT n:1", 2, 1),
+        ("NOT absent", 3, 1),
         ("absent", 0, 1),
         ("data:* OR first:1", 3, 0),
         ("last:1 NOT data:*", 0, 1),
@@ -332,8 +333,13 @@ fn what_exceeds_a_bound_is_unevaluated_and_not_absent() {
     ] {
         let counts = ledger.count(query, "topic");
         assert_eq!((counts.total, counts.unevaluated), (matches, unevaluated), "{query}");
+
+        let mut search = ledger.query(query, Syntax::Lucene);
+        search.event.ignores_bounds = true;
+        assert_eq!(ledger.scanned(search).len() as u64, matches, "{query}");
     }
-    assert_eq!(ledger.count("*", "last").unevaluated, 2);
+    let counts = ledger.count("*", "last");
+    assert_eq!((counts.total, counts.unevaluated), (3, 2));
 }
 
 #[test]
