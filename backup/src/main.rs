@@ -137,7 +137,8 @@ enum Command {
         /// Also delete entries that have the only copy of records, if all are in this range.
         #[arg(long, value_name = "FIRST-LAST", value_parser = commands::inventory::sequences)]
         accept_loss: Option<RangeInclusive<u64>>,
-        /// Also delete entries whose content cannot be checked, because their key is lost.
+        /// Also delete what may be an only copy and has no known records: an object that cannot be
+        /// read, an entry whose key is lost, and the last copy of certificates or a manifest.
         #[arg(long)]
         unchecked: bool,
     },

@@ -15,7 +15,7 @@ use cretoai_backup::{
     inventory::{Inventory, accept_loss},
     jobs::check,
     prune::prune_at,
-    repository::Repository,
+    repository::{Consent, Repository, discard},
     restore::restore,
     verify::verify,
 };
@@ -173,9 +173,11 @@ async fn failing_or_damaged_orphan_stays_until_it_is_discarded() {
     let later = Timestamp::now() + SignedDuration::from_hours(72);
     let pruned = prune_at(&repository, KEEP_ONE, None, <_>::default(), later).await;
     assert_eq!((pruned.objects, pruned.failure, pruned.warning.is_some()), (0, None, true));
-    for orphan in &orphans {
+    repository.discard(orphans[0].as_ref()).await.unwrap_err();
+    for (orphan, is_unchecked) in orphans.iter().zip([true, false]) {
         store.intact.head(orphan).await.unwrap();
-        repository.discard(orphan.as_ref()).await.unwrap();
+        let consent = Consent { records: None, is_unchecked };
+        discard(&repository, orphan.as_ref(), &consent).await.unwrap();
         store.intact.head(orphan).await.unwrap_err();
     }
 }

@@ -3,8 +3,9 @@
 //! 1. The object is an entry of the trash, or else damaged or unreadable.
 //! 2. Nothing goes while a backup is held, apart from the bad manifest of another backup.
 //! 3. An intact entry with the only copy of a record goes only if the person names its records.
-//! 4. An entry that cannot be decoded goes only if the person waives that check. Otherwise a shell
-//!    without the backup key would get around rule 3.
+//! 4. Whatever else may be an only copy goes only if the person waives the check: an entry without
+//!    known records, and an object of records that cannot be read. Otherwise a shell without the
+//!    backup key, or without access to the KMS key, would get around rule 3.
 
 use crate::{
     moves::kept,
@@ -19,19 +20,19 @@ use crate::{
 pub struct Consent {
     /// The records whose only copy may go.
     pub records: Option<Records>,
-    /// Whether an entry may go whose content cannot be checked.
+    /// Whether an object may go that may be an only copy, and has no known records.
     pub is_unchecked: bool,
 }
 
 impl Consent {
     fn covers(&self, verdict: &Verdict) -> bool {
         match verdict {
-            Verdict::Kept(Reason::Undecodable, _) => self.is_unchecked,
+            Verdict::Deleted | Verdict::NotDue | Verdict::Kept(Reason::Damaged, _) => true,
+            Verdict::Kept(_, None) => self.is_unchecked,
             Verdict::Kept(_, Some(own)) => self
                 .records
                 .as_ref()
                 .is_some_and(|named| named.contains(own.start()) && named.contains(own.end())),
-            _ => true,
         }
     }
 }
@@ -47,7 +48,10 @@ pub async fn discard<D: Decoder>(
     has_hold: bool,
 ) -> Result<Verdict, Error<D::Error>> {
     let is_entry = directory(key) == TRASH;
-    let is_allowed = match (Class::of(key), store.read(key).await?) {
+    let read = store.read(key).await?;
+    let may_have_records = matches!(read, Read::Unreadable(_))
+        && (directory(key) == "objects" || Class::of(key) == Class::Increment);
+    let is_allowed = match (Class::of(key), read) {
         (_, Read::Missing) => false,
         (Class::Recoverable | Class::Increment, read) => kept(store, key, &read).await.is_none(),
         _ => is_entry,
@@ -63,6 +67,9 @@ pub async fn discard<D: Decoder>(
     };
     if is_held {
         return Ok(Verdict::Kept(Reason::Held, None));
+    }
+    if may_have_records && !consent.is_unchecked {
+        return Ok(Verdict::Kept(Reason::Unreadable, None));
     }
     if is_entry {
         let verdict = Purge::begin(store, Settings::default()).await?.judge(key).await?;

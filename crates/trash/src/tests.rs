@@ -545,6 +545,19 @@ fn entry_without_its_key_is_discarded_only_unchecked() {
 }
 
 #[test]
+fn unreadable_entry_or_object_is_discarded_only_unchecked() {
+    let store = Memory::with(&[A, "objects/5-6", "continuous/7-7"]);
+    let entry = store.due_entry(A);
+    store.state().failing = Some("GET");
+    for key in [entry.as_str(), "objects/5-6", "continuous/7-7"] {
+        for (is_unchecked, verdict) in [(false, Kept(Unreadable, None)), (true, Deleted)] {
+            let consent = Consent { records: Some(1..=7), is_unchecked };
+            assert_eq!(store.discard(key, &consent), Ok(verdict));
+        }
+    }
+}
+
+#[test]
 fn hold_refuses_every_discard_but_that_of_another_backups_manifest() {
     let consent = Consent { records: Some(1..=4), is_unchecked: true };
     let store = Memory::with(&[A, B, "backups/kept", "backups/other", "held/kept"]);

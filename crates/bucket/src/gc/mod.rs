@@ -34,7 +34,7 @@ pub const LAST_COPY_WARNING: &str = "kept objects that no manifest names";
 
 /// Starts the warning about an object that cannot be read, and therefore not be moved.
 pub(crate) const NOT_MOVED: &str =
-    "kept an unreadable object, which `cretoai-backup discard PATH` gives up";
+    "kept an unreadable object, which `cretoai-backup discard PATH --unchecked` gives up";
 
 /// The time for which an object that nothing names may belong to an unfinished backup.
 const MIN_OBJECT_AGE_SECONDS: i64 = 24 * 3600;

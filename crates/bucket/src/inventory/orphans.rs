@@ -196,6 +196,7 @@ impl Inventory {
 pub(super) fn not_copied(path: &Path, error: &BackupError) -> BackupError {
     BackupError::Settings(format!(
         "all else was copied, but an object that may be a last copy cannot be read: {error}. \
-         Recover it and copy again, or give it up in the source with `cretoai-backup discard {path}`"
+         Recover it and copy again, or give it up in the source with \
+         `cretoai-backup discard {path}`, which needs --unchecked if the object may be intact"
     ))
 }

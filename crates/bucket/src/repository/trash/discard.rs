@@ -8,7 +8,7 @@ use cretoai_trash::{Consent, Error, Reason, TRASH, Verdict};
 /// person may decide that. `name` is its path, or its `DIRECTORY/NAME` in this chain.
 ///
 /// # Errors
-/// [`BackupError::Settings`] for any other object, under a hold, and for an entry that `consent`
+/// [`BackupError::Settings`] for any other object, under a hold, and for one that `consent`
 /// does not cover; and [`BackupError::Bucket`].
 pub async fn discard(
     repository: &Repository,
@@ -42,10 +42,13 @@ pub async fn discard(
 
 fn refusal(entry: &KeptEntry) -> String {
     let Some(records) = &entry.records else {
-        return format!(
-            "stays, because {}; if that is lost, pass --unchecked",
+        // `discard` takes no age, so the explanation of a setting would name the wrong flag.
+        let why = if entry.reason.is_setting() {
+            "`cretoai-backup withdraw-cutoff` may need it"
+        } else {
             entry.explanation()
-        );
+        };
+        return format!("stays, because {why}; to give it up for good, pass --unchecked");
     };
     let (first, last) = (records.start(), records.end());
     let way_back = match entry.reason {
