@@ -86,6 +86,11 @@ async fn damaged_entry_comes_with_the_command_that_gives_it_up() {
     let entry = entries.find(|path| path.to_str().unwrap().contains("/objects.")).unwrap();
     fs::write(&entry, "damage").unwrap();
     disk.age(8 * DAY);
+    let held = disk.run("hold latest").await;
+    let kept = disk.kept("prune").await;
+    assert!(codes(&kept).contains("damaged"), "{kept:?}");
+    assert!(kept.iter().all(|entry| entry["command"].is_null()), "{kept:?}");
+    disk.run(&format!("release {}", held["id"].as_str().unwrap())).await;
     let kept = disk.kept("prune --max-age-days=1").await;
     assert_eq!(codes(&kept), ["damaged"].into());
     disk.run(kept[0]["command"].as_str().unwrap().trim_start_matches("cretoai-backup ")).await;

@@ -465,7 +465,7 @@ async fn remove_increments(
                     format!("its copy in backup {id} does not count yet")
                 }
                 cretoai_trash::Verdict::Kept(reason, records) => {
-                    KeptEntry { path, reason, records }.log();
+                    KeptEntry { path, reason, records, has_hold: purge.has_hold() }.log();
                     format!("it cannot be compared with backup {id}")
                 }
                 verdict => {

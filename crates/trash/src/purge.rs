@@ -84,6 +84,12 @@ impl<'a, D: Decoder> Purge<'a, D> {
         due
     }
 
+    /// Whether a backup is held, by the settings or in this directory.
+    #[must_use]
+    pub const fn has_hold(&self) -> bool {
+        self.settings.has_hold
+    }
+
     /// Deletes an entry or an increment if the rules allow that.
     ///
     /// # Errors

@@ -26,10 +26,13 @@ pub async fn discard(
     let has_hold = chain.root != repository.root && !repository.held().await?.is_empty();
     let why = match Box::pin(cretoai_trash::discard(&store, &key, consent, has_hold)).await {
         Ok(Verdict::Kept(Reason::Held, _)) => {
-            "stays while a backup is held; `cretoai-backup list` shows the holds".to_owned()
+            "stays while a backup is held; `cretoai-backup list` shows the holds. Before you \
+             release one for this, stop the archiver and all backups, which would delete what it \
+             keeps, and hold it again afterwards"
+                .to_owned()
         }
         Ok(Verdict::Kept(reason, records)) => {
-            refusal(&KeptEntry { path: name.to_owned(), reason, records })
+            refusal(&KeptEntry { path: name.to_owned(), reason, records, has_hold })
         }
         Ok(Verdict::Deleted | Verdict::NotDue) => return Ok(()),
         Err(Error::Refused) => "is neither in the trash nor a damaged object; name a path that \

@@ -99,7 +99,7 @@ impl ChainStore {
                 Verdict::NotDue => {}
                 Verdict::Kept(reason, records) => {
                     let path = format!("{}/{entry}", repository.chain_id()?);
-                    let entry = KeptEntry { path, reason, records };
+                    let entry = KeptEntry { path, reason, records, has_hold: purge.has_hold() };
                     entry.log();
                     emptied.kept.push((entry.path.clone(), entry.explanation()));
                     emptied.entries.push(entry);

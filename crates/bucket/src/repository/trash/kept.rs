@@ -12,6 +12,8 @@ pub struct KeptEntry {
     pub reason: Reason,
     /// Its records, unless it has none or cannot be decoded.
     pub records: Option<Records>,
+    /// Whether a backup is held, so that `discard` would refuse it.
+    pub(crate) has_hold: bool,
 }
 
 impl KeptEntry {
@@ -62,14 +64,15 @@ impl KeptEntry {
         }
     }
 
-    /// Returns the command that gives it up, if that loses nothing of the ledger.
+    /// Returns the command that gives it up, if that loses nothing of the ledger and no backup is
+    /// held.
     #[must_use]
     pub fn command(&self) -> Option<String> {
         let accepted = self
             .records
             .as_ref()
             .map(|records| format!(" --accept-loss {}-{}", records.start(), records.end()));
-        matches!(self.reason, Reason::Damaged | Reason::Fork).then(|| {
+        (matches!(self.reason, Reason::Damaged | Reason::Fork) && !self.has_hold).then(|| {
             format!("cretoai-backup discard {}{}", self.path, accepted.unwrap_or_default())
         })
     }
