@@ -127,7 +127,9 @@ enum Command {
         cluster: Option<String>,
     },
     /// Delete entries of the trash, or objects that cannot be read, for good. Refused while a
-    /// backup is held.
+    /// backup is held in the bucket.
+    ///
+    /// In Kubernetes, first run `cretoai-backup hold` for a backup with the hold annotation.
     Discard {
         #[command(flatten)]
         place: Place,

@@ -30,11 +30,14 @@ const OUT_OF_REACH: [&str; 4] = [
 pub struct TrashFlags {
     /// Delete what is removed now instead of after the delay, unless it may be a last copy. Stop
     /// the archiver and all backups first. It counts scheduled and merged backups together, and
-    /// exits with 1 if records stay that have expired or are under an old key.
+    /// exits with 1 if records stay that have expired or are under an old key. It also deletes
+    /// all records that have expired, so withdraw a disputed cutoff first. In Kubernetes, first run
+    /// `cretoai-backup hold` for a backup with the hold annotation.
     #[arg(long, help_heading = "Trash")]
     empty_trash: bool,
     /// The archiver's --max-age-days. Expired records leave the trash only if they are this old.
-    /// Without it they stay, unless --empty-trash confirms the stored cutoff.
+    /// Without it they stay, unless --empty-trash confirms the stored cutoff. In Kubernetes, first
+    /// run `cretoai-backup hold` for a backup with the hold annotation.
     #[arg(long, env = "CRETO_RECORDS_MAX_AGE_DAYS", value_name = "DAYS", help_heading = "Trash")]
     #[arg(value_parser = clap::value_parser!(u64).range(1..=36_500))]
     max_age_days: Option<u64>,
@@ -69,6 +72,10 @@ pub async fn prune(
     let request = Request { retention, verified: None, tracked: Tracked::default(), expiry };
     let Outcome { mut pruned, trash, .. } =
         prune::run(&repository, request, repository.now()).await;
+    if let Some(records) = &trash.expired {
+        let (first, last) = (records.start(), records.end());
+        tracing::info!("deleted expired records from {first} to {last} for good");
+    }
     if let Some(why) = &pruned.failure {
         bail!("{} backups were removed, and then: {why}", pruned.backups.len());
     }
@@ -83,6 +90,9 @@ pub async fn prune(
     let mut result = json!(pruned);
     let kept = Vec::from_iter(trash.entries.iter().map(describe));
     result["trash"] = json!({ "deleted": trash.deleted, "kept": kept });
+    if let Some(records) = &trash.expired {
+        result["trash"]["expired"] = json!({ "first": records.start(), "last": records.end() });
+    }
     if empty_trash {
         let Leftovers { remaining, by_design, .. } =
             Box::pin(leftovers::sweep(&repository)).await?;

@@ -41,7 +41,8 @@ async fn prune_deletes_expired_records_only_with_an_age_that_gives_them_up() {
             disk.run("withdraw-cutoff").await;
             disk.assert_whole(1, 5).await;
         } else {
-            disk.run("prune --max-age-days=29").await;
+            let result = disk.run("prune --max-age-days=29").await;
+            assert_eq!(result["trash"]["expired"], json!({ "first": 1, "last": 3 }));
             assert_eq!(disk.files("trash"), [] as [std::path::PathBuf; 0]);
         }
     }

@@ -293,7 +293,8 @@ pub async fn run(repository: &Repository, mut request: Request<'_>, now: Timesta
 
 async fn empty_trash(repository: &Repository, expiry: ExpirySettings, outcome: &mut Outcome) {
     match Box::pin(crate::repository::empty_trash(repository, expiry)).await {
-        Ok(emptied) => {
+        Ok(mut emptied) => {
+            emptied.add_expired(outcome.trash.expired.take());
             outcome.trash = Emptied { deleted: outcome.trash.deleted + emptied.deleted, ..emptied };
         }
         Err(error) => outcome.pruned.fail(&error),

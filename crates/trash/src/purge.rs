@@ -38,6 +38,8 @@ pub struct Purge<'a, D> {
     settings: Settings,
     now_ms: u64,
     recent: VecDeque<BTreeMap<Subject, Records>>,
+    /// The first and the last expired record of the object that was judged last.
+    expired: Option<Records>,
 }
 
 impl<'a, D: Decoder> Purge<'a, D> {
@@ -73,7 +75,16 @@ impl<'a, D: Decoder> Purge<'a, D> {
         }
         settings.has_hold |= !store.list("held").await?.is_empty();
         let expiry = store.expiry().await?;
-        Ok(Self { store, due, unsettled, expiry, settings, now_ms, recent: VecDeque::new() })
+        Ok(Self {
+            store,
+            due,
+            unsettled,
+            expiry,
+            settings,
+            now_ms,
+            recent: VecDeque::new(),
+            expired: None,
+        })
     }
 
     /// Returns the entries that are older than the delay, oldest first.
@@ -88,6 +99,13 @@ impl<'a, D: Decoder> Purge<'a, D> {
     #[must_use]
     pub const fn has_hold(&self) -> bool {
         self.settings.has_hold
+    }
+
+    /// Returns the first and the last expired record of the object that [`Self::delete`] has just
+    /// deleted.
+    #[must_use]
+    pub fn expired(&self) -> Option<Records> {
+        self.expired.clone()
     }
 
     /// Deletes an entry or an increment if the rules allow that.
@@ -107,6 +125,7 @@ impl<'a, D: Decoder> Purge<'a, D> {
 
     /// Applies rules 2 to 5, and deletes nothing.
     pub(crate) async fn judge(&mut self, key: &str) -> Result<Verdict, D::Error> {
+        self.expired = None;
         let source = original(key);
         // A name determines its content, so an intact original has all that its entry ever had.
         if let Some(source) = &source
@@ -148,7 +167,13 @@ impl<'a, D: Decoder> Purge<'a, D> {
         loop {
             let end = match self.cutoff_over(fact, next) {
                 // Once a setting keeps the object, no copy of an expired record changes that.
-                Some((end, objection)) if objection.is_none() || reason.is_some() => end,
+                Some((end, objection)) if objection.is_none() || reason.is_some() => {
+                    if matches!(fact.subject, Subject::Record(_)) {
+                        let first = self.expired.as_ref().map_or(next, |records| *records.start());
+                        self.expired = Some(first..=end.min(*fact.records.end()));
+                    }
+                    end
+                }
                 cutoff => match (self.find(fact.subject, next).await?, cutoff) {
                     (Some(end), _) => end,
                     (None, Some((end, objection))) => {

@@ -7,7 +7,7 @@ use crate::{
     repository::{Paging, Repository, age},
     verify::read_lineage,
 };
-use cretoai_trash::{Decoder, Expiry, Purge, Settings, Verdict};
+use cretoai_trash::{Decoder, Expiry, Purge, Records, Settings, Verdict};
 use cretoai_types::Hash;
 use tracing::warn;
 
@@ -27,9 +27,21 @@ pub struct Emptied {
     pub kept: Vec<(String, &'static str)>,
     /// The same entries, with their records and the commands that apply.
     pub entries: Vec<KeptEntry>,
+    /// The first and the last expired record in the entries that were deleted for good.
+    pub expired: Option<Records>,
 }
 
 impl Emptied {
+    /// Widens [`Self::expired`] to include `records`.
+    pub(crate) fn add_expired(&mut self, records: Option<Records>) {
+        self.expired = self
+            .expired
+            .take()
+            .into_iter()
+            .chain(records)
+            .reduce(|one, other| *one.start().min(other.start())..=*one.end().max(other.end()));
+    }
+
     /// Describes the entries that stay because of a fault, briefly enough for a status. It leaves
     /// out those that the settings keep, because the archiver has other settings than a backup.
     #[must_use]
@@ -95,7 +107,10 @@ impl ChainStore {
                 break;
             }
             match purge.delete(&entry).await? {
-                Verdict::Deleted => emptied.deleted += 1,
+                Verdict::Deleted => {
+                    emptied.deleted += 1;
+                    emptied.add_expired(purge.expired());
+                }
                 Verdict::NotDue => {}
                 Verdict::Kept(reason, records) => {
                     let path = format!("{}/{entry}", repository.chain_id()?);

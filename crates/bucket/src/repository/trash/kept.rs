@@ -54,7 +54,8 @@ impl KeptEntry {
             Reason::Held => "a backup is held",
             Reason::NoAge => {
                 "only an age deletes expired records, so pass the archiver's --max-age-days, and \
-                 its --expire-ancestors"
+                 its --expire-ancestors; in Kubernetes, first run `cretoai-backup hold` for a \
+                 backup with the hold annotation"
             }
             Reason::WithinAge => {
                 "its records have expired, but are younger than --max-age-days; `cretoai-backup \
