@@ -9,7 +9,7 @@ use crate::{
 };
 use cretoai_archive_rules::status::CUTOFF_DISPUTED;
 use cretoai_control::api::NodeStatus;
-use cretoai_crds::{CretoBackup, CretoCluster};
+use cretoai_crds::{CretoBackup, CretoCluster, conditions::kind};
 use futures::future::join_all;
 use http::{Request, header::HOST};
 use http_body_util::{BodyExt, Empty};
@@ -42,9 +42,16 @@ const NODE_LIMIT: Duration = Duration::from_secs(3);
 pub type Known<T> = Result<T, String>;
 
 /// Whether the archiver reports that its settings would keep records which have expired.
+///
+/// The operator also withholds the age while a generated key is not saved. The records still have
+/// to go then, so that is no reason to withdraw the cutoff.
 pub fn disputes_cutoff(cluster: &CretoCluster) -> bool {
-    let archive = cluster.status.as_ref().and_then(|status| status.archive.as_ref());
-    archive.is_some_and(|archive| archive.problems.iter().any(|code| code == CUTOFF_DISPUTED))
+    let Some(status) = &cluster.status else { return false };
+    let has_unsaved_key = status.conditions.iter().any(|condition| {
+        condition.type_ == kind::RECOVERY_FILE && condition.reason == "KeyNotSaved"
+    });
+    let mut problems = status.archive.iter().flat_map(|archive| &archive.problems);
+    !has_unsaved_key && problems.any(|code| code == CUTOFF_DISPUTED)
 }
 
 /// The operator that looks after a namespace.

@@ -418,6 +418,19 @@ fn records_in_the_trash_have_a_number_and_a_date_and_a_disputed_cutoff_has_its_c
 }
 
 #[test]
+fn unsaved_key_is_no_reason_to_withdraw_the_cutoff() {
+    let mut seen = whole();
+    let archive = json!({ "place": "s3://a", "problems": ["cutoff_disputed"] });
+    seen.cluster.status.as_mut().unwrap().archive = serde_json::from_value(archive).unwrap();
+    add_condition(&mut seen, "ContinuousArchiving", "False", "ArchivingFailed", "any wording");
+    for (reason, is_advised) in [("NotSaved", true), ("KeyNotSaved", false)] {
+        add_condition(&mut seen, "RecoveryFileCurrent", "False", reason, "any wording");
+        let advised = commands(&account(&seen)).join("; ");
+        assert_eq!(advised.contains("--withdraw-cutoff"), is_advised, "{advised}");
+    }
+}
+
+#[test]
 fn unprocessed_spec_is_something_to_wait_for() {
     let mut seen = whole();
     seen.cluster.metadata.generation = Some(4);
