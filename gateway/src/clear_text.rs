@@ -105,7 +105,9 @@ impl ClearText {
                     }
                     Err(error) => {
                         let code = error.code();
-                        tracing::info!(topic, code, "cannot tell whether a topic has digests");
+                        tracing::debug!(topic, code, "cannot tell yet whether a topic has digests");
+                        // A later check starts after this range, and would find only clear text.
+                        self.state().due.push_back(check);
                     }
                 }
                 break;
