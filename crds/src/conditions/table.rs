@@ -133,6 +133,7 @@ pub const RULES: &[Rule] = &[
             ("TokensRejected", Some(Degraded)),
             ("NotApplied", Some(Degraded)),
             ("ReconcileFailed", Some(Degraded)),
+            ("WaitingForRule", Some(Warning)),
             ("WaitingForImage", Some(Notice)),
             ("NotRunning", None),
         ],

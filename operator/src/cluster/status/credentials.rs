@@ -15,6 +15,8 @@ use serde_json::{Value, json};
 
 /// The kubelet refreshes a mounted Secret within two minutes.
 const DEADLINE: SignedDuration = SignedDuration::from_mins(5);
+/// The reason while only new access waits for a rule of the gateway.
+const WAITING_FOR_RULE: &str = "WaitingForRule";
 
 /// A check is due when this changes. It has the conditions,
 /// so that an unwritten one is derived again.
@@ -64,7 +66,7 @@ pub(super) fn derive(
         finding => check_deadline(finding, status, now),
     };
     let loaded = match (loaded, waiting) {
-        (("True", ..), Some(waiting)) => ("False", "WaitingForRule", waiting.clone()),
+        (("True", ..), Some(waiting)) => ("False", WAITING_FOR_RULE, waiting.clone()),
         // A revocation that is still on its way matters more.
         ((status, reason, why), Some(waiting)) => (status, reason, format!("{why}; {waiting}")),
         (loaded, None) => loaded,
@@ -75,7 +77,7 @@ pub(super) fn derive(
         Some(("Unknown", reason, format!("{error:#}")))
     });
     set(status, condition::CERTIFICATE, certificate, now);
-    set(status, condition::CREDENTIALS, credentials, now);
+    set_credentials(status, credentials, now);
     set(status, condition::TOKENS, gateways.retiring_tokens(), now);
     set(status, condition::DIGESTS, gateways.clear_text(), now);
     set(status, condition::RECOVERY_FILE, recovery, now);
@@ -101,10 +103,25 @@ fn hosts(lost: &LostHosts) -> Option<Finding> {
     (!lost.is_empty()).then_some(("False", Reason::HostLost.as_str(), message))
 }
 
+/// Sets the condition about credentials. A wait for a rule does not count towards the deadline of
+/// the change that follows it, although the condition is False during both.
+fn set_credentials(status: &mut CretoClusterStatus, finding: Option<Finding>, now: Timestamp) {
+    let before = status.conditions.iter_mut().find(|it| it.type_ == condition::CREDENTIALS);
+    if let Some(before) = before
+        && before.reason == WAITING_FOR_RULE
+        && finding.as_ref().is_some_and(|(_, reason, _)| *reason != WAITING_FOR_RULE)
+    {
+        before.last_transition_time.0 = now;
+    }
+    set(status, condition::CREDENTIALS, finding, now);
+}
+
 /// A change that has not reached all gateways in time is a failure: a revoked token still works.
 fn check_deadline(finding: Finding, status: &CretoClusterStatus, now: Timestamp) -> Finding {
     let before = find(&status.conditions, condition::CREDENTIALS);
-    let since = before.filter(|it| it.status == "False").map(|it| it.last_transition_time.0);
+    let since = before
+        .filter(|it| it.status == "False" && it.reason != WAITING_FOR_RULE)
+        .map(|it| it.last_transition_time.0);
     if finding.1 != "Propagating" || since.is_none_or(|it| now.duration_since(it) < DEADLINE) {
         return finding;
     }
@@ -124,5 +141,22 @@ mod tests {
         set(&mut status, condition::CREDENTIALS, Some(finding.clone()), Timestamp::now());
         let after = |delay| check_deadline(finding.clone(), &status, Timestamp::now() + delay).1;
         assert_eq!((after(DEADLINE / 2), after(DEADLINE)), ("Propagating", "NotApplied"));
+    }
+
+    #[test]
+    fn deadline_starts_anew_after_a_wait_for_a_rule() {
+        let (mut status, start) = (CretoClusterStatus::default(), Timestamp::UNIX_EPOCH);
+        set_credentials(&mut status, Some(("False", WAITING_FOR_RULE, String::new())), start);
+        let released = start + DEADLINE * 2;
+        for (delay, reason) in [
+            (SignedDuration::ZERO, "Propagating"),
+            (DEADLINE / 2, "Propagating"),
+            (DEADLINE, "NotApplied"),
+        ] {
+            let now = released + delay;
+            let finding = check_deadline(("False", "Propagating", String::new()), &status, now);
+            assert_eq!(finding.1, reason);
+            set_credentials(&mut status, Some(finding), now);
+        }
     }
 }
