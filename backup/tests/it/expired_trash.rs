@@ -111,6 +111,23 @@ async fn hold_of_the_running_chain_keeps_what_an_ancestors_own_cutoff_has_given_
 }
 
 #[tokio::test]
+async fn hold_of_a_middle_chain_keeps_the_expired_records_of_its_ancestor() {
+    let (old, mut disk) = expired().await;
+    let mut middle = old.restored();
+    disk.chain_id = middle.id;
+    disk.back_up(middle.grow(1, 0)).await;
+    disk.run("hold latest").await;
+    let mut new = middle.restored();
+    disk.chain_id = new.id;
+    disk.back_up(new.grow(1, 0)).await;
+    disk.age(8 * DAY);
+    let kept = disk.kept("prune --max-age-days=1 --expire-ancestors").await;
+    assert_eq!(codes(&kept), ["held"].into());
+    let discard = format!("discard {}", kept[0]["path"].as_str().unwrap());
+    disk.attempt(&format!("{discard} --accept-loss=1-3 --unchecked")).await.unwrap_err();
+}
+
+#[tokio::test]
 async fn archiver_counts_what_only_the_trash_has_and_disputes_a_cutoff_until_it_is_withdrawn() {
     let (chain, disk) = expired().await;
     let look = async |days| {

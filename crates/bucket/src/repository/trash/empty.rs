@@ -62,14 +62,15 @@ impl ChainStore {
         Box::pin(Purge::begin(self, settings)).await
     }
 
-    /// Deletes at most `limit` entries.
+    /// Deletes at most `limit` entries. A hold in any of `ancestors` keeps expired records.
     async fn empty(
         mut self,
         settings: Settings,
+        ancestors: &[Repository],
         limit: usize,
         emptied: &mut Emptied,
     ) -> Result<(), BackupError> {
-        match self.delete_due(settings, limit, emptied).await {
+        match self.delete_due(settings, ancestors, limit, emptied).await {
             // A retention policy that is longer than the delay releases the entries later.
             Err(error) if error.is_retained() && !self.repository.trash_delay.is_zero() => Ok(()),
             result => result,
@@ -78,7 +79,8 @@ impl ChainStore {
 
     async fn delete_due(
         &mut self,
-        settings: Settings,
+        mut settings: Settings,
+        ancestors: &[Repository],
         limit: usize,
         emptied: &mut Emptied,
     ) -> Result<(), BackupError> {
@@ -100,6 +102,12 @@ impl ChainStore {
         }
         // The rules keep every record, but not every backup: its certificates may have successors.
         repository.copy_back(&self.needed_entries().await?).await?;
+        for ancestor in ancestors {
+            // The purge lists the holds of its own directory.
+            if ancestor.root != repository.root {
+                settings.has_hold |= !ancestor.held().await?.is_empty();
+            }
+        }
         let mut purge = self.purge(settings).await?;
         let deleted_before = emptied.deleted;
         for entry in purge.due() {
@@ -189,13 +197,15 @@ pub(crate) async fn empty_trash(
     mut settings: Settings,
 ) -> Result<Emptied, BackupError> {
     let (mut emptied, is_urgent) = (Emptied::default(), repository.trash_delay.is_zero());
-    Box::pin(ChainStore::new(repository).empty(settings, usize::MAX, &mut emptied)).await?;
-    for store in repository.ancestor_stores().await? {
+    Box::pin(ChainStore::new(repository).empty(settings, &[], usize::MAX, &mut emptied)).await?;
+    let stores = repository.ancestor_stores().await?;
+    let ancestors = Vec::from_iter(stores.iter().map(|store| store.repository.clone()));
+    for store in stores {
         // An ancestor may have a cutoff of its own, and does not see the running chain's holds.
         settings.has_hold |= !repository.held().await?.is_empty();
         let has_deadline = is_urgent || store.inherited_expiry.sequence > 0;
         let limit = if has_deadline { usize::MAX } else { ANCESTOR_BATCH };
-        match Box::pin(store.empty(settings, limit, &mut emptied)).await {
+        match Box::pin(store.empty(settings, &ancestors, limit, &mut emptied)).await {
             // A restored cluster may only have read access to its ancestors' directories.
             Err(error) if error.is_forbidden() && !is_urgent => {
                 warn!(%error, "the trash of an earlier chain stays");
