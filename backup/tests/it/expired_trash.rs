@@ -149,6 +149,18 @@ async fn archiver_counts_what_only_the_trash_has_and_disputes_a_cutoff_until_it_
 }
 
 #[tokio::test]
+async fn new_archiver_gives_no_date_if_the_bucket_has_refused_a_delete() {
+    let (chain, disk) = expired().await;
+    let probes = disk.files("trash")[0].parent().unwrap().with_file_name("probes");
+    fs::create_dir_all(&probes).unwrap();
+    fs::write(probes.join("refused-objects"), "refused").unwrap();
+    let archiver = Cluster::of(&chain).archiver(&disk.open()).with_max_age_days(Some(29));
+    archiver.check_trash().await.unwrap();
+    let trash = archiver.only_in_trash().unwrap();
+    assert_eq!((trash.until, trash.kept_by), (None, Some("retentionPolicy")));
+}
+
+#[tokio::test]
 async fn cutoff_whose_records_are_gone_is_not_disputed() {
     let (chain, disk) = expired().await;
     disk.run("prune --empty-trash").await;

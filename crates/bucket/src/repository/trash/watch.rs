@@ -10,7 +10,7 @@ use crate::{
     BackupError,
     content::Content,
     manifest::Object,
-    repository::{Paging, Repository},
+    repository::{Paging, Repository, superseded},
 };
 use cretoai_archive_rules::ranges::{count, covers};
 use cretoai_trash::{Decoder, Read, Reason, Records, Settings, Store, delay_of};
@@ -169,6 +169,17 @@ async fn backed_up(directory: &Repository) -> Result<Vec<Records>, BackupError> 
     Ok(readable.map(|summary| summary.first..=summary.sequence).collect())
 }
 
+/// Whether the bucket refuses deletes. A process that has tried none yet goes by what the refused
+/// deletes of other programs have left there.
+async fn has_retention_policy(repository: &Repository) -> Result<bool, BackupError> {
+    if repository.caches.has_retention_policy.load(Ordering::Relaxed) {
+        return Ok(true);
+    }
+    let probes = repository.list("probes").await?;
+    Ok(probes.iter().any(|(name, _)| name.starts_with("refused-"))
+        || !repository.list(superseded::DIRECTORY).await?.is_empty())
+}
+
 async fn summarize(
     repository: &Repository,
     remnants: &[Remnant],
@@ -185,7 +196,7 @@ async fn summarize(
         Some("settings")
     } else {
         // No store tells the period of its policy, so the date is unknown.
-        repository.caches.has_retention_policy.load(Ordering::Relaxed).then_some("retentionPolicy")
+        has_retention_policy(repository).await?.then_some("retentionPolicy")
     };
     Ok(Some(OnlyInTrash { records, since, until: until.filter(|_| kept_by.is_none()), kept_by }))
 }
