@@ -13,7 +13,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tracing::warn;
 
-const SWEEP_INTERVAL: Duration = Duration::from_hours(24);
+pub(super) const SWEEP_INTERVAL: Duration = Duration::from_hours(24);
 
 /// The reason why pruning has left objects in the bucket.
 #[derive(Clone)]

@@ -38,7 +38,7 @@ use futures::future::join_all;
 use jiff::{SignedDuration, Timestamp};
 pub use live::{Addresses, LiveSource, Nodes};
 use live::{Frozen, fetch_certified, head};
-use merge::PruneWarning;
+use merge::{PruneWarning, SWEEP_INTERVAL};
 use std::{
     collections::BTreeSet,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
@@ -345,7 +345,11 @@ impl Archiver {
             let has_order = state
                 .sequence
                 .is_some_and(|end| self.repository.has_order_in(base.sequence + 1..=end));
+            // Only a merge deletes expired records, and scheduled backups may keep the base young.
+            let needs_sweep = state.expired.is_due(self.repository.now())
+                && state.swept_at.is_none_or(|at| at.elapsed() >= SWEEP_INTERVAL);
             base.key != self.repository.key_id()
+                || needs_sweep
                 || state.has_expired_segments
                 || state.lacks_marker
                 || has_order

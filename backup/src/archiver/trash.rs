@@ -5,6 +5,7 @@ use crate::{
     BackupError,
     repository::{ExpiryReport, KeptReason, OnlyInTrash},
 };
+use jiff::Timestamp;
 use std::time::Duration;
 use tokio::time::timeout;
 use tracing::warn;
@@ -24,6 +25,15 @@ pub(super) struct Expired {
 }
 
 impl Expired {
+    /// Whether the trash may have expired records that can be deleted at `now`. Under a retention
+    /// policy, only an attempt tells.
+    pub(super) fn is_due(&self, now: Timestamp) -> bool {
+        self.report.only_in_trash.as_ref().is_some_and(|trash| {
+            trash.until.is_some_and(|until| until <= now)
+                || trash.kept_by == Some("retentionPolicy")
+        })
+    }
+
     /// Describes how the settings disagree with the cutoff, if they do.
     pub(super) fn dispute(&self) -> Option<String> {
         let setting = match self.report.objection? {
