@@ -59,7 +59,11 @@ export interface paths {
          */
         get: operations["count_entries"];
         put?: never;
-        post?: never;
+        /**
+         * As the GET, with the parameters in the body.
+         * @description Use it for a secret, because proxies log URLs. It is a read: it needs the same rights as the GET, and has the same response. The body has at most 32 KiB.
+         */
+        post: operations["count_entries_by_post"];
         delete?: never;
         options?: never;
         head?: never;
@@ -80,7 +84,11 @@ export interface paths {
          */
         get: operations["search_entries"];
         put?: never;
-        post?: never;
+        /**
+         * As the GET, with the parameters in the body.
+         * @description Use it for a secret, because proxies log URLs. It is a read: it needs the same rights as the GET, and has the same response. The body has at most 32 KiB.
+         */
+        post: operations["search_entries_by_post"];
         delete?: never;
         options?: never;
         head?: never;
@@ -195,7 +203,11 @@ export interface paths {
          */
         get: operations["export_entries"];
         put?: never;
-        post?: never;
+        /**
+         * As the GET, with the parameters in the body.
+         * @description Use it for a secret, because proxies log URLs. It is a read: it needs the same rights as the GET, and has the same response. The body has at most 32 KiB.
+         */
+        post: operations["export_entries_by_post"];
         delete?: never;
         options?: never;
         head?: never;
@@ -765,6 +777,8 @@ export interface components {
             advice?: string | null;
             /** @description The causes that `advice` names, for programs. */
             adviceCodes?: string[];
+            /** @description The chain of `next`. Send them together. */
+            chain?: string;
             /** @description False if the period includes records that this server does not hold or cannot read. */
             complete: boolean;
             /** @description The values of each field that `by` names. */
@@ -798,7 +812,8 @@ export interface components {
             total: number;
             /**
              * Format: int64
-             * @description The events that no other number includes, because a profile exceeded its budget on them.
+             * @description The events that the other numbers may lack, because a profile exceeded its budget on them or
+             *     they were decoded only in part.
              */
             unevaluated?: number;
             /**
@@ -822,6 +837,8 @@ export interface components {
             advice?: string | null;
             /** @description The causes that `advice` names, for programs. */
             adviceCodes?: string[];
+            /** @description The chain of `next`. Send them together. */
+            chain?: string;
             /** @description False if the search includes records that this server does not hold or cannot read. */
             complete: boolean;
             /** @description The entries, in the requested order. */
@@ -859,6 +876,10 @@ export interface components {
             attributes?: {
                 [key: string]: string;
             } | null;
+            /** @description For each requested `column`, its first 32 values, cut to 512 bytes. */
+            columns?: {
+                [key: string]: string[];
+            };
             /** @description The media type of the event. */
             contentType?: string | null;
             /** @description The event in Base64, unless it is stored in parts or as a digest. */
@@ -1037,6 +1058,11 @@ export interface components {
              * @description How many events were not valid in their format, if any. They are stored as they came.
              */
             opaque?: number | null;
+            /**
+             * @description Present if the request seems to hold a batch that became one entry. It says what would split
+             *     such a request.
+             */
+            warning?: string | null;
         };
         /** @description The matches in one interval of a histogram. */
         Interval: {
@@ -1429,6 +1455,8 @@ export interface components {
         };
         /** @description A page of records. */
         RecordPage: {
+            /** @description The chain of `next`. Send them together. */
+            chain?: string;
             /**
              * Format: int64
              * @description The newest sequence, if the page begins after the next decision.
@@ -1881,7 +1909,7 @@ export interface operations {
                 result?: string;
                 /** @description Only events that acted on this. */
                 target?: string;
-                /** @description Only events from this address. */
+                /** @description Only events from this address, or from this network in CIDR notation. */
                 address?: string;
                 /** @description Only events that name this time or a later one. */
                 eventSince?: string;
@@ -2027,6 +2055,240 @@ export interface operations {
             };
         };
     };
+    count_entries_by_post: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: {
+            content: {
+                "application/x-www-form-urlencoded": {
+                    /** @description Only this action. */
+                    action?: string;
+                    /** @description Only this actor, by any of its identifiers. */
+                    actor?: string;
+                    /** @description Only events from this address, or from this network in CIDR notation. */
+                    address?: string;
+                    /** @description Counts the values of this field. Repeat it for up to 8 fields. */
+                    by?: string;
+                    /** @description The `X-Creto-Chain` of the response that the position is from. With it, a position that would skip events after a restore is refused. */
+                    chain?: string;
+                    /** @description Only events that contain this text, in any case. */
+                    contains?: string;
+                    /** @description Continues after this position: the `next` of a page, or `SEQUENCE-INDEX` of an entry. */
+                    cursor?: string;
+                    /** @description Only events that name this time or a later one. */
+                    eventSince?: string;
+                    /** @description Only events that name an earlier time. */
+                    eventUntil?: string;
+                    /** @description Leaves this topic out. May be repeated. */
+                    excludeTopic?: string;
+                    /** @description `PATH=VALUE`: only events with this value at a dotted path or JSON Pointer. May be repeated. */
+                    field?: string;
+                    /**
+                     * Format: int32
+                     * @description Refuses the search unless the server's shipped profiles have this version.
+                     */
+                    fieldsVersion?: number;
+                    /**
+                     * Format: int64
+                     * @description The first sequence.
+                     */
+                    from?: number;
+                    /**
+                     * Format: int64
+                     * @description Adds a histogram with intervals of this many milliseconds.
+                     */
+                    interval?: number;
+                    /**
+                     * Format: int64
+                     * @description The clock for relative times, Unix milliseconds. The default is the server's.
+                     */
+                    now?: number;
+                    /** @description Only this outcome. */
+                    outcome?: string;
+                    /** @description A source profile in JSON for the filtered fields, before the server's own. May be repeated. */
+                    profile?: string;
+                    /**
+                     * @description A query, such as `actor:alice AND NOT result:success`. A refusal has the `position` of the
+                     *     mistake.
+                     */
+                    q?: string;
+                    /**
+                     * @description With `subject` or `subjectPrefix`: also other events of that Kubernetes object, and each
+                     *     `deletecollection` of its collection.
+                     */
+                    related?: boolean;
+                    /** @description Only this normalized outcome. */
+                    result?: string;
+                    /**
+                     * Format: int32
+                     * @description Refuses the search unless the server has at least these corrections of profiles and queries.
+                     */
+                    revision?: number;
+                    /**
+                     * @description `TOPIC=FIELD:/PATH`: where a topic has the actor, action, outcome or time that is filtered
+                     *     by. It replaces the server's rule. May be repeated.
+                     */
+                    rule?: string;
+                    /** @description Only this sender. */
+                    sender?: string;
+                    /** @description Only events with this SHA-256, or with this HMAC in a topic that stores digests only. */
+                    sha256?: string;
+                    /**
+                     * @description Only entries from this time on: a date, a time (UTC unless it names a zone), an age such as
+                     *     `1h`, `yesterday`, or Unix milliseconds.
+                     */
+                    since?: string;
+                    /** @description Only this subject. */
+                    subject?: string;
+                    /** @description Only subjects that start with this. */
+                    subjectPrefix?: string;
+                    /**
+                     * @description `kql` reads `q` as Kibana does. `lucene` is the default, but without advice where KQL
+                     *     differs. The response has the syntax in the header `X-Creto-Syntax`.
+                     */
+                    syntax?: string;
+                    /** @description Only events that acted on this. */
+                    target?: string;
+                    /** @description The histogram's clock: `record`, the default, or `event`. */
+                    time?: string;
+                    /**
+                     * Format: int64
+                     * @description The last sequence.
+                     */
+                    to?: number;
+                    /**
+                     * Format: int64
+                     * @description The most values of each field. The default is 10.
+                     */
+                    top?: number;
+                    /** @description Only this topic. Repeat it for several. The default is every topic that the caller may read. */
+                    topic?: string;
+                    /** @description Also every topic whose name starts with this. May be repeated. */
+                    topicPrefix?: string;
+                    /** @description Only entries before this time. */
+                    until?: string;
+                };
+            };
+        };
+        responses: {
+            /** @description The counts */
+            200: {
+                headers: {
+                    "X-Creto-Chain"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Counts"];
+                };
+            };
+            /** @description A header, a parameter or the body is wrong */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The server does not have it, or not yet */
+            404: {
+                headers: {
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The body arrived too slowly */
+            408: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The position is of another chain. After a restore, `resume` is where to go on */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The payload was ordered too late and will never execute, or the records have expired */
+            410: {
+                headers: {
+                    "X-Creto-Outcome"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The body is too large */
+            413: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The URL is too long */
+            414: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The body has another content type */
+            415: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The request line and the headers are too long */
+            431: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The server failed */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The server is not ready, overloaded, or about to stop */
+            503: {
+                headers: {
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
     search_entries: {
         parameters: {
             query?: {
@@ -2068,7 +2330,7 @@ export interface operations {
                 result?: string;
                 /** @description Only events that acted on this. */
                 target?: string;
-                /** @description Only events from this address. */
+                /** @description Only events from this address, or from this network in CIDR notation. */
                 address?: string;
                 /** @description Only events that name this time or a later one. */
                 eventSince?: string;
@@ -2118,6 +2380,11 @@ export interface operations {
                 limit?: number;
                 /** @description Lets events in parts pass `field` and `contains` unread, for the caller to check. */
                 skipParts?: boolean;
+                /**
+                 * @description A field whose values each entry gets in `columns`, or `*` for the members of its event. May
+                 *     be repeated.
+                 */
+                column?: string;
                 /** @description The `X-Creto-Chain` of the response that the position is from. With it, a position that would skip events after a restore is refused. */
                 chain?: string;
             };
@@ -2177,6 +2444,242 @@ export interface operations {
             };
             /** @description The URL is too long */
             414: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The request line and the headers are too long */
+            431: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The server failed */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The server is not ready, overloaded, or about to stop */
+            503: {
+                headers: {
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    search_entries_by_post: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: {
+            content: {
+                "application/x-www-form-urlencoded": {
+                    /** @description Only this action. */
+                    action?: string;
+                    /** @description Only this actor, by any of its identifiers. */
+                    actor?: string;
+                    /** @description Only events from this address, or from this network in CIDR notation. */
+                    address?: string;
+                    /** @description The `X-Creto-Chain` of the response that the position is from. With it, a position that would skip events after a restore is refused. */
+                    chain?: string;
+                    /**
+                     * @description A field whose values each entry gets in `columns`, or `*` for the members of its event. May
+                     *     be repeated.
+                     */
+                    column?: string;
+                    /** @description Only events that contain this text, in any case. */
+                    contains?: string;
+                    /** @description Continues after this position: the `next` of a page, or `SEQUENCE-INDEX` of an entry. */
+                    cursor?: string;
+                    /** @description Only events that name this time or a later one. */
+                    eventSince?: string;
+                    /** @description Only events that name an earlier time. */
+                    eventUntil?: string;
+                    /** @description Leaves this topic out. May be repeated. */
+                    excludeTopic?: string;
+                    /** @description `PATH=VALUE`: only events with this value at a dotted path or JSON Pointer. May be repeated. */
+                    field?: string;
+                    /**
+                     * Format: int32
+                     * @description Refuses the search unless the server's shipped profiles have this version.
+                     */
+                    fieldsVersion?: number;
+                    /**
+                     * Format: int64
+                     * @description The first sequence.
+                     */
+                    from?: number;
+                    /**
+                     * Format: int64
+                     * @description The most entries in the page. The default is 100.
+                     */
+                    limit?: number;
+                    /**
+                     * Format: int64
+                     * @description The clock for relative times, Unix milliseconds. The default is the server's.
+                     */
+                    now?: number;
+                    /** @description `asc` for the oldest first, the default; `desc` for the newest first. */
+                    order?: string;
+                    /** @description Only this outcome. */
+                    outcome?: string;
+                    /** @description A source profile in JSON for the filtered fields, before the server's own. May be repeated. */
+                    profile?: string;
+                    /**
+                     * @description A query, such as `actor:alice AND NOT result:success`. A refusal has the `position` of the
+                     *     mistake.
+                     */
+                    q?: string;
+                    /**
+                     * @description With `subject` or `subjectPrefix`: also other events of that Kubernetes object, and each
+                     *     `deletecollection` of its collection.
+                     */
+                    related?: boolean;
+                    /** @description Only this normalized outcome. */
+                    result?: string;
+                    /**
+                     * Format: int32
+                     * @description Refuses the search unless the server has at least these corrections of profiles and queries.
+                     */
+                    revision?: number;
+                    /**
+                     * @description `TOPIC=FIELD:/PATH`: where a topic has the actor, action, outcome or time that is filtered
+                     *     by. It replaces the server's rule. May be repeated.
+                     */
+                    rule?: string;
+                    /** @description Only this sender. */
+                    sender?: string;
+                    /** @description Only events with this SHA-256, or with this HMAC in a topic that stores digests only. */
+                    sha256?: string;
+                    /**
+                     * @description Only entries from this time on: a date, a time (UTC unless it names a zone), an age such as
+                     *     `1h`, `yesterday`, or Unix milliseconds.
+                     */
+                    since?: string;
+                    /** @description Lets events in parts pass `field` and `contains` unread, for the caller to check. */
+                    skipParts?: boolean;
+                    /** @description `recordTime`, the default, or `eventTime`, with the events that name no time at the end. */
+                    sort?: string;
+                    /** @description Only this subject. */
+                    subject?: string;
+                    /** @description Only subjects that start with this. */
+                    subjectPrefix?: string;
+                    /**
+                     * @description `kql` reads `q` as Kibana does. `lucene` is the default, but without advice where KQL
+                     *     differs. The response has the syntax in the header `X-Creto-Syntax`.
+                     */
+                    syntax?: string;
+                    /** @description Only events that acted on this. */
+                    target?: string;
+                    /**
+                     * Format: int64
+                     * @description The last sequence.
+                     */
+                    to?: number;
+                    /** @description Only this topic. Repeat it for several. The default is every topic that the caller may read. */
+                    topic?: string;
+                    /** @description Also every topic whose name starts with this. May be repeated. */
+                    topicPrefix?: string;
+                    /** @description Only entries before this time. */
+                    until?: string;
+                };
+            };
+        };
+        responses: {
+            /** @description A page of entries */
+            200: {
+                headers: {
+                    "X-Creto-Chain"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["EntryPage"];
+                };
+            };
+            /** @description A header, a parameter or the body is wrong */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The server does not have it, or not yet */
+            404: {
+                headers: {
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The body arrived too slowly */
+            408: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The position is of another chain. After a restore, `resume` is where to go on */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The payload was ordered too late and will never execute, or the records have expired */
+            410: {
+                headers: {
+                    "X-Creto-Outcome"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The body is too large */
+            413: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The URL is too long */
+            414: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The body has another content type */
+            415: {
                 headers: {
                     [name: string]: unknown;
                 };
@@ -2702,7 +3205,7 @@ export interface operations {
                 result?: string;
                 /** @description Only events that acted on this. */
                 target?: string;
-                /** @description Only events from this address. */
+                /** @description Only events from this address, or from this network in CIDR notation. */
                 address?: string;
                 /** @description Only events that name this time or a later one. */
                 eventSince?: string;
@@ -2825,6 +3328,248 @@ export interface operations {
             };
             /** @description The URL is too long */
             414: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The request line and the headers are too long */
+            431: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The server failed */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The server is not ready, overloaded, or about to stop */
+            503: {
+                headers: {
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    export_entries_by_post: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: {
+            content: {
+                "application/x-www-form-urlencoded": {
+                    /** @description Only this action. */
+                    action?: string;
+                    /** @description Only this actor, by any of its identifiers. */
+                    actor?: string;
+                    /** @description Only events from this address, or from this network in CIDR notation. */
+                    address?: string;
+                    /** @description The `X-Creto-Chain` of the response that the position is from. With it, a position that would skip events after a restore is refused. */
+                    chain?: string;
+                    /** @description A field, `id`, `cursor` or `event`. Repeat it for up to 64 columns. */
+                    column?: string;
+                    /** @description Only events that contain this text, in any case. */
+                    contains?: string;
+                    /** @description Continues after this position: the `next` of a page, or `SEQUENCE-INDEX` of an entry. */
+                    cursor?: string;
+                    /** @description Only events that name this time or a later one. */
+                    eventSince?: string;
+                    /** @description Only events that name an earlier time. */
+                    eventUntil?: string;
+                    /** @description Leaves this topic out. May be repeated. */
+                    excludeTopic?: string;
+                    /** @description `PATH=VALUE`: only events with this value at a dotted path or JSON Pointer. May be repeated. */
+                    field?: string;
+                    /**
+                     * Format: int32
+                     * @description Refuses the search unless the server's shipped profiles have this version.
+                     */
+                    fieldsVersion?: number;
+                    /**
+                     * @description `jsonl`, the default; `csv`, which escapes formulas; `csv-excel`, which also cuts long cells;
+                     *     or `csv-exact`.
+                     */
+                    format?: string;
+                    /**
+                     * Format: int64
+                     * @description The first sequence.
+                     */
+                    from?: number;
+                    /**
+                     * Format: int64
+                     * @description The clock for relative times, Unix milliseconds. The default is the server's.
+                     */
+                    now?: number;
+                    /** @description `asc` for the oldest first, the default; `desc` for the newest first. */
+                    order?: string;
+                    /** @description Only this outcome. */
+                    outcome?: string;
+                    /** @description A source profile in JSON for the filtered fields, before the server's own. May be repeated. */
+                    profile?: string;
+                    /**
+                     * @description A query, such as `actor:alice AND NOT result:success`. A refusal has the `position` of the
+                     *     mistake.
+                     */
+                    q?: string;
+                    /**
+                     * @description With `subject` or `subjectPrefix`: also other events of that Kubernetes object, and each
+                     *     `deletecollection` of its collection.
+                     */
+                    related?: boolean;
+                    /** @description Only this normalized outcome. */
+                    result?: string;
+                    /**
+                     * Format: int32
+                     * @description Refuses the search unless the server has at least these corrections of profiles and queries.
+                     */
+                    revision?: number;
+                    /**
+                     * @description `TOPIC=FIELD:/PATH`: where a topic has the actor, action, outcome or time that is filtered
+                     *     by. It replaces the server's rule. May be repeated.
+                     */
+                    rule?: string;
+                    /** @description Only this sender. */
+                    sender?: string;
+                    /** @description Only events with this SHA-256, or with this HMAC in a topic that stores digests only. */
+                    sha256?: string;
+                    /**
+                     * @description Only entries from this time on: a date, a time (UTC unless it names a zone), an age such as
+                     *     `1h`, `yesterday`, or Unix milliseconds.
+                     */
+                    since?: string;
+                    /** @description `recordTime`, the default, or `eventTime`, with the events that name no time at the end. */
+                    sort?: string;
+                    /** @description Only this subject. */
+                    subject?: string;
+                    /** @description Only subjects that start with this. */
+                    subjectPrefix?: string;
+                    /**
+                     * @description `kql` reads `q` as Kibana does. `lucene` is the default, but without advice where KQL
+                     *     differs. The response has the syntax in the header `X-Creto-Syntax`.
+                     */
+                    syntax?: string;
+                    /** @description Only events that acted on this. */
+                    target?: string;
+                    /**
+                     * Format: int64
+                     * @description The last sequence.
+                     */
+                    to?: number;
+                    /** @description Only this topic. Repeat it for several. The default is every topic that the caller may read. */
+                    topic?: string;
+                    /** @description Also every topic whose name starts with this. May be repeated. */
+                    topicPrefix?: string;
+                    /** @description Only entries before this time. */
+                    until?: string;
+                };
+            };
+        };
+        responses: {
+            /** @description The lines */
+            200: {
+                headers: {
+                    /** @description Why the query may not ask what was meant, percent-encoded */
+                    "X-Creto-Advice"?: string | null;
+                    /** @description The codes of that advice, separated by commas */
+                    "X-Creto-Advice-Codes"?: string | null;
+                    "X-Creto-Chain"?: string;
+                    /** @description False if records of the period are pruned */
+                    "X-Creto-Complete"?: boolean;
+                    /** @description Why entries may be missing, percent-encoded */
+                    "X-Creto-Warning"?: string | null;
+                    /** @description The codes of that warning, separated by commas */
+                    "X-Creto-Warning-Codes"?: string | null;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/x-ndjson": string;
+                    "text/csv": string;
+                };
+            };
+            /** @description A header, a parameter or the body is wrong */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The server does not have it, or not yet */
+            404: {
+                headers: {
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The body arrived too slowly */
+            408: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The position is of another chain. After a restore, `resume` is where to go on */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The payload was ordered too late and will never execute, or the records have expired */
+            410: {
+                headers: {
+                    "X-Creto-Outcome"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The body is too large */
+            413: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The URL is too long */
+            414: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The body has another content type */
+            415: {
                 headers: {
                     [name: string]: unknown;
                 };
@@ -4423,7 +5168,7 @@ export interface operations {
                 result?: string;
                 /** @description Only events that acted on this. */
                 target?: string;
-                /** @description Only events from this address. */
+                /** @description Only events from this address, or from this network in CIDR notation. */
                 address?: string;
                 /** @description Only events that name this time or a later one. */
                 eventSince?: string;
@@ -4880,7 +5625,7 @@ export interface operations {
                 result?: string;
                 /** @description Only events that acted on this. */
                 target?: string;
-                /** @description Only events from this address. */
+                /** @description Only events from this address, or from this network in CIDR notation. */
                 address?: string;
                 /** @description Only events that name this time or a later one. */
                 eventSince?: string;

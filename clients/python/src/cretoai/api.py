@@ -124,6 +124,10 @@ class EntryView(TypedDict):
     """
     The attributes of a CloudEvent that was sent in binary mode, or the parameters of HEC.
     """
+    columns: NotRequired[dict[str, list[str]]]
+    """
+    For each requested `column`, its first 32 values, cut to 512 bytes.
+    """
     contentType: NotRequired[str | None]
     """
     The media type of the event.
@@ -326,6 +330,11 @@ class IntakeResult(TypedDict):
     opaque: NotRequired[int | None]
     """
     How many events were not valid in their format, if any. They are stored as they came.
+    """
+    warning: NotRequired[str | None]
+    """
+    Present if the request seems to hold a batch that became one entry. It says what would split
+    such a request.
     """
 
 
@@ -785,6 +794,7 @@ EntryPage = TypedDict(
     {
         "advice": NotRequired[str | None],
         "adviceCodes": NotRequired[list[str]],
+        "chain": NotRequired[str],
         "complete": bool,
         "entries": list[EntryView],
         "from": int,
@@ -1174,6 +1184,7 @@ Counts = TypedDict(
     {
         "advice": NotRequired[str | None],
         "adviceCodes": NotRequired[list[str]],
+        "chain": NotRequired[str],
         "complete": bool,
         "fields": list[FieldCounts],
         "from": int,
@@ -1196,6 +1207,10 @@ class RecordPage(TypedDict):
     A page of records.
     """
 
+    chain: NotRequired[str]
+    """
+    The chain of `next`. Send them together.
+    """
     newest: NotRequired[int | None]
     """
     The newest sequence, if the page begins after the next decision.
