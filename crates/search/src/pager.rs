@@ -371,7 +371,7 @@ mod tests {
         ] {
             let (entry, bytes) = (EntryView::default(), Some(event.as_bytes()));
             let found = pager.judge(&pager.content_tests, &entry, bytes, None);
-            assert_eq!(found, Some(expected), "{event:?}");
+            assert_eq!(found.0, Some(expected), "{event:?}");
         }
     }
 
