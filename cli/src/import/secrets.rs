@@ -50,7 +50,8 @@ impl Secrets {
     }
 
     fn count(&mut self, name: &str, events: u64) {
-        let has_room = self.0.len() < MAX_NAMES || self.0.contains_key(name);
+        let names = self.0.len() - usize::from(self.0.contains_key(OTHER_NAMES));
+        let has_room = names < MAX_NAMES || self.0.contains_key(name);
         *self.0.entry(if has_room { name } else { OTHER_NAMES }.to_owned()).or_default() += events;
     }
 
