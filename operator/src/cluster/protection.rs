@@ -194,7 +194,7 @@ mod tests {
     use serde_json::json;
 
     const ROLES: [&str; 3] = ["submit", "read", "monitor"];
-    const TOPICS: [&str; 4] = ["p/secret", "p/open", "orders", "other"];
+    const TOPICS: [&str; 5] = ["p/secret", "p/open", "orders", "other", "p/other"];
 
     fn client(roles: &[&str], topics: Option<&[&str]>, prefixes: Option<&[&str]>) -> ApiClient {
         let spec =
