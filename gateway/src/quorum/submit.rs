@@ -55,6 +55,7 @@ impl Observer for Submission {
             _ => None,
         };
         let refusal = verdicts.iter().find_map(|(_, verdict)| match verdict {
+            Verdict::Refused(refusal) if refusal.is_own_intake => Some(entries_refused()),
             Verdict::Refused(refusal) => Some(ApiError::not_ready(&describe(refusal))),
             _ => None,
         });
