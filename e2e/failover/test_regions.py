@@ -75,8 +75,9 @@ def check_closed(state: Any, region: Region) -> None:
     assert Client("", state["ca"], region.gateway()).request("/v1/entries").status == 401
     for pod in region.get("pods", "--selector=app.kubernetes.io/name=cretoai-node")["items"]:
         path = "/api/v1/namespaces/{namespace}/pods/{name}:8080/proxy".format(**pod["metadata"])
-        with pytest.raises(RuntimeError, match="Forbidden"):
-            region.kubectl("get", f"--raw={path}/v1/entries")
+        # kubectl prints the body of a refusal only at this verbosity.
+        with pytest.raises(RuntimeError, match="gateway_only"):
+            region.kubectl("get", f"--raw={path}/v1/entries", "--v=8")
 
 
 def register(state: Any, witness: Witness, key: str) -> None:

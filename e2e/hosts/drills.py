@@ -161,13 +161,13 @@ def kept_objects() -> set[str]:
     return {item["metadata"]["uid"] for item in get(*names)["items"]}
 
 
-def anonymous_read(url: str) -> int:
-    flags = ["--silent", "--insecure", "--noproxy", "*", "--output", os.devnull, "--max-time", "9"]
-    return int(run("curl", *flags, "--write-out", "%{http_code}", f"{url}/v1/entries?topic=audit"))
+def anonymous_read(url: str) -> Any:
+    flags = ["--silent", "--insecure", "--noproxy", "*", "--max-time", "9"]
+    return json.loads(run("curl", *flags, f"{url}/v1/entries?topic=audit"))
 
 
 def check_closed() -> None:
-    assert anonymous_read(f"https://{GATEWAY}:8080") == 401
+    assert anonymous_read(f"https://{GATEWAY}:8080")["status"] == 401
     for pod in pods("name=cretoai-node"):
         # A forwarded port passes the NetworkPolicies, so the node itself has to refuse.
         forward = ["kubectl", "port-forward", pod["metadata"]["name"], ":8080", "-n", NAMESPACE]
@@ -175,7 +175,7 @@ def check_closed() -> None:
             try:
                 assert process.stdout
                 address = process.stdout.readline().split()[2]
-                assert anonymous_read(f"http://{address}") in (401, 403)
+                assert anonymous_read(f"http://{address}")["code"] == "gateway_only"
             finally:
                 process.kill()
 
