@@ -32,6 +32,8 @@ use std::{
 pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The annotation with the UIDs of the claims that were verified or given up, with commas.
 pub(super) const SURVEYED: &str = "cretoai.io/replace-claims";
+/// A chain that has just started may report no quorum for a moment.
+const STARTUP: Duration = Duration::from_secs(120);
 /// The operator's status writes change the resource version, too.
 const PATCH_ATTEMPTS: usize = 10;
 
@@ -184,6 +186,7 @@ impl Run<'_> {
             let quorum = condition(&status, kind::QUORUM);
             if quorum.is_some_and(|quorum| quorum.reason == "QuorumLost")
                 && status.bootstrapped
+                && started.elapsed() > STARTUP
                 && !std::mem::replace(&mut has_warned, true)
             {
                 eprintln!(
