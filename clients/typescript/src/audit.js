@@ -6,13 +6,14 @@
 
 import { readRanges } from "./anchors.js";
 import { only } from "./arguments.js";
-import { KINDS, findGaps, gapsByOrigin, normalize, share } from "./coverage.js";
+import { findGaps, gapsByOrigin, normalize, share } from "./coverage.js";
 import { asBytes, quoted, refuse, rethrowAs } from "./encoding.js";
-import { checkErased, describeRows } from "./erased.js";
+import { checkErased } from "./erased.js";
 import { compare, scanReceipt, sequencesIn } from "./evidence.js";
 import { openEndWarnings } from "./extract.js";
 import { Policy } from "./policy.js";
-import { date, verifiedGenesis } from "./receipt.js";
+import { verifiedGenesis } from "./receipt.js";
+import { at, describe, duration, spelled } from "./report.js";
 import { scanExtract } from "./scan.js";
 import { CLOCK_SKEW_MS, Comparison } from "./sightings.js";
 
@@ -93,34 +94,9 @@ const EVIDENCE = ["pin", "epochs", "earlier", "restored", "nowMs"];
  * @typedef {TestEvent & { status: string, delayMs: number | null, message: string }} TestResult
  */
 
-const REASONS = {
-  lost: "a restore discarded whatever was recorded",
-  late: "entries were first seen long after their time",
-  unwitnessed: "no anchor in this extract was seen in time",
-};
-const OUTSIDERS = new Map([
-  ["unanchored", "nobody outside vouches for this history"],
-  ["witnessed", "outside observers vouch for this history"],
-  ["erased", "outside observers vouch for this history"],
-  ["withheld", "outside observers vouch for this history"],
-  ["missing", "it lacks a test event of the auditor"],
-  ["unproved", "content is missing without a proved order"],
-]);
-const INCOMPLETE =
-  "is in parts that precede the period or are erased; ask for an extract that starts an hour " +
-  "earlier";
-const IMPORTED =
-  "which describe imported files; imported events are dated by their import, and the times that " +
-  "they name are not proved";
 // The ledger records its own exceptions in these topics, so it is good news if one is empty.
 const EXCEPTION_TOPICS = ["creto.erasure", "creto.expiry", "creto.loss"];
-// The report lists this many gaps of each kind.
-const LISTED_GAPS = 5;
 const UNITS = Object.entries({ d: 86_400_000, h: 3_600_000, min: 60_000, s: 1000 });
-
-const at = (/** @type {number} */ timeMs) => date(BigInt(timeMs));
-const count = (/** @type {number} */ n) => (n === 1 ? "1 entry" : `${n} entries`);
-const length = (/** @type {Gap} */ gap) => gap.toMs - gap.fromMs;
 
 /**
  * A duration, rounded down to its largest unit that leaves at least 2.
@@ -130,18 +106,6 @@ const length = (/** @type {Gap} */ gap) => gap.toMs - gap.fromMs;
 export function span(ms) {
   const [unit, size] = UNITS.find(([, size]) => ms >= 2 * size) ?? ["ms", 1];
   return `${Math.floor(ms / size)} ${unit}`;
-}
-
-/**
- * A topic in quotes. One that is not ASCII may be a look-alike, so its escapes follow.
- *
- * @param {string} topic
- */
-function spelled(topic) {
-  const text = quoted(topic);
-  const escape = (/** @type {string} */ char) => `\\u{${char.codePointAt(0)?.toString(16)}}`;
-  const escaped = text.replace(/[^\0-\x7f]/gu, escape);
-  return escaped === text ? text : `${text} (spelled ${escaped})`;
 }
 
 /**
@@ -160,72 +124,6 @@ export function checkScope(extract, { topic, sinceMs, untilMs }) {
     const found = end === undefined ? "is open-ended" : `ends at ${at(end)}`;
     refuse(`its period ${found}, and should end at ${at(untilMs)}`);
   }
-}
-
-/** @param {Omit<Audit, "report">} audit */
-function* describeCoverage(audit) {
-  const share = (BigInt(audit.witnessedMs) * 10_000n) / BigInt(Math.max(audit.periodMs, 1));
-  const percent = `${share / 100n}.${`${share % 100n}`.padStart(2, "0")}%`;
-  const entries = `${audit.witnessedEntries} of ${count(audit.entries)}`;
-  yield `coverage: ${percent} of the time, and ${entries}`;
-  for (const kind of KINDS) {
-    const own = audit.gaps.filter((gap) => gap.kind === kind).sort((a, b) => length(b) - length(a));
-    for (const gap of own.splice(0, LISTED_GAPS)) {
-      const interval = `from ${at(gap.fromMs)} to ${at(gap.toMs)} (${span(length(gap))})`;
-      yield `${kind}: ${interval}, ${REASONS[kind]}`;
-    }
-    const rest = own.reduce((sum, gap) => sum + length(gap), 0);
-    if (own.length > 0) yield `${kind}: ${own.length} more, of ${span(rest)} in all`;
-  }
-  if (audit.restores.length > 0 || audit.cutRecords) {
-    yield `anchored records that a restore discarded: ${audit.cutRecords}`;
-  }
-}
-
-/**
- * @param {Omit<Audit, "report">} audit
- * @param {{ isAnchored: boolean, hasUnsigned: boolean }} sources
- */
-function describe(audit, { isAnchored, hasUnsigned }) {
-  const { extract, verdict, idleFromMs, idleToMs, withheldEntries, unprovedPayloads = 0 } = audit;
-  const unproved = `unproved: no proved order covers ${unprovedPayloads} of the erased payloads`;
-  const restored = audit.restores.length > 0 ? ", but a restore may have discarded more" : "";
-  let outside = OUTSIDERS.get(verdict) ?? "outside observers do not vouch for all of this history";
-  const incomplete = audit.incompleteEntries ?? 0;
-  const kinds = Object.entries({ erased: extract.erasedPayloads, incomplete });
-  const lacking = kinds.flatMap(([kind, rows]) => (rows ? `${rows} ${kind}` : [])).join(", ");
-  const imports = `events: ${audit.events}; file entries: ${audit.fileEntries}, ${IMPORTED}`;
-  const entries = count(audit.entries) + (lacking && ` (${lacking})`);
-  if (["witnessed", "erased", "withheld"].includes(verdict) && hasUnsigned) {
-    outside += ", if you kept the unsigned anchors yourself";
-  }
-  return [
-    `Ledger ${quoted(audit.chainName)} holds ${entries} of topic ` +
-      `${spelled(extract.topic)} in this period${restored}; ${outside}.`,
-    `verdict: ${verdict}`,
-    ...audit.testEvents.flatMap(
-      ({ status, message }) => (status === "missing" ? [`missing: ${message}`] : []),
-    ),
-    ...(unprovedPayloads ? [unproved] : []),
-    ...describeRows("unproved", unprovedPayloads, audit.unproved ?? []),
-    ...(isAnchored ? describeCoverage(audit) : []),
-    ...(incomplete ? [`incomplete: the content of ${count(incomplete)} ${INCOMPLETE}`] : []),
-    ...(audit.fileEntries ? [imports] : []),
-    extract.report,
-    `the chain was created at ${at(audit.createdMs)}`,
-    `record ${extract.firstSequence} has chain hash ${audit.firstChainHash}`,
-    `record ${extract.lastSequence} has chain hash ${audit.lastChainHash}`,
-    `the head stood still for at most ${span(idleToMs - idleFromMs)}, from ${at(idleFromMs)}`,
-    ...(withheldEntries ? [`the content of ${count(withheldEntries)} is withheld`] : []),
-    ...audit.senders.map(
-      ({ name, entries, silentFromMs, silentToMs }) =>
-        `sender ${quoted(name)}: ${count(entries)}, longest silence ` +
-        `${Math.floor((silentToMs - silentFromMs) / 1000)} s from ${at(silentFromMs)}`,
-    ),
-    ...audit.notes,
-    ...audit.files.map(({ name, sha256 }) => `SHA-256 of ${name}: ${sha256}`),
-    ...audit.warnings.map((warning) => `warning: ${warning}`),
-  ].join("\n");
 }
 
 /**
@@ -328,7 +226,7 @@ export function judge(scan, files, options) {
       JSON.stringify(findGaps(scan, [file], maxDelayMs, onlyPostQuantum));
     let who = anchors.policy ? "witnesses" : "a monitor";
     if (anchors.policy && own(true) !== own(false)) who += " whose quorum is not post-quantum";
-    const delay = `the maximum delay is ${Math.floor(maxDelayMs / 1000)} s`;
+    const delay = `the maximum delay is ${duration(maxDelayMs)}`;
     notes.push(`${name} has the anchors of ${who}; ${delay}`);
     if (!anchors.policy && !isKept) {
       notes.push(`${name} is unsigned, so it counts only if you kept it yourself`);

@@ -59,7 +59,7 @@ for (const name of CRETO_LARGE ? ALL : SAMPLE) {
     const { given, refuses, says, code } = cases[name];
     const lines = await verify(given);
     if (refuses) assert.ok(lines[0].includes(refuses) && (await page.isHidden("#entries")), lines);
-    else assert.deepEqual(lines, says);
+    else assert.deepEqual(lines, says.filter(Boolean));
     if (code !== 0) assert.notEqual(await page.getAttribute("#result", "class"), "good");
   });
 }

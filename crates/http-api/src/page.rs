@@ -70,6 +70,7 @@ const FILES: &[(&str, &str, &str)] = &[
     ("/page/history.js", SCRIPT, include_str!("../../../clients/typescript/src/history.js")),
     ("/page/policy.js", SCRIPT, include_str!("../../../clients/typescript/src/policy.js")),
     ("/page/record.js", SCRIPT, include_str!("../../../clients/typescript/src/record.js")),
+    ("/page/report.js", SCRIPT, include_str!("../../../clients/typescript/src/report.js")),
     ("/page/scan.js", SCRIPT, include_str!("../../../clients/typescript/src/scan.js")),
     (
         "/page/test-events.js",

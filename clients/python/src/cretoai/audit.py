@@ -6,11 +6,12 @@ from functools import partial
 from typing import NamedTuple
 
 from ._order_proofs import OrderCheck
+from ._report import describe, duration, spelled
 from .anchors import Anchors, AnchorSource, read_ranges
-from .coverage import KINDS, find_gaps, gaps_by_origin, normalize, share
+from .coverage import find_gaps, gaps_by_origin, normalize, share
 from .encoding import InvalidReceipt, quoted, refuse
 from .entries import Entry
-from .erased import ErasedRow, check_erased, describe_rows
+from .erased import ErasedRow, check_erased
 from .evidence import File, compare, receipt_history, sequences_in, time_warnings
 from .extract import Extract, Source, open_end_warnings
 from .policy import Policy
@@ -19,36 +20,14 @@ from .remembered import Remembered
 from .scan import Scan, Sender
 from .sightings import Comparison, Gap
 
-REASONS = {
-    "lost": "a restore discarded whatever was recorded",
-    "late": "entries were first seen long after their time",
-    "unwitnessed": "no anchor in this extract was seen in time",
-}
-OUTSIDERS = {
-    "unanchored": "nobody outside vouches for this history",
-    "witnessed": "outside observers vouch for this history",
-    "erased": "outside observers vouch for this history",
-    "withheld": "outside observers vouch for this history",
-    "missing": "it lacks a test event of the auditor",
-    "unproved": "content is missing without a proved order",
-}
 # The ledger records its own exceptions in these topics, so it is good news if one is empty.
 EXCEPTION_TOPICS = ("creto.erasure", "creto.expiry", "creto.loss")
-# The report lists this many gaps of each kind.
-LISTED_GAPS = 5
 
 
 def span(ms: int) -> str:
     """A duration, rounded down to its largest unit that leaves at least 2."""
     units = ("d", 86_400_000), ("h", 3_600_000), ("min", 60_000), ("s", 1000)
     return next((f"{ms // size} {unit}" for unit, size in units if ms >= 2 * size), f"{ms} ms")
-
-
-def spelled(topic: str) -> str:
-    """A topic in quotes. One that is not ASCII may be a look-alike, so its escapes follow."""
-    text = quoted(topic)
-    escaped = "".join(char if char.isascii() else f"\\u{{{ord(char):x}}}" for char in text)
-    return text if escaped == text else f"{text} (spelled {escaped})"
 
 
 class Expected(NamedTuple):
@@ -98,10 +77,6 @@ def judge_test_events(scan: Scan, max_delay_ms: int) -> list[TestResult]:
         message = f"test event {quoted(text)} of {date(time_ms)} {fate}"
         results.append(TestResult(text, time_ms, status, delay, message))
     return results
-
-
-def count(entries: int) -> str:
-    return "1 entry" if entries == 1 else f"{entries} entries"
 
 
 @dataclass(frozen=True, slots=True)
@@ -156,80 +131,10 @@ class Audit:
         """The entries that are not known to be file entries."""
         return self.entries - self.file_entries
 
-    def _imports(self) -> list[str]:
-        line = (
-            f"events: {self.events}; file entries: {self.file_entries}, which describe imported "
-            "files; imported events are dated by their import, and the times that they name are "
-            "not proved"
-        )
-        return [line] if self.file_entries else []
-
-    def _incomplete(self) -> list[str]:
-        line = (
-            f"incomplete: the content of {count(self.incomplete_entries)} is in parts that precede "
-            "the period or are erased; ask for an extract that starts an hour earlier"
-        )
-        return [line] if self.incomplete_entries else []
-
-    def _coverage(self) -> list[str]:
-        lines = [f"missing: {it.message}" for it in self.test_events if it.status == "missing"]
-        if rows := self.unproved_payloads:
-            lines.append(f"unproved: no proved order covers {rows} of the erased payloads")
-            lines += describe_rows("unproved", rows, self.unproved)
-        if not self.is_anchored:
-            return lines
-        percent = divmod(self.witnessed_ms * 10_000 // max(self.period_ms, 1), 100)
-        entries = f"{self.witnessed_entries} of {count(self.entries)}"
-        lines.append(f"coverage: {percent[0]}.{percent[1]:02}% of the time, and {entries}")
-        for kind in KINDS:
-            own = [gap for gap in self.gaps if gap.kind == kind]
-            own.sort(key=lambda gap: gap.from_ms - gap.to_ms)
-            for _, start, end in own[:LISTED_GAPS]:
-                interval = f"from {date(start)} to {date(end)} ({span(end - start)})"
-                lines.append(f"{kind}: {interval}, {REASONS[kind]}")
-            if rest := [gap.to_ms - gap.from_ms for gap in own[LISTED_GAPS:]]:
-                lines.append(f"{kind}: {len(rest)} more, of {span(sum(rest))} in all")
-        if self.extract.restores or self.cut_records:
-            lines.append(f"anchored records that a restore discarded: {self.cut_records}")
-        return lines
-
     @property
     def report(self) -> str:
         """All lines that `cretoai verify` prints."""
-        extract = self.extract
-        restored = ", but a restore may have discarded more" if extract.restores else ""
-        partly = "outside observers do not vouch for all of this history"
-        outside = OUTSIDERS.get(self.verdict, partly)
-        if self.verdict in ("witnessed", "erased", "withheld") and self.has_unsigned:
-            outside += ", if you kept the unsigned anchors yourself"
-        kinds = {"erased": extract.erased_payloads, "incomplete": self.incomplete_entries}
-        lacking = ", ".join(f"{rows} {kind}" for kind, rows in kinds.items() if rows)
-        entries = count(self.entries) + (f" ({lacking})" if lacking else "")
-        opening = (
-            f"Ledger {quoted(self.chain_name)} holds {entries} of topic "
-            f"{spelled(extract.topic)} in this period{restored}; {outside}."
-        )
-        lines = [
-            opening,
-            f"verdict: {self.verdict}",
-            *self._coverage(),
-            *self._incomplete(),
-            *self._imports(),
-            extract.report,
-            f"the chain was created at {date(self.created_ms)}",
-            f"record {extract.first_sequence} has chain hash {self.first_chain_hash}",
-            f"record {extract.last_sequence} has chain hash {self.last_chain_hash}",
-            f"the head stood still for at most {span(self.idle[1] - self.idle[0])}, "
-            f"from {date(self.idle[0])}",
-        ]
-        if self.withheld_entries:
-            lines.append(f"the content of {count(self.withheld_entries)} is withheld")
-        for sender in self.senders:
-            start, end = sender.silence
-            silence = f"longest silence {(end - start) // 1000} s from {date(start)}"
-            lines.append(f"sender {quoted(sender.name)}: {count(sender.entries)}, {silence}")
-        lines += [*self.notes, *(f"SHA-256 of {name}: {digest}" for name, digest in self.files)]
-        return "\n".join([*lines, *(f"warning: {it}" for it in self.warnings)])
+        return describe(self)
 
     def to_json(self) -> dict[str, object]:
         """The fields that `cretoai verify -o json` adds to those of the extract."""
@@ -347,7 +252,7 @@ def judge(
         own = partial(find_gaps, scan, [file], max_delay_ms)
         if file.anchors.policy and own(only_post_quantum=True) != own():
             who += " whose quorum is not post-quantum"
-        delay = f"the maximum delay is {max_delay_ms // 1000} s"
+        delay = f"the maximum delay is {duration(max_delay_ms)}"
         notes.append(f"{name} has the anchors of {who}; {delay}")
         if not file.anchors.policy and not is_kept:
             notes.append(f"{name} is unsigned, so it counts only if you kept it yourself")

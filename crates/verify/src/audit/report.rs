@@ -1,30 +1,22 @@
-//! The verdict on an extract, as text and as JSON.
+//! The verdict on an extract, and its JSON.
+
+mod text;
 
 use super::{
     coverage::{find_gaps, gaps_by_origin, is_spanned, share},
     evidence::{Comparison, Evidence, Scan},
-    gap::{Gap, GapKind, normalize},
+    gap::{Gap, normalize},
     sightings::{CLOCK_SKEW_MS, Observed},
     test_events::{Status, TestEvent, TestResult},
-    wording::{entries, span, spelled},
+    wording::{duration, span},
 };
-use crate::{
-    FileError, Options, Verified,
-    extract::{ErasedRow, ErasedRows},
-    verified::date,
-};
+use crate::{FileError, Options, Verified, extract::ErasedRow, verified::date};
 use cretoai_types::{Genesis, Hash, quoted};
 use serde_json::{Value, json};
-use std::{cmp::Reverse, fmt, path::Path};
+use std::{cmp::Reverse, path::Path};
 
-/// The report lists this many gaps of each kind.
-const LISTED_GAPS: usize = 5;
 const UNSPANNED: &str = "the witnessed anchors are absent or do not span the period, so a \
                          conflict that only witnesses saw may be hidden";
-const INCOMPLETE: &str = "is in parts that precede the period or are erased; ask for an extract \
-                          that starts an hour earlier";
-const IMPORTED: &str = "which describe imported files; imported events are dated by their import, \
-                        and the times that they name are not proved";
 /// The ledger records its own exceptions in these topics, so it is good news if one is empty.
 const EXCEPTION_TOPICS: [&str; 3] = ["creto.erasure", "creto.expiry", "creto.loss"];
 
@@ -90,9 +82,8 @@ impl Evidence {
                 Some(_) if own(true) == own(false) => "witnesses",
                 Some(_) => "witnesses whose quorum is not post-quantum",
             };
-            let seconds = delay / 1000;
-            notes
-                .push(format!("{name} has the anchors of {who}; the maximum delay is {seconds} s"));
+            let limit = duration(delay);
+            notes.push(format!("{name} has the anchors of {who}; the maximum delay is {limit}"));
             if !anchors.is_witnessed() && !self.are_anchors_kept {
                 notes
                     .push(format!("{name} is unsigned, so it counts only if you kept it yourself"));
@@ -234,10 +225,6 @@ impl Audit {
         })
     }
 
-    fn unproved(&self) -> Option<&ErasedRows> {
-        Some(&self.scan.orders.as_ref()?.unproved).filter(|rows| rows.count > 0)
-    }
-
     fn genesis(&self) -> &Genesis {
         &self.scan.history.chains[0].1
     }
@@ -306,113 +293,5 @@ impl Audit {
             fields["unproved"] = orders.unproved.listed.iter().map(ErasedRow::to_json).collect();
         }
         fields
-    }
-
-    fn write_coverage(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for result in self.test_results.iter().filter(|result| result.status == Status::Missing) {
-            writeln!(f, "missing: {result}")?;
-        }
-        if let Some(rows) = self.unproved() {
-            writeln!(f, "unproved: no proved order covers {} of the erased payloads", rows.count)?;
-            rows.write_rows(f, "unproved")?;
-        }
-        let Some((witnessed_ms, count)) = self.witnessed else { return Ok(()) };
-        let (start, end) = self.scan.period();
-        let share = u128::from(witnessed_ms) * 10_000 / u128::from((end - start).max(1));
-        let (whole, fraction, all) = (share / 100, share % 100, entries(self.scan.tally.entries));
-        writeln!(f, "coverage: {whole}.{fraction:02}% of the time, and {count} of {all}")?;
-        let mut gaps = self.gaps.clone();
-        gaps.sort_by_key(|gap| (gap.kind, Reverse(gap.length_ms())));
-        for alike in gaps.chunk_by(|a, b| a.kind == b.kind) {
-            let (listed, rest) = alike.split_at(alike.len().min(LISTED_GAPS));
-            for gap in listed {
-                let why = match gap.kind {
-                    GapKind::Lost => "a restore discarded whatever was recorded",
-                    GapKind::Late => "entries were first seen long after their time",
-                    GapKind::Unwitnessed => "no anchor in this extract was seen in time",
-                };
-                let (from, to, length) =
-                    (date(gap.from_ms), date(gap.to_ms), span(gap.length_ms()));
-                writeln!(f, "{}: from {from} to {to} ({length}), {why}", gap.kind.as_str())?;
-            }
-            if let Some(gap) = rest.first() {
-                let length = span(rest.iter().map(Gap::length_ms).sum());
-                writeln!(f, "{}: {} more, of {length} in all", gap.kind.as_str(), rest.len())?;
-            }
-        }
-        if !self.scan.history.restores.is_empty() || self.cut_records > 0 {
-            writeln!(f, "anchored records that a restore discarded: {}", self.cut_records)?;
-        }
-        Ok(())
-    }
-}
-
-impl fmt::Display for Audit {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Scan { summary, tally, history, first, last, .. } = &self.scan;
-        let (name, topic) = (quoted(&self.genesis().chain_name), spelled(&summary.scope.topic));
-        let restored = if history.restores.is_empty() {
-            ""
-        } else {
-            ", but a restore may have discarded more"
-        };
-        let outside = match self.verdict {
-            "unanchored" => "nobody outside vouches for this history",
-            "missing" => "it lacks a test event of the auditor",
-            "unproved" => "content is missing without a proved order",
-            "witnessed" | "erased" | "withheld" if self.has_unsigned => {
-                "outside observers vouch for this history, if you kept the unsigned anchors \
-                 yourself"
-            }
-            "witnessed" | "erased" | "withheld" => "outside observers vouch for this history",
-            _ => "outside observers do not vouch for all of this history",
-        };
-        let kinds = [(summary.erased().count, "erased"), (tally.incomplete, "incomplete")];
-        let kinds = kinds.iter().filter(|(rows, _)| *rows > 0);
-        let kinds: Vec<_> = kinds.map(|(rows, kind)| format!("{rows} {kind}")).collect();
-        let mut count = entries(tally.entries);
-        if !kinds.is_empty() {
-            count += &format!(" ({})", kinds.join(", "));
-        }
-        writeln!(
-            f,
-            "Ledger {name} holds {count} of topic {topic} in this period{restored}; {outside}."
-        )?;
-        writeln!(f, "verdict: {}", self.verdict)?;
-        self.write_coverage(f)?;
-        if tally.incomplete > 0 {
-            writeln!(f, "incomplete: the content of {} {INCOMPLETE}", entries(tally.incomplete))?;
-        }
-        if tally.file_entries > 0 {
-            let (events, files) = (tally.events(), tally.file_entries);
-            writeln!(f, "events: {events}; file entries: {files}, {IMPORTED}")?;
-        }
-        write!(f, "{summary}")?;
-        writeln!(f, "the chain was created at {}", date(self.genesis().created_ms))?;
-        for record in [first, last] {
-            writeln!(f, "record {} has chain hash {}", record.sequence, record.chain_hash)?;
-        }
-        let (from, to) = self.scan.heads.longest_idle(self.scan.period());
-        let idle = span(to.saturating_sub(from));
-        writeln!(f, "the head stood still for at most {idle}, from {}", date(from))?;
-        if tally.withheld > 0 {
-            writeln!(f, "the content of {} is withheld", entries(tally.withheld))?;
-        }
-        for sender in &tally.senders {
-            let (name, count) = (quoted(&sender.name), entries(sender.entries));
-            let (from, to) = sender.longest_silence(self.scan.period());
-            let (seconds, from) = (to.saturating_sub(from) / 1000, date(from));
-            writeln!(f, "sender {name}: {count}, longest silence {seconds} s from {from}")?;
-        }
-        self.remarks.notes.iter().try_for_each(|note| writeln!(f, "{note}"))?;
-        self.files.iter().try_for_each(|(name, hash)| writeln!(f, "SHA-256 of {name}: {hash}"))?;
-        self.warnings().iter().try_for_each(|warning| writeln!(f, "warning: {warning}"))
-    }
-}
-
-impl fmt::Display for Comparison {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.notes.iter().try_for_each(|note| writeln!(f, "{note}"))?;
-        self.warnings.iter().try_for_each(|warning| writeln!(f, "warning: {warning}"))
     }
 }

@@ -6,7 +6,18 @@ pub(super) fn entries(count: u64) -> String {
     format!("{count} {}", if count == 1 { "entry" } else { "entries" })
 }
 
-/// A duration, rounded down to its largest unit that leaves at least 2.
+/// A duration in words, in its largest unit that leaves at least 2.
+pub(super) fn duration(ms: u64) -> String {
+    let units =
+        [("days", 86_400_000), ("hours", 3_600_000), ("minutes", 60_000), ("seconds", 1000)];
+    match units.into_iter().find(|(_, size)| ms >= 2 * size) {
+        Some((unit, size)) if ms.is_multiple_of(size) => format!("{} {unit}", ms / size),
+        Some((unit, size)) => format!("over {} {unit}", ms / size),
+        None => "under 2 seconds".to_owned(),
+    }
+}
+
+/// A duration as JSON has it, rounded down to its largest unit that leaves at least 2.
 pub(super) fn span(ms: u64) -> String {
     let units = [("d", 86_400_000), ("h", 3_600_000), ("min", 60_000), ("s", 1000)];
     let (unit, size) = units.into_iter().find(|(_, size)| ms >= 2 * size).unwrap_or(("ms", 1));

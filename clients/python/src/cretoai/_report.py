@@ -1,0 +1,193 @@
+"""The text of an audit: the conclusion in plain words, then the findings, and hashes last."""
+
+from collections.abc import Iterator
+from typing import TYPE_CHECKING
+
+from .coverage import KINDS
+from .encoding import quoted
+from .erased import describe_rows
+from .receipt import date
+
+if TYPE_CHECKING:
+    from .audit import Audit
+
+# What each verdict means, and what its reader should do next.
+ADVICE = {
+    "witnessed": (
+        "the file is intact, and outside observers vouch for this history",
+        "compare each sender's count and longest silence, below, with what you expect",
+    ),
+    "erased": (
+        "the owner hides some content, but outside observers vouch for this history",
+        "ask the owner to account for each erased entry",
+    ),
+    "withheld": (
+        "some events were stored without content, but outside observers vouch for this history",
+        "ask the owner to account for each withheld entry",
+    ),
+    "unanchored": (
+        "the file is intact, but nobody outside vouches for this history",
+        "if a monitor or witnesses watched the ledger, check again with their anchors; otherwise "
+        "set one up before the next period",
+    ),
+    "unwitnessed": (
+        "outside observers do not vouch for all of this history",
+        "ask the owner what happened in each interval below, and for a new file if one starts or "
+        "ends the period",
+    ),
+    "late": (
+        "outside observers first saw some entries long after their dates",
+        "ask the owner whether the validators were down, or the entries backdated",
+    ),
+    "lost": (
+        "the ledger was restored from a backup, so entries may be lost",
+        "ask the owner about the incident, and for the senders' own logs of the lost interval",
+    ),
+    "unproved": (
+        "content is missing, and no proved order of the ledger's admins explains it",
+        "keep this file, and ask the owner for a new one",
+    ),
+    "missing": (
+        "one of your test events was not found",
+        "ask the owner where that event went",
+    ),
+}
+OBSERVED = (
+    "proved: outside observers followed the ledger throughout the period, and nothing that they "
+    "saw was changed or removed"
+)
+IF_KEPT = ", if you kept the unsigned anchors yourself"
+BEFORE_OBSERVED = "not proved: that nothing was removed before an observer could see it"
+UNOBSERVED = "not proved: that this history was never rewritten by those who run the validators"
+IN_GAPS = "not proved: that nothing was changed or removed in the intervals below"
+RESTORED = "not proved: that nothing was lost; a restore may have discarded more entries"
+NO_CONTENT = "not proved: the content of entries that are erased, withheld or incomplete"
+NEVER_PROVED = "not proved: that every event was sent to this ledger, or that an event is true"
+REASONS = {
+    "lost": "a restore discarded whatever was recorded",
+    "late": "entries were first seen long after their time",
+    "unwitnessed": "no anchor in this extract was seen in time",
+}
+# The report lists this many gaps of each kind.
+LISTED_GAPS = 5
+UNITS = ("days", 86_400_000), ("hours", 3_600_000), ("minutes", 60_000), ("seconds", 1000)
+
+
+def duration(ms: int) -> str:
+    """A duration in words, in its largest unit that leaves at least 2."""
+    for unit, size in UNITS:
+        if ms >= 2 * size:
+            return f"{'over ' if ms % size else ''}{ms // size} {unit}"
+    return "under 2 seconds"
+
+
+def spelled(topic: str) -> str:
+    """A topic in quotes. One that is not ASCII may be a look-alike, so its escapes follow."""
+    text = quoted(topic)
+    escaped = "".join(char if char.isascii() else f"\\u{{{ord(char):x}}}" for char in text)
+    return text if escaped == text else f"{text} (spelled {escaped})"
+
+
+def count(entries: int) -> str:
+    return "1 entry" if entries == 1 else f"{entries} entries"
+
+
+def conclusion(audit: "Audit") -> Iterator[str]:
+    extract, (meaning, next_step) = audit.extract, ADVICE[audit.verdict]
+    is_vouched_for = audit.verdict in ("witnessed", "erased", "withheld")
+    condition = IF_KEPT if audit.has_unsigned else ""
+    yield f"verdict: {audit.verdict}"
+    yield f"meaning: {meaning}{condition if is_vouched_for else ''}"
+    start = date(extract.since_ms) if extract.since_ms else "the start of the ledger"
+    end = f"through record {extract.last_sequence}, of {date(extract.last_time_ms)}"
+    if extract.until_ms is not None:
+        end = f"until before {date(extract.until_ms)}"
+    yield f"period: from {start} {end}"
+    kinds = {"erased": extract.erased_payloads, "incomplete": audit.incomplete_entries}
+    lacking = ", ".join(f"{rows} {kind}" for kind, rows in kinds.items() if rows)
+    entries = count(audit.entries) + (f" ({lacking})" if lacking else "")
+    yield (
+        f"proved: ledger {quoted(audit.chain_name)}, as its validators signed it, holds {entries} "
+        f"of topic {spelled(extract.topic)} in this period, and the file omits none"
+    )
+    if not audit.is_anchored:
+        yield UNOBSERVED
+    elif audit.gaps:
+        yield IN_GAPS
+    else:
+        yield OBSERVED + condition
+        yield BEFORE_OBSERVED
+    if extract.restores:
+        yield RESTORED
+    if lacking or audit.withheld_entries:
+        yield NO_CONTENT
+    yield NEVER_PROVED
+    yield f"next: {next_step}"
+
+
+def coverage(audit: "Audit") -> list[str]:
+    lines = [f"missing: {it.message}" for it in audit.test_events if it.status == "missing"]
+    if rows := audit.unproved_payloads:
+        lines.append(f"unproved: no proved order covers {rows} of the erased payloads")
+        lines += describe_rows("unproved", rows, audit.unproved)
+    if not audit.is_anchored:
+        return lines
+    percent = divmod(audit.witnessed_ms * 10_000 // max(audit.period_ms, 1), 100)
+    entries = f"{audit.witnessed_entries} of {count(audit.entries)}"
+    lines.append(f"coverage: {percent[0]}.{percent[1]:02}% of the time, and {entries}")
+    for kind in KINDS:
+        own = [gap for gap in audit.gaps if gap.kind == kind]
+        own.sort(key=lambda gap: gap.from_ms - gap.to_ms)
+        for _, start, end in own[:LISTED_GAPS]:
+            interval = f"from {date(start)} to {date(end)} ({duration(end - start)})"
+            lines.append(f"{kind}: {interval}, {REASONS[kind]}")
+        if rest := [gap.to_ms - gap.from_ms for gap in own[LISTED_GAPS:]]:
+            lines.append(f"{kind}: {len(rest)} more, of {duration(sum(rest))} in all")
+    if audit.extract.restores or audit.cut_records:
+        lines.append(f"anchored records that a restore discarded: {audit.cut_records}")
+    return lines
+
+
+def contents(audit: "Audit") -> Iterator[str]:
+    if audit.incomplete_entries:
+        yield (
+            f"incomplete: the content of {count(audit.incomplete_entries)} is in parts that "
+            "precede the period or are erased; ask for an extract that starts an hour earlier"
+        )
+    if audit.withheld_entries:
+        yield f"withheld: the content of {count(audit.withheld_entries)} is withheld"
+    if audit.file_entries:
+        yield (
+            f"events: {audit.events}; file entries: {audit.file_entries}, which describe imported "
+            "files; imported events are dated by their import, and the times that they name are "
+            "not proved"
+        )
+    for sender in audit.senders:
+        start, end = sender.silence
+        silence = f"longest silence: {duration(end - start)}, from {date(start)}"
+        yield f"sender {quoted(sender.name)}: {count(sender.entries)}; {silence}"
+    start, end = audit.idle
+    yield f"longest time without a write to any topic: {duration(end - start)}, from {date(start)}"
+
+
+def describe(audit: "Audit") -> str:
+    extract = audit.extract
+    summary = extract.report.split("\n")
+    findings = [line for line in summary if line.startswith(("erased: ", "warning: "))]
+    lines = [
+        *conclusion(audit),
+        "",
+        *coverage(audit),
+        *findings,
+        *(f"warning: {warning}" for warning in audit.warnings),
+        *contents(audit),
+        *(f"note: {note}" for note in audit.notes),
+        "",
+        "technical details:",
+        *(line for line in summary if line not in findings),
+        f"the chain was created at {date(audit.created_ms)}",
+        f"record {extract.first_sequence} has chain hash {audit.first_chain_hash}",
+        f"record {extract.last_sequence} has chain hash {audit.last_chain_hash}",
+        *(f"SHA-256 of {name}: {digest}" for name, digest in audit.files),
+    ]
+    return "\n".join(lines)
