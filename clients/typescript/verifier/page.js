@@ -98,6 +98,7 @@ function showResult({ report, failure, isVouchedFor, verdict, audits = [], hasEv
     const tone = line.startsWith("warning") ? "qualified" : kind === "sender" ? undefined : kind;
     const item = element("li", line, tone);
     if (/^(meaning|period|proved|not proved|next): /.test(line)) item.classList.add("conclusion");
+    if (line === "technical details:") item.classList.add("heading");
     senders = kind === "sender" ? senders + 1 : 0;
     if (senders > PRINTED) item.classList.add("excess");
     return item;
