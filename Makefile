@@ -50,8 +50,9 @@ fmt: ## format the Rust code
 
 ##@ Generated files, tools and Docker
 
-crds: ## regenerate the CustomResourceDefinitions
+crds: ## regenerate the CustomResourceDefinitions, and the page of their fields
 	@scripts/cargo run -p cretoai-crds --bin crdgen -- --write
+	@CRETO_WRITE=1 scripts/check/lint crd-fields
 
 reference: ## regenerate docs/reference/commands from the help screens
 	@CRETO_WRITE=1 scripts/check/lint manual
@@ -67,7 +68,7 @@ docker-demo-down: ## remove it, with its volumes
 
 ##@ Parts of make test-all
 
-suite: ## one suite of either tier; NAME=rust, clients, readme, released, anchors, slow, exhaustive, doctests, lint, simulator, browser, robustness, packages, kubernetes, docker or demos
+suite: ## one suite of either tier; NAME=rust, clients, quickstart, released, anchors, slow, exhaustive, doctests, lint, simulator, browser, robustness, packages, kubernetes, docker or demos
 	@$(TESTS) $(NAME)
 
 lint: ## all static checks: Rust, Python, shell, licences, charts, alerts, docs

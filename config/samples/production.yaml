@@ -39,6 +39,7 @@ spec:
       - {name: monitor, roles: [monitor]}
   backup:
     schedule: "0 2 * * *"
+    retention: {count: 7} # backups to keep; each has the whole history
     continuous:
       history: {replicas: 2}
     generateKey: true

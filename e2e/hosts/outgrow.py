@@ -1,6 +1,6 @@
 """Writes three times the nodes' size limit, and waits until each has pruned half of the records.
 
-`scripts/check/production outgrow` runs it against the CretoCluster `prod`.
+`scripts/check/main-path full` runs it against the CretoCluster `prod`.
 """
 
 import json

@@ -40,10 +40,10 @@ eventually() { # COMMAND...
 }
 fetch() { curl --silent --fail --max-time 10 "$@"; }
 search() { "$binaries/cretoai" --token "$(cat "$work/auditor")" -o json search "$@"; }
-from_sample() { # FILE TOKEN-NAME
+from_sample() { # FILE NAME-OF-TOKEN-AND-TOPIC
     sed "s|https://ledger.example.com|$CRETO_SERVER|; s|/etc/creto/token|$work/$2|
         s|/etc/creto|$work|; s|/run/|$work/|; s|/var/lib/otelcol|$work|
-        s|localhost:|$host:|" "$samples/$1" >"$work/$1"
+        s|localhost:|$host:|; s|/v1/intake/audit|/v1/intake/$2|" "$samples/$1" >"$work/$1"
 }
 
 start_node() { # NUMBER

@@ -29,7 +29,7 @@ suite-clients() {
     [ ${#languages[@]} = 0 ] || stage "clients" scenarios env CRETO_TIER=1 scripts/check/clients "${languages[@]}"
 }
 
-suite-readme() { stage "README" scenarios scripts/check/tutorials README.md; }
+suite-quickstart() { stage "quickstart" scenarios scripts/check/tutorials docs/start/quickstart.md; }
 
 # The second tier.
 
@@ -102,7 +102,7 @@ suite-robustness() { stage "robustness" pytest_tests scripts/check/robustness; }
 
 suite-packages() {
     stage "install" scenarios scripts/check/install
-    stage "tutorials" scenarios scripts/check/tutorials docs/start/{quickstart,repair}.md docs/how-to/analytics.md
+    stage "tutorials" scenarios scripts/check/tutorials docs/start/{receipts,repair}.md docs/how-to/analytics.md
 }
 
 suite-kubernetes() {

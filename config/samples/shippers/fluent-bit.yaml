@@ -22,7 +22,7 @@ pipeline:
       match: "*"
       host: ledger.example.com
       port: 443
-      uri: /v1/intake/app
+      uri: /v1/intake/audit
       # The default, msgpack, is not accepted.
       format: json_lines
       json_date_key: "false"

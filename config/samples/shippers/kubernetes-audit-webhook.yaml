@@ -9,7 +9,7 @@ clusters:
   - name: creto
     cluster:
       # The token is sent only over HTTPS.
-      server: https://ledger.example.com/v1/intake/kubernetes
+      server: https://ledger.example.com/v1/intake/audit
       certificate-authority: /etc/creto/ca.crt
 users:
   - name: kube-apiserver

@@ -15,7 +15,7 @@ sinks:
   creto:
     type: http
     inputs: [audit]
-    uri: https://ledger.example.com/v1/intake/app
+    uri: https://ledger.example.com/v1/intake/audit
     encoding:
       # The JSON codec would wrap each line, which hides its fields and changes its SHA-256.
       codec: raw_message
