@@ -1,13 +1,13 @@
 """Follows the page "Personal data", and then searches the stored files for canaries.
 
-CI runs only the first test, and `make shippers` also the last. The Collector's test needs a build
-with the transform processor, such as otelcol-contrib, in `CRETO_COLLECTOR`.
+CI runs only the first test. `make shippers` runs all, and names a Collector in `CRETO_COLLECTOR`.
 """
 
 import json
 import logging
 import os
 import re
+import socket
 from base64 import b64encode
 from contextlib import suppress
 from hashlib import sha256
@@ -93,7 +93,8 @@ def test_masked_fields_and_digests_leave_no_canary(lab: Lab, monkeypatch) -> Non
     assert_only_the_pseudonym_is_stored(region, email, password, patient)
 
 
-def test_collector_passes_on_no_canary(lab: Lab) -> None:
+@pytest.mark.parametrize("key", [MASK_KEY, ""], ids=["keyed", "keyless"])
+def test_collector_passes_on_no_canary(lab: Lab, key: str) -> None:
     collector = os.environ.get("CRETO_COLLECTOR") or pytest.skip("CRETO_COLLECTOR is not set")
     region, password, email = start(lab), new_canary(), new_canary()
     [(_, *flags)] = commands_of(PAGE, "OpenTelemetry Collector")
@@ -103,13 +104,23 @@ def test_collector_passes_on_no_canary(lab: Lab) -> None:
         # The queue is among the files that are searched.
         text = text.replace("/var/lib/otelcol", "chain")
         Path(name).write_text(re.sub(r" *tls:\n.*\n", "", text))
-    lab.launch("collector", [collector, *flags], {"MASK_KEY": MASK_KEY, "CRETO_TOKEN": "none"})
-    wait_for("the Collector", lambda: "ready" in Path("collector.log").read_text())
+    lab.launch("collector", [collector, *flags], {"MASK_KEY": key, "CRETO_TOKEN": "none"})
+
+    def is_listening() -> bool:
+        with socket.socket() as probe:
+            return probe.connect_ex((HOST, 4318)) == 0
+
+    wait_for("the Collector", is_listening)
     body = otlp_request(f"sign-in password={password}", password=password, email=email)
     assert request("POST", f"http://{HOST}:4318/v1/logs", JSON, body).status == 200
     wait_for("the records", lambda: b'"total":2' in get(f"{NODE}/v1/counts?topic=otel"))
     lab.kill("collector")
-    assert_only_the_pseudonym_is_stored(region, email, password)
+    if key:
+        assert_only_the_pseudonym_is_stored(region, email, password)
+    else:
+        region.stop()
+        for canary in (password, email, sha256(email.encode()).hexdigest()):
+            assert places_of(canary, region) == set()
 
 
 def test_hidden_canary_stays_in_the_files_until_it_expires(lab: Lab) -> None:
@@ -173,6 +184,7 @@ def test_hidden_canary_stays_in_the_files_until_it_expires(lab: Lab) -> None:
     wait_for("the freed files", is_freed)
     del region.env["SKIP_FILE"]
     expire(region, "expiry")
+    region.archiver_flags = ["--max-age-days=10"]
     region.start_archiver()
     wait_for("the archiver's next backup", has_backup_after_the_cutoff)
     region.stop("archiver")

@@ -6,6 +6,7 @@ import (
 
 	"github.com/open-telemetry/opentelemetry-collector-contrib/exporter/splunkhecexporter"
 	"github.com/open-telemetry/opentelemetry-collector-contrib/extension/storage/filestorage"
+	"github.com/open-telemetry/opentelemetry-collector-contrib/processor/transformprocessor"
 	"go.opentelemetry.io/collector/component"
 	"go.opentelemetry.io/collector/confmap"
 	"go.opentelemetry.io/collector/confmap/provider/envprovider"
@@ -22,6 +23,9 @@ func components() (all otelcol.Factories, err error) {
 		return all, err
 	}
 	if all.Extensions, err = otelcol.MakeFactoryMap(filestorage.NewFactory()); err != nil {
+		return all, err
+	}
+	if all.Processors, err = otelcol.MakeFactoryMap(transformprocessor.NewFactory()); err != nil {
 		return all, err
 	}
 	all.Exporters, err = otelcol.MakeFactoryMap(

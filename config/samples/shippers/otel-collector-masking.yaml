@@ -1,5 +1,5 @@
 # Masks personal data before the Collector queues it. Pass it as a second --config, after
-# otel-collector.yaml. Check it with a test record before you ship real ones.
+# otel-collector.yaml. `make shippers` runs this file.
 processors:
   transform/mask:
     # A record that cannot be masked is refused, and never passed on as it is.
