@@ -3,13 +3,17 @@
 The lost quorum is in test_lost_quorum.py.
 """
 
+import json
+import os
 import shutil
+import signal
+from collections.abc import Callable
 from contextlib import suppress
 from http.client import HTTPException
 from pathlib import Path
 
 import pytest
-from conftest import GATEWAY, HOST
+from conftest import GATEWAY, HOST, Lab
 from harness import request, wait_for
 from harness.bystanders import Follower, repeating
 from harness.manual import commands
@@ -50,7 +54,64 @@ def lose_disk(disaster, _follower):
     return lab.hosts
 
 
-def lose_all_hosts(disaster, follower):
+def back_up(lab: Lab) -> None:
+    created = json.loads(lab.run("cretoai-backup", "create", "--dir=chain"))
+    lab.run("cretoai-backup", "verify", created["id"], f"--chain-id={lab.chain_id}")
+    lab.run("cretoai-backup", "check", f"--chain-id={lab.chain_id}")
+
+
+def back_up_survivors(lab: Lab) -> None:
+    wait_for("the lost quorum", lambda: status(HOST).get("ready") is False)
+    back_up(lab)
+
+
+def power_off_two_hosts(disaster: Disaster, _follower: Follower) -> list[str]:
+    disaster.lab.kill("node-2", "node-3")
+    back_up_survivors(disaster.lab)
+    for nth in (2, 3):
+        disaster.lab.start_node(nth)
+    return disaster.lab.hosts
+
+
+def cut_off_two_hosts(disaster: Disaster, _follower: Follower) -> list[str]:
+    """A stopped process keeps its connections and sends nothing, as behind a partition."""
+    silent = [disaster.lab.processes[f"node-{nth}"] for nth in (2, 3)]
+    for process in silent:
+        process.send_signal(signal.SIGSTOP)
+    back_up_survivors(disaster.lab)
+    for process in silent:
+        process.send_signal(signal.SIGCONT)
+    return disaster.lab.hosts
+
+
+def lose_bucket(disaster: Disaster, _follower: Follower) -> list[str]:
+    back_up(disaster.lab)
+    shutil.rmtree("bucket")
+    Path("second").mkdir()
+    disaster.monkeypatch.setenv("CRETO_BACKUP_BUCKET", Path("second").resolve().as_uri())
+    back_up(disaster.lab)
+    return disaster.lab.hosts
+
+
+def replace_backup_key(disaster: Disaster, _follower: Follower) -> list[str]:
+    back_up(disaster.lab)
+    disaster.monkeypatch.setenv("CRETO_BACKUP_OLD_KEYS", os.environ["CRETO_BACKUP_KEY"])
+    disaster.monkeypatch.setenv("CRETO_BACKUP_KEY", "6f" * 32)
+    back_up(disaster.lab)
+    return disaster.lab.hosts
+
+
+def lose_region(disaster: Disaster, follower: Follower) -> list[str]:
+    def fail_over() -> list[str]:
+        replica = Path("bucket").rename("replica").resolve()
+        return [f"--bucket={replica.as_uri()}", "--newest=256", "--wait=2m"]
+
+    return lose_all_hosts(disaster, follower, fail_over)
+
+
+def lose_all_hosts(
+    disaster: Disaster, follower: Follower, restore_flags: Callable[[], list[str]] = list
+) -> list[str]:
     """The follower has read beyond the last backup, so it has to go back."""
     lab, backed_up = disaster.lab, set(disaster.acknowledged_subjects)
     lab.run("cretoai-backup", "create", "--dir=chain")
@@ -64,7 +125,7 @@ def lose_all_hosts(disaster, follower):
     disaster.monkeypatch.setenv("SECONDS_AGO", "0")
     for nth in range(4):
         disaster.start_new_node(nth)
-    lab.run(*restore)
+    lab.run(*restore, *restore_flags())
     lab.run(*resubmit)
     # The recovery page says that the events after the last backup are lost.
     disaster.acknowledged_subjects = backed_up
@@ -72,7 +133,19 @@ def lose_all_hosts(disaster, follower):
     return NEW_HOSTS
 
 
-@pytest.mark.parametrize("recover", [lose_process, lose_disk, lose_all_hosts])
+@pytest.mark.parametrize(
+    "recover",
+    [
+        lose_process,
+        lose_disk,
+        power_off_two_hosts,
+        cut_off_two_hosts,
+        lose_all_hosts,
+        lose_bucket,
+        replace_backup_key,
+        lose_region,
+    ],
+)
 def test_recovery_ends_with_working_clients(lab, monkeypatch, recover):
     disaster, follower = Disaster(lab, monkeypatch), Follower(read)
     with repeating(follower.poll, 0.2):

@@ -6,7 +6,8 @@ import subprocess
 import time
 from base64 import b64decode, b64encode
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
@@ -51,6 +52,22 @@ def entries_of(state: Any, region: Region) -> list[Any]:
 
     region.until("complete search", is_complete)
     return searches[-1]
+
+
+@contextmanager
+def following(state: Any, shipper: Shipper, target: Region) -> Iterator[None]:
+    """Runs a follower that moves with the shipper, and has to see all events of `target`."""
+
+    def read(path: str) -> tuple[int, bytes]:
+        auditor = Client(state["tokens"]["auditor"], state["ca"], shipper.client.address)
+        response = auditor.request(path)
+        return response.status, response.body
+
+    follower = Follower(read)
+    with repeating(follower.poll, 1):
+        yield
+        ids = {entry["id"] for entry in entries_of(state, target)}
+        target.until("follower with all events", lambda: ids <= follower.seen, 60)
 
 
 def check_ledger(state: Any, region: Region) -> None:
@@ -135,7 +152,7 @@ def become_standby(region: Region, writers: list[str], abandoned: list[str]) -> 
 def switch_over(state: Any, source: Region, target: Region, revoked: int) -> None:
     """The edit that hibernates the source also revokes a client."""
     shipper = shipper_of(state, source)
-    with shipper.running():
+    with shipper.running(), following(state, shipper, target):
         await_acknowledgement(source, shipper)
         stopped = time.time()
         source.hibernate(WRITERS[revoked:])
@@ -146,6 +163,7 @@ def switch_over(state: Any, source: Region, target: Region, revoked: int) -> Non
         shipper.client.address = target.gateway()
         resumed = await_acknowledgement(target, shipper)
         print(f"hibernated in {started - stopped:.0f} s; wrote {resumed - started:.0f} s later")
+    check_closed(state, target)
     restored = target.status()["restored"]
     assert f"{restored['chainId']}:{restored['sequence']}" == end
 
@@ -207,14 +225,9 @@ def test_failover_loses_only_the_lag(
     def client_lists() -> set[str]:
         return {key for key in east.bucket.objects() if "/clients/" in key}
 
-    def read(path: str) -> tuple[int, bytes]:
-        auditor = Client(state["tokens"]["auditor"], state["ca"], shipper.client.address)
-        response = auditor.request(path)
-        return response.status, response.body
-
-    shipper, follower = shipper_of(state, east), Follower(read)
+    shipper = shipper_of(state, east)
     standby = west.manifest(WRITERS, "ledger.example.com/west-1")
-    with shipper.running(), repeating(follower.poll, 1):
+    with shipper.running(), following(state, shipper, west):
         with replication.running():
             earlier = client_lists()
             east.release(east.manifest(WRITERS[1:]))
@@ -240,12 +253,10 @@ def test_failover_loses_only_the_lag(
         flags = command[command.index(RECOVERY_FILE) + 1 :]
         with repeating(lambda: west.sync(standby), 3):
             output = restore(west, *flags, on_wait=deliver_late_increment)
-        AUDITOR.add_origin(state["logs"][-1])
-        assert not in_transit, "the command has to name the missing records, and wait for them"
-        shipper.client.address = west.gateway()
-        resumed = await_acknowledgement(west, shipper)
-        ids = {entry["id"] for entry in entries_of(state, west)}
-        west.until("follower with all events", lambda: ids <= follower.seen, 60)
+            AUDITOR.add_origin(state["logs"][-1])
+            assert not in_transit, "the command has to name the missing records, and wait for them"
+            shipper.client.address = west.gateway()
+            resumed = await_acknowledgement(west, shipper)
     check_closed(state, west)
     print(f"the first write was acknowledged {resumed - state['lost_at']:.0f} s after the command")
     print(f"the replication lagged by {state['lost_at'] - replicated:.0f} s")

@@ -85,6 +85,11 @@ def follow(heading: str, **variables: str) -> None:
         execute(command)
 
 
+def await_writes(writer: Writer) -> None:
+    before = len(writer.acknowledged)
+    until("further writes", lambda: len(writer.acknowledged) > before + 20)
+
+
 def finish_restore(writer: Writer) -> None:
     for command in commands("After a restore"):
         execute(["prod" if word == "NEW" else word for word in command])
@@ -114,14 +119,18 @@ def test_two_hosts_that_return(writer: Writer, outage: Any) -> None:
         return len(get("events", "--field-selector=reason=QuorumLost")["items"])
 
     nodes, earlier_losses = list(two_validators().values()), losses()
-    with writer.writing(), outage(nodes):
-        until("lost quorum", lambda: condition("QuorumAvailable")[0] == "False", 30)
-        assert losses() > earlier_losses
-        columns = kubectl("get", "creto", "prod", "--no-headers").split()[1:8]
-        assert " ".join(columns) in [f"False {count}/4 no (needs 3) 0 faulty" for count in range(3)]
-        wait_until_unschedulable(nodes)
-        kubectl("creto", "backup", "prod", "--wait", "--timeout=5m")
-        assert condition("Ready")[0] == "False"
+    with writer.writing():
+        with outage(nodes):
+            started = time.monotonic()
+            until("lost quorum", lambda: condition("QuorumAvailable")[0] == "False", 30)
+            print(f"the status shows the loss after {time.monotonic() - started:.0f} s")
+            until("Event", lambda: losses() > earlier_losses, 10)
+            columns = " ".join(kubectl("get", "creto", "prod", "--no-headers").split()[1:8])
+            assert columns in [f"False {count}/4 no (needs 3) 0 faulty" for count in range(3)]
+            wait_until_unschedulable(nodes)
+            kubectl("creto", "backup", "prod", "--wait", "--timeout=5m")
+            assert condition("Ready")[0] == "False"
+        await_writes(writer)
 
 
 @contextmanager
@@ -194,8 +203,7 @@ def test_quorum(writer: Writer, loss: Any) -> None:
             for step in ("saved prod.recovery.age", "deleting the volumes", "attested"):
                 interrupt(command, step)
             execute(command)
-        acknowledged = len(writer.acknowledged)
-        until("write to the new chain", lambda: len(writer.acknowledged) > acknowledged + 20)
+        await_writes(writer)
         until("healthy cluster", is_healthy)
     # There is no tail, and so no journal, if the last record happens to have a checkpoint.
     for journal in Path().glob("*.imported"):
@@ -216,13 +224,14 @@ def test_namespace(writer: Writer) -> None:
         run("kubectl", "delete", "namespace", NAMESPACE)
         until("synchronized manifest", lambda: get("creto")["items"], 60)
         is_deleting_namespace.clear()
-    with socket.socket() as closed, pytest.MonkeyPatch.context() as environment:
-        closed.bind(("127.0.0.1", 0))
-        environment.setenv("HTTP_PROXY", f"http://127.0.0.1:{closed.getsockname()[1]}")
-        environment.setenv("NO_PROXY", "localhost")
-        follow("The namespace")
+        after_last_upload = writer.acknowledged - archived
+        with socket.socket() as closed, pytest.MonkeyPatch.context() as environment:
+            closed.bind(("127.0.0.1", 0))
+            environment.setenv("HTTP_PROXY", f"http://127.0.0.1:{closed.getsockname()[1]}")
+            environment.setenv("NO_PROXY", "localhost")
+            follow("The namespace")
+        await_writes(writer)
     assert "creto-relay-" in kubectl("get", "events")
-    after_last_upload = writer.acknowledged - archived
     finish_restore(writer)
     writer.acknowledged -= writer.missing() & after_last_upload
 
