@@ -112,6 +112,36 @@ async fn restore_waits_for_a_backup_whichever_of_its_objects_arrives_first() {
 }
 
 #[tokio::test]
+async fn restore_names_a_tail_that_has_not_arrived_and_waits_for_it() {
+    // The newer backup of a second survivor has a shorter tail, which has arrived.
+    let restores = [None, Some(1)].map(async |shorter| {
+        let (mock, mut chain) = (Mock::start("access-key").await, Chain::raised());
+        let source = open(&mock, &chain);
+        let id = chain.grow(2, 0).survivor(3).verified_backup(&source, "prod").await;
+        if let Some(records) = shorter {
+            chain.survivor(records).verified_backup(&source, "prod").await;
+        }
+        let complete = mock.state().objects.clone();
+        let is_late = |path: &str| path.contains("/tails/") && path.contains("3-5-5-");
+        mock.state().objects.retain(|path, _| !is_late(path));
+        let codes = |found: &Preflight| {
+            Vec::from_iter(found.tail_warnings("").iter().map(|warning| warning.code))
+        };
+        for request in [latest(), Request { id, ..latest() }] {
+            let (found, _) = check(&open(&mock, &chain), &request).await;
+            assert_eq!(codes(&found).last(), Some(&"tail_missing"), "{}", request.id);
+        }
+        let deliver = |_: &str| mock.state().objects.clone_from(&complete);
+        let patient = Request { wait: Duration::from_secs(60), ..latest() };
+        let outcome = run_preflight(async || Ok(open(&mock, &chain)), &patient, deliver).await;
+        let (_, found) = outcome.unwrap().approved().unwrap();
+        assert_eq!(codes(&found), ["tail_pending"]);
+        assert_eq!(found.tail.unwrap().records.last, 5);
+    });
+    futures::future::join_all(restores).await;
+}
+
+#[tokio::test]
 async fn each_late_start_is_part_of_the_decision() {
     // The damaged object keeps its size, so no listing shows it.
     let (mock, mut chain) = (Mock::start("access-key").await, Chain::raised());

@@ -188,7 +188,7 @@ pub struct Manifest {
     pub chain_id: Hash,
     /// The cluster, for people, and for the retention of one that shares the bucket with others.
     pub cluster: String,
-    /// The node that it was read from, for people.
+    /// The node that it was read from, for people. A suffix may announce a [tail](crate::tail).
     pub node: String,
     /// When the archive was opened that it was read from. It has what was final before.
     pub made_at: Timestamp,

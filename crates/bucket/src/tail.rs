@@ -1,10 +1,16 @@
 //! Stores the final records that a chain without a quorum has after its last checkpoint.
 //!
-//! A tail is stored twice, as `tails/FIRST-LAST-EXECUTED-TIME-BYTES-HASH[.KEY]`. No manifest names
-//! it, so it outlives its backup, and earlier releases neither read nor prune it. It is deleted
-//! only when its records expire. [`Tail`] explains how it proves itself.
+//! A tail is stored twice, as `tails/FIRST-LAST-EXECUTED-TIME-BYTES-HASH[.KEY]`. No manifest lists
+//! it among its objects, so it outlives its backup, and earlier releases neither read nor prune it.
+//! It is deleted only when its records expire. [`Tail`] explains how it proves itself.
+//!
+//! A replica may get a backup before its tail, so the manifest announces where the tail ends.
+//! Earlier releases refuse a manifest with a new field. The announcement is therefore a suffix of
+//! the free text in `node`, as in `prod-2 (tail up to 95)`.
 
-use crate::{BackupError, key::KeyId, manifest::Object, repository::Repository};
+use crate::{
+    BackupError, key::KeyId, manifest::Object, repository::Repository, view::ManifestView,
+};
 use bytes::Bytes;
 use cretoai_archive::{ChainProof, Tail};
 use cretoai_archive_rules::expiry::Expired;
@@ -15,6 +21,22 @@ use serde::Serialize;
 use tracing::warn;
 
 pub(crate) const TAILS: &str = "tails";
+const ANNOUNCEMENT: &str = " (tail up to ";
+
+impl ManifestView {
+    /// Notes that `tail` was stored with this backup, if it proves any record.
+    pub(crate) fn announce_tail(&mut self, tail: TailRecords) {
+        if tail.first <= tail.last {
+            self.node = format!("{}{ANNOUNCEMENT}{})", self.node, tail.last);
+        }
+    }
+
+    /// Returns the last record of the tail that was stored with this backup. Nothing proves that
+    /// number, so it may only make a restore wait or warn.
+    pub(crate) fn announced_tail(&self) -> Option<u64> {
+        self.node.rsplit_once(ANNOUNCEMENT)?.1.strip_suffix(')')?.parse().ok()
+    }
+}
 
 /// The final records after a checkpoint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -54,7 +76,7 @@ pub struct FoundTail {
     pub has_orders: bool,
     /// The last record that a backup has proved. If it is after `records.last`, a tail is damaged
     /// or needs another key.
-    stored: u64,
+    pub(crate) stored: u64,
     /// The newest checkpoint that a stored tail follows. A backup has reached that far.
     pub(crate) newest_checkpoint: u64,
 }

@@ -303,6 +303,9 @@ async fn attempt(
     }
     // The tail precedes the manifest, so that no restore finds the backup without it.
     let tail = Box::pin(store_tail(node, repository, &lineage)).await?;
+    if let Some(tail) = tail {
+        manifest.announce_tail(tail);
+    }
     let id = repository.publish_view(&manifest).await?;
     info!(id, sequence = manifest.sequence, "backup created");
     let lost = known.lost.map(|lost| match manifest.start {

@@ -57,6 +57,8 @@ pub struct Preflight {
     /// Whether an order in the bucket may hide events of the tail, or their resubmitted copies.
     /// The nodes then do not get the tail.
     pub may_hide_tail: bool,
+    /// Describes the records of a tail that a backup announces, and that the bucket does not list.
+    missing_tail: Option<String>,
     /// The warnings about tails that the nodes do not get.
     tail_notes: Vec<Warning>,
     /// The tails that earlier restores have left, oldest first.
@@ -150,6 +152,17 @@ impl Preflight {
         if let Some(chain) = whole.lineage.0.last().filter(|_| whole.is_listed) {
             tail = repository.find_tail(chain, wants_all).await?;
         }
+        let stored = tail.as_ref().map_or(last, |tail| tail.stored);
+        let announced = selected.manifest.announced_tail().max(unverified.announced_tail(last));
+        let expects_tail = whole.is_listed && request.point.is_none();
+        let missing_tail = announced.filter(|end| expects_tail && *end > stored).map(|end| {
+            format!(
+                "a backup has stored the final records {} to {end} in a tail that the bucket \
+                 lacks; give a replica time with --wait, or back up a node that has them",
+                stored + 1
+            )
+        });
+        tail_notes.extend(missing_tail.clone().map(|text| Warning::new("tail_missing", text)));
         let is_left_out = may_hide_tail || request.point.is_some();
         if is_left_out && tail.as_ref().is_some_and(|tail| tail.has_orders) {
             let message = "the tail that is left out has erasure orders, so the entries that they \
@@ -178,6 +191,7 @@ impl Preflight {
             is_newly_verified,
             tail,
             may_hide_tail,
+            missing_tail,
             tail_notes,
             ancestor_tails,
             hidden,
@@ -206,7 +220,7 @@ impl Preflight {
     fn lack(&self, request: &Request) -> Option<String> {
         // A chain hash selects the end, so later records are of no interest.
         let later = self.unverified.clone().filter(|_| request.chain_hash.is_none());
-        self.missing_warning().or(later)
+        self.missing_warning().or(later).or_else(|| self.missing_tail.clone())
     }
 
     /// Says how many backups were not searched for a fork, unless a chain hash rules one out.

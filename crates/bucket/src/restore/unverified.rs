@@ -35,6 +35,8 @@ pub(super) struct Unverified {
     pub(super) taken: Option<(ManifestView, Lineage)>,
     /// The longest one that does not verify: its ID, its last record and the cause.
     rejected: Option<(String, u64, BackupError)>,
+    /// The end of each backup that announces a tail, verified or not, and the end of that tail.
+    announced_tails: Vec<(u64, u64)>,
 }
 
 impl Unverified {
@@ -52,7 +54,12 @@ impl Unverified {
         let confirmed = expected.or(repository.trust().confirmed);
         let trust = history::Trust { confirmed, ..repository.trust() };
         let repository = &repository.clone().with_trust(trust);
-        let backups = repository.backups_with(Paging::Lazy).await?;
+        let note_tail = |manifest: ManifestView, _| {
+            let tail = manifest.announced_tail();
+            let tail = tail.filter(|_| repository.decrypts(manifest.lineage.key));
+            self.announced_tails.extend(tail.map(|last| (manifest.sequence, last)));
+        };
+        let backups = repository.visit_manifests(Paging::Lazy, note_tail).await?;
         let counted = repository.counted(&backups).await?;
         let (base, reached) = match &verified {
             Ok(timeline) => {
@@ -93,6 +100,13 @@ impl Unverified {
             }
         }
         verified
+    }
+
+    /// Returns the end of the longest tail that a backup up to the record `end` announces. Each
+    /// survivor has its own backup, and the restored one need not have the longest tail.
+    pub(super) fn announced_tail(&self, end: u64) -> Option<u64> {
+        let adjacent = self.announced_tails.iter().filter(|(sequence, _)| *sequence <= end);
+        adjacent.map(|(_, last)| *last).max()
     }
 
     /// Describes the records after `end` that the bucket shows and no backup proves. Other evidence
