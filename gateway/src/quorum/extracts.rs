@@ -48,16 +48,21 @@ impl QuorumBackend {
             let node = nodes.get(nth);
             async move {
                 let response = node?.server.get(path, READ).await.ok()?;
-                is_unknown.fetch_or(response.status.is_client_error(), Ordering::Relaxed);
+                if response.problem().is_some_and(|problem| problem.code == "unknown_chain") {
+                    is_unknown.store(true, Ordering::Relaxed);
+                }
                 let body = response.octets().ok()?;
                 let signed = tokio::task::spawn_blocking(move || verify_genesis(&body)).await;
-                signed.ok()?.ok().filter(|signed| signed.genesis.chain_id() == chain_id)
+                let signed = signed.ok()?.ok()?;
+                // A node of 0.1 ignores the parameter, and returns the only genesis that it serves.
+                is_unknown.fetch_or(signed.genesis == self.chain.genesis, Ordering::Relaxed);
+                (signed.genesis.chain_id() == chain_id).then_some(signed)
             }
         };
         match agree(1, nodes.len(), NEXT, ask).await {
             Ok(signed) => Ok(Some(signed)),
             Err(_) if is_unknown.load(Ordering::Relaxed) => Ok(None),
-            // No node has responded, which does not mean that the chain is unknown.
+            // The nodes are down or busy, which does not mean that the chain is unknown.
             Err(_) => Err(disagree()),
         }
     }

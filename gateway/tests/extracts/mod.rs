@@ -2,7 +2,7 @@
 
 use crate::{
     token,
-    world::{Manner, World, gateway},
+    world::{Manner, World, gateway, server},
 };
 use cretoai_client::{Client, Credentials};
 use cretoai_control::keys::MlDsa87;
@@ -11,6 +11,7 @@ use cretoai_verify::{
     TrustFile, Verified,
     extract::{Cursor, Header},
 };
+use std::time::Duration;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn extract_needs_its_own_role_and_the_agreement_of_nodes() {
@@ -51,6 +52,23 @@ async fn extract_needs_its_own_role_and_the_agreement_of_nodes() {
     assert_eq!(Header::read("x".as_ref(), &first.body[..]).unwrap().receipt.sequence.0, 3);
     for _ in 0..4 {
         assert_eq!(get("auditor", "extracts/audit?cursor=1.0.3").await.body, "audit");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn chain_is_unknown_only_if_a_node_says_so() {
+    for (manner, is_old, status) in
+        [(Manner::Honest, false, 404), (Manner::Full, false, 503), (Manner::Honest, true, 404)]
+    {
+        let world = World::restored([manner; 4], &[1]).await;
+        (0..2).for_each(|number| world.decide(number));
+        if is_old {
+            world.downgrade();
+        }
+        let (_, gateway) = gateway(&world, &[]).await;
+        let path = format!("/v1/genesis?chain={}", "7".repeat(64));
+        let response = server(gateway.clients).get(&path, Duration::from_secs(60)).await.unwrap();
+        assert_eq!(response.status, status, "{manner:?}, {is_old}: {}", response.message());
     }
 }
 

@@ -710,7 +710,7 @@ impl World {
             let description = Description { title: "node", tokens: false, rates: false };
             let dated = from_fn_with_state(Arc::clone(&shared), dated);
             let node = router(Arc::new(node), 5_000, description);
-            let state = Arc::clone(&shared);
+            let (state, own_genesis) = (Arc::clone(&shared), signed.encode());
             let answer = move |request: Request<Body>| match &*state.scans.lock().unwrap() {
                 Some(handler) if request.uri().path() == "/v1/scan" => {
                     std::future::ready(handler(index, &request)).boxed()
@@ -718,6 +718,17 @@ impl World {
                 _ if request.uri().to_string().contains("/v1/erasures?to=") => {
                     let orders = axum::Json(&*state.pruned_orders.lock().unwrap()).into_response();
                     std::future::ready(orders).boxed()
+                }
+                _ if request.uri().path() == "/v1/genesis" => {
+                    let refusal = |status, code| ApiError::new(status, code, "no").into_response();
+                    std::future::ready(match manner {
+                        _ if state.older.load(Ordering::SeqCst) => {
+                            own_genesis.clone().into_response()
+                        }
+                        Manner::Full => refusal(StatusCode::TOO_MANY_REQUESTS, "rate_limited"),
+                        _ => refusal(StatusCode::NOT_FOUND, "unknown_chain"),
+                    })
+                    .boxed()
                 }
                 _ => node.answer(request).boxed(),
             };
