@@ -28,6 +28,8 @@ use tokio::io::DuplexStream;
 
 /// The label on everything of a cluster.
 pub const CLUSTER: &str = "cretoai.io/cluster";
+/// The annotation in which a client-side apply repeats the whole object, even a Secret.
+pub const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
 /// The label that names a pod's program, and its value on the nodes.
 const NAME: &str = "app.kubernetes.io/name";
 const NODE: &str = "cretoai-node";

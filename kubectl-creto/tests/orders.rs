@@ -411,6 +411,13 @@ async fn chain_is_replaced_only_without_a_quorum_and_after_a_confirmation() {
     world.done(&["restore", "prod", "--lost-quorum", "--dry-run"]).await;
     let writes = world.writes();
     assert!(writes.len() == 1 && writes[0].1.contains("dryRun=All"), "{writes:?}");
+
+    // This server keeps no patch, as if somebody had removed the annotation at once.
+    let passphrase = [("CRETO_RECOVERY_PASSPHRASE", "six words only for these tests")];
+    let output = world.run_with(&restore, &passphrase).await;
+    let text = String::from_utf8(output.stderr).unwrap();
+    assert!(text.contains("may serve clients again") && !text.contains("still refused"), "{text}");
+    assert_eq!((output.status.success(), world.writes().len()), (false, 1));
 }
 
 #[tokio::test]

@@ -23,6 +23,8 @@ pub(super) struct Inspection {
     pub(super) has_later_chain: bool,
     /// Whether the nodes get a tail.
     pub(super) has_tail: bool,
+    /// What the Job would deliver, if that could be read.
+    pub(super) contents: Option<Box<Preflight>>,
 }
 
 fn hash(text: Option<&String>) -> Option<Hash> {
@@ -88,7 +90,7 @@ pub(super) async fn inspect(
     };
     let (bytes, mut has_tail) =
         (measure(reader, chain, &request, found.as_ref().ok()).await?, false);
-    match found {
+    match &found {
         Ok(found) => {
             let (first, last) = (*found.records.start(), found.records.end());
             eprintln!("the nodes get records {first} to {last}");
@@ -96,7 +98,7 @@ pub(super) async fn inspect(
             warnings
                 .extend(request.only_copy_warning(first).map(|it| Warning::new("only_copy", it)));
             warnings.extend(found.tail_warnings(resubmit));
-            has_tail = found.tail.is_some_and(|tail| tail.encoded.is_some());
+            has_tail = found.tail.as_ref().is_some_and(|tail| tail.encoded.is_some());
         }
         Err(error) => eprintln!("warning: the restore's Job may fail: {error}"),
     }
@@ -117,7 +119,8 @@ pub(super) async fn inspect(
             eprintln!("warning: {message} [{code}]");
         }
     }
-    Ok(Inspection { bytes, questions, has_later_chain, has_tail })
+    let contents = found.ok().map(Box::new);
+    Ok(Inspection { bytes, questions, has_later_chain, has_tail, contents })
 }
 
 /// Returns the bytes that each volume needs. It opens the timeline only if `found` will not do.

@@ -377,7 +377,7 @@ async fn recover_with(
     request.waived.extend(accident.iter().filter_map(|(chain, _)| chain.parse::<Hash>().ok()));
     request.waived.extend(abandoned.iter().filter(|_| wanted.drill));
     let resubmit = format!("kubectl creto resubmit {name}{}", scope.flags());
-    let Inspection { bytes: needed, mut questions, has_later_chain, has_tail } =
+    let Inspection { bytes: needed, mut questions, has_later_chain, has_tail, .. } =
         inspect(&reader, &recovery, &spec, request, &resubmit).await.map_err(failed)?;
     let overrules = running.is_some() || !abandoned.is_empty() || has_later_chain;
     let list = clients(scope, wanted, &mut file, (&reader, &kept), (chain, &chains)).await?;

@@ -4,14 +4,12 @@
 //! people wrote elsewhere (annotations, variables, log lines) is blacked out by its shape. Names of
 //! Secrets stay, because a missing one is a common fault.
 
+use crate::seen::LAST_APPLIED;
 use regex::{Captures, Regex};
 use serde_json::{Map, Value};
 
 /// The text in the place of a secret.
 pub const BLACK: &str = "[removed]";
-
-/// An annotation that repeats the whole object, even if the object is a Secret.
-const REPEATS: &str = "kubectl.kubernetes.io/last-applied-configuration";
 
 /// Texts that are secrets by their shape. What the group `keep` holds stays.
 const SHAPES: [&str; 5] = [
@@ -102,7 +100,7 @@ impl Redactor {
                 if let Some(annotations) =
                     fields.get_mut("annotations").and_then(Value::as_object_mut)
                 {
-                    annotations.remove(REPEATS);
+                    annotations.remove(LAST_APPLIED);
                     self.named(annotations);
                 }
                 // A variable of a container.
@@ -180,7 +178,7 @@ mod tests {
                 "name": "prod",
                 "managedFields": [{}],
                 "annotations": {
-                    REPEATS: format!("{{\"data\":{{\"x\":\"{SECRET}\"}}}}"),
+                    LAST_APPLIED: format!("{{\"data\":{{\"x\":\"{SECRET}\"}}}}"),
                     "example.com/api-token": SECRET,
                     "example.com/team": "ledger",
                 },

@@ -21,7 +21,7 @@ use crate::{
     access::{Scope, clusters},
     error::Error,
     recovery_file::{failed, new_passphrase},
-    seen::Seen,
+    seen::{self, LAST_APPLIED, Seen},
     status::condition,
 };
 use cretoai_crds::{
@@ -33,8 +33,6 @@ use cretoai_crds::{
 use kube::{ResourceExt, api::ListParams};
 use run::Run;
 use secure::is_fenced;
-
-const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
 
 /// Replaces the chain. `resubmit` writes the tail into the new chain of the cluster that it names.
 pub async fn replace_chain(
@@ -66,7 +64,10 @@ pub async fn replace_chain(
         return wanted.trial.done(&what, "");
     }
     if status.chain_id.as_ref().is_none_or(|running| running == chain) {
-        eprintln!("deleting the volumes of chain {chain}");
+        // The status has no chain once an earlier run has deleted them.
+        if status.chain_id.is_some() {
+            eprintln!("deleting the volumes of chain {chain}");
+        }
         run.discard(&replacement).await?;
         run.request_restore(&replacement).await?;
     }
@@ -104,12 +105,14 @@ async fn fence_and_verify(
     fenced: &Replacement,
     is_resumed: bool,
 ) -> Result<Option<Replacement>, Error> {
-    let (name, chain, flags) = (run.name, &fenced.chain_id, run.scope.flags());
+    let (name, chain) = (run.name, &fenced.chain_id);
     check_replaceable(cluster)?;
     // A fenced chain is replaced even if its quorum has returned.
     let check_quorum = async || {
-        let seen = crate::seen::look(run.scope, name).await?;
-        if is_resumed { Ok(()) } else { check_no_quorum(&seen, &run.wanted.lost) }
+        if is_resumed {
+            return Ok(());
+        }
+        check_no_quorum(&seen::look(run.scope, name).await?, &run.wanted.lost)
     };
     check_quorum().await?;
     let volumes = run.survey().await?.1;
@@ -136,18 +139,33 @@ async fn fence_and_verify(
     };
     let recorded = recorded.await;
     pods.delete().await;
-    // The annotation must not stay for an operator that is down or too old, because a later one
-    // would fence a chain that has recovered meanwhile.
-    if recorded.is_err() && run.cluster(fenced).await.is_ok_and(|live| !is_fenced(&live)) {
-        run.annotate(None).await?;
-        eprintln!("The operator has not fenced chain {chain}, and nothing was deleted.");
-    } else if recorded.is_err() {
-        eprintln!(
-            "Nothing was deleted, and clients are still refused. Run this again, or resume chain \
-             {chain}:\n  kubectl annotate creto {name} {ANNOTATION}-{flags}"
-        );
+    if recorded.is_err() {
+        give_up(run, fenced).await?;
     }
     recorded
+}
+
+/// Says how a failed verification leaves the chain, and withdraws a fence that is not in effect.
+async fn give_up(run: &Run<'_>, fenced: &Replacement) -> Result<(), Error> {
+    let (name, chain, flags) = (run.name, &fenced.chain_id, run.scope.flags());
+    match run.cluster(fenced).await {
+        Ok(live) if is_fenced(&live) => eprintln!(
+            "Nothing was deleted, and clients are still refused. Run this again, or resume chain \
+             {chain}:\n  kubectl annotate creto {name} {ANNOTATION}-{flags}"
+        ),
+        // The annotation must not stay for an operator that is down or too old, because a later one
+        // would fence a chain that has recovered meanwhile.
+        Ok(_) => {
+            run.annotate(None).await?;
+            eprintln!("The operator has not fenced chain {chain}, and nothing was deleted.");
+        }
+        // The annotation has changed, or cannot be read.
+        Err(_) => eprintln!(
+            "This run has deleted nothing. Chain {chain} may serve clients again; see `{}`.",
+            status_of(run.scope, name)
+        ),
+    }
+    Ok(())
 }
 
 /// Fails if the operator could not fence, back up or restore this cluster.

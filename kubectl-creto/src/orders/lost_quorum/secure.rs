@@ -22,7 +22,7 @@ use age::secrecy::SecretString;
 use cretoai_bucket::{
     BackupError,
     history::LATEST,
-    restore::{Form, Intent, Request, run_preflight},
+    restore::{Form, Intent, Preflight, Request, run_preflight},
 };
 use cretoai_control::api::Role;
 use cretoai_crds::{
@@ -77,10 +77,21 @@ fn opening(seen: &Seen, volumes: &[Volume]) -> Option<String> {
 
 /// Replays the whole ledger from the bucket. Returns the records that it proves, with the tail, and
 /// whether the restore withholds that tail.
-async fn replay(reader: &Reader, chain: Hash) -> Result<(RangeInclusive<u64>, bool), BackupError> {
-    let request = Request { id: LATEST.into(), ..Request::default() };
-    let found =
-        run_preflight(async || reader.repository(chain), &request, |_| ()).await?.contents?;
+///
+/// `inspected` is what the restore would deliver. That will not do if retention makes it start
+/// late, because a volume may still have older records.
+async fn replay(
+    reader: &Reader,
+    chain: Hash,
+    inspected: Option<Box<Preflight>>,
+) -> Result<(RangeInclusive<u64>, bool), BackupError> {
+    let found = match inspected.filter(|found| *found.records.start() == 1) {
+        Some(found) => *found,
+        None => {
+            let request = Request { id: LATEST.into(), ..Request::default() };
+            run_preflight(async || reader.repository(chain), &request, |_| ()).await?.contents?
+        }
+    };
     let tail = found.tail.as_ref().filter(|tail| tail.encoded.is_some());
     let (tail_end, is_withheld) =
         (tail.map(|tail| tail.records.last), tail.is_some() && found.may_hide_tail);
@@ -140,8 +151,6 @@ impl Run<'_> {
                 let (name, timeout, trial) = (self.name.into(), wanted.timeout, wanted.trial);
                 backup(scope, &Backup { name, wait: true, timeout, trial }).await?;
             }
-            let (proved, is_tail_withheld) =
-                Box::pin(replay(&reader, chain)).await.map_err(failed)?;
             let request = wanted.request(Intent { form: Form::RecoveryFile, ..Intent::default() });
             let inspection =
                 inspect(&reader, &recovery, &cluster.spec, request, "kubectl creto resubmit");
@@ -154,6 +163,8 @@ impl Run<'_> {
                     inspection.bytes >> 20
                 )));
             }
+            let (proved, is_tail_withheld) =
+                Box::pin(replay(&reader, chain, inspection.contents)).await.map_err(failed)?;
             if is_tail_withheld {
                 let question = "The tail stays in the bucket, and is not resubmitted.";
                 inspection.questions.push(question.into());
