@@ -212,3 +212,13 @@ async fn check_does_not_pass_if_an_unreadable_backup_is_replaced_while_it_runs()
     let repeated = check(&store.process(&chain), false).await.unwrap();
     assert_eq!(Vec::from_iter(repeated.checked.holes.iter().map(|hole| hole.first)), [5]);
 }
+
+#[tokio::test]
+async fn failing_manifest_is_no_outage_if_only_records_can_be_read() {
+    let (store, chain, id, _) = backed_up().await;
+    for directory in ["verified", "identity", "backups", "catalog", "replicas"] {
+        let paths = store.paths(&chain, directory).await;
+        store.faults().failing.extend(paths);
+    }
+    assert!(store.process(&chain).view(&id).await.unwrap_err().is_failing());
+}

@@ -19,8 +19,9 @@ use tokio::time::timeout;
 
 /// The time for step 2. During an outage, the client would retry its requests for minutes.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(10);
-/// The directories whose newest objects serve as probes. The newest have the current KMS key.
-const PROBED: [&str; 4] = ["verified", IDENTITY, "backups", "replicas"];
+/// The directories whose newest objects serve as probes. The newest have the current KMS key. The
+/// large one comes last. A single backup of release 0.4 has only two objects outside it.
+const PROBED: [&str; 5] = ["verified", IDENTITY, "backups", "replicas", "objects"];
 const PROBES_PER_DIRECTORY: usize = 2;
 
 impl Repository {
