@@ -23,7 +23,7 @@ mod take_back;
 #[doc(inline)]
 pub use cretoai_bucket::{
     BackupError, bucket, create, drill, environment, extract, file, history, increment, inventory,
-    key, leftovers, manifest, point, prune, repository, restore, rollback, standby, tail, timeline,
-    verify, view,
+    key, leftovers, manifest, objections, point, prune, repository, restore, rollback, standby,
+    tail, timeline, verify, view,
 };
 use cretoai_bucket::{content, cutoff, http};

@@ -31,6 +31,7 @@ use cretoai_backup::{
     history::{Trust, resolve},
     increment::continued_to,
     jobs::{self, Verification},
+    objections::{all_holds, annotated_holds, forget_annotated_hold, note_annotated_holds},
     point::parse_timestamp,
     prune::{Retention, Tracked},
     repository::{Consent, Repository, discard},
@@ -127,9 +128,7 @@ enum Command {
         cluster: Option<String>,
     },
     /// Delete entries of the trash, or objects that cannot be read, for good. Refused while a
-    /// backup is held in the bucket.
-    ///
-    /// In Kubernetes, first run `cretoai-backup hold` for a backup with the hold annotation.
+    /// backup is held.
     Discard {
         #[command(flatten)]
         place: Place,
@@ -406,14 +405,26 @@ async fn run(command: Command) -> Result<Value> {
                 keep,
             } = arguments;
             let (repository, id) = place.find(&id).await?;
+            // Only the operator lists backups, and it keeps the holds of a Job current only if that
+            // Job prunes.
+            let knows_all_holds = prunes && !listed.is_empty();
+            let mut exempt = held.clone();
+            if prunes && !knows_all_holds {
+                exempt.extend(annotated_holds(&repository).await?);
+            }
             let limit = reread_limit.map(|mib| mib.saturating_mul(1 << 20));
             let reread = Reread { period: reread_within.unwrap_or_default(), limit };
             let prune =
-                prunes.then(|| (keep.retention(), Tracked { listed: &listed, held: &held }));
+                prunes.then(|| (keep.retention(), Tracked { listed: &listed, held: &exempt }));
             let options = Verification { chain_hash, reread, base: base.as_deref(), prune };
             let connect =
                 || reader.map(|file| Ok(Addresses { hosts: nodes, key: key(&file)? })).transpose();
-            jobs::verify(&repository, &id, options, connect).await?
+            let result = jobs::verify(&repository, &id, options, connect).await?;
+            if !listed.is_empty() {
+                let cluster = repository.view(&id).await?.cluster;
+                note_annotated_holds(&repository, &cluster, &held, knows_all_holds).await?;
+            }
+            result
         }
         Command::Inventory(command) => commands::inventory::run(command).await?,
         Command::Restore(arguments) => commands::restore::run(arguments).await?,
@@ -442,11 +453,15 @@ async fn run(command: Command) -> Result<Value> {
         }
         Command::Release(Named { place, id }) => {
             let (repository, id) = place.find(&id).await?;
-            if !repository.held().await?.contains(&id) {
+            // Each run ends one hold, so that releasing a manual one leaves an annotation in force.
+            if repository.held().await?.contains(&id) {
+                repository.release(&id).await?;
+            } else if annotated_holds(&repository).await?.contains(&id) {
+                forget_annotated_hold(&repository, &id).await?;
+            } else {
                 bail!("backup {id} is not held; `cretoai-backup list` shows which are");
             }
-            repository.release(&id).await?;
-            json!({ "id": id, "held": false })
+            json!({ "id": id, "held": all_holds(&repository).await?.contains(&id) })
         }
         Command::Delete(Named { place, id }) => {
             commands::removal::delete(&place.open()?, &id).await?
@@ -495,7 +510,7 @@ async fn list(bucket: &Bucket, chain: Option<Hash>) -> Result<Value> {
     let mut all = Vec::new();
     for chain in chains {
         let repository = repository(bucket, chain)?;
-        let held = repository.held().await?;
+        let held = all_holds(&repository).await?;
         let increments = repository.readable_increments().await?;
         for (backup, missing) in repository.inventory().await? {
             all.push(match backup.manifest {

@@ -49,7 +49,7 @@ impl Archiver {
     /// Returns the settings for the trash, which computes the age by itself.
     pub(super) fn expiry_settings(&self) -> ExpirySettings {
         let (max_age_days, expires_ancestors) = (self.state().max_age_days, self.expires_ancestors);
-        ExpirySettings { max_age_days, expires_ancestors, has_hold: false }
+        ExpirySettings { max_age_days, expires_ancestors, ..ExpirySettings::default() }
     }
 
     /// As [`Self::run_expiry`], with the age of [`Self::with_max_age_days`]. It never returns.

@@ -23,6 +23,7 @@ use crate::{
     cutoff::expired_segments,
     history::{LATEST, claimed_hash},
     manifest::{MERGED, Summary},
+    objections::note_annotated_holds,
     repository::{Paging, Repository, TrashWatch},
     take_back::take_back,
     timeline::TimelineView,
@@ -126,6 +127,8 @@ struct State {
     swept_at: Option<Instant>,
     /// The client list, until it is in the bucket.
     client_list: Option<String>,
+    /// The backups with the hold annotation, until the bucket has their markers.
+    annotated_holds: Option<Vec<String>>,
     /// The timeline as of the last round.
     timeline: Option<TimelineView>,
     /// The chains that have taken this one's place, once the bucket was searched.
@@ -188,6 +191,13 @@ impl Archiver {
     #[must_use]
     pub fn with_client_list(self, list: Option<String>) -> Self {
         self.state().client_list = list;
+        self
+    }
+
+    /// Has the first round note in the bucket that exactly these backups have the hold annotation.
+    #[must_use]
+    pub fn with_annotated_holds(self, ids: Vec<String>) -> Self {
+        self.state().annotated_holds = Some(ids);
         self
     }
 
@@ -376,6 +386,11 @@ impl Archiver {
         if let Some(list) = list {
             self.repository.put_client_list(&list).await?;
             self.state().client_list = None;
+        }
+        let holds = self.state().annotated_holds.clone();
+        if let Some(ids) = holds {
+            note_annotated_holds(&self.repository, &self.cluster, &ids, true).await?;
+            self.state().annotated_holds = None;
         }
         let Some(mut timeline) = self.timeline().await? else { return Ok(false) };
         let (started, time) = (Instant::now(), self.repository.now());

@@ -3,6 +3,7 @@
 use super::Archiver;
 use crate::{
     BackupError,
+    objections::note_dispute,
     repository::{ExpiryReport, KeptReason, OnlyInTrash},
 };
 use jiff::Timestamp;
@@ -71,20 +72,29 @@ impl Archiver {
     /// Compares the cutoff with the trash and the settings. [`Self::status`] shows the result.
     ///
     /// # Errors
-    /// The bucket failed. The previous result then stays.
+    /// The bucket failed. If it could not be read, the previous result stays.
     pub async fn check_trash(&self) -> Result<(), BackupError> {
         let mut watch = self.trash_watch.lock().await;
         let settings = self.expiry_settings();
         let has_ancestors = self.state().expired.has_ancestors;
         let report = watch.report(&self.repository, &self.cluster, settings, has_ancestors);
         let report = Box::pin(report).await?;
+        let is_disputed = report.as_ref().map(|report| report.is_disputed);
+        self.set_trash_report(report);
+        // A cutoff that cannot be read counts as absent, and must not end a dispute.
+        if let Some(is_disputed) = is_disputed {
+            note_dispute(&self.repository, &self.cluster, is_disputed).await?;
+        }
+        Ok(())
+    }
+
+    fn set_trash_report(&self, report: Option<ExpiryReport>) {
         let expired = &mut self.state().expired;
         let was_disputed = expired.report.objection.is_some();
         (expired.has_cutoff, expired.report) = (report.is_some(), report.unwrap_or_default());
         if let Some(dispute) = expired.dispute().filter(|_| !was_disputed) {
             warn!("{dispute}");
         }
-        Ok(())
     }
 
     /// Checks the trash after each merge and now and then, until it is dropped.

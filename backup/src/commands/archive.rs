@@ -43,6 +43,9 @@ pub struct Arguments {
     /// of them still runs, and no other chain continues one.
     #[arg(long, env = "CRETO_RECORDS_EXPIRE_ANCESTORS", requires = "max_age_days")]
     expire_ancestors: bool,
+    /// Backups that the operator exempts from retention.
+    #[arg(long, env = "CRETO_BACKUPS_HELD", value_delimiter = ',', hide = true)]
+    held: Vec<String>,
     #[command(flatten)]
     anchoring: Witnesses,
     #[command(flatten)]
@@ -76,6 +79,7 @@ pub async fn run(arguments: Arguments) -> Result<Value> {
         cluster,
         max_age_days,
         expire_ancestors,
+        held,
         anchoring,
         source,
         summaries,
@@ -94,6 +98,7 @@ pub async fn run(arguments: Arguments) -> Result<Value> {
     let max_lag = if anchorer.is_some() { max_lag.min(interval) } else { max_lag };
     let archiver = Archiver::new(repository, nodes, (place.chain_id, &cluster), max_lag);
     let archiver = archiver.with_max_age_days(max_age_days).with_ancestor_expiry(expire_ancestors);
+    let archiver = archiver.with_annotated_holds(held);
     let archiver = Arc::new(archiver.with_client_list(crate::client_list()?));
     // An archiver that still ran at the earlier destination would add an anchor in this time.
     let settle = if anchorer.is_some() { 2 * interval } else { Duration::ZERO };

@@ -9,6 +9,7 @@ use cretoai_backup::{
     inventory::Inventory,
     leftovers::{self, Leftovers},
     manifest::owner,
+    objections::{all_holds, annotated_holds},
     prune::{self, Outcome, Request, Retention, Tracked},
     repair::Options,
     repository::{ExpirySettings, KeptEntry, Listed, Repository},
@@ -31,13 +32,11 @@ pub struct TrashFlags {
     /// Delete what is removed now instead of after the delay, unless it may be a last copy. Stop
     /// the archiver and all backups first. It counts scheduled and merged backups together, and
     /// exits with 1 if records stay that have expired or are under an old key. It also deletes
-    /// all records that have expired, so withdraw a disputed cutoff first. In Kubernetes, first run
-    /// `cretoai-backup hold` for a backup with the hold annotation.
+    /// all records that have expired, unless a backup is held or the archiver disputes the cutoff.
     #[arg(long, help_heading = "Trash")]
     empty_trash: bool,
     /// The archiver's --max-age-days. Expired records leave the trash only if they are this old.
-    /// Without it they stay, unless --empty-trash confirms the stored cutoff. In Kubernetes, first
-    /// run `cretoai-backup hold` for a backup with the hold annotation.
+    /// Without it they stay, unless --empty-trash confirms the stored cutoff.
     #[arg(long, env = "CRETO_RECORDS_MAX_AGE_DAYS", value_name = "DAYS", help_heading = "Trash")]
     #[arg(value_parser = clap::value_parser!(u64).range(1..=36_500))]
     max_age_days: Option<u64>,
@@ -67,9 +66,17 @@ pub async fn prune(
 ) -> Result<Value> {
     let repository =
         if empty_trash { repository.with_trash_delay(Duration::ZERO) } else { repository };
-    let expiry =
-        ExpirySettings { max_age_days, expires_ancestors: expire_ancestors, has_hold: false };
-    let request = Request { retention, verified: None, tracked: Tracked::default(), expiry };
+    let expiry = ExpirySettings {
+        max_age_days,
+        expires_ancestors: expire_ancestors,
+        ..ExpirySettings::default()
+    };
+    let held = Vec::from_iter(annotated_holds(&repository).await?);
+    if !held.is_empty() {
+        tracing::info!("these backups have the hold annotation: {}", held.join(", "));
+    }
+    let tracked = Tracked { listed: &[], held: &held };
+    let request = Request { retention, verified: None, tracked, expiry };
     let Outcome { mut pruned, trash, .. } =
         prune::run(&repository, request, repository.now()).await;
     if let Some(records) = &trash.expired {
@@ -113,7 +120,7 @@ pub async fn delete(repository: &Repository, id: &str) -> Result<Value> {
     if own.is_empty() && !repository.markers_without_manifest().await?.contains(id) {
         bail!("there is no backup {id}; name an ID from `cretoai-backup list`");
     }
-    if repository.held().await?.contains(id) {
+    if all_holds(repository).await?.contains(id) {
         bail!("backup {id} is held; run `cretoai-backup release` first");
     }
     let mut result = json!({ "id": id, "deleted": true });

@@ -90,6 +90,7 @@ async fn objects_of_another_cluster_with_its_own_key_are_left_alone() {
 async fn expired_records_that_an_earlier_chain_keeps_fail_the_run() {
     let (chain, mut disk) = expired().await;
     disk.run(COMMAND).await;
+    let manifests = [disk.files("backups"), disk.files("catalog")].concat();
     let mut new = chain.restored();
     new.grow(3, 0).grow(1, 0).first = 6;
     disk.chain_id = new.id;
@@ -98,4 +99,8 @@ async fn expired_records_that_an_earlier_chain_keeps_fail_the_run() {
     let [group] = &result["remaining"].as_array().unwrap()[..] else { panic!("{result}") };
     assert_eq!(group["code"], "expired");
     assert!(group["paths"][0].as_str().unwrap().starts_with(&chain.id.to_string()), "{group}");
+
+    // The records are still there when no manifest says so.
+    manifests.iter().for_each(|path| std::fs::write(path, "damage").unwrap());
+    assert_eq!(failure(&disk, COMMAND).await["remaining"][0]["code"], "unreadable");
 }

@@ -6,6 +6,7 @@ use crate::{
     trash::{DAY, Disk},
 };
 use cretoai_archive_rules::status::CUTOFF_DISPUTED;
+use cretoai_backup::objections::{note_annotated_holds, note_dispute};
 use jiff::Timestamp;
 use serde_json::{Value, json};
 use std::{collections::BTreeSet, fs};
@@ -167,4 +168,74 @@ async fn cutoff_whose_records_are_gone_is_not_disputed() {
     let archiver = Cluster::of(&chain).archiver(&disk.open());
     archiver.check_trash().await.unwrap();
     assert_eq!((archiver.only_in_trash(), archiver.status().error), (None, None));
+}
+
+#[tokio::test]
+async fn emptying_keeps_a_disputed_cutoff_until_an_age_or_the_archiver_confirms_it() {
+    for (days, has_flag) in [(Some(31), true), (None, false)] {
+        let (chain, disk) = expired().await;
+        let archiver = |days| Cluster::of(&chain).archiver(&disk.open()).with_max_age_days(days);
+        archiver(days).check_trash().await.unwrap();
+        let error = disk.attempt("prune --keep=1 --empty-trash").await.unwrap_err();
+        assert!(error.contains(r#""code": "disputed""#), "{error}");
+        let result = if has_flag {
+            disk.run("prune --empty-trash --max-age-days=29").await
+        } else {
+            archiver(Some(29)).check_trash().await.unwrap();
+            disk.run("prune --empty-trash").await
+        };
+        assert_eq!(result["trash"]["expired"], json!({ "first": 1, "last": 3 }));
+    }
+}
+
+#[tokio::test]
+async fn dispute_and_annotation_of_the_running_chain_keep_the_records_of_its_ancestor() {
+    let (old, mut disk) = expired().await;
+    let mut new = old.restored();
+    disk.chain_id = new.id;
+    let id = disk.back_up(new.grow(1, 0)).await;
+    note_dispute(&disk.open(), "prod", true).await.unwrap();
+    disk.attempt("prune --empty-trash").await.unwrap_err();
+    disk.run(&format!("verify {id} --listed={id} --held={id}")).await;
+    disk.age(8 * DAY);
+    let kept = disk.kept("prune --max-age-days=1 --expire-ancestors").await;
+    assert_eq!(codes(&kept), ["held"].into());
+    let discard = format!("discard {}", kept[0]["path"].as_str().unwrap());
+    disk.attempt(&format!("{discard} --accept-loss=1-3 --unchecked")).await.unwrap_err();
+}
+
+#[tokio::test]
+async fn manual_commands_obey_a_hold_annotation_until_it_ends() {
+    for ended_by in ["archiver", "job", "person"] {
+        let (mut chain, disk) = expired().await;
+        let held = disk.back_up(chain.grow(1, 0)).await;
+        let newest = disk.back_up(chain.grow(1, 0)).await;
+        let archiver = |ids| Cluster::of(&chain).archiver(&disk.open()).with_annotated_holds(ids);
+        let job = format!("verify {newest} --prune --listed={held}");
+        if ended_by == "job" {
+            disk.run(&format!("{job} --held={held}")).await;
+        } else {
+            archiver(vec![held.clone()]).round().await.unwrap();
+        }
+        disk.run(&format!("hold {held}")).await;
+        assert_eq!(disk.run(&format!("release {held}")).await["held"], true);
+        note_annotated_holds(&disk.open(), "another cluster", &[], true).await.unwrap();
+        disk.age(8 * DAY);
+        let kept = disk.kept("prune --keep=1 --max-age-days=1").await;
+        assert_eq!(codes(&kept), ["held"].into());
+        let path = kept[0]["path"].as_str().unwrap();
+        disk.attempt(&format!("discard {path} --accept-loss=1-3 --unchecked")).await.unwrap_err();
+        disk.attempt(&format!("delete {held}")).await.unwrap_err();
+        disk.attempt("prune --keep=1 --empty-trash").await.unwrap_err();
+        disk.run("verify latest --prune --keep=1").await;
+        let oldest = &disk.run("list").await[0];
+        assert_eq!(json!([oldest["id"], oldest["held"]]), json!([held, true]));
+        match ended_by {
+            "archiver" => assert!(archiver(Vec::new()).round().await.unwrap()),
+            "job" => drop(disk.run(&job).await),
+            _ => drop(disk.run(&format!("release {held}")).await),
+        }
+        let result = disk.run("prune --keep=1 --empty-trash").await;
+        assert_eq!(result["trash"]["expired"], json!({ "first": 1, "last": 3 }), "{ended_by}");
+    }
 }

@@ -111,6 +111,8 @@ pub enum Fault {
     Expiry,
     /// The same, but the age starts short and changes between a cutoff and its deletes.
     AgeChange,
+    /// No fault: such a run ends with `prune --empty-trash`.
+    EmptyTrash,
 }
 
 impl Fault {
@@ -189,6 +191,7 @@ impl Fault {
             Saboteur,
             Expiry,
             AgeChange,
+            EmptyTrash,
         ]);
         all.find(|fault| format!("{fault:?}") == name).expect("no such fault")
     }
@@ -387,6 +390,7 @@ impl Simulation {
             | Fault::ProductionSizes
             | Fault::Epochs
             | Fault::Brief
+            | Fault::EmptyTrash
             | Fault::ArchiverOnly
             | Fault::WithOperator
             | Fault::FailedVerification

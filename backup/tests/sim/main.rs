@@ -8,6 +8,7 @@ mod bucket_faults;
 mod checker;
 mod contents;
 mod drills;
+mod empty_trash;
 mod ending;
 mod erasure;
 mod expiry;
@@ -78,7 +79,9 @@ fn races_and_a_saboteur_lose_no_record_explored() {
 #[test]
 fn changes_of_the_age_lose_no_record_explored() {
     for seed in seeds(1, 4) {
-        let run = run_until(seed, &[Fault::AgeChange], Until::End);
+        let ending = (seed % 2 == 1).then_some(Fault::EmptyTrash);
+        let focus = Vec::from_iter([Fault::AgeChange].into_iter().chain(ending));
+        let run = run_until(seed, &focus, Until::End);
         if let Some(kind) = run.violations.keys().next() {
             panic!("seed {seed}:\n{}", run.explain(kind));
         }

@@ -4,10 +4,11 @@ use crate::{
     ALL_SEEDS,
     expiry::SAVED,
     faults::Fault::{
-        self, AgeChange, ArchiverOnly, BadSector, Brief, Damage, Disaster, EarlyIncrement, Expiry,
-        FailedRound, FailedVerification, FinalCopy, Hold, LastIncrement, LateStart, Leak,
-        LongPause, LostBackup, MarkedAncestor, MissingKey, Move, PagedDamage, PutBack, Races,
-        Relapse, RepairCommand, Saboteur, Truncation, Unmount, WatchedLoss, WithOperator,
+        self, AgeChange, ArchiverOnly, BadSector, Brief, Damage, Disaster, EarlyIncrement,
+        EmptyTrash, Expiry, FailedRound, FailedVerification, FinalCopy, Hold, LastIncrement,
+        LateStart, Leak, LongPause, LostBackup, MarkedAncestor, MissingKey, Move, PagedDamage,
+        PutBack, Races, Relapse, RepairCommand, Saboteur, Truncation, Unmount, WatchedLoss,
+        WithOperator,
     },
     scenario::{Until, run_until},
 };
@@ -91,13 +92,18 @@ const MUTANTS: &[(Guard, &[Fault], u64)] = &[
     (Guard::ReadsFindTrash, &[Saboteur], 0),
     (Guard::WatermarkNeedsRead, &[Saboteur], 7),
     (Guard::TrashNeedsSettings, &[AgeChange, Brief], 14),
+    (Guard::DisputeIsNoted, &[AgeChange, EmptyTrash, Brief], 10),
+    (Guard::SweepKeepsUsedSummaries, &[AgeChange, EmptyTrash, Brief], 0),
+    (Guard::SweepKeepsCurrentFilters, &[AgeChange, EmptyTrash, Brief], 0),
 ];
 
 /// Returns each guard with the number of seeds in which its condition has held, the rarest first.
 pub fn reach(seeds: &[BTreeMap<Guard, u64>]) -> Vec<(usize, Guard)> {
     let count = |guard| seeds.iter().filter(|decisions| decisions.contains_key(guard)).count();
-    // Correct callers never meet the guards against a saboteur.
-    let ordinary = MUTANTS.iter().filter(|(_, focus, _)| !focus.contains(&Saboteur));
+    // An ordinary seed has no saboteur, and does not end with `prune --empty-trash`.
+    let ordinary = MUTANTS
+        .iter()
+        .filter(|(_, focus, _)| !focus.contains(&Saboteur) && !focus.contains(&EmptyTrash));
     let mut reach = Vec::from_iter(ordinary.map(|(guard, ..)| (count(guard), *guard)));
     reach.sort_unstable();
     reach

@@ -184,8 +184,11 @@ impl Simulation {
             async move |process, repository| {
                 let retention = Retention { count: Some(keep), max_age: None };
                 let max_age_days = process.shared.with(|world| world.max_age_days());
-                let expiry =
-                    ExpirySettings { max_age_days, expires_ancestors: true, has_hold: false };
+                let expiry = ExpirySettings {
+                    max_age_days,
+                    expires_ancestors: true,
+                    ..ExpirySettings::default()
+                };
                 let request = prune::Request {
                     retention,
                     verified: None,

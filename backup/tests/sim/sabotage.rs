@@ -171,10 +171,15 @@ impl Simulation {
         self.scheduler.settle().await;
         self.shared.lock().thaw(Duration::ZERO);
         let withdraws = self.faults.iter().any(|it| matches!(it, Fault::Expiry | Fault::AgeChange));
+        let empties_trash = self.faults.contains(&Fault::EmptyTrash);
         self.stop_faults().await;
+        let is_disputed = empties_trash && self.is_cutoff_disputed().await;
         self.stop_services();
         self.scheduler.settle().await;
         self.shared.lock().nodes.clear();
+        if empties_trash {
+            self.empty_trash_now(is_disputed).await;
+        }
         if withdraws {
             self.end_expiry().await;
         } else if self.rng.percent(60) {

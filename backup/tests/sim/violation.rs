@@ -108,6 +108,8 @@ pub enum Cause {
     Overwritten,
     /// It deleted an entry of the trash before the delay had passed.
     TooEarly,
+    /// It removed a summary or a filter that is in use, or left the summary of a deleted object.
+    WrongSweep,
     /// It wrote records without a key.
     Plaintext,
     /// It delivered an event that an archived order hides.

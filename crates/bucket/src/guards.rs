@@ -164,6 +164,12 @@ pub enum Guard {
     AgeCountsDays,
     /// A cutoff subtracts the age in milliseconds, and not in seconds.
     HorizonCountsMilliseconds,
+    /// An archiver that disputes the cutoff leaves a marker for `prune --empty-trash`.
+    DisputeIsNoted,
+    /// That command leaves the summaries of the objects that stay.
+    SweepKeepsUsedSummaries,
+    /// It leaves the filters that have the current key and no expired record.
+    SweepKeepsCurrentFilters,
 }
 
 thread_local! {

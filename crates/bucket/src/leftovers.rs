@@ -11,6 +11,7 @@ use crate::{
     increment::IncrementName,
     key::KeyId,
     manifest::{Object, owner},
+    objections::annotated_holds,
     repository::{COPY, ChainStore, ERASURES, INCREMENTS, Paging, Repository},
     source::filter,
     tail::{TAILS, TailName},
@@ -35,6 +36,8 @@ enum Cause {
     OldKey,
     /// It has records up to the cutoff.
     Expired,
+    /// It is a manifest that cannot be read, and may name objects with such records.
+    Unreadable,
 }
 
 /// Objects that stay for the same reason.
@@ -128,7 +131,7 @@ impl Search<'_> {
         directory: &Repository,
         expired: u64,
     ) -> Result<(), BackupError> {
-        let (chain_id, keepers) = (directory.chain_id()?, keepers(directory, expired).await?);
+        let (chain_id, keepers) = (directory.chain_id()?, self.keepers(directory, expired).await?);
         let is_ancestor = chain_id != self.repository.chain_id()?;
         for name in directory.objects().await?.into_keys() {
             let keeper = keepers.get(&name);
@@ -166,6 +169,44 @@ impl Search<'_> {
         Ok(())
     }
 
+    /// Returns a backup that names each object. One that is held takes precedence.
+    async fn keepers(
+        &mut self,
+        directory: &Repository,
+        expired: u64,
+    ) -> Result<BTreeMap<String, Keeper>, BackupError> {
+        let held = &directory.held().await? | &annotated_holds(self.repository).await?;
+        let mut keepers = BTreeMap::<String, Keeper>::new();
+        for backup in directory.backups_with(Paging::Lazy).await? {
+            let manifest = match directory.view_with(&backup.id, Paging::Eager).await {
+                // An object's name shows its key, but only a manifest shows that it has expired.
+                Err(error) if !error.is_outage() => {
+                    if backup.manifest.as_ref().map_or(1, |summary| summary.first) <= expired {
+                        let why = format!("it may name expired records, but {error}");
+                        let path = format!("{}/backups/{}.json", directory.chain_id()?, backup.id);
+                        self.add((false, Cause::Unreadable), why, path);
+                    }
+                    continue;
+                }
+                manifest => manifest?,
+            };
+            let (id, is_held) = (&backup.id, held.contains(&backup.id));
+            let mut first = manifest.first();
+            let records = manifest.segments().map(|segment| {
+                let is_expired = first <= expired;
+                first = segment.last.saturating_add(1);
+                (segment.object, is_expired)
+            });
+            let certificates = manifest.certificates().into_iter().map(|object| (object, false));
+            for (object, is_expired) in records.chain(certificates) {
+                if keepers.get(&object.name()).is_none_or(|keeper| !keeper.is_held) {
+                    keepers.insert(object.name(), Keeper { id: id.clone(), is_held, is_expired });
+                }
+            }
+        }
+        Ok(keepers)
+    }
+
     /// The running chain comes first, so its verdict on an object stands.
     fn note_object(&mut self, name: String, verdict: Option<(bool, Cause)>) {
         self.objects.entry(name).or_insert(verdict);
@@ -190,7 +231,7 @@ impl Search<'_> {
                         let why = "the archiver removes a tail with its next cutoff".to_owned();
                         self.add((false, Cause::Expired), why, path);
                     }
-                    None => {}
+                    Some(Cause::Unreadable) | None => {}
                 }
             }
         }
@@ -210,7 +251,8 @@ impl Search<'_> {
                     let why = "a summary stays as long as its object".to_owned();
                     self.add(verdict, why, format!("{chain_id}/{SUMMARIES}/{name}"));
                 }
-                Some(None) if !self.foreign_keys.contains(&key_in(&name)) => {
+                Some(Some(None)) if crate::guard!(SweepKeepsUsedSummaries) => {}
+                Some(_) if !self.foreign_keys.contains(&key_in(&name)) => {
                     directory.remove(&found.location).await?;
                 }
                 _ => {}
@@ -218,7 +260,9 @@ impl Search<'_> {
         }
         for (name, found) in directory.list(filter::DIRECTORY).await? {
             let first = name.split('-').next().and_then(|first| first.parse::<u64>().ok());
-            if first.is_some_and(|first| self.cause(&name, first <= expired).is_some()) {
+            let is_current =
+                first.is_none_or(|first| self.cause(&name, first <= expired).is_none());
+            if !crate::guard!(SweepKeepsCurrentFilters, is_current) {
                 directory.remove(&found.location).await?;
             }
         }
@@ -243,36 +287,7 @@ fn of_ancestor(cause: Cause) -> String {
             "its objects keep their key until its records expire with --expire-ancestors, or you \
              delete its directory"
         }
-        Cause::Expired => "run the archiver with --expire-ancestors",
+        Cause::Expired | Cause::Unreadable => "run the archiver with --expire-ancestors",
     };
     format!("an earlier chain; {way_out}")
-}
-
-/// Returns a backup that names each object. One that is held takes precedence.
-async fn keepers(
-    directory: &Repository,
-    expired: u64,
-) -> Result<BTreeMap<String, Keeper>, BackupError> {
-    let (held, mut keepers) = (directory.held().await?, BTreeMap::<String, Keeper>::new());
-    for backup in directory.backups_with(Paging::Lazy).await? {
-        let manifest = match directory.view_with(&backup.id, Paging::Eager).await {
-            // Pruning has warned of it, and its objects count as unnamed.
-            Err(error) if !error.is_outage() => continue,
-            manifest => manifest?,
-        };
-        let (id, is_held) = (&backup.id, held.contains(&backup.id));
-        let mut first = manifest.first();
-        let records = manifest.segments().map(|segment| {
-            let is_expired = first <= expired;
-            first = segment.last.saturating_add(1);
-            (segment.object, is_expired)
-        });
-        let certificates = manifest.certificates().into_iter().map(|object| (object, false));
-        for (object, is_expired) in records.chain(certificates) {
-            if keepers.get(&object.name()).is_none_or(|keeper| !keeper.is_held) {
-                keepers.insert(object.name(), Keeper { id: id.clone(), is_held, is_expired });
-            }
-        }
-    }
-    Ok(keepers)
 }

@@ -24,6 +24,7 @@
 //! | [`point`] | finds the place in a backup up to which it is restored |
 //! | [`prune`] | removes old backups, and objects whose records are elsewhere |
 //! | [`leftovers`] | what an emptied trash has left under an old key, or has expired |
+//! | [`objections`] | shows hold annotations and a disputed cutoff to manual commands |
 //! | [`watermark`] | the evidence with which a program lets the nodes prune |
 //! | [`mod@file`] | one backup as one file |
 //!
@@ -56,6 +57,7 @@ pub mod key;
 pub mod leftovers;
 pub mod manifest;
 mod map;
+pub mod objections;
 mod pack;
 pub mod point;
 pub mod prune;

@@ -11,7 +11,7 @@ use crate::{
     moves::kept,
     purge::Purge,
     settings::Settings,
-    store::{Class, Decoder, Error, Read, Records, TRASH, directory},
+    store::{ANNOTATED, Class, Decoder, Error, Read, Records, TRASH, directory},
     verdict::{Reason, Verdict},
 };
 
@@ -59,9 +59,13 @@ pub async fn discard<D: Decoder>(
     if !is_allowed {
         return Err(Error::Refused);
     }
-    let holds = store.list("held").await?;
+    let mut holds = store.list("held").await?;
+    holds.extend(store.list(ANNOTATED).await?);
     let is_held = if matches!(directory(key), "backups" | "catalog") {
-        holds.iter().any(|hold| key.contains(hold.key.trim_start_matches("held/")))
+        holds
+            .iter()
+            .filter_map(|hold| hold.key.rsplit(['/', '.']).next())
+            .any(|id| key.contains(id))
     } else {
         has_hold || !holds.is_empty()
     };

@@ -29,7 +29,7 @@ pub use purge::Purge;
 pub use reader::Reader;
 pub use settings::Settings;
 pub use store::{
-    Decoder, Error, Expiry, Fact, Integrity, Listed, Read, Records, Store, Subject, TRASH,
-    delay_of, original,
+    ANNOTATED, DISPUTED, Decoder, Error, Expiry, Fact, Integrity, Listed, Read, Records, Store,
+    Subject, TRASH, delay_of, original,
 };
 pub use verdict::{Reason, Verdict};

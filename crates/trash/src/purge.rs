@@ -8,7 +8,7 @@
 //! 5. A fact has expired only if a stored cutoff and the present [`Settings`] both give it up, and
 //!    no backup is held.
 //! 6. An order to empty the trash now overrides every delay. Unless it states an age, it also
-//!    confirms the stored cutoffs.
+//!    confirms the stored cutoffs, provided that no archiver disputes them.
 //!
 //! For example, objects A and B have the same records, and two prunes each remove one of them.
 //! Neither entry has a copy outside the trash, so both stay until one is taken back.
@@ -16,8 +16,8 @@
 use crate::{
     settings::Settings,
     store::{
-        Class, Decoder, Expiry, Fact, Integrity, Listed, Read, Records, Subject, TRASH, delay_of,
-        original,
+        Class, DISPUTED, Decoder, Expiry, Fact, Integrity, Listed, Read, Records, Subject, TRASH,
+        delay_of, original,
     },
     verdict::{Reason, Verdict},
 };
@@ -71,7 +71,10 @@ impl<'a, D: Decoder> Purge<'a, D> {
             }
         }
         if delay.is_zero() && settings.max_age_days.is_none() {
-            (settings.max_age_days, settings.expires_ancestors) = (Some(0), true);
+            settings.is_disputed |= !store.list(DISPUTED).await?.is_empty();
+            if !settings.is_disputed {
+                (settings.max_age_days, settings.expires_ancestors) = (Some(0), true);
+            }
         }
         settings.has_hold |= !store.list("held").await?.is_empty();
         let expiry = store.expiry().await?;

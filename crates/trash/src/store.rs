@@ -6,6 +6,10 @@ use std::{ops::RangeInclusive, time::Duration};
 
 /// The directory of the trash. An entry is `trash/DIRECTORY.NAME.NONCE-DELAY`.
 pub const TRASH: &str = "trash";
+/// The directory of the holds that are annotations in Kubernetes. A marker is `annotated/OWNER.ID`.
+pub const ANNOTATED: &str = "annotated";
+/// The directory in which an archiver notes that its settings disagree with the cutoff.
+pub const DISPUTED: &str = "disputed";
 
 /// Consecutive records, by their first and last sequence.
 pub type Records = RangeInclusive<u64>;

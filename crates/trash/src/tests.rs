@@ -65,7 +65,12 @@ const fn kept(reason: Reason) -> Verdict {
 }
 
 const fn age(days: u64) -> Settings {
-    Settings { max_age_days: Some(days), expires_ancestors: false, has_hold: false }
+    Settings {
+        max_age_days: Some(days),
+        expires_ancestors: false,
+        has_hold: false,
+        is_disputed: false,
+    }
 }
 
 impl Memory {
@@ -422,6 +427,7 @@ fn record_expires_only_within_both_limits_and_without_a_hold() {
 #[test]
 fn stored_cutoff_counts_only_as_far_as_the_present_settings_agree() {
     let with_ancestors = Settings { expires_ancestors: true, ..age(2) };
+    let disputed = Settings { is_disputed: true, ..Settings::default() };
     for (settings, is_inherited, delay_ms, now_ms, verdict) in [
         (age(2), false, DELAY, 2 * DAY + 41, Deleted),
         (age(2), false, DELAY, 2 * DAY + 40, kept(WithinAge)),
@@ -435,6 +441,8 @@ fn stored_cutoff_counts_only_as_far_as_the_present_settings_agree() {
         (Settings::default(), false, 0, DELAY, Deleted),
         (Settings::default(), true, 0, DELAY, Deleted),
         (age(2), false, 0, DAY, kept(WithinAge)),
+        (disputed, true, 0, DAY, kept(crate::Reason::Disputed)),
+        (Settings { max_age_days: Some(2), ..disputed }, false, 0, 9 * DAY, Deleted),
         (Settings { has_hold: true, ..Settings::default() }, false, 0, DAY, kept(Held)),
     ] {
         let (store, cutoff) = (Memory::with(&[A]), Expiry { sequence: 4, before_ms: 41 });

@@ -16,6 +16,8 @@
 //! PREFIX/CHAIN/summaries/NAME     the search summary of an object, encrypted with its key
 //! PREFIX/CHAIN/filters/NAME       the merged filter of many summaries, encrypted likewise
 //! PREFIX/CHAIN/held/ID            there while the backup is exempt from retention
+//! PREFIX/CHAIN/annotated/OWNER.ID  there while the backup's CretoBackup has the hold annotation
+//! PREFIX/CHAIN/disputed/OWNER     there while the archiver's settings disagree with the cutoff
 //! PREFIX/CHAIN/unfinished/NAME    the segments that a cluster's unfinished backup has
 //! PREFIX/CHAIN/cutoffs/NAME       the point up to which records have expired; encrypted
 //! PREFIX/CHAIN/superseded/ID      there if the bucket refused to delete an outdated backup

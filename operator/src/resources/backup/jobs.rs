@@ -172,7 +172,7 @@ pub fn set_listed(verification: &mut Job, ids: &[String]) {
 }
 
 /// The variable with the IDs of the backups that are exempt from retention.
-const HELD: &str = "CRETO_BACKUPS_HELD";
+pub(crate) const HELD: &str = "CRETO_BACKUPS_HELD";
 
 /// Passes a verification the chain hash that the live validators confirmed, if they did, and the
 /// backups that are exempt from retention.

@@ -1,7 +1,7 @@
 //! Carries out a person's order to delete one object for good.
 
-use super::KeptEntry;
-use crate::{BackupError, repository::Repository};
+use super::{KeptEntry, empty::has_any_hold};
+use crate::{BackupError, objections::annotated_holds, repository::Repository};
 use cretoai_trash::{Consent, Error, Reason, TRASH, Verdict};
 
 /// Deletes an entry of the trash for good, or an object that is damaged or cannot be read. Only a
@@ -22,8 +22,11 @@ pub async fn discard(
     let path = chain.path_in(directory, file);
     let (mut store, key) = repository.locate(&path);
     store.marks_damage = false;
-    // A hold in any chain of the ledger also protects the directories of the ancestors.
-    let has_hold = chain.root != repository.root && Box::pin(has_any_hold(repository)).await?;
+    let has_hold = chain.root != repository.root && {
+        let ancestors = Box::pin(repository.ancestor_stores()).await?;
+        has_any_hold(repository, &ancestors).await?
+            || !annotated_holds(repository).await?.is_empty()
+    };
     let why = match Box::pin(cretoai_trash::discard(&store, &key, consent, has_hold)).await {
         Ok(Verdict::Kept(Reason::Held, _)) => {
             "stays while a backup is held; `cretoai-backup list` shows the holds. Before you \
@@ -41,15 +44,6 @@ pub async fn discard(
         Err(error) => return Err(repository.explain("removing", &path, error)),
     };
     Err(BackupError::Settings(format!("{} {why}", repository.shown(&path))))
-}
-
-/// Whether a backup is held in this chain or in one that it continues.
-async fn has_any_hold(repository: &Repository) -> Result<bool, BackupError> {
-    let mut has_hold = !repository.held().await?.is_empty();
-    for (chain_id, _) in repository.ancestors().await? {
-        has_hold |= !repository.of_chain(chain_id).held().await?.is_empty();
-    }
-    Ok(has_hold)
 }
 
 fn refusal(entry: &KeptEntry) -> String {

@@ -7,7 +7,7 @@ use crate::{
     repository::{Paging, Repository, age},
     verify::read_lineage,
 };
-use cretoai_trash::{Decoder, Expiry, Purge, Records, Settings, Verdict};
+use cretoai_trash::{DISPUTED, Decoder, Expiry, Purge, Records, Settings, Verdict};
 use cretoai_types::Hash;
 use tracing::warn;
 
@@ -62,15 +62,14 @@ impl ChainStore {
         Box::pin(Purge::begin(self, settings)).await
     }
 
-    /// Deletes at most `limit` entries. A hold in any of `ancestors` keeps expired records.
+    /// Deletes at most `limit` entries.
     async fn empty(
         mut self,
         settings: Settings,
-        ancestors: &[Repository],
         limit: usize,
         emptied: &mut Emptied,
     ) -> Result<(), BackupError> {
-        match self.delete_due(settings, ancestors, limit, emptied).await {
+        match self.delete_due(settings, limit, emptied).await {
             // A retention policy that is longer than the delay releases the entries later.
             Err(error) if error.is_retained() && !self.repository.trash_delay.is_zero() => Ok(()),
             result => result,
@@ -79,8 +78,7 @@ impl ChainStore {
 
     async fn delete_due(
         &mut self,
-        mut settings: Settings,
-        ancestors: &[Repository],
+        settings: Settings,
         limit: usize,
         emptied: &mut Emptied,
     ) -> Result<(), BackupError> {
@@ -102,12 +100,6 @@ impl ChainStore {
         }
         // The rules keep every record, but not every backup: its certificates may have successors.
         repository.copy_back(&self.needed_entries().await?).await?;
-        for ancestor in ancestors {
-            // The purge lists the holds of its own directory.
-            if ancestor.root != repository.root {
-                settings.has_hold |= !ancestor.held().await?.is_empty();
-            }
-        }
         let mut purge = self.purge(settings).await?;
         let deleted_before = emptied.deleted;
         for entry in purge.due() {
@@ -191,27 +183,48 @@ impl Repository {
     }
 }
 
+/// Whether a backup is held in this chain or in one of its `ancestors`. Any such hold protects the
+/// directories of all ancestors, because the held backup's ledger begins there.
+pub(super) async fn has_any_hold(
+    repository: &Repository,
+    ancestors: &[ChainStore],
+) -> Result<bool, BackupError> {
+    let mut has_hold = !repository.held().await?.is_empty();
+    for ancestor in ancestors {
+        has_hold |= !ancestor.repository.held().await?.is_empty();
+    }
+    Ok(has_hold)
+}
+
 /// As [`Repository::empty_trash`], and also deletes the expired records that `settings` give up.
 pub(crate) async fn empty_trash(
     repository: &Repository,
     mut settings: Settings,
 ) -> Result<Emptied, BackupError> {
     let (mut emptied, is_urgent) = (Emptied::default(), repository.trash_delay.is_zero());
-    Box::pin(ChainStore::new(repository).empty(settings, &[], usize::MAX, &mut emptied)).await?;
+    Box::pin(ChainStore::new(repository).empty(settings, usize::MAX, &mut emptied)).await?;
     let stores = repository.ancestor_stores().await?;
-    let ancestors = Vec::from_iter(stores.iter().map(|store| store.repository.clone()));
+    if stores.is_empty() {
+        return Ok(emptied);
+    }
+    // A restored cluster may lack permissions in its ancestors' directories.
+    let tolerate = |error: BackupError| {
+        if is_urgent || !error.is_forbidden() {
+            return Err(error);
+        }
+        warn!(%error, "the trash of an earlier chain stays");
+        Ok(())
+    };
+    // The purge of an ancestor sees only the markers of its own directory.
+    settings.has_hold |= match has_any_hold(repository, &stores).await {
+        Ok(has_hold) => has_hold,
+        Err(error) => return tolerate(error).and(Ok(emptied)),
+    };
+    settings.is_disputed |= is_urgent && !repository.list(DISPUTED).await?.is_empty();
     for store in stores {
-        // An ancestor may have a cutoff of its own, and does not see the running chain's holds.
-        settings.has_hold |= !repository.held().await?.is_empty();
         let has_deadline = is_urgent || store.inherited_expiry.sequence > 0;
         let limit = if has_deadline { usize::MAX } else { ANCESTOR_BATCH };
-        match Box::pin(store.empty(settings, &ancestors, limit, &mut emptied)).await {
-            // A restored cluster may only have read access to its ancestors' directories.
-            Err(error) if error.is_forbidden() && !is_urgent => {
-                warn!(%error, "the trash of an earlier chain stays");
-            }
-            result => result?,
-        }
+        Box::pin(store.empty(settings, limit, &mut emptied)).await.or_else(tolerate)?;
     }
     Ok(emptied)
 }

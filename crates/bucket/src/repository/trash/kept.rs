@@ -29,6 +29,7 @@ impl KeptEntry {
             Reason::Undecodable => "undecodable",
             Reason::Held => "held",
             Reason::NoAge => "no_age",
+            Reason::Disputed => "disputed",
             Reason::WithinAge => "within_age",
             Reason::OfAncestor => "of_ancestor",
         }
@@ -54,8 +55,12 @@ impl KeptEntry {
             Reason::Held => "a backup is held",
             Reason::NoAge => {
                 "only an age deletes expired records, so pass the archiver's --max-age-days, and \
-                 its --expire-ancestors; in Kubernetes, first run `cretoai-backup hold` for a \
-                 backup with the hold annotation"
+                 its --expire-ancestors"
+            }
+            Reason::Disputed => {
+                "the archiver's last settings disagree with the cutoff; `cretoai-backup \
+                 withdraw-cutoff` brings the records back, and --max-age-days deletes those that \
+                 are so old"
             }
             Reason::WithinAge => {
                 "its records have expired, but are younger than --max-age-days; `cretoai-backup \

@@ -53,6 +53,9 @@ pub struct ExpiryReport {
     pub only_in_trash: Option<OnlyInTrash>,
     /// Why the settings would keep records that the cutoff has given up, and that can return.
     pub objection: Option<Reason>,
+    /// Whether the settings disagree with the cutoff at all. Unlike `objection`, this covers the
+    /// records that no backup names any more, and that have not reached the trash yet.
+    pub is_disputed: bool,
 }
 
 /// An entry with expired records.
@@ -130,10 +133,12 @@ impl TrashWatch {
         // Before they reach the trash, expired records wait for the last backup that names them.
         let waiting = backed_up.iter().any(|records| records.contains(&cutoff.sequence));
         let newest_ms = cutoff.before_ms.saturating_sub(1);
-        let objection = settings.objection(newest_ms, false, now_ms).filter(|_| waiting);
+        let against_cutoff = settings.objection(newest_ms, false, now_ms);
+        let objection = against_cutoff.filter(|_| waiting);
         let objection = objection.or_else(|| remnants.iter().find_map(|entry| entry.objection));
         let only_in_trash = summarize(repository, &remnants, &backed_up).await?;
-        Ok(Some(ExpiryReport { only_in_trash, objection }))
+        let is_disputed = objection.or(against_cutoff).is_some();
+        Ok(Some(ExpiryReport { only_in_trash, objection, is_disputed }))
     }
 
     /// Reads the entries that are new. One that cannot be read is left to the run that empties the

@@ -36,11 +36,12 @@ pub(super) fn plan_archiver(planner: &mut Planner<'_>) -> Result<()> {
         Some(days) => expiry::setting(cluster, days, snapshot.backups()?),
         None => Ok(Vec::new()),
     };
-    let variables = expiry.clone().unwrap_or_default();
+    let mut variables = expiry.clone().unwrap_or_default();
     if variables.is_empty() {
         planner.plan.assessment.expiry_note =
             pods.iter().find_map(expiry::still_enabled).or(expiry.err());
     }
+    variables.extend(expiry::holds(cluster, snapshot.backups()?));
     let (mut spec, known) = (spec.clone(), &snapshot.due.destinations);
     spec.anchoring.take_if(|_| destinations::has_later_source(known, backup));
     let source = destinations::source(known, backup);

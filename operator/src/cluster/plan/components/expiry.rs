@@ -2,7 +2,8 @@
 
 use crate::{
     cluster::{backups::is_held, validate::Cluster},
-    resources::parts::variable,
+    resources::{backup::jobs::HELD, parts::variable},
+    version,
 };
 use cretoai_crds::CretoBackup;
 use k8s_openapi::api::core::v1::{EnvVar, Pod};
@@ -46,6 +47,16 @@ pub(crate) fn setting(
     Ok(variables)
 }
 
+/// Names the held backups to the archiver, which notes them in the bucket for manual commands. An
+/// older archiver would ignore the variable, and is not restarted for it.
+pub(crate) fn holds(cluster: &Cluster, backups: &[CretoBackup]) -> Option<EnvVar> {
+    let is_older = cluster.status.version.iter().any(|own| !version::at_least(own, (0, 8)));
+    let held = backups.iter().filter(|backup| is_held(backup));
+    let mut ids = Vec::from_iter(held.filter_map(|backup| backup.status.as_ref()?.id.as_deref()));
+    ids.sort_unstable();
+    (!is_older && !ids.is_empty()).then(|| variable(HELD, ids.join(",")))
+}
+
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
@@ -53,6 +64,23 @@ mod tests {
     use super::*;
     use cretoai_crds::HOLD_ANNOTATION;
     use serde_json::json;
+
+    #[test]
+    fn archiver_that_can_note_holds_gets_them_in_a_stable_order() {
+        let backups = [("c", "true"), ("b", "false"), ("a", "true")].map(|(id, value)| {
+            let spec = serde_json::from_value(json!({ "cluster": "prod" })).unwrap();
+            let mut backup = CretoBackup::new(id, spec);
+            backup.annotations_mut().insert(HOLD_ANNOTATION.into(), value.into());
+            backup.status.get_or_insert_default().id = Some(id.into());
+            backup
+        });
+        let mut cluster = crate::testing::cluster(json!({ "replicas": 4 }));
+        for (version, expected) in [("0.7.0", None), ("0.8.0", Some(variable(HELD, "a,c")))] {
+            cluster.status.version = Some(version.into());
+            assert_eq!(holds(&cluster, &backups), expected);
+            assert_eq!(holds(&cluster, &backups[1..2]), None);
+        }
+    }
 
     #[test]
     fn expiry_waits_for_capable_nodes_and_for_holds() {

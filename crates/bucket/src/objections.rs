@@ -1,0 +1,91 @@
+//! Markers that tell a person's commands what only the operator and the archiver know.
+//!
+//! `prune`, `discard` and `delete` run from a shell, often after the archiver has stopped. They see
+//! neither the hold annotations of CretoBackups nor the archiver's age, so the programs that get
+//! those settings note them here. A marker can only keep more, so it needs no key. Each has the tag
+//! of its cluster, because several clusters may share a directory.
+
+use crate::{BackupError, manifest::owner_tag, repository::Repository};
+use cretoai_trash::{ANNOTATED, DISPUTED};
+use std::collections::BTreeSet;
+
+/// Returns the IDs of the backups that any cluster holds by an annotation.
+///
+/// # Errors
+/// [`BackupError::Bucket`].
+pub async fn annotated_holds(repository: &Repository) -> Result<BTreeSet<String>, BackupError> {
+    let names = repository.names(ANNOTATED).await?;
+    Ok(names.iter().filter_map(|name| Some(name.split_once('.')?.1.to_owned())).collect())
+}
+
+/// Returns the IDs of the backups that are held by `cretoai-backup hold` or by an annotation.
+///
+/// # Errors
+/// [`BackupError::Bucket`].
+pub async fn all_holds(repository: &Repository) -> Result<BTreeSet<String>, BackupError> {
+    Ok(&repository.held().await? | &annotated_holds(repository).await?)
+}
+
+/// Notes that `cluster` holds the backups `ids` by annotations. If that list `is_complete`, the
+/// cluster's other markers are removed.
+///
+/// # Errors
+/// [`BackupError::Bucket`].
+pub async fn note_annotated_holds(
+    repository: &Repository,
+    cluster: &str,
+    ids: &[String],
+    is_complete: bool,
+) -> Result<(), BackupError> {
+    let (tag, stored) = (owner_tag(cluster), repository.names(ANNOTATED).await?);
+    let ids = ids.iter().filter(|id| !id.is_empty());
+    let wanted = BTreeSet::from_iter(ids.map(|id| format!("{tag}.{id}")));
+    for name in &wanted - &stored {
+        repository.mark(&repository.path_in(ANNOTATED, &name)).await?;
+    }
+    for name in &stored - &wanted {
+        if is_complete && name.starts_with(&tag) {
+            remove_outdated(repository, ANNOTATED, &name).await;
+        }
+    }
+    Ok(())
+}
+
+/// Removes the markers of a backup's annotation, because a person has released that backup.
+///
+/// # Errors
+/// [`BackupError::Bucket`].
+pub async fn forget_annotated_hold(repository: &Repository, id: &str) -> Result<(), BackupError> {
+    for (name, found) in repository.list(ANNOTATED).await? {
+        if name.split_once('.').is_some_and(|(_, held)| held == id) {
+            repository.remove(&found.location).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Notes whether the settings of the archiver of `cluster` disagree with its cutoff.
+///
+/// # Errors
+/// [`BackupError::Bucket`].
+pub async fn note_dispute(
+    repository: &Repository,
+    cluster: &str,
+    is_disputed: bool,
+) -> Result<(), BackupError> {
+    let tag = owner_tag(cluster);
+    let is_noted = repository.names(DISPUTED).await?.contains(&tag);
+    if crate::guard!(DisputeIsNoted, is_disputed && !is_noted) {
+        repository.mark(&repository.path_in(DISPUTED, &tag)).await?;
+    } else if is_noted && !is_disputed {
+        remove_outdated(repository, DISPUTED, &tag).await;
+    }
+    Ok(())
+}
+
+/// A bucket that refuses deletes must not stop the archiver or a backup, so a failure only warns.
+async fn remove_outdated(repository: &Repository, directory: &str, name: &str) {
+    if let Err(error) = repository.remove(&repository.path_in(directory, name)).await {
+        tracing::warn!(%error, "an outdated marker stays, and a manual prune still obeys it");
+    }
+}
