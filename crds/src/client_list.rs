@@ -47,6 +47,9 @@ pub struct ClientList {
 pub struct Issued {
     /// Its entry in the spec.
     pub spec: ApiClient,
+    /// The part of that entry which gateways admit, while the rest waits for a protective rule.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub narrowed: Option<ApiClient>,
     /// Selects the current token.
     pub nonce: String,
     /// The SHA-256 of the current token.
@@ -58,6 +61,12 @@ pub struct Issued {
 }
 
 impl Issued {
+    /// Returns the access that gateways give the client now.
+    #[must_use]
+    pub fn granted(&self) -> &ApiClient {
+        self.narrowed.as_ref().unwrap_or(&self.spec)
+    }
+
     /// The current token.
     #[must_use]
     pub fn token(&self, seed: &[u8]) -> String {

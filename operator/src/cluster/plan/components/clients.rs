@@ -2,7 +2,8 @@
 //!
 //! Invariant: a client's Secret shows only a token that every gateway admits. A new token is
 //! published once all gateways have loaded it, and the old one expires an overlap after that. The
-//! list has only the grants that [need not wait](crate::cluster::protection) for a rule.
+//! tokens file has only the grants that [need not wait](crate::cluster::protection) for a rule. The
+//! list also has those that wait, because a restore takes `spec.api.clients` from it.
 
 use super::{Planner, secrets::Secrets};
 use crate::{
@@ -50,6 +51,7 @@ fn advance(
     let nonce = kept.map_or(nonce, |kept| kept.nonce.clone());
     let mut next = Issued {
         spec: spec.clone(),
+        narrowed: None,
         nonce,
         sha256: String::new(),
         retiring: Vec::new(),
@@ -72,7 +74,8 @@ fn advance(
 /// The gateway's tokens file. JSON strings and arrays are valid TOML.
 fn tokens_file(clients: &[Issued]) -> String {
     let mut lines = vec!["# Generated from spec.api.clients.".to_owned()];
-    for Issued { spec, sha256, retiring, .. } in clients {
+    for client @ Issued { sha256, retiring, .. } in clients {
+        let spec = client.granted();
         lines.push(format!("[[token]]\nname = {}\nsha256 = \"{sha256}\"", json!(spec.name)));
         lines.push(format!("roles = {}", json!(spec.roles)));
         lines.extend(spec.topics.as_ref().map(|topics| format!("topics = {}", json!(topics))));
@@ -88,7 +91,7 @@ fn tokens_file(clients: &[Issued]) -> String {
 
 /// A client as a 0.3 gateway can load it: with only the topics that it names, which may be none.
 fn without_prefixes(client: &Issued) -> Issued {
-    let mut client = client.clone();
+    let mut client = Issued { spec: client.granted().clone(), narrowed: None, ..client.clone() };
     if client.spec.topic_prefixes.take().is_some() {
         client.spec.topics.get_or_insert_default();
     }
@@ -148,6 +151,7 @@ fn stored_list(secrets: &mut Secrets<'_>, cluster: &Cluster) -> Result<ClientLis
         if !token.is_empty() {
             list.clients.push(Issued {
                 spec: spec.clone(),
+                narrowed: None,
                 nonce: secrets.random(&name),
                 sha256: hex::encode(digest(&SHA256, token.as_bytes())),
                 retiring: Vec::new(),
@@ -204,9 +208,10 @@ pub(super) fn plan(planner: &mut Planner<'_>) -> Result<()> {
     let clients = declared.into_iter().flatten().map(|spec| {
         let before = before.clients.iter().find(|it| it.spec.name == spec.name);
         let nonce = secrets.random(&format!("nonce of {}", spec.name));
-        let permitted = missing.permitted(spec, before.map(|client| &client.spec));
-        waiting.extend((permitted != *spec).then(|| spec.name.clone()));
-        advance(&permitted, before, &seed, now.as_second(), nonce)
+        let permitted = missing.permitted(spec, before.map(Issued::granted));
+        let narrowed = (permitted != *spec).then_some(permitted);
+        waiting.extend(narrowed.as_ref().map(|client| client.name.clone()));
+        Issued { narrowed, ..advance(spec, before, &seed, now.as_second(), nonce) }
     });
     let mut list =
         ClientList { revision: before.revision, clients: clients.collect(), tokens_file: None };
@@ -244,9 +249,10 @@ pub(super) fn plan(planner: &mut Planner<'_>) -> Result<()> {
         let hash = Hash::of_bytes(file.as_bytes()).to_string();
         if gateways.have_loaded(&hash) {
             // Most shippers drop a batch that gets 403, so they had better wait for their Secret.
-            let usable = list.clients.iter_mut().filter(|client| {
-                !has_no_topic(&client.spec) || !waiting.contains(&client.spec.name)
-            });
+            let usable = list
+                .clients
+                .iter_mut()
+                .filter(|client| !client.narrowed.as_ref().is_some_and(has_no_topic));
             result = result.and(publish(secrets, cluster, usable, &seed, now.as_second()));
         }
         sources.push("spec.api.clients".to_owned());

@@ -9,6 +9,7 @@ use cretoai_control::{
     api::{decode_base64, encode_base64},
     gateway::{CONFIG_PATH, LoadedConfig},
 };
+use cretoai_crds::client_list::ClientList;
 use cretoai_types::Hash;
 
 const MANIFEST: &str = include_str!("../../../../../config/samples/production.yaml");
@@ -210,5 +211,9 @@ async fn client_of_a_new_digest_topic_waits_for_the_rule_and_no_other_does() {
             [is_granted; 2]
         );
         assert_eq!(production.setup.condition(condition::CREDENTIALS)[1], reason);
+        // A restore takes its `spec.api.clients` from this list.
+        let list = ClientList::decode(&production.text(("prod-api-clients", "list")).unwrap());
+        let clinic = list.unwrap().clients.into_iter().find(|client| client.spec.name == "clinic");
+        assert_eq!(json!(clinic.unwrap().spec.topics), json!(["patients"]));
     }
 }
