@@ -4,11 +4,15 @@
 //! and what is then written cannot be deleted. Only the ledger still shows what the topic was for.
 //! The check runs beside the write and never delays it. It only warns, because somebody may have
 //! dropped the rule on purpose.
+//!
+//! The sequence that the gateway knows before a write may be stale. For example, it knows record 5,
+//! another gateway has put a digest into record 7, and the clear text enters record 9. So the
+//! records up to 5 are checked at once, and 6 to 8 when the write appears in the chain.
 
 use crate::metrics::Metrics;
 use cretoai_http_api::{ApiError, ReadBackend, Search};
 use cretoai_intake::Rules;
-use cretoai_types::{Payload, Topic};
+use cretoai_types::{Hash, Payload, Topic};
 use lru::LruCache;
 use std::{
     collections::{BTreeSet, VecDeque},
@@ -37,9 +41,20 @@ struct Check {
     to: u64,
 }
 
+/// The last check of a topic.
+#[derive(Clone, Copy)]
+struct Checked {
+    at: Instant,
+    /// The last record that it covers.
+    to: u64,
+    /// Whether no write has appeared in the chain since, so that `to` may be stale.
+    awaits_write: bool,
+}
+
 struct State {
-    /// The time of each topic's last check, and the last record that it covers.
-    checked: LruCache<Topic, (Instant, u64)>,
+    checked: LruCache<Topic, Checked>,
+    /// The payloads of the topics that await a write. Any of them may be the first to be ordered.
+    awaited: LruCache<Hash, Topic>,
     due: VecDeque<Check>,
     found: BTreeSet<String>,
 }
@@ -53,7 +68,8 @@ pub(crate) struct ClearText {
 impl ClearText {
     pub(crate) fn new(rules: Rules) -> Self {
         let (due, found) = Default::default();
-        Self { rules, state: Mutex::new(State { checked: LruCache::new(MAX_TOPICS), due, found }) }
+        let (checked, awaited) = (LruCache::new(MAX_TOPICS), LruCache::new(MAX_TOPICS));
+        Self { rules, state: Mutex::new(State { checked, awaited, due, found }) }
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -65,22 +81,53 @@ impl ClearText {
         self.state().found.iter().cloned().collect()
     }
 
-    /// Notes that `payloads` are about to be written after the record `newest`.
-    pub(crate) fn note(&self, payloads: &[Payload], newest: u64) {
-        let runs = payloads.chunk_by(|one, next| one.topic == next.topic);
-        for topic in runs.filter_map(|run| run.first()?.topic.as_ref()) {
+    /// Notes that `payloads` with these `ids` are about to be written after the record `newest`.
+    pub(crate) fn note(&self, payloads: &[Payload], ids: &[Hash], newest: u64) {
+        let mut previous = None;
+        for (payload, id) in payloads.iter().zip(ids) {
+            let Some(topic) = &payload.topic else { continue };
+            if previous.replace(topic) == Some(topic) {
+                continue;
+            }
             let has_rule = self.rules.get(topic).is_some_and(|rule| rule.salt.is_some());
             if has_rule || topic.as_str().starts_with("creto.") {
                 continue;
             }
             let (mut state, now) = (self.state(), Instant::now());
             let last = state.checked.get(topic).copied();
-            if last.is_none_or(|(at, _)| now - at >= RECHECK_INTERVAL)
+            if last.is_none_or(|last| now - last.at >= RECHECK_INTERVAL)
                 && state.due.len() < MAX_TOPICS.get()
             {
-                let from = last.map_or(0, |(_, covered)| covered.saturating_add(1));
-                state.checked.put(topic.clone(), (now, newest));
+                let from = last.map_or(0, |last| last.to.saturating_add(1));
+                state
+                    .checked
+                    .put(topic.clone(), Checked { at: now, to: newest, awaits_write: true });
                 state.due.push_back(Check { topic: topic.clone(), from, to: newest });
+            }
+            if state.checked.peek(topic).is_some_and(|last| last.awaits_write) {
+                state.awaited.put(*id, topic.clone());
+            }
+        }
+    }
+
+    /// Notes that the record `sequence` has the payloads `ids`. Records arrive in their order.
+    pub(crate) fn ordered(&self, sequence: u64, ids: impl Iterator<Item = Hash>) {
+        let State { checked, awaited, due, .. } = &mut *self.state();
+        if awaited.is_empty() {
+            return;
+        }
+        for id in ids {
+            let Some(topic) = awaited.pop(&id) else { continue };
+            // A payload that the nodes have refused would otherwise be awaited for ever.
+            let others = awaited.iter().filter(|(_, other)| **other == topic);
+            for other in Vec::from_iter(others.map(|(other, _)| *other)) {
+                awaited.pop(&other);
+            }
+            let Some(last) = checked.peek_mut(&topic) else { continue };
+            let (from, to) = (last.to.saturating_add(1), sequence.saturating_sub(1));
+            (last.to, last.awaits_write) = (to, false);
+            if from <= to && due.len() < MAX_TOPICS.get() {
+                due.push_back(Check { topic, from, to });
             }
         }
     }
@@ -165,10 +212,28 @@ mod tests {
             data: Vec::new(),
         });
         for newest in [5, 7, 9] {
-            clear_text.note(&payloads, newest);
+            clear_text.note(&payloads, &[Hash::ZERO; 4], newest);
             sleep(RECHECK_INTERVAL / 2).await;
         }
         let due = Vec::from_iter(clear_text.state().due.iter().map(|check| check.from..=check.to));
         assert_eq!(due, [0..=5, 6..=9]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn records_between_a_stale_sequence_and_the_first_ordered_write_are_checked() {
+        let clear_text = ClearText::new(Rules::default());
+        let topic = Some(Topic::new("a").unwrap());
+        let payloads = [Payload { key: [0; 16], valid_until_ms: 0, topic, data: Vec::new() }];
+        let [refused, slow, fast, foreign] = [1, 2, 3, 4].map(|byte| Hash([byte; 32]));
+        for id in [refused, slow, fast] {
+            clear_text.note(&payloads, &[id], 5);
+        }
+        for (sequence, id) in [(7, foreign), (9, fast), (12, slow)] {
+            clear_text.ordered(sequence, [id].into_iter());
+        }
+        clear_text.note(&payloads, &[refused], 12);
+        let state = clear_text.state();
+        let due = Vec::from_iter(state.due.iter().map(|check| check.from..=check.to));
+        assert_eq!((due, state.awaited.len()), (vec![0..=5, 6..=8], 0));
     }
 }

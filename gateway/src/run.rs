@@ -413,7 +413,13 @@ pub async fn run_until(
     let (name, linger) = (arguments.name.clone(), arguments.intake_linger.into_iter().collect());
     let settings = Settings { name, genesis: bytes, rules, linger, anchor_log };
     let backend = Arc::new(QuorumBackend::new(Arc::clone(&chain), Arc::clone(&metrics), settings));
-    let relay = Arc::clone(&backend.relay).run(Arc::clone(&chain), records, Arc::clone(&metrics));
+    let clear_text = Arc::clone(&backend.clear_text);
+    let relay = Arc::clone(&backend.relay).run(
+        Arc::clone(&chain),
+        records,
+        Arc::clone(&clear_text),
+        Arc::clone(&metrics),
+    );
     tasks.spawn_on(relay, &upstream.handle);
     let access_record = arguments.access_record.map(|mode| {
         let queue = EntryQueue::new(backend.clone(), sender, arguments.name);
@@ -456,7 +462,6 @@ pub async fn run_until(
         stopping: Arc::clone(&stopping),
     });
     tasks.spawn(senders::watch(backend.clone(), Arc::clone(&metrics)));
-    let clear_text = Arc::clone(&backend.clear_text);
     tasks.spawn(Arc::clone(&clear_text).watch(backend.clone(), Arc::clone(&metrics)));
     let history = match arguments.history.zip(arguments.history_key) {
         Some((url, key)) => {

@@ -80,7 +80,6 @@ impl Permit for RelayPermit {
             submission.settle(Vec::new());
             return submission;
         };
-        self.clear_text.note(&payloads, self.chain.sequence());
         let (now, time_ms) = (Instant::now(), self.chain.clock.time_ms());
         let entries = Some(Entries {
             ticket: self.ticket.id,
@@ -90,6 +89,7 @@ impl Permit for RelayPermit {
             is_named: self.is_named,
         });
         let ids = Payload::ids(&payloads, self.chain.id);
+        self.clear_text.note(&payloads, &ids, self.chain.sequence());
         let write = Write { client: self.client, payloads, ids, wait: QUEUE_TIMEOUT, entries };
         self.ticket.relay.enqueue(write, Box::new(submission.clone()));
         submission
@@ -111,7 +111,7 @@ impl QuorumBackend {
             all => Payload::ids(all, self.chain.id),
         };
         let verdicts = if self.relay.admits(self.client) {
-            self.clear_text.note(&payloads, self.chain.sequence());
+            self.clear_text.note(&payloads, &ids, self.chain.sequence());
             let write = Write { client: self.client, payloads, ids, wait, entries: None };
             self.relay.write(write).await?
         } else {

@@ -39,7 +39,7 @@ pub(super) use linger::Linger;
 pub(super) use request::{Entries, Observer, Verdicts, Write};
 
 use super::follower::Chain;
-use crate::metrics::Metrics;
+use crate::{clear_text::ClearText, metrics::Metrics};
 use admission::{Rejection, TicketId};
 use concurrency::Concurrency;
 use cretoai_client::api::{OutcomeWord, Place, RecordView};
@@ -173,6 +173,7 @@ impl Relay {
         self: Arc<Self>,
         chain: Arc<Chain>,
         mut records: UnboundedReceiver<Arc<RecordView>>,
+        clear_text: Arc<ClearText>,
         metrics: Arc<Metrics>,
     ) {
         // An attempt always runs to its end, because cancelling it would close its connection.
@@ -184,7 +185,7 @@ impl Relay {
             // Every record up to this one is in the channel, unless the gateway has skipped it.
             let confirmed = chain.confirmed();
             while let Ok(record) = records.try_recv() {
-                self.apply(&record, &mut applied);
+                self.apply(&record, &clear_text, &mut applied);
             }
             self.skip_to(confirmed, &mut applied);
             let ranking = chain.ranking((chain.clock.time_ms() / ROTATION_MS) as usize);
@@ -200,7 +201,7 @@ impl Relay {
             tokio::select! {
                 // Records come first, so that nothing is sent again that is already final.
                 biased;
-                Some(record) = records.recv() => self.apply(&record, &mut applied),
+                Some(record) = records.recv() => self.apply(&record, &clear_text, &mut applied),
                 Some(()) = attempts.next() => {}
                 () = &mut stopped => {
                     self.scheduler().end_waits_at(Instant::now() + SHUTDOWN_TIMEOUT);
@@ -228,9 +229,11 @@ impl Relay {
         }
     }
 
-    fn apply(&self, record: &RecordView, applied: &mut u64) {
+    fn apply(&self, record: &RecordView, clear_text: &ClearText, applied: &mut u64) {
         self.skip_to(record.sequence.saturating_sub(1), applied);
         *applied = record.sequence;
+        let ids = record.payloads.iter().filter_map(|payload| payload.id.parse().ok());
+        clear_text.ordered(record.sequence, ids);
         if self.scheduler().is_idle() {
             return;
         }
