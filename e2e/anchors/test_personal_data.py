@@ -113,7 +113,7 @@ def test_collector_passes_on_no_canary(lab: Lab, key: str) -> None:
     wait_for("the Collector", is_listening)
     body = otlp_request(f"sign-in password={password}", password=password, email=email)
     assert request("POST", f"http://{HOST}:4318/v1/logs", JSON, body).status == 200
-    wait_for("the records", lambda: b'"total":2' in get(f"{NODE}/v1/counts?topic=otel"))
+    wait_for("the records", lambda: b'"total":2' in get(f"{NODE}/v1/counts?topic=audit"))
     lab.kill("collector")
     if key:
         assert_only_the_pseudonym_is_stored(region, email, password)

@@ -12,7 +12,7 @@ exporters:
   # Before Collector 0.144 its name is otlphttp.
   otlp_http/creto:
     # The exporter appends /v1/logs.
-    endpoint: https://ledger.example.com/v1/intake/otel
+    endpoint: https://ledger.example.com/v1/intake/audit
     headers:
       # Restart the Collector after a token rotation.
       Authorization: Bearer ${env:CRETO_TOKEN}
