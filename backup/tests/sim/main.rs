@@ -89,6 +89,14 @@ fn changes_of_the_age_lose_no_record_explored() {
 }
 
 #[test]
+fn merge_is_not_verified_if_the_scrub_marks_an_object_meanwhile() {
+    let run = run(1_020_164);
+    if let Some(kind) = run.violations.keys().next() {
+        panic!("{}", run.explain(kind));
+    }
+}
+
+#[test]
 fn a_seed_gives_the_same_run_twice() {
     // The last has two archivers, which expire records.
     for seed in [0, 1, 2, 243] {

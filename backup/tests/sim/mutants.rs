@@ -57,7 +57,7 @@ const MUTANTS: &[(Guard, &[Fault], u64)] = &[
     (Guard::RestoredChainKeepsMarks, &[ArchiverOnly, MarkedAncestor], 0),
     (Guard::RestoreSkipsHoles, &[Brief], 1),
     (Guard::RestoreCrossesGaps, &[EarlyIncrement, Brief], 1),
-    (Guard::PruneKeepsSharedPages, &[], 28),
+    (Guard::PruneKeepsSharedPages, &[], 43),
     (Guard::CopyWritesPages, &[Move, Move], 54),
     (Guard::ListingExpires, &[ArchiverOnly, PagedDamage, WatchedLoss], 0),
     (Guard::PageChecksMissing, &[ArchiverOnly, PagedDamage, WatchedLoss], 1),

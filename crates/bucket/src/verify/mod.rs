@@ -444,11 +444,18 @@ pub async fn verify_with(
         // The operator sends a watermark for every backup that passes its verification.
         verified = repository.confirm_read(id, &manifest).await.and(verified);
     }
+    let mut has_marks = false;
+    if verified.is_ok() {
+        match Box::pin(reread_marked(repository, &mut manifest)).await {
+            Ok(found) => has_marks = found,
+            Err(error) => verified = Err(error),
+        }
+    }
     match &verified {
         Ok((_, cursor)) => {
             repository.mark_reread(id, *cursor).await?;
             // It has read objects that were marked, or has rewritten damaged certificates.
-            if repository.has_marked_object(&manifest).await? {
+            if has_marks {
                 repository.recheck_unreadable().await?;
             }
         }
@@ -461,6 +468,25 @@ pub async fn verify_with(
         Err(_) => {}
     }
     verified.map(|(verified, _)| verified)
+}
+
+/// Reads the records of a backup that are marked as unreadable now. Returns whether any of its
+/// objects may have a mark.
+///
+/// A replay can take hours, so the marks from its start are stale. For example, the scrub may have
+/// marked an old object that an incremental verification skips.
+async fn reread_marked(
+    repository: &Repository,
+    manifest: &mut ManifestView,
+) -> Result<bool, BackupError> {
+    if !repository.has_marked_object(manifest).await? {
+        return Ok(false);
+    }
+    let listing = repository.checked_listing().await?;
+    listing.load_suspects(manifest).await?;
+    let suspects = faulty(&listing, manifest, 0..manifest.parts.len()).await?;
+    segments(repository, &suspects).try_for_each(|_| async { Ok(()) }).await?;
+    Ok(true)
 }
 
 /// The newest verified backup that precedes `manifest` and has the same key. One of the same kind
