@@ -48,6 +48,7 @@ class Tree:
     text: str
     kibana: Dsl
     precedence: int = 3
+    operands: tuple["Tree", ...] = ()
 
 
 def event(rng: Random, number: int) -> str:
@@ -138,7 +139,7 @@ def combined(rng: Random, precedence: int, operands: list[Tree]) -> Tree:
     word, space = rng.choice([word, word, word.upper()]), rng.choice([" ", " ", "\n  "])
     text = f"{word} {texts[0]}" if precedence == 2 else f" {word}{space}".join(texts)
     kind = ["should", "filter", "must_not"][precedence]
-    return Tree(text, boolean(kind, *(one.kibana for one in operands)), precedence)
+    return Tree(text, boolean(kind, *(one.kibana for one in operands)), precedence, tuple(operands))
 
 
 def values(rng: Random, field: str, depth: int) -> Tree:

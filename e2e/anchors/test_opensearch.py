@@ -9,6 +9,8 @@ import os
 import zlib
 from collections import Counter
 from collections.abc import Callable
+from functools import reduce
+from operator import and_, or_
 from typing import Any
 from urllib.parse import urlencode
 
@@ -106,6 +108,26 @@ def test_no_query_differs_from_opensearch_in_silence(lab: Lab) -> None:
     assert set(verdicts) == {"equal", "warned", "refused"}
 
 
+def with_wider_words(tree: kql_trees.Tree, is_negated: bool = False) -> int:
+    """KQL's matches as a bit set, if each plain word also finds what it does in the default syntax.
+
+    Below a negation, the manual allows that only for a word inside a keyword.
+    """
+    if tree.precedence == 2:
+        return ~with_wider_words(tree.operands[0], True)
+    if tree.operands:
+        operands = (with_wider_words(operand, is_negated) for operand in tree.operands)
+        return reduce(and_ if tree.precedence == 1 else or_, operands)
+    word = tree.kibana.get("multi_match")
+    is_wider = word and (not is_negated or word["_name"] == kql_trees.INSIDE)
+    matches = 0
+    for syntax in ["kql", "lucene"] if is_wider else ["kql"]:
+        found, counts = count(tree.text, syntax=syntax)
+        assert found is not None, (tree.text, counts)
+        matches |= found
+    return matches
+
+
 def test_kql_equals_opensearch_and_the_default_never_differs_in_silence(lab: Lab) -> None:
     events, trees = kql_trees.generate(SEED, 2_000 if OPENSEARCH else RECORDED_KQL_QUERIES)
     sums = [f"{zlib.crc32(json.dumps([events, tree.kibana]).encode()):08x}" for tree in trees]
@@ -133,9 +155,7 @@ def test_kql_equals_opensearch_and_the_default_never_differs_in_silence(lab: Lab
             verdicts["default: equal"] += 1
         elif "kql_differs" in counts.get("adviceCodes", []):
             verdicts["default: advised"] += 1
-        elif kql_trees.INSIDE in json.dumps(tree.kibana):
-            verdicts[WORD_INSIDE] += 1
-        elif found and found | kibana == found and '"_name": "word"' in json.dumps(tree.kibana):
+        elif found == with_wider_words(tree) & ((1 << len(events)) - 1):
             verdicts[WORD_INSIDE] += 1
         else:
             verdicts[f"default: {tree.text!r} differs"] += 1

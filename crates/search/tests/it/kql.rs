@@ -220,28 +220,62 @@ fn several_plain_words_get_the_advice_to_quote_them() {
     }
 }
 
+/// Whether the event matches in the default syntax and in KQL, if both accept the text.
+fn results(text: &str) -> Option<[bool; 2]> {
+    let queries = [Query::parse(text, NOON_MS, parse_at).ok()?, parse(text).ok()?];
+    Some(queries.map(|query| matches(query, false, &payload(JSON, EVENT.as_bytes()))))
+}
+
+/// Whether `text` is one plain word or phrase that only the default syntax finds. If it makes a
+/// query miss the event, it must be inside a keyword, which is a near miss in KQL.
+fn is_excused_word(text: &str, is_match: bool) -> bool {
+    let is_pattern = !text.starts_with('"') && text.replace("\\*", "").contains('*');
+    if is_pattern || results(text) != Some([true, false]) {
+        return false;
+    }
+    let (query, selection) = (parse(text).ok().map(Into::into), Some(Selection::NearMisses));
+    let near = EventFilter { query, selection, ..Default::default() };
+    Query::parse(text, NOON_MS, parse_at).unwrap().redacted("_", false) == "_"
+        && (is_match || passes(near, &payload(JSON, EVENT.as_bytes())))
+}
+
+/// Whether both syntaxes give `is_match` once such words are replaced by a term that both find.
+fn is_due_to_plain_words(pieces: &[&str], is_match: bool) -> bool {
+    let mut spans = (1..=pieces.len()).flat_map(|end| (0..end).map(move |start| (start, end)));
+    spans.any(|(start, end)| {
+        let replaced = [&pieces[..start], &["(code:403)"], &pieces[end..]].concat();
+        is_excused_word(&pieces[start..end].concat(), is_match)
+            && results(&replaced.concat()).is_some_and(|[default, kql]| {
+                default == is_match
+                    && (kql == is_match || is_due_to_plain_words(&replaced, is_match))
+            })
+    })
+}
+
+#[test]
+fn plain_word_excuses_no_difference_of_another_term() {
+    assert!(is_due_to_plain_words(&["Portal", " and ", "example"], true));
+    assert!(is_due_to_plain_words(&["not ", "Portal"], false));
+    assert!(!is_due_to_plain_words(&["not ", "example"], false));
+    for word in ["Portal", "root"] {
+        assert!(!is_due_to_plain_words(&[word, " and ", "message:", "example"], true), "{word}");
+    }
+}
+
 #[test]
 fn any_text_that_both_grammars_accept_has_the_same_result_or_advice() {
     const PIECES: &str = "args:|app:|topic:|message:|code|os:|empty:|bash|Azure|Portal|orders|\
         audit|example|root|403|c|-|-|.|*|*| | | and | or |not |(|)|\"|\\|t|>|=|:|{|}|!|東";
-    let (pieces, payload) = (Vec::from_iter(PIECES.split('|')), payload(JSON, EVENT.as_bytes()));
+    let pieces = Vec::from_iter(PIECES.split('|'));
     let (mut rng, mut different) = (StdRng::seed_from_u64(1), 0);
     for _ in 0..6_000 {
-        let text: String =
+        let chosen: Vec<_> =
             (0..rng.random_range(1..6)).map(|_| *pieces.choose(&mut rng).unwrap()).collect();
-        let (Ok(kql), Ok(default)) = (parse(&text), Query::parse(&text, NOON_MS, parse_at)) else {
-            continue;
-        };
-        let is_match = matches(default.clone(), false, &payload);
-        if matches(kql.clone(), false, &payload) != is_match {
-            // A plain word gets no advice for finding more. Inside a keyword it is a near miss of
-            // the KQL query, also if it is negated.
-            let selection = Some(Selection::NearMisses);
-            let near = EventFilter { query: Some(kql.into()), selection, ..Default::default() };
-            let has_word = default.redacted("_", false).split([' ', '(', ')']).any(|t| t == "_");
-            let is_inside = !text.contains([':', '*']) && passes(near, &payload);
-            let is_plain = (has_word && is_match) || is_inside;
-            assert!(is_advised(&default, EVENT) || is_plain, "{text}");
+        let text = chosen.concat();
+        let Some([is_match, is_kql_match]) = results(&text) else { continue };
+        if is_match != is_kql_match {
+            let has_advice = is_advised(&Query::parse(&text, NOON_MS, parse_at).unwrap(), EVENT);
+            assert!(has_advice || is_due_to_plain_words(&chosen, is_match), "{text}");
             different += 1;
         }
     }
