@@ -52,7 +52,8 @@ pub fn scan<I: EntryScan<Error: Send>>(index: &I, scan: &Scan) -> Result<Scanned
         |Coverage { records, .. }, plan| {
             let afforded = pager.afford(&plan, &records);
             let (is_last, records) = (afforded.is_some(), afforded.unwrap_or(records));
-            // A task pauses if it has counted many values. Its rest then runs with the later tasks.
+            // A task pauses if it has counted many values, and repeats if the page may end among
+            // the records that it has merged. Its rest then runs with the later tasks.
             let mut left = Some(records.clone());
             while let Some(records) = left.take() {
                 let overlaps = |task: &Task| {
@@ -66,8 +67,7 @@ pub fn scan<I: EntryScan<Error: Send>>(index: &I, scan: &Scan) -> Result<Scanned
                     |task, results| {
                         for mut result in results {
                             let mut failure = result.error.take_if(|_| !I::SKIPS_UNREADABLE);
-                            let rest = result.rest.take();
-                            pager
+                            let rest = pager
                                 .add(result, |id| index.payload(id).map_err(|e| failure = Some(e)));
                             if let Some(error) = failure.filter(|_| !I::SKIPS_UNREADABLE) {
                                 return Err(error);

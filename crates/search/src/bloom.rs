@@ -10,6 +10,7 @@ use std::ops::RangeInclusive;
 /// A word sets one bit in each lane of one bucket.
 type Bucket = [u32; 8];
 pub(crate) const BUCKET_BYTES: usize = size_of::<Bucket>();
+const RECENT_WORDS: usize = 1_024;
 
 /// How large filters are, and when they are full.
 #[derive(Clone, Copy, Debug)]
@@ -103,11 +104,13 @@ struct Filter {
 pub(crate) struct Filters {
     size: FilterSize,
     all: Vec<Filter>,
+    /// A direct-mapped cache of hashes that the last filter has. Most words of a log repeat.
+    recent: Vec<u64>,
 }
 
 impl Filters {
     pub(crate) const fn new(size: FilterSize) -> Self {
-        Self { size, all: Vec::new() }
+        Self { size, all: Vec::new(), recent: Vec::new() }
     }
 
     /// Adds the words of an entry to one filter. Returns how many of them are new there.
@@ -116,12 +119,17 @@ impl Filters {
         if self.all.last().is_none_or(|filter| filter.words >= buckets * words_per_bucket) {
             let reach = Reach { first: at, last: at, is_partial };
             self.all.push(Filter { reach, buckets: vec![Bucket::default(); buckets], words: 0 });
+            // No slot starts with a hash that belongs in it.
+            self.recent = (1..=RECENT_WORDS as u64).collect();
         }
         let Some(Filter { reach, buckets, words }) = self.all.last_mut() else { return 0 };
         (reach.first, reach.last) = (reach.first.min(at), reach.last.max(at));
         reach.is_partial |= is_partial;
         let mut added = 0;
         for &hash in hashes {
+            if std::mem::replace(&mut self.recent[hash as usize % RECENT_WORDS], hash) == hash {
+                continue;
+            }
             let (bucket, bits) = (bucket_of(hash, buckets.len()), bits(hash));
             let bucket = &mut buckets[bucket];
             added += usize::from(!has(*bucket, bits));

@@ -1,13 +1,16 @@
 //! The index of records that have no summary yet, in memory.
 
 use crate::{
-    Census, EncodedGroup, Extent, Fields, FilterSize, GroupHead, Part, WordMatches,
+    Cancellation, Census, EncodedGroup, Extent, Fields, FilterSize, GroupHead, Part, RowFields,
+    TopicColumns, WordMatches,
     bloom::Filters,
+    columnar::{ColumnBuilder, RecordCells},
     pool,
     rows::{RecordRows, encode_groups},
     sources::{Count, Origin},
     summary,
     terms::{Term, terms},
+    view::View,
     words::{event_hashes, text_hashes},
 };
 use cretoai_entry::{Cursor, EntryView};
@@ -15,10 +18,15 @@ use cretoai_intake::decoded;
 use cretoai_types::Hash;
 use std::{
     borrow::Borrow,
+    cell::Cell,
     collections::{BTreeMap, BTreeSet},
     io,
     ops::RangeInclusive,
 };
+
+/// A scan that covers less than one in this many of a builder's rows reads their events. A stream
+/// asks for each new record, and encoding whole columns for it would cost more than it saves.
+const MIN_COLUMN_SHARE: u64 = 256;
 
 /// The terms of one record. It is filled without access to the builder, which stays searchable.
 pub struct IndexedRecord {
@@ -28,6 +36,8 @@ pub struct IndexedRecord {
     /// Sorted by origin.
     counts: Vec<(Origin, Count)>,
     rows: RecordRows,
+    /// The values of members, until the builder has added them to its columns.
+    cells: Option<Box<RecordCells>>,
     /// The hashes of all words, until the builder has added them to its filters.
     words: Vec<u64>,
     /// For each entry: its index, the end of its words, and whether some of them are unknown.
@@ -53,7 +63,9 @@ impl IndexedRecord {
         let content_type = entry.content_type.as_deref().unwrap_or_default();
         let text = decoded(content_type, event.unwrap_or_default());
         let (fields, layers) = Fields::indexed(entry, event.map(|_| &*text));
-        let posting = |term: Term<'_>| (term.hash(&self.seed), entry.index);
+        let posting = |term: Term<'_>| {
+            (term.hash(&self.seed), if term.is_in_rows() { 0 } else { entry.index })
+        };
         self.postings.extend(terms(entry, event, &fields).map(posting));
         event_hashes(content_type, &text, &layers, &mut self.words);
         let attributes = entry.attributes.iter().flatten().flat_map(|(name, value)| [name, value]);
@@ -72,6 +84,10 @@ impl IndexedRecord {
         let is_partial = (entry.parts.is_some() && event.is_none()) || layers.omissions.any();
         self.word_ends.push((entry.index, self.words.len(), is_partial));
         self.rows.add(entry, &fields, &layers);
+        let layers = Cell::new(layers);
+        View::with(content_type, &text, &Cancellation::default(), &|| layers.take(), |view| {
+            self.cells.get_or_insert_default().add(entry, &fields, view);
+        });
         let Fields { actor_ids, action, outcome, target, address, .. } = fields;
         pool::release(actor_ids, [action, outcome, target, address].into_iter().flatten());
         self.weight += 4 + entry.size.unwrap_or(0) / 1_024;
@@ -92,6 +108,9 @@ pub struct Builder {
     extent: Extent,
     records: BTreeMap<u64, IndexedRecord>,
     filters: Filters,
+    columns: ColumnBuilder,
+    /// The weight of all rows, as a scan counts it.
+    row_weight: u64,
     weight: u64,
 }
 
@@ -103,6 +122,8 @@ impl Builder {
             extent: Extent::new(start..start, seed),
             records: BTreeMap::new(),
             filters: Filters::new(FilterSize::BLOCK),
+            columns: ColumnBuilder::new(),
+            row_weight: 0,
             weight: 0,
         }
     }
@@ -121,6 +142,7 @@ impl Builder {
             postings: Vec::new(),
             counts: Vec::new(),
             rows: RecordRows::default(),
+            cells: None,
             words: Vec::new(),
             word_ends: Vec::new(),
             weight: 0,
@@ -142,6 +164,10 @@ impl Builder {
             added += self.filters.add(Cursor { sequence, index }, &words[start..end], is_partial);
             start = end;
         }
+        if let Some(cells) = record.cells.take() {
+            self.columns.push(sequence, *cells);
+        }
+        self.row_weight += record.rows.weight;
         // Only unusually many words, or long names, matter for its memory.
         self.weight += (added + record.rows.finish()) as u64 / 1_024;
         if !record.postings.is_empty() {
@@ -172,13 +198,16 @@ impl Builder {
             }
         }
         let rows = || self.rows(&(0..=u64::MAX));
-        summary::write(&summary::Contents {
+        summary::write(summary::Contents {
             extent: &self.extent,
             postings: &self.sorted_postings(),
             sources,
-            groups: &encode_groups(rows(), &|_| true),
+            groups: &encode_groups(rows(), RowFields { actors: true, event_times: true }, &|_| {
+                true
+            }),
             weights: &weights(rows()),
             filters: &self.filters,
+            columns: self.columns.encode(),
         })
     }
 
@@ -246,9 +275,21 @@ impl Part for Builder {
     fn row_groups(
         &self,
         records: &RangeInclusive<u64>,
+        fields: RowFields,
         is_wanted: &dyn Fn(&GroupHead) -> bool,
     ) -> io::Result<Vec<EncodedGroup>> {
-        Ok(encode_groups(self.rows(records), is_wanted))
+        Ok(encode_groups(self.rows(records), fields, is_wanted))
+    }
+
+    fn columns(
+        &self,
+        records: &RangeInclusive<u64>,
+        names: &[String],
+        has_topic: &dyn Fn(&str) -> bool,
+    ) -> io::Result<Vec<TopicColumns>> {
+        let wanted: u64 = self.rows(records).map(|(_, rows)| rows.weight).sum();
+        let is_worthwhile = wanted * MIN_COLUMN_SHARE >= self.row_weight;
+        Ok(if is_worthwhile { self.columns.read(names, has_topic) } else { Vec::new() })
     }
 
     fn word_matches(&self, texts: &[&[u64]]) -> io::Result<WordMatches> {

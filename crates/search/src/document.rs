@@ -46,7 +46,7 @@ pub(crate) struct Document<'a> {
 }
 
 /// Bounds the recursion into OTLP values, and the steps of a path.
-const MAX_DEPTH: usize = 16;
+pub(crate) const MAX_DEPTH: usize = 16;
 const MAX_KEY_BYTES: usize = 512;
 const MAX_VALUES: usize = 4_096;
 /// The digits of the largest index of an element.
@@ -69,6 +69,14 @@ impl<'a> Leaf<'a> {
             Self::Text(text) => Some(text.into()),
             Self::Json(value @ [b't' | b'f', ..]) => Some(String::from_utf8_lossy(value)),
             Self::Json(value) => json::scalar(value),
+        }
+    }
+
+    /// The value as it is spelt.
+    pub(crate) const fn bytes(self) -> &'a [u8] {
+        match self {
+            Self::Json(bytes) => bytes,
+            Self::Text(text) => text.as_bytes(),
         }
     }
 
@@ -316,6 +324,18 @@ impl<'a> Document<'a> {
                 (initial.is_none() || name.bytes().next() == initial)
                     && after(steps, name).is_some_and(|rest| descend(value, rest, 0, budget, visit))
             })
+    }
+
+    /// The name, the value and the depth of everything at which [`Self::search`] starts, in its
+    /// order.
+    pub(crate) fn roots(&self) -> impl Iterator<Item = (Cow<'_, str>, Leaf<'_>, usize)> {
+        let body = self.json_body().into_iter().flat_map(|body| json::members(body.as_bytes()));
+        let members = self.members.iter();
+        self.attributes
+            .iter()
+            .map(|(key, value)| (key.into(), Leaf::Text(value), 0))
+            .chain(body.map(|(name, value)| (name, Leaf::Json(value), 1)))
+            .chain(members.map(|(name, value)| (Cow::Borrowed(&**name), Leaf::Json(value), 0)))
     }
 
     fn json_body(&self) -> Option<&str> {

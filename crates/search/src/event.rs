@@ -56,7 +56,7 @@ impl Predicate {
         }
     }
 
-    fn fits_leaf(&self, value: Leaf<'_>) -> bool {
+    pub(crate) fn fits_leaf(&self, value: Leaf<'_>) -> bool {
         if let (Self::Number(wanted), Leaf::Json(json)) = (self, value) {
             return Number::from_json(json).as_ref() == Some(wanted);
         }

@@ -3,6 +3,7 @@
 use crate::{
     budget::{Budget, Cancellation},
     derive::{Derivation, result_of},
+    document::Leaf,
     layers::Layers,
     scope::Layer,
     time::utc_ms,
@@ -12,7 +13,7 @@ use cretoai_entry::{
     EntryDetails, EntryView, MAX_SUBJECT_BYTES, clip_subject, is_file_entry, json,
 };
 use cretoai_intake::{Field, FieldRule, decoded, profile::Profile};
-use std::{cell::RefCell, sync::Arc};
+use std::{borrow::Cow, cell::RefCell, sync::Arc};
 
 /// The version of the shipped profiles and of their evaluation.
 ///
@@ -45,6 +46,11 @@ impl Mapping<'_> {
     pub(crate) fn has_profile(self, topic: &str, has_it: fn(&Profile) -> bool) -> bool {
         self.profiles.iter().any(|profile| has_it(profile) && profile.applies_to(topic))
     }
+}
+
+/// Returns the text of a value, if a topic's rule accepts it.
+pub(crate) fn rule_value(value: Leaf<'_>) -> Option<Cow<'_, str>> {
+    value.text().filter(|text| !text.is_empty())
 }
 
 /// What an event says about itself.
@@ -174,7 +180,7 @@ impl Fields {
     fn apply(&mut self, rule: &FieldRule, view: &View<'_>) {
         let mut found = None;
         view.search(&json::steps(&rule.pointer), &mut |leaf| {
-            found = leaf.text().filter(|text| !text.is_empty()).map(String::from);
+            found = rule_value(leaf).map(String::from);
             found.is_some()
         });
         let Some(value) = found else { return };

@@ -10,10 +10,12 @@
 mod bloom;
 mod budget;
 mod builder;
+mod columnar;
 mod columns;
 mod decode;
 mod derive;
 mod document;
+mod encoding;
 mod event;
 mod fields;
 mod flags;
@@ -24,8 +26,10 @@ mod layers;
 mod listed;
 mod notice;
 mod pager;
+mod part;
 mod pool;
 mod query;
+mod row_group;
 mod rows;
 mod scan;
 mod scope;
@@ -42,6 +46,7 @@ mod words;
 pub use bloom::{FilterSize, WordMatches};
 pub use budget::{Cancellation, footprint};
 pub use builder::{Builder, IndexedRecord};
+pub use columnar::TopicColumns;
 pub use columns::column_values;
 pub use document::readable;
 pub use fields::{FIELDS_VERSION, Fields, Mapping, REVISION};
@@ -51,15 +56,14 @@ pub use large::Reassembly;
 pub use listed::{ListedEntry, Listing, ViewBuffer};
 pub use notice::Notice;
 pub use pager::{Found, Pager, assemble};
+pub use part::{Extent, Part};
 pub use query::{EventFilter, Search};
-pub use rows::{EncodedGroup, GroupHead};
+pub use row_group::{EncodedGroup, GroupHead, RowFields};
 pub use scan::{
     Goal, Grouping, PackedPayload, PayloadBuffer, PayloadForm, Plan, ReadRecord, RecordMatches,
     Scan, ScanPager, ScanPayload, Scanned, Scanner, Selection, SortKey, Task,
 };
 pub use sources::Census;
-pub use summary::{
-    EARLIER_SUMMARY_FORMATS, Extent, Part, ReadAt, SUMMARY_FORMAT, SUMMARY_IDENTITY, Summary,
-};
+pub use summary::{EARLIER_SUMMARY_FORMATS, ReadAt, SUMMARY_FORMAT, SUMMARY_IDENTITY, Summary};
 pub use table::{Table, TableFormat, event_text, order_text};
 pub use time::rfc3339;

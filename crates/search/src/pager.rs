@@ -5,7 +5,7 @@
 //! by postings and the end of a page: gateways and nodes of earlier releases compare these pages.
 
 use crate::{
-    EventFilter, Fields, Mapping, Part, Search,
+    EventFilter, Fields, GroupHead, Mapping, Part, RowFields, Search,
     event::Event,
     language::{Expr, Test},
     terms::{Clause, Term, clauses, remapped, terms},
@@ -109,7 +109,7 @@ impl<'a> Pager<'a> {
         let postings = |terms: &mut dyn Iterator<Item = &Term<'_>>| {
             let mut union = Vec::new();
             for term in terms {
-                union.extend(part.postings(term.hash(&part.extent().seed), records)?);
+                union.extend(positions(part, term, records)?);
             }
             Ok::<_, io::Error>(union)
         };
@@ -282,6 +282,35 @@ impl<'a> Pager<'a> {
             entries.push(entry);
         }
     }
+}
+
+/// The positions in some records of a part that may have a term.
+fn positions(
+    part: &dyn Part,
+    term: &Term<'_>,
+    records: &RangeInclusive<u64>,
+) -> io::Result<Vec<Cursor>> {
+    let postings = part.postings(term.hash(&part.extent().seed), records)?;
+    if !term.is_in_rows() || postings.is_empty() {
+        return Ok(postings);
+    }
+    let has_posting = |first: u64, last: u64| {
+        let next = postings.get(postings.partition_point(|at| at.sequence < first));
+        next.is_some_and(|at| at.sequence <= last)
+    };
+    let (is_wanted, mut found) = (|head: &GroupHead| has_posting(head.first, head.last), vec![]);
+    for group in part.row_groups(records, RowFields::default(), &is_wanted)? {
+        group.with_rows(|group| {
+            let may_have: Vec<bool> = group.kinds.iter().map(|kind| term.may_be_in(kind)).collect();
+            for record in group.records.iter().filter(|own| has_posting(own.sequence, own.sequence))
+            {
+                let rows =
+                    record.rows.clone().filter(|row| may_have[group.kind_codes[*row] as usize]);
+                found.extend(rows.map(|row| group.cursor(record, row)));
+            }
+        })?;
+    }
+    Ok(found)
 }
 
 /// The event of an entry that is stored in parts, unless one of them is pruned. `lookup` is as

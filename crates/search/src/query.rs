@@ -177,9 +177,10 @@ impl Search {
     /// Whether a filter has no postings, so that a [`crate::Scan`] is faster than a [`crate::Pager`].
     #[must_use]
     pub const fn needs_scan(&self) -> bool {
-        let EventFilter { query, target, address, subject_prefix, .. } = &self.event;
+        let EventFilter { query, target, address, subject_prefix, rules, .. } = &self.event;
         let is_keyed = self.subject.is_some() || self.sha256.is_some();
-        let is_unindexed = target.is_some() || address.is_some() || subject_prefix.is_some();
+        let is_unindexed =
+            target.is_some() || address.is_some() || subject_prefix.is_some() || !rules.is_empty();
         query.is_some() || (!is_keyed && (is_unindexed || self.event.reads_content()))
     }
 

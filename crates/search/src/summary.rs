@@ -6,22 +6,26 @@
 //! | shard | for each term hash with this top byte: its other three bytes, and its postings |
 //! | postings | delta-coded positions; a long list has a block of its own |
 //! | sources | for each topic and sender: its totals, and the span of its counts by record |
-//! | rows | for each group of rows: its head and its span; from version 3 |
+//! | rows | for each group of rows: its head and the spans of its blocks; from version 3 |
 //! | weights | the weight of each record; from version 3 |
 //! | words | the reach of each filter of words, and where their stripes are; from version 3 |
+//! | columns | for each topic: the names and spans of its columns; from version 7 |
 //!
 //! Blocks are compressed with LZ4. A span has its block's offset, size and CRC-32. Finding a rare
 //! term takes two reads, whatever the number of entries.
 
 use crate::{
-    Census, EncodedGroup, GroupHead, WordMatches,
+    Census, EncodedGroup, Extent, GroupHead, Part, RowFields, TopicColumns, WordMatches,
     bloom::{BUCKET_BYTES, Filters, Reach, bucket_of, stored_has},
+    columnar::TopicDirectory,
+    encoding::{MAX_BLOCK_BYTES, compress, damaged, decompress, varint},
+    part::supported,
     sources::{Count, Origin},
 };
 use borsh::{BorshDeserialize, BorshSerialize};
 use cretoai_entry::Cursor;
-use cretoai_types::{Hash, encode};
-use prost::encoding::{decode_varint, encode_varint};
+use cretoai_types::encode;
+use prost::encoding::encode_varint;
 use std::{
     collections::{BTreeMap, BTreeSet},
     io,
@@ -44,7 +48,7 @@ const EXTENT: usize = 257;
 const ROWS: usize = 258;
 const WEIGHTS: usize = 259;
 const WORDS: usize = 260;
-const MAX_BLOCK_BYTES: u32 = 256 << 20;
+const COLUMNS: usize = 261;
 /// The largest block of sources that stays in memory, compressed.
 const MAX_CACHED_BYTES: usize = 2 << 10;
 /// The longest list inside a shard. The length 0 stands for a span.
@@ -60,113 +64,6 @@ pub const SUMMARY_IDENTITY: Range<usize> =
 pub const EARLIER_SUMMARY_FORMATS: &[&[u8]] =
     &[b"CRETOSI6", b"CRETOSI5", b"CRETOSI4", b"CRETOSI3", b"CRETOSI2"];
 
-/// The records that a part of an index covers.
-#[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
-pub struct Extent {
-    /// The first sequence.
-    pub start: u64,
-    /// The sequence after the last.
-    pub end: u64,
-    /// The last record that was read, and its chain hash. They tie the part to one history.
-    pub tip: Option<(u64, Hash)>,
-    /// Records that could not be read. A search has to read them itself.
-    pub holes: BTreeSet<u64>,
-    pub(crate) seed: [u8; 32],
-}
-
-impl Extent {
-    /// A range without holes, whose terms are hashed with this seed.
-    #[must_use]
-    pub const fn new(records: Range<u64>, seed: [u8; 32]) -> Self {
-        Self { start: records.start, end: records.end, tip: None, holes: BTreeSet::new(), seed }
-    }
-
-    /// The seed with which its terms are hashed.
-    #[must_use]
-    pub const fn seed(&self) -> &[u8; 32] {
-        &self.seed
-    }
-}
-
-/// The index of a range of records.
-pub trait Part {
-    /// Its records.
-    fn extent(&self) -> &Extent;
-
-    /// The positions in some records that have a term with this hash.
-    ///
-    /// # Errors
-    /// The part cannot be read. Damage is [`io::ErrorKind::InvalidData`].
-    fn postings(&self, hash: u32, records: &RangeInclusive<u64>) -> io::Result<Vec<Cursor>>;
-
-    /// Counts the entries of some records.
-    ///
-    /// # Errors
-    /// As [`Self::postings`].
-    fn count(&self, records: &RangeInclusive<u64>, census: &mut Census<'_>) -> io::Result<()>;
-
-    /// Whether its derived fields are those of this release. Its other terms hold either way.
-    fn is_current(&self) -> bool;
-
-    /// Whether it has weights and rows. Unless it is current, only the position, the record's time,
-    /// the topic and the sender of a row hold.
-    fn has_rows(&self) -> bool {
-        self.is_current()
-    }
-
-    /// The topics of its entries.
-    ///
-    /// # Errors
-    /// As [`Self::postings`].
-    fn topics(&self) -> io::Result<BTreeSet<String>>;
-
-    /// The sequence and the weight of each of some records that has entries, in ascending order.
-    ///
-    /// # Errors
-    /// As [`Self::postings`]. A part without rows returns [`io::ErrorKind::Unsupported`].
-    fn weights(&self, records: &RangeInclusive<u64>) -> io::Result<Vec<(u64, u64)>>;
-
-    /// The wanted groups with the rows of some records, in ascending order. They may have others.
-    ///
-    /// # Errors
-    /// As [`Self::weights`].
-    fn row_groups(
-        &self,
-        records: &RangeInclusive<u64>,
-        is_wanted: &dyn Fn(&GroupHead) -> bool,
-    ) -> io::Result<Vec<EncodedGroup>>;
-
-    /// Tests some texts, each given by the hashes of its words, against its filters.
-    ///
-    /// # Errors
-    /// As [`Self::postings`]. A part that is not current returns [`io::ErrorKind::Unsupported`].
-    fn word_matches(&self, texts: &[&[u64]]) -> io::Result<WordMatches>;
-
-    /// Visits the topic and sender, the position and the event time of the entries in a period.
-    ///
-    /// # Errors
-    /// As [`Self::word_matches`].
-    fn event_times(
-        &self,
-        records: &RangeInclusive<u64>,
-        period: &Range<u64>,
-        visit: &mut dyn FnMut(&Origin, Cursor, u64),
-    ) -> io::Result<()> {
-        supported(self.is_current())?;
-        for group in self.row_groups(records, &|head| head.may_have_event_in(period))? {
-            let group = group.decode()?;
-            let origins: Vec<Origin> =
-                group.kinds.into_iter().map(|kind| (kind.topic, kind.sender)).collect();
-            for row in group.rows.iter().filter(|row| records.contains(&row.at.sequence)) {
-                if let Some(time_ms) = row.event_ms.filter(|time_ms| period.contains(time_ms)) {
-                    visit(&origins[row.kind], row.at, time_ms);
-                }
-            }
-        }
-        Ok(())
-    }
-}
-
 /// Where the bytes of a summary are.
 pub trait ReadAt {
     /// Fills the buffer from an offset.
@@ -176,34 +73,15 @@ pub trait ReadAt {
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()>;
 }
 
-#[derive(Clone, Copy, BorshSerialize, BorshDeserialize)]
+#[derive(Clone, Copy, Default, BorshSerialize, BorshDeserialize)]
 struct Span {
     offset: u32,
     size: u32,
     checksum: u32,
 }
 
-fn damaged() -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, "the summary is damaged, or of another version")
-}
-
-fn supported(is_supported: bool) -> io::Result<()> {
-    let why = "the summary has the fields of another release";
-    if is_supported { Ok(()) } else { Err(io::Error::new(io::ErrorKind::Unsupported, why)) }
-}
-
-#[inline]
-pub(crate) fn varint(bytes: &mut &[u8]) -> io::Result<u64> {
-    // Most numbers take one byte.
-    if let [byte @ ..0x80, rest @ ..] = *bytes {
-        *bytes = rest;
-        return Ok((*byte).into());
-    }
-    decode_varint(bytes).map_err(|_| damaged())
-}
-
 fn append(file: &mut Vec<u8>, content: &[u8]) -> Span {
-    append_compressed(file, &lz4_flex::compress_prepend_size(content))
+    append_compressed(file, &compress(content))
 }
 
 fn append_compressed(file: &mut Vec<u8>, block: &[u8]) -> Span {
@@ -263,12 +141,38 @@ pub(crate) struct Contents<'a> {
     pub(crate) groups: &'a [EncodedGroup],
     pub(crate) weights: &'a [(u64, u64)],
     pub(crate) filters: &'a Filters,
+    pub(crate) columns: Vec<TopicDirectory<Vec<u8>>>,
+}
+
+/// Appends the bases of all groups, then their actors, and then their event times.
+fn append_groups(file: &mut Vec<u8>, groups: &[EncodedGroup]) {
+    let mut heads: Vec<_> = groups.iter().map(|one| (&one.head, [Span::default(); 3])).collect();
+    for section in 0..3 {
+        for (group, (_, spans)) in groups.iter().zip(&mut heads) {
+            let blocks = [Some(&group.base), group.actors.as_ref(), group.event_times.as_ref()];
+            spans[section] = append_compressed(file, blocks[section].map_or(&[], Vec::as_slice));
+        }
+    }
+    fill_slot(file, ROWS, &encode(&heads));
+}
+
+/// Appends the columns in the order of their names, so that one read gets a member of all topics.
+fn append_columns(file: &mut Vec<u8>, topics: Vec<TopicDirectory<Vec<u8>>>) {
+    let (mut blocks, mut directory) = (BTreeMap::new(), Vec::new());
+    for (position, mut topic) in topics.into_iter().enumerate() {
+        blocks.extend(topic.columns.drain(..).map(|(name, block)| ((name, position), block)));
+        directory.push(topic.with_columns(Vec::new()));
+    }
+    for ((name, position), block) in blocks {
+        directory[position].columns.push((name, append_compressed(file, &block)));
+    }
+    fill_slot(file, COLUMNS, &encode(&directory));
 }
 
 /// The bytes of a summary.
-pub(crate) fn write(contents: &Contents<'_>) -> Vec<u8> {
-    let Contents { extent, postings, sources, groups, weights, filters } = contents;
-    let mut file = [&MAGIC[..], &[0; (WORDS + 1) * SPAN_BYTES]].concat();
+pub(crate) fn write(contents: Contents<'_>) -> Vec<u8> {
+    let Contents { extent, postings, sources, groups, weights, filters, columns } = contents;
+    let mut file = [&MAGIC[..], &[0; (COLUMNS + 1) * SPAN_BYTES]].concat();
     let mut shards = vec![Vec::new(); SOURCES];
     for term in postings.chunk_by(|a, b| a.0 == b.0) {
         let [shard, fingerprint @ ..] = term[0].0.to_be_bytes();
@@ -283,7 +187,7 @@ pub(crate) fn write(contents: &Contents<'_>) -> Vec<u8> {
     let mut totals = Vec::new();
     for (origin, counts) in sources {
         let (mut total, mut list, mut last) = (Count::NONE, Vec::new(), (0, 0));
-        for &(sequence, count) in counts {
+        for (sequence, count) in counts {
             for number in [sequence - last.0, count.first_ms.wrapping_sub(last.1), count.entries] {
                 encode_varint(number, &mut list);
             }
@@ -294,14 +198,13 @@ pub(crate) fn write(contents: &Contents<'_>) -> Vec<u8> {
     }
     fill_slot(&mut file, SOURCES, &encode(&totals));
     let (mut list, mut last) = (Vec::new(), 0);
-    for &(sequence, weight) in *weights {
+    for &(sequence, weight) in weights {
         encode_varint(sequence - std::mem::replace(&mut last, sequence), &mut list);
         encode_varint(weight, &mut list);
     }
     fill_slot(&mut file, WEIGHTS, &list);
-    let heads: Vec<_> =
-        groups.iter().map(|one| (&one.head, append_compressed(&mut file, &one.block))).collect();
-    fill_slot(&mut file, ROWS, &encode(&heads));
+    append_groups(&mut file, groups);
+    append_columns(&mut file, columns);
     let (offset, stripes) = (file.len() as u64, filters.append_to(&mut file) as u32);
     fill_slot(&mut file, WORDS, &encode(&(filters.reaches(), offset, stripes)));
     fill_slot(&mut file, EXTENT, &encode(extent));
@@ -321,9 +224,18 @@ fn checked(bytes: &[u8], checksum: u32) -> io::Result<&[u8]> {
     if crc32fast::hash(bytes) == checksum { Ok(bytes) } else { Err(damaged()) }
 }
 
-pub(crate) fn decompress(block: &[u8]) -> io::Result<Vec<u8>> {
-    let fits = block.first_chunk().is_some_and(|size| u32::from_le_bytes(*size) <= MAX_BLOCK_BYTES);
-    fits.then(|| lz4_flex::decompress_size_prepended(block).ok()).flatten().ok_or_else(damaged)
+/// Returns some compressed blocks, whose spans are in ascending order. One read of them all is
+/// cheaper than a request to a bucket for each.
+fn compressed_blocks(storage: &impl ReadAt, spans: &[Span]) -> io::Result<Vec<Vec<u8>>> {
+    let Some((first, last)) = spans.first().zip(spans.last()) else { return Ok(Vec::new()) };
+    let (start, end) = (u64::from(first.offset), u64::from(last.offset) + u64::from(last.size));
+    let bytes = read(storage, start, end.checked_sub(start).ok_or_else(damaged)?)?;
+    let cut = |span: &Span| {
+        let at = u64::from(span.offset).checked_sub(start).ok_or_else(damaged)? as usize;
+        let block = bytes.get(at..at + span.size as usize).ok_or_else(damaged)?;
+        Ok(checked(block, span.checksum)?.to_vec())
+    };
+    spans.iter().map(cut).collect()
 }
 
 fn block(storage: &impl ReadAt, span: Span) -> io::Result<Vec<u8>> {
@@ -381,13 +293,27 @@ impl<S: ReadAt> Summary<S> {
     /// # Errors
     /// The totals cannot be read.
     pub fn with_cached_sources(self) -> io::Result<Self> {
-        let block = lz4_flex::compress_prepend_size(&slot(&self.storage, SOURCES)?);
+        let block = compress(&slot(&self.storage, SOURCES)?);
         Ok(Self { sources: (block.len() <= MAX_CACHED_BYTES).then(|| block[..].into()), ..self })
     }
 
     fn totals(&self) -> io::Result<Vec<(Origin, Count, Span)>> {
         let read = || slot(&self.storage, SOURCES);
         borsh::from_slice(&self.sources.as_deref().map_or_else(read, decompress)?)
+    }
+
+    /// Returns the length of a term's inline list, and that list or its span.
+    fn find_term(&self, hash: u32) -> io::Result<Option<(u8, Vec<u8>)>> {
+        let [shard, wanted @ ..] = hash.to_be_bytes();
+        let shard = slot(&self.storage, shard.into())?;
+        let mut rest = &shard[..];
+        while !rest.is_empty() {
+            let (fingerprint, length, value) = next_term(&mut rest)?;
+            if fingerprint == wanted {
+                return Ok(Some((length, value.to_vec())));
+            }
+        }
+        Ok(None)
     }
 
     /// The hashes of all terms and keys for which [`Part::postings`] finds something.
@@ -415,21 +341,16 @@ impl<S: ReadAt> Part for Summary<S> {
     }
 
     fn postings(&self, hash: u32, records: &RangeInclusive<u64>) -> io::Result<Vec<Cursor>> {
-        let [shard, wanted @ ..] = hash.to_be_bytes();
-        let shard = slot(&self.storage, shard.into())?;
-        let mut rest = &shard[..];
-        while !rest.is_empty() {
-            let (fingerprint, length, value) = next_term(&mut rest)?;
-            if fingerprint == wanted {
-                let list = if length == 0 {
-                    &block(&self.storage, borsh::from_slice(value)?)?
-                } else {
-                    value
-                };
-                return decode_positions(self.extent.start, list, records);
-            }
-        }
-        Ok(Vec::new())
+        let list = match self.find_term(hash)? {
+            Some((0, span)) => block(&self.storage, borsh::from_slice(&span)?)?,
+            Some((_, list)) => list,
+            None => Vec::new(),
+        };
+        decode_positions(self.extent.start, &list, records)
+    }
+
+    fn has_term(&self, hash: u32) -> io::Result<bool> {
+        Ok(self.find_term(hash)?.is_some())
     }
 
     fn is_current(&self) -> bool {
@@ -459,23 +380,56 @@ impl<S: ReadAt> Part for Summary<S> {
     fn row_groups(
         &self,
         records: &RangeInclusive<u64>,
+        fields: RowFields,
         is_wanted: &dyn Fn(&GroupHead) -> bool,
     ) -> io::Result<Vec<EncodedGroup>> {
         supported(self.has_rows())?;
-        let mut heads: Vec<(GroupHead, Span)> = borsh::from_slice(&slot(&self.storage, ROWS)?)?;
+        let (directory, is_version_6) = (slot(&self.storage, ROWS)?, !self.is_current());
+        let mut heads: Vec<(GroupHead, [Span; 3])> = if is_version_6 {
+            let heads: Vec<(GroupHead, Span)> = borsh::from_slice(&directory)?;
+            heads.into_iter().map(|(head, span)| (head, [span; 3])).collect()
+        } else {
+            borsh::from_slice(&directory)?
+        };
         heads.retain(|(head, _)| head.overlaps(records) && is_wanted(head));
-        let Some(((_, first), (_, last))) = heads.first().zip(heads.last()) else {
+        let section = |number: usize, is_needed: bool| {
+            let spans = heads.iter().filter(|_| is_needed).map(|(_, spans)| spans[number]);
+            compressed_blocks(&self.storage, &spans.collect::<Vec<_>>()).map(Vec::into_iter)
+        };
+        let bases = section(0, true)?;
+        let mut actors = section(1, fields.actors && !is_version_6)?;
+        let mut event_times = section(2, fields.event_times && !is_version_6)?;
+        let group = |((head, _), base)| {
+            let (actors, event_times) = (actors.next(), event_times.next());
+            EncodedGroup { head, base, actors, event_times, is_version_6 }
+        };
+        Ok(heads.into_iter().zip(bases).map(group).collect())
+    }
+
+    fn columns(
+        &self,
+        _: &RangeInclusive<u64>,
+        names: &[String],
+        has_topic: &dyn Fn(&str) -> bool,
+    ) -> io::Result<Vec<TopicColumns>> {
+        if !self.is_current() {
             return Ok(Vec::new());
-        };
-        // One read of them all is cheaper than a request to a bucket for each.
-        let (start, end) = (u64::from(first.offset), u64::from(last.offset) + u64::from(last.size));
-        let bytes = read(&self.storage, start, end.checked_sub(start).ok_or_else(damaged)?)?;
-        let cut = |(head, span): (GroupHead, Span)| {
-            let at = u64::from(span.offset).checked_sub(start).ok_or_else(damaged)? as usize;
-            let block = bytes.get(at..at + span.size as usize).ok_or_else(damaged)?;
-            Ok(EncodedGroup { head, block: checked(block, span.checksum)?.to_vec() })
-        };
-        heads.into_iter().map(cut).collect()
+        }
+        let mut topics: Vec<TopicDirectory<Span>> =
+            borsh::from_slice(&slot(&self.storage, COLUMNS)?)?;
+        topics.retain(|directory| has_topic(&directory.topic));
+        let mut columns = vec![Vec::new(); topics.len()];
+        for name in names.iter().map(String::as_bytes) {
+            let stored = topics.iter().zip(&mut columns).filter_map(|(topic, columns)| {
+                Some((topic.columns.iter().find(|(own, _)| own == name)?.1, columns))
+            });
+            let (spans, lists): (Vec<Span>, Vec<_>) = stored.unzip();
+            for (list, block) in lists.into_iter().zip(compressed_blocks(&self.storage, &spans)?) {
+                list.push((name.to_vec(), block));
+            }
+        }
+        let topics = topics.into_iter().zip(columns);
+        Ok(topics.map(|(topic, columns)| TopicColumns::new(topic.with_columns(columns))).collect())
     }
 
     fn word_matches(&self, texts: &[&[u64]]) -> io::Result<WordMatches> {

@@ -1,6 +1,6 @@
 //! The values by which entries are indexed.
 
-use crate::{EventFilter, Fields, Search, language::is_network};
+use crate::{EventFilter, Fields, Search, language::is_network, row_group};
 use cretoai_entry::EntryView;
 use cretoai_intake::{Field, canonical_object};
 use siphasher::sip::SipHasher13;
@@ -35,6 +35,35 @@ impl<'a> Term<'a> {
 
     pub(crate) const fn topic(name: &'a str) -> Self {
         Self(Kind::Topic, name)
+    }
+
+    /// The term of a derived field that a topic's rule can replace.
+    pub(crate) const fn derived(field: &crate::Field, value: &'a str) -> Option<Self> {
+        match field {
+            crate::Field::Actor => Some(Self(Kind::Actor, value)),
+            crate::Field::Action => Some(Self(Kind::Action, value)),
+            crate::Field::Outcome => Some(Self(Kind::Outcome, value)),
+            _ => None,
+        }
+    }
+
+    /// Whether its postings name only records, because the rows tell which entries have it.
+    ///
+    /// Rows have the topic and the sender too. Their postings stay, because a node that is rolled
+    /// back to 0.7 searches by them until it has rebuilt its index.
+    pub(crate) const fn is_in_rows(&self) -> bool {
+        matches!(self.0, Kind::Action | Kind::Outcome | Kind::Result)
+    }
+
+    /// Whether an entry of this kind may have the term.
+    pub(crate) fn may_be_in(&self, kind: &row_group::Kind<'_>) -> bool {
+        let value = match self.0 {
+            Kind::Action if !kind.has(row_group::Kind::SEVERAL_ACTIONS) => kind.action,
+            Kind::Outcome => kind.outcome,
+            Kind::Result => kind.result,
+            _ => return true,
+        };
+        kind.is_in_parts || value == Some(self.1)
     }
 
     /// With a secret seed, nobody can choose values that collide. A collision only costs a read.

@@ -131,7 +131,7 @@ impl View<'_> {
     }
 
     /// Passes the layers to `visit` in the order of their precedence, until that returns true.
-    fn any_layer(&self, visit: &mut dyn FnMut(&Document<'_>) -> bool) -> bool {
+    pub(crate) fn any_layer(&self, visit: &mut dyn FnMut(&Document<'_>) -> bool) -> bool {
         let leading = self.decoding_layers();
         (leading > 0 && self.inner()[..leading].iter().any(&mut *visit))
             || visit(self.stored())

@@ -8,7 +8,9 @@ use super::{
 };
 use crate::{BackupError, inventory::Span, repository::Repository};
 use cretoai_entry::Cursor;
-use cretoai_search::{Census, EncodedGroup, Extent, GroupHead, Part, WordMatches};
+use cretoai_search::{
+    Census, EncodedGroup, Extent, GroupHead, Part, RowFields, TopicColumns, WordMatches,
+};
 use futures::future::join_all;
 use object_store::ObjectMeta;
 use std::{
@@ -179,8 +181,18 @@ impl Part for Filtered<'_> {
     fn row_groups(
         &self,
         _: &RangeInclusive<u64>,
+        _: RowFields,
         _: &dyn Fn(&GroupHead) -> bool,
     ) -> io::Result<Vec<EncodedGroup>> {
+        unknown()
+    }
+
+    fn columns(
+        &self,
+        _: &RangeInclusive<u64>,
+        _: &[String],
+        _: &dyn Fn(&str) -> bool,
+    ) -> io::Result<Vec<TopicColumns>> {
         unknown()
     }
 

@@ -40,6 +40,10 @@ impl Index {
         index
     }
 
+    pub fn without_records(part: Builder) -> Self {
+        Self { records: Vec::new(), parts: vec![part], on_read: Box::new(|| {}) }
+    }
+
     pub const fn last(&self) -> u64 {
         self.records.len() as u64
     }

@@ -9,8 +9,8 @@ use cretoai_entry::{Counts, EntryDetails, EntryView, MAX_EVENT_BYTES, json::scal
 use cretoai_intake::profile::Profile;
 use cretoai_ledger::{scan, search};
 use cretoai_search::{
-    EventFilter, Field, Fields, Goal, Grouping, Mapping, Query, Scan, Scanned, Search, Table,
-    TableFormat,
+    Builder, EventFilter, Field, Fields, Goal, Grouping, Mapping, Query, Scan, Scanned, Search,
+    Table, TableFormat,
 };
 use cretoai_test_support::seeds;
 use cretoai_verify::time::parse_at;
@@ -354,7 +354,7 @@ fn cancelled_search_reads_no_further_record_and_says_so() {
     let mut index = Index::new(&vec![br#"{"a":1}"#.to_vec(); 40], 2, 8);
     let (flag, reads) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicUsize::new(0)));
     let cancellation = Arc::clone(&flag).into();
-    let request = Search { cancellation, ..search_of(&index, &[], Some("a:>0")) };
+    let request = Search { cancellation, ..search_of(&index, &[], Some("contains:1")) };
     let counted = Arc::clone(&reads);
     index.on_read = Box::new(move || flag.store(counted.fetch_add(1, Relaxed) >= 2, Relaxed));
     let restart = || {
@@ -369,4 +369,35 @@ fn cancelled_search_reads_no_further_record_and_says_so() {
     restart();
     let Ok(page) = search(&index, &request);
     assert_eq!((reads.load(Relaxed), page.unreadable.is_some()), (3, true));
+}
+
+#[test]
+fn ever_new_names_and_values_cost_bounded_memory_and_no_other_topic_its_columns() {
+    let _alone = alone();
+    // The words are few, so that the filters of words stay small.
+    let spelt = |number: usize| format!("{number:024b}").replace('0', "-").replace('1', "+");
+    let noise = |number: usize| -> Value {
+        let name = |member: usize| spelt(if member < 40 { member } else { 100 * number + member });
+        (0..80).map(|member| (name(member), spelt(number).repeat(20))).collect()
+    };
+    let (mut builder, mut noise_bytes) = (Builder::new(1, [1; 32]), 0);
+    within(64 * MIB, || {
+        for number in 0..4_000 {
+            let (noise, mut record) = (noise(number).to_string(), builder.record());
+            noise_bytes += noise.len();
+            let clerk = json!({ "clerk": number % 7 }).to_string();
+            let events = [(format!("noise-{}", number % 8), noise), ("shop".into(), clerk)];
+            for ((topic, event), index) in events.into_iter().zip(0..) {
+                let entry = EntryView { topic, index, ..EntryView::default() };
+                record.add_event(entry, Some(event.as_bytes()));
+            }
+            builder.push(number as u64 + 1, Some(cretoai_types::Hash::ZERO), record);
+        }
+    });
+    let stored = builder.encode().len();
+    assert!(stored < noise_bytes / 50, "{stored} bytes for {noise_bytes}");
+    // The index has no records, so the count must come from the column.
+    let index = Index::without_records(builder);
+    let search = Search { to: 4_000, ..search_of(&index, &[], Some("topic:shop clerk:3")) };
+    assert_eq!(totals(&pages(&index, search, &count_by(&["clerk"]))), [571, 0]);
 }

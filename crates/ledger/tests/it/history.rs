@@ -105,6 +105,11 @@ impl History {
         history
     }
 
+    pub fn of(records: Vec<Vec<Payload>>) -> Self {
+        let (by_id, events, masks) = Default::default();
+        Self { records, by_id, events, masks }
+    }
+
     pub const fn last(&self) -> u64 {
         self.records.len() as u64
     }
@@ -118,7 +123,7 @@ impl History {
         all.filter(|payload| is_visible(&self.masks, &(*payload).into()))
     }
 
-    fn part(&self, records: RangeInclusive<u64>, kind: Kind) -> Box<dyn Part> {
+    pub fn builder(&self, records: RangeInclusive<u64>, kind: Kind) -> Builder {
         let mut sequences: Vec<u64> = records.collect();
         if kind == Kind::Backwards {
             sequences.reverse();
@@ -136,6 +141,11 @@ impl History {
             let is_hole = kind == Kind::WithHole && sequence == start;
             builder.push(sequence, (!is_hole).then_some(Hash::ZERO), record);
         }
+        builder
+    }
+
+    fn part(&self, records: RangeInclusive<u64>, kind: Kind) -> Box<dyn Part> {
+        let builder = self.builder(records, kind);
         if kind == Kind::InMemory {
             return Box::new(builder);
         }
@@ -172,18 +182,19 @@ pub enum Kind {
     WithHole,
 }
 
-struct Stored(Vec<u8>);
+pub struct Stored(pub Vec<u8>);
 
 impl ReadAt for Stored {
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()> {
-        buffer.copy_from_slice(&self.0[offset as usize..][..buffer.len()]);
+        let bytes = self.0.get(offset as usize..offset as usize + buffer.len());
+        buffer.copy_from_slice(bytes.ok_or(io::ErrorKind::UnexpectedEof)?);
         Ok(())
     }
 }
 
 pub struct Index<'a> {
     history: &'a History,
-    parts: Vec<Box<dyn Part>>,
+    pub parts: Vec<Box<dyn Part>>,
     /// The number of payloads that scans have read.
     pub reads: Cell<usize>,
     pub damaged: Option<u64>,
@@ -222,8 +233,10 @@ impl EntryIndex for Index<'_> {
             if records.is_empty() {
                 continue;
             }
-            let (result, holes) =
-                (query(&**part, &records).unwrap(), extent.holes.range(records.clone()));
+            let (result, holes) = (
+                query(&**part, &records).map_err(|_| "damaged index")?,
+                extent.holes.range(records.clone()),
+            );
             if visit(Coverage { holes: holes.copied().collect(), records }, result)?.is_break() {
                 break;
             }

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used)]
 
 mod blocks;
+mod columns;
 mod history;
 mod model;
 mod scans;

@@ -35,7 +35,7 @@ fn positions(pages: &[Scanned]) -> Vec<Cursor> {
     pages.iter().flat_map(|page| &page.entries).map(ListedEntry::cursor).collect()
 }
 
-fn sum(pages: Vec<Scanned>) -> Counts {
+pub fn sum(pages: Vec<Scanned>) -> Counts {
     let mut sum = Counts::default();
     pages.into_iter().for_each(|page| sum.add(page.counts));
     sum

@@ -1,11 +1,11 @@
-//! One test of a scan, judged without its event: by filters of words, by a row, or by raw bytes.
+//! One test of a scan, judged without its event: by filters of words or by raw bytes.
 
 use super::prefilter::needle;
 use crate::{
     Field,
     document::ATTRIBUTES,
     language::{Number, Predicate, Test},
-    rows::{Kind, Row, RowGroup},
+    row_group::Kind,
     words::required_hashes,
 };
 use memchr::memmem::Finder;
@@ -15,6 +15,8 @@ pub(super) struct Leaf {
     pub(super) test: Test,
     /// Its position among the leaves.
     pub(super) number: usize,
+    /// The position of its field in the projection, if rows or columns can have that field.
+    pub(super) slot: Option<usize>,
     /// Words that each entry which passes has.
     pub(super) hashes: Vec<u64>,
     /// Text that the payload of each such entry has.
@@ -70,7 +72,7 @@ impl Leaf {
             }
             _ => (Vec::new(), None),
         };
-        Self { test, number, hashes, needle, is_needle_a_name }
+        Self { test, number, slot: None, hashes, needle, is_needle_a_name }
     }
 
     /// Whether it tests a path of the event's view.
@@ -88,23 +90,7 @@ impl Leaf {
         }
     }
 
-    pub(super) fn judge_row(&self, group: &RowGroup, row: &Row) -> Option<bool> {
-        let Test::Field(field, predicate) = &self.test else { return None };
-        let kind = &group.kinds[row.kind];
-        let by_value = || group.value(row, field).is_some_and(|value| predicate.fits(value));
-        match field {
-            Field::Topic | Field::Sender => Some(by_value()),
-            Field::RecordTime => Some(predicate.fits_time(Some(row.time_ms))),
-            _ if !kind.is_exact() => None,
-            Field::Action if kind.has(Kind::SEVERAL_ACTIONS) => by_value().then_some(true),
-            Field::Action | Field::Outcome | Field::Result => Some(by_value()),
-            Field::Actor => Some(group.actors[row.actor].iter().any(|id| predicate.fits(id))),
-            Field::EventTime => Some(predicate.fits_time(row.event_ms)),
-            _ => None,
-        }
-    }
-
-    pub(super) fn judge_bytes(&self, kind: &Kind, haystack: Option<&[u8]>) -> Option<bool> {
+    pub(super) fn judge_bytes(&self, kind: &Kind<'_>, haystack: Option<&[u8]>) -> Option<bool> {
         let is_blind = (self.is_needle_a_name && kind.has(Kind::LAYERED))
             || (kind.has(Kind::OWN_PATHS) && self.reads_members());
         let haystack = haystack.filter(|_| !is_blind)?;
@@ -112,21 +98,5 @@ impl Leaf {
             || matches!(&self.test, Test::Field(_, Predicate::Number(wanted))
                 if Number::with_exponent_in(haystack).any(|number| number == *wanted));
         (!may_pass).then_some(false)
-    }
-}
-
-impl RowGroup {
-    /// The value of a field that rows have. That of an actor is its most readable identifier.
-    pub(super) fn value(&self, row: &Row, field: &Field) -> Option<&str> {
-        let kind = &self.kinds[row.kind];
-        match field {
-            Field::Topic => Some(&kind.topic),
-            Field::Sender => kind.sender.as_deref(),
-            Field::Action => kind.action.as_deref(),
-            Field::Outcome => kind.outcome.as_deref(),
-            Field::Result => kind.result.as_deref(),
-            Field::Actor => self.actors[row.actor].first().map(String::as_str),
-            _ => None,
-        }
     }
 }

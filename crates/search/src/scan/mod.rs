@@ -1,27 +1,36 @@
 //! Scans: searches and counts that may have to read every entry.
 //!
-//! A scan tests its query four times, each time with more knowledge: against the word filters, a
-//! row, the stored bytes of an event, and the parsed event. Each test passes what it cannot judge.
+//! A scan tests its query four times, each time with more knowledge: against the word filters, rows
+//! and columns, the stored bytes of an event, and the parsed event. Each test passes what it cannot
+//! judge.
 //!
 //! Invariant: the page of a scan depends only on the chain and the [`Scan`]. Its budget counts all
 //! entries that it passes, whether or not an index has let it skip them.
 
+mod coded;
+mod group_values;
 mod leaf;
+mod matches;
+mod members;
 mod near_miss;
 mod page;
 mod payload;
 mod plan;
 mod prefilter;
+mod projection;
 mod scanner;
 mod selection;
 mod tally;
 mod task;
+mod worker;
 
+pub use matches::RecordMatches;
 pub use page::ScanPager;
 pub use payload::{PackedPayload, PayloadBuffer, PayloadForm, ScanPayload};
-pub use scanner::{ReadRecord, RecordMatches, Scanner};
+pub use scanner::Scanner;
 pub use selection::{Selection, SortKey};
 pub use task::{Plan, Task};
+pub use worker::ReadRecord;
 
 use crate::{
     FIELDS_VERSION, Field, ListedEntry, Search,

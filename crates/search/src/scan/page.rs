@@ -10,6 +10,10 @@ use std::ops::RangeInclusive;
 /// values to this footprint.
 const PAGE_VALUES: usize = 20_000;
 const PAGE_VALUE_BYTES: usize = 6 << 20;
+/// Up to this budget, the budget itself bounds the unchecked events in parts that a count lists, and
+/// pages must end as those of 0.7 do. A larger page ends with so many of them.
+const RELEASED_BUDGET: u64 = 1 << 19;
+const PAGE_UNCHECKED: usize = 4_096;
 
 /// A page that is being filled, record by record.
 pub struct ScanPager<'a> {
@@ -17,6 +21,7 @@ pub struct ScanPager<'a> {
     spent: u64,
     bytes: usize,
     tally: Tally,
+    /// Only a page of entries can end inside a record, so any other just counts these.
     unevaluated: Vec<Cursor>,
     is_ended: bool,
     scanned: Scanned,
@@ -69,17 +74,32 @@ impl<'a> ScanPager<'a> {
 
     /// Adds the next record. `lookup` returns an executed payload, or `None` if it is pruned. What
     /// cannot be read is skipped, and the page says so.
+    ///
+    /// Returns the records whose tasks have to run again, in place of all results after this one.
+    #[must_use]
     pub fn add<E, L>(
         &mut self,
-        record: RecordMatches<E>,
+        mut record: RecordMatches<E>,
         lookup: impl FnMut(Hash) -> Result<Option<Payload>, L>,
-    ) {
-        let (sequence, weight) = (record.sequence, record.weight);
+    ) -> Option<RangeInclusive<u64>> {
+        // Nodes group their records differently, but all must end the page with the same record.
+        if let Some(records) = record.merged.take()
+            && !self.tally.has_room_for(&record.tally, PAGE_VALUES, PAGE_VALUE_BYTES)
+        {
+            self.scanner.stop_merging();
+            return Some(records);
+        }
+        let (sequence, weight, rest) = (record.sequence, record.weight, record.rest.take());
         self.add_entries(record, lookup);
         let is_full = self.tally.len() >= PAGE_VALUES || self.tally.bytes() >= PAGE_VALUE_BYTES;
-        if self.spend(sequence, weight) || is_full {
+        let scan = self.scanner.scan;
+        let lists_too_many = matches!(scan.goal, Goal::Counts(_))
+            && scan.budget > RELEASED_BUDGET
+            && self.scanned.entries.len() >= PAGE_UNCHECKED;
+        if self.spend(sequence, weight) || is_full || lists_too_many {
             self.end_after(sequence);
         }
+        rest
     }
 
     /// As [`Self::add`], for a part of a record. Only a full page ends by it.
@@ -112,7 +132,11 @@ impl<'a> ScanPager<'a> {
                 SortKey::keep_first(keys, search.limit, search.descending);
             }
         }
-        self.unevaluated.extend(record.unevaluated);
+        if self.scanner.scan.goal == Goal::Entries {
+            self.unevaluated.extend(record.unevaluated);
+        } else {
+            self.scanned.counts.unevaluated += record.unevaluated.len() as u64;
+        }
         if is_unreadable {
             self.scanned.unreadable.get_or_insert(record.sequence);
         }
@@ -165,6 +189,7 @@ impl<'a> ScanPager<'a> {
     /// The page.
     #[must_use]
     pub fn finish(mut self) -> Scanned {
+        let unevaluated = self.scanned.counts.unevaluated;
         match &self.scanner.scan.goal {
             Goal::Entries | Goal::Keys(_) => {}
             Goal::Counts(grouping) => self.scanned.counts = self.tally.finish(grouping),
@@ -176,7 +201,8 @@ impl<'a> ScanPager<'a> {
         let is_in_page = |at: &&Cursor| {
             next.is_none_or(|next| if search.descending { **at >= next } else { **at <= next })
         };
-        self.scanned.counts.unevaluated = self.unevaluated.iter().filter(is_in_page).count() as u64;
+        self.scanned.counts.unevaluated =
+            unevaluated + self.unevaluated.iter().filter(is_in_page).count() as u64;
         if search.cancellation.is_set() {
             self.scanned.unreadable.get_or_insert(search.from);
         }

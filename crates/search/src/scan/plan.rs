@@ -3,14 +3,17 @@
 use super::{
     Goal, Scanner, Selection,
     leaf::Leaf,
+    projection::rules_of,
     task::{Plan, Task, Work},
 };
 use crate::{
     Field, Pager, Part, Search,
     language::{Predicate, Test},
-    rows::{GroupHead, Kind},
+    row_group::{GroupHead, Kind},
+    terms::Term,
+    words::required_hashes,
 };
-use cretoai_entry::Cursor;
+use cretoai_entry::{Cursor, MAX_SUBJECT_BYTES};
 use std::{collections::BTreeSet, io, ops::RangeInclusive};
 
 fn positions(records: &RangeInclusive<u64>) -> RangeInclusive<Cursor> {
@@ -61,8 +64,13 @@ impl Scanner<'_> {
                         || (skips_parts && head.has_parts);
                     is_named && head.overlaps(records) && (plan.is_outdated || self.may_match(head))
                 };
-                let groups = part.row_groups(records, &is_wanted)?;
+                let groups = part.row_groups(records, self.projection.row_fields, &is_wanted)?;
                 plan.tasks.extend(groups.into_iter().map(Work::Rows).map(Task));
+            }
+            let names = &self.projection.column_names;
+            if !plan.tasks.is_empty() && !names.is_empty() {
+                let has_topic = |topic: &str| self.scan.search.has_topic(topic);
+                plan.columns = part.columns(records, names, &has_topic)?;
             }
         } else {
             // Only reading an entry tells its weight.
@@ -133,7 +141,8 @@ impl Scanner<'_> {
         // That of an earlier release lacks the words of decoded text.
         let if_absent = self.expr.eval(&|leaf| (!leaf.hashes.is_empty()).then_some(false));
         if plan.is_outdated || if_absent != Some(false) {
-            plan.candidates = vec![positions(records)];
+            let ruled = self.ruled_positions(part, records)?;
+            plan.candidates = ruled.unwrap_or_else(|| vec![positions(records)]);
             return Ok(());
         }
         let texts: Vec<&[u64]> = self.expr.leaves().iter().map(|leaf| &leaf.hashes[..]).collect();
@@ -151,8 +160,47 @@ impl Scanner<'_> {
         Ok(())
     }
 
+    /// If every match has a certain value in a field with a rule, returns the positions that may.
+    ///
+    /// The value is either that of the rule's member, and then among the words of the event, or the
+    /// one that the index has derived. So a rare actor is found fast even without a column.
+    fn ruled_positions(
+        &self,
+        part: &dyn Part,
+        records: &RangeInclusive<u64>,
+    ) -> io::Result<Option<Vec<RangeInclusive<Cursor>>>> {
+        let mapping = self.mapping();
+        let required = self.expr.required().into_iter().find_map(|leaf| {
+            let Test::Field(field, Predicate::Equals(value)) = &leaf.test else { return None };
+            rules_of(mapping.rules, field).next()?;
+            // A long value may have been cut in the middle of a word.
+            let may_be_cut = value.len() + size_of::<char>() > MAX_SUBJECT_BYTES;
+            Some((field, Term::derived(field, value)?, required_hashes(value, false, may_be_cut)))
+        });
+        let is_indexed = part.is_current() && mapping.profiles.is_empty();
+        let Some((field, term, hashes)) = required.filter(|_| is_indexed) else { return Ok(None) };
+        let (seed, mut ranges) = (part.extent().seed(), Vec::new());
+        // A bucket's merged filters know terms but no words, so other topics cost no summary there.
+        for rule in rules_of(mapping.rules, field) {
+            if part.has_term(Term::topic(rule.topic.as_str()).hash(seed))? {
+                let matches = part.word_matches(&[&hashes])?;
+                let filters = matches.filters.iter().zip(&matches.texts[0]);
+                let passing = filters.filter(|(reach, has_words)| **has_words || reach.is_partial);
+                ranges.extend(passing.map(|(reach, _)| reach.positions()));
+                break;
+            }
+        }
+        let mut postings = part.postings(term.hash(seed), records)?;
+        postings.extend(part.postings(Term::UNINDEXED.hash(seed), records)?);
+        postings.dedup_by_key(|at| at.sequence);
+        ranges.extend(postings.iter().map(|at| positions(&(at.sequence..=at.sequence))));
+        Ok(Some(merged(ranges)))
+    }
+
     fn may_match(&self, head: &GroupHead) -> bool {
-        let is_exact = !head.has_parts && !self.is_remapping();
+        let mapping = self.mapping();
+        let has_rule = rules_of(mapping.rules, &Field::EventTime).next().is_some();
+        let is_exact = !head.has_parts && !has_rule && mapping.profiles.is_empty();
         let judge = |leaf: &Leaf| match &leaf.test {
             Test::Field(Field::EventTime, Predicate::Times(period)) if is_exact => {
                 (!head.may_have_event_in(period)).then_some(false)

@@ -2,17 +2,14 @@
 //!
 //! Invariant: the result does not depend on the order in which the events of a record are added.
 
-use super::Grouping;
-use crate::{
-    Field,
-    budget::footprint,
-    event::Event,
-    pool,
-    rows::{Row, RowGroup},
-};
+use super::{Grouping, coded::Value};
+use crate::{Field, budget::footprint, event::Event, pool};
 use cretoai_entry::{Counts, FieldCounts, Interval, ValueCount, clip_subject};
 use foldhash::fast::RandomState;
-use std::collections::{BTreeMap, HashMap};
+use std::{
+    borrow::Cow,
+    collections::{BTreeMap, HashMap},
+};
 
 /// The most values of one field that are counted in one event.
 const MAX_ENTRY_VALUES: usize = 1_000;
@@ -55,12 +52,6 @@ impl Grouping {
         Tally::default().finish(self)
     }
 
-    /// Whether rows have all that it needs.
-    pub(super) fn is_in_rows(&self) -> bool {
-        use Field::{Action, Actor, Outcome, Result, Sender, Topic};
-        self.by.iter().all(|by| matches!(by, Topic | Sender | Actor | Action | Outcome | Result))
-    }
-
     /// Whether an event has been evaluated for all that it needs.
     pub(super) fn is_known_for(&self, event: &Event<'_, '_>) -> bool {
         let time = self.is_by_event_time.then_some(&Field::EventTime);
@@ -74,14 +65,15 @@ impl Grouping {
 }
 
 impl Tally {
-    fn add(&mut self, grouping: &Grouping, time_ms: Option<u64>) {
-        self.total += 1;
+    /// Adds some matches to the total and to one interval of the histogram.
+    pub(super) fn add(&mut self, grouping: &Grouping, time_ms: Option<u64>, count: u64) {
+        self.total += count;
         self.fields.resize_with(grouping.by.len(), Values::default);
         match (grouping.interval_ms, time_ms) {
             (Some(interval), Some(ms)) => {
-                *self.histogram.entry(ms - ms % interval).or_default() += 1
+                *self.histogram.entry(ms - ms % interval).or_default() += count;
             }
-            (Some(_), None) => self.untimed += 1,
+            (Some(_), None) => self.untimed += count,
             (None, _) => {}
         }
     }
@@ -128,30 +120,42 @@ impl Tally {
     }
 
     /// Counts a value of a record. The slack makes trimming rare.
-    fn count_in_record(&mut self, field: usize, value: &str) {
-        self.count(field, value, 1);
+    fn count_in_record(&mut self, field: usize, value: &str, count: u64) {
+        self.count(field, value, count);
         if self.bytes > RECORD_BYTES + RECORD_BYTES / 2 {
             self.trim_record();
         }
     }
 
-    /// Counts a match by its row. The grouping must be [`Grouping::is_in_rows`].
-    pub(super) fn add_row(&mut self, grouping: &Grouping, group: &RowGroup, row: &Row) {
-        self.add(
-            grouping,
-            if grouping.is_by_event_time { row.event_ms } else { Some(row.time_ms) },
-        );
-        for (at, field) in grouping.by.iter().enumerate() {
-            match group.value(row, field) {
-                Some(value) => self.count_in_record(at, value),
-                None => self.fields[at].missing += 1,
-            }
-        }
+    /// Makes room for the distinct values of a field.
+    pub(super) fn reserve(&mut self, field: usize, values: usize) {
+        self.fields[field].counts.reserve(values);
+    }
+
+    /// Counts the value that some matches share in a field, after [`Self::add`] has added them.
+    pub(super) fn add_value(&mut self, field: usize, value: &Value<'_>, count: u64) {
+        let mut texts = value.counted_texts();
+        let Some(first) = texts.next() else {
+            self.fields[field].missing += count;
+            return;
+        };
+        let Some(second) = texts.next() else {
+            return self.count_in_record(field, clip_subject(&first), count);
+        };
+        let texts: Vec<Cow<'_, str>> = [first, second].into_iter().chain(texts).collect();
+        let mut distinct: Vec<&str> = texts.iter().map(|text| clip_subject(text)).collect();
+        distinct.sort_unstable();
+        distinct.dedup();
+        distinct.into_iter().for_each(|text| self.count_in_record(field, text, count));
     }
 
     pub(super) fn add_event(&mut self, grouping: &Grouping, event: &Event<'_, '_>) {
         let is_own = grouping.is_by_event_time;
-        self.add(grouping, if is_own { event.fields().time_ms } else { Some(event.entry.time_ms) });
+        self.add(
+            grouping,
+            if is_own { event.fields().time_ms } else { Some(event.entry.time_ms) },
+            1,
+        );
         for (at, field) in grouping.by.iter().enumerate() {
             let (values, mut own) = (&mut self.fields[at], pool::empty_list());
             values.is_truncated |= event.any(field, &mut |value| {
@@ -161,7 +165,7 @@ impl Tally {
             own.sort_unstable();
             own.dedup();
             values.missing += u64::from(own.is_empty());
-            own.iter().for_each(|value| self.count_in_record(at, value));
+            own.iter().for_each(|value| self.count_in_record(at, value, 1));
             pool::release(own, std::iter::empty());
         }
     }
@@ -183,6 +187,22 @@ impl Tally {
         for (start_ms, count) in other.histogram {
             *self.histogram.entry(start_ms).or_default() += count;
         }
+    }
+
+    /// Whether adding another tally leaves out no value, and keeps this one below both limits.
+    pub(super) fn has_room_for(&self, other: &Self, max_len: usize, max_bytes: usize) -> bool {
+        if other.cutoff.is_some() || other.bytes > RECORD_BYTES {
+            return false;
+        }
+        let (mut len, mut bytes) = (self.len() + other.len(), self.bytes + other.bytes);
+        if len >= max_len || bytes >= max_bytes {
+            for (own, other) in self.fields.iter().zip(&other.fields) {
+                for shared in other.counts.keys().filter(|value| own.counts.contains_key(*value)) {
+                    (len, bytes) = (len - 1, bytes - footprint(shared));
+                }
+            }
+        }
+        len < max_len && bytes < max_bytes
     }
 
     /// The footprint of its values.

@@ -1,6 +1,6 @@
 //! The work of a scan in one part of an index.
 
-use crate::rows::EncodedGroup;
+use crate::{EncodedGroup, TopicColumns};
 use cretoai_entry::Cursor;
 use std::ops::RangeInclusive;
 
@@ -34,6 +34,8 @@ pub struct Plan {
     pub(super) weights: Vec<(u64, u64)>,
     /// The positions that may match, in ascending order and without overlaps.
     pub(super) candidates: Vec<RangeInclusive<Cursor>>,
+    /// The columns that the scan needs, sorted by topic.
+    pub(super) columns: Vec<TopicColumns>,
     /// Whether the part has a topic whose entries may match outside of `candidates`.
     pub(super) has_unfiltered_topic: bool,
     /// Whether the part is of an earlier release, which derived other fields and knew no layers.

@@ -53,7 +53,9 @@ pub fn passes(event: EventFilter, payload: &Payload) -> bool {
             each(executed(payload).into());
             Ok(())
         });
-        results.into_iter().for_each(|record| pager.add(record, |_| Ok::<_, ()>(None)));
+        for record in results {
+            assert_eq!(pager.add(record, |_| Ok::<_, ()>(None)), None);
+        }
     }
     !pager.finish().entries.is_empty()
 }

@@ -93,7 +93,9 @@ impl Ledger {
                 }
                 Ok(())
             });
-            results.into_iter().for_each(|record| pager.add(record, |_| Ok::<_, ()>(None)));
+            for record in results {
+                assert_eq!(pager.add(record, |_| Ok::<_, ()>(None)), None);
+            }
         }
         (pager.finish(), reads.get())
     }

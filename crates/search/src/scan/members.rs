@@ -1,0 +1,138 @@
+//! Joins the rows of a group with the columns of their topics.
+
+use super::coded::{Coded, Value};
+use crate::{
+    TopicColumns,
+    columnar::{Cell, Lookup, SKIPPED},
+    row_group::{Kind, RowGroup},
+};
+use std::{collections::BTreeMap, ops::Range};
+
+/// Rows that follow each other both in the group and in the columns of their topic.
+struct Run {
+    rows: Range<usize>,
+    first_in_column: usize,
+}
+
+impl Run {
+    const fn in_column(&self) -> Range<usize> {
+        self.first_in_column..self.first_in_column + (self.rows.end - self.rows.start)
+    }
+}
+
+struct Topic<'a> {
+    name: &'a str,
+    /// Its columns, unless it has none or they do not hold for this scan.
+    columns: Option<&'a TopicColumns>,
+    runs: Vec<Run>,
+    /// The records that are not yet joined, and the number of joined rows in the first of them.
+    records: &'a [(u64, Range<usize>)],
+    joined: usize,
+}
+
+impl Topic<'_> {
+    fn join(&mut self, sequence: u64, rows: Range<usize>) {
+        let mut first_in_column = 0;
+        match self.records {
+            [(own, all), rest @ ..]
+                if *own == sequence && self.joined + rows.len() <= all.len() =>
+            {
+                first_in_column = all.start + self.joined;
+                self.joined += rows.len();
+                if self.joined == all.len() {
+                    (self.records, self.joined) = (rest, 0);
+                }
+            }
+            _ => self.columns = None,
+        }
+        match self.runs.last_mut() {
+            Some(run) if (run.rows.end, run.in_column().end) == (rows.start, first_in_column) => {
+                run.rows.end = rows.end;
+            }
+            _ => self.runs.push(Run { rows, first_in_column }),
+        }
+    }
+}
+
+pub(super) struct Members<'a> {
+    topics: Vec<Topic<'a>>,
+    rows: usize,
+}
+
+impl<'a> Members<'a> {
+    pub(super) fn new(group: &'a RowGroup<'a>, all: &'a [TopicColumns]) -> Self {
+        let first = group.records.first().map_or(0, |record| record.sequence);
+        let (mut topics, mut positions) = (Vec::new(), BTreeMap::new());
+        let position_of = |kind: &Kind<'a>| {
+            *positions.entry(kind.topic).or_insert_with(|| {
+                let found = all.binary_search_by_key(&kind.topic, TopicColumns::topic).ok();
+                let columns = found.map(|at| &all[at]).filter(|_| !kind.has(Kind::OWN_PATHS));
+                let records = columns.map_or(&[][..], |columns| columns.records_from(first));
+                topics.push(Topic { name: kind.topic, columns, runs: vec![], records, joined: 0 });
+                topics.len() - 1
+            })
+        };
+        let by_kind: Vec<usize> = group.kinds.iter().map(position_of).collect();
+        let topic_of = |kind: &u32| by_kind[*kind as usize];
+        for record in &group.records {
+            if let [only] = &mut topics[..] {
+                only.join(record.sequence, record.rows.clone());
+                continue;
+            }
+            let (kinds, mut start) = (&group.kind_codes[record.rows.clone()], record.rows.start);
+            for run in kinds.chunk_by(|one, next| topic_of(one) == topic_of(next)) {
+                topics[topic_of(&run[0])].join(record.sequence, start..start + run.len());
+                start += run.len();
+            }
+        }
+        Self { topics, rows: group.len() }
+    }
+
+    /// Returns the values of a column in the wanted topics. The rows of other topics have no value.
+    /// Without a name, all values are unknown.
+    pub(super) fn read(&self, name: Option<&str>, is_wanted: impl Fn(&str) -> bool) -> Coded<'a> {
+        let mut codes = vec![0; self.rows];
+        let mut coded =
+            Coded { values: vec![Value::Members(Cell::default())], codes: vec![].into() };
+        for Topic { columns, runs, .. } in self.topics.iter().filter(|own| is_wanted(own.name)) {
+            let lookups =
+                columns.zip(name).map(|(own, name)| [name, SKIPPED].map(|n| own.lookup(n)));
+            let [column, skipped] = lookups.unwrap_or([Lookup::Unknown; 2]);
+            if matches!(column, Lookup::Unknown) || matches!(skipped, Lookup::Unknown) {
+                let unknown = coded.add(Value::Unknown);
+                runs.iter().for_each(|run| codes[run.rows.clone()].fill(unknown));
+                continue;
+            }
+            if let Lookup::Stored(column) = column {
+                // A group has only some of the dictionary's cells, and only those get tested.
+                let mut local = vec![0; column.cardinality()];
+                for run in runs {
+                    column.codes[run.in_column()].iter().for_each(|code| local[*code as usize] = 1);
+                }
+                for (local, code) in local.iter_mut().zip(0..).filter(|(local, _)| **local == 1) {
+                    *local = coded.add(Value::Members(column.cell(code)));
+                }
+                translate(runs, &column.codes, &mut codes, |stored, _| local[stored]);
+            }
+            if let (Lookup::Stored(skipped), Some(name)) = (skipped, name) {
+                let cells = (0..skipped.cardinality() as u32).map(|code| skipped.cell(code));
+                let covers: Vec<bool> = cells.map(|cell| cell.covers(name)).collect();
+                if covers.contains(&true) {
+                    let unknown = coded.add(Value::Unknown);
+                    let convert = |stored: usize, code| if covers[stored] { unknown } else { code };
+                    translate(runs, &skipped.codes, &mut codes, convert);
+                }
+            }
+        }
+        Coded { codes: codes.into(), ..coded }
+    }
+}
+
+/// Sets the code of each row in some runs, given its stored code and its present one.
+fn translate(runs: &[Run], stored: &[u32], codes: &mut [u32], convert: impl Fn(usize, u32) -> u32) {
+    for run in runs {
+        for (code, stored) in codes[run.rows.clone()].iter_mut().zip(&stored[run.in_column()]) {
+            *code = convert(*stored as usize, *code);
+        }
+    }
+}
