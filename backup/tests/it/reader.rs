@@ -475,3 +475,39 @@ async fn lookup_ends_when_its_client_leaves() {
     let downloads = reader.downloads().await;
     assert!(downloads < 8, "{downloads} of 16 objects");
 }
+
+#[tokio::test]
+async fn count_by_members_downloads_no_object_and_its_columns_are_encrypted() {
+    let (store, mut chain) = (Arc::<InMemory>::default(), chain_of(0));
+    for status in [403, 200, 403] {
+        chain.append(1, format!(r#"{{"status":{status},"clerk":"lovelace"}}"#).as_bytes());
+    }
+    let repository = encrypted(&store, &chain);
+    chain.verified_backup(&repository, "prod").await;
+    summarize(&repository).await.unwrap();
+    let reader = Served::start(&repository).await;
+    for by in ["clerk", "actor&rule=audit=actor:/clerk&order=desc"] {
+        let counts: Counts =
+            reader.get(&format!("counts?q=status:403&by={by}")).await.json().unwrap();
+        let top = &counts.fields[0].values[0];
+        assert_eq!((&*top.value, top.count, reader.downloads().await), ("lovelace", 2, 0), "{by}");
+    }
+    for path in summaries(&store, &chain).await {
+        let sealed = store.get(&path).await.unwrap().bytes().await.unwrap();
+        assert!(!sealed.windows(5).any(|bytes| bytes == b"clerk" || bytes == b"lovel"));
+    }
+}
+
+#[tokio::test]
+async fn scan_of_consecutive_objects_fetches_one_ahead_within_its_range() {
+    let chain = chain_of(12);
+    let repository = crate::in_memory(&chain);
+    chain.verified_backup(&repository, "prod").await;
+    summarize(&repository).await.unwrap();
+    // A full page has read one match more than it lists.
+    for (query, downloads) in [("limit=4", 6), ("limit=4&order=desc", 6), ("to=5", 5)] {
+        let reader = Served::start(&repository).await;
+        reader.get(&format!("scan?contains=ven&{query}")).await.success().unwrap();
+        assert_eq!(reader.downloads().await, downloads, "{query}");
+    }
+}

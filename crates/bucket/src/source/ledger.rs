@@ -68,6 +68,7 @@ impl EntryIndex for Scan<'_> {
     ) -> Result<(), ReadError> {
         let (first, last) = (*records.start(), *records.end());
         let Range { start, end } = self.overlapping(first, last)?;
+        self.pass.replace(start..end);
         let positions = (start..end)
             .map(|position| if descending { start + end - 1 - position } else { position });
         let mut following = positions.clone().skip(1);

@@ -10,6 +10,7 @@ mod filter_pages;
 mod index;
 mod ledger;
 mod object;
+mod prefetch;
 mod record;
 mod scan;
 mod search;

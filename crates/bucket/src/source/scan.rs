@@ -6,6 +6,7 @@ use super::{
     filter_pages::Pages,
     index,
     object::Replayed,
+    prefetch::Prefetch,
     record::ArchivedRecord,
     summary::{self, SpanIndex, Storage},
 };
@@ -51,6 +52,9 @@ pub struct Scan<'a> {
     is_cancelled: Arc<AtomicBool>,
     /// Whether the next span of a page has a fault. The page ends before it.
     pub(super) is_before_hole: Cell<bool>,
+    /// The positions of the spans that a pass over the summaries visits. Only they are prefetched.
+    pub(super) pass: RefCell<Range<usize>>,
+    prefetch: Prefetch,
     downloads: Cell<usize>,
     summaries: Cell<usize>,
     unsummarized: Cell<usize>,
@@ -72,6 +76,8 @@ impl<'a> Scan<'a> {
             started: Instant::now(),
             is_cancelled: Arc::default(),
             is_before_hole: Cell::default(),
+            pass: RefCell::default(),
+            prefetch: Prefetch::default(),
             downloads: Cell::default(),
             summaries: Cell::default(),
             unsummarized: Cell::default(),
@@ -158,14 +164,19 @@ impl<'a> Scan<'a> {
             return Ok(current);
         }
         let position = self.overlapping(sequence, sequence)?.next();
-        let span = self.span(position.ok_or(ReadError::OutOfRange(sequence))?)?;
+        let position = position.ok_or(ReadError::OutOfRange(sequence))?;
+        let span = self.span(position)?;
         if let Some(object) = self.archive.objects.get(&span.id()) {
             return Ok(object);
         }
         self.check_deadline()?;
         self.downloads.update(|count| count + 1);
-        self.archive.downloads.fetch_add(1, Ordering::Relaxed);
-        let content = self.runtime.block_on(span.download());
+        // The visit of the next span reports it if that span is unreadable.
+        let next = |next: usize| {
+            (self.pass.borrow().contains(&next) && !self.is_over_budget()).then_some(())?;
+            self.span(next).ok().filter(|next| self.archive.objects.get(&next.id()).is_none())
+        };
+        let content = self.prefetch.download(self.archive, self.runtime, (position, span), next);
         let object = content.and_then(|content| Replayed::new(self.catalog, span, &content));
         let object = Arc::new(object.map_err(|error| ReadError::of(span, error))?);
         self.archive.objects.insert(span.id(), Arc::clone(&object), object.size());
