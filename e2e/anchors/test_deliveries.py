@@ -40,6 +40,7 @@ def test_file_entry_lends_no_field_to_the_events_of_its_topic(ledger: Lab) -> No
         assert [(it["field"], it["topics"]) for it in counts["lacking"]] == [(field, ["notes"])]
     assert "field action" in ledger.attempt(*CLI, "count", "--topic=notes", "--action=stop").stderr
     assert ledger.attempt(*CLI, "count", "--topic=app", "action:logout").stderr == ""
+    assert ledger.attempt(*CLI, "count", "--topic=notes", "NOT action:creto.import").stderr == ""
 
 
 def test_batch_that_becomes_one_entry_is_counted_and_reported_with_its_rule(ledger: Lab) -> None:

@@ -1959,6 +1959,8 @@ export interface operations {
                 time?: string;
                 /** @description The most values of each field. The default is 10. */
                 top?: number;
+                /** @description With `desc`, a partial count covers the newest records. */
+                order?: string;
                 /** @description The `X-Creto-Chain` of the response that the position is from. With it, a position that would skip events after a restore is refused. */
                 chain?: string;
             };
@@ -5218,7 +5220,7 @@ export interface operations {
                 select?: string;
                 /**
                  * @description A node's page ends with the record that brings it to so many entries, matching or not. An
-                 *     entry counts once more for each KiB of its event.
+                 *     entry counts once more for each KiB of its event. Only a count may exceed 524,288.
                  */
                 budget?: number;
                 /** @description Counts the values of this field. Repeat it for up to 8 fields. */

@@ -4,11 +4,12 @@ use crate::{
     ApiError, TopicGrant,
     advice::{FirstPage, omissions},
     cancel::end_with_caller,
+    count_loop::scan_counts,
     filter::{Filter, bad, check_names},
     openapi::Refusal,
     parameters::{LARGEST, number, period, sequence},
     request::{Api, Shared},
-    search::{Period, retry_from_first, with_resolved_times},
+    search::{Period, is_descending, retry_from_first, with_resolved_times},
 };
 use axum::{
     Extension,
@@ -71,14 +72,15 @@ async fn count(
     let held = api.resolve(&mut search, period).await?;
     let lacking = api.lacking(&search, is_first);
     let untimed = search.missing_event_time();
-    let counting = api.scan_counts(&search, grouping, untimed.as_ref());
+    let fetch = |scan| async move { api.scan(&scan).await };
+    let counting = scan_counts(&fetch, &search, grouping, untimed.as_ref());
     let (scanned, lacking) = join(counting, lacking).await;
     let (scanned, unchecked) = match scanned {
         // Older nodes refuse the second scan, and it may need records that the count does not.
         Err(_) if untimed.is_some() => {
             let message = "the server could not count the events that name no event time";
             let unchecked = Notice::new("fields_unchecked", message);
-            (api.scan_counts(&search, grouping, None).await?, Some(unchecked))
+            (scan_counts(&fetch, &search, grouping, None).await?, Some(unchecked))
         }
         scanned => (scanned?, None),
     };
@@ -122,6 +124,8 @@ async fn count(
         Filter, Period, GroupingParameters,
         ("top" = Option<u64>, Query, minimum = 1, maximum = 10_000,
             description = "The most values of each field. The default is 10."),
+        ("order" = Option<String>, Query, pattern = "^(asc|desc)$",
+            description = "With `desc`, a partial count covers the newest records."),
     ),
     responses(
         (status = 200, description = "The counts", body = Counts),
@@ -135,13 +139,14 @@ async fn count_entries(
     rights: Option<Extension<TopicGrant>>,
 ) -> Result<Response, ApiError> {
     end_with_caller();
-    let (mut range, mut counted, mut top) =
-        (Period::default(), GroupingParameters::default(), None);
+    let (mut range, mut counted, mut top, mut order) =
+        (Period::default(), GroupingParameters::default(), None, None);
     let mut single = [
         ("since", &mut range.since),
         ("until", &mut range.until),
         ("to", &mut range.to),
         ("top", &mut top),
+        ("order", &mut order),
         ("interval", &mut counted.interval),
         ("time", &mut counted.time),
     ];
@@ -150,6 +155,7 @@ async fn count_entries(
     let (echo, grant) = (filter.echo()?, rights.as_deref());
     let mut search = filter.for_scan().search(grant, &api.rules())?;
     search.to = sequence("to", range.to.as_deref())?.map_or(LARGEST, |to| to.0);
+    search.descending = is_descending(order.as_deref())?;
     let top = top.map(|text| number("top", &text, 1..=Counts::MAX_TOP as u64)).transpose()?;
     let ends = [("since", range.since.as_deref()), ("until", range.until.as_deref())];
     let (period, grouping) = (period(ends, now_ms)?, grouping(counted)?);

@@ -117,6 +117,11 @@ pub(crate) fn bad(field: &'static str, value: &str, why: &str, fix: &str) -> Api
     ApiError::new(StatusCode::BAD_REQUEST, "bad_parameter", detail).field(field).fix(fix)
 }
 
+pub(crate) fn boolean(name: &'static str, text: Option<&str>) -> Result<bool, ApiError> {
+    let text = text.unwrap_or("false");
+    text.parse().map_err(|_| bad(name, text, "is not a boolean", "send true or false"))
+}
+
 pub(crate) fn check_names(
     parameter: &'static str,
     names: &[String],
@@ -294,11 +299,7 @@ impl Filter {
     /// and compares the page with those of nodes that know no bounds.
     fn ignores_bounds(&self) -> Result<bool, ApiError> {
         let is_earlier = self.revision.as_ref().is_some_and(|text| *text != REVISION.to_string());
-        let text = self.ignore_bounds.as_deref().unwrap_or("false");
-        let is_asked: bool = text
-            .parse()
-            .map_err(|_| bad("ignoreBounds", text, "is no boolean", "send true or false"))?;
-        Ok(is_asked || is_earlier)
+        Ok(boolean("ignoreBounds", self.ignore_bounds.as_deref())? || is_earlier)
     }
 
     fn event(&self, rules: &Rules) -> Result<EventFilter, ApiError> {
@@ -317,10 +318,7 @@ impl Filter {
         let has_subject = self.subject.is_some()
             || self.subject_prefix.is_some()
             || query.as_ref().is_some_and(|query| query.names_subject());
-        let related = self.related.as_deref().unwrap_or("false");
-        let related: bool = related
-            .parse()
-            .map_err(|_| bad("related", related, "is no boolean", "send true or false"))?;
+        let related = boolean("related", self.related.as_deref())?;
         if let Some(text) = self.field.get(MAX_FIELD_FILTERS) {
             return Err(bad("field", text, "is one too many", "send at most 16"));
         }

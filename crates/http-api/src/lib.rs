@@ -17,6 +17,7 @@ mod capacity;
 mod commit;
 mod compat;
 mod continuity;
+mod count_loop;
 mod counts;
 mod dag;
 mod direct;

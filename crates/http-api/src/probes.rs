@@ -5,8 +5,9 @@
 
 use crate::{
     ApiError, cancel_on_drop,
+    count_loop::{untimed_events, untimed_scan},
     request::Api,
-    scan_loop::{FIRST_BUDGET, scaled, untimed_events, untimed_scan},
+    scan_loop::{FIRST_BUDGET, scaled},
 };
 use cretoai_entry::{EntryView, FILE_ENTRY_MEMBERS, IMPORT_ACTION, Lacking};
 use cretoai_search::{
@@ -169,7 +170,9 @@ impl Api {
         let is_member = |name: &&String| FILE_ENTRY_MEMBERS.contains(&name.trim_start_matches('/'));
         let names: BTreeSet<_> =
             sample.fields.values().flatten().filter(is_member).cloned().collect();
-        if names.is_empty() {
+        // Whoever names that action, as in `NOT action:creto.import`, means the file entries.
+        let names_action = |(_, value): &(&str, String)| value.contains(IMPORT_ACTION);
+        if names.is_empty() || search.parameters().iter().any(names_action) {
             return Ok(());
         }
         let (rules, profiles) = (search.event.rules.clone(), search.event.profiles.clone());

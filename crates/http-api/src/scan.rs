@@ -3,15 +3,16 @@
 use crate::{
     ApiError, TopicGrant,
     cancel::end_with_caller,
+    count_loop::MAX_COUNT_BUDGET,
     counts::{GroupingParameters, grouping},
-    filter::{Filter, bad},
+    filter::{Filter, bad, boolean},
     matches::unevaluated_error,
     openapi::Refusal,
     parameters::{LARGEST, number, sequence},
     request::{Api, Shared},
     scan_form::ScanForm,
     scan_loop::{FIRST_BUDGET, MAX_BUDGET},
-    search::{MAX_LIMIT, boolean, is_descending},
+    search::{MAX_LIMIT, is_descending},
 };
 use axum::{
     Extension,
@@ -119,8 +120,8 @@ struct Paging {
     )]
     select: Option<String>,
     /// A node's page ends with the record that brings it to so many entries, matching or not. An
-    /// entry counts once more for each KiB of its event.
-    #[param(value_type = Option<u64>, minimum = 1, maximum = 524_288)]
+    /// entry counts once more for each KiB of its event. Only a count may exceed 524,288.
+    #[param(value_type = Option<u64>, minimum = 1, maximum = 33_554_432)]
     budget: Option<String>,
 }
 
@@ -168,7 +169,9 @@ async fn scan_page(
     if let Some(limit) = paging.limit {
         search.limit = number("limit", &limit, 1..=MAX_LIMIT)? as usize;
     }
-    let budget = paging.budget.map(|text| number("budget", &text, 1..=MAX_BUDGET)).transpose()?;
+    let limit =
+        if paging.goal.as_deref() == Some("counts") { MAX_COUNT_BUDGET } else { MAX_BUDGET };
+    let budget = paging.budget.map(|text| number("budget", &text, 1..=limit)).transpose()?;
     let grouping = grouping(counted)?;
     search.event.selection = parsed("select", paging.select)?;
     let after = parsed("after", paging.after)?;

@@ -4,13 +4,13 @@
 //! the previous page took.
 
 use crate::{ApiError, matches::Matches, request::Api};
-use cretoai_entry::{Counts, IMPORT_ACTION};
-use cretoai_search::{Field, Found, Goal, Grouping, ListedEntry, Scan, Scanned, Search, footprint};
+use cretoai_search::{Found, Goal, ListedEntry, Scan, Scanned, Search};
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 
 pub(crate) const FIRST_BUDGET: u64 = 1 << 15;
 const MIN_BUDGET: u64 = 1 << 12;
+/// A node ends a page with this budget in time, even if it has to read every event.
 pub(crate) const MAX_BUDGET: u64 = 1 << 19;
 /// An own profile may make each entry far more costly, so its first and its least budget are so
 /// many times smaller.
@@ -25,12 +25,6 @@ const MATCH_TIME: Duration = Duration::from_millis(400);
 pub(crate) const SEARCH_BYTES: usize = 2 << 20;
 /// A search then abandons a later page. Released clients wait 4 s.
 pub(crate) const SEARCH_DEADLINE: Duration = Duration::from_secs(3);
-/// A count starts no further page after this time, or with so many intervals or bytes of values.
-const COUNT_TIME: Duration = Duration::from_millis(2_500);
-const MAX_INTERVALS: usize = 10_000;
-const MAX_VALUE_BYTES: usize = 12 << 20;
-/// The values of a field that a count keeps between its pages.
-const KEPT_VALUES: usize = 2 * Counts::MAX_TOP;
 
 /// A budget for ordinary entries, as one for those of a search.
 pub(crate) fn scaled(budget: u64, search: &Search) -> u64 {
@@ -40,22 +34,17 @@ pub(crate) fn scaled(budget: u64, search: &Search) -> u64 {
 
 /// The budget of a scan's next page, after one that took some time.
 #[must_use]
-pub fn next_budget(Scan { search, budget, .. }: &Scan, elapsed: Duration) -> u64 {
+pub fn next_budget(scan: &Scan, elapsed: Duration) -> u64 {
+    next_budget_up_to(MAX_BUDGET, scan, elapsed)
+}
+
+pub(crate) fn next_budget_up_to(
+    limit: u64,
+    Scan { search, budget, .. }: &Scan,
+    elapsed: Duration,
+) -> u64 {
     let factor = PAGE_TIME.div_duration_f64(elapsed).min(MAX_GROWTH);
-    ((*budget as f64 * factor) as u64).clamp(scaled(MIN_BUDGET, search), MAX_BUDGET)
-}
-
-/// The scan whose counts [`untimed_events`] reads.
-pub(crate) fn untimed_scan(search: Search, budget: u64) -> Scan {
-    let goal = Goal::Counts(Grouping { by: vec![Field::Action], ..Grouping::default() });
-    Scan { search, goal, budget }
-}
-
-/// The entry of an imported file names no time either, but it is no event of the log.
-pub(crate) fn untimed_events(counts: &Counts) -> u64 {
-    let mut actions = counts.fields.iter().flat_map(|field| &field.values);
-    let files = actions.find(|one| one.value == IMPORT_ACTION).map_or(0, |one| one.count);
-    counts.total.saturating_sub(files)
+    ((*budget as f64 * factor) as u64).clamp(scaled(MIN_BUDGET, search), limit)
 }
 
 impl Api {
@@ -130,62 +119,6 @@ impl Api {
                 return Ok(Matches { found, is_other_version });
             }
             scan.search.cursor = found.next;
-            scan.budget = next_budget(&scan, page_started.elapsed());
-        }
-    }
-
-    /// Counts one page, and the matches of `untimed` in exactly the same records.
-    async fn scan_with_untimed(&self, scan: &Scan, untimed: &Search) -> Result<Scanned, ApiError> {
-        let mut scan = scan.clone();
-        let mut left_out =
-            untimed_scan(Search { cursor: scan.search.cursor, ..untimed.clone() }, scan.budget);
-        // The budget may end the two pages at different records. The longer is then counted again.
-        let mut next = None;
-        let (mut page, left_out) = loop {
-            let other = self.scan(&left_out).await?;
-            next = other.next.or(next);
-            scan.search.to = next.map_or(scan.search.to, |cursor| cursor.sequence);
-            let page = self.scan(&scan).await?;
-            match page.next.filter(|cursor| cursor.sequence < scan.search.to) {
-                Some(cursor) => (next, left_out.search.to) = (Some(cursor), cursor.sequence),
-                None => break (page, other.counts),
-            }
-        };
-        page.counts.missing_event_time = untimed_events(&left_out);
-        Ok(Scanned { next, ..page })
-    }
-
-    /// Counts to the end of the range, or for a few seconds. The matches of `untimed` become
-    /// [`Counts::missing_event_time`].
-    pub(crate) async fn scan_counts(
-        &self,
-        search: &Search,
-        grouping: &Grouping,
-        untimed: Option<&Search>,
-    ) -> Result<Scanned, ApiError> {
-        let goal = Goal::Counts(grouping.clone());
-        let mut scan = Scan { search: search.clone(), goal, budget: scaled(FIRST_BUDGET, search) };
-        let (started, mut sum) = (Instant::now(), Scanned::default());
-        sum.counts = grouping.zero();
-        loop {
-            let page_started = Instant::now();
-            let page = match untimed {
-                Some(untimed) => self.scan_with_untimed(&scan, untimed).await?,
-                None => self.scan(&scan).await?,
-            };
-            sum.is_other_revision |= page.is_other_revision;
-            sum.counts.add(page.counts);
-            (sum.next, sum.unreadable) = (page.next, sum.unreadable.or(page.unreadable));
-            let is_over = sum.counts.histogram.len() >= MAX_INTERVALS;
-            if sum.next.is_none() || is_over || started.elapsed() >= COUNT_TIME {
-                return Ok(sum);
-            }
-            sum.counts.keep_top(KEPT_VALUES);
-            let values = sum.counts.fields.iter().flat_map(|field| &field.values);
-            if values.map(|one| footprint(&one.value)).sum::<usize>() >= MAX_VALUE_BYTES {
-                return Ok(sum);
-            }
-            scan.search.cursor = sum.next;
             scan.budget = next_budget(&scan, page_started.elapsed());
         }
     }

@@ -7,7 +7,7 @@ use crate::{
     ApiError, TopicGrant,
     advice::{FirstPage, catching_up, omissions},
     cancel::end_with_caller,
-    filter::{Filter, MAX_COLUMNS, bad, check_names},
+    filter::{Filter, MAX_COLUMNS, bad, boolean, check_names},
     matches::{Described, Matches, unevaluated_error},
     notices::NoticeMembers,
     openapi::Refusal,
@@ -118,11 +118,6 @@ pub(crate) fn is_descending(order: Option<&str>) -> Result<bool, ApiError> {
         Some("desc") => Ok(true),
         Some(other) => Err(bad("order", other, "is not an order", "send asc or desc")),
     }
-}
-
-pub(crate) fn boolean(name: &'static str, text: Option<&str>) -> Result<bool, ApiError> {
-    let text = text.unwrap_or("false");
-    text.parse().map_err(|_| bad(name, text, "is not a boolean", "send true or false"))
 }
 
 impl Api {
