@@ -324,6 +324,7 @@ async function addUpPartialCounts() {
   await page.route("**/v1/counts?*", (route) => {
     const query = new URL(route.request().url()).searchParams;
     if (!query.has("q")) return route.continue();
+    assert.equal(query.get("order"), "desc");
     const parts = cursors.push(query.get("cursor"));
     const values = [{ value: "shop", count: 2 }];
     const fields = [{ field: "topic", values, missing: 0, other: 1, approximate: false }];
@@ -339,6 +340,23 @@ async function addUpPartialCounts() {
   assert.deepEqual(cursors, [null, ...Array.from({ length: 12 }, (_, nth) => `${nth + 1}-0`)]);
   assert.match(await field("topic").textContent(), /shop26.*13 with other values.*Approximate/);
   await page.unroute("**/v1/counts?*");
+}
+
+/** The server is made to return one match, and to hold back the rest of the search. */
+async function showFirstMatchesEarly() {
+  let release;
+  const held = new Promise((resolve) => (release = resolve));
+  await page.route("**/v1/entries?*", async (route) => {
+    const url = new URL(route.request().url());
+    if (url.searchParams.has("cursor")) await held;
+    else url.searchParams.set("limit", 1);
+    return route.continue({ url: url.href });
+  });
+  await page.goto(`${server}/#search?topic=aws`);
+  await page.waitForFunction(() => document.querySelectorAll("#entries tr").length === 1);
+  release();
+  await page.locator("#entries tr").nth(49).waitFor();
+  await page.unroute("**/v1/entries?*");
 }
 
 try {
@@ -359,6 +377,7 @@ try {
   await showFaultOfQuery();
   await openReleasedLinks();
   await addUpPartialCounts();
+  await showFirstMatchesEarly();
 
   // The total follows the chain.
   await search(page, { topic: "shop" });

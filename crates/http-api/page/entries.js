@@ -63,6 +63,11 @@ async function load(path, from) {
       page = { ...more, ...page, next: more.next, entries: page.entries.concat(more.entries) };
       page.complete &&= more.complete;
       if (page.entries.length >= PAGE_SIZE || !page.next) break;
+      // A rare match is shown at once, while the search goes on in further records.
+      if (more.entries.length && !from && !signal.aborted) {
+        [cursors, shown, rendered] = [path, page, undefined];
+        showRows();
+      }
     }
     // Only in the order of the newest record does a new entry belong before the others.
     const hasNews = from && (page.entries.length || page.next);

@@ -1,8 +1,8 @@
 /**
  * Counts the matches of a search, for the total, the sidebar and the histogram.
  *
- * The server stops a long count and returns a part. Until the last part, all counts are shown as
- * lower bounds.
+ * The server stops a long count and returns a part. The parts go from the newest records to the
+ * oldest. Until the last one, all counts are shown as lower bounds.
  *
  * @module
  */
@@ -23,6 +23,8 @@ const MAX_PARTS = 12;
 const NAMED_TOPICS = 8;
 /** While the page follows the chain, it pauses this long after a count, or ten times the count. */
 const LIVE_MS = 2_000;
+/** The list of sources has no parts, so the first count of a long ledger does not wait for it. */
+const SOURCES_TIMEOUT_MS = 2_000;
 const DAY_MS = 86_400_000;
 
 /** The view, and the last sequence that its rows cover. */
@@ -87,6 +89,7 @@ function show(failure) {
   const notes = [
     failure && `Counting failed: ${failure.message}.`,
     next && `The counts and the histogram are partial${running ? "; counting goes on" : ""}.`,
+    next && counts.query.has("order") && "They cover the newest records.",
     complete === false && "Records that this server lacks are not counted.",
     unevaluated && `The counts may omit ${count(unevaluated, "event")} too costly to evaluate.`,
     counts?.missingEventTime &&
@@ -109,8 +112,9 @@ async function firstInterval(view, signal) {
   const names = ["topic", "since", "until", ...periodOf("event")];
   const query = new URLSearchParams([...view].filter(([name]) => names.includes(name)));
   if (clockOf(view) === "event" && !query.has("eventSince")) query.set("eventSince", 0);
+  const limited = AbortSignal.any([signal, AbortSignal.timeout(SOURCES_TIMEOUT_MS)]);
   // The sources have no event times for a topic with its own profile.
-  const found = await fetchSources(query, signal).catch(() => undefined);
+  const found = await fetchSources(query, limited).catch(() => undefined);
   if (!found) return DAY_MS;
   const times = found.sources.flatMap(({ firstMs, lastMs }) => [firstMs, lastMs]);
   return intervalFor(Math.max(...times) - Math.min(...times), BUCKETS);
@@ -127,11 +131,17 @@ async function firstPart({ view, to }, signal) {
   const query = filtersOf(view);
   for (const field of openFields()) query.append("by", field);
   query.set("top", TOP);
+  query.set("order", "desc");
   query.set("time", clockOf(view));
   if (to) query.set("to", to);
   for (let interval = await firstInterval(view, signal); ; ) {
     query.set("interval", interval);
-    const part = await countPart(query, signal);
+    const part = await countPart(query, signal).catch((error) => {
+      if (error.problem?.code !== "bad_query") throw error;
+      // A gateway of 0.7 knows no order, and counts from the oldest record.
+      query.delete("order");
+      return countPart(query, signal);
+    });
     const span = spanOf(part);
     const finer = intervalFor(span, BARS);
     if (part.next || !span || span >= LEAST_BUCKETS * interval || finer >= interval) return part;
