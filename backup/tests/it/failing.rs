@@ -17,7 +17,7 @@ use cretoai_backup::{
     prune::prune_at,
     repository::{Consent, Repository, discard},
     restore::restore,
-    verify::verify,
+    verify::{verify, verify_within},
 };
 use cretoai_control::{
     archiver::{PruningStatus, SetWatermark},
@@ -211,6 +211,25 @@ async fn check_does_not_pass_if_an_unreadable_backup_is_replaced_while_it_runs()
     );
     let repeated = check(&store.process(&chain), false).await.unwrap();
     assert_eq!(Vec::from_iter(repeated.checked.holes.iter().map(|hole| hole.first)), [5]);
+}
+
+#[tokio::test]
+async fn verification_fails_if_an_old_object_is_marked_while_it_runs() {
+    let (store, mut chain, base, old_object) = backed_up().await;
+    chain.grow(1, 0);
+    let id = chain.verified_backup(&store.process(&chain), "prod").await;
+
+    // Another program meets the damage while this one reads the only new object.
+    let later = Arc::new(store.intact.fork());
+    later.put(&old_object, "damaged".into()).await.unwrap();
+    let other = Repository::new(later.clone(), "bucket", "", chain.id, None);
+    verify(&other, &base, None).await.unwrap_err();
+    let new_object = store.path_of(&chain, &id, 5).await;
+    store.faults().changes_with = Some((new_object, later.fork()));
+
+    let (repository, period) = (store.process(&chain), SignedDuration::from_hours(720));
+    assert!(verify_within(&repository, &id, None, period).await.unwrap_err().is_lost());
+    assert!(store.paths(&chain, "verified").await.is_empty());
 }
 
 #[tokio::test]
