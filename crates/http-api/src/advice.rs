@@ -111,8 +111,8 @@ impl Api {
             Some(lacking) => prefix_advice(search, lacking),
             None => Some(Notice::new(
                 "fields_unchecked",
-                "the server could not check in time whether the topics have the filtered fields, \
-                 so a misspelt one goes unnoticed",
+                "the server could not tell from the newest entries whether the topics have the \
+                 filtered fields, so a misspelt one goes unnoticed",
             )),
         });
         if !page.has_from && self.has_scans() {

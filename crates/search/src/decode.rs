@@ -23,6 +23,32 @@ pub(crate) fn decode(encoding: TextEncoding, text: &str) -> Option<String> {
     }
 }
 
+/// Returns a JSON string with U+FFFD for each unpaired surrogate, or `None` if it has none.
+///
+/// A logger that cuts a text inside an emoji writes such an escape. The string then keeps all its
+/// escapes as a value, but the event that it wraps must still be opened.
+pub(crate) fn without_lone_surrogates(string: &[u8]) -> Option<Vec<u8>> {
+    const ESCAPE_BYTES: usize = 6;
+    let unit = |at: usize| {
+        let digits = string.get(at..at + ESCAPE_BYTES)?.strip_prefix(b"\\u")?;
+        u16::from_str_radix(str::from_utf8(digits).ok()?, 16).ok()
+    };
+    let (mut repaired, mut at) = (None::<Vec<u8>>, 0);
+    while let Some(offset) = string.get(at..).and_then(|rest| memchr::memchr(b'\\', rest)) {
+        at += offset;
+        at += match (unit(at), unit(at + ESCAPE_BYTES)) {
+            (Some(0xd800..=0xdbff), Some(0xdc00..=0xdfff)) => 2 * ESCAPE_BYTES,
+            (Some(0xd800..=0xdfff), _) => {
+                let copy = repaired.get_or_insert_with(|| string.to_vec());
+                copy[at..at + ESCAPE_BYTES].copy_from_slice(b"\\ufffd");
+                ESCAPE_BYTES
+            }
+            _ => 2,
+        };
+    }
+    repaired
+}
+
 /// The kernel writes upper-case digits, and separates the arguments of a command with NUL.
 fn hexadecimal(text: &str) -> Option<String> {
     if text.is_empty() || !text.bytes().all(|digit| matches!(digit, b'0'..=b'9' | b'A'..=b'F')) {

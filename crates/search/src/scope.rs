@@ -4,6 +4,7 @@ mod decoding;
 
 use crate::{
     budget::{Budget, MAX_TEXT_BYTES},
+    decode::without_lone_surrogates,
     document::{Document, ITEM_STEPS, Leaf, strip_colours},
     pool,
     shape::Shape,
@@ -417,6 +418,9 @@ impl<'a> Scope<'a> {
     fn open(&self, path: &Path, visit: VisitContent<'_>) -> bool {
         let mut is_done = false;
         self.any(path, &mut |leaf| {
+            let is_string = matches!(leaf, Leaf::Json([b'"', ..]));
+            let repaired = is_string.then(|| without_lone_surrogates(leaf.bytes())).flatten();
+            let leaf = repaired.as_deref().map_or(leaf, Leaf::Json);
             is_done = match leaf.object() {
                 Some(object) => visit(object, false),
                 None => self.text(leaf).is_some_and(|text| {

@@ -383,3 +383,12 @@ fn summary_of_the_previous_release_hides_no_new_match_and_still_counts_by_topic(
     }
     assert_eq!([count("topic:audit"), count("topic:other home")], [(2, 0), (0, 0)]);
 }
+
+#[test]
+fn wrapper_with_an_unpaired_surrogate_is_opened() {
+    let inner = r#""{\"user\":\"eve\",\"pw\":\"p\\u0026ss\",\"cut\":\"\ud83d\ude00\ud83d\"}""#;
+    let ledger = Ledger::new(["log", "event"].map(|name| format!(r#"{{"{name}":{inner}}}"#)));
+    for text in ["actor:eve", "pw:\"p&ss\"", "contains:\"p&ss\"", "cut:\"😀\u{fffd}\""] {
+        assert_eq!(ledger.matches(text), [0, 1], "{text}");
+    }
+}
