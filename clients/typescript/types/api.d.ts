@@ -2109,6 +2109,8 @@ export interface operations {
                      * @description The clock for relative times, Unix milliseconds. The default is the server's.
                      */
                     now?: number;
+                    /** @description With `desc`, a partial count covers the newest records. */
+                    order?: string;
                     /** @description Only this outcome. */
                     outcome?: string;
                     /** @description A source profile in JSON for the filtered fields, before the server's own. May be repeated. */
