@@ -13,7 +13,8 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 from counters import ALLOCATOR, SHA256, Calls, loopback_bytes
-from questions import BATCH, ask, batch, verdict
+from events import BATCH, WORKLOADS, batch
+from questions import ask, verdict
 from stores import Creto
 
 PROGRAMS = {"gateway": "cretoai-api", "nodes": "cretoai-node", "CLI": "cretoai"}
@@ -70,8 +71,10 @@ def main() -> None:
         creto.await_indexes()
         # The gateway parses its profiles at their first use.
         creto.request("/v1/entries?limit=1")
-        commands = creto.commands({"request": "", "address": "", "user": ""})
-        commands["the same by the CLI"] = [*commands["all"], "--column=event"]
+        commands = creto.commands(WORKLOADS["lines"])
+        search = commands["all"]
+        assert isinstance(search, list)
+        commands["the same by the CLI"] = [*search, "--column=event"]
         for question in ("all without fields", "the same by the CLI", "all"):
             with counted(question, counters, events):
                 if (printed := ask(creto, commands[question])[2]) != events:

@@ -14,8 +14,8 @@ from dataclasses import dataclass, field
 from itertools import count
 from pathlib import Path
 
+from events import batch
 from harness import gateway_arguments, request, token_entry
-from questions import batch
 from stores import Creto, eventually
 
 MAX_SHIPPERS = 200

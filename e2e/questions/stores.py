@@ -13,11 +13,15 @@ from collections.abc import Callable, Iterable
 from contextlib import closing
 from http.client import HTTPConnection
 from pathlib import Path
+from urllib.parse import urlencode
 
+from events import RARE_USER, Workload
 from harness import ProcessGroup, gateway_arguments, node_arguments, token_entry
 
 TICKS_PER_SECOND = os.sysconf("SC_CLK_TCK")
 Command = list[str | Path]
+# A command that prints a line for each result, or a function that returns their number.
+Question = Command | Callable[[], int]
 
 
 def eventually(what: str, check: Callable[[], object]) -> None:
@@ -37,9 +41,11 @@ def cpu_seconds(pid: int) -> float:
     try:
         fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
         children = Path(f"/proc/{pid}/task/{pid}/children").read_text().split()
-    except FileNotFoundError:
+        # This is the id of clock_getcpuclockid. Unlike ticks, that clock resolves a quick question.
+        own = time.clock_gettime(~pid << 3 | 2)
+    except OSError:
         return 0.0
-    own = sum(int(ticks) for ticks in fields[11:15]) / TICKS_PER_SECOND
+    own += sum(int(ticks) for ticks in fields[13:15]) / TICKS_PER_SECOND
     return own + sum(cpu_seconds(int(child)) for child in children)
 
 
@@ -106,14 +112,15 @@ class Store(ProcessGroup):
     def send(self, batches: Iterable[bytes]) -> None:
         raise NotImplementedError
 
-    def commands(self, event: dict[str, str]) -> dict[str, Command]:
-        """By question, a command that prints a line for each result. `event` is the rare one."""
+    def commands(self, workload: Workload) -> dict[str, Question]:
+        """Returns the questions that this store can answer, by name."""
         raise NotImplementedError
 
 
 class Creto(Store):
-    """A gateway and four nodes."""
+    """A gateway and its nodes."""
 
+    nodes = 4
     # Further flags of the gateway.
     flags: tuple[str, ...] = ()
 
@@ -130,7 +137,7 @@ class Creto(Store):
         return done.stdout
 
     def start(self) -> None:
-        self.administer("init", "--nodes=4", f"--host={self.host}", self.chain)
+        self.administer("init", f"--nodes={self.nodes}", f"--host={self.host}", self.chain)
         self.register_token("bench", ["submit", "read", "extract"])
         (self.directory / "key").write_bytes(secrets.token_bytes(32))
         self.run_servers()
@@ -146,13 +153,13 @@ class Creto(Store):
 
     def run_servers(self) -> None:
         node, host = self.node, self.host
-        nodes = [f"https://{host}:8{n}80" for n in range(4)]
+        nodes = [f"https://{host}:8{n}80" for n in range(self.nodes)]
         flags = gateway_arguments(self.chain, nodes, f"{host}:{self.port}", f"{host}:19090")
         flags += ["--tokens=tokens", "--key=key", "--stop-grace-ms=0", *self.flags]
         log = self.launch("gateway", [self.binaries / "cretoai-api", *flags])
         pattern = re.compile("loaded the key.*?([0-9a-f]{64})")
         eventually("the gateway's key", lambda: pattern.search(log.read_text()))
-        for n in range(4):
+        for n in range(self.nodes):
             home = self.chain / f"node-{n}"
             (home / "gateway").write_text(pattern.findall(log.read_text())[0])
             arguments = node_arguments(home, f"{host}:8{n}80")
@@ -163,7 +170,7 @@ class Creto(Store):
 
     def await_indexes(self) -> None:
         # Each request starts with another node.
-        for _ in range(4):
+        for _ in range(self.nodes):
             eventually("the search indexes", lambda: self.request("/v1/sources"))
 
     def send(self, batches: Iterable[bytes]) -> None:
@@ -187,7 +194,7 @@ class Creto(Store):
         time.sleep(3)
         self.stop()
         before = sum(resource.getrusage(resource.RUSAGE_CHILDREN)[:2])
-        for n in range(4):
+        for n in range(self.nodes):
             said = self.administer("db", "compact", f"--config={self.chain}/node-{n}/node.toml")
             if int(re.findall(r"sealed up to sequence (\d+)", said)[0]) < newest:
                 raise RuntimeError(f"node-{n} has not sealed record {newest}: {said}")
@@ -209,30 +216,53 @@ class Creto(Store):
         """The size of one node's index. It is complete once the node has stopped."""
         return sum(file.stat().st_size for file in self.chain.glob("node-0/**/*.summary"))
 
-    def commands(self, event: dict[str, str]) -> dict[str, Command]:
+    def paged(self, route: str, **parameters: object) -> Callable[[], int]:
+        """Returns a question that follows the pages of a search or a count to their end."""
+
+        def question() -> int:
+            query, results = {"topic": "audit", **parameters}, 0
+            while body := self.fetch(f"/v1/{route}?{urlencode(query, doseq=True)}"):
+                page = json.loads(body)
+                results += page["total"] if route == "counts" else len(page["entries"])
+                if not page.get("next"):
+                    return results
+                query |= {"cursor": page["next"], "to": page["to"]}
+            raise RuntimeError(f"{self.name} has refused {route} with {query}")
+
+        return question
+
+    def commands(self, workload: Workload) -> dict[str, Question]:
         server = f"--server=http://{self.host}:{self.port}"
         cli: Command = [self.binaries / "cretoai", server, f"--token={self.token}"]
         cli += [f"--home={self.directory}/home"]
         search: Command = [*cli, "-o", "json", "search", "--topic=audit"]
-        released: dict[str, Command] = {
-            "actor by flag": [*search, f"--actor={event['user']}"],
-            "substring": [*search, f"--contains={event['request'][-11:]}"],
-            "all": search,
-            "extract": [*cli, "extract", "--topic=audit", f"--file={self.directory}/extract"],
-        }
-        if not self.request("/v1/counts?to=1"):
-            return released
         count: Command = [*cli, "count", "--topic=audit", "--top=1000"]
         curl: Command = ["curl", "-sSf", "--noproxy", "*", f"-HAuthorization: Bearer {self.token}"]
         export = f"http://{self.host}:{self.port}/v1/export?topic=audit&column=event"
-        return released | {
+        user, unique, part = workload.sample(workload.user), workload.unique, workload.part_of_id
+        rare = workload.rare
+        questions: dict[str, Question] = {
+            "actor by flag": [*search, f"--actor={user}"],
+            "actor by query": [*search, f'actor:"{user}"'],
+            "substring": [*search, f"--contains={part}"],
+            "substring in a member": [*search, f"{unique}:*{part}*"],
+            "word": [*search, workload.sample(unique)],
+            "field": [*search, f"--field={rare}={workload.sample(rare)}"],
+            "count": [*count, workload.denied, "--by=actor"],
+            "count by members": [*count, f"{workload.status}:403", f"--by={workload.user}"],
+            "count that parses each event": [*count, f"{unique}:*"],
+            "all": search,
             "all without fields": [*curl, export],
-            "actor by query": [*search, f'actor:"{event["user"]}"'],
-            "word": [*search, event["request"]],
-            "field": [*search, f"--field=address={event['address']}"],
-            "count": [*count, "outcome:403", "--by=actor"],
-            "count by members": [*count, "status:403", "--by=user"],
+            "extract": [*cli, "extract", "--topic=audit", f"--file={self.directory}/extract"],
         }
+        # A gateway sends the rule of a topic to its nodes as this same parameter.
+        rule = {"rule": f"audit=actor:/{workload.user.replace('.', '/')}"}
+        sidebar = {"by": ["topic", "actor", "action", "result"], "top": 100, "interval": 1_000}
+        for suffix, own in [("", {}), (", with a rule", rule)]:
+            questions[f"first screen{suffix}"] = self.paged("counts", **sidebar, **own)
+            questions[f"rare actor{suffix}"] = self.paged("entries", q=f"actor:{RARE_USER}", **own)
+            questions[f"rare actor by flag{suffix}"] = self.paged("entries", actor=RARE_USER, **own)
+        return questions
 
 
 class Postgres(Store):
@@ -274,15 +304,21 @@ class Postgres(Store):
         self.run(b"checkpoint")
         return self.cpu() - before
 
-    def commands(self, event: dict[str, str]) -> dict[str, Command]:
-        count = "select e::json->>'user', count(*) from t where e::json->>'status'='403' group by 1"
-        actor = f"select e from t where e::json->>'user' = '{event['user']}'"
+    def commands(self, workload: Workload) -> dict[str, Question]:
+        def member(path: str) -> str:
+            return f"e::json #>> '{{{path.replace('.', ',')}}}'"
+
+        user, select = member(workload.user), "select e from t where"
+        count = f"select {user}, count(*) from t where {member(workload.status)} = '403' group by 1"
+        actor = f"{select} {user} = '{workload.sample(workload.user)}'"
+        part, rare = workload.part_of_id, workload.rare
         statements = {
             "actor by flag": actor,
             "actor by query": actor,
-            "substring": f"select e from t where e ilike '%{event['request'][-11:]}%'",
-            "word": f"select e from t where e ilike '%{event['request']}%'",
-            "field": f"select e from t where e::json->>'address' = '{event['address']}'",
+            "substring": f"{select} e ilike '%{part}%'",
+            "substring in a member": f"{select} {member(workload.unique)} like '%{part}%'",
+            "word": f"{select} e ilike '%{workload.sample(workload.unique)}%'",
+            "field": f"{select} {member(rare)} = '{workload.sample(rare)}'",
             "count": count,
             "count by members": count,
             "all": "copy (select e from t) to stdout",
@@ -292,7 +328,7 @@ class Postgres(Store):
 
 
 class VictoriaLogs(Store):
-    """One server with its defaults. It is told the field of a word or a substring."""
+    """One server with its defaults."""
 
     def __init__(self, name: str, directory: Path, host: str, binary: Path) -> None:
         super().__init__(name, directory, host)
@@ -305,17 +341,20 @@ class VictoriaLogs(Store):
 
     def send(self, batches: Iterable[bytes]) -> None:
         for batch in batches:
-            if not self.request("/insert/jsonline?_msg_field=subject", batch):
+            if not self.request("/insert/jsonline?_msg_field=subject,requestURI", batch):
                 raise RuntimeError("VictoriaLogs refused a batch")
 
-    def commands(self, event: dict[str, str]) -> dict[str, Command]:
-        count = "status:=403 | stats by (user) count()"
+    def commands(self, workload: Workload) -> dict[str, Question]:
+        count = f"{workload.status}:=403 | stats by ({workload.user}) count()"
+        actor = f'{workload.user}:="{workload.sample(workload.user)}"'
         queries = {
-            "actor by flag": f'user:="{event["user"]}"',
-            "actor by query": f'user:="{event["user"]}"',
-            "substring": f'request:~"{event["request"][-11:]}"',
-            "word": f'request:"{event["request"]}"',
-            "field": f'address:="{event["address"]}"',
+            "actor by flag": actor,
+            "actor by query": actor,
+            "rare actor": f'{workload.user}:="{RARE_USER}"',
+            "substring": f'*:~"{workload.part_of_id}"',
+            "substring in a member": f'{workload.unique}:~"{workload.part_of_id}"',
+            "word": f'*:"{workload.sample(workload.unique)}"',
+            "field": f'{workload.rare}:="{workload.sample(workload.rare)}"',
             "count": count,
             "count by members": count,
             "all": "*",
