@@ -27,17 +27,21 @@ fn entries_refused() -> ApiError {
         .retry_after_ms(120_000)
 }
 
+/// Returns a refusal as a 503. The intake reports every refusal so, because shippers retry that.
+fn unavailable(refusal: &Refusal) -> ApiError {
+    if refusal.is_own_intake { entries_refused() } else { ApiError::not_ready(&describe(refusal)) }
+}
+
 fn progress(verdict: Verdict) -> Result<Progress, ApiError> {
     match verdict {
         Verdict::Ordered(place) => Ok(Progress::Ordered(place)),
         Verdict::Pending => Ok(Progress::Pending),
         Verdict::Unknown => Ok(Progress::GivenUp),
         Verdict::NotSent => Err(queue_full()),
-        Verdict::Refused(refusal) if refusal.is_own_intake => Err(entries_refused()),
         Verdict::Refused(refusal) => Err(match refusal.status {
             429 => ApiError::full(&describe(&refusal), 1_000),
             507 => ApiError::no_space(describe(&refusal)),
-            _ => ApiError::not_ready(&describe(&refusal)),
+            _ => unavailable(&refusal),
         }),
     }
 }
@@ -55,8 +59,7 @@ impl Observer for Submission {
             _ => None,
         };
         let refusal = verdicts.iter().find_map(|(_, verdict)| match verdict {
-            Verdict::Refused(refusal) if refusal.is_own_intake => Some(entries_refused()),
-            Verdict::Refused(refusal) => Some(ApiError::not_ready(&describe(refusal))),
+            Verdict::Refused(refusal) => Some(unavailable(refusal)),
             _ => None,
         });
         refusal.into_iter().for_each(|refusal| self.fail(refusal));
