@@ -44,7 +44,7 @@ pub(crate) fn documented() -> OpenApiRouter<Arc<Shared>> {
 /// An event `entry` has an `EntryView` as its data and a cursor as its id, so a client that
 /// reconnects with `Last-Event-ID` gets every entry once. Without `from` or a cursor, the stream
 /// begins with the next decision. An event `end` gives the reason why the server ends the stream.
-/// An event `unevaluated` has the `count` of events on which a profile exceeded its budget.
+/// An event `unevaluated` has the `count` of events that exceeded a profile's budget or a bound.
 #[utoipa::path(
     get,
     path = "/v1/stream/entries",
