@@ -38,7 +38,7 @@ impl Client {
         let query = with_resolved_times(query, &response);
         let mut sum: Counts = response.json()?;
         while let Some(cursor) = sum.next.take() {
-            progress(share_before(&cursor, sum.from, sum.to), sum.total);
+            progress(share_before(&query, &cursor, sum.from, sum.to), sum.total);
             let query = query.clone().with("cursor", cursor).with("to", sum.to);
             let mut page: Counts = self.get_page("/v1/counts", &query, true).await?.json()?;
             (sum.next, sum.complete) = (page.next.take(), sum.complete && page.complete);

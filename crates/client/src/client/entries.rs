@@ -36,10 +36,11 @@ pub(super) fn has_syntax_of(query: &Query, headers: &HeaderMap) -> bool {
         || headers.get("x-creto-syntax").is_some_and(|it| it == "kql")
 }
 
-/// The share of the records from `from` to `to` that lie before a cursor.
-pub(super) fn share_before(cursor: &str, from: u64, to: u64) -> f64 {
+/// The share of the records from `from` to `to` that lie before a cursor, in the order of a query.
+pub(super) fn share_before(query: &Query, cursor: &str, from: u64, to: u64) -> f64 {
     let sequence = cursor.parse().map_or(from, |cursor: Cursor| cursor.sequence);
-    (sequence.saturating_sub(from) as f64 / (to.saturating_sub(from) as f64 + 1.0)).min(1.0)
+    let older = sequence.saturating_sub(from) as f64 / (to.saturating_sub(from) as f64 + 1.0);
+    if query.get("order") == Some("desc") { 1.0 - older.min(1.0) } else { older.min(1.0) }
 }
 
 /// Adds the codes that a list does not have yet.
@@ -245,8 +246,7 @@ impl Entries {
             return 0.0;
         }
         let Some((cursor, (from, to))) = query.get("cursor").zip(self.range) else { return 0.0 };
-        let share = share_before(cursor, from, to);
-        if query.get("order") == Some("desc") { 1.0 - share } else { share }
+        share_before(query, cursor, from, to)
     }
 
     /// Whether [`Self::next`] needs no further page.

@@ -235,6 +235,23 @@ async fn search_waits_for_a_slow_server_beside_a_dead_one_until_its_timeout() {
 }
 
 #[tokio::test]
+async fn long_count_reports_its_progress_in_either_order() {
+    let part = |next: Option<&str>| {
+        let mut counts = cretoai_entry::Counts::default();
+        (counts.total, counts.from, counts.to, counts.next) = (5, 1, 100, next.map(String::from));
+        told(&serde_json::to_string(&counts).unwrap())
+    };
+    for (order, cursors) in [("asc", ["26-0", "76-0"]), ("desc", ["76-0", "26-0"])] {
+        let (address, _requests) =
+            server(vec![part(Some(cursors[0])), part(Some(cursors[1])), part(None)]);
+        let (query, mut reports) = (crate::Query::new().with("order", order), Vec::new());
+        let report = |share: f64, total: u64| reports.push((share, total));
+        let counts = client(&[address]).count_with_progress(&query, report).await.unwrap();
+        assert_eq!((reports, counts.total), (vec![(0.25, 5), (0.75, 10)], 15), "{order}");
+    }
+}
+
+#[tokio::test]
 async fn a_reader_of_a_wrong_address_is_told_so() {
     let nobody = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
     let mut hasty = client(&[format!("http://{nobody}")]);
