@@ -46,7 +46,7 @@ mod words;
 pub use bloom::{FilterSize, WordMatches};
 pub use budget::{Cancellation, footprint};
 pub use builder::{Builder, IndexedRecord};
-pub use columnar::TopicColumns;
+pub use columnar::{MAX_COLUMN_BYTES, TopicColumns};
 pub use columns::column_values;
 pub use document::readable;
 pub use fields::{FIELDS_VERSION, Fields, Mapping, REVISION};

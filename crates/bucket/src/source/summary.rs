@@ -13,7 +13,7 @@ use crate::{
     repository::Repository,
 };
 use bytes::Bytes;
-use cretoai_search::{Part, ReadAt, SUMMARY_FORMAT, Summary};
+use cretoai_search::{MAX_COLUMN_BYTES, Part, ReadAt, SUMMARY_FORMAT, Summary};
 use cretoai_types::{Hash, Height, NodeId, Topic, encode};
 use std::io;
 use tokio::runtime::Handle;
@@ -118,14 +118,19 @@ fn open_page(id: Hash, key: Option<&BackupKey>, sealed: &[u8]) -> Option<Bytes> 
     (checksum(id, page) == sum).then(|| Bytes::copy_from_slice(page))
 }
 
+/// Returns the size above which the summary of an object counts as damaged. Columns have their own
+/// share, because each topic stores values again that the object has compressed across topics.
+const fn max_sealed_bytes(object_bytes: u64) -> u64 {
+    object_bytes.saturating_mul(16).saturating_add((1 << 20) + MAX_COLUMN_BYTES as u64)
+}
+
 /// Reads and opens a whole summary. Returns `None` if it is missing or damaged.
 pub(super) async fn read(
     repository: &Repository,
     span: &Span,
     (name, key): (&str, Option<&BackupKey>),
 ) -> Result<Option<Bytes>, BackupError> {
-    let bytes = span.object().map_or(0, |object| object.bytes);
-    let max_bytes = bytes.saturating_mul(16).saturating_add(1 << 20);
+    let max_bytes = max_sealed_bytes(span.object().map_or(0, |object| object.bytes));
     let path = repository.path_in(DIRECTORY, name);
     let sealed = match repository.read_optional(&path, max_bytes).await {
         Err(error) if error.is_unreadable() => None,
@@ -225,5 +230,34 @@ async fn pages(
 impl ReadAt for Storage<'_> {
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()> {
         self.read(TIME_BYTES + offset as usize, buffer)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use super::*;
+    use cretoai_entry::EntryView;
+    use cretoai_search::Builder;
+
+    #[test]
+    fn summary_with_the_columns_of_many_topics_does_not_count_as_damaged() {
+        const TOPICS: u32 = 4_096;
+        /// An object stores little more than the key and the topic of an event that repeats.
+        const OBJECT_BYTES_PER_EVENT: u64 = 32;
+        let member = |number: u8| format!(r#""m{number}":"{}""#, Hash::of_bytes(&[number]));
+        let event = format!("{{{}}}", (0..20).map(member).collect::<Vec<_>>().join(","));
+        let mut builder = Builder::new(1, SEED);
+        let mut record = builder.record();
+        for index in 0..TOPICS {
+            let entry = EntryView { topic: format!("t{index}"), index, ..EntryView::default() };
+            record.add_event(entry, Some(event.as_bytes()));
+        }
+        builder.push(1, Some(Hash::ZERO), record);
+        let sealed = seal(Hash::ZERO, None, &builder.encode()).unwrap().len() as u64;
+        let limit = max_sealed_bytes(OBJECT_BYTES_PER_EVENT * u64::from(TOPICS));
+        assert!(sealed <= limit, "{sealed} bytes");
+        assert!(sealed > limit - MAX_COLUMN_BYTES as u64, "{sealed} bytes need no share");
     }
 }

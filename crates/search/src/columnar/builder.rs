@@ -19,6 +19,9 @@ const TOPIC_MEMORY: usize = 16 << 20;
 /// Above this memory of all topics, the one that most exceeds an ordinary share for its rows drops
 /// all its columns. Many small topics with new names thus go before a busy one.
 const TOTAL_MEMORY: usize = 48 << 20;
+/// The columns of one summary take at most so many bytes, because none is larger than it was in
+/// memory.
+pub const MAX_COLUMN_BYTES: usize = TOTAL_MEMORY;
 const MEMORY_PER_ROW: usize = 512;
 /// The memory of an empty column, and its bytes in a directory, both beside its name.
 const COLUMN_MEMORY: usize = 256;

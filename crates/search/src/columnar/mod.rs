@@ -19,6 +19,7 @@ mod extract;
 mod topic;
 
 pub(crate) use builder::ColumnBuilder;
+pub use builder::MAX_COLUMN_BYTES;
 pub(crate) use cell::{Cell, SKIPPED, column_name};
 pub(crate) use extract::RecordCells;
 pub use topic::TopicColumns;
