@@ -7,12 +7,12 @@ use crate::{
 use cretoai_entry::Metadata;
 use cretoai_erasure::{Masks, Order, Reason, RecordedOrder, Target, Verb};
 use cretoai_intake::profile::Profile;
-use cretoai_search::{Field, Goal, Grouping, Query, Scan, Summary, Syntax};
+use cretoai_search::{Field, Goal, Grouping, Query, ReadAt, Scan, Summary, Syntax};
 use cretoai_types::Payload;
 use cretoai_verify::time::parse_at;
 use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use serde_json::json;
-use std::num::NonZeroU64;
+use std::{cell::Cell, io, num::NonZeroU64, rc::Rc};
 
 const NAMES: &str = r"a|a|a|b|b|a.b|\u0061||0|user|status|address|target|time|attributes|MESSAGE";
 const SCALARS: &str = concat!(
@@ -197,6 +197,39 @@ fn members_and_rules_need_events_only_where_a_column_is_absent() {
             let read = index.reads.take();
             assert!(reads.contains(&read), "{text}: {read} reads");
         }
+    }
+}
+
+/// A summary that adds up the bytes that are read from it.
+struct Metered(Stored, Rc<Cell<usize>>);
+
+impl ReadAt for Metered {
+    fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()> {
+        self.1.set(self.1.get() + buffer.len());
+        self.0.read_at(offset, buffer)
+    }
+}
+
+#[test]
+fn count_reads_only_the_columns_that_it_names() {
+    // Each of these columns takes a byte for each event, and does not compress.
+    let history = history_of(40, |number| {
+        let [a, b, c, ..] = cretoai_types::Hash::of_bytes(&number.to_le_bytes()).0;
+        json!({ "a": a % 200, "b": b % 200, "c": c % 200 })
+    });
+    let (stored, read) = (history.builder(1..=40, Kind::Stored).encode(), Rc::new(Cell::new(0)));
+    let mut index = unindexed(&history);
+    index.parts = vec![Box::new(Summary::open(Metered(Stored(stored), read.clone())).unwrap())];
+    let bytes_for = |by: &[&str]| {
+        read.set(0);
+        let counts = sum(pages(&index, scan_of(&history, "*", count_by(by))));
+        assert_eq!((counts.total, index.reads.get()), (4_000, 0));
+        read.get()
+    };
+    let (none, one, two) = (bytes_for(&["topic"]), bytes_for(&["a"]), bytes_for(&["a", "c"]));
+    assert!(none < 4_000, "{none} bytes without a column");
+    for added in [one - none, two - one] {
+        assert!((4_000..8_000).contains(&added), "{added} bytes for a column");
     }
 }
 
