@@ -342,6 +342,19 @@ async function addUpPartialCounts() {
   await page.unroute("**/v1/counts?*");
 }
 
+/** The server is made to refuse the order of a count, as a gateway of 0.7 does. */
+async function countWithoutOrder() {
+  await page.route("**/v1/counts?*", (route) => {
+    const query = new URL(route.request().url()).searchParams;
+    if (!query.has("q")) return route.continue();
+    if (query.has("order")) return route.fulfill({ status: 400, json: { code: "bad_query" } });
+    return route.fulfill({ json: { total: 7, from: 1, to: 9, complete: true } });
+  });
+  await search(page, { topic: "kubernetes" });
+  await total(7);
+  await page.unroute("**/v1/counts?*");
+}
+
 /** The server is made to return one match, and to hold back the rest of the search. */
 async function showFirstMatchesEarly() {
   let release;
@@ -377,6 +390,7 @@ try {
   await showFaultOfQuery();
   await openReleasedLinks();
   await addUpPartialCounts();
+  await countWithoutOrder();
   await showFirstMatchesEarly();
 
   // The total follows the chain.
