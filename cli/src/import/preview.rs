@@ -1,6 +1,6 @@
 //! What an import shows before it writes.
 
-use super::{census::Census, plan::File};
+use super::{census::Census, plan::File, secrets::masked};
 use crate::{
     fields::{table_head, table_row, time_note},
     search::output::printable,
@@ -25,7 +25,7 @@ fn paragraph(files: &[&File]) -> String {
     let mut text = format!("{name}{others}: {}; {events} events, {new} new\n", first.description);
     if !first.sample.is_empty() {
         let rows = std::iter::once(table_head()).chain(first.sample.iter().map(table_row));
-        text.extend(rows.map(|row| format!("  {row}")));
+        text.extend(rows.map(|row| format!("  {}", masked(&row))));
     }
     let census = Census::sum(files.iter().map(|file| &file.census));
     text.extend(census.describe(events).filter(|_| new > 0).map(|line| format!("  {line}.\n")));

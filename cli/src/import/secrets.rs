@@ -3,7 +3,7 @@
 //! It reads the text of an event, and not its structure. So it also finds the members of JSON
 //! inside a string, and pairs such as `password=x` in a line or a URL.
 
-use regex::bytes::Regex;
+use regex::bytes::{Captures, Regex};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::LazyLock,
@@ -33,6 +33,20 @@ fn is_harmless(name: &str, value: &[u8]) -> bool {
     HARMLESS_TOKENS.iter().any(|harmless| kind.ends_with(harmless))
         || value.bytes().all(|byte| byte == b'*')
         || PLACEHOLDERS.iter().any(|placeholder| value.contains(placeholder))
+}
+
+/// Returns a text with `***` in place of each value that would be counted. A target such as
+/// `/reset?token=x` would otherwise show in the preview's sample.
+pub(super) fn masked(text: &str) -> String {
+    let mask = |member: &Captures<'_>| {
+        let (whole, [name, value]) = member.extract();
+        if is_harmless(&String::from_utf8_lossy(name), value) {
+            return whole.to_vec();
+        }
+        [&whole[..whole.len() - value.len()], b"***"].concat()
+    };
+    let replace = |pattern: &Regex| pattern.replace_all(text.as_bytes(), mask);
+    String::from_utf8_lossy(&MEMBER.as_ref().map_or(text.as_bytes().into(), replace)).into_owned()
 }
 
 /// By the name of a member, the number of events that have a value in it.
@@ -101,6 +115,12 @@ mod tests {
         ] {
             assert_eq!(names(event), expected, "{event}");
         }
+    }
+
+    #[test]
+    fn only_suspected_values_are_masked() {
+        let row = "GET /a?password=é1&nextToken=2  /reset?token=x\n";
+        assert_eq!(masked(row), "GET /a?password=***&nextToken=2  /reset?token=***\n");
     }
 
     #[test]

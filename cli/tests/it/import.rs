@@ -255,6 +255,14 @@ fn array_of_wrappers_or_a_file_that_begins_like_another_loses_no_event() {
 }
 
 #[test]
+fn preview_masks_a_secret_in_its_sample() {
+    let lab = Lab::new();
+    lab.write("logs/a.json", "{\"actor\": \"ada\", \"action\": \"/reset?token=hunter2\"}\n");
+    let preview = lab.run(&format!("{IMPORT} --dry-run")).unwrap();
+    assert!(preview.contains("/reset?token=***") && !preview.contains("hunter2"), "{preview}");
+}
+
+#[test]
 fn preview_or_doubt_writes_nothing() {
     let lab = Lab::new();
     lab.write("logs/a.json", "[\n {\"actor\": \"ada\"},\n {\"actor\": \"bob\"}\n]");
