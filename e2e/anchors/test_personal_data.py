@@ -82,6 +82,10 @@ def test_masked_fields_and_digests_leave_no_canary(lab: Lab, monkeypatch) -> Non
     audit = logging.Logger("audit")
     audit.addHandler(handler)
     audit.info("sign-in password=%s", password, extra={"password": password, "email": email})
+    monkeypatch.setenv("MASK_KEY", "")
+    keyless = logging.makeLogRecord({"email": email})
+    assert handler.filter(keyless)
+    assert not hasattr(keyless, "email")
     handler.close()
 
     Path("salt").write_text(f"{SALT}\n")
