@@ -143,7 +143,9 @@ impl Search<'_> {
                     Some(Keeper { id, is_held: true, .. }) => format!("the hold of backup {id}"),
                     _ if is_ancestor => of_ancestor(verdict.1),
                     Some(Keeper { id, .. }) => format!(
-                        "backup {id}; make and verify a new backup, and prune with --keep 1"
+                        "backup {id}; make and verify a new backup, and prune with --keep 1; if \
+                         it still stays, it may be of a fork, and only `cretoai-backup delete` \
+                         removes it"
                     ),
                     None => "no backup is known to replace it; run `cretoai-backup repair` with \
                              all keys"
