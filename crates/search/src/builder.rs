@@ -81,6 +81,9 @@ impl IndexedRecord {
                 self.postings.push(posting(Term::UNINDEXED));
             }
         }
+        if fields.is_too_deep {
+            self.postings.push(posting(Term::UNINDEXED));
+        }
         let is_partial = (entry.parts.is_some() && event.is_none()) || layers.omissions.any();
         self.word_ends.push((entry.index, self.words.len(), is_partial));
         self.rows.add(entry, &fields, &layers);

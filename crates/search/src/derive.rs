@@ -15,7 +15,7 @@ use cretoai_intake::{
     profile::{Clock, Profile, shipped_profiles},
 };
 use std::{
-    cell::RefCell,
+    cell::{Cell, RefCell},
     net::{IpAddr, SocketAddr},
     sync::Arc,
 };
@@ -159,6 +159,8 @@ pub(crate) struct Derivation<'a> {
     pub(crate) clock: Option<&'a Clock>,
     /// The number of wrappers that have been opened.
     pub(crate) depth: usize,
+    /// Set once the content of a wrapper stays closed because of its depth.
+    pub(crate) is_too_deep: &'a Cell<bool>,
     /// The budget of the own profiles.
     pub(crate) budget: &'a Budget<'a>,
     /// That of the shipped ones. They share `budget` in what an own profile has unwrapped.
@@ -301,15 +303,16 @@ impl Derivation<'_> {
             return None;
         }
         if self.depth >= MAX_WRAPPERS {
-            if let Some(layers) = self.layers {
-                scope.unwrap(&mut |content, is_text| {
-                    let is_omitted = !is_text || is_structured(content);
-                    if is_omitted {
+            scope.unwrap(&mut |content, is_text| {
+                let is_omitted = !is_text || is_structured(content);
+                if is_omitted {
+                    self.is_too_deep.set(true);
+                    if let Some(layers) = self.layers {
                         layers.borrow_mut().omit_content();
                     }
-                    is_omitted
-                });
-            }
+                }
+                is_omitted
+            });
             return None;
         }
         let program = scope.value(&scope.profile.program);

@@ -175,6 +175,13 @@ impl Event<'_, '_> {
 
     /// Whether the field may have values in a layer that the view lacks.
     fn may_lack(&self, field: &Field) -> bool {
+        // `eventTime` is not among these. An export may sort by it without ignoring the bounds, and
+        // a count already reports the events that lack it.
+        if matches!(field, Field::Actor | Field::Action | Field::Outcome | Field::Result) {
+            return self.fields().is_too_deep
+                && !self.any(field, &mut |_| true)
+                && self.view.omissions().members;
+        }
         if !field.reads_members() || self.view.is_flat() {
             return false;
         }

@@ -13,7 +13,11 @@ use cretoai_entry::{
     EntryDetails, EntryView, MAX_SUBJECT_BYTES, clip_subject, is_file_entry, json,
 };
 use cretoai_intake::{Field, FieldRule, decoded, profile::Profile};
-use std::{borrow::Cow, cell::RefCell, sync::Arc};
+use std::{
+    borrow::Cow,
+    cell::{Cell, RefCell},
+    sync::Arc,
+};
 
 /// The version of the shipped profiles and of their evaluation.
 ///
@@ -78,6 +82,8 @@ pub struct Fields {
     pub profile: Option<String>,
     /// Whether a profile that is not shipped exceeded its budget. All fields are then unknown.
     pub is_unevaluated: bool,
+    /// Whether the event has more wrappers than are opened, so that an absent field may be inside.
+    pub(crate) is_too_deep: bool,
     /// The Kubernetes object or collection. It does not depend on [`FIELDS_VERSION`].
     pub(crate) object: Option<String>,
     /// The actions of an event that may name several. A filter matches each, as it does `action`.
@@ -114,6 +120,7 @@ impl Input<'_> {
         if let Some(layers) = layers {
             layers.borrow_mut().start_pass(text.len());
         }
+        let is_too_deep = &Cell::new(false);
         let derivation = Derivation {
             topic,
             own,
@@ -122,11 +129,13 @@ impl Input<'_> {
             uses_shapes: true,
             clock: None,
             depth: 0,
+            is_too_deep,
             budget,
             shipped_budget,
             layers,
         };
-        let fields = derivation.fields(&Layer::new(content_type, text, None));
+        let mut fields = derivation.fields(&Layer::new(content_type, text, None));
+        fields.is_too_deep = is_too_deep.get();
         (!budget.is_exceeded() && !shipped_budget.is_exceeded()).then_some(fields)
     }
 

@@ -246,8 +246,11 @@ impl<'a> Pager<'a> {
     fn is_named(&self, entry: &EntryView, event: Option<&[u8]>, fields: &Fields) -> bool {
         let own: Vec<Term<'_>> = terms(entry, event, fields).collect();
         let has_any = |terms: &[Term<'_>]| terms.iter().any(|term| own.contains(term));
+        // An event that is too deeply wrapped matches no further term, but may be unevaluated.
+        let is_open = fields.is_too_deep && !self.search.event.ignores_bounds;
+        let fits = |clause: &Clause<'_>| has_any(&clause.terms) || (clause.is_derived && is_open);
         self.search.has_topic(&entry.topic)
-            && self.clauses.iter().all(|clause| has_any(&clause.terms))
+            && self.clauses.iter().all(fits)
             && self.search.event.period().is_none_or(|period| {
                 fields.time_ms.is_some_and(|time| period.contains(&time)) || has_any(&self.untimed)
             })

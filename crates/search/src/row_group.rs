@@ -46,6 +46,8 @@ impl Kind<'_> {
     pub(crate) const OWN_PATHS: u8 = 16;
     /// The filters of words cannot rule the event out.
     pub(crate) const UNFILTERED: u8 = 32;
+    /// The event has more wrappers than are opened, so a field that the row lacks may be inside.
+    pub(crate) const TOO_DEEP: u8 = 64;
 
     pub(crate) const fn has(&self, traits: u8) -> bool {
         self.traits & traits != 0
@@ -53,7 +55,7 @@ impl Kind<'_> {
 
     /// Whether the row's derived fields are those of the scan, before the rules of its topic.
     pub(crate) const fn is_exact(&self) -> bool {
-        !self.is_in_parts && !self.has(Self::REMAPPED)
+        !self.is_in_parts && !self.has(Self::REMAPPED | Self::TOO_DEEP)
     }
 }
 

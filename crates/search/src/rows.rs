@@ -51,7 +51,8 @@ impl RecordRows {
             || layers.omissions.any();
         let traits = (u8::from(is_encoded) * Kind::ENCODED)
             | (u8::from(!layers.is_empty()) * Kind::LAYERED)
-            | (u8::from(fields.actions().nth(1).is_some()) * Kind::SEVERAL_ACTIONS);
+            | (u8::from(fields.actions().nth(1).is_some()) * Kind::SEVERAL_ACTIONS)
+            | (u8::from(fields.is_too_deep) * Kind::TOO_DEEP);
         let kind = (&entry.topic, &entry.sender, action, outcome, result, is_in_parts, traits);
         // Writing to memory cannot fail.
         kind.serialize(&mut self.encoded).unwrap_or_default();

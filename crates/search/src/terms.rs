@@ -22,7 +22,7 @@ enum Kind {
     /// The target of a `deletecollection`.
     Collection,
     Result,
-    /// An event in parts whose fields the index may not have.
+    /// An event whose fields the index may not have, because it is in parts or too deeply wrapped.
     Unindexed,
 }
 

@@ -79,6 +79,7 @@ fn shapes_change_neither_fields_nor_the_remaining_budget() {
                     uses_shapes,
                     clock: None,
                     depth: 0,
+                    is_too_deep: &std::cell::Cell::new(false),
                     budget,
                     shipped_budget: &Budget::unlimited(&cancellation),
                     layers: None,

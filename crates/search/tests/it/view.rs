@@ -7,7 +7,7 @@ use crate::{
 use cretoai_entry::{EntryDetails, EntryView};
 use cretoai_intake::profile::shipped_profiles;
 use cretoai_search::{
-    Cancellation, Fields, Goal, Grouping, Mapping, Query, Scan, Summary, Syntax, Table,
+    Cancellation, Fields, Goal, Grouping, Mapping, Pager, Query, Scan, Summary, Syntax, Table,
     TableFormat, column_values,
 };
 use cretoai_verify::time::parse_at;
@@ -340,6 +340,66 @@ fn what_exceeds_a_bound_is_unevaluated_and_judged_by_what_was_read() {
     }
     let counts = ledger.count("*", "last");
     assert_eq!((counts.total, counts.unevaluated), (3, 2));
+}
+
+#[test]
+fn derived_field_that_may_be_in_an_unread_wrapper_is_unevaluated() {
+    let nested = |depth: usize| {
+        let event = json!({ "user": "ada", "action": "pay", "outcome": "denied" }).to_string();
+        (0..depth).fold(event, |inner, _| json!({ "log": inner }).to_string())
+    };
+    let ledger = Ledger::new([nested(8), nested(9), r#"{"n":1}"#.into()]);
+    for (query, matches, unevaluated) in [
+        ("actor:ada", 1, 1),
+        ("NOT actor:ada", 2, 1),
+        ("action:pay", 1, 1),
+        ("outcome:*", 1, 1),
+        ("result:denied", 1, 1),
+        ("actor:ada OR log:*", 2, 0),
+        ("topic:audit", 3, 0),
+    ] {
+        let counts = ledger.count(query, "topic");
+        assert_eq!((counts.total, counts.unevaluated), (matches, unevaluated), "{query}");
+
+        let mut search = ledger.query(query, Syntax::Lucene);
+        search.event.ignores_bounds = true;
+        assert_eq!(ledger.scanned(search).len() as u64, matches, "{query}");
+    }
+    let counts = ledger.count("topic:audit", "actor");
+    assert_eq!((counts.total, counts.fields[0].missing, counts.unevaluated), (3, 2, 1));
+
+    for (ignores_bounds, unevaluated) in [(false, 1), (true, 0)] {
+        let mut search = ledger.search();
+        (search.event.actor, search.event.action) = (Some("ada".into()), Some("pay".into()));
+        search.event.ignores_bounds = ignores_bounds;
+        let named = Pager::new(&search).candidates(&ledger.index, &(1..=1)).unwrap();
+        for uses_postings in [false, true] {
+            let mut pager = Pager::new(&search);
+            for entry in ledger.entries() {
+                if !uses_postings || named.contains(&entry.cursor()) {
+                    pager.offer(entry);
+                }
+            }
+            assert_eq!((pager.found.entries.len(), pager.found.unevaluated), (1, unevaluated));
+        }
+    }
+}
+
+#[test]
+fn coloured_json_stays_closed_and_a_huge_number_is_only_text() {
+    let coloured = json!({ "log": "\x1b[32m{\"user\":\"ada\"}\x1b[0m\n" }).to_string();
+    let ledger = Ledger::new([coloured, r#"{"n":1e400}"#.into()]);
+    assert_eq!([ledger.matches("ada"), ledger.matches("n:1e400")], [[0], [1]]);
+    for text in ["user:ada", "n:>5", "n:<=5"] {
+        assert!(ledger.matches(text).is_empty(), "{text}");
+    }
+}
+
+#[test]
+fn each_value_of_a_repeated_member_matches_and_counts() {
+    let ledger = Ledger::new([r#"{"tag":"a","tag":"b"}"#]);
+    assert_eq!(ledger.matches("tag:a tag:b"), [0]);
+    assert_eq!(ledger.values("tag"), [("a".into(), 1), ("b".into(), 1)]);
 }
 
 #[test]
