@@ -97,6 +97,14 @@ fn merge_is_not_verified_if_the_scrub_marks_an_object_meanwhile() {
 }
 
 #[test]
+fn archiver_finds_the_last_copy_in_a_merged_increment_after_pruning_fails() {
+    let run = run(40_417_020);
+    if let Some(kind) = run.violations.keys().next() {
+        panic!("{}", run.explain(kind));
+    }
+}
+
+#[test]
 fn a_seed_gives_the_same_run_twice() {
     // The last has two archivers, which expire records.
     for seed in [0, 1, 2, 243] {

@@ -206,12 +206,14 @@ impl Inventory {
         let may_have_copy = |hole: &Hole| {
             let is_inherited = taken.chains.get(1).is_some_and(|parent| hole.first <= parent.end);
             (hides_backups && !repository.omits_only_before(hole.first))
+                || hole.first <= repository.first_increment()
                 || (is_inherited && repository.shows_trash())
         };
         if !oldest.is_some_and(may_have_copy) {
             return Ok(taken);
         }
-        // A superseded backup has the last copy if its successor has lost an object since.
+        // A superseded backup or a merged increment has the last copy if the backup that replaced
+        // it has lost an object since.
         Box::pin(Self::take(repository, taken.head, taken.lineage, unnamed, paging, true)).await
     }
 
