@@ -132,7 +132,9 @@ async function followTimeline() {
   for (const width of [390, 1440]) {
     await page.setViewportSize({ width, height: 900 });
     for (const column of [2, 3]) {
-      const box = await page.locator(`#entries td:nth-child(${column})`).first().boundingBox();
+      // One step finds and measures the cell, because later matches replace the first rows.
+      const measure = (cell) => document.querySelector(cell).getBoundingClientRect().toJSON();
+      const box = await page.evaluate(measure, `#entries td:nth-child(${column})`);
       assert.ok(box.width > 60 && box.x + box.width < width, `column ${column} at ${width} px`);
     }
     await page.evaluate(() => scrollTo(0, 0));
