@@ -185,6 +185,13 @@ impl Bucket {
         copies.next().filter(|_| is_described).map(|(path, _)| path.clone())
     }
 
+    /// Whether a page of a manifest has no intact copy.
+    pub fn has_lost_page(&self) -> bool {
+        self.objects.iter().any(|(path, object)| {
+            split(path).1 == "pages" && !object.is_intact() && self.other_copy(path).is_none()
+        })
+    }
+
     /// The manifest that belongs to the marker at `path`.
     pub fn manifest_of(&self, path: &str) -> Option<&Object> {
         let (chain, _, id) = split(path);

@@ -52,14 +52,26 @@ impl Simulation {
     /// A reader that has met an outage serves as much afterwards as one that has not.
     pub async fn read_through_outage(&mut self) {
         self.reader = None;
-        let expected = self.read_history().await;
+        let mut expected = self.read_history().await;
+        let undisturbed = self.reader.take();
         let trigger = Some(self.draw_outage());
         let reader = self.start_reader(&Launch { trigger, ..self.normal() });
         let program = reader.process.id;
         self.reader = Some(reader);
         self.read_history().await;
         self.shared.lock().programs[program].trigger = None;
-        if let Some(sequence) = expected.difference(&self.read_history().await).next() {
+        let served = self.read_history().await;
+        // A new reader uses a manifest until it finds that one of its pages has lost both copies.
+        // The reader without an outage must then be asked again, since it has found that too.
+        if !expected.is_subset(&served)
+            && self.shared.with(|world| world.buckets[world.destination].has_lost_page())
+        {
+            let disturbed = std::mem::replace(&mut self.reader, undisturbed);
+            let still_served = self.read_history().await;
+            expected.retain(|sequence| still_served.contains(sequence));
+            self.reader = disturbed;
+        }
+        if let Some(sequence) = expected.difference(&served).next() {
             let kind = (Invariant::Heals, Actor::Reader, Cause::KeepsFailing);
             self.shared.lock().violate(kind, format_args!("record {sequence} is not served"));
         }

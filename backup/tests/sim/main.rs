@@ -105,6 +105,14 @@ fn archiver_finds_the_last_copy_in_a_merged_increment_after_pruning_fails() {
 }
 
 #[test]
+fn outage_costs_a_reader_nothing_more_if_a_page_has_lost_both_copies() {
+    let run = run(40_417_111);
+    if let Some(kind) = run.violations.keys().next() {
+        panic!("{}", run.explain(kind));
+    }
+}
+
+#[test]
 fn a_seed_gives_the_same_run_twice() {
     // The last has two archivers, which expire records.
     for seed in [0, 1, 2, 243] {
