@@ -372,6 +372,8 @@ async function showFirstMatchesEarly() {
   release();
   await page.locator("#entries tr").nth(49).waitFor();
   await page.unroute("**/v1/entries?*");
+  await page.getByRole("button", { name: "Clear" }).click();
+  await page.locator("#chips").waitFor({ state: "hidden" });
 }
 
 try {
