@@ -3,16 +3,24 @@
 import csv
 import io
 import json
+import pty
+import re
+import subprocess
+import time
 import tomllib
+import tty
 from collections import Counter
+from contextlib import suppress
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
+from urllib.parse import parse_qs, urlsplit
 
 import httpx
 import pytest
-from conftest import GATEWAY, HOST, get
+from conftest import BINARIES, GATEWAY, HOST, get
 from cretoai import Client, QueryAdvice
 from derived_fields import samples
-from harness import ROOT, request, wait_for
+from harness import ROOT, request, serving, wait_for
 
 EVENTS = [
     {"user": f"user{n % 3}", "action": "get", "status": 403 if n % 4 else 200, "n": n}
@@ -233,3 +241,60 @@ def test_period_counts_the_events_without_a_time_and_mixed_topics_get_no_note(la
     assert lab.attempt(*count, "actor:ada").stderr == ""
     assert "acter" in lab.attempt(*count, "acter:ada").stderr
     assert client.count(query="actor:ada").lacking == {"actor": ["shop"]}
+
+
+def run_long_count(home: Path, pages: int, stdout: int, stderr: int) -> None:
+    """Counts against a mock server whose pages each have one record with ten matches."""
+
+    class Handler(BaseHTTPRequestHandler):
+        def do_GET(self) -> None:
+            [cursor] = parse_qs(urlsplit(self.path).query).get("cursor", ["1-0"])
+            sequence = int(cursor.partition("-")[0])
+            page = {"total": 10, "fields": [], "histogram": [], "untimed": 0}
+            page |= {"from": 1, "to": pages, "complete": True}
+            if sequence < pages:
+                page["next"] = f"{sequence + 1}-0"
+                # Progress is due after one second on a terminal, and after five elsewhere. A busy
+                # host only lengthens the delay, so it cannot suppress a line.
+                time.sleep(1.1)
+            self.send_response(200)
+            self.end_headers()
+            self.wfile.write(json.dumps(page).encode())
+
+    server = ThreadingHTTPServer((HOST, 0), Handler)
+    command = [BINARIES / "cretoai", "count", f"--server=http://{HOST}:{server.server_port}"]
+    command += [f"--home={home}"]
+    with serving(server):
+        subprocess.run(command, stdout=stdout, stderr=stderr, check=True, timeout=120)
+
+
+def test_long_count_shows_progress_on_a_terminal_and_erases_it_before_the_result(
+    tmp_path: Path,
+) -> None:
+    controller, terminal = pty.openpty()
+    output = b""
+    with open(controller, "rb", buffering=0) as screen:
+        with open(terminal, "wb", buffering=0):
+            # A raw terminal adds no carriage returns of its own.
+            tty.setraw(terminal)
+            run_long_count(tmp_path, 4, terminal, terminal)
+        # Linux reports the end of a closed terminal's output as an error.
+        with suppress(OSError):
+            while chunk := screen.read(4_096):
+                output += chunk
+    assert re.findall(rb"searched (\d+) % of the records, (\d+) matches so far *\r", output) == [
+        (b"25", b"10"),
+        (b"50", b"20"),
+        (b"75", b"30"),
+    ], output
+    assert output.endswith(b"\r\x1b[K40\n"), output
+
+
+def test_long_count_logs_progress_as_plain_lines_without_a_terminal(tmp_path: Path) -> None:
+    stdout, stderr = tmp_path / "stdout", tmp_path / "stderr"
+    with stdout.open("wb") as result, stderr.open("wb") as log:
+        run_long_count(tmp_path, 6, result.fileno(), log.fileno())
+    assert stdout.read_bytes() == b"60\n"
+    logged = stderr.read_bytes()
+    assert re.search(rb"searched \d+ % of the records, \d+ matches so far\n", logged), logged
+    assert b"\r" not in logged and b"\x1b" not in logged, logged

@@ -6,6 +6,7 @@
 mod access;
 mod callers;
 mod connections;
+mod departures;
 mod entries;
 mod epochs;
 mod extracts;

@@ -4,6 +4,8 @@
 
 #[path = "requests/costly_reads.rs"]
 mod costly_reads;
+#[path = "requests/departures.rs"]
+mod departures;
 #[path = "requests/positions.rs"]
 mod positions;
 #[path = "requests/posted_reads.rs"]

@@ -255,7 +255,7 @@ async fn batches_of_two_gateways_reach_the_ledger_together() {
     assert!(times[0] == times[1] && times[1] < times[2]);
 }
 
-struct Unwatched;
+pub(super) struct Unwatched;
 
 impl Watch for Unwatched {
     fn refused(&self, _: &'static str) {}
