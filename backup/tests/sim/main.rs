@@ -45,10 +45,7 @@ const ALL_SEEDS: u64 = 32;
 fn archive_keeps_its_invariants_explored() {
     let mut decisions = BTreeMap::new();
     for seed in seeds(FEW_SEEDS, ALL_SEEDS) {
-        let run = run(seed);
-        if let Some(kind) = run.violations.keys().next() {
-            panic!("seed {seed}:\n{}", run.explain(kind));
-        }
+        run(seed).assert_no_violation(&format!("seed {seed}"));
         decisions.insert(seed, take_decisions());
     }
     // Fresh seeds may miss a rare guard by chance, so only the second tier's own must reach all.
@@ -69,9 +66,7 @@ fn races_and_a_saboteur_lose_no_record_explored() {
     for seed in seeds(1, 8) {
         for fault in [Fault::Races, Fault::Saboteur] {
             let run = run_until(seed, &[fault], Until::End);
-            if let Some(kind) = run.violations.keys().next() {
-                panic!("seed {seed} with {fault:?}:\n{}", run.explain(kind));
-            }
+            run.assert_no_violation(&format!("seed {seed} with {fault:?}"));
         }
     }
 }
@@ -81,35 +76,23 @@ fn changes_of_the_age_lose_no_record_explored() {
     for seed in seeds(1, 4) {
         let ending = (seed % 2 == 1).then_some(Fault::EmptyTrash);
         let focus = Vec::from_iter([Fault::AgeChange].into_iter().chain(ending));
-        let run = run_until(seed, &focus, Until::End);
-        if let Some(kind) = run.violations.keys().next() {
-            panic!("seed {seed}:\n{}", run.explain(kind));
-        }
+        run_until(seed, &focus, Until::End).assert_no_violation(&format!("seed {seed}"));
     }
 }
 
 #[test]
 fn merge_is_not_verified_if_the_scrub_marks_an_object_meanwhile() {
-    let run = run(1_020_164);
-    if let Some(kind) = run.violations.keys().next() {
-        panic!("{}", run.explain(kind));
-    }
+    run(1_020_164).assert_no_violation("seed 1020164");
 }
 
 #[test]
 fn archiver_finds_the_last_copy_in_a_merged_increment_after_pruning_fails() {
-    let run = run(40_417_020);
-    if let Some(kind) = run.violations.keys().next() {
-        panic!("{}", run.explain(kind));
-    }
+    run(40_417_020).assert_no_violation("seed 40417020");
 }
 
 #[test]
 fn outage_costs_a_reader_nothing_more_if_a_page_has_lost_both_copies() {
-    let run = run(40_417_111);
-    if let Some(kind) = run.violations.keys().next() {
-        panic!("{}", run.explain(kind));
-    }
+    run(40_417_111).assert_no_violation("seed 40417111");
 }
 
 #[test]

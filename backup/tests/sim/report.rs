@@ -17,6 +17,14 @@ impl Run {
     pub fn explain(&self, kind: &Kind) -> String {
         abbreviate(&self.trace[..self.violations[kind].trace_length].join("\n"))
     }
+
+    /// Panics with `label` and the trace if the run has violated any invariant.
+    #[track_caller]
+    pub fn assert_no_violation(&self, label: &str) {
+        if let Some(kind) = self.violations.keys().next() {
+            panic!("{label}:\n{}", self.explain(kind));
+        }
+    }
 }
 
 /// Shortens hashes, and the padded numbers in the names of increments.
