@@ -1,13 +1,13 @@
 //! The encodings of numbers and blocks that the sections of a summary share.
 
 use prost::encoding::{decode_varint, encode_varint};
-use std::io;
+use std::{io, ops::Range};
 
 pub(crate) const MAX_BLOCK_BYTES: u32 = 256 << 20;
 /// Packed numbers end with this many zeros, so that each can be loaded as part of a whole word.
 const PADDING: usize = 8;
-/// One word holds four numbers of this many bits, even if they start in the middle of a byte.
-const MAX_QUAD_WIDTH: usize = 15;
+/// One word holds four numbers of this many bits, even if they start at the last bit of a byte.
+const MAX_QUAD_WIDTH: usize = 14;
 
 pub(crate) fn damaged() -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, "the summary is damaged, or of another version")
@@ -80,9 +80,19 @@ pub(crate) fn pack(numbers: &[u32]) -> Vec<u8> {
 
 /// Reads `count` packed numbers, and checks that all are below `limit`.
 pub(crate) fn unpack(packed: &[u8], count: usize, limit: usize) -> io::Result<Vec<u32>> {
+    unpack_range(packed, count, 0..count, limit)
+}
+
+/// As [`unpack`], but reads only the numbers at some positions.
+pub(crate) fn unpack_range(
+    packed: &[u8],
+    count: usize,
+    positions: Range<usize>,
+    limit: usize,
+) -> io::Result<Vec<u32>> {
     let Some((&width @ 1..=32, packed)) = packed.split_first() else { return Err(damaged()) };
     let (width, mask) = (usize::from(width), u32::MAX >> (32 - width));
-    if count.saturating_mul(width).div_ceil(8) + PADDING != packed.len() {
+    if count.saturating_mul(width).div_ceil(8) + PADDING != packed.len() || positions.end > count {
         return Err(damaged());
     }
     let load = |position: usize| {
@@ -91,15 +101,16 @@ pub(crate) fn unpack(packed: &[u8], count: usize, limit: usize) -> io::Result<Ve
         word.map_or(0, |word| u64::from_le_bytes(*word)) >> (bit % 8)
     };
     if width > MAX_QUAD_WIDTH {
-        return below((0..count).map(|position| load(position) as u32 & mask).collect(), limit);
+        return below(positions.map(|position| load(position) as u32 & mask).collect(), limit);
     }
+    let (start, length) = (positions.start, positions.len());
     let quad = |number: usize| {
-        let first = load(number.wrapping_mul(4));
+        let first = load(start.wrapping_add(number.wrapping_mul(4)));
         let (second, third) = (first >> width, first >> width >> width);
         [first, second, third, third >> width].map(|word| word as u32 & mask)
     };
-    let mut numbers = (0..count.div_ceil(4)).map(quad).collect::<Vec<_>>().into_flattened();
-    numbers.truncate(count);
+    let mut numbers = (0..length.div_ceil(4)).map(quad).collect::<Vec<_>>().into_flattened();
+    numbers.truncate(length);
     below(numbers, limit)
 }
 
@@ -122,6 +133,11 @@ mod tests {
             let (packed, count) = (pack(&numbers), numbers.len());
             assert!(unpack(&packed, count + 8, usize::MAX).is_err());
             assert_eq!(unpack(&packed, count, 0).is_ok(), count == 0);
+            assert!(unpack_range(&packed, count, 0..count + 1, usize::MAX).is_err());
+            for range in (0..count).map(|start| start..count.min(start + 9)) {
+                let part = unpack_range(&packed, count, range.clone(), usize::MAX).ok();
+                assert_eq!(part.as_deref(), Some(&numbers[range]));
+            }
             assert_eq!(unpack(&packed, count, usize::MAX).ok(), Some(numbers));
         }
     }

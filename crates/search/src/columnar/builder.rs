@@ -17,11 +17,9 @@ const MAX_NAMES: usize = 1_024;
 /// Above this memory, a topic drops its largest column.
 const TOPIC_MEMORY: usize = 16 << 20;
 /// Above this memory of all topics, the one that most exceeds an ordinary share for its rows drops
-/// all its columns. Many small topics with new names thus go before a busy one.
-const TOTAL_MEMORY: usize = 48 << 20;
-/// The columns of one summary take at most so many bytes, because none is larger than it was in
-/// memory.
-pub const MAX_COLUMN_BYTES: usize = TOTAL_MEMORY;
+/// all its columns. Many small topics with new names thus go before a busy one. This also bounds the
+/// columns of a stored summary, because none is larger than it was in memory.
+pub const MAX_COLUMN_BYTES: usize = 48 << 20;
 const MEMORY_PER_ROW: usize = 512;
 /// The memory of an empty column, and its bytes in a directory, both beside its name.
 const COLUMN_MEMORY: usize = 256;
@@ -207,7 +205,7 @@ impl ColumnBuilder {
                 let share = MEMORY_PER_ROW * topic.rows as usize;
                 (topic.memory.saturating_sub(share), topic.memory)
             };
-            if self.memory > TOTAL_MEMORY
+            if self.memory > MAX_COLUMN_BYTES
                 && let Some(largest) =
                     self.topics.values_mut().max_by_key(|topic| topic.as_ref().map(excess))
             {

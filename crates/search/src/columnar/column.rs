@@ -6,10 +6,10 @@
 
 use super::cell::Cell;
 use crate::encoding::{
-    below, bit_width, compress, damaged, decompress, pack, put_varint, take, unpack, varint,
+    below, bit_width, compress, damaged, decompress, pack, put_varint, take, unpack_range, varint,
 };
 use foldhash::fast::RandomState;
-use std::{collections::HashMap, io, ops::Range};
+use std::{borrow::Cow, collections::HashMap, io, ops::Range};
 
 const MAX_CELLS: usize = 1 << 16;
 const MAX_DICTIONARY_BYTES: usize = 2 << 20;
@@ -117,11 +117,20 @@ impl ColumnWriter {
     }
 }
 
+/// The code of each row of a topic.
+enum Codes {
+    Expanded(Vec<u32>),
+    /// The codes from this offset in the block. A search for a rare value needs those of few rows.
+    Packed {
+        offset: usize,
+        rows: usize,
+    },
+}
+
 pub(crate) struct Column {
     block: Vec<u8>,
     cells: Vec<Range<usize>>,
-    /// The code of each row of the topic.
-    pub(crate) codes: Vec<u32>,
+    codes: Codes,
 }
 
 impl Column {
@@ -134,11 +143,22 @@ impl Column {
             cells.push(start..start + take(&mut rest, length)?.len());
         }
         let codes = match rest {
-            [RUNS, runs @ ..] => below(expand(runs, rows)?, cells.len())?,
-            [PACKED, packed @ ..] => unpack(packed, rows, cells.len())?,
+            [RUNS, runs @ ..] => Codes::Expanded(below(expand(runs, rows)?, cells.len())?),
+            [PACKED, packed @ ..] => Codes::Packed { offset: block.len() - packed.len(), rows },
             _ => return Err(damaged()),
         };
         Ok(Self { block, cells, codes })
+    }
+
+    /// Returns the codes of some rows, unless they are malformed.
+    pub(crate) fn codes(&self, wanted: Range<usize>) -> Option<Cow<'_, [u32]>> {
+        match &self.codes {
+            Codes::Expanded(codes) => codes.get(wanted).map(Cow::Borrowed),
+            Codes::Packed { offset, rows } => {
+                let packed = &self.block[*offset..];
+                unpack_range(packed, *rows, wanted, self.cells.len()).ok().map(Cow::Owned)
+            }
+        }
     }
 
     /// The number of distinct codes, with 0.

@@ -18,6 +18,11 @@ impl Run {
     const fn in_column(&self) -> Range<usize> {
         self.first_in_column..self.first_in_column + (self.rows.end - self.rows.start)
     }
+
+    /// Returns its share of the codes that a column has from its row `first`.
+    fn codes<'c>(&self, stored: &'c [u32], first: usize) -> &'c [u32] {
+        &stored[self.first_in_column - first..][..self.rows.len()]
+    }
 }
 
 struct Topic<'a> {
@@ -30,7 +35,7 @@ struct Topic<'a> {
     joined: usize,
 }
 
-impl Topic<'_> {
+impl<'a> Topic<'a> {
     fn join(&mut self, sequence: u64, rows: Range<usize>) {
         let mut first_in_column = 0;
         match self.records {
@@ -50,6 +55,56 @@ impl Topic<'_> {
                 run.rows.end = rows.end;
             }
             _ => self.runs.push(Run { rows, first_in_column }),
+        }
+    }
+
+    /// Sets the codes of its rows to their values in a column. Returns `None` if only the events
+    /// can tell.
+    fn read(&self, name: &str, coded: &mut Coded<'a>, codes: &mut [u32]) -> Option<()> {
+        let columns = self.columns?;
+        let [column, skipped] = [name, SKIPPED].map(|name| columns.lookup(name));
+        if matches!(column, Lookup::Unknown) || matches!(skipped, Lookup::Unknown) {
+            return None;
+        }
+        let first = self.runs.iter().map(|run| run.first_in_column).min()?;
+        let span = first..self.runs.iter().map(|run| run.in_column().end).max()?;
+        if let Lookup::Stored(column) = column {
+            let stored = column.codes(span.clone())?;
+            // A group has only some of the dictionary's cells, and only those get tested.
+            let mut local = vec![0; column.cardinality()];
+            for run in &self.runs {
+                run.codes(&stored, first).iter().for_each(|code| local[*code as usize] = 1);
+            }
+            for (local, code) in local.iter_mut().zip(0..).filter(|(local, _)| **local == 1) {
+                *local = coded.add(Value::Members(column.cell(code)));
+            }
+            self.translate(&stored, first, codes, |stored, _| local[stored]);
+        }
+        if let Lookup::Stored(skipped) = skipped {
+            let cells = (0..skipped.cardinality() as u32).map(|code| skipped.cell(code));
+            let covers: Vec<bool> = cells.map(|cell| cell.covers(name)).collect();
+            if covers.contains(&true) {
+                let unknown = coded.add(Value::Unknown);
+                let convert = |stored: usize, code| if covers[stored] { unknown } else { code };
+                self.translate(&skipped.codes(span)?, first, codes, convert);
+            }
+        }
+        Some(())
+    }
+
+    /// Sets the code of each of its rows, given the stored code and the present one. `stored` has
+    /// the codes of a column from its row `first`.
+    fn translate(
+        &self,
+        stored: &[u32],
+        first: usize,
+        codes: &mut [u32],
+        convert: impl Fn(usize, u32) -> u32,
+    ) {
+        for run in &self.runs {
+            for (code, stored) in codes[run.rows.clone()].iter_mut().zip(run.codes(stored, first)) {
+                *code = convert(*stored as usize, *code);
+            }
         }
     }
 }
@@ -94,45 +149,12 @@ impl<'a> Members<'a> {
         let mut codes = vec![0; self.rows];
         let mut coded =
             Coded { values: vec![Value::Members(Cell::default())], codes: vec![].into() };
-        for Topic { columns, runs, .. } in self.topics.iter().filter(|own| is_wanted(own.name)) {
-            let lookups =
-                columns.zip(name).map(|(own, name)| [name, SKIPPED].map(|n| own.lookup(n)));
-            let [column, skipped] = lookups.unwrap_or([Lookup::Unknown; 2]);
-            if matches!(column, Lookup::Unknown) || matches!(skipped, Lookup::Unknown) {
+        for topic in self.topics.iter().filter(|own| is_wanted(own.name)) {
+            if name.and_then(|name| topic.read(name, &mut coded, &mut codes)).is_none() {
                 let unknown = coded.add(Value::Unknown);
-                runs.iter().for_each(|run| codes[run.rows.clone()].fill(unknown));
-                continue;
-            }
-            if let Lookup::Stored(column) = column {
-                // A group has only some of the dictionary's cells, and only those get tested.
-                let mut local = vec![0; column.cardinality()];
-                for run in runs {
-                    column.codes[run.in_column()].iter().for_each(|code| local[*code as usize] = 1);
-                }
-                for (local, code) in local.iter_mut().zip(0..).filter(|(local, _)| **local == 1) {
-                    *local = coded.add(Value::Members(column.cell(code)));
-                }
-                translate(runs, &column.codes, &mut codes, |stored, _| local[stored]);
-            }
-            if let (Lookup::Stored(skipped), Some(name)) = (skipped, name) {
-                let cells = (0..skipped.cardinality() as u32).map(|code| skipped.cell(code));
-                let covers: Vec<bool> = cells.map(|cell| cell.covers(name)).collect();
-                if covers.contains(&true) {
-                    let unknown = coded.add(Value::Unknown);
-                    let convert = |stored: usize, code| if covers[stored] { unknown } else { code };
-                    translate(runs, &skipped.codes, &mut codes, convert);
-                }
+                topic.runs.iter().for_each(|run| codes[run.rows.clone()].fill(unknown));
             }
         }
         Coded { codes: codes.into(), ..coded }
-    }
-}
-
-/// Sets the code of each row in some runs, given its stored code and its present one.
-fn translate(runs: &[Run], stored: &[u32], codes: &mut [u32], convert: impl Fn(usize, u32) -> u32) {
-    for run in runs {
-        for (code, stored) in codes[run.rows.clone()].iter_mut().zip(&stored[run.in_column()]) {
-            *code = convert(*stored as usize, *code);
-        }
     }
 }
