@@ -2,19 +2,12 @@
 
 use crate::{
     ApiError,
-    scan_loop::{FIRST_BUDGET, MAX_BUDGET, SEARCH_DEADLINE, next_budget_up_to, scaled},
+    page_budget::{FIRST_BUDGET, PageSizer, scaled},
 };
 use cretoai_entry::{Counts, IMPORT_ACTION};
 use cretoai_search::{Field, Goal, Grouping, Scan, Scanned, Search, footprint};
 use std::time::Duration;
-use tokio::time::{Instant, timeout_at};
 
-/// A count from columns is so cheap that its pages may grow further. Such a page may run into
-/// records without columns, and servers up to 0.7 refuse it. So if it fails or exceeds the timeout,
-/// the count repeats it with [`MAX_BUDGET`].
-pub(crate) const MAX_COUNT_BUDGET: u64 = 1 << 25;
-/// This outlasts a page of the history reader, and the delay after which a gateway asks another node.
-const LARGE_PAGE_TIMEOUT: Duration = Duration::from_secs(2);
 /// A count starts no further page after this time, or with so many intervals or bytes of values.
 const COUNT_TIME: Duration = Duration::from_millis(2_500);
 const MAX_INTERVALS: usize = 10_000;
@@ -80,34 +73,22 @@ pub(crate) async fn scan_counts<F: Future<Output = Result<Scanned, ApiError>>>(
 ) -> Result<Scanned, ApiError> {
     let goal = Goal::Counts(grouping.clone());
     let mut scan = Scan { search: search.clone(), goal, budget: scaled(FIRST_BUDGET, search) };
-    let (started, mut sum) = (Instant::now(), Scanned::default());
+    let (mut sizer, mut sum) = (PageSizer::new(search), Scanned::default());
     sum.counts = grouping.zero();
-    let mut budget_limit = MAX_COUNT_BUDGET;
+    let started = sizer.started;
+    let count = |scan| async move {
+        match untimed {
+            Some(untimed) => scan_with_untimed(fetch, &scan, untimed).await,
+            None => fetch(scan).await,
+        }
+    };
     loop {
-        let page_started = Instant::now();
-        let counting = async {
-            match untimed {
-                Some(untimed) => scan_with_untimed(fetch, &scan, untimed).await,
-                None => fetch(scan.clone()).await,
-            }
-        };
-        let page = if scan.budget <= MAX_BUDGET {
-            Some(counting.await?)
-        } else {
-            let deadline = (page_started + LARGE_PAGE_TIMEOUT).min(started + SEARCH_DEADLINE);
-            timeout_at(deadline, counting).await.ok().and_then(Result::ok)
-        };
-        let Some(page) = page else {
-            // If the failure was not due to the size, the smaller page reports it.
-            (scan.budget, budget_limit) = (MAX_BUDGET, MAX_BUDGET);
+        let Some(page) = sizer.fetch(&mut scan, count).await? else {
             if started.elapsed() >= COUNT_TIME {
                 return Ok(sum);
             }
             continue;
         };
-        if page.is_other_revision {
-            budget_limit = MAX_BUDGET;
-        }
         sum.is_other_revision |= page.is_other_revision;
         sum.counts.add(page.counts);
         (sum.next, sum.unreadable) = (page.next, sum.unreadable.or(page.unreadable));
@@ -121,7 +102,6 @@ pub(crate) async fn scan_counts<F: Future<Output = Result<Scanned, ApiError>>>(
             return Ok(sum);
         }
         scan.search.cursor = sum.next;
-        scan.budget = next_budget_up_to(budget_limit, &scan, page_started.elapsed());
     }
 }
 
@@ -130,43 +110,11 @@ mod tests {
     #![allow(clippy::unwrap_used)]
 
     use super::*;
+    use crate::page_budget::{MAX_BUDGET, simulated::Node};
     use std::cell::Cell;
-
-    const ENTRIES_PER_RECORD: u64 = 1_000;
-
-    /// A node that spends `nanoseconds(sequence)` on each entry, and refuses a larger budget.
-    struct Node {
-        records: u64,
-        max_budget: u64,
-        nanoseconds: fn(u64) -> u64,
-        /// A page of the count ends early after this many records, as one with many values does.
-        max_records: u64,
-    }
+    use tokio::time::Instant;
 
     impl Node {
-        async fn page(&self, Scan { search, budget, goal }: Scan) -> Result<Scanned, ApiError> {
-            if budget > self.max_budget {
-                return Err(ApiError::internal("the budget is too large"));
-            }
-            let is_untimed = goal != Goal::Counts(Grouping::default());
-            let limit = if is_untimed { u64::MAX } else { self.max_records };
-            let (length, Search { from, to, .. }) =
-                (limit.min(budget / ENTRIES_PER_RECORD), &search);
-            let records = if search.descending {
-                let last = search.cursor.map_or(*to, |cursor| cursor.sequence - 1);
-                (last + 1).saturating_sub(length).max(*from)..=last
-            } else {
-                let first = search.cursor.map_or(*from, |cursor| cursor.sequence + 1);
-                first..=(first + length - 1).min(*to)
-            };
-            let (last, mut page) = (search.last_of(&records), Scanned::default());
-            page.next = (last != search.last()).then(|| search.end_of(last));
-            page.counts.total = ENTRIES_PER_RECORD * records.clone().count() as u64;
-            let nanoseconds = ENTRIES_PER_RECORD * records.map(self.nanoseconds).sum::<u64>();
-            tokio::time::sleep(Duration::from_nanos(nanoseconds)).await;
-            Ok(page)
-        }
-
         /// Counts all records as a client does. Returns the counts and the number of pages.
         async fn count(&self, descending: bool, has_period: bool) -> (Counts, usize) {
             let mut search = Search { from: 1, to: self.records, descending, ..Search::default() };
@@ -183,37 +131,30 @@ mod tests {
                 sum.add(part.counts);
                 search.cursor = part.next;
                 if part.next.is_none() {
-                    assert_eq!(sum.total, self.records * ENTRIES_PER_RECORD);
+                    assert_eq!(sum.total, self.entries());
                     return (sum, pages.get());
                 }
             }
         }
     }
 
-    const YEAR: Node = Node {
-        records: 3_200_000,
-        max_budget: MAX_COUNT_BUDGET,
-        nanoseconds: |_| 10,
-        max_records: u64::MAX,
-    };
-
     #[tokio::test(start_paused = true)]
     async fn year_in_columns_takes_few_pages() {
-        let (_, pages) = YEAR.count(true, false).await;
+        let (_, pages) = Node::YEAR.count(true, false).await;
         assert!(pages < 200, "{pages} pages");
     }
 
     #[tokio::test(start_paused = true)]
     async fn large_page_that_is_refused_or_slow_is_repeated_with_a_smaller_budget() {
-        Node { records: 50_000, max_budget: MAX_BUDGET, ..YEAR }.count(false, false).await;
+        Node { records: 50_000, max_budget: MAX_BUDGET, ..Node::YEAR }.count(false, false).await;
         let nanoseconds = |sequence| if sequence < 20_000 { 2_000 } else { 10 };
-        Node { records: 100_000, nanoseconds, ..YEAR }.count(true, false).await;
+        Node { records: 100_000, nanoseconds, ..Node::YEAR }.count(true, false).await;
     }
 
     #[tokio::test(start_paused = true)]
     async fn untimed_events_are_counted_in_the_same_records_in_either_order() {
         for descending in [false, true] {
-            let node = Node { records: 1_000, max_records: 70, ..YEAR };
+            let node = Node { records: 1_000, max_records: 70, ..Node::YEAR };
             let (counts, _) = node.count(descending, true).await;
             assert_eq!(counts.missing_event_time, counts.total);
         }

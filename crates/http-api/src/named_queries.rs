@@ -4,9 +4,9 @@ use crate::{
     ApiError, Backends, TopicGrant,
     advice::query_advice,
     openapi::Refusal,
+    page_budget::{FIRST_BUDGET, scaled},
     parameters::LARGEST,
     request::{Api, Shared},
-    scan_loop::{FIRST_BUDGET, scaled},
 };
 use axum::{Extension, http::Extensions, response::Response};
 use cretoai_entry::EntryView;

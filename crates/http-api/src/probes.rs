@@ -6,8 +6,8 @@
 use crate::{
     ApiError, cancel_on_drop,
     count_loop::{untimed_events, untimed_scan},
+    page_budget::{FIRST_BUDGET, scaled},
     request::Api,
-    scan_loop::{FIRST_BUDGET, scaled},
 };
 use cretoai_entry::{EntryView, FILE_ENTRY_MEMBERS, IMPORT_ACTION, Lacking};
 use cretoai_search::{

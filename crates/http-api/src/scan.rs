@@ -3,15 +3,14 @@
 use crate::{
     ApiError, TopicGrant,
     cancel::end_with_caller,
-    count_loop::MAX_COUNT_BUDGET,
     counts::{GroupingParameters, grouping},
     filter::{Filter, bad, boolean},
     matches::unevaluated_error,
     openapi::Refusal,
+    page_budget::{FIRST_BUDGET, MAX_BUDGET, MAX_LARGE_BUDGET},
     parameters::{LARGEST, number, sequence},
     request::{Api, Shared},
     scan_form::ScanForm,
-    scan_loop::{FIRST_BUDGET, MAX_BUDGET},
     search::{MAX_LIMIT, is_descending},
 };
 use axum::{
@@ -120,7 +119,7 @@ struct Paging {
     )]
     select: Option<String>,
     /// A node's page ends with the record that brings it to so many entries, matching or not. An
-    /// entry counts once more for each KiB of its event. Only a count may exceed 524,288.
+    /// entry counts once more for each KiB of its event. Only entries and counts may exceed 524,288.
     #[param(value_type = Option<u64>, minimum = 1, maximum = 33_554_432)]
     budget: Option<String>,
 }
@@ -169,8 +168,8 @@ async fn scan_page(
     if let Some(limit) = paging.limit {
         search.limit = number("limit", &limit, 1..=MAX_LIMIT)? as usize;
     }
-    let limit =
-        if paging.goal.as_deref() == Some("counts") { MAX_COUNT_BUDGET } else { MAX_BUDGET };
+    let may_be_large = matches!(paging.goal.as_deref(), None | Some("entries" | "counts"));
+    let limit = if may_be_large { MAX_LARGE_BUDGET } else { MAX_BUDGET };
     let budget = paging.budget.map(|text| number("budget", &text, 1..=limit)).transpose()?;
     let grouping = grouping(counted)?;
     search.event.selection = parsed("select", paging.select)?;

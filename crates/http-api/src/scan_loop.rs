@@ -1,51 +1,23 @@
-//! The loops that fill a client's response with the pages of a scan.
-//!
-//! Each page has a budget, so that nodes end it alike. The loops size the budgets by the time that
-//! the previous page took.
+//! The loop that fills a client's response with the matches of a scan.
 
-use crate::{ApiError, matches::Matches, request::Api};
-use cretoai_search::{Found, Goal, ListedEntry, Scan, Scanned, Search};
+use crate::{
+    ApiError,
+    matches::Matches,
+    page_budget::{FIRST_BUDGET, PageSizer, SEARCH_DEADLINE, scaled},
+    request::Api,
+};
+use cretoai_search::{EventFilter, Found, Goal, ListedEntry, Scan, Scanned, Search};
 use std::time::Duration;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::timeout_at;
 
-pub(crate) const FIRST_BUDGET: u64 = 1 << 15;
-const MIN_BUDGET: u64 = 1 << 12;
-/// A node ends a page with this budget in time, even if it has to read every event.
-pub(crate) const MAX_BUDGET: u64 = 1 << 19;
-/// An own profile may make each entry far more costly, so its first and its least budget are so
-/// many times smaller.
-const PROFILE_COST: u64 = 32;
-/// The time that a page should take, and the most by which its budget grows.
-const PAGE_TIME: Duration = Duration::from_millis(300);
-pub(crate) const MAX_GROWTH: f64 = 4.0;
+/// The index names the candidates for one actor, even under a rule. So the first page of such a
+/// search starts with this budget. Later responses do not, in case the index is being rebuilt.
+const ACTOR_BUDGET: u64 = 1 << 22;
 /// A search starts no further page after this time, or after the shorter one if it has a match.
 pub(crate) const SEARCH_TIME: Duration = Duration::from_secs(1);
 const MATCH_TIME: Duration = Duration::from_millis(400);
 /// Nor does it with so many bytes of events.
 pub(crate) const SEARCH_BYTES: usize = 2 << 20;
-/// A search then abandons a later page. Released clients wait 4 s.
-pub(crate) const SEARCH_DEADLINE: Duration = Duration::from_secs(3);
-
-/// A budget for ordinary entries, as one for those of a search.
-pub(crate) fn scaled(budget: u64, search: &Search) -> u64 {
-    let budget = budget / search.event.query.as_ref().map_or(1, |query| query.cost());
-    if search.event.profiles.is_empty() { budget } else { budget / PROFILE_COST }
-}
-
-/// The budget of a scan's next page, after one that took some time.
-#[must_use]
-pub fn next_budget(scan: &Scan, elapsed: Duration) -> u64 {
-    next_budget_up_to(MAX_BUDGET, scan, elapsed)
-}
-
-pub(crate) fn next_budget_up_to(
-    limit: u64,
-    Scan { search, budget, .. }: &Scan,
-    elapsed: Duration,
-) -> u64 {
-    let factor = PAGE_TIME.div_duration_f64(elapsed).min(MAX_GROWTH);
-    ((*budget as f64 * factor) as u64).clamp(scaled(MIN_BUDGET, search), limit)
-}
 
 impl Api {
     pub(crate) async fn scan(&self, scan: &Scan) -> Result<Scanned, ApiError> {
@@ -85,54 +57,123 @@ impl Api {
 
     /// Scans until a page is full, or for about a second.
     pub(crate) async fn scan_entries(&self, search: &Search) -> Result<Matches, ApiError> {
-        let mut scan = Scan {
-            search: search.clone(),
-            goal: Goal::Entries,
-            budget: scaled(FIRST_BUDGET, search),
-        };
-        let (started, mut found, mut is_other_version) =
-            (Instant::now(), Found::<ListedEntry>::default(), false);
-        loop {
-            let (page_started, has_matches) = (Instant::now(), !found.entries.is_empty());
-            let page = if found.next.is_none() {
-                self.scan(&scan).await?
-            } else {
-                // Matches come before a failure, which the next request reports.
-                match timeout_at(started + SEARCH_DEADLINE, self.scan(&scan)).await {
-                    Err(_) => return Ok(Matches { found, is_other_version }),
-                    Ok(Err(_) | Ok(Scanned { unreadable: Some(_), .. })) if has_matches => {
-                        return Ok(Matches { found, is_other_version });
-                    }
-                    Ok(page) => page?,
-                }
-            };
-            let is_full = page.next == page.entries.last().map(ListedEntry::cursor);
-            is_other_version |= page.is_other_revision;
-            found.entries.extend(page.entries);
-            found.unevaluated += page.counts.unevaluated;
-            let bytes: usize = found.entries.iter().map(ListedEntry::data_len).sum();
-            (found.next, found.unreadable) = (page.next, found.unreadable.or(page.unreadable));
-            scan.search.limit = search.limit.saturating_sub(found.entries.len());
-            let time = if found.entries.is_empty() { SEARCH_TIME } else { MATCH_TIME };
-            let is_over = is_full || scan.search.limit == 0 || started.elapsed() >= time;
-            if found.next.is_none() || is_over || bytes >= SEARCH_BYTES {
-                return Ok(Matches { found, is_other_version });
-            }
-            scan.search.cursor = found.next;
-            scan.budget = next_budget(&scan, page_started.elapsed());
-        }
+        scan_entries(&|scan| async move { self.scan(&scan).await }, search).await
     }
+}
+
+async fn scan_entries<F: Future<Output = Result<Scanned, ApiError>>>(
+    fetch: &impl Fn(Scan) -> F,
+    search: &Search,
+) -> Result<Matches, ApiError> {
+    let EventFilter { actor, profiles, selection, .. } = &search.event;
+    let is_indexed = actor.is_some() && profiles.is_empty() && selection.is_none();
+    let budget = if is_indexed && search.cursor.is_none() { ACTOR_BUDGET } else { FIRST_BUDGET };
+    let mut scan =
+        Scan { search: search.clone(), goal: Goal::Entries, budget: scaled(budget, search) };
+    let (mut sizer, mut matches) = (PageSizer::new(search), Matches::default());
+    let (started, found) = (sizer.started, &mut matches.found);
+    let is_late = |found: &Found<ListedEntry>| {
+        started.elapsed() >= if found.entries.is_empty() { SEARCH_TIME } else { MATCH_TIME }
+    };
+    loop {
+        let (fetching, has_matches) = (sizer.fetch(&mut scan, fetch), !found.entries.is_empty());
+        let page = if found.next.is_none() {
+            fetching.await?
+        } else {
+            // Matches come before a failure, which the next request reports.
+            match timeout_at(started + SEARCH_DEADLINE, fetching).await {
+                Err(_) => break,
+                Ok(Err(_) | Ok(Some(Scanned { unreadable: Some(_), .. }))) if has_matches => break,
+                Ok(page) => page?,
+            }
+        };
+        let Some(page) = page else {
+            if found.next.is_some() && is_late(found) {
+                break;
+            }
+            continue;
+        };
+        let is_full = page.next == page.entries.last().map(ListedEntry::cursor);
+        matches.is_other_version |= page.is_other_revision;
+        found.entries.extend(page.entries);
+        found.unevaluated += page.counts.unevaluated;
+        let bytes: usize = found.entries.iter().map(ListedEntry::data_len).sum();
+        (found.next, found.unreadable) = (page.next, found.unreadable.or(page.unreadable));
+        scan.search.limit = search.limit.saturating_sub(found.entries.len());
+        let is_over = is_full || scan.search.limit == 0 || is_late(found);
+        if found.next.is_none() || is_over || bytes >= SEARCH_BYTES {
+            break;
+        }
+        scan.search.cursor = found.next;
+    }
+    Ok(matches)
 }
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    #![allow(clippy::unwrap_used)]
 
-    #[test]
-    fn budget_follows_the_time_of_the_last_page_within_bounds() {
-        let scan = |budget| Scan { search: Search::default(), goal: Goal::Entries, budget };
-        let after = |budget, ms| next_budget(&scan(budget), Duration::from_millis(ms));
-        assert_eq!([after(10_000, 0), after(10_000, 150)], [40_000, 20_000]);
-        assert_eq!([after(MAX_BUDGET, 1), after(10_000, 60_000)], [MAX_BUDGET, MIN_BUDGET]);
+    use super::*;
+    use crate::page_budget::{MAX_BUDGET, MAX_LARGE_BUDGET, simulated::Node};
+    use std::cell::Cell;
+    use tokio::time::Instant;
+
+    /// Follows a search without a match to its end, as a client does. Returns the number of pages.
+    async fn pages(node: &Node, actor: Option<&str>) -> usize {
+        let mut search = Search { from: 1, to: node.records, limit: 100, ..Search::default() };
+        search.event.actor = actor.map(Into::into);
+        let (pages, entries) = (Cell::new(0), &Cell::new(0));
+        let fetch = |scan| {
+            pages.update(|pages| pages + 1);
+            async move {
+                let page = node.page(scan).await?;
+                entries.update(|entries| entries + page.counts.total);
+                Ok(page)
+            }
+        };
+        loop {
+            let started = Instant::now();
+            search.cursor = scan_entries(&fetch, &search).await.unwrap().found.next;
+            assert!(started.elapsed() < Duration::from_secs(4), "released clients give up");
+            if search.cursor.is_none() {
+                assert_eq!(entries.get(), node.entries(), "each entry is in one page");
+                return pages.get();
+            }
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn search_that_the_index_decides_takes_few_pages() {
+        let node = Node { records: 10_000, ..Node::YEAR };
+        assert_eq!([pages(&node, None).await, pages(&node, Some("ada")).await], [5, 2]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn slow_first_page_of_the_history_reader_is_not_thrown_away() {
+        let mut search = Search { from: 1, to: 10, limit: 100, ..Search::default() };
+        search.event.actor = Some("ada".into());
+        let (started, delay) = (Instant::now(), Duration::from_millis(2_500));
+        let fetch = |_| async move {
+            tokio::time::sleep(delay).await;
+            Ok(Scanned::default())
+        };
+        scan_entries(&fetch, &search).await.unwrap();
+        assert!(started.elapsed() < Duration::from_secs(4), "released clients give up");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn large_page_that_is_refused_or_slow_is_repeated_with_a_smaller_budget() {
+        let slow: fn(u64) -> u64 = |_| 5_000;
+        let later_slow: fn(u64) -> u64 = |sequence| if sequence < 3_000 { 10 } else { 2_000 };
+        for (max_budget, nanoseconds) in [
+            (MAX_BUDGET, Node::YEAR.nanoseconds),
+            (MAX_LARGE_BUDGET, slow),
+            (MAX_LARGE_BUDGET, later_slow),
+        ] {
+            let node = Node { records: 10_000, max_budget, nanoseconds, ..Node::YEAR };
+            let (without_actor, with_actor) =
+                (pages(&node, None).await, pages(&node, Some("ada")).await);
+            assert!(with_actor < without_actor + 10, "{with_actor} against {without_actor} pages");
+        }
     }
 }

@@ -8,8 +8,9 @@
 use crate::{
     ApiError,
     matches::Matches,
+    page_budget::{MAX_GROWTH, SEARCH_DEADLINE},
     request::Api,
-    scan_loop::{MAX_GROWTH, SEARCH_BYTES, SEARCH_DEADLINE, SEARCH_TIME},
+    scan_loop::{SEARCH_BYTES, SEARCH_TIME},
 };
 use cretoai_search::{ListedEntry, Search};
 use std::time::Duration;

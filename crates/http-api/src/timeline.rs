@@ -11,8 +11,9 @@ use crate::{
     ApiError,
     filter::{Filter, bad, cursor},
     matches::Matches,
+    page_budget::{FIRST_BUDGET, MAX_BUDGET, next_budget, scaled},
     request::Api,
-    scan_loop::{FIRST_BUDGET, MAX_BUDGET, SEARCH_BYTES, next_budget, scaled},
+    scan_loop::SEARCH_BYTES,
 };
 use cretoai_entry::Cursor;
 use cretoai_search::{EventFilter, Found, Goal, ListedEntry, Scan, Search, Selection, SortKey};
