@@ -1,6 +1,19 @@
 //! `cretoai`: submits payloads to a ledger, reads them, follows its decisions, and verifies
 //! receipts. It speaks to port 8080 of a gateway, of a node, or of a Service before several nodes.
 
+// The macros of the standard library panic if standard error is closed, as in `2>&1 | head -1`.
+// A script would then get the exit code 101 in place of the verdict of `verify`.
+macro_rules! eprint {
+    ($($argument:tt)*) => {
+        drop(std::io::Write::write_fmt(&mut std::io::stderr(), format_args!($($argument)*)))
+    };
+}
+
+macro_rules! eprintln {
+    () => { eprint!("\n") };
+    ($($argument:tt)*) => { eprint!("{}\n", format_args!($($argument)*)) };
+}
+
 mod audit;
 mod bench;
 mod connection;
@@ -257,7 +270,8 @@ async fn main() -> ExitCode {
         // A reader that closed the pipe has read enough.
         Err(error) if is_broken_pipe(&error) => ExitCode::SUCCESS,
         Err(error) => {
-            eprintln!("cretoai: {error:#}{}", error.downcast_ref().map_or("", advice));
+            let advice = error.downcast_ref().map_or_else(|| verify::advice(&error), advice);
+            eprintln!("cretoai: {error:#}{advice}");
             ExitCode::from(match error {
                 _ if error.is::<evidence::Incomplete>() => 3,
                 _ if error.is::<audit::Unwritten>() => 4,

@@ -8,7 +8,7 @@ use crate::{
 };
 use anyhow::{Result, ensure};
 use cretoai_client::api::{OutcomeWord, executed_at};
-use cretoai_types::{Genesis, Topic};
+use cretoai_types::{Genesis, ReceiptError, Topic};
 use cretoai_verify::{
     Error, FileError, Match, Proof, Report, Restored, TrustFile,
     anchor::{RECORD_MAGIC, RecordProof},
@@ -47,6 +47,19 @@ pub(crate) fn report_conflict(error: &anyhow::Error, json: bool, entries: Option
         let text = format!("{}\n", json!({"verdict": "conflict", "error": why}));
         // The failure counts even if nobody reads the output.
         drop(extract::report(&text, entries));
+    }
+}
+
+/// Returns the next step after a failure of which the verified file may be innocent.
+pub(crate) fn advice(error: &anyhow::Error) -> &'static str {
+    match error.downcast_ref() {
+        Some(FileError::Invalid {
+            error: Error::Receipt(ReceiptError::OtherChain { .. }), ..
+        }) => {
+            "; check that both files are of the same ledger. A restore starts a new chain, so ask \
+             the owner whether there was one, and for the genesis of that time"
+        }
+        _ => "",
     }
 }
 

@@ -243,8 +243,11 @@ def test_period_counts_the_events_without_a_time_and_mixed_topics_get_no_note(la
     assert client.count(query="actor:ada").lacking == {"actor": ["shop"]}
 
 
-def run_long_count(home: Path, pages: int, stdout: int, stderr: int) -> None:
-    """Counts against a mock server whose pages each have one record with ten matches."""
+def run_long_count(home: Path, pages: int, stdout: int, stderr: int, status: int = 200) -> None:
+    """Counts against a mock server whose pages each have one record with ten matches.
+
+    `status` is that of the last page.
+    """
 
     class Handler(BaseHTTPRequestHandler):
         def do_GET(self) -> None:
@@ -257,7 +260,7 @@ def run_long_count(home: Path, pages: int, stdout: int, stderr: int) -> None:
                 # Progress is due after one second on a terminal, and after five elsewhere. A busy
                 # host only lengthens the delay, so it cannot suppress a line.
                 time.sleep(1.1)
-            self.send_response(200)
+            self.send_response(200 if sequence < pages else status)
             self.end_headers()
             self.wfile.write(json.dumps(page).encode())
 
@@ -265,11 +268,13 @@ def run_long_count(home: Path, pages: int, stdout: int, stderr: int) -> None:
     command = [BINARIES / "cretoai", "count", f"--server=http://{HOST}:{server.server_port}"]
     command += [f"--home={home}"]
     with serving(server):
-        subprocess.run(command, stdout=stdout, stderr=stderr, check=True, timeout=120)
+        done = subprocess.run(command, stdout=stdout, stderr=stderr, check=False, timeout=120)
+    assert done.returncode == (0 if status == 200 else 1)
 
 
+@pytest.mark.parametrize(("status", "result"), [(200, b"40\n"), (403, b"cretoai: ")])
 def test_long_count_shows_progress_on_a_terminal_and_erases_it_before_the_result(
-    tmp_path: Path,
+    tmp_path: Path, status: int, result: bytes
 ) -> None:
     controller, terminal = pty.openpty()
     output = b""
@@ -277,7 +282,7 @@ def test_long_count_shows_progress_on_a_terminal_and_erases_it_before_the_result
         with open(terminal, "wb", buffering=0):
             # A raw terminal adds no carriage returns of its own.
             tty.setraw(terminal)
-            run_long_count(tmp_path, 4, terminal, terminal)
+            run_long_count(tmp_path, 4, terminal, terminal, status)
         # Linux reports the end of a closed terminal's output as an error.
         with suppress(OSError):
             while chunk := screen.read(4_096):
@@ -287,7 +292,7 @@ def test_long_count_shows_progress_on_a_terminal_and_erases_it_before_the_result
         (b"50", b"20"),
         (b"75", b"30"),
     ], output
-    assert output.endswith(b"\r\x1b[K40\n"), output
+    assert output.rpartition(b"\r")[2].startswith(b"\x1b[K" + result), output
 
 
 def test_long_count_logs_progress_as_plain_lines_without_a_terminal(tmp_path: Path) -> None:

@@ -61,8 +61,9 @@ pub(crate) async fn run(client: &Client, options: &Options, json: bool) -> Resul
     }
     let (client, mut progress) = (options.selection.client(client), Progress::new());
     let counted = client.count_with_progress(&query, |share, total| progress.show(share, total));
-    let counts = counted.await.map_err(|error| explain(error, &query))?;
+    let counted = counted.await;
     progress.clear();
+    let counts = counted.map_err(|error| explain(error, &query))?;
     if counts.total == 0 {
         options.selection.warn_of_unknown_topics(&client).await;
         if options.selection.until.is_some() {

@@ -1,7 +1,7 @@
 //! `verify` on the audits that the verifiers of all languages share, and its memory.
 
 use serde_json::{Map, Value};
-use std::{fs, path::Path, process::Command};
+use std::{fs, io, path::Path, process::Command};
 
 const VECTORS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../clients/vectors/audits");
 
@@ -37,6 +37,28 @@ fn shared_cases_have_the_expected_results() {
         assert_eq!(case["json"], text.parse::<Value>().unwrap(), "{name}");
         let is_clean = ["gaps", "erased"].iter().all(|list| case["json"][list][0].is_null());
         assert_eq!(code, if is_clean { 0 } else { 3 }, "{name}");
+    }
+}
+
+#[test]
+fn exit_code_is_the_verdict_even_if_nobody_reads_the_output() {
+    for (arguments, code) in [("chain.genesis", 1), ("honest.extract --strict", 3)] {
+        let (home, (reader, writer)) = (tempfile::tempdir().unwrap(), io::pipe().unwrap());
+        drop(reader);
+        let mut command = Command::new(env!("CARGO_BIN_EXE_cretoai"));
+        command.current_dir(VECTORS).arg("--home").arg(home.path());
+        command.args(["verify", "--genesis=chain.genesis"]).args(arguments.split(' '));
+        let status = command.stdout(writer.try_clone().unwrap()).stderr(writer).status();
+        assert_eq!(status.unwrap().code(), Some(code), "{arguments}");
+    }
+}
+
+#[test]
+fn genesis_of_another_chain_gets_a_next_step() {
+    for file in ["plain.receipt", "event.proof", "honest.extract"] {
+        let home = tempfile::tempdir().unwrap();
+        let (code, _, error) = verify(home.path(), &format!("{file} --genesis=erased.genesis"));
+        assert!(code == 1 && error.contains("both files are of the same ledger"), "{error}");
     }
 }
 
