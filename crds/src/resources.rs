@@ -33,7 +33,8 @@ impl Default for Resources {
 #[derive(KubeSchema, Clone, Debug, Deserialize, Serialize, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct GatewayResources {
-    /// Amounts that the scheduler reserves.
+    /// Amounts that the scheduler reserves. This default applies only if you set `resources`
+    /// without it, and is small so that it fits your limits.
     #[serde(default = "gateway_requests")]
     #[schemars(extend("maxProperties" = 16))]
     #[x_kube(validation = rules::memory("spec.api.resources.requests"))]

@@ -897,7 +897,9 @@ spec:
                         default:
                           cpu: 50m
                           memory: 64Mi
-                        description: Amounts that the scheduler reserves.
+                        description: |-
+                          Amounts that the scheduler reserves. This default applies only if you set `resources`
+                          without it, and is small so that it fits your limits.
                         maxProperties: 16
                         type: object
                         x-kubernetes-validations:
