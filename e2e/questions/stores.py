@@ -290,11 +290,14 @@ class Postgres(Store):
         self.run(
             b"create table t (id bigserial primary key, at timestamptz default now(), e text);"
             b"create index on t (at); create index on t ((e::json->>'subject'));"
-            b"create index on t (sha256(e::bytea));"
+            # A cast to bytea takes a backslash for an escape.
+            rb"create index on t (sha256(replace(e, '\', '\\')::bytea));"
         )
 
     def send(self, batches: Iterable[bytes]) -> None:
-        self.run(b"".join(b"copy t (e) from stdin;\n%b\\.\n" % batch for batch in batches))
+        # COPY would take the backslashes of JSON strings for its own escapes.
+        escaped = (batch.replace(b"\\", b"\\\\") for batch in batches)
+        self.run(b"".join(b"copy t (e) from stdin;\n%b\\.\n" % batch for batch in escaped))
 
     def stored_bytes(self) -> int:
         return int(subprocess.check_output([*self.psql, "-cselect pg_total_relation_size('t')"]))
