@@ -42,7 +42,8 @@ console.log(verify(...process.argv.slice(1).map((path) => readFileSync(path))).p
 
 
 @pytest.fixture
-def released(tmp_path):
+def released(release, tmp_path):
+    """The programs of the release. A test that uses them gets its commit in the name, for -k."""
     return Programs(Path(os.environ["CRETO_OLD_BINARIES"]), tmp_path / "old-home")
 
 
