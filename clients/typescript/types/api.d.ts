@@ -5222,7 +5222,7 @@ export interface operations {
                 select?: string;
                 /**
                  * @description A node's page ends with the record that brings it to so many entries, matching or not. An
-                 *     entry counts once more for each KiB of its event. Only a count may exceed 524,288.
+                 *     entry counts once more for each KiB of its event. Only entries and counts may exceed 524,288.
                  */
                 budget?: number;
                 /** @description Counts the values of this field. Repeat it for up to 8 fields. */
