@@ -8,7 +8,6 @@ import subprocess
 import threading
 import time
 from contextlib import ExitStack, suppress
-from datetime import UTC, datetime
 from hashlib import sha256
 from pathlib import Path
 
@@ -21,6 +20,7 @@ from harness import (
     configure_node,
     gateway_arguments,
     node_arguments,
+    now,
     request,
     token_entry,
     wait_for,
@@ -31,10 +31,6 @@ BINARIES = Path(os.environ["CRETO_BINARIES"])
 HOST = "127.0.80.1"
 GATEWAY = f"http://{HOST}:8000"
 SIGNERS = [Signer("classical.example", 4), Signer("quantum.example", 6)]
-
-
-def now() -> str:
-    return datetime.now(UTC).isoformat()
 
 
 def get(url: str) -> bytes:

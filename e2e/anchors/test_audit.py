@@ -6,9 +6,9 @@ import time
 from pathlib import Path
 from zipfile import ZipFile
 
-from conftest import GATEWAY, HOST, get, now
+from conftest import GATEWAY, HOST, get
 from cretoai import audit_bundle
-from harness import wait_for
+from harness import now, wait_for
 
 
 def test_bundle_is_witnessed_until_a_test_event_is_missing(lab):

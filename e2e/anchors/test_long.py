@@ -10,8 +10,8 @@ from pathlib import Path
 
 import admin
 import pytest
-from conftest import GATEWAY, HOST, Lab, get, now
-from harness import wait_for
+from conftest import GATEWAY, HOST, Lab, get
+from harness import now, wait_for
 
 TOOLS = Path(os.environ["CRETO_WITNESS_TOOLS"])
 DELAY = 20

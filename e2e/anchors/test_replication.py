@@ -14,9 +14,9 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
 import pytest
-from conftest import BINARIES, HOST, Lab, now
+from conftest import BINARIES, HOST, Lab
 from forger import Signer
-from harness import preloadable, serving, wait_for
+from harness import now, preloadable, serving, wait_for
 from harness.auditor import Auditor
 from harness.replication import CLOUDS, Bucket, Replication
 from harness.witness import Witness

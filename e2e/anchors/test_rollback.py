@@ -3,9 +3,9 @@
 import json
 from pathlib import Path
 
-from conftest import GATEWAY, HOST, get, now
+from conftest import GATEWAY, HOST, get
 from cretoai.__main__ import main
-from harness import wait_for
+from harness import now, wait_for
 
 
 def test_honest_run_is_witnessed_and_volumes_put_back_are_a_conflict(lab, capsys):

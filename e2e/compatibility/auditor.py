@@ -1,12 +1,11 @@
 """Records an auditor's directory and the owner's bundle, and checks one against the other."""
 
 import json
-from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
 import audit_trail
-from harness import Programs, body_of, wait_for
+from harness import Programs, body_of, now, wait_for
 from history import ARCHIVER, GATEWAY, History
 
 
@@ -26,14 +25,14 @@ def record(programs: Programs, history: History) -> None:
     """Needs the archiver and the gateway."""
     directory, audit = history.directory / "auditor", ["cretoai", "-s", GATEWAY, "audit"]
     log_and_anchor("before the period")
-    scope = ["--topic=audit", f"--since={datetime.now(UTC).isoformat()}"]
+    scope = ["--topic=audit", f"--since={now()}"]
     trust = [f"--genesis={history.chain}/genesis", f"--policy={history.directory}/policy"]
     programs.run(*audit, "init", directory, *trust, *scope)
     programs.run(*audit, "watch", directory, "--once")
     programs.run(*audit, "expect", directory, "order-4711")
     log_and_anchor("order-4711 was placed")
     programs.run(*audit, "watch", directory, "--once")
-    scope += [f"--until={datetime.now(UTC).isoformat()}", f"--file={history.directory}/audit.zip"]
+    scope += [f"--until={now()}", f"--file={history.directory}/audit.zip"]
     programs.run(*audit, "bundle", *scope)
     programs.run(*audit, "watch", directory, "--once")
     recorded = json.dumps(report(programs, history.directory), indent=1)

@@ -5,11 +5,10 @@ Release 0.6 added the plan of an undo, and bundles that prove their orders.
 """
 
 import json
-from datetime import UTC, datetime
 from pathlib import Path
 
 import audit_trail
-from harness import API, HOST, Programs, request, wait_for
+from harness import API, HOST, Programs, now, request, wait_for
 
 TOPIC = "personal"
 SUBJECTS = ["hidden", "planned", "visible"]
@@ -63,7 +62,7 @@ def record(programs: Programs, directory: Path) -> None:
     with programs.chain(chain):
         status = f"{API}/v1/status"
         wait_for("the raise", lambda: request("GET", status, {}).json()["chainProtocol"] == 3)
-        since = datetime.now(UTC).isoformat()
+        since = now()
         for subject in SUBJECTS:
             audit_trail.log([json.dumps({"subject": subject})], topic=TOPIC)
         for subject in SUBJECTS[:2]:

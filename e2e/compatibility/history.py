@@ -5,7 +5,6 @@ import os
 from collections.abc import Iterator
 from contextlib import AbstractContextManager, chdir, contextmanager
 from dataclasses import dataclass
-from datetime import UTC, datetime
 from hashlib import sha256
 from pathlib import Path
 from typing import Any
@@ -14,7 +13,7 @@ from unittest.mock import patch
 import audit_trail
 from cretoai.receipt import genesis_of
 from forger import Signer  # type: ignore
-from harness import HOST, Programs, background, body_of, serving, wait_for
+from harness import HOST, Programs, background, body_of, now, serving, wait_for
 from harness.witness import Witness
 
 GATEWAY, ARCHIVER, READER = (f"http://{HOST}:{port}" for port in (8580, 9591, 9592))
@@ -67,7 +66,7 @@ class History:
     def extract(self, build: Programs, file: Path) -> list[Any]:
         """Extracts all that has not expired, with its witnessed anchors, and returns the rows."""
         since = (self.directory / "since").read_text()
-        period = [f"--since={since}", f"--until={datetime.now(UTC).isoformat()}"]
+        period = [f"--since={since}", f"--until={now()}"]
         wait_for("the anchor log", lambda: body_of(f"{ARCHIVER}/v1/anchors") is not None)
         build.run("cretoai", "-s", GATEWAY, "extract", "--topic=audit", *period, "--file", file)
         return audit_trail.entries(build, file, self.chain / "genesis")

@@ -6,14 +6,13 @@ import subprocess
 import sys
 import threading
 from contextlib import ExitStack, contextmanager, suppress
-from datetime import UTC, datetime
 from itertools import product
 from pathlib import Path
 from zipfile import ZipFile
 
 import audit_trail
 import pytest
-from harness import API, HOST, ROOT, Programs, background, request, wait_for
+from harness import API, HOST, ROOT, Programs, background, now, request, wait_for
 from history import GATEWAY
 from releases import RELEASES, since
 
@@ -295,11 +294,11 @@ def test_release_reads_a_bundle_that_proves_an_order(programs, release, released
     programs.run("cretoai-node", "init", "--host", HOST, chain)
     with programs.chain(chain):
         wait_for("protocol version 3", lambda: status(0)["chainProtocol"] == 3)
-        start = datetime.now(UTC).isoformat()
+        start = now()
         audit_trail.log(['{"password": "hunter2"}', '{"action": "logout"}'])
         programs.run("cretoai-node", "erase", "plan", "hunter2", "--output", plan)
         programs.run("cretoai-node", "erase", "hide", plan, "--dir", chain)
-        period = "--topic=audit", f"--since={start}", f"--until={datetime.now(UTC).isoformat()}"
+        period = "--topic=audit", f"--since={start}", f"--until={now()}"
         programs.run("cretoai", "audit", "bundle", *period, "--no-anchors", "--file", bundle)
     assert "erasure.orders" in ZipFile(bundle).namelist()
     directory, entries = tmp_path / "audit", tmp_path / "entries"

@@ -1,6 +1,7 @@
 """Runs Creto's programs on loopback, for every suite and benchmark that is written in Python."""
 
 from .chain import configure_node, gateway_arguments, node_arguments, token_entry
+from .clock import now
 from .http import Response, body_of, request, serving
 from .processes import ProcessGroup, background, preloadable, wait_for
 from .programs import API, HOST, RELEASED, ROOT, Programs
@@ -18,6 +19,7 @@ __all__ = [
     "configure_node",
     "gateway_arguments",
     "node_arguments",
+    "now",
     "preloadable",
     "request",
     "serving",
