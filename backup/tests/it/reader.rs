@@ -511,3 +511,17 @@ async fn scan_of_consecutive_objects_fetches_one_ahead_within_its_range() {
         assert_eq!(reader.downloads().await, downloads, "{query}");
     }
 }
+
+#[tokio::test]
+async fn next_page_uses_the_object_that_was_fetched_ahead() {
+    let chain = chain_of(12);
+    let repository = crate::in_memory(&chain);
+    chain.verified_backup(&repository, "prod").await;
+    summarize(&repository).await.unwrap();
+    let reader = Served::start(&repository).await;
+    // The first page reads five objects, and fetches the sixth ahead.
+    for query in ["limit=4", "from=5&to=6"] {
+        reader.get(&format!("scan?contains=ven&{query}")).await.success().unwrap();
+        assert_eq!(reader.downloads().await, 6, "{query}");
+    }
+}

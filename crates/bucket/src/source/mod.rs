@@ -34,6 +34,7 @@ use bytes::Bytes;
 use cretoai_types::Hash;
 use futures::future::try_join_all;
 use object::Replayed;
+use prefetch::UnusedDownload;
 use std::sync::{
     Arc,
     atomic::{AtomicU64, Ordering},
@@ -51,6 +52,7 @@ pub struct Archive {
     pages: Cache<(Hash, u64), Bytes>,
     /// For a lookup, the sequence from which on no record has its key.
     searched: Cache<Hash, u64>,
+    unused_download: UnusedDownload,
     downloads: AtomicU64,
 }
 
@@ -63,6 +65,7 @@ impl Archive {
             objects: Cache::new(cache_bytes / 2),
             pages: Cache::new(cache_bytes / 2),
             searched: Cache::new(SEARCHED_BYTES),
+            unused_download: UnusedDownload::default(),
             downloads: AtomicU64::new(0),
         }
     }

@@ -54,7 +54,7 @@ pub struct Scan<'a> {
     pub(super) is_before_hole: Cell<bool>,
     /// The positions of the spans that a pass over the summaries visits. Only they are prefetched.
     pub(super) pass: RefCell<Range<usize>>,
-    prefetch: Prefetch,
+    prefetch: Prefetch<'a>,
     downloads: Cell<usize>,
     summaries: Cell<usize>,
     unsummarized: Cell<usize>,
@@ -77,7 +77,7 @@ impl<'a> Scan<'a> {
             is_cancelled: Arc::default(),
             is_before_hole: Cell::default(),
             pass: RefCell::default(),
-            prefetch: Prefetch::default(),
+            prefetch: Prefetch::new(archive),
             downloads: Cell::default(),
             summaries: Cell::default(),
             unsummarized: Cell::default(),
@@ -176,7 +176,7 @@ impl<'a> Scan<'a> {
             (self.pass.borrow().contains(&next) && !self.is_over_budget()).then_some(())?;
             self.span(next).ok().filter(|next| self.archive.objects.get(&next.id()).is_none())
         };
-        let content = self.prefetch.download(self.archive, self.runtime, (position, span), next);
+        let content = self.prefetch.download(self.runtime, (position, span), next);
         let object = content.and_then(|content| Replayed::new(self.catalog, span, &content));
         let object = Arc::new(object.map_err(|error| ReadError::of(span, error))?);
         self.archive.objects.insert(span.id(), Arc::clone(&object), object.size());
