@@ -4,14 +4,16 @@
 
 local_cluster() { [ -z "${CRETO_KUBECONFIG-}" ]; }
 
-# Starts or checks the cluster, and says which it is. `started_cluster` is yes when this call started it.
-started_cluster=no
+# Starts or checks the cluster, and says which it is. `started_cluster` is yes when this call started it,
+# and `locked_cluster` once no other run can use it.
+started_cluster=no locked_cluster=no
 bring_up_cluster() {
     scripts/build/tools helm
     if local_cluster; then
         # All clones share it: another run would change what this one uses, and take it down at its end.
         exec 9>"$CRETO_LOCAL/cluster-${CRETO_CLUSTER:-demo}.lock"
         flock -n 9 || { say "cluster: waiting for another run on the local Kubernetes ${CRETO_CLUSTER:-demo}" && flock 9; }
+        locked_cluster=yes
         e2e/kubernetes/cluster status >/dev/null 2>&1 || started_cluster=yes
         e2e/kubernetes/cluster up
         return
