@@ -30,6 +30,15 @@ bring_up_cluster() {
 
 take_down_cluster() { if local_cluster; then e2e/kubernetes/cluster down; fi; }
 
+# The EXIT trap of a test. It keeps the exit status, and takes the cluster down if the argument is yes,
+# unless CRETO_KEEP=1.
+leave_cluster() { # yes|no
+    local code=$?
+    trap - EXIT
+    if [ "$1" = yes ] && [ "${CRETO_KEEP-}" != 1 ]; then take_down_cluster || true; fi
+    exit "$code"
+}
+
 # Runs a command with all that it needs to work on the cluster:
 #   KUBECONFIG, CRETO_KUBECTL, CRETO_HELM, CRETO_CHARTS, CRETO_SAMPLES, CRETO_NODE_BINARY, CRETO_NODE_IMAGE, CRETO_OPERATOR_IMAGE,
 #   CRETO_API_IMAGE, CRETO_OLD_NODE_IMAGE and CRETO_BYZANTINE_IMAGE (where they were made),
