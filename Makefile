@@ -125,7 +125,7 @@ install-test: ## cargo install from git with and without --locked, and a project
 cross-check: ## type-check the CLI for Windows and macOS, and the node for macOS
 	@scripts/long/cross-check
 
-rollback: ## build RELEASE=0.7, the previous one; it takes turns with this commit on one chain
+rollback: ## build RELEASE=0.8, the previous one; it takes turns with this commit on one chain
 	@scripts/long/released rollback $(RELEASE)
 
 keycloak: ## OIDC rules and the explorer's sign-in against a real Keycloak; needs Java 17, Maven, Node.js and Chromium (3 min)

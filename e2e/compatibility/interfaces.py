@@ -17,7 +17,8 @@ import yaml  # type: ignore[import-untyped]
 
 PROGRAMS = "cretoai cretoai-api cretoai-backup cretoai-node cretoai-operator kubectl-creto".split()
 CLIENT_CRATES = ["cretoai_client", "cretoai_types", "cretoai_verify"]
-# The exhaustive types of these crates may gain variants and fields.
+# The exhaustive types of these crates may gain variants and fields. Only their items of 0.8 are
+# promised, so the record of a later release leaves these crates out.
 SERVER_CRATES = ["cretoai_backup", "cretoai_http_api", "cretoai_store"]
 # Whether rustdoc lists these depends on its version.
 COMPILER_TRAITS = "Freeze RefUnwindSafe StructuralPartialEq Unpin UnsafeUnpin UnwindSafe".split()
@@ -178,8 +179,8 @@ def javascript(package: Path) -> Iterator[str]:
     yield from (f"javascript {name}" for name in names)
 
 
-def rust_crates(rustdoc: Path) -> set[str]:
-    return {line for crate in CLIENT_CRATES + SERVER_CRATES for line in rust(rustdoc, crate)}
+def rust_crates(rustdoc: Path, crates: list[str]) -> set[str]:
+    return {line for crate in crates for line in rust(rustdoc, crate)}
 
 
 def others(source: Path, binaries: Path) -> set[str]:
@@ -197,7 +198,7 @@ def others(source: Path, binaries: Path) -> set[str]:
 def interfaces(source: Path, binaries: Path, rustdoc: Path) -> set[str]:
     """`source` needs the dependencies of its JavaScript client installed."""
     package = source / "clients/typescript"
-    return {*others(source, binaries), *rust_crates(rustdoc), *javascript(package)}
+    return {*others(source, binaries), *rust_crates(rustdoc, CLIENT_CRATES), *javascript(package)}
 
 
 if __name__ == "__main__":

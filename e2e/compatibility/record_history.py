@@ -11,6 +11,7 @@ from unittest.mock import patch
 import audit_trail
 import auditor
 import recovery_file
+import trash_markers
 from harness import API, HOST, Programs, preloadable, request, wait_for
 from history import CLUSTER, GATEWAY, History, opened
 
@@ -119,6 +120,8 @@ def record(binaries: Path, directory: Path, scratch: Path) -> None:
         audit_trail.download(history.place, directory / "bucket")
         if programs.has("cretoai-backup", "withdraw-cutoff"):
             record_withdrawal(programs, history)
+        if "--accept-loss" in programs.run("cretoai-backup", "discard", "--help"):
+            trash_markers.record(programs, history)
     # The archiver would delete the expired object only after a day.
     max(directory.glob("bucket/*/objects/*"), key=lambda file: file.stat().st_size).unlink()
     shutil.copytree(programs.home, directory / "home")

@@ -17,6 +17,7 @@ import lost_quorum
 import pytest
 import recovery_file
 import senders
+import trash_markers
 from cretoai import audit_bundle
 from harness import API, HOST, RELEASED, ROOT, body_of, request, wait_for
 from history import ARCHIVER, GATEWAY, METRICS, READER
@@ -24,7 +25,9 @@ from releases import since
 
 
 def remove_open_period_note(old, new):
-    """The note on an open period now names the end that the owner chose."""
+    """The note on an open period names the end that the owner chose from 0.8 on."""
+    if old["notes"] == new["notes"]:
+        return
     old["notes"].remove(
         "the directory leaves the period open, so check the one that the owner chose"
     )
@@ -83,7 +86,8 @@ def test_no_command_route_field_metric_or_python_name_disappeared(programs):
 
 @pytest.mark.rustdoc
 def test_no_rust_item_disappeared_and_no_exhaustive_type_grew():
-    current = interfaces.rust_crates(Path(os.environ["CRETO_RUSTDOC"]))
+    crates = interfaces.CLIENT_CRATES + interfaces.SERVER_CRATES
+    current = interfaces.rust_crates(Path(os.environ["CRETO_RUSTDOC"]), crates)
     assert sorted(released_interfaces("rust") - current) == []
 
 
@@ -332,16 +336,36 @@ def test_stored_bundle_proves_its_order_and_stored_undo_still_works(programs, sa
         assert senders.subjects(hiding.TOPIC) == hiding.SUBJECTS
 
 
-@pytest.mark.parametrize("release", since("0.7"))
-def test_stored_withdrawal_keeps_the_expired_records(programs, history, tmp_path):
-    assert list(history.directory.glob("withdrawn/*/cutoffs/*"))
-    extract = tmp_path / "all.extract"
-    flags = [*history.withdrawn, "--topic=audit", f"--file={extract}"]
-    programs.run("cretoai-backup", "extract", *flags)
+def assert_has_expired_records(programs, history, place, extract):
+    programs.run("cretoai-backup", "extract", *place, "--topic=audit", f"--file={extract}")
     rows = audit_trail.entries(programs, extract, history.chain / "genesis")
     old = json.loads((history.directory / "results.json").read_text())["rows"]
     assert "expires" in json.loads(rows[0]["data"])
     assert rows[0]["sequence"] < old[0]["sequence"]
+
+
+@pytest.mark.parametrize("release", since("0.7"))
+def test_stored_withdrawal_keeps_the_expired_records(programs, history, tmp_path):
+    assert list(history.directory.glob("withdrawn/*/cutoffs/*"))
+    assert_has_expired_records(programs, history, history.withdrawn, tmp_path / "all.extract")
+
+
+@pytest.mark.parametrize("release", since("0.8"))
+def test_stored_delay_dispute_and_hold_stop_a_prune(programs, history, tmp_path, monkeypatch):
+    def prune(name, flags):
+        trash_markers.backdate(history.directory / name)
+        place = trash_markers.place(history, name)
+        return programs.attempt("cretoai-backup", "prune", "--keep=1", *flags, *place)
+
+    monkeypatch.setenv("CRETO_TRASH_DELAY", "1s")
+    shutil.copytree(history.directory / "delayed", history.directory / "unprotected")
+    assert json.loads(prune("unprotected", ["--empty-trash"]).stdout)["trash"]["expired"]
+    for name, flags in trash_markers.PRUNES.items():
+        # A prune that is told to empty the trash fails if it has to keep something.
+        assert prune(name, flags).returncode == ("--empty-trash" in flags), name
+        place = trash_markers.place(history, name)
+        programs.run("cretoai-backup", "withdraw-cutoff", *place)
+        assert_has_expired_records(programs, history, place, tmp_path / f"{name}.extract")
 
 
 @pytest.mark.parametrize("is_exported", [False, True])
