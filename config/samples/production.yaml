@@ -30,7 +30,7 @@ spec:
     accessRecord: bestEffort # reads and refusals become entries of the topic creto.access
     intake:
       topics:
-        - {name: audit, lingerMs: 1000} # small requests wait up to 1 s, and share a decision
+        - {name: audit, lingerMs: 1000} # small requests with current events share a decision
     tls:
       generate: true # or secretName, for a certificate from cert-manager
     clients: # each gets the Secret prod-client-NAME

@@ -4,6 +4,7 @@
 //! one event. Everything else is 503 with `Retry-After`, the only failure that all shippers retry.
 
 mod cadence;
+mod event_age;
 mod headers;
 mod unsplit;
 mod write;
@@ -13,7 +14,7 @@ use crate::{
     capacity::{Capacity, out_of_memory},
     commit::{Entries, Keys},
     json::abridged,
-    naming::intake_naming,
+    naming::{idempotency_keys, intake_naming},
     openapi::{Binary, OtlpFailure, Refusal},
     parameters::{bad_query, permitted_topic},
     payloads::{INTAKE, announced, read_body},
@@ -35,6 +36,7 @@ use cretoai_entry::{Delivery, IntakeResult, Metadata, clip_subject};
 use cretoai_intake::{BATCH_KEY_PREFIX, Encoding, Events, Rejection, charset, split};
 use cretoai_serve::{Caller, Charge, with_connection_state};
 use cretoai_types::{Hash, SignedGenesis, encode};
+use event_age::may_be_behind;
 use serde::Deserialize;
 use std::{sync::Arc, time::Duration};
 use tokio::time::{Instant, timeout};
@@ -217,14 +219,14 @@ async fn ingest(api: &WriteApi, shipper: &Shipper, request: Request) -> Result<R
     let is_small = encoding == Encoding::Identity && body.len() <= INLINE_BYTES;
     let salt = rule.salt.clone();
     let rule_hash = Hash::of_bytes(&encode(&(&rule.subject, &rule.events, salt.as_deref())));
-    let name = topic.clone();
+    let (name, all_rules) = (topic.clone(), rules.clone());
     let decode = move || {
         // A shipper may compress each attempt again, with the time in gzip's header.
         let body = encoding.decode(body)?;
         let hash = Hash::of_bytes(&body);
         let mut events = split(&format, body, charset.as_deref(), &rule)?;
         let list = events.unsplit.take();
-        let warning = list.and_then(|list| unsplit::warning(&list, name.as_str(), &rules));
+        let warning = list.and_then(|list| unsplit::warning(&list, name.as_str(), &all_rules));
         Ok(Decoded { events, hash, warning })
     };
     let (Decoded { events, hash: body_hash, warning }, _charge) =
@@ -246,7 +248,8 @@ async fn ingest(api: &WriteApi, shipper: &Shipper, request: Request) -> Result<R
     }
     let subject = subject.map(|text| clip_subject(text).to_owned());
     let sender = shipper.sender.to_string();
-    let declared = (headers::text(&parts.headers, header::CONTENT_TYPE), &attributes);
+    let content_type_header = headers::text(&parts.headers, header::CONTENT_TYPE);
+    let declared = (content_type_header, &attributes, idempotency_keys(&parts.headers));
     let target = (topic.as_str(), parts.uri.path(), parts.uri.query());
     let fingerprint = Hash::of_bytes(&encode(&(&sender, target, declared, rule_hash, body_hash)));
     let shared = Metadata { id: String::new(), sender, content_type, subject, attributes };
@@ -281,6 +284,10 @@ async fn ingest(api: &WriteApi, shipper: &Shipper, request: Request) -> Result<R
         api.json(Some(Extension(caller)), &result)
     };
     let is_large = count >= LARGE_EVENTS || footprint >= LARGE_BYTES;
+    let lingers = !(linger.is_zero()
+        || is_large
+        || is_backlog
+        || may_be_behind(topic.as_str(), &shared, &events, &rules, api.live.time_ms()?));
     let entries = Entries {
         topic: topic.clone(),
         shared,
@@ -289,7 +296,7 @@ async fn ingest(api: &WriteApi, shipper: &Shipper, request: Request) -> Result<R
         naming,
         keys,
         lists_absent,
-        linger: if is_large || is_backlog { Duration::ZERO } else { linger },
+        linger: if lingers { linger } else { Duration::ZERO },
     };
     let mut response = write.run(entries, respond).await?;
     if !linger.is_zero() {

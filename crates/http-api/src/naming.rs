@@ -60,6 +60,12 @@ pub(crate) fn intake_naming(
     Ok((naming, headers.contains_key(KEY).then_some(delivery)))
 }
 
+/// The values of `Idempotency-Key` as they were sent. Two deliveries of a webhook may differ in
+/// nothing else.
+pub(crate) fn idempotency_keys(headers: &HeaderMap) -> Vec<&[u8]> {
+    headers.get_all(KEY).iter().map(|value| value.as_bytes()).collect()
+}
+
 /// One of the two headers, if the request has it.
 pub(crate) fn naming_header(headers: &HeaderMap) -> Option<&'static str> {
     [KEY, VALID_UNTIL].into_iter().find(|field| headers.contains_key(*field))

@@ -2,10 +2,10 @@
 //!
 //! Shippers cannot name their requests, and two equal requests may well be two events, such as
 //! heartbeats. So a write is never matched by its content alone. It is remembered only if its
-//! client certainly got no 200, and it moves to the one equal request that takes it over. Each 200
-//! thus has entries of its own, even if the request that took over was no retry: the real retry
-//! then finds nothing, and stores its events. Forgetting a write can cost a copy, but never an
-//! event.
+//! client waited and certainly got no 200, and it moves to the one equal request that takes it
+//! over. Each 200 thus has entries of its own, even if the request that took over was no retry: the
+//! real retry then finds nothing, and stores its events. Forgetting a write can cost a copy, but
+//! never an event.
 
 use crate::{
     metrics::{Forgotten, IntakeMetrics},

@@ -70,6 +70,8 @@ pub struct IntakeTopic {
     pub digest_only: Option<bool>,
     /// Milliseconds that a small request may wait for others, so that they share a decision. That
     /// saves traffic, CPU and disk space. At most 2000; the default is 0, which turns it off.
+    /// A sender that waits for each response on a new connection, as behind a proxy, gets one
+    /// request through in each period if its events have no time, or get it as they are sent.
     /// Gateways before 0.8 ignore it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[x_kube(validation = Rule::new("self >= 0 && self <= 2000").message(

@@ -1,5 +1,5 @@
 //! Takes a decoded request to its response: it takes over an earlier attempt, waits to be admitted,
-//! stores what is missing, and leaves its write to a retry unless its client gets a 200.
+//! stores what is missing, and leaves its write to a retry if it fails or its client times out.
 
 use crate::{
     ApiError, Demand, Permit,
@@ -27,6 +27,9 @@ const BYTES_PER_PART: usize = 64 << 10;
 /// How long a request still waits to be admitted after its client has left. Some clients never wait
 /// for a response, and a brief wait must not lose their events.
 const ABANDONED_WAIT: Duration = Duration::from_millis(250);
+/// A client that leaves sooner has not timed out, and will not retry. Its next equal request, such
+/// as another failed login, is a new event. This is a little less than a timeout of one second.
+const MIN_CLIENT_TIMEOUT: Duration = Duration::from_millis(900);
 /// How long a request waits for the probe of an equal one. That probe takes a round trip, and a
 /// client that retries without a backoff would otherwise overtake it, and store a copy.
 const PROBE_WAIT: Duration = Duration::from_millis(250);
@@ -54,6 +57,11 @@ struct RememberOnDrop<'a> {
     write: &'a Write<'a>,
     state: &'a SharedWrite,
     is_armed: bool,
+    /// The earliest time at which a client that leaves counts as timed out.
+    earliest_timeout: Instant,
+    /// Whether the request has its result. Until then, a drop means that the client has reset its
+    /// stream or connection.
+    has_result: bool,
 }
 
 impl RememberOnDrop<'_> {
@@ -73,10 +81,15 @@ impl RememberOnDrop<'_> {
         api.intake.retries.remember(Instant::now(), write, api.live.intake_metrics());
     }
 
-    /// Offers the write to a retry as soon as the client has left, and resolves when one takes it.
-    /// Until then the request goes on, because some clients never retry.
+    /// Offers the write to a retry as soon as the client has timed out, and resolves when one takes
+    /// it. Until then the request goes on, because some clients never retry.
     async fn taken_over(&mut self, departure: &Departure) {
         departure.probed().await;
+        if Instant::now() < self.earliest_timeout {
+            departure.left().await;
+            self.is_armed = false;
+            return std::future::pending().await;
+        }
         let Write { api, fingerprint, events, footprint, .. } = *self.write;
         let probing = api.intake.retries.probe(fingerprint);
         departure.left().await;
@@ -91,6 +104,7 @@ impl RememberOnDrop<'_> {
 
 impl Drop for RememberOnDrop<'_> {
     fn drop(&mut self) {
+        self.is_armed &= self.has_result || Instant::now() >= self.earliest_timeout;
         let state = self.state.try_lock().ok().filter(|state| !state.is_empty());
         if let Some(bytes) = state.map(|state| state.bytes()) {
             self.remember(bytes, None);
@@ -106,13 +120,20 @@ impl Write<'_> {
         respond: impl FnOnce(Vec<Hash>) -> Result<R, ApiError>,
     ) -> Result<R, ApiError> {
         let (state, departure) = (SharedWrite::default(), Departure::watch());
-        let mut guard = RememberOnDrop { write: self, state: &state, is_armed: self.is_remembered };
+        let mut guard = RememberOnDrop {
+            write: self,
+            state: &state,
+            is_armed: self.is_remembered,
+            earliest_timeout: Instant::now() + MIN_CLIENT_TIMEOUT,
+            has_result: false,
+        };
         let ids = tokio::select! {
             biased;
             () = guard.taken_over(&departure) => return Err(not_final()),
-            ids = self.store(&state, entries, &departure) => ids?,
+            ids = self.store(&state, entries, &departure) => ids,
         };
-        let response = respond(ids)?;
+        guard.has_result = true;
+        let response = respond(ids?)?;
         guard.is_armed &= departure.has_left();
         Ok(response)
     }

@@ -223,10 +223,36 @@ async fn request_that_differs_in_anything_takes_nothing_over() {
         request("/v1/intake/audit", &first("2"), "data"),
         request("/v1/intake/audit", &[&first("1")[..], &[NDJSON]].concat(), "data"),
         request("/v1/intake/audit", &first("1"), "data "),
+        request(
+            "/v1/intake/audit",
+            &[&first("1")[..], &[("idempotency-key", "k")]].concat(),
+            "data",
+        ),
     ];
     for (before, other) in others.into_iter().enumerate() {
         assert_eq!((server.send(other).await.0, server.entries().len()), (200, before + 2));
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn equal_deliveries_with_different_keys_are_two_events() {
+    let server = Server::new(0);
+    let post = async |key| server.post("/v1/intake/a", &[("idempotency-key", key)], "login").await;
+    assert_eq!(post("delivery-1").await, 503);
+    server.resume(usize::MAX);
+    assert_eq!((post("delivery-2").await, server.entries().len()), (200, 2));
+    assert_eq!((post("delivery-1").await, server.entries().len()), (200, 2));
+}
+
+#[tokio::test(start_paused = true)]
+async fn equal_requests_that_are_cancelled_at_once_are_separate_events() {
+    let server = Server::new(0);
+    for _ in 0..10 {
+        let post = server.post("/v1/intake/audit", &[], "failed login");
+        assert!(timeout(Duration::from_millis(100), post).await.is_err());
+    }
+    server.resume(usize::MAX);
+    assert_eq!(server.entries().len(), 10);
 }
 
 #[tokio::test(start_paused = true)]
@@ -261,9 +287,12 @@ impl Watch for Unwatched {
     fn refused(&self, _: &'static str) {}
 }
 
-/// Sends an event, and closes that direction. It returns once the server's probe has arrived,
-/// which comes while the write is pending. Closing the stream without reading that sends a reset.
-async fn half_closed_request(server: &Server) -> (TcpStream, watch::Sender<bool>) {
+const CLIENT_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Sends an event, and closes that direction after `wait`. It returns once the server's probe has
+/// arrived, which comes while the write is pending. Closing the stream without reading that sends a
+/// reset.
+async fn half_closed_request(server: &Server, wait: Duration) -> (TcpStream, watch::Sender<bool>) {
     const REQUEST: &[u8] = b"POST /v1/intake/a HTTP/1.1\r\nHost: x\r\nContent-Length: 1\r\n\r\n1";
     let any = "127.0.0.1:0".parse().unwrap();
     let listener = Listener::bind(any, "", Limits::new(8)).await.unwrap();
@@ -274,6 +303,12 @@ async fn half_closed_request(server: &Server) -> (TcpStream, watch::Sender<bool>
 
     let mut stream = TcpStream::connect(address).await.unwrap();
     stream.write_all(REQUEST).await.unwrap();
+    if !wait.is_zero() {
+        while server.chain().pending.is_empty() {
+            sleep(Duration::from_millis(1)).await;
+        }
+        sleep(wait).await;
+    }
     stream.shutdown().await.unwrap();
     stream.peek(&mut [0]).await.unwrap();
     (stream, open)
@@ -282,7 +317,7 @@ async fn half_closed_request(server: &Server) -> (TcpStream, watch::Sender<bool>
 #[tokio::test]
 async fn retry_that_arrives_before_the_reset_of_the_first_attempt_adds_no_copy() {
     let server = Server::new(0);
-    let (stream, _open) = half_closed_request(&server).await;
+    let (stream, _open) = half_closed_request(&server, CLIENT_TIMEOUT).await;
     // The clock advances only when all tasks wait, so a busy host cannot reorder these steps.
     tokio::time::pause();
     let reset_and_resume = async {
@@ -296,10 +331,12 @@ async fn retry_that_arrives_before_the_reset_of_the_first_attempt_adds_no_copy()
 }
 
 #[tokio::test]
-async fn closed_connection_leaves_its_write_to_a_retry_and_a_half_closed_one_does_not() {
-    for (is_closed, entries) in [(true, 1), (false, 2)] {
+async fn only_a_connection_that_is_closed_after_a_timeout_leaves_its_write_to_a_retry() {
+    for (wait, is_closed, entries) in
+        [(CLIENT_TIMEOUT, true, 1), (CLIENT_TIMEOUT, false, 2), (Duration::ZERO, true, 2)]
+    {
         let server = Server::new(0);
-        let (stream, _open) = half_closed_request(&server).await;
+        let (stream, _open) = half_closed_request(&server, wait).await;
         let mut stream = Some(stream).filter(|_| !is_closed);
         sleep(Duration::from_millis(200)).await;
         server.resume(usize::MAX);
@@ -309,6 +346,6 @@ async fn closed_connection_leaves_its_write_to_a_retry_and_a_half_closed_one_doe
             assert!(response.starts_with("HTTP/1.1 200"), "{response}");
         }
         assert_eq!(server.post("/v1/intake/a", &[], "1").await, 200);
-        assert_eq!(server.entries().len(), entries);
+        assert_eq!(server.entries().len(), entries, "{wait:?} {is_closed}");
     }
 }
