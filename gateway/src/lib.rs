@@ -2,8 +2,8 @@
 //! node.
 //!
 //! `quorum` follows the records of all validators at once, submits payloads, and reports a result
-//! once `w` nodes agree on it. `auth` and `tls` protect the client port. Their files are reloaded
-//! when they change (`kept`).
+//! once `w` nodes agree on it. `auth`, `rate_limit` and `tls` protect the client port. Their files
+//! are reloaded when they change (`kept`).
 
 mod auth;
 mod clear_text;
@@ -14,6 +14,7 @@ mod metrics;
 mod named_queries;
 mod probes;
 mod quorum;
+mod rate_limit;
 mod run;
 mod senders;
 mod text;

@@ -11,7 +11,6 @@ use crate::{
         entry_queue::EntryQueue,
         middleware::{Guard, guard},
         oidc::Keys,
-        rate_limit::Rates,
         redaction::Redaction,
         rejection::LogThrottle,
         tokens::Tokens,
@@ -28,6 +27,7 @@ use crate::{
         follower::Chain,
         members::{Addresses, NamedAddress},
     },
+    rate_limit::Rates,
     senders, tls,
     upstream_runtime::UpstreamRuntime,
 };
@@ -474,7 +474,7 @@ pub async fn run_until(
         None => None,
     };
     let open = move |request: &Extensions| {
-        let live = Arc::new(backend.for_client(request.get().copied()));
+        let live = Arc::new(backend.for_client(request.get().copied(), request.get().cloned()));
         let reads: Arc<dyn ReadBackend> = match history.clone() {
             Some(history) => Arc::new(TieredBackend::new(Arc::clone(&live), history)),
             None => live.clone(),

@@ -7,12 +7,16 @@ use super::{
     entry_queue::{ACCESS_TOPIC, ADMIN_TOPIC},
     oidc::Keys,
     principal::{Holder, Role},
-    rate_limit::{BatchCharge, RateKey, Rates},
     redaction::Redaction,
     rejection::{Check, LogThrottle, Rejection},
     tokens::Tokens,
 };
-use crate::{fence::Fence, kept::Kept, metrics::Metrics};
+use crate::{
+    fence::Fence,
+    kept::Kept,
+    metrics::Metrics,
+    rate_limit::{BatchCharge, IntakeAccount, RateKey, Rates},
+};
 use axum::{
     body::{Body, to_bytes},
     extract::Request,
@@ -79,10 +83,13 @@ impl Shown {
     }
 }
 
+fn no_address() -> Caller {
+    Caller::from(IpAddr::V4(Ipv4Addr::UNSPECIFIED))
+}
+
 /// The address of a request's caller. Only a router without a port has none.
 fn address(request: &Request) -> Caller {
-    let address = request.extensions().get::<Caller>().copied();
-    address.unwrap_or(Caller::from(IpAddr::V4(Ipv4Addr::UNSPECIFIED)))
+    request.extensions().get::<Caller>().copied().unwrap_or_else(no_address)
 }
 
 /// The token in any scheme that shippers offer. No challenge names Basic, so browsers never attach
@@ -163,6 +170,31 @@ impl Guard {
         Response::from_parts(head, Body::from(serde_json::Value::Object(status).to_string()))
     }
 
+    /// Applies the rate limit, or leaves that to the admission queue for an intake request.
+    fn limit_rate(&self, request: &mut Request, holder: Option<&Holder>) -> Result<(), ApiError> {
+        let (is_read, path) = (request.method().is_safe(), request.uri().path());
+        // The explorer loads some sixty files at once, and a browser retries none of them.
+        let Some(rates) = self.rates.as_ref().filter(|_| !(is_read && is_open(path))) else {
+            return Ok(());
+        };
+        let who = match holder {
+            Some(holder) => RateKey::Holder(Arc::clone(&holder.name)),
+            // A caller with a wrong token is counted like one without a token.
+            None => RateKey::Address(address(request)),
+        };
+        let (now, exceeded) = (Instant::now(), |wait| rates.exceeded(wait));
+        if is_intake_path(path) && (holder.is_some() || self.tokens.is_none()) {
+            let account = IntakeAccount::open(Arc::clone(rates), who, now).map_err(exceeded)?;
+            request.extensions_mut().insert(Arc::new(account));
+            return Ok(());
+        }
+        rates.take(&who, is_read, now).map_err(exceeded)?;
+        let charge = Arc::new(BatchCharge::new(Arc::clone(rates), who));
+        request.extensions_mut().insert(Arc::clone(&charge));
+        request.extensions_mut().insert(Tally(Arc::new(move |more| charge.add(more))));
+        Ok(())
+    }
+
     /// Lets a request in, with the topics that its caller may use.
     fn admit(self: &Arc<Self>, request: &mut Request) -> Result<(), ApiError> {
         let shown = Shown::of(request);
@@ -173,28 +205,7 @@ impl Guard {
                 request.extensions_mut().insert(Arc::clone(person));
             }
         }
-        let who = match &holder {
-            Some(Ok(holder)) => RateKey::Holder(Arc::clone(&holder.name)),
-            // A caller with a wrong token is counted like one without a token.
-            _ => RateKey::Address(address(request)),
-        };
-        // The explorer loads some sixty files at once, and a browser retries none of them.
-        let is_static = request.method().is_safe() && is_open(request.uri().path());
-        if let Some(rates) = self.rates.as_ref().filter(|_| !is_static) {
-            if let Err(wait) = rates.take(who.clone(), Instant::now()) {
-                let detail = format!(
-                    "this caller has exceeded its rate limit of {} events per second; any other \
-                     request counts as one event",
-                    rates.per_second()
-                );
-                return Err(ApiError::new(StatusCode::TOO_MANY_REQUESTS, "rate_limited", detail)
-                    .fix("send the request again after Retry-After, or ask for a higher limit")
-                    .retry_after_ms(u64::try_from(wait.as_millis()).unwrap_or(u64::MAX)));
-            }
-            let charge = Arc::new(BatchCharge::new(Arc::clone(rates), who));
-            request.extensions_mut().insert(Arc::clone(&charge));
-            request.extensions_mut().insert(Tally(Arc::new(move |more| charge.add(more))));
-        }
+        self.limit_rate(request, holder.as_ref().and_then(|holder| holder.as_ref().ok()))?;
         if let Some(tokens) = &self.tokens
             && SignInProviders::apply_to(request.uri().path())
         {
@@ -214,7 +225,11 @@ impl Guard {
             let detail = format!("{:?} does not have the role {word}", &*holder.name);
             return Err(self.reject(request, Check::Role.failed(detail)));
         };
-        let charged = holder.at(address(request));
+        // A token in debt gets one share of the intake's memory for all its addresses. Otherwise
+        // four of its hosts could fill that memory with requests that only wait for its rate limit.
+        let account = request.extensions().get::<Arc<IntakeAccount>>();
+        let is_in_debt = account.is_some_and(|account| account.is_in_debt);
+        let charged = holder.at(if is_in_debt { no_address() } else { address(request) });
         request.extensions_mut().insert(charged);
         // Only streams check their rights again, and writes are most requests.
         if role != Role::Submit {
@@ -261,6 +276,7 @@ async fn admit_and_serve(
         |error: ApiError| error.header(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
     let is_admitted = admitted.is_ok();
     let charge = request.extensions_mut().remove::<Arc<BatchCharge>>();
+    let account = request.extensions().get::<Arc<IntakeAccount>>().cloned();
     let fenced = || guard.fence.as_ref()?.refusal(request.method());
     let mut response = match admitted.err().or(form_error).or_else(fenced) {
         None => api.answer(request).await,
@@ -275,6 +291,9 @@ async fn admit_and_serve(
     };
     if let Some(charge) = charge.filter(|_| !response.status().is_success()) {
         charge.refund();
+    }
+    if let Some(account) = account {
+        account.close(Instant::now());
     }
     // Boxed, so that the future of every other request stays small.
     if let Some((record, access)) = recorded

@@ -1,4 +1,4 @@
-//! Authentication, authorization and rate limits of the client port.
+//! Authentication and authorization of the client port.
 
 mod access_log;
 pub(crate) mod access_record;
@@ -11,7 +11,6 @@ mod jwt;
 pub(crate) mod middleware;
 pub(crate) mod oidc;
 pub(crate) mod principal;
-pub(crate) mod rate_limit;
 pub(crate) mod redaction;
 pub(crate) mod rejection;
 mod retiring;

@@ -17,7 +17,7 @@ use super::{
     relay::{OpenRequest, Relay},
     spans,
 };
-use crate::{clear_text::ClearText, metrics::Metrics};
+use crate::{clear_text::ClearText, metrics::Metrics, rate_limit::IntakeAccount};
 use axum::http::StatusCode;
 use cretoai_client::api::{EvidenceList, NodeStatus, RecordPage, VertexView};
 use cretoai_control::api::{QuorumStatus, Role};
@@ -73,6 +73,8 @@ pub(crate) struct QuorumBackend {
     pub(crate) relay: Arc<Relay>,
     pub(crate) clear_text: Arc<ClearText>,
     pub(super) client: Option<IpAddr>,
+    /// The rate limit that the admission of an intake request has to apply.
+    pub(super) account: Option<Arc<IntakeAccount>>,
     /// Counts the client's request for as long as its handler has this backend.
     _request: Option<Arc<OpenRequest>>,
 }
@@ -119,16 +121,21 @@ impl QuorumBackend {
             clear_text,
             turn: Arc::default(),
             client: None,
+            account: None,
             _request: None,
         }
     }
 
     /// Returns a backend that names `client` to the nodes. They see all requests come from the
     /// gateway's address, so one client could otherwise use up the limits of that address.
-    pub(crate) fn for_client(&self, client: Option<Caller>) -> Self {
+    pub(crate) fn for_client(
+        &self,
+        client: Option<Caller>,
+        account: Option<Arc<IntakeAccount>>,
+    ) -> Self {
         let client = client.map(IpAddr::from);
         let request = client.is_some().then(|| Arc::new(self.relay.concurrency.open(client)));
-        Self { client, _request: request, ..self.clone() }
+        Self { client, account, _request: request, ..self.clone() }
     }
 
     /// Returns the refusal for a payload that `w` nodes lack in the records from `since` on.

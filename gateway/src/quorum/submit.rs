@@ -127,8 +127,8 @@ impl QuorumBackend {
 
     /// Waits until the relay admits an intake request.
     pub(super) async fn permit(&self, demand: Demand) -> Result<RelayPermit, ApiError> {
-        let is_named = demand.is_named;
-        let ticket = self.relay.admit(demand, !self.chain.is_catching_up()).await?;
+        let (is_named, account) = (demand.is_named, self.account.clone());
+        let ticket = self.relay.admit(demand, account, !self.chain.is_catching_up()).await?;
         let (chain, clear_text) = (Arc::clone(&self.chain), Arc::clone(&self.clear_text));
         Ok(RelayPermit { ticket, chain, clear_text, client: self.client, is_named })
     }

@@ -111,14 +111,17 @@ async fn intake_retries_when_all_nodes_shed_load() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rate_limit_is_503_at_the_intake() {
     let (_world, gateway) = setup([Honest; 4], &["--requests-per-second", "1"]).await;
-    loop {
-        let response = ingest(&gateway).await;
-        if let Some(problem) = response.problem() {
-            assert_eq!((problem.status, problem.code.as_str()), (503, "rate_limited"));
-            assert!(response.header("retry-after").is_some());
-            return;
-        }
+    let server = server(gateway.clients);
+    // The second request waits for its turn, and leaves a debt that outlasts the third one's wait.
+    for events in [1, 100] {
+        let request =
+            hyper::Request::post("/v1/intake/audit").body("event\n".repeat(events).into());
+        assert_eq!(server.call(request.unwrap(), LIMIT).await.unwrap().status, 200);
     }
+    let response = ingest(&gateway).await;
+    let problem = response.problem().unwrap();
+    assert_eq!((problem.status, problem.code.as_str()), (503, "rate_limited"));
+    assert!(response.header("retry-after").is_some());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -7,11 +7,15 @@
 //! The waiting requests are ordered by their sender's share of the backlog, and then by their age.
 //! The age survives a refusal. Otherwise the shippers that have just been served would always be
 //! back first, and those that honour `Retry-After` would starve.
+//!
+//! A sender's rate limit is one more condition of admission, so its requests wait in the same order.
+//! Those that wait for it delay no other sender, and have bounds of their own.
 
 use super::{
     queue::{BATCH_WEIGHT, PAYLOAD_WEIGHT, SMALL_WEIGHT, WINDOW},
     throughput::Throughput,
 };
+use crate::rate_limit::{IntakeAccount, RESERVES, RateKey};
 use cretoai_http_api::{Demand, WINDOW_BYTES, WINDOW_PAYLOADS};
 use cretoai_types::Hash;
 use lru::LruCache;
@@ -30,11 +34,14 @@ const MIN_BACKLOG: usize = BATCH_WEIGHT;
 const MAX_BACKLOG: usize = 2 * WINDOW;
 /// Requests up to each of these weights have a reserve of their own: single events, and small
 /// batches.
-const SIZE_CLASSES: [usize; 2] = [4 << 10, SMALL_WEIGHT];
+const SIZE_CLASSES: [usize; RESERVES] = [4 << 10, SMALL_WEIGHT];
 const RESERVE: usize = 128 << 10;
 /// The memory of the large requests that may wait. It is half of what one caller may hold at the
 /// intake, so that an older retry can always get this far.
 const WAITING_MEMORY: usize = 24 << 20;
+/// The requests of one caller that may wait for its rate limit. Each holds a connection, which a
+/// flood of single events would otherwise take from all other callers.
+const MAX_THROTTLED: usize = 512;
 /// The number of requests and senders whose age is kept.
 const AGES: NonZeroUsize = NonZeroUsize::MIN.saturating_add(16_383);
 /// Retries are spread over so many seconds that they come this many times as fast as they are
@@ -47,17 +54,25 @@ const MAX_SPREAD: Duration = Duration::from_secs(10);
 pub(super) type TicketId = u64;
 pub(super) type Decision = Result<(), Rejection>;
 
+/// Why a request has to wait.
+#[derive(Clone, Debug)]
+pub(crate) enum Obstacle {
+    Outage,
+    RateLimit(Arc<IntakeAccount>),
+    Backlog,
+}
+
 /// Why a request was not admitted.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 pub(crate) struct Rejection {
-    /// Whether the cause is an outage, and not the backlog.
-    pub(crate) is_outage: bool,
+    pub(crate) obstacle: Obstacle,
     pub(crate) retry_after: Duration,
 }
 
 /// The weights of one request.
 struct Ticket {
     sender: Arc<str>,
+    account: Option<Arc<IntakeAccount>>,
     class: Option<usize>,
     /// The estimate for one of its windows, and for those that it has yet to submit.
     window: usize,
@@ -68,11 +83,12 @@ struct Ticket {
 }
 
 impl Ticket {
-    fn new(demand: &Demand) -> Self {
+    fn new(demand: &Demand, account: Option<Arc<IntakeAccount>>) -> Self {
         let weight = demand.entries * PAYLOAD_WEIGHT + demand.bytes;
         let window = weight / demand.entries.max(WINDOW_PAYLOADS) * WINDOW_PAYLOADS;
         Self {
             sender: Arc::clone(&demand.sender),
+            account,
             class: SIZE_CLASSES.iter().position(|most| weight <= *most),
             window: window.min(WINDOW_PAYLOADS * PAYLOAD_WEIGHT + WINDOW_BYTES),
             unsubmitted: weight,
@@ -139,11 +155,64 @@ struct Waiter {
     reply: oneshot::Sender<Decision>,
 }
 
+/// Some requests that wait.
+#[derive(Clone, Copy, Default)]
+struct Load {
+    requests: usize,
+    events: usize,
+    memory: usize,
+}
+
+/// The requests that are ahead of another one, by what they wait for.
+#[derive(Default)]
+struct Ahead {
+    /// Those that wait for the chain.
+    unthrottled: Load,
+    /// Those that wait for a rate limit, in all and by caller.
+    throttled: Load,
+    by_caller: HashMap<RateKey, Load>,
+}
+
+impl Ahead {
+    fn add(&mut self, obstacle: &Obstacle, demand: &Demand) {
+        let add = |load: &mut Load| {
+            load.requests += 1;
+            load.events += demand.entries;
+            load.memory += demand.memory;
+        };
+        if let Obstacle::RateLimit(account) = obstacle {
+            add(&mut self.throttled);
+            add(self.by_caller.entry(account.who.clone()).or_default());
+        } else {
+            add(&mut self.unthrottled);
+        }
+    }
+
+    fn of(&self, account: &IntakeAccount) -> Load {
+        self.by_caller.get(&account.who).copied().unwrap_or_default()
+    }
+
+    /// Whether one more request may wait behind these.
+    fn has_room_for(&self, obstacle: &Obstacle, ticket: &Ticket) -> bool {
+        let has_memory = |load: Load| ticket.class.is_some() || load.memory < WAITING_MEMORY;
+        match obstacle {
+            Obstacle::Outage => true,
+            Obstacle::RateLimit(account) => {
+                has_memory(self.throttled) && self.of(account).requests < MAX_THROTTLED
+            }
+            Obstacle::Backlog => has_memory(self.unthrottled),
+        }
+    }
+}
+
 pub(super) struct Admission {
     pub(super) throughput: Throughput,
     admitted: HashMap<TicketId, Ticket>,
     backlog: Backlog,
     waiters: BTreeMap<TicketId, Waiter>,
+    /// What a new request finds ahead of it. It may count requests that have left since the last
+    /// call of [`Self::decide`].
+    ahead: Ahead,
     /// Since when each has waited without being admitted.
     ages: LruCache<AgeKey, Instant>,
     /// The time until which the refused requests would come back at the intended rate.
@@ -159,6 +228,7 @@ impl Admission {
             admitted: HashMap::new(),
             backlog: Backlog::default(),
             waiters: BTreeMap::new(),
+            ahead: Ahead::default(),
             ages: LruCache::new(AGES),
             retries_until: now,
             rejections: 0,
@@ -174,21 +244,49 @@ impl Admission {
         self.throughput.within(TARGET_DELAY).clamp(MIN_BACKLOG, MAX_BACKLOG)
     }
 
+    /// Returns why a request has to wait, if it does. Without `is_next_for_chain` it gets only the
+    /// backlog's reserve.
+    fn obstacle(
+        &self,
+        now: Instant,
+        ticket: &Ticket,
+        is_outage: bool,
+        is_next_for_chain: bool,
+    ) -> Option<Obstacle> {
+        if is_outage {
+            return Some(Obstacle::Outage);
+        }
+        if let Some(account) = &ticket.account
+            && !account.allows(now.into_std(), ticket.class, self.ahead.of(account).requests == 0)
+        {
+            return Some(Obstacle::RateLimit(Arc::clone(account)));
+        }
+        let fits = (is_next_for_chain && self.backlog.has_room_for(ticket, self.limit()))
+            || self.backlog.has_reserve_for(ticket);
+        (!fits).then_some(Obstacle::Backlog)
+    }
+
     /// Admits a request, or returns the receiver of a later decision. In both cases the caller must
     /// pass the ticket to [`Self::close`] in the end.
     pub(super) fn request(
         &mut self,
         now: Instant,
         demand: Demand,
+        account: Option<Arc<IntakeAccount>>,
         is_outage: bool,
     ) -> (TicketId, Option<oneshot::Receiver<Decision>>) {
         self.last_id += 1;
-        let ticket = Ticket::new(&demand);
-        let is_next = self.waiters.is_empty() && self.backlog.has_room_for(&ticket, self.limit());
-        if !is_outage && (is_next || self.backlog.has_reserve_for(&ticket)) {
-            self.admit(self.last_id, &demand, ticket);
-            return (self.last_id, None);
+        account.iter().for_each(|account| account.enter_queue());
+        if self.waiters.is_empty() {
+            self.ahead = Ahead::default();
         }
+        let (ticket, is_next) =
+            (Ticket::new(&demand, account), self.ahead.unthrottled.requests == 0);
+        let Some(obstacle) = self.obstacle(now, &ticket, is_outage, is_next) else {
+            self.admit(now, self.last_id, &demand, ticket);
+            return (self.last_id, None);
+        };
+        self.ahead.add(&obstacle, &demand);
         let [own, sender] = age_keys(&demand).map(|key| *self.ages.get_or_insert(key, || now));
         let (since, deadline) = (own.min(sender), now + demand.timeout);
         let (reply, decision) = oneshot::channel();
@@ -196,27 +294,36 @@ impl Admission {
         (self.last_id, Some(decision))
     }
 
-    fn admit(&mut self, id: TicketId, demand: &Demand, ticket: Ticket) {
+    fn admit(&mut self, now: Instant, id: TicketId, demand: &Demand, ticket: Ticket) {
         if !self.ages.is_empty() {
             for key in age_keys(demand) {
                 self.ages.pop(&key);
             }
         }
+        if let Some(account) = &ticket.account {
+            account.charge(now.into_std(), demand.entries, ticket.class);
+        }
         self.backlog.apply(&ticket, usize::saturating_add);
         self.admitted.insert(id, ticket);
     }
 
-    fn reject(&mut self, now: Instant, waiter: Waiter, is_outage: bool) {
-        if !is_outage {
+    fn reject(&mut self, now: Instant, waiter: Waiter, obstacle: Obstacle) {
+        if matches!(obstacle, Obstacle::Backlog) {
             let share = waiter.ticket.unsubmitted as f64 / self.limit() as f64;
             let until = self.retries_until.max(now) + TARGET_DELAY.mul_f64(share / RETRY_SURPLUS);
             self.retries_until = until.min(now + MAX_SPREAD);
         }
+        let spread = match &obstacle {
+            Obstacle::RateLimit(account) => {
+                account.time_for(now.into_std(), self.ahead.of(account).events)
+            }
+            _ => self.retries_until.saturating_duration_since(now),
+        };
         self.rejections += 1;
-        let spread = self.retries_until.saturating_duration_since(now).max(MIN_SPREAD);
-        let retry_after = Duration::from_secs(1 + self.rejections % spread.as_secs());
+        let seconds = spread.clamp(MIN_SPREAD, MAX_SPREAD).as_secs();
+        let retry_after = Duration::from_secs(1 + self.rejections % seconds);
         // An error means that the client has left.
-        waiter.reply.send(Err(Rejection { is_outage, retry_after })).unwrap_or_default();
+        waiter.reply.send(Err(Rejection { obstacle, retry_after })).unwrap_or_default();
     }
 
     /// Returns the waiting requests in the order in which they are admitted. Each counts with its
@@ -239,27 +346,27 @@ impl Admission {
     /// Admits the waiting requests that fit, and refuses those that may wait no longer.
     pub(super) fn decide(&mut self, now: Instant, is_outage: bool) {
         let order = if is_outage { self.waiters.keys().copied().collect() } else { self.order() };
-        let (limit, mut memory) = (self.limit(), 0);
+        self.ahead = Ahead::default();
         for id in order {
             let Some(Waiter { demand, ticket, deadline, .. }) = self.waiters.get(&id) else {
                 continue;
             };
-            let fits =
-                self.backlog.has_room_for(ticket, limit) || self.backlog.has_reserve_for(ticket);
-            let is_admitted = fits && !is_outage;
-            let has_memory = is_outage || ticket.class.is_some() || memory < WAITING_MEMORY;
-            if !is_admitted && has_memory && now < *deadline {
-                memory += demand.memory;
+            let obstacle = self.obstacle(now, ticket, is_outage, true);
+            if let Some(obstacle) = &obstacle
+                && now < *deadline
+                && self.ahead.has_room_for(obstacle, ticket)
+            {
+                self.ahead.add(obstacle, demand);
                 continue;
             }
-            match self.waiters.remove(&id) {
-                Some(waiter) if is_admitted => {
-                    self.admit(id, &waiter.demand, waiter.ticket);
+            let Some(waiter) = self.waiters.remove(&id) else { continue };
+            match obstacle {
+                Some(obstacle) => self.reject(now, waiter, obstacle),
+                None => {
+                    self.admit(now, id, &waiter.demand, waiter.ticket);
                     // If the client has left, its ticket is about to be closed.
                     waiter.reply.send(Ok(())).unwrap_or_default();
                 }
-                Some(waiter) => self.reject(now, waiter, is_outage),
-                None => {}
             }
         }
     }

@@ -6,7 +6,7 @@
 //!
 //! | module | job |
 //! |---|---|
-//! | `admission` | which intake requests may start, by the rate that `throughput` measures |
+//! | `admission` | which intake requests may start, by `throughput` and their senders' rate limits |
 //! | `outage` | when no new entries are sent |
 //! | `queue` | batching, and fairness between clients |
 //! | `linger` | small intake requests that wait for each other |
@@ -39,8 +39,8 @@ pub(super) use linger::Linger;
 pub(super) use request::{Entries, Observer, Verdicts, Write};
 
 use super::follower::Chain;
-use crate::{clear_text::ClearText, metrics::Metrics};
-use admission::{Rejection, TicketId};
+use crate::{clear_text::ClearText, metrics::Metrics, rate_limit::IntakeAccount};
+use admission::{Obstacle, Rejection, TicketId};
 use concurrency::Concurrency;
 use cretoai_client::api::{OutcomeWord, Place, RecordView};
 use cretoai_http_api::{ApiError, Demand};
@@ -97,13 +97,15 @@ fn dropped() -> ApiError {
     ApiError::internal("the relay dropped a request")
 }
 
-fn not_admitted(Rejection { is_outage, retry_after }: Rejection) -> ApiError {
-    let error = if is_outage {
-        ApiError::not_ready(
+fn not_admitted(Rejection { obstacle, retry_after }: Rejection) -> ApiError {
+    let error = match obstacle {
+        Obstacle::Outage => ApiError::not_ready(
             "the nodes have no quorum or do not decide, so nothing new is submitted",
-        )
-    } else {
-        ApiError::overloaded("the chain has a backlog, so this request was not admitted")
+        ),
+        Obstacle::RateLimit(account) => return account.rates.exceeded(retry_after),
+        Obstacle::Backlog => {
+            ApiError::overloaded("the chain has a backlog, so this request was not admitted")
+        }
     };
     error.retry_after_ms(retry_after.as_millis() as u64)
 }
@@ -135,9 +137,11 @@ impl Relay {
     pub(super) async fn admit(
         self: &Arc<Self>,
         demand: Demand,
+        account: Option<Arc<IntakeAccount>>,
         has_quorum: bool,
     ) -> Result<Ticket, ApiError> {
-        let (id, decision) = self.scheduler().request_admission(Instant::now(), demand, has_quorum);
+        let (id, decision) =
+            self.scheduler().request_admission(Instant::now(), demand, account, has_quorum);
         let ticket = Ticket { relay: Arc::clone(self), id };
         if let Some(decision) = decision {
             self.wake.notify_one();

@@ -1,7 +1,10 @@
 //! Admits entries, and follows the sent ones until they execute or expire.
 
 use super::{Attempt, Scheduler};
-use crate::quorum::relay::admission::{Decision, TicketId};
+use crate::{
+    quorum::relay::admission::{Decision, TicketId},
+    rate_limit::IntakeAccount,
+};
 use cretoai_http_api::Demand;
 use cretoai_types::NodeId;
 use std::{sync::Arc, time::Duration};
@@ -13,10 +16,11 @@ impl Scheduler {
         &mut self,
         now: Instant,
         demand: Demand,
+        account: Option<Arc<IntakeAccount>>,
         has_quorum: bool,
     ) -> (TicketId, Option<oneshot::Receiver<Decision>>) {
         self.outage.has_quorum = has_quorum;
-        self.admission.request(now, demand, self.outage.is_ongoing(now))
+        self.admission.request(now, demand, account, self.outage.is_ongoing(now))
     }
 
     /// Ends an intake request. The entries that it has submitted live on.

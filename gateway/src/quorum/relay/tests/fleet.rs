@@ -4,15 +4,18 @@
 //! its retry waits for that outcome. The intake's own tests check that memory.
 
 use super::{Honest, World, sender_of};
-use crate::quorum::relay::{
-    admission::{Decision, TicketId},
-    outage::OVERDUE,
+use crate::{
+    quorum::relay::{
+        admission::{Decision, TicketId},
+        outage::OVERDUE,
+    },
+    rate_limit::{IntakeAccount, RateKey, Rates},
 };
 use cretoai_http_api::{Demand, WINDOW_PAYLOADS};
 use cretoai_test_support::seeds;
 use cretoai_types::Hash;
 use rand::{Rng, seq::IndexedRandom};
-use std::{collections::BTreeSet, ops::Range, time::Duration};
+use std::{collections::BTreeSet, ops::Range, sync::Arc, time::Duration};
 use tokio::sync::oneshot;
 
 const TIMEOUT_MS: u64 = 5_000;
@@ -58,6 +61,7 @@ struct Fleet {
     event_of: Vec<usize>,
     events: usize,
     retry_after: BTreeSet<Duration>,
+    rates: Option<Arc<Rates>>,
 }
 
 impl Fleet {
@@ -65,7 +69,18 @@ impl Fleet {
     fn new(seed: u64, per_second: usize) -> Self {
         let mut world = World::new(seed, &[Honest; 4]);
         world.capacity = per_second / 100;
-        Self { world, shippers: vec![], event_of: vec![], events: 0, retry_after: BTreeSet::new() }
+        let retry_after = BTreeSet::new();
+        Self { world, shippers: vec![], event_of: vec![], events: 0, retry_after, rates: None }
+    }
+
+    /// The chain is fast, and each token may send `per_second` events.
+    fn with_rate_limit(per_second: u32) -> Self {
+        Self { rates: Some(Arc::new(Rates::new(per_second))), ..Self::new(0, 10_000) }
+    }
+
+    /// The events that these shippers have had acknowledged.
+    fn acknowledged(&self, shippers: Range<usize>) -> usize {
+        self.shippers[shippers].iter().map(|one| one.acknowledged_ms.len() * one.plan.events).sum()
     }
 
     fn add(&mut self, plan: Plan) {
@@ -125,7 +140,11 @@ impl Fleet {
             timeout: Duration::from_millis(deadline_ms.saturating_sub(self.world.now_ms)),
         };
         let (now, has_quorum) = (self.world.now(), self.world.reports_quorum());
-        match self.world.scheduler.request_admission(now, demand, has_quorum) {
+        let account = self.rates.clone().map(|rates| {
+            let who = RateKey::Holder(sender_of(plan.token));
+            Arc::new(IntakeAccount::open(rates, who, now.into_std()).unwrap())
+        });
+        match self.world.scheduler.request_admission(now, demand, account, has_quorum) {
             (ticket, None) => Step::Admitted(ticket),
             (ticket, Some(decision)) => {
                 self.world.poll();
@@ -255,6 +274,42 @@ fn shippers_that_were_refused_are_served_before_those_that_come_straight_back() 
 }
 
 #[test]
+fn backlog_at_the_rate_limit_serves_every_host_and_spares_small_requests_of_its_token() {
+    let mut fleet = Fleet::with_rate_limit(500);
+    (0..40).for_each(|_| fleet.add(Plan { requests: usize::MAX, ..BACKLOG }));
+    fleet.add(Plan { requests: usize::MAX, events: 1, pause_ms: 100, ..TIMER });
+    fleet.add(Plan { requests: usize::MAX, events: 20, ..TIMER });
+    // One round of all hosts takes 21 s.
+    fleet.pass(35_000);
+    let (hosts, small) = fleet.shippers.split_at(40);
+    assert!(hosts.iter().all(|host| !host.acknowledged_ms.is_empty()));
+    assert_eq!([small[0].failures, small[1].failures], [0, 0]);
+    assert!(small[0].acknowledged_ms.len() > 150, "{}", small[0].acknowledged_ms.len());
+    // A second's worth comes at once, and the last request leaves a debt.
+    let events = fleet.acknowledged(0..42);
+    assert!((34 * 500..=36 * 500 + BACKLOG.events).contains(&events), "{events}");
+    assert!(fleet.retry_after.len() >= 3, "{:?}", fleet.retry_after);
+}
+
+#[test]
+fn flood_gets_its_rate_limit_and_costs_another_token_nothing() {
+    for (hosts, events) in [(700, 1), (100, 20), (20, 250)] {
+        let [alone, beside_flood] = [0, hosts].map(|hosts| {
+            let mut fleet = Fleet::with_rate_limit(200);
+            fleet.add(Plan { token: 1, requests: usize::MAX, events: 100, ..TIMER });
+            (0..hosts).for_each(|_| fleet.add(Plan { requests: usize::MAX, events, ..BACKLOG }));
+            fleet.pass(8_000);
+            let waiting = fleet.shippers.iter().filter(|one| matches!(one.step, Step::Waiting(..)));
+            assert!(waiting.count() < 600, "the waiting requests are bounded");
+            let flood = fleet.acknowledged(1..1 + hosts);
+            assert!(hosts == 0 || (7 * 200..=9 * 200 + events).contains(&flood), "{flood}");
+            (fleet.shippers[0].failures, fleet.acknowledged(0..1))
+        });
+        assert_eq!(beside_flood, alone, "{events}");
+    }
+}
+
+#[test]
 fn request_of_many_windows_is_admitted_whole_and_leaves_room_for_another_sender() {
     let mut fleet = Fleet::new(0, 2_000);
     fleet.add(Plan { events: 15_000, ..BACKLOG });
@@ -309,6 +364,7 @@ fn entries_end_although_the_gateway_has_skipped_their_record() {
 fn any_fleet_stores_each_event_once_through_any_outage_explored() {
     for seed in seeds(6, 60) {
         let mut fleet = Fleet::new(seed, 1_000);
+        fleet.rates = (seed % 2 == 1).then(|| Arc::new(Rates::new(500)));
         let tokens = *[1, 30].choose(&mut fleet.world.rng).unwrap();
         for nth in 0..30 {
             let rng = &mut fleet.world.rng;
