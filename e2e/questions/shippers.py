@@ -1,71 +1,105 @@
-"""A fleet of log shippers that repeat a failed request unchanged, and a chain for them."""
+"""A fleet of log shippers that repeat a failed request unchanged, and a ledger for them."""
 
 import asyncio
 import json
 import random
 import re
 import signal
+import ssl
 import threading
 import time
 from collections import Counter
-from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import closing, contextmanager
 from dataclasses import dataclass, field
+from datetime import UTC, datetime
+from http.client import HTTPSConnection
 from itertools import count
 from pathlib import Path
+from typing import Any
+from urllib.parse import urlsplit
 
-from events import batch
-from harness import gateway_arguments, request, token_entry
-from stores import Creto, eventually
+from events import batch, time_of
+from harness import request
+from harness.production import Production
+from stores import cpu_seconds, eventually
 
 MAX_SHIPPERS = 200
+# A CretoCluster has at most 64 clients, so larger fleets share these.
+CLIENTS = [f"shipper-{number}" for number in range(50)]
 # No request is repeated for longer, so that every run ends.
 GIVE_UP_SECONDS = 600
+TIME_START = len('{"time":"')
+TIME_END = TIME_START + len(time_of(0))
 
 
 def lines() -> Iterator[bytes]:
-    """Distinct JSON lines of 266 bytes."""
+    """Distinct JSON lines of 266 bytes, which begin with their time."""
     for number in count():
         yield from batch(number).splitlines(keepends=True)
 
 
-class FleetChain(Creto):
-    """Four nodes behind one or more gateways, which know a token for each shipper."""
+def stamp(unix_seconds: float) -> bytes:
+    text = datetime.fromtimestamp(unix_seconds, UTC).isoformat(timespec="milliseconds")
+    return text.removesuffix("+00:00").encode()
 
-    def __init__(self, directory: Path, host: str, binaries: Path, *flags: str) -> None:
-        super().__init__("fleet", directory, host, binaries)
-        self.flags = flags
-        numbers = range(MAX_SHIPPERS + 1)
-        tokens = (token_entry(f"s{n}", self.token_of(n), ["submit"]) for n in numbers)
-        (self.directory / "tokens").write_text("".join(tokens))
 
-    def token_of(self, shipper: int) -> str:
-        return f"{self.token}-{shipper}"
+class FleetChain(Production):
+    """The production manifest with four nodes, and further clients like its shipper."""
 
-    def add_gateway(self, binaries: Path | None = None) -> int:
-        """Starts a further gateway, and returns its port."""
-        number = sum(name.startswith("gateway") for name in self.processes)
-        nodes = [f"https://{self.host}:8{n}80" for n in range(4)]
-        port, status = self.port + number, f"{self.host}:{19090 + number}"
-        flags = gateway_arguments(self.chain, nodes, f"{self.host}:{port}", status)
-        flags += ["--tokens=tokens", "--key=key", "--stop-grace-ms=0", *self.flags]
-        self.launch(f"gateway-{number}", [(binaries or self.binaries) / "cretoai-api", *flags])
-        eventually("a gateway", lambda: request("GET", f"http://{status}/ready", {}).status == 200)
-        return port
+    def __init__(
+        self,
+        directory: Path,
+        network: str,
+        binaries: Path,
+        scale: Mapping[str, object] | None = None,
+    ) -> None:
+        shippers = {name: ["audit"] for name in CLIENTS}
+        super().__init__(directory, network, binaries, {"replicas": 4, **(scale or {})}, shippers)
+        self.tls = ssl.create_default_context(cafile=self.ca)
+        self.urls = [f"https://{self.address(pod)}:8080" for pod in self.gateways]
 
-    def stored(self, topic: str) -> int:
+    def start_proxy(self) -> str:
+        """Starts nginx before the gateways, and returns its URL."""
+        url = self.write_proxy()
+        self.start_pod("proxy")
+        eventually("the proxy", lambda: request("GET", f"{url}/openapi.json", {}).status == 200)
+        return url
+
+    def call(self, client: str, path: str, body: bytes | None = None) -> Any:
+        """The document of the first gateway's response, if its status is 200."""
+        host = self.address(self.gateways[0])
+        headers = {"Authorization": f"Bearer {self.token(client)}"}
+        with closing(HTTPSConnection(host, 8080, timeout=60, context=self.tls)) as connection:
+            connection.request("GET" if body is None else "POST", path, body, headers)
+            response = connection.getresponse()
+            return json.loads(response.read()) if response.status == 200 else None
+
+    def write_marker(self) -> None:
+        eventually("a marker", lambda: self.call("shipper", "/v1/intake/audit", b"marker"))
+
+    def stored(self, subject: str) -> int:
         """The number of entries, once a later write has passed all that may still execute."""
         self.write_marker()
-        self.await_indexes()
-        path = f"/v1/counts?topic={topic}"
-        eventually("a count", lambda: self.request(path))
-        return int(json.loads(self.fetch(path) or b"")["total"])
+        pages = []
+
+        def is_counted() -> bool:
+            pages.append(self.call("auditor", f"/v1/counts?topic=audit&subject={subject}"))
+            return pages[-1] is not None
+
+        eventually("a count", is_counted)
+        return int(pages[-1]["total"])
+
+    def cpu(self) -> float:
+        """The CPU time of the nodes and the gateways."""
+        return sum(cpu_seconds(self.processes[pod].pid) for pod in self.nodes + self.gateways)
 
     def node_metric(self, name: str) -> list[float]:
         """Each node's sum over the series of a metric."""
-        pages = (request("GET", f"http://{self.host}:9{n}90/metrics", {}) for n in range(4))
+        urls = (f"http://{self.address(node)}:9090/metrics" for node in self.nodes)
         pattern = re.compile(rf"^{name}(?:{{.*}})? (\S+)$", re.MULTILINE)
-        return [sum(map(float, pattern.findall(page.body.decode()))) for page in pages]
+        pages = (request("GET", url, {}).body.decode() for url in urls)
+        return [sum(map(float, pattern.findall(page))) for page in pages]
 
     @contextmanager
     def without_quorum(self) -> Iterator[None]:
@@ -109,47 +143,59 @@ class FleetChain(Creto):
 
 @dataclass
 class Fleet:
-    """Shippers of one topic. Each attempt uses a new connection, to the next of the `ports`."""
+    """Shippers of the topic `audit`. Each attempt uses a new connection, to the next of `urls`."""
 
     chain: FleetChain
-    topic: str
-    ports: Sequence[int]
+    # All its entries get this subject, which tells them from those of another fleet.
+    subject: str
+    urls: Sequence[str]
     # After this time a shipper closes its connection, and retries.
     timeout: float = 30
+    clients: Sequence[str] = tuple(CLIENTS)
+    # How many seconds old the events are when their shipper gets them.
+    delay: float = 0
     acknowledged: int = 0
     statuses: Counter[int] = field(default_factory=Counter)
     # The seconds from each request's first attempt to its 200.
     latencies: list[float] = field(default_factory=list)
     events: Iterator[bytes] = field(default_factory=lines)
+    draw: random.Random = field(default_factory=lambda: random.Random(0))
 
-    def body(self, events: int) -> bytes:
-        return b"".join(next(self.events) for _ in range(events))
+    def body(self, events: int, period: float = 0) -> bytes:
+        """Returns events that have come to their shipper within the last `period` seconds."""
+        end = time.time() - self.delay
+        times = sorted(end - period * self.draw.random() for _ in range(events))
+        pairs = zip(times, self.events, strict=False)
+        return b"".join(line[:TIME_START] + stamp(at) + line[TIME_END:] for at, line in pairs)
 
-    async def attempt(self, shipper: int, port: int, body: bytes) -> tuple[int, int]:
+    async def attempt(self, shipper: int, url: str, body: bytes) -> tuple[int, int]:
         """Returns the status, or 0 without a response, and the seconds of `Retry-After`."""
-        head = f"POST /v1/intake/{self.topic} HTTP/1.1\r\nHost: {self.chain.host}\r\n"
-        head += f"Authorization: Bearer {self.chain.token_of(shipper)}\r\nConnection: close\r\n"
+        server, token = urlsplit(url), self.chain.token(self.clients[shipper % len(self.clients)])
+        path = f"{server.path}/v1/intake/audit?subject={self.subject}&overrideSubject=true"
+        head = f"POST {path} HTTP/1.1\r\nHost: {server.netloc}\r\n"
+        head += f"Authorization: Bearer {token}\r\nConnection: close\r\n"
         head += f"Content-Type: application/x-ndjson\r\nContent-Length: {len(body)}\r\n\r\n"
-        reader, writer = await asyncio.open_connection(self.chain.host, port)
+        tls = self.chain.tls if server.scheme == "https" else None
+        reader, writer = await asyncio.open_connection(server.hostname, server.port, ssl=tls)
         try:
             writer.write(head.encode() + body)
             response = await asyncio.wait_for(reader.readuntil(b"\r\n\r\n"), self.timeout)
         except (OSError, asyncio.IncompleteReadError):
             return 0, 1
         finally:
-            writer.close()
-        delay = re.search(rb"retry-after: (\d+)", response)
+            writer.transport.abort()
+        delay = re.search(rb"retry-after: (\d+)", response, re.IGNORECASE)
         return int(response.split()[1]), int(delay[1]) if delay else 1
 
     async def deliver(self, shipper: int, body: bytes) -> None:
         started = time.monotonic()
         for attempt in count(shipper):
-            status, delay = await self.attempt(shipper, self.ports[attempt % len(self.ports)], body)
+            status, delay = await self.attempt(shipper, self.urls[attempt % len(self.urls)], body)
             self.statuses[status] += 1
             if status == 200:
                 break
             if status not in (0, 503) or time.monotonic() - started > GIVE_UP_SECONDS:
-                raise RuntimeError(f"a request for {self.topic} has failed with {status}")
+                raise RuntimeError(f"a request for {self.subject} has failed with {status}")
             await asyncio.sleep(delay)
         self.acknowledged += body.count(b"\n")
         self.latencies.append(time.monotonic() - started)
@@ -174,16 +220,31 @@ class Fleet:
 
         await asyncio.gather(*map(run, range(shippers)))
 
-    async def flush_at_random(self, shippers: int, events: int, seconds: int) -> None:
-        """Each shipper sends once in every second, whether or not its last request has ended."""
-        draw, started = random.Random(0), time.monotonic()
+    async def flush_at_random(
+        self, shippers: int, events: int, seconds: int, period: int = 1
+    ) -> None:
+        """Each shipper sends once in every period, whether or not its last request has ended."""
+        started = time.monotonic()
 
-        async def send(due: float, shipper: int, body: bytes) -> None:
+        async def send(due: float, shipper: int) -> None:
             await asyncio.sleep(started + due - time.monotonic())
-            await self.deliver(shipper, body)
+            await self.deliver(shipper, self.body(events, period))
 
-        slots = ((second, shipper) for second in range(seconds) for shipper in range(shippers))
-        await asyncio.gather(*(send(at + draw.random(), n, self.body(events)) for at, n in slots))
+        slots = ((at, shipper) for at in range(0, seconds, period) for shipper in range(shippers))
+        await asyncio.gather(*(send(at + period * self.draw.random(), n) for at, n in slots))
+
+    async def send_one_at_a_time(self, rate: int, seconds: int) -> float:
+        """One shipper sends each event alone, and waits for its 200. Returns its longest lag."""
+        started, longest = time.time(), 0.0
+        for number in range(rate * seconds):
+            happened = started + number / rate
+            await asyncio.sleep(happened - time.time())
+            self.delay = time.time() - happened
+            await self.deliver(0, self.body(1))
+            longest = max(longest, time.time() - happened)
+            if longest > seconds:
+                break
+        return longest
 
     def percentile(self, share: float) -> float:
         return sorted(self.latencies)[int(share * len(self.latencies))]

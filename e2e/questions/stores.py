@@ -49,6 +49,15 @@ def cpu_seconds(pid: int) -> float:
     return own + sum(cpu_seconds(int(child)) for child in children)
 
 
+def await_idle(name: str, cpu: Callable[[], float]) -> None:
+    def is_idle() -> bool:
+        before = cpu()
+        time.sleep(2)
+        return cpu() - before < 0.15
+
+    eventually(f"{name} stays busy", is_idle)
+
+
 def size_of(directory: Path) -> int:
     """The bytes of the files in a directory, without RocksDB's log."""
     files = (file for file in directory.rglob("*") if not file.name.startswith("LOG"))
@@ -79,12 +88,7 @@ class Store(ProcessGroup):
         return sum(int(size) for size in re.findall(r"RssAnon:\s*(\d+)", "".join(texts))) / 1024
 
     def await_idle(self) -> None:
-        def is_idle() -> bool:
-            before = self.cpu()
-            time.sleep(2)
-            return self.cpu() - before < 0.15
-
-        eventually(f"{self.name} stays busy", is_idle)
+        await_idle(self.name, self.cpu)
 
     def fetch(self, path: str, body: bytes | None = None, **headers: str) -> bytes | None:
         """The body of the response, if its status is 200."""

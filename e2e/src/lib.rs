@@ -13,6 +13,7 @@ pub mod k8s;
 pub mod load;
 pub mod process;
 pub mod progress;
+mod render;
 pub mod s3;
 pub mod scenarios;
 pub mod settings;
@@ -49,6 +50,8 @@ enum Command {
     DayTwo(scenarios::day_two::Arguments),
     /// The operator with hundreds of clusters at rest.
     Fleet(fleet::Arguments),
+    /// Reads a CretoCluster in JSON from standard input, and prints the objects of its workloads.
+    Render(render::Arguments),
 }
 
 /// Runs the command line.
@@ -87,5 +90,6 @@ async fn run(command: Command) -> anyhow::Result<bool> {
         Command::Soak(arguments) => scenarios::soak::run(&arguments).await,
         Command::DayTwo(arguments) => scenarios::day_two::run(&arguments).await,
         Command::Fleet(arguments) => fleet::run(&arguments).await.map(|()| true),
+        Command::Render(arguments) => render::run(&arguments).map(|()| true),
     }
 }

@@ -27,6 +27,8 @@ pub mod names;
 pub mod nodes;
 pub mod quantity;
 pub mod relay;
+#[doc(hidden)]
+pub mod render;
 pub mod resources;
 pub mod run;
 pub mod schedule;

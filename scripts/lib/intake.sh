@@ -1,17 +1,21 @@
 # shellcheck shell=bash disable=SC2154
-# Four nodes and a gateway with TLS and tokens on loopback, for the checks that write to the intake.
+# The ledger of production.yaml with four nodes on loopback, for the checks that write to the intake.
 # Source it after env.sh. What `start` starts is killed at the exit.
+. scripts/lib/collector.sh
 
 binaries=${CRETO_BINARIES:-$out/release} samples=config/samples/shippers
-for program in "$binaries"/{cretoai,cretoai-node,cretoai-api}; do
+for program in "$binaries"/cretoai{,-node,-api,-backup,-e2e}; do
     [ -x "$program" ] || die "$program is missing; run make build"
 done
 require_packages jq curl openssl
+install_s3_server
 
-# Nodes use fixed ports, so each run takes a loopback address of its own.
-host=127.$((192 + $$ % 32)).$(($$ / 32 % 256)).1
+# The pods use fixed ports, so each run takes a loopback network of its own. Shippers run at $host.
+network=127.$((192 + $$ % 32)).$(($$ / 32 % 256))
+host=$network.1 gateway=$network.50
 work=$(mktemp -d)
-export CRETO_SERVER=https://$host:18080 CRETO_CA=$work/ca.crt CRETO_HOME=$work/home NO_PROXY=$host
+export CRETO_SERVER=https://$gateway:8080 CRETO_CA=$work/ca.crt CRETO_HOME=$work/home
+export NO_PROXY=$host,$gateway,$network.10,$network.80,$network.90
 declare -A pids
 finish() {
     local status=$?
@@ -39,51 +43,26 @@ eventually() { # COMMAND...
     done
 }
 fetch() { curl --silent --fail --max-time 10 "$@"; }
-search() { "$binaries/cretoai" --token "$(cat "$work/auditor")" -o json search "$@"; }
+search() { "$binaries/cretoai" --token "$(cat "$work/auditor.token")" -o json search "$@"; }
 from_sample() { # FILE NAME-OF-TOKEN-AND-TOPIC
-    sed "s|https://ledger.example.com|$CRETO_SERVER|; s|/etc/creto/token|$work/$2|
+    sed "s|https://ledger.example.com|$CRETO_SERVER|; s|/etc/creto/token|$work/$2.token|
         s|/etc/creto|$work|; s|/run/|$work/|; s|/var/lib/otelcol|$work|
         s|localhost:|$host:|; s|/v1/intake/audit|/v1/intake/$2|" "$samples/$1" >"$work/$1"
 }
 
-start_node() { # NUMBER
-    start "node-$1" "$binaries/cretoai-node" run --config "$work/chain/node-$1/node.toml" \
-        --api-listen "$host:8${1}80"
-}
-start_gateway() {
-    local number nodes=()
-    for number in 0 1 2 3; do
-        nodes+=(--node "node-$number=https://$host:8${number}80")
+start_pod() { start "$1" "$work/$1/run"; } # NAME
+start_node() { start_pod "node-$1"; }      # NUMBER
+start_gateway() { start_pod gateway-0; }
+# Each client is a copy of the manifest's shipper. Shippers write to the first gateway.
+start_chain() { # CLIENTS-AND-THEIR-TOPICS [FIELDS-TO-SCALE]
+    local pod scale
+    scale=$(jq '{replicas: 4} + .' <<<"${2:-{\}}")
+    (use_python_packages clients && use_harness &&
+        python -m harness.production "$work" "$network" "$binaries" --shippers "$1" --scale "$scale")
+    for pod in bucket node-{0..3}; do start_pod "$pod"; done
+    eventually "$binaries/cretoai-node" protocol --if-new --dir "$work/chain" >/dev/null
+    for pod in "$work"/{archiver,history-*,gateway-*}/run; do
+        pod=${pod%/run} && start_pod "${pod##*/}"
     done
-    start gateway "$binaries/cretoai-api" --genesis "$work/chain/genesis" "${nodes[@]}" \
-        --listen "$host:18080" --metrics-listen "$host:19090" --tokens "$work/tokens.toml" \
-        --tls-certificate "$CRETO_CA" --tls-key "$work/tls.key" --access-log --key "$work/gateway.key"
-}
-start_chain() {
-    local name number
-    "$binaries/cretoai-node" init --nodes 4 --host "$host" "$work/chain" >/dev/null
-    openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=gateway -keyout "$work/tls.key" \
-        -addext "subjectAltName=IP:$host" -out "$CRETO_CA" 2>/dev/null
-    for name in otel:submit syslog:submit kubernetes:submit minio:submit auditor:read \
-        notary:extract shop:submit; do
-        printf %s "$(openssl rand -hex 16)" >"$work/${name%:*}"
-        printf '[[token]]\nname = "%s"\nroles = ["%s"]\nsha256 = "%s"\n' "${name%:*}" "${name#*:}" \
-            "$(sha256sum <"$work/${name%:*}" | cut -d' ' -f1)"
-    done >"$work/tokens.toml"
-    openssl rand 32 >"$work/gateway.key"
-    start_gateway
-    # Nodes accept the senders of entries only from the gateway that they know.
-    eventually grep -q 'loaded the key' "$work/gateway.log"
-    for number in 0 1 2 3; do
-        grep 'loaded the key' "$work/gateway.log" | grep -oE '[0-9a-f]{64}' \
-            >"$work/chain/node-$number/gateway"
-        start_node $number
-    done
-    eventually fetch --output /dev/null "http://$host:19090/ready"
-}
-
-# Unoptimised, because it compiles faster.
-build_go() { # NAME PACKAGE
-    (cd e2e/collector && CGO_ENABLED=0 nice -n 19 go build -buildvcs=false -gcflags='all=-N -l' \
-        -o "$out/$1" "$2") || die "$1 in e2e/collector failed to build; it needs Go"
+    eventually fetch --output /dev/null "http://$gateway:9090/ready"
 }

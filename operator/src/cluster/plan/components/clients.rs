@@ -40,7 +40,7 @@ pub(crate) struct TokenFiles {
 }
 
 /// The tokens of a client after `before`. A new token gets `nonce`.
-fn advance(
+pub(crate) fn advance(
     spec: &ApiClient,
     before: Option<&Issued>,
     seed: &[u8],
@@ -72,7 +72,7 @@ fn advance(
 }
 
 /// The gateway's tokens file. JSON strings and arrays are valid TOML.
-fn tokens_file(clients: &[Issued]) -> String {
+pub(crate) fn tokens_file(clients: &[Issued]) -> String {
     let mut lines = vec!["# Generated from spec.api.clients.".to_owned()];
     for client @ Issued { sha256, retiring, .. } in clients {
         let spec = client.granted();

@@ -5,7 +5,7 @@
 pub(crate) mod admin_record;
 mod archive;
 pub(crate) mod certificate;
-mod clients;
+pub(crate) mod clients;
 pub(crate) mod expiry;
 mod keyring;
 pub(crate) mod ledger_search;
