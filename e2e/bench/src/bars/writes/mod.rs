@@ -59,15 +59,21 @@ pub(super) async fn curve(bench: &Bench<'_>) -> Result<()> {
 
     let http2 =
         async |rate| Trial { is_http2: true, ..flood(Form::Payload, rate) }.run(bench).await;
-    let peak = http2(gateway).await?.load.throughput;
-    let streams = http2(2.0 * peak).await?;
+    // The next two loads saturate CPUs that the gateway shares with the nodes and the client. Their
+    // throughput thus depends on the host, so their bars are on CPU time.
+    let peak = http2(gateway).await?;
+    let streams = http2(2.0 * peak.load.throughput).await?;
     table::head("the same over HTTP/2", ["peak", "overload"]);
-    print_overload(peak, &streams, Bar::AtLeast(0.8))?;
+    let cpu = [peak.gateway_cpu_us, streams.gateway_cpu_us];
+    table::ratio("the gateway's CPU per request, µs", cpu, table::whole, Bar::AtMost(1.0));
+    print_overload(peak.load.throughput, &streams, Bar::None)?;
 
     let batches = flood(Form::PayloadBatch, 4.0 * direct);
     let (direct, batches) = (batches.direct().run(bench).await?, batches.run(bench).await?);
     table::head("a flood of batches", ["nodes", "gateway"]);
-    print_overload(direct.load.throughput, &batches, Bar::AtLeast(0.75))
+    let cpu = [direct.cpu_us, batches.cpu_us];
+    table::ratio("all servers' CPU per payload, µs", cpu, table::whole, Bar::AtMost(1.6));
+    print_overload(direct.load.throughput, &batches, Bar::None)
 }
 
 fn print_overload(baseline: f64, figures: &Figures, bar: Bar) -> Result<()> {

@@ -67,6 +67,8 @@ pub(super) struct Figures {
     pub(super) bystander: Option<Served>,
     /// The CPU time of all servers for each final payload.
     pub(super) cpu_us: f64,
+    /// The CPU time of the gateway for each payload that it was sent, served or refused.
+    pub(super) gateway_cpu_us: f64,
     /// The peak memory of the gateway.
     pub(super) gateway_bytes: f64,
 }
@@ -74,6 +76,8 @@ pub(super) struct Figures {
 /// The counters at one end of the measured period.
 struct Counters {
     servers: Sample,
+    /// The last of the servers, which is the gateway if there is one.
+    gateway: Sample,
     client: Sample,
     /// The host's idle ticks, and all of its ticks.
     ticks: [f64; 2],
@@ -86,7 +90,9 @@ impl Counters {
         let columns = stat.split_whitespace().skip(1).take(8).map(str::parse);
         let columns: Vec<f64> = columns.collect::<Result<_, _>>()?;
         let ticks = [columns.iter().skip(3).take(2).sum(), columns.iter().sum()];
-        Ok(Self { servers: Sample::of(servers), client: Sample::of(&[std::process::id()]), ticks })
+        let gateway = Sample::of(&servers[servers.len().saturating_sub(1)..]);
+        let client = Sample::of(&[std::process::id()]);
+        Ok(Self { servers: Sample::of(servers), gateway, client, ticks })
     }
 }
 
@@ -215,6 +221,9 @@ impl Trial {
         let tally = tallies.first().context("there was no client")?;
         let load = self.served(tally);
         let cpu_us = after.servers.processors_since(&before.servers) * 1e6 / load.throughput;
+        let sent_per_second = f64::from(tally.due - tally.unsent) / f64::from(self.seconds);
+        let gateway_cpus = gateway_pid.map(|_| after.gateway.processors_since(&before.gateway));
+        let gateway_cpu_us = gateway_cpus.map_or(f64::NAN, |cpus| cpus * 1e6 / sent_per_second);
         let metrics = Client::new(nodes.addresses(METRICS_PORT)[0]).get("/metrics").await?.body;
         let metrics = String::from_utf8_lossy(&metrics);
         let of_node = |name: &str| metric(&metrics, &format!("cretoai_{name}"), "");
@@ -235,6 +244,6 @@ impl Trial {
             table::bytes(of_node("segment_bytes")),
         );
         let bystander = tallies.get(1).map(|tally| self.served(tally));
-        Ok(Figures { load, bystander, cpu_us, gateway_bytes })
+        Ok(Figures { load, bystander, cpu_us, gateway_cpu_us, gateway_bytes })
     }
 }
