@@ -21,7 +21,7 @@ pipeline:
     - name: http
       match: "*"
       host: ledger.example.com
-      port: 443
+      port: 8080
       uri: /v1/intake/audit
       # The default, msgpack, is not accepted.
       format: json_lines

@@ -191,7 +191,9 @@ pub struct GatewayService {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 256), inner(length(min = 4, max = 49)))]
     pub load_balancer_source_ranges: Vec<String>,
-    /// Port of the Service. The default is 8080; the pods always listen on 8080.
+    /// Port of the Service. The default is 8080; the pods always listen on 8080. It is the
+    /// Service's only port, so a change cuts off the clients that have the old URL, also those
+    /// inside Kubernetes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 65_535))]
     pub port: Option<i32>,
