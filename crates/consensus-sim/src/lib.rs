@@ -23,6 +23,7 @@
 //! | [`clocks`] | several wrong clocks at once |
 //! | [`traffic`] | the decision budget, and heartbeats |
 //! | [`uplink`] | an author that reaches only the leader, on narrow uplinks |
+//! | [`full_disks`] | disks below their reserve and their floor, and a validator that floods them |
 //! | [`latency`] | the time that clients wait when nothing goes wrong |
 //! | `mutants` | the proof that the checks can fail (feature `mutants`) |
 //!
@@ -44,6 +45,7 @@ pub mod crypto;
 pub mod disk;
 pub mod fast_path;
 pub mod fast_views;
+pub mod full_disks;
 pub mod invariants;
 pub mod joining;
 pub mod latency;

@@ -7,7 +7,7 @@ use crate::{
 };
 use cretoai_consensus::{
     Engine,
-    engine::{Config, Input, Limits, Now, Timing, Turn},
+    engine::{Config, Input, Limits, Now, Space, Timing, Turn, Write},
 };
 use cretoai_types::{Genesis, NodeId, Signer};
 use std::{
@@ -26,10 +26,33 @@ pub const LIMITS: Limits = Limits {
     pool_bytes: 1 << 20,
     lane_payloads: 2_000,
     lane_bytes: 8 << 20,
+    drain_bytes: 1 << 20,
     replayed: Some(16),
     initial_replay: None,
     keeps_history: false,
 };
+
+/// The writes of a machine.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Written {
+    /// All writes.
+    pub writes: usize,
+    /// The vertices among them.
+    pub vertices: usize,
+    /// The data of their payloads, in bytes.
+    pub payload_bytes: usize,
+}
+
+impl Written {
+    /// Counts a write.
+    pub fn add(&mut self, write: &Write) {
+        self.writes += 1;
+        if let Write::Vertex(vertex) = write {
+            self.vertices += 1;
+            self.payload_bytes += vertex.payloads().map(|(_, it)| it.data.len()).sum::<usize>();
+        }
+    }
+}
 
 /// A machine.
 pub struct Machine {
@@ -68,6 +91,10 @@ pub struct Machine {
     pub paused: bool,
     /// Its volume takes no writes.
     pub full: bool,
+    /// The free space that its driver reports.
+    pub space: Space,
+    /// What it has written so far.
+    pub written: Written,
     /// Microseconds that each fsync takes more than usual.
     pub slow_disk: u64,
     /// The machine was removed from the validators, or has not been switched on yet.
@@ -113,6 +140,8 @@ impl Machine {
             inbox: VecDeque::new(),
             paused: false,
             full: false,
+            space: Space::Enough,
+            written: Written::default(),
             slow_disk: 0,
             off: false,
             skew_ms,
@@ -155,7 +184,7 @@ impl Machine {
             limits: self.limits,
             seed,
         };
-        self.engine = Some(Engine::new(config, recovered));
+        self.engine.insert(Engine::new(config, recovered)).set_space(self.space);
         self.life += 1;
         self.wake = None;
         self.vain_turns = 0;

@@ -8,7 +8,7 @@ use crate::{
     clocks, compaction,
     crypto::{admin_keys, member_key},
     disk::DiskFault,
-    fast_path, fast_views,
+    fast_path, fast_views, full_disks,
     invariants::Broken,
     joining::join,
     machine::BEGINNING_MS,
@@ -145,6 +145,22 @@ impl Breakage {
             Self::Engine(Mutant::OwnUnsignedIgnored) => {
                 return compaction::stale_volume(seed, true);
             }
+            Self::Engine(
+                Mutant::BulkIgnoresReserve | Mutant::OneFullDiskStops | Mutant::FullLeaderStays,
+            ) => return full_disks::leader_fills(seed, PROTOCOL_2),
+            Self::Engine(Mutant::FullDiskUnreported | Mutant::DrainOff) => {
+                return full_disks::all_fill_under_load(seed, PROTOCOL_2);
+            }
+            Self::Engine(
+                Mutant::ReserveIgnored | Mutant::DrainUnbounded | Mutant::EmptyVerticesUnlimited,
+            ) => return full_disks::leader_floods(seed, PROTOCOL_2),
+            Self::Engine(Mutant::ChoiceRefusedWhenFull) => {
+                return full_disks::quorum_fills_before_commit(seed, PROTOCOL_2);
+            }
+            Self::Engine(Mutant::LaggardHasSpace) => {
+                return full_disks::laggard_gets_space_first(seed, PROTOCOL_2);
+            }
+            Self::Engine(Mutant::FloorIgnored) => return full_disks::floor(seed, PROTOCOL_2),
             Self::Engine(Mutant::CheckpointNotJoined) => return receipts::quiet_chain(seed),
             Self::Engine(Mutant::CheckpointsUnlimited) => return receipts::many_requests(seed),
             Self::Engine(Mutant::RegularCheckpointLost) => return receipts::stalled_member(seed),

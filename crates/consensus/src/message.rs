@@ -51,7 +51,8 @@ pub enum Message {
     /// A new vertex of the sender's lane.
     Vertex(Arc<Vertex>),
     /// "I hold every lane of this epoch up to these tips." An acknowledgement is cumulative, and
-    /// the newest one counts. It is a hint for the leader: a power loss may undo it.
+    /// the newest one counts. It is a hint for the leader: a power loss may undo it. With the epoch
+    /// `u64::MAX` it reports to all members that the sender's disk is full.
     Acknowledge {
         /// The epoch of the lanes.
         epoch: Epoch,

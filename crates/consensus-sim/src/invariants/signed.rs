@@ -174,6 +174,8 @@ impl Checks {
             Message::PrePrepare { vote, .. } | Message::Vote(vote) if vote.ballot.voter == node => {
                 self.sent_vote(node, vote, disk)?
             }
+            // The report of a full disk acknowledges nothing.
+            Message::Acknowledge { epoch: Epoch(u64::MAX), tips } if tips.is_empty() => {}
             Message::Acknowledge { epoch, tips } => {
                 self.acknowledged(node, *epoch, tips.iter().copied().enumerate(), disk)?
             }

@@ -7,7 +7,7 @@ use crate::{
     machine::BEGINNING_MS,
     scenario::Change,
 };
-use cretoai_consensus::engine::{Engine, Execution, Input, Role};
+use cretoai_consensus::engine::{Engine, Execution, Input, Role, Space};
 use cretoai_types::{
     Hash, MAX_PAYLOAD_DATA, Member, NodeId, Outcome, Payload, Ready, SignedReconfig, Signer, Topic,
     Validators,
@@ -136,6 +136,15 @@ impl World {
     pub fn overload(&mut self, node: usize, interval: Duration) {
         if let Some(engine) = &mut self.machines[node].engine {
             engine.set_overload_interval(interval);
+            self.wake_at(node, self.now);
+        }
+    }
+
+    /// Has a node's driver report this free space, also after a restart.
+    pub fn set_space(&mut self, node: usize, space: Space) {
+        self.machines[node].space = space;
+        if let Some(engine) = &mut self.machines[node].engine {
+            engine.set_space(space);
             self.wake_at(node, self.now);
         }
     }

@@ -117,6 +117,7 @@ impl World {
         let mut turn = turn;
         let writes = Arc::new(std::mem::take(&mut turn.writes));
         if !writes.is_empty() {
+            writes.iter().for_each(|write| self.machines[node].written.add(write));
             self.machines[node].disk.write(writes, turn.only_lane);
         }
         if stage == 1 {

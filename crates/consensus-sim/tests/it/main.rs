@@ -6,6 +6,7 @@ mod attacks;
 mod clocks;
 mod distances;
 mod fast_path;
+mod full_disks;
 mod model;
 mod protocol_2;
 mod rules;

@@ -80,6 +80,9 @@ pub struct Limits {
     pub lane_payloads: u64,
     /// Bytes a second, by weight, that are taken of one other lane before a cut names them.
     pub lane_bytes: u64,
+    /// Bytes, by weight, that a node below its reserve still stores of one lane while the ledger
+    /// is full. The default is all that an author can have sealed before it learns of that.
+    pub drain_bytes: usize,
     /// The most records that a node replays where a snapshot would spare it them. It then goes on
     /// from the snapshot and holds no older record. Without this limit a node replays everything
     /// that others still have.
@@ -104,6 +107,7 @@ impl Default for Limits {
             pool_bytes: 16 << 20,
             lane_payloads: 40_000,
             lane_bytes: 64 << 20,
+            drain_bytes: 8 << 20,
             replayed: None,
             initial_replay: None,
             keeps_history: false,

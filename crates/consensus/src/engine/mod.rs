@@ -19,6 +19,7 @@
 //! | `sync` | retransmission, catch-up and snapshots |
 //! | `epochs` | the end of an epoch and the start of the next |
 //! | `signing_state` | whether this node may sign: members, learners, stale volumes |
+//! | `space` | full disks: what the ledger accepts, and what a node still stores |
 //! | `evidence` | proofs of equivocation, until they are sealed |
 //! | `mutants` | rules that only a test breaks |
 
@@ -32,6 +33,7 @@ mod ordering;
 mod peer;
 mod random;
 mod signing_state;
+mod space;
 mod state;
 mod stop;
 mod sync;
@@ -56,6 +58,7 @@ use peer::Peer;
 use random::Random;
 pub use signing_state::{Mark, Role};
 use signing_state::{OwnKey, SigningState};
+pub use space::{Admission, Space, is_priority};
 use state::{Chain, EpochState, Peers, Pool, Process, Proven, Sealing, Signing, ViewState};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 pub use stop::Stop;
@@ -187,6 +190,9 @@ impl Engine {
 
     /// Takes in an event. [`Self::end_turn`] returns the results.
     pub fn handle(&mut self, now: Now, input: Input) {
+        if self.ignores(&input) {
+            return;
+        }
         match input {
             Input::Message { from, message } if Some(from) != self.own_id() => {
                 self.receive(now, from, message)
@@ -208,8 +214,13 @@ impl Engine {
         self.observe_clock(now);
         self.begin_clocks(now);
         self.conclude_check(now);
+        if self.is_exhausted() {
+            self.observe_space(now);
+            return self.end_exhausted_turn(now);
+        }
         self.settle(now);
         self.give_up_late(now);
+        self.observe_space(now);
         self.seal(now);
         // With one validator a proposal is decided by the vote that makes it.
         while self.propose(now) {
@@ -268,6 +279,9 @@ impl Engine {
     }
 
     fn receive(&mut self, now: Now, from: NodeId, message: Message) {
+        if self.receive_space(now, from, &message) {
+            return;
+        }
         match message {
             // Vertices and records that prove themselves may come from any node.
             Message::Fetched(vertex) => {

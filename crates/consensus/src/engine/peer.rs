@@ -90,6 +90,8 @@ pub(super) struct Peer {
     pub(super) confirmed: Vec<Tip>,
     /// Its newest status of this epoch, and when it came.
     pub(super) status: Option<(Status, Duration)>,
+    /// When it last reported a full disk.
+    pub(super) reported_full: Option<Duration>,
     /// Follows the clock in its heartbeats.
     pub(super) clock: LeapDetector,
     /// The decision interval that it reports.
@@ -130,6 +132,7 @@ impl Peer {
             acknowledged: vec![Tip::default(); lanes],
             confirmed: vec![Tip::default(); lanes],
             status: None,
+            reported_full: None,
             clock: LeapDetector::default(),
             decision_interval: Duration::ZERO,
             asks_for_commits: false,

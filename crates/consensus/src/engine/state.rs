@@ -24,6 +24,7 @@ use super::{
     },
     peer::{Peer, Standstill},
     signing_state::{Mark, SigningState},
+    space::SpaceState,
     sync::{catch_up::CatchUp, snapshot::Joining},
     token_bucket::TokenBucket,
     views::{election::Election, slow_leader::LastViews},
@@ -74,6 +75,7 @@ pub(super) struct Process {
     pub(super) requested_checkpoints: TokenBucket,
     /// The validators of the latest epoch that was proven in search of protocol 2.
     pub(super) raise: Option<Arc<Validators>>,
+    pub(super) space: SpaceState,
 }
 
 /// The newest signatures of this node, and whether it may sign.

@@ -26,7 +26,7 @@ impl Engine {
             && !matches!(self.signing.state, SigningState::Stale)
             && !self.is_banned();
         let has_room = self.pool.bytes + bytes <= self.config.limits.pool_bytes;
-        if seals && payload.has_valid_size() && has_room {
+        if seals && payload.has_valid_size() && has_room && self.admits(&payload) {
             self.pool.push(payload, now.at);
         } else {
             self.turn.refused.push(payload.id(self.config.chain_id));
@@ -259,6 +259,7 @@ impl Engine {
         match CheckedVertex::check(vertex, &self.domain(), &*self.config.verifier, |author| {
             validators.member(author).map(|m| &m.key)
         }) {
+            Ok(vertex) if !self.has_space_for(now, position, &vertex) => {}
             Ok(vertex) => {
                 let vertex = Arc::new(vertex);
                 let added = self.extend(Arc::clone(&vertex));
@@ -400,6 +401,9 @@ impl Engine {
         let measure = Measure { retry: self.timing.retry, honest: quorum.w.min(quorum.f + 1) };
         for (position, author) in authors.into_iter().enumerate() {
             let Some(lane) = self.epoch.lanes.get(position) else { continue };
+            if !self.has_space_to_fetch(now, author) {
+                continue;
+            }
             let (held, decided) = (lane.tip().height, lane.decided().height);
             let (needed, forked) = (lane.needed(), lane.is_forked());
             let proposed = self.named(position, lane, false);

@@ -76,6 +76,7 @@ impl Engine {
         let above = lane.tip().height;
         let has_room = self.may_grow(now, position) && !lane.is_half_full(self.config.limits.lane);
         if has_room
+            && self.has_space_to_fetch(now, author)
             && !mutant!(GapNotFetched)
             && let Some(peer) = self.peers.members.get_mut(position)
             && let Some(up_to) = peer.gap.ask(now.at, above, &self.timing)

@@ -162,7 +162,10 @@ impl Engine {
     fn proposable_tip(&self, now: Now, position: usize, lane: &Lane) -> Tip {
         let certain = self.acknowledged_by(position, lane, self.quorum().q).height;
         let is_prompt = self.is_prompt(now, position);
-        let beyond = if is_prompt {
+        // Members with full disks may refuse what they have not acknowledged yet.
+        let beyond = if self.is_ledger_full() {
+            certain
+        } else if is_prompt {
             lane.tip().height
         } else {
             let held = self.view.election.weakly_held(position);

@@ -386,6 +386,7 @@ impl Engine {
             .is_some_and(|at| now.at.saturating_sub(at) < 2 * self.timing.patience);
         if !self.epoch.catch_up.takes_records(self.is_raised())
             || outstanding
+            || self.is_exhausted()
             || self.waits_for_snapshot()
             || (sequence == newest.next() && patient)
         {
@@ -493,6 +494,9 @@ impl Engine {
             return false;
         }
         let collected = self.certified_vertices();
+        if collected.as_ref().is_some_and(|vertices| !self.has_space_for_record(vertices)) {
+            return false;
+        }
         let Some(Learnt { record, proof, .. }) = self.epoch.catch_up.records.front() else {
             return false;
         };

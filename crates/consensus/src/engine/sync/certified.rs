@@ -83,7 +83,8 @@ impl Engine {
             return;
         }
         let Some((index, from, skip)) = next else { return };
-        if index > 0 && self.buffered() >= MAX_BUFFERED / 2 {
+        if (index > 0 && self.buffered() >= MAX_BUFFERED / 2) || self.lacks_space_for_next_record()
+        {
             return;
         }
         let (own, to) = (self.own_id(), self.epoch.catch_up.certified);

@@ -60,6 +60,7 @@ impl Engine {
             clock_ms: now.wall_ms,
         };
         self.process.reported = status.executed;
+        self.report_space();
         self.send(Recipient::All, self.heartbeat_message(now, status));
         self.ask_what_was_signed();
     }

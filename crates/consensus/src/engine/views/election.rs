@@ -178,7 +178,7 @@ impl Engine {
 
     /// The next view whose leader is not skipped. The chain names leaders to skip. This node also
     /// skips members that have fallen silent, so that the end of a term does not hand the lead to a
-    /// dead node. Both are only hints for the view that this node wants.
+    /// dead node, and then those with full disks. These are only hints for the view that it wants.
     fn view_after(&self, now: Now, view: View) -> View {
         let mut skipped = self.chain.state.skipped(&self.epoch.validators);
         let most = self.quorum().f;
@@ -190,6 +190,11 @@ impl Engine {
         for silent in self.epoch.validators.ids().filter(is_silent) {
             if skipped.len() < most {
                 skipped.insert(silent);
+            }
+        }
+        for full in self.full_members() {
+            if skipped.len() < most {
+                skipped.insert(full);
             }
         }
         let mut next = view.next();
@@ -355,7 +360,7 @@ impl Engine {
     }
 
     /// Whether a certificate, or more nodes than can lie, show that the cluster has moved on.
-    fn is_behind(&self) -> bool {
+    pub(in crate::engine) fn is_behind(&self) -> bool {
         let executed = self.chain.state.sequence;
         let is_ahead = |peer: &&Peer| {
             peer.status.as_ref().is_some_and(|(status, _)| status.executed > executed)
@@ -390,7 +395,7 @@ impl Engine {
         let over =
             decided >= parameters.term_sequences || (decided > 0 && served >= parameters.term_ms);
         let resigns = if leads {
-            self.process.resigning
+            self.process.resigning || self.lacks_space_to_lead()
         } else {
             // The leader may also have left this view on its own: it still sends heartbeats but no
             // longer signs in it.
