@@ -20,7 +20,7 @@ from typing import Any
 from urllib.parse import urlsplit
 
 from events import batch, time_of
-from harness import request
+from harness import body_of, request
 from harness.production import Production
 from stores import cpu_seconds, eventually
 
@@ -94,6 +94,13 @@ class FleetChain(Production):
         """The CPU time of the nodes and the gateways."""
         return sum(cpu_seconds(self.processes[pod].pid) for pod in self.nodes + self.gateways)
 
+    def status(self, node: str) -> Any:
+        return json.loads(body_of(f"http://{self.address(node)}:8080/v1/status") or "{}")
+
+    def leader_and_successor(self) -> list[str]:
+        position = self.nodes.index(self.status(self.nodes[0])["leader"])
+        return (self.nodes * 2)[position : position + 2]
+
     def node_metric(self, name: str) -> list[float]:
         """Each node's sum over the series of a metric."""
         urls = (f"http://{self.address(node)}:9090/metrics" for node in self.nodes)
@@ -102,8 +109,9 @@ class FleetChain(Production):
         return [sum(map(float, pattern.findall(page))) for page in pages]
 
     @contextmanager
-    def without_quorum(self) -> Iterator[None]:
-        paused = [self.processes[f"node-{n}"] for n in range(2)]
+    def without(self, *nodes: str) -> Iterator[None]:
+        """Suspends nodes. As after a power loss, nothing closes their connections."""
+        paused = [self.processes[node] for node in nodes]
         try:
             for node in paused:
                 node.send_signal(signal.SIGSTOP)
@@ -255,7 +263,7 @@ async def ship_through_outage(chain: FleetChain, fleets: Sequence[Fleet], second
     is_over = asyncio.Event()
     shipping = asyncio.gather(*(fleet.flush_in_turn(20, 10, is_over) for fleet in fleets))
     await asyncio.sleep(2)
-    with chain.without_quorum():
+    with chain.without("node-0", "node-1"):
         await asyncio.sleep(seconds)
     is_over.set()
     await shipping

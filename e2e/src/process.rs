@@ -111,12 +111,13 @@ pub async fn interrupted() -> anyhow::Error {
     anyhow::anyhow!("interrupted")
 }
 
-/// Bytes of all files below `folder`.
+/// Bytes of all files below `folder`, except a node's ballast file, which holds no data.
 pub fn disk_usage(folder: &Path) -> u64 {
     use std::os::unix::fs::MetadataExt;
     let Ok(entries) = fs::read_dir(folder) else { return 0 };
     entries
         .flatten()
+        .filter(|entry| entry.file_name() != "BALLAST")
         .map(|entry| match entry.metadata() {
             Ok(meta) if meta.is_dir() => disk_usage(&entry.path()),
             Ok(meta) => meta.blocks() * 512,

@@ -1254,7 +1254,7 @@ export interface components {
              */
             stable?: number;
             storage?: components["schemas"]["StorageStatus"] | null;
-            /** @description Whether the node votes and takes no payloads, because little space is left on its disk. */
+            /** @description Whether the node would be ready, but takes no payloads because little disk space is left. */
             storageLow?: boolean;
             /** @description The names of the members against whom evidence counted. */
             suspected?: string[];

@@ -382,7 +382,7 @@ pub struct NodeStatus {
     #[cfg_attr(feature = "openapi", schema(ignore))]
     #[serde(skip_serializing_if = "Option::is_none", default)]
     pub protocol: Option<u32>,
-    /// Whether the node votes and takes no payloads, because little space is left on its disk.
+    /// Whether the node would be ready, but takes no payloads because little disk space is left.
     #[serde(default)]
     pub storage_low: bool,
     /// Whether the node is a validator with a connected quorum and has caught up.

@@ -38,7 +38,7 @@ pub struct Account {
     pub suspected: Vec<String>,
     /// Its connections to the other members.
     pub hears: Vec<Heard>,
-    /// Whether it votes and takes no payloads, because little space is left on its disk.
+    /// Whether it would be ready, but takes no payloads because little disk space is left.
     pub storage_low: bool,
     /// The older records that it holds.
     pub history: History,

@@ -28,6 +28,7 @@ pub(super) const ROUNDS: usize = 5;
 pub(super) const ROUND: Duration = Duration::from_millis(50);
 /// The number of records in a page.
 const PAGE: u64 = 256;
+const DISAGREEMENT: &str = "too few nodes agree at the moment";
 
 /// How long a quorum read waits for a node.
 #[derive(Clone, Copy)]
@@ -76,7 +77,7 @@ impl QuorumBackend {
         part: impl Fn(T, u64) -> Option<T> + Send + Sync,
     ) -> Result<T, ApiError> {
         self.ready()?;
-        let abstained = AtomicBool::new(false);
+        let (abstained, unindexed) = (AtomicBool::new(false), Mutex::new(None));
         for round in 0..ROUNDS {
             if round > 0 {
                 sleep(ROUND).await;
@@ -85,13 +86,16 @@ impl QuorumBackend {
             let refusals = Mutex::new(Vec::new());
             let ask = |nth: usize| {
                 let (node, part, refusals) = (nodes.get(nth), &part, &refusals);
-                let (abstained, parse) = (&abstained, &parse);
+                let (abstained, parse, unindexed) = (&abstained, &parse, &unindexed);
                 async move {
                     let request = Request::get(path).header(ACCEPT_UNEVALUATED, "true");
                     let request = request.body(Bytes::new());
                     let answer = node?.server.call(request.ok()?, timeouts.response).await.ok()?;
                     if let Some(problem) = answer.problem().filter(|told| told.code == "pruned") {
                         refusals.lock().unwrap_or_else(PoisonError::into_inner).push(problem);
+                    }
+                    if let Some(problem) = answer.problem().filter(|it| it.code == "indexing") {
+                        *unindexed.lock().unwrap_or_else(PoisonError::into_inner) = Some(problem);
                     }
                     let vote = part(parse(answer)?, self.chain.first_of(node?.id));
                     abstained.fetch_or(vote.is_none(), Ordering::Relaxed);
@@ -110,7 +114,10 @@ impl QuorumBackend {
                 self.chain.learn_first().await;
             }
         }
-        Err(disagree())
+        let unindexed = unindexed.into_inner().unwrap_or_else(PoisonError::into_inner);
+        Err(unindexed.map_or_else(disagree, |problem| {
+            no_agreement(format!("{DISAGREEMENT}; one of them reports: {}", problem.detail))
+        }))
     }
 
     /// Whether a node that holds records from `first` on can tell where a search ends. It cannot if
@@ -180,7 +187,10 @@ impl QuorumBackend {
 }
 
 pub(super) fn disagree() -> ApiError {
-    let detail = "too few nodes agree at the moment";
+    no_agreement(DISAGREEMENT.to_owned())
+}
+
+fn no_agreement(detail: String) -> ApiError {
     ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "no_agreement", detail)
         .fix("retry after Retry-After")
         .retry_after_ms(1_000)

@@ -10,6 +10,7 @@ use super::{
     processors::Processors,
     safety::{or_stop, stop_for_safety, written},
     signatures::{Believing, Readers},
+    space::SpaceMonitor,
 };
 use crate::{
     config::{Config, trusted_checkpoint::TrustedCheckpoint},
@@ -97,6 +98,8 @@ impl EngineThread {
         let mut held = Held::until(Instant::now());
         let mut copies = false;
         let mut processors = Processors::of_this_thread();
+        let mut space = SpaceMonitor::default();
+        space.sample(self.began.elapsed(), &self.storage, &self.vitals);
         loop {
             // A thread that waits is alive, and shows it.
             self.vitals.turned();
@@ -112,6 +115,7 @@ impl EngineThread {
             self.engine.keep_history(!self.config.borrow().storage.retention.is_on());
             let executed = self.engine.executed();
             let now = self.now();
+            space.drive(now, &mut self.engine, &self.storage, self.vitals.space());
             let mut taken = 0;
             let mut stopping = false;
             let mut next = first;
@@ -126,6 +130,9 @@ impl EngineThread {
             processors.decided(recent_payloads(&turn, now));
             copies = self.copies_history(copies, &turn);
             self.carry_out(&turn, executed, copies);
+            if !turn.writes.is_empty() {
+                space.sample(self.began.elapsed(), &self.storage, &self.vitals);
+            }
             held = Held::until(Instant::now() + GATHERING);
             if self.engine.sizes().pool_bytes > 0 {
                 held.payloads += POOLING;

@@ -4,13 +4,17 @@
 //! The rule: readiness, liveness and intake ask here, and nowhere else. The engine's thread only
 //! stores numbers here, so that a stalled engine or disk is seen from outside.
 
-use super::safety::or_stop;
+use super::{
+    ballast::{Ballast, floor},
+    safety::or_stop,
+};
 use crate::{
     config::Config,
     metrics::Metrics,
     storage::{Released, RetentionClock, Storage},
     sync::lock,
 };
+use cretoai_consensus::engine::Space;
 use cretoai_http_api::unix_ms;
 use std::{
     io,
@@ -56,6 +60,7 @@ pub(super) struct Vitals {
     reserve: u64,
     free: AtomicU64,
     low: AtomicBool,
+    exhausted: AtomicBool,
     read_only: AtomicBool,
     stage: AtomicU8,
     damage: Mutex<Option<String>>,
@@ -71,6 +76,7 @@ impl Vitals {
             reserve,
             free: AtomicU64::new(u64::MAX),
             low: AtomicBool::new(false),
+            exhausted: AtomicBool::new(false),
             read_only: AtomicBool::new(false),
             stage: AtomicU8::new(SERVING),
             damage: Mutex::new(None),
@@ -113,22 +119,28 @@ impl Vitals {
     }
 
     /// Notes the free space of the disk.
-    fn free(&self, free: u64) {
+    pub(super) fn free(&self, free: u64) {
         self.free.store(free, Relaxed);
-        // The limit ends only at a sixteenth more free space, so that it does not flicker.
-        let bound = if self.low.load(Relaxed) {
-            self.reserve.saturating_add(self.reserve / 16)
-        } else {
-            self.reserve
+        // A limit ends only at a sixteenth more free space, so that it does not flicker.
+        let crossed = |is_below: &AtomicBool, limit: u64| {
+            let margin = if is_below.load(Relaxed) { limit / 16 } else { 0 };
+            let below = free < limit.saturating_add(margin);
+            (is_below.swap(below, Relaxed) != below).then_some(below)
         };
-        let low = free < bound;
-        if self.low.swap(low, Relaxed) != low {
-            let (free_mib, reserve_mib) = (free >> 20, self.reserve >> 20);
-            if low {
+        let (free_mib, reserve_mib) = (free >> 20, self.reserve >> 20);
+        match crossed(&self.low, self.reserve) {
+            Some(true) => {
                 tracing::error!(free_mib, reserve_mib, "disk space is low: rejecting payloads");
-            } else {
+            }
+            Some(false) => {
                 tracing::info!(free_mib, reserve_mib, "disk space recovered: accepting payloads");
             }
+            None => {}
+        }
+        match crossed(&self.exhausted, floor(self.reserve)) {
+            Some(true) => tracing::error!(free_mib, "disk space is exhausted: not voting"),
+            Some(false) => tracing::info!(free_mib, "disk space is above the floor: voting again"),
+            None => {}
         }
     }
 
@@ -167,6 +179,21 @@ impl Vitals {
     /// Whether the node could do all of its work if there were more space.
     pub(super) fn only_lacks_space(&self) -> bool {
         self.illness().is_none() && self.low.load(Relaxed)
+    }
+
+    /// The free space, as the engine needs it.
+    pub(super) fn space(&self) -> Space {
+        match (self.exhausted.load(Relaxed), self.low.load(Relaxed)) {
+            (true, _) => Space::Exhausted,
+            (false, true) => Space::Low,
+            (false, false) => Space::Enough,
+        }
+    }
+
+    /// The bytes that payloads may still take.
+    pub(super) fn available(&self) -> u64 {
+        let above_reserve = self.free.load(Relaxed).saturating_sub(self.reserve);
+        if self.low.load(Relaxed) { 0 } else { above_reserve }
     }
 
     /// An ailment because of which nobody may count on this node's votes.
@@ -228,6 +255,7 @@ impl Watch {
         storage: Arc<Storage>,
         metrics: &Arc<Metrics>,
         running: watch::Receiver<Config>,
+        ballast: Ballast,
         hopeless: impl Fn(&str) + Send + 'static,
     ) -> io::Result<Self> {
         metrics.storage_reserve_bytes.set(i64::try_from(vitals.reserve).unwrap_or(i64::MAX));
@@ -293,6 +321,7 @@ impl Watch {
             match storage.free_bytes() {
                 Ok(free) => {
                     vitals.free(free);
+                    ballast.restore(free);
                     metrics.storage_free_bytes.set(number(free));
                 }
                 Err(error) => tracing::debug!(%error, "cannot read the free disk space"),
@@ -433,6 +462,17 @@ mod tests {
         vitals.free(0);
         vitals.damaged("a table is damaged");
         assert!(!vitals.only_lacks_space(), "it has a worse ailment");
+    }
+
+    #[test]
+    fn floor_is_half_of_the_reserve_and_has_a_margin_too() {
+        let vitals = Vitals::new(160);
+        let steps = [(160, Space::Enough), (80, Space::Low), (79, Space::Exhausted)];
+        for (free, space) in steps.into_iter().chain([(84, Space::Exhausted), (85, Space::Low)]) {
+            vitals.free(free);
+            assert_eq!(vitals.space(), space, "{free}");
+        }
+        assert_eq!(floor(1 << 40), 128 << 20);
     }
 
     #[test]

@@ -17,6 +17,7 @@
 //! before its messages leave, and a write that fails ends the process.
 
 mod backfill;
+mod ballast;
 mod engine_thread;
 mod event;
 pub(crate) mod fair_queue;
@@ -35,6 +36,7 @@ mod reconfig;
 pub(crate) mod safety;
 mod scrub;
 mod signatures;
+mod space;
 mod status;
 mod traces;
 
@@ -48,6 +50,7 @@ use crate::{
     transport::{Heard, Inbound, KnownEpochs, Seeker, Transport},
 };
 use anyhow::Context;
+use ballast::Ballast;
 use cretoai_consensus::{
     Message,
     engine::{self, Engine},
@@ -93,6 +96,7 @@ impl Runtime for NodeRuntime {
     ) -> anyhow::Result<Arc<Store>> {
         let path = &config.storage.path;
         make_folder(path).with_context(|| format!("making {}", path.display()))?;
+        Ballast::new(config).release_if_needed().context("releasing the ballast file")?;
         let storage = Storage::open(path, config.storage_options(), Arc::clone(&metrics))?;
         identity.renew_if_spent(&storage)?;
         let key = identity.key.public_key().fingerprint();
@@ -266,10 +270,14 @@ impl Runtime for NodeRuntime {
             storage.set_flag(Flag::NeverBackedUp, genesis.origin.is_none())?;
         }
         let recent = storage.recent_chain_hashes(engine.executed(), status::RECENT)?;
-        let watch =
-            Watch::start(&vitals, Arc::clone(&storage), &metrics, running.clone(), |reason| {
-                stop_for_safety(reason);
-            })?;
+        let watch = Watch::start(
+            &vitals,
+            Arc::clone(&storage),
+            &metrics,
+            running.clone(),
+            Ballast::new(config),
+            |reason| stop_for_safety(reason),
+        )?;
         let node = Node::new(
             running.clone(),
             key,

@@ -4,7 +4,7 @@ use super::progress::Progress;
 use crate::process::version::VERSION;
 use cretoai_consensus::{
     Status,
-    engine::{self, Engine, Sizes},
+    engine::{self, Admission, Engine, Sizes},
 };
 use cretoai_control::api::{
     MemberStatus, NodeStatus, PeerStatus, QuorumStatus, RecentRecord, Role,
@@ -90,6 +90,9 @@ pub(super) struct Snapshot {
     pub(super) member_records: Vec<MemberRecord>,
     pub(super) recent: VecDeque<(Sequence, Hash)>,
     pub(super) sizes: Sizes,
+    pub(super) admission: Admission,
+    /// The members whose disks are full.
+    full: Vec<NodeId>,
     peers: BTreeMap<NodeId, Heard>,
     /// [`Self::clock_offset_ms`] after the newest turn or Status. Every submission needs it.
     ahead_ms: i64,
@@ -134,6 +137,8 @@ impl Snapshot {
             member_records: member_records(engine),
             recent: VecDeque::new(),
             sizes: engine.sizes(),
+            admission: engine.admission(),
+            full: Vec::new(),
             peers: BTreeMap::new(),
             ahead_ms: 0,
             clock_is_off: false,
@@ -177,6 +182,8 @@ impl Snapshot {
         self.time_ms = engine.time_ms();
         self.stable = engine.stable();
         self.sizes = engine.sizes();
+        self.admission = engine.admission();
+        self.full = engine.full_members().collect();
         self.left_behind = engine.left_behind();
         let was_blocked = std::mem::replace(&mut self.join_blocked, engine.join_blocked());
         if was_blocked.is_none()
@@ -291,6 +298,19 @@ impl Snapshot {
     pub(super) fn may_seal(&self) -> bool {
         let may_sign = !matches!(self.role, engine::Role::Learner | engine::Role::Stale);
         may_sign && self.own.is_none_or(|own| !self.is_banned(own))
+    }
+
+    /// The reason why the ledger refuses payloads for lack of disk space, if it does.
+    pub(super) fn shortage(&self) -> Option<String> {
+        (self.admission != Admission::All).then(|| {
+            let full = self.full.iter().filter_map(|id| self.validators.member(*id));
+            format!(
+                "a decision needs {} validators with disk space, and less than storage.reserve_mb \
+                 is free on {}: enlarge their volumes",
+                self.validators.quorum().q,
+                Vec::from_iter(full.map(|member| member.name.as_str())).join(", ")
+            )
+        })
     }
 
     /// Whether a member can vote: it was heard lately, and may sign. A ban takes no votes away.
@@ -588,6 +608,8 @@ mod tests {
             member_records: (0..4).map(NodeId).map(record).collect(),
             recent: VecDeque::new(),
             sizes: Sizes::default(),
+            admission: Admission::All,
+            full: Vec::new(),
             peers: BTreeMap::new(),
             ahead_ms: 0,
             clock_is_off: false,

@@ -72,6 +72,8 @@ pub struct SearchIndex {
     damaged: Mutex<BTreeSet<u64>>,
     wanted: Notify,
     is_closed: AtomicBool,
+    /// Whether the index is deleted because the disk is full.
+    is_disk_full: AtomicBool,
 }
 
 fn not_open() -> io::Error {
@@ -95,6 +97,7 @@ impl SearchIndex {
             damaged: Mutex::default(),
             wanted: Notify::new(),
             is_closed: AtomicBool::new(false),
+            is_disk_full: AtomicBool::new(false),
         }
     }
 
@@ -185,7 +188,9 @@ impl SearchIndex {
         };
         let masks = source.current_masks();
         // The index can be rebuilt, so it gives way to new payloads.
-        if source.is_full() {
+        let is_full = source.is_full();
+        self.is_disk_full.store(is_full, Relaxed);
+        if is_full {
             self.replace(None);
             if self.directory.exists() {
                 tracing::warn!("deleting the search index to free disk space");

@@ -231,6 +231,10 @@ impl SearchIndex {
     }
 
     pub(super) fn behind(&self) -> ApiError {
+        if self.is_disk_full.load(std::sync::atomic::Ordering::Relaxed) {
+            return indexing("the node has deleted its search index, because its disk is full")
+                .fix("enlarge the volume (docs/runbooks/StorageReserveReached.md)");
+        }
         let detail = match *self.coverage.borrow() {
             Range { start, end } if start < end => {
                 format!("the search index covers only records {start} to {} so far", end - 1)

@@ -385,7 +385,9 @@ fn full_disk_deletes_the_index_until_there_is_space_again() {
     records.is_full = true;
     settle(&index, &records);
     assert!(!directory.path().join(DIRECTORY).exists());
-    assert_eq!(index.search(&records, &records.everything()).unwrap_err().code(), "indexing");
+    let error = index.search(&records, &records.everything()).unwrap_err();
+    assert_eq!(error.code(), "indexing");
+    assert!(format!("{error:?}").contains("its disk is full"), "{error:?}");
     records.is_full = false;
     assert_complete(&index, &records);
 }

@@ -304,7 +304,7 @@ groups:
         annotations:
           summary: '{{ $labels.namespace }}/{{ $labels.pod }} refuses payloads: its disk is almost
             full'
-          description: Less than the reserve is free. A node stops for safety when a write fails.
+          description: The node stores no payloads. The ledger needs a quorum of nodes that do.
           runbook_url: docs/runbooks/StorageReserveReached.md
 
       # A node replaces a damaged segment within seconds if a peer has its records.

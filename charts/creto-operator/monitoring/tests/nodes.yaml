@@ -679,8 +679,8 @@ tests:
         exp_alerts:
           - exp_labels: { namespace: 'n', creto: 'prod', severity: 'critical', pod: 'prod-0' }
             exp_annotations:
-              description: 'Less than the reserve is free. A node stops for safety when a write
-                fails.'
+              description: 'The node stores no payloads. The ledger needs a quorum of nodes that
+                do.'
               runbook_url: 'docs/runbooks/StorageReserveReached.md'
               summary: 'n/prod-0 refuses payloads: its disk is almost full'
   - name: one node hears two members, the others hear all but it

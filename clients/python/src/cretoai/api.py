@@ -957,7 +957,7 @@ class NodeStatus(TypedDict):
     storage: NotRequired[StorageStatus | None]
     storageLow: NotRequired[bool]
     """
-    Whether the node votes and takes no payloads, because little space is left on its disk.
+    Whether the node would be ready, but takes no payloads because little disk space is left.
     """
     suspected: NotRequired[list[str]]
     """

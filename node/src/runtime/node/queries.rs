@@ -13,8 +13,11 @@ use crate::{
 };
 use bytes::Bytes;
 use cretoai_client::api::{EvidenceList, NodeStatus};
-use cretoai_consensus::Message;
-use cretoai_control::report::NodeReport;
+use cretoai_consensus::{
+    Message,
+    engine::{Admission, Space, is_priority},
+};
+use cretoai_control::report::{NodeReport, StorageStatus};
 use cretoai_entry::ExecutedPayload;
 use cretoai_erasure::Masks;
 use cretoai_ledger::{RecordData, is_hidden, is_visible, rebuilding};
@@ -52,17 +55,24 @@ impl Node {
         Ok(Some(Lookup::Final { place, payload }))
     }
 
-    /// Whether this node's lane has room for further payloads.
-    fn has_room(&self) -> Result<bool, SubmitError> {
+    /// Whether the ledger is full, and this node accepts priority payloads all the same.
+    fn admits_only_priority(&self) -> bool {
+        lock(&self.snapshot).admission == Admission::Priority
+    }
+
+    /// Whether this node's lane has room for further payloads. Those that are exempt need no
+    /// disk space above the reserve.
+    fn has_room(&self, is_exempt: bool) -> Result<bool, SubmitError> {
         if self.vitals.is_closed() {
             return Err(SubmitError::NotReady(
                 "this node is stopping; send the payload to another one".to_owned(),
             ));
         }
-        if let Some(shortage) = self.vitals.shortage() {
+        let snapshot = lock(&self.snapshot);
+        if !is_exempt && let Some(shortage) = self.vitals.shortage().or_else(|| snapshot.shortage())
+        {
             return Err(SubmitError::NoSpace(shortage));
         }
-        let snapshot = lock(&self.snapshot);
         if !snapshot.may_seal() {
             // An accepted payload would wait for ever.
             return Err(SubmitError::NotReady(snapshot.hindrance(&self.facts).unwrap_or_default()));
@@ -105,7 +115,7 @@ impl NodeHandle for Node {
         payload: Payload,
         caller: Option<Caller>,
     ) -> Result<SubmitTicket, SubmitError> {
-        let has_room = self.has_room()?;
+        let has_room = self.has_room(is_priority(&payload) && self.admits_only_priority())?;
         let id = payload.id(self.facts.chain_id);
         let mut new = Vec::with_capacity(1);
         let mut pending = lock(&self.pending);
@@ -123,7 +133,11 @@ impl NodeHandle for Node {
         payloads: Vec<Payload>,
         caller: Option<Caller>,
     ) -> Vec<Result<SubmitTicket, SubmitError>> {
-        let has_room = match self.has_room() {
+        // A gateway relays the requests of many clients in one batch, so each payload is judged.
+        if self.admits_only_priority() && payloads.iter().any(is_priority) {
+            return payloads.into_iter().map(|payload| self.submit(payload, caller)).collect();
+        }
+        let has_room = match self.has_room(false) {
             Ok(has_room) => has_room,
             Err(refusal) => return payloads.iter().map(|_| Err(refusal.clone())).collect(),
         };
@@ -358,7 +372,8 @@ impl NodeHandle for Node {
 
     fn report(&self) -> NodeReport {
         let chain_protocol = Some(lock(&self.snapshot).validators.protocol);
-        let storage = *lock(&self.volume);
+        let available_bytes = self.vitals.available();
+        let storage = lock(&self.volume).map(|it| StorageStatus { available_bytes, ..it });
         let backfill = self.store.storage().backfill_status();
         let missing_records = self.store.storage().missing_records();
         let pruning_wait = self.store.storage().pruning_wait().map(Into::into);
@@ -380,7 +395,9 @@ impl NodeHandle for Node {
 
     fn move_time(&self) {
         // A decision takes space, as a payload does.
-        if self.vitals.shortage().is_none() && !self.events.push(Event::MoveTime) {
+        let has_space = self.vitals.space() == Space::Enough
+            && lock(&self.snapshot).admission == Admission::All;
+        if has_space && !self.events.push(Event::MoveTime) {
             tracing::debug!("not advancing the chain's time during shutdown");
         }
     }
