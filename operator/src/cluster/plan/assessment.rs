@@ -98,6 +98,8 @@ pub struct Assessment {
     pub image_held: Option<String>,
     /// The validators' reports of their volumes.
     pub storage: Vec<StorageStatus>,
+    /// The ordinals of the volumes that have nothing free above their reserve.
+    pub(crate) full_volumes: Vec<usize>,
     /// Why an outdated pod is not replaced now.
     pub rollout_waits: Option<Denial>,
     /// Whether the StatefulSet is not as wanted yet, or its controller has not seen its newest
@@ -184,6 +186,13 @@ pub struct Assessment {
 }
 
 impl Assessment {
+    /// Whether a member's disk is below its reserve. One that has fallen behind for that reason
+    /// does not say `storageLow`, so only the report of its volume shows it.
+    pub(crate) fn is_full(&self, member: &cretoai_roster::roll::Member) -> bool {
+        let has_no_space = member.ordinal.is_some_and(|it| self.full_volumes.contains(&it));
+        member.account.as_ref().is_some_and(|it| it.storage_low || (!it.ready && has_no_space))
+    }
+
     /// The facts that do not depend on the steps. Planning adds the others.
     pub(super) fn new(
         view: &View,
@@ -213,6 +222,9 @@ impl Assessment {
                 .filter(|_| view.cluster.spec.image.is_some())
                 .map(|held| held.message),
             storage: view.storage.values().copied().collect(),
+            full_volumes: (view.storage.iter())
+                .filter_map(|(ordinal, it)| (it.available_bytes == 0).then_some(*ordinal))
+                .collect(),
             unseen: true,
             unproven_since: None,
             returning: Vec::new(),

@@ -293,6 +293,10 @@ fn with_identity(
         let is_due = revision.is_some() && due.is_empty() && !resizing.is_empty();
         is_due.then(|| next_replacement(view, &resizing, &budget, rollout::RESIZE).ok())??
     });
+    let replaced = replaced.or_else(|| {
+        rollout::next_full(view, &resizing, &budget, &plan.assessment)
+            .filter(|_| revision.is_some())
+    });
     // An order moves the quorum, so no pod is taken away beside it. One that failed holds nothing up
     // until it is given again: it may need what the next template brings.
     let disturbs = |step: &Step| match step {

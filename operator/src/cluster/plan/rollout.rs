@@ -1,6 +1,9 @@
 //! Pods of an older template, and the one that is replaced next.
 
-use super::step::{Removal, Step};
+use super::{
+    Assessment,
+    step::{Removal, Step},
+};
 use crate::{
     cluster::{
         members::Member,
@@ -79,6 +82,27 @@ pub(super) fn next_replacement(
         why,
         volume: None,
     }))
+}
+
+/// The next pod to restart among those whose full volumes grow only then.
+///
+/// A full node counts as absent already, so no quorum has to stay. For example, none would on a
+/// ledger whose four volumes are full. The pods still restart one at a time, so that reads go on.
+pub(super) fn next_full(
+    view: &View,
+    resizing: &[usize],
+    budget: &Budget<'_>,
+    assessment: &Assessment,
+) -> Option<Step> {
+    let roll = budget.roll;
+    if roll.agreement.divided_at.is_some() || roll.ours().any(|it| budget.is_returning(it)) {
+        return None;
+    }
+    let is_full = |ordinal: usize| roll.at(ordinal).is_some_and(|it| assessment.is_full(it));
+    let ordinal = resizing.iter().copied().find(|it| is_full(*it) && !view.loses_volume(*it))?;
+    let pod = view.pods.get(&ordinal)?;
+    let (uid, pod) = (pod.uid.clone(), pod.name.clone());
+    Some(Step::ReplacePod { ordinal, pod, uid, how: Removal::Delete, why: RESIZE, volume: None })
 }
 
 /// Members whose pod is not there, or was made a short while ago and has not taken part for long

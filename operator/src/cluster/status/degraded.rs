@@ -10,6 +10,7 @@ use crate::{
     cluster::{
         apply::Applied,
         identity::RefusalReason,
+        members::MemberState,
         plan::{Assessment, Stage},
     },
     names::CLUSTER,
@@ -115,7 +116,10 @@ pub(super) fn degraded(
         return finding("True", Reason::GatewayNotReady, why.clone());
     }
     let absent = roll.absent();
-    if assessment.stage == Stage::Bootstrapped && !absent.is_empty() {
+    // A full node falls behind, and its disk is then the cause to report.
+    let has_other_cause = (roll.members.iter())
+        .any(|member| member.state != MemberState::Participating && !assessment.is_full(member));
+    if assessment.stage == Stage::Bootstrapped && has_other_cause {
         return finding("True", Reason::MembersAbsent, takes_part(roll, &absent));
     }
     if let Some(low) = storage_low(assessment) {

@@ -23,8 +23,8 @@ const QUORUM_STAYS: SignedDuration = SignedDuration::from_secs(15);
 /// A payload has its outcome within a second. After 45 s it expires, which is one, too.
 const STALLED_MS: u64 = 60_000;
 
-/// Whether the chain takes payloads: it decides, not all disks are nearly full, and clients have a
-/// way in.
+/// Whether the chain takes payloads: it decides, a quorum has disk space, and clients have a way
+/// in.
 pub(super) fn ready(assessment: &Assessment, quorum: &Finding) -> Finding {
     let roll = &assessment.roll;
     let decides = quorum.status == "True";
@@ -34,7 +34,7 @@ pub(super) fn ready(assessment: &Assessment, quorum: &Finding) -> Finding {
     }
     let closed = assessment.unready.as_ref().filter(|it| it.is_closed && decides);
     let (status, reason, message) = match (storage_low(assessment), closed) {
-        (Some(low), _) if roll.participating() >= roll.quorum.q && !takes_payloads(roll) => {
+        (Some(low), _) if roll.participating() >= roll.quorum.q && !has_space(assessment) => {
             ("False", Reason::StorageLow, low)
         }
         (_, Some(gateway)) => ("False", Reason::GatewayNotReady, gateway.why.clone()),
@@ -73,25 +73,28 @@ pub(super) fn stalled(assessment: &Assessment) -> Option<String> {
     })
 }
 
-/// Whether a node takes payloads.
-fn takes_payloads(roll: &RollCall) -> bool {
-    roll.members.iter().any(|member| member.account.as_ref().is_some_and(|account| account.ready))
+/// Whether a quorum has disk space. The nodes refuse payloads by the same rule.
+fn has_space(assessment: &Assessment) -> bool {
+    let with_space =
+        assessment.roll.members.iter().filter(|member| {
+            member.state == MemberState::Participating && !assessment.is_full(member)
+        });
+    with_space.count() >= assessment.roll.quorum.q
 }
 
 /// The nodes whose disks are nearly full, if there are any, with the fix.
 pub(super) fn storage_low(assessment: &Assessment) -> Option<String> {
-    let low = assessment.roll.members.iter().filter(|member| {
-        let account = member.account.as_ref();
-        account.is_some_and(|account| account.storage_low)
-    });
+    let low = assessment.roll.members.iter().filter(|member| assessment.is_full(member));
     let names: Vec<&str> = low.map(|member| member.name.as_str()).collect();
     // They may have been asked to grow already.
     let fix = ungrown(assessment).unwrap_or_else(|| "raise spec.storage.size".to_string());
     (!names.is_empty()).then(|| {
         format!(
-            "little space is left on the disks of {}: they reject payloads, and stop once they are \
-            full; {fix}, or make a backup and then let nodes keep less (spec.storage.records)",
-            names.join(", ")
+            "little space is left on the disks of {}: they store no payloads, and the ledger needs \
+            {} validators that do; {fix}, or make a backup and then let nodes keep less \
+            (spec.storage.records)",
+            names.join(", "),
+            assessment.roll.quorum.q
         )
     })
 }

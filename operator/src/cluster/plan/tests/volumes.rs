@@ -1,6 +1,7 @@
 //! Volumes: their size, whether they go with the cluster, and pods whose volume would be lost.
 
 use super::*;
+use crate::cluster::view::Report;
 
 #[test]
 fn no_pod_goes_whose_volume_would_be_gone_with_it() {
@@ -49,6 +50,30 @@ fn pod_restarts_once_if_its_file_system_does_not_grow_while_mounted() {
     let mut restarted = Vec::new();
     for _ in 0..100 {
         let plan = planned(&world);
+        restarted.extend(replaced(&plan));
+        plan.steps.iter().for_each(|step| world.take(step));
+        assert!(world.staying() >= 3);
+        world.tick();
+        world.remember();
+    }
+    restarted.sort_unstable();
+    assert_eq!(restarted, [0, 1, 2, 3]);
+}
+
+#[test]
+fn full_nodes_restart_one_at_a_time_to_grow_although_no_quorum_has_space() {
+    let mut world = World::alive(4);
+    let (since_ms, mut restarted) = (world.now_ms, Vec::new());
+    world.now_ms += 320_000;
+    for _ in 0..100 {
+        let mut view = world.view();
+        view.volumes.values_mut().for_each(|volume| volume.resize_pending_ms = Some(since_ms));
+        for (ordinal, report) in &mut view.reports {
+            if let (Report::Status(status), false) = (report, restarted.contains(ordinal)) {
+                (status.ready, status.storage_low) = (false, true);
+            }
+        }
+        let plan = plan(&view, &settings(), world.now_ms);
         restarted.extend(replaced(&plan));
         plan.steps.iter().for_each(|step| world.take(step));
         assert!(world.staying() >= 3);

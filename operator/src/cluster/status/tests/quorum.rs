@@ -104,7 +104,7 @@ fn a_quorum_that_decides_nothing_is_told_once_payloads_wait_at_w_nodes() {
 fn nodes_without_space_are_no_lost_quorum_and_are_told_with_the_fix() {
     let world = World::alive(4);
     let mut view = world.view();
-    for (full, ready) in [(2, "True"), (4, "False")] {
+    for (full, ready) in [(1, "True"), (2, "False"), (4, "False")] {
         for ordinal in 0..full {
             let Some(Report::Status(status)) = view.reports.get_mut(&ordinal) else { panic!() };
             (status.ready, status.storage_low) = (false, true);
@@ -114,7 +114,8 @@ fn nodes_without_space_are_no_lost_quorum_and_are_told_with_the_fix() {
         assert_eq!(is(&status, condition::READY).0, ready);
         let (truth, reason, message) = is(&status, condition::DEGRADED);
         assert_eq!((truth, reason), ("True", "StorageLow"));
-        assert!(message.contains("prod-0, prod-1") && message.contains("spec.storage.size"));
+        assert!(message.contains("disks of prod-0") && message.contains("spec.storage.size"));
+        assert_eq!(message.contains("prod-0, prod-1"), full > 1);
         // A restored chain deletes nothing before it has one, and another one would lose records.
         assert!(message.contains("make a backup and then let nodes keep less"), "{message}");
         assert_eq!(status.summary.as_ref().unwrap().status, message);
@@ -125,6 +126,19 @@ fn nodes_without_space_are_no_lost_quorum_and_are_told_with_the_fix() {
     let message = is(&status, condition::DEGRADED).2;
     assert!(message.contains("`kubectl describe pvc data-prod-1` says why"), "{message}");
     assert!(!message.contains("spec.storage.size"), "{message}");
+}
+
+#[test]
+fn full_node_that_has_fallen_behind_counts_against_the_quorum_with_space() {
+    let mut view = World::alive(4).view();
+    for (ordinal, ready) in [(0, "True"), (1, "False")] {
+        let Some(Report::Status(status)) = view.reports.get_mut(&ordinal) else { panic!() };
+        (status.ready, status.storage_low) = (false, ordinal == 1);
+        view.storage.insert(ordinal, Default::default());
+        let status = status_of(&view, &[], at(0));
+        assert_eq!(is(&status, condition::READY).0, ready);
+        assert_eq!(is(&status, condition::DEGRADED).1, "StorageLow");
+    }
 }
 
 #[test]
