@@ -42,6 +42,8 @@ pub struct State {
     /// The status and code with which overwrites are refused.
     pub immutable: Option<(u16, &'static str)>,
     pub object_reads: usize,
+    /// The sizes of all objects that were read, including manifests.
+    pub read_bytes: usize,
     pub refuses_deletes: bool,
     pub is_read_only: bool,
     /// Refuse writes, as the destination of Azure's object replication does.
@@ -256,6 +258,7 @@ impl State {
             ("GET", _) if self.archived.contains(key) => error(403, "InvalidObjectState"),
             ("GET" | "HEAD", Some(content)) => {
                 self.object_reads += usize::from(head.method == "GET" && key.contains("/objects/"));
+                self.read_bytes += if head.method == "GET" { content.len() } else { 0 };
                 let mut response = respond_with_range(head, &content);
                 if self.locks_manifests && key.contains("/backups/") {
                     let (headers, until) = (response.headers_mut(), "2100-01-01T00:00:00Z");

@@ -5,10 +5,11 @@ use cretoai_backup::{
     BackupError,
     manifest::Manifest,
     point::Point,
-    restore::{Request, run_preflight},
+    restore::{Preflight, Request, run_preflight},
 };
 use jiff::SignedDuration;
 use serde_json::{Value, json};
+use std::cell::RefCell;
 
 /// Returns the last restored sequence, and the number of requests that were no listings.
 async fn restore(mock: &Mock, chain: &Chain, point: Option<Point>) -> (u64, usize) {
@@ -72,6 +73,58 @@ async fn omitted_backup_stands_in_if_the_longest_ones_are_lost() {
         mock.state().objects.retain(|path, _| !path.ends_with(&certificates));
     }
     assert_eq!(restore(&mock, &chain, Some(Point::Sequence(15))).await.0, 15);
+}
+
+/// Returns a ledger with one object for each record.
+async fn ledger_of_objects(records: u8) -> (Mock, Chain) {
+    let (mock, mut chain) = (Mock::start("access-key").await, Chain::raised());
+    let repository = bucket("chains", &mock.url).repository(chain.id).unwrap();
+    for record in 0..records {
+        // Random bytes do not compress.
+        let mut data = vec![0; 60_000];
+        blake3::Hasher::new().update(&[record]).finalize_xof().fill(&mut data);
+        chain.append(1, &data).verified_backup(&repository, "prod").await;
+    }
+    (mock, chain)
+}
+
+async fn latest(mock: &Mock, chain: &Chain) -> Preflight {
+    let request = Request { id: "latest".into(), ..Request::default() };
+    let open = async || bucket("chains", &mock.url).repository(chain.id);
+    run_preflight(open, &request, |_| ()).await.unwrap().approved().unwrap().1
+}
+
+#[tokio::test]
+async fn proof_reads_only_the_wanted_records_once_however_long_the_ledger_is() {
+    for records in [4, 40] {
+        let (mock, chain) = ledger_of_objects(records).await;
+        let (found, last) = (latest(&mock, &chain).await, u64::from(records));
+        mock.state().read_bytes = 0;
+        let progress = RefCell::new(Vec::new());
+        let proved = found.prove(last - 2, |done| progress.borrow_mut().push(done)).await.unwrap();
+        assert_eq!(
+            (proved.records, progress.take()),
+            (last - 2..=last, vec![last - 2, last - 1, last])
+        );
+        assert!(proved.time.is_some());
+        let read = mock.state().read_bytes;
+        assert!(read <= 3 * 60_000 * 12 / 10, "{read} bytes of a ledger with {records} records");
+    }
+}
+
+#[tokio::test]
+async fn proof_starts_after_a_lost_object_and_ends_with_the_tail() {
+    let (mock, chain) = ledger_of_objects(4).await;
+    let repository = bucket("chains", &mock.url).repository(chain.id).unwrap();
+    let id = chain.survivor(3).verified_backup(&repository, "prod").await;
+    let whole = latest(&mock, &chain).await.prove(1, |_| ()).await.unwrap();
+    assert_eq!(whole.records, 1..=7);
+    assert!(whole.time.is_some());
+    let second = repository.manifest(&id).await.unwrap().segments[1].object.name();
+    mock.state().objects.retain(|path, _| !path.ends_with(&second));
+    for (first, proved) in [(1, 3..=7), (4, 4..=7), (u64::MAX, 4..=7)] {
+        assert_eq!(latest(&mock, &chain).await.prove(first, |_| ()).await.unwrap().records, proved);
+    }
 }
 
 /// Returns all requests of a standby, of a restore, and of the first backup of the restored chain.

@@ -9,6 +9,7 @@
 
 mod earlier;
 mod preflight;
+mod proof;
 mod released;
 mod request;
 mod source;
@@ -19,6 +20,8 @@ mod verdict;
 
 pub use cretoai_archive_rules::preflight::{Form, Intent};
 pub use preflight::{Delivered, Outcome, Preflight, run_preflight};
+#[doc(hidden)]
+pub use proof::Proved;
 pub use released::*;
 pub use request::{End, Request};
 pub use verdict::{Approval, Warning};

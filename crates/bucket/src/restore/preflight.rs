@@ -6,6 +6,7 @@
 
 use super::{
     Approval, Request, RestoreSink, Selection, Warning, execute, joined, last_hidden, open_view,
+    proof::{Proved, prove},
     sinks,
     start::Trimmed,
     tails::{AncestorTail, ancestor_tails},
@@ -241,6 +242,17 @@ impl Preflight {
     /// The same.
     pub async fn restore(self, nodes: Vec<ArchiveClient>) -> Result<Verified, BackupError> {
         Ok(self.deliver(&sinks(nodes)).await?.restored)
+    }
+
+    /// Verifies the records from `first` to the end of the backup, and reads no older object.
+    /// `on_progress` gets the last verified sequence after each object. The result starts later
+    /// than `first` if the bucket lacks one of those records.
+    ///
+    /// # Errors
+    /// The bucket cannot be read, or a record does not verify.
+    #[doc(hidden)]
+    pub async fn prove(self, first: u64, on_progress: impl Fn(u64)) -> Result<Proved, BackupError> {
+        Box::pin(prove(self.selection, self.tail, first, on_progress)).await
     }
 
     /// Sends the records that were selected to the nodes, and then the tails.
