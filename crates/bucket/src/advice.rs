@@ -48,7 +48,7 @@ const ADVICE: [(&[&str], &str); 11] = [
     ),
     (
         &["500 Internal", "502 Bad", "503 Service", "504 Gateway", "SlowDown"],
-        "the server has failed for minutes; check its health and free space",
+        "the server fails even after retries; check its health and free space",
     ),
 ];
 

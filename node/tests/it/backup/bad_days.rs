@@ -47,7 +47,7 @@ async fn whatever_breaks_off_leaves_nothing_that_looks_like_a_backup() {
     for (seed, fault, words) in [
         (3, Fault::Cut, "writing"),
         (4, Fault::Silent, "writing"),
-        (5, FAILS, "the server has failed"),
+        (5, FAILS, "the server fails even after retries"),
         (6, Fault::Says("400 Bad Request", "ExpiredToken"), "the credentials have expired"),
         (7, Fault::Says("507 Insufficient Storage", "XMinioStorageFull"), "the bucket is full"),
     ] {
